@@ -57,6 +57,7 @@ x-apiserver: &apiserver
     KUORUM_TLS_PRIVATE_KEY_FILE: /certs/apiserver.key
     KUORUM_SERVICE_ACCOUNT_KEY_FILE: /certs/sa.pub
     KUORUM_SERVICE_ACCOUNT_SIGNING_KEY_FILE: /certs/sa.key
+    KUORUM_ALLOW_PRIVILEGED: "true"
     KUORUM_CONTROLLERS: "*"
     KUORUM_ENABLE_ADMISSION_PLUGINS: NodeRestriction
   command: ["apiserver"]

@@ -15,6 +15,7 @@ use crate::auditor::{self, AuditError};
 use crate::auth;
 use crate::config::{Config, ConfigError};
 use crate::controllers::{self, Selection};
+use crate::options::features::without_effect;
 use crate::tls::{Certificates, ClientCa, Handshakes, TlsError, sni};
 use crate::{bootstrap, connection, custom, encryption, monitoring, services};
 
@@ -59,6 +60,9 @@ pub async fn run_embedded(
     started: impl FnOnce(SocketAddr) + Send,
 ) -> Result<(), ServeError> {
     config.validate()?;
+    for gate in without_effect(&config.feature_gates) {
+        tracing::warn!(gate, "feature gate that changes nothing here");
+    }
     monitoring::start();
     let certificates = Arc::new(certificates(&config)?);
     let client_ca = Arc::new(ClientCa::load(config.client_ca_file.as_deref())?);

@@ -7,10 +7,10 @@ use p521::elliptic_curve::pkcs8::DecodePrivateKey;
 use rustls::crypto::CryptoProvider;
 use rustls::sign::{CertifiedKey, Signer, SigningKey};
 use rustls::{SignatureAlgorithm, SignatureScheme};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use rustls_pki_types::PrivateKeyDer;
 
 use crate::certificate::Certificate;
+use crate::pem;
 use crate::refusal::Refusal;
 
 /// Why a chain and a key cannot be used.
@@ -36,9 +36,8 @@ pub type Identity = Arc<CertifiedKey>;
 /// # Errors
 /// Either cannot be read, or they do not belong together.
 pub fn identity(chain: &[u8], key: &[u8]) -> Result<Identity, IdentityError> {
-    let chain = CertificateDer::pem_slice_iter(chain).collect::<Result<Vec<_>, _>>();
-    let chain = chain.map_err(|error| IdentityError::Pem(error.to_string()))?;
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| IdentityError::PrivateKey(error.to_string()))?;
+    let chain = pem::certificates(chain).map_err(IdentityError::Pem)?;
+    let key = pem::private_key(key).map_err(IdentityError::PrivateKey)?;
     let leaf = Certificate::parse(chain.first().ok_or(IdentityError::Empty)?)?;
     let provider: CryptoProvider = rustls::crypto::ring::default_provider();
     let key: Arc<dyn SigningKey> = match P521::read(&key, &leaf) {

@@ -9,6 +9,7 @@ mod certificate;
 mod chain;
 mod identity;
 mod names;
+pub mod pem;
 mod refusal;
 mod roots;
 mod signature;

@@ -4,9 +4,9 @@ use std::sync::{Arc, OnceLock};
 
 use rustls::DistinguishedName;
 use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
 
 use crate::certificate::Certificate;
+use crate::pem;
 use crate::refusal::Refusal;
 
 /// The list of names in a handshake has 16 bits for its length; a client that gets none shows what it has.
@@ -34,8 +34,7 @@ impl Roots {
     /// # Errors
     /// One that has no certificate, or one that cannot be read.
     pub fn from_pem(pem: &[u8]) -> Result<Self, BundleError> {
-        let all = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-        Self::from_der(&all.map_err(|error| BundleError::Pem(error.to_string()))?)
+        Self::from_der(&pem::certificates(pem).map_err(BundleError::Pem)?)
     }
 
     /// The certificates that are given.

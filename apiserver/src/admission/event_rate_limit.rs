@@ -55,7 +55,7 @@ pub struct EventRateLimit(Vec<Enforcer>);
 
 impl EventRateLimit {
     pub fn new(settings: Option<&Value>) -> Result<Self, String> {
-        let Configuration { limits } = settings::versioned(settings, &VERSIONS)?;
+        let Configuration { limits } = settings::loosely_versioned(settings, &VERSIONS)?;
         if settings.is_some() && limits.is_empty() {
             return Err("limits: Invalid value: must not be empty".to_owned());
         }

@@ -326,6 +326,9 @@ impl Chain {
     pub fn from_config(config: &Config) -> Result<Self, ConfigError> {
         let settings = Settings::load(config)?;
         let plugins = registry::chosen(&config.enable_admission_plugins, &config.disable_admission_plugins, &settings)?;
+        for plugin in settings.names().filter(|name| plugins.iter().all(|plugin| plugin.name() != *name)) {
+            tracing::warn!(plugin, "settings of an admission plugin that is not on have no effect");
+        }
         let figures = Figures::of(plugins.iter().map(|plugin| plugin.name()));
         Ok(Chain { plugins, figures })
     }

@@ -26,7 +26,7 @@ const VERSIONS: [(&str, &str); 1] = [("podtolerationrestriction.admission.k8s.io
 
 impl PodTolerationRestriction {
     pub fn new(settings: Option<&Value>) -> Result<Self, String> {
-        settings::versioned(settings, &VERSIONS)
+        settings::loosely_versioned(settings, &VERSIONS)
     }
 }
 

@@ -78,6 +78,11 @@ impl Settings {
     pub fn of(&self, plugin: &str) -> Option<&Value> {
         self.0.get(plugin)
     }
+
+    /// The plugins that there are settings for.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
 }
 
 fn read(path: &Path) -> Result<configuration::File, String> {
@@ -91,7 +96,25 @@ pub fn versioned<T: DeserializeOwned + Default>(
     settings: Option<&Value>,
     versions: &[(&str, &str)],
 ) -> Result<T, String> {
+    settings.map_or_else(|| Ok(T::default()), |settings| content(settings, versions)?.decode_strictly())
+}
+
+/// As [`versioned`], for plugins whose settings may have fields that nobody knows, as in kube-apiserver.
+pub fn loosely_versioned<T: DeserializeOwned + Default>(
+    settings: Option<&Value>,
+    versions: &[(&str, &str)],
+) -> Result<T, String> {
     let Some(settings) = settings else { return Ok(T::default()) };
+    let (read, complaints) = content(settings, versions)?.decode()?;
+    if !complaints.is_empty() {
+        let (kind, parts) = (versions[0].0, complaints.join(", "));
+        tracing::warn!(kind, parts, "settings of an admission plugin that are not understood; the rest is in force");
+    }
+    Ok(read)
+}
+
+/// The settings without what says what they are.
+fn content(settings: &Value, versions: &[(&str, &str)]) -> Result<configuration::File, String> {
     let mut settings = settings.clone();
     let Value::Object(fields) = &mut settings else { return Err("must be an object".to_owned()) };
     let mut take = |key| match fields.remove(key) {
@@ -103,7 +126,7 @@ pub fn versioned<T: DeserializeOwned + Default>(
         let known: Vec<String> = versions.iter().map(|(version, kind)| format!("{version} {kind}")).collect();
         return Err(format!("is a {:?}, not one of: {}", format!("{version} {kind}"), known.join(", ")));
     }
-    configuration::File::from(settings).decode_strictly()
+    Ok(configuration::File::from(settings))
 }
 
 #[cfg(test)]
@@ -172,5 +195,8 @@ mod tests {
         ] {
             assert!(read(bad).is_err());
         }
+        let loosely = |settings: Value| loosely_versioned::<Own>(Some(&settings), &[("a/v1", "K")]);
+        assert_eq!(loosely(json!({"apiVersion": "a/v1", "kind": "K", "x": 3, "y": 1})), Ok(Own { x: 3 }));
+        assert!(loosely(json!({"apiVersion": "a/v2", "kind": "K", "x": 3})).is_err());
     }
 }

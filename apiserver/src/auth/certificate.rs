@@ -3,7 +3,9 @@
 use kuorum_auth::authn::CREDENTIAL_ID;
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
+use x509_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::x509::AttributeTypeAndValue;
 
 use super::User;
 
@@ -24,8 +26,6 @@ pub struct Subject {
 impl Subject {
     pub fn of(certificate: &CertificateDer<'_>) -> Result<Self, String> {
         let (_, parsed) = X509Certificate::from_der(certificate).map_err(|e| e.to_string())?;
-        let text =
-            |attribute: &x509_parser::x509::AttributeTypeAndValue<'_>| attribute.as_str().ok().map(str::to_owned);
         let subject = parsed.subject();
         let uids = subject.iter_attributes().filter(|a| a.attr_type().to_id_string() == UID_OID).map(text);
         let digest = Sha256::digest(certificate.as_ref());
@@ -60,6 +60,20 @@ impl Subject {
     }
 }
 
+/// The text of an attribute, in every encoding that Go reads: old and large companies' authorities use them all.
+fn text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let bytes = attribute.as_slice();
+    match attribute.attr_value().tag() {
+        // T.61 is dead, and has always meant Latin-1.
+        Tag::T61String => Some(bytes.iter().copied().map(char::from).collect()),
+        Tag::BmpString => {
+            let units = bytes.as_chunks::<2>().0.iter().map(|unit| u16::from_be_bytes(*unit));
+            char::decode_utf16(units).collect::<Result<_, _>>().ok()
+        }
+        _ => attribute.as_str().ok().map(str::to_owned),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -91,6 +105,22 @@ mod tests {
         let id = &user.extra[CREDENTIAL_ID][0];
         assert_eq!(id.len(), "X509SHA256=".len() + 64);
         assert!(id.starts_with("X509SHA256="));
+    }
+
+    #[test]
+    fn names_are_read_in_old_encodings() {
+        use rcgen::DnValue;
+        let name = |value: DnValue| {
+            let mut params = CertificateParams::default();
+            params.distinguished_name = rcgen::DistinguishedName::new();
+            params.distinguished_name.push(DnType::CommonName, value);
+            let made = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+            Subject::of(made.der()).unwrap().common_name
+        };
+        assert_eq!(name(DnValue::BmpString("Jörg ☃".try_into().unwrap())), "Jörg ☃");
+        assert_eq!(name(DnValue::TeletexString("Joerg".try_into().unwrap())), "Joerg");
+        assert_eq!(name(DnValue::PrintableString("joerg".try_into().unwrap())), "joerg");
+        assert_eq!(name(DnValue::Ia5String("j@example.org".try_into().unwrap())), "j@example.org");
     }
 
     #[test]

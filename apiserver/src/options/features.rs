@@ -2,8 +2,8 @@
 
 use std::str::FromStr;
 
-/// The gates that change something here. Those of kube-apiserver that do not are accepted and have no effect, so that its
-/// flags can be taken over.
+/// The gates that change something here. Those of kube-apiserver that do not are accepted, so that its flags can be taken
+/// over, and named in the log ([`without_effect`]).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Features {
     /// `CBORServingAndStorage`: requests and answers may be CBOR.
@@ -21,13 +21,22 @@ impl Features {
             let on = bool::from_str(value.trim())
                 .map_err(|_| format!("invalid value of {}={value}: neither true nor false", name.trim()))?;
             match name.trim() {
-                "CBORServingAndStorage" => features.cbor = on,
-                "AllowUnsafeMalformedObjectDeletion" => features.unsafe_deletion = on,
+                CBOR => features.cbor = on,
+                UNSAFE_DELETION => features.unsafe_deletion = on,
                 _ => {}
             }
         }
         Ok(features)
     }
+}
+
+const CBOR: &str = "CBORServingAndStorage";
+const UNSAFE_DELETION: &str = "AllowUnsafeMalformedObjectDeletion";
+
+/// The names of gates that change nothing here.
+pub fn without_effect(gates: &[String]) -> Vec<&str> {
+    let names = gates.iter().filter_map(|gate| gate.split_once('=')).map(|(name, _)| name.trim());
+    names.filter(|name| ![CBOR, UNSAFE_DELETION].contains(name)).collect()
 }
 
 #[cfg(test)]
@@ -48,5 +57,7 @@ mod tests {
         assert_eq!(parse("CBORServingAndStorage=true,CBORServingAndStorage=false"), Ok(Features::default()));
         assert!(parse("CBORServingAndStorage").is_err());
         assert!(parse("WatchList=perhaps").is_err());
+        let gates = ["WatchList=true".to_owned(), " CBORServingAndStorage=true".to_owned()];
+        assert_eq!(without_effect(&gates), ["WatchList"]);
     }
 }

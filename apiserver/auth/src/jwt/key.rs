@@ -2,9 +2,10 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kuorum_certificates::pem::sections;
 use p521::ecdsa::signature::Verifier;
 use ring::signature::{self as sig, RsaPublicKeyComponents, UnparsedPublicKey};
-use rustls_pki_types::pem::{PemObject, SectionKind};
+use rustls_pki_types::pem::SectionKind;
 use serde_json::{Value, json};
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 
@@ -256,8 +257,7 @@ fn verify_p521(point: &[u8], message: &[u8], signature: &[u8]) -> Option<()> {
 /// Every public key in a PEM file: public keys, certificates, and the public halves of private keys.
 pub fn keys_in_pem(pem: &[u8]) -> Result<Vec<PublicKey>, KeyError> {
     let mut keys = Vec::new();
-    for section in <(SectionKind, Vec<u8>)>::pem_slice_iter(pem) {
-        let (kind, der) = section.map_err(|e| KeyError::Pem(e.to_string()))?;
+    for (kind, der) in sections(pem).map_err(KeyError::Pem)? {
         let malformed = |e: x509_parser::nom::Err<x509_parser::error::X509Error>| KeyError::Unusable(e.to_string());
         match kind {
             SectionKind::PublicKey => {

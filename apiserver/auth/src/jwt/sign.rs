@@ -1,9 +1,10 @@
 //! Private keys: from PEM; signatures.
 
+use kuorum_certificates::pem::sections;
 use p521::ecdsa::signature::RandomizedSigner;
 use ring::rand::SystemRandom;
 use ring::signature::{self as sig, EcdsaKeyPair, EcdsaSigningAlgorithm, KeyPair, RsaKeyPair};
-use rustls_pki_types::pem::{PemObject, SectionKind};
+use rustls_pki_types::pem::SectionKind;
 use serde_json::{Value, json};
 
 use super::der;
@@ -26,8 +27,7 @@ impl SigningKey {
     /// The first private key of a PEM file: RSA (2048 to 4096 bits) or ECDSA (P-256, P-384, P-521), in PKCS#8 or in
     /// the key's own format.
     pub fn from_pem(pem: &[u8]) -> Result<Self, KeyError> {
-        for section in <(SectionKind, Vec<u8>)>::pem_slice_iter(pem) {
-            let (kind, der) = section.map_err(|e| KeyError::Pem(e.to_string()))?;
+        for (kind, der) in sections(pem).map_err(KeyError::Pem)? {
             if matches!(kind, SectionKind::RsaPrivateKey | SectionKind::EcPrivateKey | SectionKind::PrivateKey) {
                 return Self::from_der(kind, &der);
             }

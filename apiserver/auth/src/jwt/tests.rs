@@ -123,6 +123,12 @@ fn times_have_a_minute_of_leeway() {
 }
 
 #[test]
+fn keys_without_a_line_between_them_are_two() {
+    let file = format!("{}{P256}", RSA_PUBLIC.trim_end());
+    assert_eq!(keys_in_pem(file.as_bytes()).unwrap().len(), 2);
+}
+
+#[test]
 fn files_without_keys_say_so() {
     assert!(matches!(keys_in_pem(b"hello"), Err(KeyError::None)));
     assert!(SigningKey::from_pem(RSA_PUBLIC.as_bytes()).is_err());

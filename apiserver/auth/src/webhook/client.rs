@@ -13,6 +13,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper_rustls::HttpsConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kuorum_certificates::{Identity, Roots};
+use kuorum_schema::text::plain;
 use rustls_pki_types::ServerName;
 use serde_json::Value;
 
@@ -20,6 +21,7 @@ use super::connector::{Connector, Proxies};
 use super::exec::{self, Plugin};
 use super::kubeconfig::{Kubeconfig, Token};
 use super::tls::{self, TrustError};
+use super::trust::{Followed, Source, Trust};
 
 /// An answer longer than this is refused: no review or key set is larger.
 const ANSWER_BYTES_MAX: usize = 3 * 1024 * 1024;
@@ -79,11 +81,18 @@ pub struct Client {
 
 /// How a server is reached.
 struct Transport {
-    roots: Option<Arc<Roots>>,
+    certificates: Followed,
     server_name: Option<ServerName<'static>>,
     proxies: Proxies,
-    /// Connections, and whose certificate they show.
-    current: ArcSwap<(Option<Identity>, Pool)>,
+    current: ArcSwap<Connections>,
+}
+
+/// Connections, and the certificates that they were made with.
+struct Connections {
+    trust: Arc<Trust>,
+    /// What a program gave.
+    given: Option<Identity>,
+    pool: Pool,
 }
 
 #[derive(Clone)]
@@ -95,36 +104,36 @@ enum Credentials {
 }
 
 impl Transport {
-    fn new(
-        roots: Option<Arc<Roots>>,
-        identity: Option<Identity>,
-        server_name: Option<ServerName<'static>>,
-        proxies: Proxies,
-    ) -> Result<Self, TrustError> {
-        let pool = pool(roots.clone(), identity.clone(), server_name.clone(), &proxies)?;
-        Ok(Transport { roots, server_name, proxies, current: ArcSwap::from_pointee((identity, pool)) })
+    fn new(source: Source, server_name: Option<ServerName<'static>>, proxies: Proxies) -> Result<Self, TrustError> {
+        let certificates = Followed::new(source)?;
+        let trust = certificates.current();
+        let pool = pool(&trust, None, server_name.clone(), &proxies)?;
+        let current = ArcSwap::from_pointee(Connections { trust, given: None, pool });
+        Ok(Transport { certificates, server_name, proxies, current })
     }
 
-    /// The connections for a certificate; new ones where it is not the one of before.
-    fn pool(&self, identity: Option<&Identity>) -> Result<Pool, TrustError> {
+    /// The connections for the certificates of now, and for one that a program gave; new ones where these are others
+    /// than before.
+    fn pool(&self, given: Option<&Identity>) -> Result<Pool, TrustError> {
+        let trust = self.certificates.current();
         let current = self.current.load();
-        if identity.map(Arc::as_ptr) == current.0.as_ref().map(Arc::as_ptr) {
-            return Ok(current.1.clone());
+        if Arc::ptr_eq(&trust, &current.trust) && given.map(Arc::as_ptr) == current.given.as_ref().map(Arc::as_ptr) {
+            return Ok(current.pool.clone());
         }
-        let pool = pool(self.roots.clone(), identity.cloned(), self.server_name.clone(), &self.proxies)?;
-        self.current.store(Arc::new((identity.cloned(), pool.clone())));
+        let pool = pool(&trust, given, self.server_name.clone(), &self.proxies)?;
+        self.current.store(Arc::new(Connections { trust, given: given.cloned(), pool: pool.clone() }));
         Ok(pool)
     }
 }
 
 fn pool(
-    roots: Option<Arc<Roots>>,
-    identity: Option<Identity>,
+    trust: &Trust,
+    given: Option<&Identity>,
     server_name: Option<ServerName<'static>>,
     proxies: &Proxies,
 ) -> Result<Pool, TrustError> {
-    let connector = Connector::new(tls::client_config(roots.clone(), None)?, proxies.clone());
-    let tls = tls::client_config(roots, identity)?;
+    let connector = Connector::new(tls::client_config(trust.roots.clone(), None)?, proxies.clone());
+    let tls = tls::client_config(trust.roots.clone(), trust.identity.as_ref().or(given).cloned())?;
     let builder = hyper_rustls::HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
     let connector = match server_name {
         Some(name) => builder
@@ -142,14 +151,10 @@ fn pool(
 impl Client {
     /// The client of a kubeconfig's server.
     pub fn of(kubeconfig: &Kubeconfig) -> Result<Self, TrustError> {
-        let roots = match (&kubeconfig.certificate_authority, kubeconfig.insecure_skip_tls_verify) {
-            (_, true) => None,
-            (Some(pem), false) => Some(Arc::new(Roots::from_pem(pem)?)),
-            (None, false) => Some(Roots::system()),
-        };
-        let identity = match &kubeconfig.client_certificate {
-            Some((chain, key)) => Some(kuorum_certificates::identity(chain, key)?),
-            None => None,
+        let source = Source::Pem {
+            authority: kubeconfig.certificate_authority.clone(),
+            identity: kubeconfig.client_certificate.clone(),
+            trusts_any: kubeconfig.insecure_skip_tls_verify,
         };
         let server_name = match &kubeconfig.tls_server_name {
             Some(name) => {
@@ -168,14 +173,16 @@ impl Client {
             (None, Some((user, password)), _) => {
                 Credentials::Fixed(secret(format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))?)
             }
-            (None, None, Some(exec)) if identity.is_none() => Credentials::Program(Arc::new(Plugin::new(exec.clone()))),
+            (None, None, Some(exec)) if kubeconfig.client_certificate.is_none() => {
+                Credentials::Program(Arc::new(Plugin::new(exec.clone())))
+            }
             (None, None, _) => Credentials::None,
         };
         let mut headers = HeaderMap::new();
         for (name, value) in &kubeconfig.impersonation {
             headers.append(*name, HeaderValue::from_str(value).map_err(|_| TrustError::BadCredentials)?);
         }
-        let transport = Transport::new(roots, identity, server_name, proxies)?;
+        let transport = Transport::new(source, server_name, proxies)?;
         let base = base(&kubeconfig.url())?;
         Ok(Client { transport: Arc::new(transport), base, credentials, headers })
     }
@@ -183,7 +190,7 @@ impl Client {
     /// The client of `server` (`https://host:port/path`), whose certificate `roots` vouch for; without roots it is not
     /// checked.
     pub fn new(server: &str, roots: Option<Arc<Roots>>) -> Result<Self, TrustError> {
-        let transport = Transport::new(roots, None, None, Proxies::of_environment())?;
+        let transport = Transport::new(Source::Fixed(roots), None, Proxies::of_environment())?;
         let base = base(server)?;
         Ok(Client { transport: Arc::new(transport), base, credentials: Credentials::None, headers: HeaderMap::new() })
     }
@@ -245,10 +252,8 @@ impl Client {
             if let Some(value) = authorization {
                 request.headers_mut().insert(AUTHORIZATION, value);
             }
-            let pool = match &program {
-                Some(given) => self.transport.pool(given.identity.as_ref()).map_err(failed)?,
-                None => self.transport.current.load().1.clone(),
-            };
+            let given = program.as_ref().and_then(|program| program.identity.as_ref());
+            let pool = self.transport.pool(given).map_err(failed)?;
             let response = pool.request(request).await.map_err(transport)?;
             let (parts, body) = response.into_parts();
             if let (StatusCode::UNAUTHORIZED, Credentials::Program(plugin), Some(given)) =
@@ -279,8 +284,9 @@ impl Client {
             Credentials::Fixed(value) => Ok((Some(value.clone()), None)),
             Credentials::File(path) => {
                 let unreadable = |e| CallError::Transport(format!("cannot read {}: {e}", path.display()));
-                let token = tokio::fs::read_to_string(path).await.map_err(unreadable)?;
-                Ok((bearer(token.trim())?, None))
+                let token = tokio::fs::read(path).await.map_err(unreadable)?;
+                let token = String::from_utf8_lossy(&plain(&token)).trim().to_owned();
+                Ok((bearer(&token)?, None))
             }
             Credentials::Program(plugin) => {
                 let given = plugin.credentials().await;

@@ -10,6 +10,7 @@ use kuorum_schema::text::{decode_base64, plain};
 use serde_json::{Value, json};
 
 use super::exec::Exec;
+use super::trust::Pem;
 
 /// The extension of a cluster that is for the program that gives credentials.
 const EXEC_EXTENSION: &str = "client.authentication.k8s.io/exec";
@@ -30,13 +31,13 @@ pub struct Kubeconfig {
     pub server: String,
     /// Overrides the name that the server's certificate must have.
     pub tls_server_name: Option<String>,
-    /// PEM. Without it the host's authorities are trusted.
-    pub certificate_authority: Option<Vec<u8>>,
+    /// Without it the host's authorities are trusted.
+    pub certificate_authority: Option<Pem>,
     pub insecure_skip_tls_verify: bool,
     /// `http://`, `https://` or `socks5://`; without it the environment's proxies are used.
     pub proxy_url: Option<String>,
-    /// PEM chain and key.
-    pub client_certificate: Option<(Vec<u8>, Vec<u8>)>,
+    /// Chain and key.
+    pub client_certificate: Option<(Pem, Pem)>,
     pub token: Option<Token>,
     /// User and password.
     pub basic: Option<(String, String)>,
@@ -76,16 +77,26 @@ impl Kubeconfig {
         let current = text(&document, "current-context").ok_or("current-context is not set")?;
         let context = named(&document, "contexts", "context", current)?;
         let cluster = named(&document, "clusters", "cluster", text(context, "cluster").unwrap_or_default())?;
+        let server = text(cluster, "server").ok_or("cluster has no server")?;
         let user = match text(context, "user") {
-            Some(name) => named(&document, "users", "user", name)?,
+            Some(name) => named(&document, "users", "user", name).unwrap_or_else(|_| {
+                tracing::warn!(
+                    user = name,
+                    server,
+                    "a kubeconfig does not have its user: calls go without credentials"
+                );
+                &Value::Null
+            }),
             None => &Value::Null,
         };
+        let impersonation = impersonation(user);
+        // As client-go: in plain HTTP anybody could read them.
+        let user = if server.starts_with("http://") { &Value::Null } else { user };
         if !user["auth-provider"].is_null() {
             return Err("user auth-provider is not supported; use exec".to_owned());
         }
-        let files = Files { directory };
-        let certificate = files.data(user, "client-certificate")?;
-        let key = files.data(user, "client-key")?;
+        let certificate = pem(user, "client-certificate", directory)?;
+        let key = pem(user, "client-key", directory)?;
         let client_certificate = match (certificate, key) {
             (Some(certificate), Some(key)) => Some((certificate, key)),
             (None, None) => None,
@@ -97,13 +108,13 @@ impl Kubeconfig {
             (Some(token), None) => Some(Token::Text(token.to_owned())),
             (None, None) => None,
         };
-        let certificate_authority = files.data(cluster, "certificate-authority")?;
+        let certificate_authority = pem(cluster, "certificate-authority", directory)?;
         let exec = match &user["exec"] {
             Value::Null => None,
-            exec => Some(Exec::read(exec, directory, || shown(cluster, certificate_authority.as_deref()))?),
+            exec => Some(Exec::read(exec, directory, || shown(cluster, certificate_authority.as_ref()))?),
         };
         Ok(Kubeconfig {
-            server: text(cluster, "server").ok_or("cluster has no server")?.to_owned(),
+            server: server.to_owned(),
             tls_server_name: text(cluster, "tls-server-name").map(str::to_owned),
             certificate_authority,
             insecure_skip_tls_verify: cluster["insecure-skip-tls-verify"].as_bool().unwrap_or(false),
@@ -111,7 +122,7 @@ impl Kubeconfig {
             client_certificate,
             token,
             exec,
-            impersonation: impersonation(user),
+            impersonation,
             basic: text(user, "username")
                 .map(|name| (name.to_owned(), text(user, "password").unwrap_or_default().to_owned())),
         })
@@ -144,14 +155,15 @@ fn named<'a>(document: &'a Value, list: &str, part: &str, name: &str) -> Result<
 }
 
 /// What a program that gives credentials may know of the server.
-fn shown(cluster: &Value, authority: Option<&[u8]>) -> Value {
+fn shown(cluster: &Value, authority: Option<&Pem>) -> Value {
     let mut shown = json!({ "server": cluster["server"] });
     for key in ["tls-server-name", "insecure-skip-tls-verify", "proxy-url", "disable-compression"] {
         if !cluster[key].is_null() {
             shown[key] = cluster[key].clone();
         }
     }
-    if let Some(authority) = authority {
+    // One that cannot be read stops the start, a little later.
+    if let Some(authority) = authority.and_then(|pem| pem.read().ok()) {
         shown["certificate-authority-data"] = STANDARD.encode(authority).into();
     }
     let extensions = cluster["extensions"].as_array().into_iter().flatten();
@@ -172,20 +184,13 @@ fn impersonation(user: &Value) -> Vec<(&'static HeaderName, String)> {
     one("as", &USER).into_iter().chain(one("as-uid", &UID)).chain(groups).collect()
 }
 
-struct Files<'a> {
-    directory: &'a Path,
-}
-
-impl Files<'_> {
-    /// `<key>-data` (base64), or the content of the file `<key>`.
-    fn data(&self, value: &Value, key: &str) -> Result<Option<Vec<u8>>, String> {
-        let inline = format!("{key}-data");
-        if let Some(data) = text(value, &inline) {
-            return decode_base64(data).map(Some).map_err(|e| format!("{inline}: {e}"));
-        }
-        let Some(file) = text(value, key) else { return Ok(None) };
-        let path = self.directory.join(file);
-        let read = std::fs::read(&path).map_err(|e| format!("cannot read {}: {e}", path.display()))?;
-        Ok(Some(plain(&read).into_owned()))
+/// `<key>-data` (Base64), or the file `<key>`.
+fn pem(value: &Value, key: &str, directory: &Path) -> Result<Option<Pem>, String> {
+    let inline = format!("{key}-data");
+    if let Some(data) = text(value, &inline) {
+        return decode_base64(data)
+            .map(|pem| Some(Pem::Text(plain(&pem).into_owned())))
+            .map_err(|e| format!("{inline}: {e}"));
     }
+    Ok(text(value, key).map(|file| Pem::File(directory.join(file))))
 }

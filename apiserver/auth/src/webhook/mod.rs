@@ -9,6 +9,7 @@ mod connector;
 mod exec;
 mod kubeconfig;
 mod tls;
+mod trust;
 
 #[cfg(test)]
 pub mod test_server;

@@ -8,6 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::test_server::{Answers as Script, TestServer};
+use super::trust::Pem;
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -43,7 +44,6 @@ fn files_that_cannot_be_used_say_why() {
         ("current-context: c", "", "current-context is not set"),
         ("current-context: c", "current-context: d", "context \"d\" does not exist"),
         ("cluster: hook", "cluster: other", "cluster \"other\" does not exist"),
-        ("user: me", "user: you", "user \"you\" does not exist"),
         ("token: abc", "exec: {command: x}", "exec plugin: invalid apiVersion \"\""),
         ("token: abc", "auth-provider: {name: gcp}", "user auth-provider is not supported; use exec"),
         ("token: abc", "client-key-data: eA==", "client-certificate and client-key must be given together"),
@@ -51,6 +51,19 @@ fn files_that_cannot_be_used_say_why() {
     ] {
         let error = Kubeconfig::parse(FILE.replace(from, to).as_bytes(), Path::new("/")).unwrap_err();
         assert_eq!(error, why);
+    }
+}
+
+#[test]
+fn secrets_are_for_users_that_exist_and_for_https() {
+    let acting = FILE.replace("{token: abc}", "{token: abc, as: root}");
+    for (text, has_token, acts) in [
+        (acting.clone(), true, true),
+        (acting.replace("https://", "http://"), false, true),
+        (acting.replace("user: me", "user: you"), false, false),
+    ] {
+        let config = Kubeconfig::parse(text.as_bytes(), Path::new("/")).unwrap();
+        assert_eq!((config.token.is_some(), !config.impersonation.is_empty()), (has_token, acts), "{text}");
     }
 }
 
@@ -75,7 +88,7 @@ async fn calls_are_repeated_while_they_may_heal() {
 fn kubeconfig(server: &TestServer) -> Kubeconfig {
     Kubeconfig {
         server: format!("{}/review", server.url),
-        certificate_authority: Some(server.ca_pem.clone().into_bytes()),
+        certificate_authority: Some(Pem::Text(server.ca_pem.clone().into_bytes())),
         ..Kubeconfig::default()
     }
 }
@@ -86,7 +99,8 @@ async fn a_server_whose_certificate_signs_itself_is_trusted_if_it_is_named() {
     server.answers.set("/review", 200, json!({"a": 1}));
     assert_eq!(Client::of(&kubeconfig(&server)).unwrap().post(&json!({}), 10 * SECOND).await.unwrap(), json!({"a": 1}));
     let other = TestServer::lone(Script::default()).await;
-    let wrong = Kubeconfig { certificate_authority: Some(other.ca_pem.clone().into_bytes()), ..kubeconfig(&server) };
+    let wrong =
+        Kubeconfig { certificate_authority: Some(Pem::Text(other.ca_pem.clone().into_bytes())), ..kubeconfig(&server) };
     let refused = Client::of(&wrong).unwrap().post(&json!({}), 10 * SECOND).await.unwrap_err();
     assert!(refused.to_string().contains("certificate"), "{refused}");
 }

@@ -1,5 +1,6 @@
 //! What this server trusts when it is the client.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use kuorum_certificates::tls::{AnyServer, TrustedServers};
@@ -10,6 +11,8 @@ use rustls::sign::SingleCertAndKey;
 /// Why a client cannot be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum TrustError {
+    #[error("cannot read {}: {source}", path.display())]
+    Unreadable { path: PathBuf, source: std::io::Error },
     #[error(transparent)]
     BadCa(#[from] BundleError),
     #[error("server {0}")]

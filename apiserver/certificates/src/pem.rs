@@ -1,0 +1,70 @@
+//! PEM as people put files together.
+
+use rustls_pki_types::pem::{PemObject, SectionKind};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+
+/// All sections of a text that are of a known kind; what stands between them is skipped.
+///
+/// # Errors
+/// One that does not end, or has no Base64 in it.
+pub fn sections(pem: &[u8]) -> Result<Vec<(SectionKind, Vec<u8>)>, String> {
+    let all = <(SectionKind, Vec<u8>)>::pem_slice_iter(&apart(pem)).collect::<Result<Vec<_>, _>>();
+    all.map_err(|error| error.to_string())
+}
+
+/// `cat a.pem b.pem` puts an end and a beginning on one line where the first file has no last line end: the second
+/// section would be skipped without a word.
+fn apart(pem: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(pem.len() + 1);
+    for (at, byte) in pem.iter().enumerate() {
+        if *byte == b'-' && pem[at..].starts_with(b"-----BEGIN ") && pem[..at].ends_with(b"-----") {
+            out.push(b'\n');
+        }
+        out.push(*byte);
+    }
+    out
+}
+
+pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+    Ok(sections(pem)?.into_iter().filter_map(|(kind, der)| CertificateDer::from_pem(kind, der)).collect())
+}
+
+/// The first private key.
+pub(crate) fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
+    const ENCRYPTED: &[u8] = b"ENCRYPTED";
+    // `ENCRYPTED PRIVATE KEY`, or a key whose first lines say so.
+    if pem.windows(ENCRYPTED.len()).any(|part| part == ENCRYPTED) {
+        return Err("is encrypted, and a server cannot ask for the passphrase".to_owned());
+    }
+    let key = sections(pem)?.into_iter().find_map(|(kind, der)| PrivateKeyDer::from_pem(kind, der));
+    key.ok_or_else(|| "there is none in the file".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificates_are_found_wherever_they_stand() {
+        let one = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----";
+        let other = "-----BEGIN CERTIFICATE-----\nBB\nBB\n-----END CERTIFICATE-----";
+        for text in [
+            format!("{one}\n{other}\n"),
+            format!("{one}{other}"),
+            format!("{one}  \r\n\r\n{other}").replace('\n', "\r\n"),
+            format!("Bag Attributes\n    friendlyName: a\n{one}\n# the old one\n{other}\n"),
+            format!("{one}\n-----BEGIN EC PARAMETERS-----\nCCCC\n-----END EC PARAMETERS-----\n{other}"),
+        ] {
+            let found = certificates(text.as_bytes()).unwrap();
+            assert_eq!(found, [CertificateDer::from(vec![0; 3]), vec![4, 16, 65].into()], "{text:?}");
+        }
+        assert!(certificates(b"").unwrap().is_empty());
+        assert!(certificates(&one.as_bytes()[..40]).is_err(), "a certificate without an end");
+        let key = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
+        assert_eq!(private_key(format!("{one}{key}").as_bytes()).unwrap().secret_der(), [0; 3]);
+        for text in [key.replace("PRIVATE", "ENCRYPTED PRIVATE"), key.replace("AAAA", "Proc-Type: 4,ENCRYPTED\n\nAAAA")]
+        {
+            assert!(private_key(text.as_bytes()).unwrap_err().contains("passphrase"), "{text}");
+        }
+    }
+}
