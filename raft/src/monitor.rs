@@ -29,8 +29,8 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// A snapshot that was asked for and has not come (it failed, or takes long) is asked for again after this.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
 
-/// Log that is kept for a snapshot on its way, beyond what is always kept. A member that takes longer than it takes to
-/// write so much needs another snapshot, and a disk must not fill for its sake.
+/// Log that is kept for members that catch up, beyond what is always kept. One that takes longer than it takes to write so
+/// much needs another snapshot, and a disk must not fill for its sake.
 const HELD_BYTES_MAX: u64 = 1 << 30;
 
 /// When a snapshot is due, and what stays of the log.
@@ -82,8 +82,7 @@ impl<M: StateMachine> Monitor<M> {
             }
             let appended_bytes = self.log.appended_bytes();
             let due = snapshots.due(&self.policy, &status, appended_bytes, self.peers.disk.get(), Instant::now());
-            let needed_from = self.peers.transfers.needed_from().filter(|_| self.peers.disk.get() == Room::Enough);
-            let purge = purges.due(&self.policy, &status, needed_from, appended_bytes);
+            let purge = purges.due(&self.policy, &status, self.needed_from(&status), appended_bytes);
             let lag = watch.look(&status, &self.peers, Instant::now().into_std());
             self.lag.send_if_modified(|current| {
                 let changed = *current != lag;
@@ -109,6 +108,19 @@ impl<M: StateMachine> Monitor<M> {
                 tokio::time::sleep(INTERVAL).await;
             }
         }
+    }
+
+    /// The last entry that somebody has who will need the log behind it, if there is room to keep it.
+    fn needed_from(&self, status: &Status) -> Option<u64> {
+        let follows = |id| {
+            let answered = self.peers.answered_at(id).is_some_and(|answered| answered.elapsed() < self.silence_max);
+            answered && self.peers.error(id).is_none()
+        };
+        let followers = status.replication.iter().filter(|(id, _)| **id != status.id && follows(**id));
+        // Whoever has less than the log needs a snapshot, which counts as soon as it is on its way.
+        let served = followers.filter_map(|(_, matched)| matched.filter(|_| *matched >= status.purged));
+        let needed = served.map(|matched| matched.index).chain(self.peers.transfers.needed_from());
+        needed.min().filter(|_| self.peers.disk.get() == Room::Enough)
     }
 
     /// Whether the leader that consensus knows still is one, as far as can be seen from here: it remembers the last one,
@@ -180,7 +192,9 @@ impl Snapshots {
         // An old snapshot holds files that have been compacted away since: on a full disk a new one makes room.
         let old = self.made.is_none_or(|made| now.duration_since(made) >= SNAPSHOT_RETRY);
         let enough = appended_bytes - self.bytes_at_last >= policy.bytes || (room != Room::Enough && old);
-        let wanted = entries >= policy.entries || (entries > 0 && enough);
+        // Nobody could go on behind it: a crash has come between a state that was installed and a snapshot of it.
+        let useless = status.purged > status.snapshot;
+        let wanted = entries >= policy.entries || useless || (entries > 0 && enough);
         let waiting = self.asked.is_some_and(|asked| now.duration_since(asked) < SNAPSHOT_RETRY);
         let due = wanted && !waiting;
         if due {
@@ -191,12 +205,12 @@ impl Snapshots {
 }
 
 /// Decides how much of the log goes. Whatever a snapshot covers could; what stays saves members that were away for a
-/// moment a snapshot, and lets one that is being sent a snapshot go on behind it.
+/// moment a snapshot, and lets those that catch up, with a snapshot or without, go on.
 #[derive(Default)]
 struct Purges {
     /// What the library was last told.
     asked: Option<u64>,
-    /// The snapshot that the log is held for, and the bytes that were appended when that began.
+    /// The first entry that is held for somebody, and the bytes that were appended when that began.
     held: Option<(u64, u64)>,
 }
 
@@ -209,10 +223,13 @@ impl Purges {
         needed_from: Option<u64>,
         appended_bytes: u64,
     ) -> Option<u64> {
-        let since = |(_, since): (u64, u64)| since;
-        self.held = needed_from.map(|index| (index, self.held.map_or(appended_bytes, since)));
-        let held = self.held.filter(|(_, since)| appended_bytes - since < HELD_BYTES_MAX).map(|(index, _)| index + 1);
-        let end = next(status.snapshot).saturating_sub(policy.keep).min(held.unwrap_or(u64::MAX));
+        let end = next(status.snapshot).saturating_sub(policy.keep);
+        let since = self.held.map_or(appended_bytes, |(_, since)| since);
+        self.held = needed_from.map(|index| (index + 1, since)).filter(|(first, _)| *first < end);
+        let end = match self.held {
+            Some((first, since)) if appended_bytes - since < HELD_BYTES_MAX => first,
+            _ => end,
+        };
         let upto = end.checked_sub(1)?;
         let news = end > next(status.purged) && self.asked.is_none_or(|asked| asked < upto);
         news.then(|| {
@@ -249,6 +266,15 @@ mod tests {
     }
 
     #[test]
+    fn a_snapshot_from_before_the_log_is_replaced() {
+        let policy = SnapshotPolicy { entries: 100, bytes: 1000, keep: 0 };
+        let id = |index| Some(ports::LogId { term: 1, node_id: 1, index });
+        let status = |snapshot| Status { applied: id(70), purged: id(70), snapshot: id(snapshot), ..Status::default() };
+        assert!(Snapshots::default().due(&policy, &status(60), 0, Room::Enough, Instant::now()));
+        assert!(!Snapshots::default().due(&policy, &status(70), 0, Room::Enough, Instant::now()));
+    }
+
+    #[test]
     fn a_full_disk_gets_a_new_snapshot_for_any_entry() {
         let policy = SnapshotPolicy { entries: 100, bytes: 1000, keep: 0 };
         let id = |index| Some(ports::LogId { term: 1, node_id: 1, index });
@@ -281,5 +307,8 @@ mod tests {
             "not for ever"
         );
         assert_eq!(purges.due(&policy, &status(id(399), id(279)), None, 6), Some(379));
+        // A follower that is not far behind holds nothing back, and its time begins when it does.
+        assert_eq!(purges.due(&policy, &status(id(499), id(379)), Some(490), 7), Some(479));
+        assert_eq!(purges.due(&policy, &status(id(599), id(479)), Some(490), 8 + HELD_BYTES_MAX), Some(490));
     }
 }

@@ -4,7 +4,8 @@
 //! to elect a leader that lacks acknowledged writes. Nothing on its own disk tells it from a new member. So it asks:
 //! - where there is a cluster, an id is for one directory only, the first that has asked for it;
 //! - a new cluster is made when all members of `--initial-cluster` answer, twice, that they have no data either, or when a
-//!   majority does and the others have been silent for [`MISSING_AFTER`].
+//!   majority does and the others have been silent for [`MISSING_AFTER`]. The first of them by name makes it, and the others
+//!   hear from that one who the founders are: two who saw different ones would begin with different first entries.
 //!
 //! Else nobody can know, and the member waits.
 
@@ -95,7 +96,7 @@ enum NoAnswer {
 enum Verdict {
     /// The id is for this member; with the founders, while the cluster is as they have made it.
     Member { id: u64, founders: Founders },
-    /// Nobody who answers has data: these can make a cluster, without those who are silent if need be.
+    /// Nobody who answers has data: this member can make a cluster of these, without those who are silent if need be.
     New { founders: Founders, silent: Vec<String> },
     /// Another directory has had the id, says this member.
     Taken { id: u64, by: String },
@@ -231,7 +232,10 @@ impl Seeker {
             reasons.push("no member has data, and --initial-cluster-state is existing".into());
         }
         if reasons.is_empty() && !self.joins && 2 * founders.len() > self.names.len() {
-            return Verdict::New { founders, silent };
+            match founders.keys().next() {
+                Some(first) if *first != self.founder.name => reasons.push(format!("{first}: is to make the cluster")),
+                _ => return Verdict::New { founders, silent },
+            }
         }
         reasons.extend(silent);
         Verdict::Wait(reasons.join("; "))
@@ -262,53 +266,67 @@ mod tests {
         Founder { name: name.into(), directory_id, client_urls: Vec::new() }
     }
 
-    fn seeker(joins: bool) -> Seeker {
+    /// The first by name, or the second.
+    fn seeker(joins: bool, own: &str) -> Seeker {
         let names = ["a", "b", "c"].map(str::to_string).to_vec();
-        Seeker { founder: founder("c", 3), cluster_id: 1, joins, names }
+        Seeker { founder: founder(own, if own == "a" { 1 } else { 2 }), cluster_id: 1, joins, names }
     }
 
     fn answer(place: Place, member_id: u64, founders: Vec<Founder>) -> Answer {
-        let initial_cluster = seeker(false).names;
+        let initial_cluster = seeker(false, "a").names;
         Ok(MeetResponse { place: place as i32, member_id, founders, initial_cluster })
     }
 
-    fn judge(joins: bool, a: Answer, b: Answer) -> Verdict {
-        seeker(joins).judge(&[("a".into(), a), ("b".into(), b)])
+    fn new(name: &str, directory_id: u64) -> Answer {
+        answer(Place::NoData, 0, vec![founder(name, directory_id)])
+    }
+
+    /// What the first member makes of the answers of the others.
+    fn judge(joins: bool, b: Answer, c: Answer) -> Verdict {
+        seeker(joins, "a").judge(&[("b".into(), b), ("c".into(), c)])
     }
 
     fn silent() -> Answer {
         Err(NoAnswer::Silent("connection refused".into()))
     }
 
+    fn reason(verdict: Verdict) -> String {
+        if let Verdict::Wait(reason) = verdict { reason } else { panic!("{verdict:?}") }
+    }
+
     #[test]
     fn a_cluster_is_made_when_nobody_has_data() {
-        let new = |name, id| answer(Place::NoData, 0, vec![founder(name, id)]);
         let (founders, silent_ones) = (founders_of(&[founder("a", 1), founder("b", 2), founder("c", 3)]), Vec::new());
-        assert_eq!(judge(false, new("a", 1), new("b", 2)), Verdict::New { founders, silent: silent_ones });
+        assert_eq!(judge(false, new("b", 2), new("c", 3)), Verdict::New { founders, silent: silent_ones });
         let (founders, silent_ones) =
             (founders_of(&[founder("a", 1), founder("c", 3)]), vec!["b: connection refused".into()]);
-        assert_eq!(judge(false, new("a", 1), silent()), Verdict::New { founders, silent: silent_ones });
+        assert_eq!(judge(false, silent(), new("c", 3)), Verdict::New { founders, silent: silent_ones });
 
-        let wait = |verdict| if let Verdict::Wait(reason) = verdict { reason } else { panic!("{verdict:?}") };
-        assert_eq!(wait(judge(false, silent(), silent())), "a: connection refused; b: connection refused");
+        assert_eq!(reason(judge(false, silent(), silent())), "b: connection refused; c: connection refused");
         let old = Err(NoAnswer::Unclear("an old version".into()));
-        assert_eq!(wait(judge(false, new("a", 1), old)), "b: an old version", "it may have data");
-        assert!(wait(judge(true, new("a", 1), new("b", 2))).contains("existing"));
-        let another = answer(Place::NoData, 0, vec![founder("a", 1)]);
-        assert!(wait(judge(false, new("a", 1), another)).starts_with("b: "), "it speaks for itself only");
-        let mut other = new("b", 2).unwrap();
+        assert_eq!(reason(judge(false, new("b", 2), old)), "c: an old version", "it may have data");
+        assert!(reason(judge(true, new("b", 2), new("c", 3))).contains("existing"));
+        assert!(reason(judge(false, new("b", 2), new("b", 2))).starts_with("c: "), "it speaks for itself only");
+        let mut other = new("c", 3).unwrap();
         other.initial_cluster.pop();
-        assert!(matches!(judge(false, new("a", 1), Ok(other)), Verdict::Wait(_)));
-        assert!(matches!(judge(false, new("a", 1), Ok(MeetResponse::default())), Verdict::Wait(_)));
+        assert!(matches!(judge(false, new("b", 2), Ok(other)), Verdict::Wait(_)));
+        assert!(matches!(judge(false, new("b", 2), Ok(MeetResponse::default())), Verdict::Wait(_)));
+    }
+
+    #[test]
+    fn one_member_makes_the_cluster() {
+        let judge = |a, c| seeker(false, "b").judge(&[("a".into(), a), ("c".into(), c)]);
+        assert_eq!(reason(judge(new("a", 1), new("c", 3))), "a: is to make the cluster");
+        assert_eq!(reason(judge(new("a", 1), silent())), "a: is to make the cluster; c: connection refused");
+        assert!(matches!(judge(silent(), new("c", 3)), Verdict::New { .. }), "the first one is missing");
     }
 
     #[test]
     fn one_member_of_a_cluster_is_enough_to_know() {
-        let new = answer(Place::NoData, 0, vec![founder("a", 1)]);
-        let taken = judge(false, new, answer(Place::Taken, 9, vec![]));
-        assert_eq!(taken, Verdict::Taken { id: 9, by: "b".into() });
+        let taken = judge(false, new("b", 2), answer(Place::Taken, 9, vec![]));
+        assert_eq!(taken, Verdict::Taken { id: 9, by: "c".into() });
         let member = judge(false, answer(Place::Taken, 9, vec![]), answer(Place::Yours, 10, vec![]));
         assert_eq!(member, Verdict::Member { id: 10, founders: BTreeMap::new() }, "one that lags knows the old id");
-        assert_eq!(judge(true, silent(), answer(Place::None, 0, vec![])), Verdict::Stranger { by: "b".into() });
+        assert_eq!(judge(true, silent(), answer(Place::None, 0, vec![])), Verdict::Stranger { by: "c".into() });
     }
 }

@@ -135,7 +135,7 @@ impl DiskWatch {
             (false, true) => tracing::error!(
                 free,
                 reserve,
-                "the disk of {directory} is full but for its reserve: puts are refused (NOSPACE) until there is space"
+                "the disk of {directory} is full but for its reserve: no puts here (NOSPACE) until there is space"
             ),
             (true, false) => tracing::info!(free, reserve, "the disk of {directory} has space again: puts are taken"),
             _ => {}
@@ -167,15 +167,13 @@ impl DiskWatch {
     /// Gives the ballast up when the disk is about to be full, and makes it again when there is space.
     fn prepare(&self, space: Space, reserve: u64) -> io::Result<()> {
         let ballast = self.data_dir.join(BALLAST);
-        let exists = ballast.exists();
-        if exists && space.free < BALLAST_BYTES / 2 {
-            tracing::warn!("giving up the ballast, {BALLAST_BYTES} bytes, for what the database has to write");
-            return fs::remove_file(&ballast);
+        if space.free < BALLAST_BYTES / 2 {
+            return give_up(&ballast);
         }
         if self.short || space.free < reserve + 2 * BALLAST_BYTES {
             return Ok(());
         }
-        if !exists {
+        if !ballast.exists() {
             make_ballast(&ballast)?;
         }
         prepare_spare(&self.raft_log).map_err(|error| match error {
@@ -189,6 +187,22 @@ impl DiskWatch {
 /// forth.
 fn is_short(free: u64, reserve: u64, before: bool) -> bool {
     free < if before { reserve + reserve / 4 } else { reserve }
+}
+
+/// Gives the ballast in `data_dir` up when there is too little space for a start: a database writes when it is opened.
+pub fn make_way(data_dir: &Path) {
+    // Whatever is wrong with the directory, the start will say it.
+    if Space::of(data_dir).is_ok_and(|space| space.free < BALLAST_BYTES / 2) {
+        let _ = give_up(&data_dir.join(BALLAST));
+    }
+}
+
+fn give_up(ballast: &Path) -> io::Result<()> {
+    if ballast.exists() {
+        tracing::warn!("giving up the ballast, {BALLAST_BYTES} bytes, for what the database has to write");
+        fs::remove_file(ballast)?;
+    }
+    Ok(())
 }
 
 fn make_ballast(path: &Path) -> io::Result<()> {

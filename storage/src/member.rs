@@ -299,6 +299,7 @@ pub(crate) async fn serve(
     let load = |files: Option<crate::tls::Files>| files.map(Tls::new).transpose().map(|t| t.map(Arc::new));
     let client_tls = load(config.client_tls()?).map_err(crate::config::Error::from)?;
     let peer_tls = load(config.peer_tls()?).map_err(crate::config::Error::from)?;
+    crate::disk::make_way(&config.data_dir);
     let directory = DataDir::open(&config.data_dir)?;
     let connector = Arc::new(PeerConnector::new(peer_tls.clone()));
     let mut shutdown = std::pin::pin!(shutdown);

@@ -13,9 +13,7 @@ pub fn troubles(node: &Node<Machine>) -> Vec<String> {
     let (free, reserve) = node.disk().bytes();
     let full = match node.disk().get() {
         Room::Enough => None,
-        Room::Short | Room::None => {
-            Some(format!("the disk is full: {free} bytes are free, the reserve is {reserve}; puts are refused"))
-        }
+        Room::Short | Room::None => Some(format!("the disk is full: {free} bytes are free, the reserve is {reserve}")),
     };
     behind.into_iter().chain(full).collect()
 }
