@@ -3,7 +3,7 @@
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use kuorum_tests::torture::cluster::Shape;
@@ -34,10 +34,13 @@ struct Arguments {
     /// Kinds of faults to leave out
     #[arg(long, env = "SKIP", value_delimiter = ',', value_parser = PossibleValuesParser::new(faults::KINDS))]
     skip: Vec<String>,
+    /// Kinds of faults to have, and no others
+    #[arg(long, env = "ONLY", value_delimiter = ',', value_parser = PossibleValuesParser::new(faults::KINDS))]
+    only: Vec<String>,
     /// Plant every known defect instead, each in a cluster of its own, and fail unless each is found
     #[arg(long)]
     defects: bool,
-    /// Plant these defects only
+    /// Plant these defects only; `none` plants nothing, and nothing may be found
     #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(defects::ALL.map(|(name, ..)| name)))]
     defect: Vec<String>,
 }
@@ -55,7 +58,7 @@ fn main() -> ExitCode {
 fn start() -> Result<()> {
     let arguments = Arguments::parse();
     if arguments.defects {
-        return every_defect();
+        return each_defect(&defects::ALL.map(|(name, ..)| name));
     }
     // Chosen before the namespaces are made, because this program begins again in them.
     let seed = arguments.seed.unwrap_or_else(|| rand::random_range(0..1_000_000));
@@ -63,7 +66,7 @@ fn start() -> Result<()> {
     match &arguments.defect[..] {
         [] => with_sandbox(&variables, || torture(&arguments, seed)),
         [name] => with_sandbox(&variables, || plant(name, seed)),
-        _ => bail!("one --defect at a time, or --defects"),
+        names => each_defect(&names.iter().map(String::as_str).collect::<Vec<_>>()),
     }
 }
 
@@ -76,7 +79,7 @@ fn torture(arguments: &Arguments, seed: u64) -> Result<()> {
         shape: Shape { members, front_ends: arguments.front_ends },
         size: Size { workers: arguments.workers, watchers: 4 },
         hold_max: Duration::from_secs(arguments.hold),
-        skipped: arguments.skip.clone(),
+        skipped: left_out(arguments),
     };
     let record = run(&settings)?;
     println!("\n{}", report::summary(seed, &record));
@@ -84,21 +87,28 @@ fn torture(arguments: &Arguments, seed: u64) -> Result<()> {
     Ok(())
 }
 
+/// Kinds of faults that are not to be.
+fn left_out(arguments: &Arguments) -> Vec<String> {
+    let Arguments { only, skip, .. } = arguments;
+    let kinds = faults::KINDS.map(str::to_owned).into_iter();
+    kinds.filter(|kind| skip.contains(kind) || !(only.is_empty() || only.contains(kind))).collect()
+}
+
 /// Each in a process of its own: a cluster takes all of the place that it is in.
-fn every_defect() -> Result<()> {
+fn each_defect(names: &[&str]) -> Result<()> {
     let mut missed = Vec::new();
-    for (name, ..) in defects::ALL {
+    for name in names {
         let began = Instant::now();
-        let output = Command::new(std::env::current_exe()?).args(["--defect", name]).output()?;
+        let output = Command::new(std::env::current_exe()?).args(["--defect", *name]).output()?;
         let outcome = if output.status.success() { "ok" } else { "FAILED" };
         println!("{name}: {outcome}, {:.1} s", began.elapsed().as_secs_f64());
         if !output.status.success() {
             println!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-            missed.push(name);
+            missed.push(*name);
         }
     }
     ensure!(missed.is_empty(), "not as it must be: {}", missed.join(", "));
-    println!("all {} planted defects were found", defects::ALL.len() - 1);
+    println!("all is found that was planted");
     Ok(())
 }
 

@@ -61,6 +61,8 @@ pub struct Cluster {
     balancer: Mutex<Option<Process>>,
     /// Flags for members on top of the usual ones.
     storage_flags: Vec<String>,
+    /// Of the cluster that there is now: a restored one has another.
+    token: Mutex<String>,
     /// Where front-ends find members, when not at the members' own addresses.
     detour: Option<Vec<String>>,
     /// The greatest term that each member has told, by id: one that goes back has forgotten its vote.
@@ -110,6 +112,7 @@ impl Cluster {
             nodes: Mutex::new(members.iter().chain(&front_ends).map(node).collect()),
             balancer: Mutex::default(),
             storage_flags: Vec::new(),
+            token: Mutex::new("torture".to_owned()),
             detour: None,
             terms: Mutex::default(),
             record,
@@ -191,6 +194,11 @@ impl Cluster {
         }
     }
 
+    /// What tells this cluster from others, from each member's next start on.
+    pub fn set_token(&self, token: &str) {
+        token.clone_into(&mut lock(&self.token));
+    }
+
     fn start_balancer(&self) -> Result<()> {
         let template = fs::read_to_string(paths::repository().join("deploy/local/haproxy.cfg.in"))?;
         let mut servers = String::new();
@@ -241,6 +249,7 @@ impl Cluster {
         command.arg(format!("--listen-client-urls=https://{address}:{CLIENT_PORT}"));
         command.arg(format!("--listen-peer-urls=https://{address}:{PEER_PORT}"));
         command.arg(format!("--advertise-client-urls={}", self.client_url(name)));
+        command.arg(format!("--initial-cluster-token={}", lock(&self.token)));
         for (flag, file) in [
             ("--cert-file", &certificate),
             ("--key-file", &key),
@@ -373,6 +382,11 @@ impl Cluster {
         Ok(())
     }
 
+    /// Whether a server has ended by itself.
+    pub fn has_ended(&self, name: &str) -> bool {
+        self.process(name, Process::check_alive).is_err()
+    }
+
     /// SIGSTOP or SIGCONT.
     ///
     /// # Errors
@@ -456,11 +470,13 @@ impl Cluster {
         answers
     }
 
-    /// The member that most of those that answer follow.
+    /// The member that leads.
     pub fn leader(&self) -> Option<String> {
         let answers = self.status();
-        let leader =
-            answers.iter().find(|answer| answer["leader"] != 0 && answer["leader"] == answer["member"]["ID"])?;
+        let leaders =
+            answers.iter().filter(|answer| answer["leader"] != 0 && answer["leader"] == answer["member"]["ID"]);
+        // One that was cut off may not know yet that there is another.
+        let leader = leaders.max_by_key(|answer| answer["raftTerm"].as_u64())?;
         leader["member"]["name"].as_str().map(str::to_owned)
     }
 

@@ -23,8 +23,9 @@ pub enum Target {
 }
 
 /// All kinds of faults, as [`Fault::kind`] names them.
-pub const KINDS: [&str; 17] = [
+pub const KINDS: [&str; 18] = [
     "kill",
+    "kill of the leader",
     "freeze",
     "restart",
     "rolling restart",
@@ -88,6 +89,7 @@ impl Fault {
     /// The kind, for counts.
     pub fn kind(self) -> &'static str {
         match self {
+            Self::Kill(Target::Leader) => "kill of the leader",
             Self::Kill(_) => "kill",
             Self::Freeze(_) => "freeze",
             Self::Restart(_) => "restart",
@@ -123,6 +125,7 @@ impl Display for Fault {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str(self.kind())?;
         match self {
+            Self::Kill(Target::Leader) => Ok(()),
             Self::Kill(target)
             | Self::Freeze(target)
             | Self::Restart(target)

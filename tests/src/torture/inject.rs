@@ -97,10 +97,8 @@ impl Injector {
                 all.iter().try_for_each(|member| cluster.stop(&member.name))?;
                 all.iter().try_for_each(|member| cluster.start_node(&member.name))
             }
+            Fault::Kill(Target::Leader) if alone => self.kill_leader(fault, hold),
             Fault::Kill(target) => self.with(fault, target, hold, |name| {
-                if target == Target::Leader && alone {
-                    self.record.leader_died();
-                }
                 cluster.kill(name)?;
                 std::thread::sleep(hold.max(DOWN_MIN));
                 cluster.start_node(name)
@@ -175,6 +173,22 @@ impl Injector {
                 })
             }
         }
+    }
+
+    /// Kills the leader of a cluster that is well, and measures how long nothing is written. It comes back only when the
+    /// others have another one.
+    fn kill_leader(&self, fault: Fault, hold: Duration) -> Result<()> {
+        self.cluster.converge(RECOVERY)?;
+        self.with(fault, Target::Leader, hold, |name| {
+            self.record.leader_died();
+            self.cluster.kill(name)?;
+            std::thread::sleep(hold.max(DOWN_MIN));
+            self.insist("write without the old leader", || {
+                ensure!(!self.record.is_without_writes(), "no write is acknowledged");
+                Ok(())
+            })?;
+            self.cluster.start_node(name)
+        })
     }
 
     /// Has the target for this fault alone, unless another fault has it already.

@@ -1,9 +1,11 @@
 //! What all parts of the load share: the time, the newest revision that anybody was told, counts, and findings.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use super::api::Reply;
 
 /// Findings are told as they come, up to this number: one broken promise often breaks many.
 const TOLD_MAX: usize = 20;
@@ -31,6 +33,8 @@ pub enum Count {
     NotSent,
     /// Histories of objects whose search was given up
     Undecided,
+    /// Requests through the balancer that an orderly restart has left without an answer
+    CutOff,
 }
 
 /// Shared by everything that loads a cluster and checks it.
@@ -46,8 +50,8 @@ pub struct Record {
     think_us: AtomicU64,
     /// What happened to the cluster, by kind.
     faults: Mutex<BTreeMap<&'static str, u64>>,
-    /// Only orderly restarts are under way: the balancer's clients must not see them.
-    orderly: AtomicBool,
+    /// Since when only orderly restarts have been under way: the balancer's clients must not see them.
+    orderly: Mutex<Option<u64>>,
     /// When people were told last how much was checked.
     progress: Mutex<Instant>,
 }
@@ -63,7 +67,7 @@ impl Default for Record {
             pauses: Mutex::default(),
             think_us: AtomicU64::new(0),
             faults: Mutex::default(),
-            orderly: AtomicBool::new(false),
+            orderly: Mutex::default(),
             progress: Mutex::new(Instant::now()),
         }
     }
@@ -99,6 +103,11 @@ impl Record {
     /// A leader was killed just now.
     pub fn leader_died(&self) {
         *lock(&self.death) = Some(self.now());
+    }
+
+    /// Whether no write that was sent behind the last leader's death has been acknowledged yet.
+    pub fn is_without_writes(&self) -> bool {
+        lock(&self.death).is_some()
     }
 
     /// For each leader that was killed, how long it took until a write that was sent afterwards was acknowledged.
@@ -162,13 +171,22 @@ impl Record {
 
     /// From now on nothing but orderly restarts happens, or no longer.
     pub fn set_orderly(&self, orderly: bool) {
-        self.orderly.store(orderly, Ordering::SeqCst);
+        *lock(&self.orderly) = orderly.then(|| self.now());
     }
 
-    /// The balancer (way 0) or a front-end has answered: through the balancer, an orderly restart is not to be seen.
-    pub fn answered(&self, way: usize, code: u16) {
-        if way == 0 && code >= 500 && self.orderly.load(Ordering::SeqCst) {
-            self.find(format!("a client of the balancer got {code} during an orderly restart"));
+    /// The balancer (way 0) or a front-end has given this answer to a request that was sent at `called`. Through the
+    /// balancer, an orderly restart is not to be seen.
+    pub fn answered(&self, way: usize, called: u64, reply: &Reply) {
+        if way != 0 || lock(&self.orderly).is_none_or(|since| called < since) {
+            return;
+        }
+        match reply {
+            Reply::Answer(answer) if answer.code < 500 => {}
+            Reply::Answer(answer) => {
+                let (code, message) = (answer.code, answer.status().message);
+                self.find(format!("a client of the balancer got {code} during an orderly restart: {message}"));
+            }
+            Reply::NotSent | Reply::Lost(_) => self.count(Count::CutOff),
         }
     }
 

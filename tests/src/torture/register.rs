@@ -22,6 +22,16 @@ pub enum Call {
     Get,
 }
 
+impl Call {
+    /// What it writes.
+    pub fn value(self) -> Option<Value> {
+        match self {
+            Self::Create(value) | Self::Replace { to: value, .. } | Self::Patch(value) => Some(value),
+            Self::Delete(_) | Self::Get => None,
+        }
+    }
+}
+
 /// How it ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {

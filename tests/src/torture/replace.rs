@@ -48,21 +48,30 @@ fn join(cluster: &Cluster, name: &str) -> Result<()> {
     cluster.start_node(name)
 }
 
-/// A member loses its disk; `kuorum ctl member replace` gives it a new place in the cluster.
+/// A member loses its disk. Started as ever, it must not vote under its old id; `kuorum ctl member replace` gives it a new
+/// one, and it needs no other flags.
 ///
 /// # Errors
 /// The cluster does not take it back.
 pub fn lost_volume(cluster: &Cluster, name: &str, hold: Duration) -> Result<()> {
+    let id = || anyhow::Ok(member(cluster, name)?.with_context(|| format!("{name} is no member"))?["ID"].clone());
     cluster.kill(name)?;
     fs::remove_dir_all(cluster.data(name))?;
+    cluster.start_node(name)?;
     std::thread::sleep(hold.min(Duration::from_secs(3)));
-    insist("replace the member", || cluster.ctl_at(&others(cluster, name), &["member", "replace", name]))?;
-    insist("start the new member", || join(cluster, name))?;
-    wait_for_vote(cluster, name)
-}
-
-fn wait_for_vote(cluster: &Cluster, name: &str) -> Result<()> {
+    let old = insist("list the members", id)?;
+    insist("replace the member", || {
+        // It was, when the answer to the last try was lost.
+        if id()? == old {
+            cluster.ctl_at(&others(cluster, name), &["member", "replace", name])?;
+        }
+        Ok(())
+    })?;
     insist("get a vote for the new member", || {
+        // As the service manager does with one that has ended.
+        if cluster.has_ended(name) {
+            cluster.start_node(name)?;
+        }
         let member = member(cluster, name)?.with_context(|| format!("{name} is no member"))?;
         ensure!(member["isLearner"] == false, "{name} has no vote");
         Ok(())
@@ -119,6 +128,7 @@ pub fn restore(cluster: &Cluster, epoch: u32, snapshot: impl Fn(&str) -> String)
     let members: Vec<String> =
         cluster.voters().iter().map(|name| format!("{name}={}", cluster.peer_url(name))).collect();
     let (members, token) = (members.join(","), format!("restored-{epoch}"));
+    cluster.set_token(&token);
     for name in cluster.voters() {
         let data = cluster.data(&name);
         fs::remove_dir_all(&data)?;
@@ -126,8 +136,7 @@ pub fn restore(cluster: &Cluster, epoch: u32, snapshot: impl Fn(&str) -> String)
         let restore = ["snapshot", "restore", &file, "--name", &name, "--data-dir", &data];
         let into = ["--initial-cluster", &members, "--initial-cluster-token", &token];
         cluster.ctl(&[&restore[..], &into[..]].concat())?;
-        let flags = [format!("--initial-cluster={members}"), format!("--initial-cluster-token={token}")];
-        cluster.set_cluster_flags(&name, &flags);
+        cluster.set_cluster_flags(&name, &[format!("--initial-cluster={members}")]);
     }
     start_all(cluster)
 }

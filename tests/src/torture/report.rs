@@ -35,11 +35,15 @@ pub fn summary(seed: u64, record: &Record) -> String {
     if !pauses.is_empty() {
         pauses.sort_unstable();
         text += &format!(
-            "without writes after a leader's death: p50 {} ms, p99 {} ms, {} deaths\n",
+            "without writes after a leader's death: p50 {} ms, p99 {} ms, longest {} ms, {} deaths\n",
             quantile(&pauses, 50).as_millis(),
             quantile(&pauses, 99).as_millis(),
+            quantile(&pauses, 100).as_millis(),
             pauses.len()
         );
+    }
+    if count(Count::CutOff) > 0 {
+        text += &format!("requests that orderly restarts left without an answer: {}\n", count(Count::CutOff));
     }
     if count(Count::Undecided) > 0 {
         text += &format!("objects whose history was too hard to judge: {}\n", count(Count::Undecided));

@@ -111,6 +111,13 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
         }
     }
 
+    /// Shows each value that an object is known to have got, in the order of revisions.
+    pub fn each_value(&self, mut see: impl FnMut(u64, &str, &V)) {
+        for (revision, fact) in &self.facts {
+            see(*revision, &self.names[fact.name as usize], &fact.value);
+        }
+    }
+
     /// Somebody was told that `name` got `value` at `revision`.
     ///
     /// # Errors

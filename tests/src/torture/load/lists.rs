@@ -58,9 +58,10 @@ async fn list<K: Kind>(api: &Api, history: &History<K>, way: Way, random: &mut S
     loop {
         let path =
             format!("{}?{query}{}", K::PATH, if next.is_empty() { String::new() } else { format!("&continue={next}") });
-        let Reply::Answer(answer) = api.send(random.random_range(0..api.ways()), Method::GET, &path, "").await else {
-            return;
-        };
+        let (server, called) = (random.random_range(0..api.ways()), record.now());
+        let reply = api.send(server, Method::GET, &path, "").await;
+        record.answered(server, called, &reply);
+        let Reply::Answer(answer) = reply else { return };
         match answer.code {
             200 => {}
             410 => return record.count(Count::Expired),

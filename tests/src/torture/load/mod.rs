@@ -47,7 +47,7 @@ pub struct Load {
     registers: Arc<History<RegisterObject>>,
     services: Arc<History<ServiceObject>>,
     events: Arc<expiry::Made>,
-    judge: std::thread::JoinHandle<()>,
+    judge: std::thread::JoinHandle<judge::Written>,
     stop: watch::Sender<bool>,
     workers: Vec<JoinHandle<()>>,
     until: watch::Sender<Option<u64>>,
@@ -137,7 +137,10 @@ impl Load {
         services::judge(&self.services);
         services::settle(&self.api, &self.services).await?;
         expiry::settle(&self.api, &self.record, &self.events).await?;
-        tokio::task::spawn_blocking(|| self.judge.join()).await?.ok().context("the judge panicked")?;
+        let written = tokio::task::spawn_blocking(|| self.judge.join()).await?.ok().context("the judge panicked")?;
+        if let Some(finding) = judge::invented(&self.registers.timeline(), &written) {
+            self.record.find(finding);
+        }
         Ok(contents)
     }
 }

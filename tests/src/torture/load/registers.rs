@@ -126,11 +126,9 @@ impl Registers {
         let (floor, called) = (record.newest(), record.now());
         let reply = self.api.send(way, method, &path, body).await;
         let returned = record.now();
+        record.answered(way, called, &reply);
         let (said, served) = match reply {
-            Reply::Answer(answer) => {
-                record.answered(way, answer.code);
-                (self.read(call, &answer), true)
-            }
+            Reply::Answer(answer) => (self.read(call, &answer), true),
             Reply::NotSent => {
                 record.count(Count::NotSent);
                 return false;

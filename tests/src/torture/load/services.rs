@@ -49,6 +49,7 @@ pub async fn work(api: Api, history: Arc<History<ServiceObject>>, seed: u64, sto
         } else {
             api.send(way, Method::DELETE, &format!("{}/{name}", ServiceObject::PATH), "").await
         };
+        record.answered(way, called, &reply);
         match reply {
             Reply::Answer(answer) => match answer.code {
                 201 => {
