@@ -118,7 +118,7 @@ impl DiskWatch {
             if let Err(error) = &looked
                 && !failed
             {
-                tracing::warn!("cannot watch the disk: {error}");
+                tracing::warn!("disk space check failed; retrying: {error}");
             }
             failed = looked.is_err();
         }
@@ -128,7 +128,9 @@ impl DiskWatch {
         let space = Space::of(&self.data_dir)?;
         let reserve = *self.reserve_bytes.get_or_insert_with(|| space.default_reserve());
         let before = self.short;
-        self.short = is_short(space.free, reserve, before);
+        // What the ballast has given up is for the database to finish its writes, not for new puts.
+        let lent = if self.prepare && before && !self.data_dir.join(BALLAST).exists() { BALLAST_BYTES } else { 0 };
+        self.short = is_short(space.free.saturating_sub(lent), reserve, before);
         self.room.set(self.short, space.free, reserve);
         let (directory, free) = (self.data_dir.display(), space.free);
         match (before, self.short) {
@@ -199,7 +201,9 @@ pub fn make_way(data_dir: &Path) {
 
 fn give_up(ballast: &Path) -> io::Result<()> {
     if ballast.exists() {
-        tracing::warn!("giving up the ballast, {BALLAST_BYTES} bytes, for what the database has to write");
+        tracing::warn!(
+            "disk is nearly full; deleting the ballast file ({BALLAST_BYTES} bytes) so that RocksDB can write"
+        );
         fs::remove_file(ballast)?;
     }
     Ok(())
