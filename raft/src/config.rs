@@ -114,7 +114,7 @@ mod tests {
             NodeConfig { id: 0, ..config.clone() },
             NodeConfig { cluster_id: 0, ..config.clone() },
             NodeConfig { election_timeout_min: Duration::from_millis(100), ..config.clone() },
-            NodeConfig { election_timeout_max: Duration::from_millis(1100), ..config.clone() },
+            NodeConfig { election_timeout_max: Duration::from_millis(900), ..config.clone() },
             NodeConfig { heartbeat_interval: Duration::from_millis(500), ..config.clone() },
         ] {
             assert!(wrong.to_raft().is_err(), "{wrong:?}");

@@ -52,9 +52,7 @@ async fn a_leader_that_reaches_a_minority_gives_way() {
     }
     let leads = |index: &&usize| cluster.member(**index).node().leads();
     eventually("another member leads", || others[1..].iter().any(|index| leads(&index))).await;
-    let new = others[1..].iter().find(leads).expect("nothing has changed since");
-    let proposal = cluster.member(*new).node().propose("b".into()).await.unwrap();
-    proposal.await.expect("it has a majority");
+    cluster.propose_many("b", 1).await;
     let status = cluster.member(old).node().status();
     eventually("the old one no longer leads", || status.borrow().leader != Some(cluster.member(old).id)).await;
     cluster.links.heal_all();

@@ -112,7 +112,9 @@ impl TestMember {
         let node = node.expect("the member starts");
         let service = tonic::service::interceptor::InterceptedService::new(node.service(), Identify);
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-        let server = Server::builder().add_service(service).serve_with_incoming(incoming);
+        // Only a server with a shutdown signal ends its connections when it is dropped, as a killed process does.
+        let server =
+            Server::builder().add_service(service).serve_with_incoming_shutdown(incoming, std::future::pending());
         let server = tokio::spawn(async move { server.await.expect("the server runs") });
         self.running = Some((node, server));
     }

@@ -74,6 +74,20 @@ fn leftovers(data_dir: &Path) -> Vec<String> {
     states.chain(snapshots).collect()
 }
 
+/// Writes until the leader's log has lost what it has now: it is purged behind one snapshot before the next is made.
+async fn outrun_log(cluster: &Cluster, leader: &str, client: &Client) {
+    let directory = cluster.configs[leader].data_dir.join("snapshots");
+    let mut made = std::collections::BTreeSet::new();
+    until("the leader has made three snapshots", async || {
+        write(client, "without", 30).await;
+        let names =
+            std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        made.extend(names.filter(|name| name.starts_with("snapshot-")));
+        made.len() > 3
+    })
+    .await;
+}
+
 async fn nothing_left(cluster: &Cluster, name: &str) {
     let data_dir = &cluster.configs[name].data_dir;
     until("the old files are gone", async || leftovers(data_dir).is_empty()).await;
@@ -87,7 +101,7 @@ async fn a_member_that_was_away_for_long_is_a_full_voter_again() {
     let client = Client::new(cluster.front_end());
     write(&client, "before", 20).await;
     cluster.stop(&away).await;
-    write(&client, "without", 60).await;
+    outrun_log(&cluster, &leader, &client).await;
 
     // It comes back while others write.
     let writer = tokio::spawn(async move {

@@ -115,7 +115,7 @@ fn each_defect(names: &[&str]) -> Result<()> {
 fn plant(name: &str, seed: u64) -> Result<()> {
     let known = defects::ALL.into_iter().find(|(known, ..)| *known == name);
     let (_, defect, words) = known.context("no such defect")?;
-    let findings = defects::plant(defect, seed)?;
+    let findings = defects::plant(defect, words, seed)?;
     if name == "none" {
         ensure!(findings.is_empty(), "nothing was planted, and {} violations were found", findings.len());
         return Ok(());

@@ -59,8 +59,6 @@ pub struct Cluster {
     pub clocks: Result<Clocks>,
     nodes: Mutex<BTreeMap<String, Node>>,
     balancer: Mutex<Option<Process>>,
-    /// Flags for members on top of the usual ones.
-    storage_flags: Vec<String>,
     /// Of the cluster that there is now: a restored one has another.
     token: Mutex<String>,
     /// Where front-ends find members, when not at the members' own addresses.
@@ -111,7 +109,6 @@ impl Cluster {
             clocks,
             nodes: Mutex::new(members.iter().chain(&front_ends).map(node).collect()),
             balancer: Mutex::default(),
-            storage_flags: Vec::new(),
             token: Mutex::new("torture".to_owned()),
             detour: None,
             terms: Mutex::default(),
@@ -154,11 +151,6 @@ impl Cluster {
             return sandbox::mount_memory(&disk, DISK_MEGABYTES);
         }
         Ok(fs::create_dir_all(disk)?)
-    }
-
-    /// Flags for members on top of the usual ones.
-    pub fn set_storage_flags(&mut self, flags: &[&str]) {
-        self.storage_flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
     }
 
     /// Has front-ends look for members here.
@@ -229,7 +221,7 @@ impl Cluster {
         let mut command = self.network.command(host_of(name), &paths::kuorum());
         if name.starts_with("storage") {
             self.storage_arguments(name, &mut command);
-            command.args(&node.cluster_flags).args(&self.storage_flags);
+            command.args(&node.cluster_flags);
         } else {
             self.apiserver_arguments(name, &mut command);
         }

@@ -110,11 +110,6 @@ impl Fault {
         }
     }
 
-    /// Whether it needs a network that can be hurt.
-    pub fn needs_network(self) -> bool {
-        matches!(self, Self::Alone(_) | Self::Deaf(_) | Self::Mute(_) | Self::Bridge | Self::Loss(..) | Self::Far(..))
-    }
-
     /// Whether nothing else may go wrong at the same time: it would be judged by that.
     fn is_alone(self) -> bool {
         matches!(self, Self::Rolling | Self::Restore)

@@ -184,7 +184,7 @@ impl Network {
             ("ip hurt_nat", "nat hook output priority -100", nat),
         ] {
             if !rules.is_empty() {
-                let _ = writeln!(text, "table {table} {{ chain all {{ type {chain};\n{rules}}} }}");
+                let _ = writeln!(text, "table {table} {{ chain hurt {{ type {chain};\n{rules}}} }}");
             }
         }
         text
@@ -209,14 +209,14 @@ mod tests {
             Rule::Detour { from: Host(5), to: Host(6), port: 2380, relay: 7001 },
         ];
         let expected = "flush ruleset
-table ip hurt_input { chain all { type filter hook input priority 0;
+table ip hurt_input { chain hurt { type filter hook input priority 0;
 ip saddr 10.0.0.4 drop
 numgen random mod 100 < 20 drop
 } }
-table ip hurt_output { chain all { type filter hook output priority 0;
+table ip hurt_output { chain hurt { type filter hook output priority 0;
 ip daddr 10.0.0.6 tcp dport 2380 reject with tcp reset
 } }
-table ip hurt_nat { chain all { type nat hook output priority -100;
+table ip hurt_nat { chain hurt { type nat hook output priority -100;
 ip daddr 10.0.0.6 tcp dport 2380 dnat to 10.0.0.1:7001
 } }
 ";

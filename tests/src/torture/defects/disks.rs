@@ -39,3 +39,24 @@ fn copy_tree(from: &PathBuf, to: &PathBuf) -> Result<()> {
     ensure!(output.status.success(), "copy {}: {}", from.display(), String::from_utf8_lossy(&output.stderr));
     Ok(())
 }
+
+/// Changes what a member that is not running has stored for the object called `name`.
+///
+/// # Errors
+/// Its database cannot be written, or has no such object.
+pub fn alter(cluster: &Cluster, member: &str, name: &str) -> Result<()> {
+    let states = cluster.data(member).join("state");
+    let current = std::fs::read_to_string(states.join("CURRENT-STATE"))?;
+    let database = rocksdb::DB::open(&rocksdb::Options::default(), states.join(current.trim()))?;
+    let mut altered = false;
+    for row in database.iterator(rocksdb::IteratorMode::Start) {
+        let (key, mut value) = row?;
+        if let Some(at) = value.windows(name.len()).rposition(|part| part == name.as_bytes()) {
+            value[at] ^= 1;
+            database.put(key, value)?;
+            altered = true;
+        }
+    }
+    ensure!(altered, "{member} has no object {name}");
+    Ok(database.flush()?)
+}

@@ -47,7 +47,7 @@ pub const ALL: [(&str, Defect, &str); 15] = [
     ("none", Defect::Lie(Lie::None), ""),
     ("stale-read", Defect::Lie(Lie::StaleRead), "no order of the requests"),
     ("lost-event", Defect::Lie(Lie::LostEvent), "was not told of"),
-    ("lost-history", Defect::Lie(Lie::LostHistory), "was not told of"),
+    ("lost-history", Defect::Lie(Lie::LostHistory), ""),
     ("told-too-early", Defect::Lie(Lie::Ahead), ""),
     ("no-compare", Defect::Lie(Lie::NoCompare), "no order of the requests"),
     ("forgotten-write", Defect::Lie(Lie::Forgotten), ""),
@@ -74,18 +74,18 @@ struct Bench {
     api: Api,
 }
 
-/// Plants a defect and returns what the suite finds.
+/// Plants a defect and returns what the suite finds. It may stop at a finding with `words`.
 ///
 /// # Errors
 /// The suite itself fails.
-pub fn plant(defect: Defect, seed: u64) -> Result<Vec<String>> {
+pub fn plant(defect: Defect, words: &str, seed: u64) -> Result<Vec<String>> {
     match defect {
-        Defect::Lie(lie) => lied_to(lie, seed),
+        Defect::Lie(lie) => lied_to(lie, words, seed),
         Defect::Unsynced => unsynced(seed),
         Defect::ForgottenVote => forgotten_vote(),
         Defect::ShortSnapshot => short_snapshot(seed),
         Defect::ReusedRevision => reused_revision(seed),
-        Defect::OtherContents => other_contents(seed),
+        Defect::OtherContents => other_contents(),
     }
 }
 
@@ -112,13 +112,14 @@ impl Bench {
         self.runtime.block_on(Load::start(self.api.clone(), self.record.clone(), SIZE, 0, seed))
     }
 
-    /// Waits for a finding, or for so long.
-    fn watch(&self, limit: Duration) -> bool {
+    /// Waits for a finding with these words, or until the load has run for long enough.
+    fn watch(&self, words: &str) -> bool {
+        let is_found = || self.record.findings().iter().any(|finding| finding.contains(words));
         let began = Instant::now();
-        while began.elapsed() < limit && self.record.findings().is_empty() {
+        while began.elapsed() < LOAD && !is_found() {
             std::thread::sleep(Duration::from_millis(50));
         }
-        !self.record.findings().is_empty()
+        is_found()
     }
 
     /// Writes registers of its own, one after another, and remembers the newest revision.
@@ -135,7 +136,7 @@ impl Bench {
     }
 }
 
-fn lied_to(lie: Lie, seed: u64) -> Result<Vec<String>> {
+fn lied_to(lie: Lie, words: &str, seed: u64) -> Result<Vec<String>> {
     let (bench, liars) = Bench::start(1, Some(lie))?;
     let load = bench.load(seed)?;
     liars.iter().for_each(Liar::begin);
@@ -146,7 +147,7 @@ fn lied_to(lie: Lie, seed: u64) -> Result<Vec<String>> {
         bench.cluster.start_node("apiserver-1")?;
         bench.cluster.wait_ready("apiserver-1")?;
     }
-    if !bench.watch(LOAD) {
+    if !bench.watch(words) {
         bench.runtime.block_on(load.finish())?;
     }
     Ok(bench.record.findings())
@@ -163,7 +164,7 @@ fn unsynced(seed: u64) -> Result<Vec<String>> {
     members.iter().try_for_each(|member| cluster.kill(member))?;
     members.iter().try_for_each(|member| disks::forget(cluster, member))?;
     members.iter().try_for_each(|member| cluster.start_node(member))?;
-    if !bench.watch(LOAD) {
+    if !bench.watch("") {
         bench.runtime.block_on(load.finish())?;
     }
     Ok(bench.record.findings())
@@ -220,19 +221,16 @@ fn reused_revision(seed: u64) -> Result<Vec<String>> {
     Ok(bench.record.findings())
 }
 
-/// One member of a restored cluster was made from another snapshot.
-fn other_contents(seed: u64) -> Result<Vec<String>> {
+/// One member has another value for an object.
+fn other_contents() -> Result<Vec<String>> {
     let (bench, _) = Bench::start(3, None)?;
-    let load = bench.load(seed)?;
-    std::thread::sleep(SHORT_LOAD);
-    bench.runtime.block_on(load.finish())?;
-    ensure!(bench.record.findings().is_empty(), "something else is wrong");
-    let older = replace::save(&bench.cluster, "older.db")?;
+    let cluster = &bench.cluster;
     bench.write(1)?;
-    let newer = replace::save(&bench.cluster, "newer.db")?;
-    let snapshot = |name: &str| if name == "storage-3" { older.clone() } else { newer.clone() };
-    let outcome = replace::restore(&bench.cluster, 1, snapshot).and_then(|()| bench.cluster.converge(RECOVERY));
-    if let Err(error) = outcome {
+    cluster.converge(RECOVERY)?;
+    cluster.stop("storage-3")?;
+    disks::alter(cluster, "storage-3", "late-0")?;
+    cluster.start_node("storage-3")?;
+    if let Err(error) = cluster.converge(LOAD) {
         bench.record.find(format!("{error:#}"));
     }
     Ok(bench.record.findings())

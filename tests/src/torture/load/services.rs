@@ -109,7 +109,7 @@ pub async fn settle(api: &Api, history: &History<ServiceObject>) -> Result<()> {
         let taken = addresses["items"].as_array().into_iter().flatten().filter(is_ours).count();
         let used =
             read("/api/v1/namespaces/torture/resourcequotas/services").await?["status"]["used"]["services"].clone();
-        if taken == services && used == services.to_string() {
+        if taken == services && used == services.to_string().as_str() {
             return Ok(());
         }
         if began.elapsed() > SETTLED {
