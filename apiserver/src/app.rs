@@ -1,36 +1,40 @@
-//! What every request shares ([`App`]) and what one request carries to its verb ([`Call`]).
+//! What every request shares.
+
+pub mod definitions;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
-use http::HeaderMap;
+use futures_util::future::BoxFuture;
 use kuorum_audit::Auditor;
 use kuorum_cache::{Field, Resource, ResourceSpec, Store};
 use kuorum_encryption::Encryption;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::{Registry, UnknownKind};
 use kuorum_kinds::row::Scope;
-use parking_lot::Mutex;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::admission;
 use crate::auth::authorizer::Authorization;
-use crate::auth::{Authenticator, User};
-use crate::config::{Config, ConfigError};
-use crate::custom::Definitions;
-use crate::discovery::Documents;
-use crate::layers::edge::Edge;
-use crate::layers::impersonation::LastModes;
-use crate::layers::measure::Measure;
-use crate::layers::overload::Overload;
-use crate::options::Features;
-use crate::request::info::RequestInfo;
-use crate::request::negotiate::{Accept, Offer};
-use crate::request::query::Query;
-use crate::services::Allocators;
+use crate::auth::{Authenticator, Peer};
+use crate::body::{Body, Payload};
+use crate::documents::Documents;
+use crate::options::ranges::ServiceRanges;
+use crate::options::{Config, ConfigError, Features};
+use crate::overload::Overload;
 use crate::status::ApiError;
+use definitions::Definitions;
+
+/// The way into the server: the stages and routes. It is handed to [`App`] from above, so that connections, controllers and
+/// plugins can send requests without depending on what answers them.
+pub trait Door: Send + Sync {
+    fn handle(
+        &self,
+        app: Arc<App>,
+        peer: Arc<Peer>,
+        request: http::Request<Payload>,
+    ) -> BoxFuture<'_, http::Response<Body>>;
+}
 
 /// The process-wide state. Made once, shared by reference.
 pub struct App {
@@ -42,15 +46,12 @@ pub struct App {
     /// How far the custom ones among them are.
     pub definitions: Arc<Definitions>,
     pub authenticator: Authenticator,
-    /// How callers were last allowed to be somebody else.
-    pub impersonation: LastModes,
+
     pub authorization: Authorization,
     pub overload: Overload,
-    pub measure: Measure,
-    pub admission: admission::Chain,
-    pub allocators: Allocators,
-    /// What happens to a request before it is looked at.
-    pub edge: Edge,
+
+    pub service_ranges: ServiceRanges,
+    door: Box<dyn Door>,
     pub features: Features,
     /// Records requests; unset: none is.
     pub auditor: OnceLock<Arc<Auditor>>,
@@ -92,12 +93,13 @@ impl App {
         store: Store,
         authenticator: Authenticator,
         external_address: String,
+        door: Box<dyn Door>,
     ) -> Result<Arc<Self>, AppError> {
         let registry = Registry::builtin()?;
         for kind in registry.stored() {
             store.register(resource_spec(kind));
         }
-        store.register(crate::services::ports::resource_spec());
+
         let authorization = Authorization::from_config(&config)?;
         authorization.observe(|group, plural| {
             let kind = registry.stored().find(|kind| kind.row.group == group && kind.row.plural == plural)?;
@@ -107,19 +109,19 @@ impl App {
         let definitions = definitions.map(|kind| Definitions::follow(&store.register(resource_spec(kind))));
         let documents = Documents::of(&registry, None);
         Ok(Arc::new(App {
-            allocators: Allocators::from_config(&config)?,
-            admission: admission::Chain::from_config(&config)?,
+            service_ranges: ServiceRanges::from_config(&config)?,
+
             authorization,
             overload: Overload::from_config(&config),
-            measure: Measure::default(),
+
             kinds: ArcSwap::from_pointee(Served { registry, documents }),
             definitions: definitions.unwrap_or_default(),
-            edge: Edge::new(&config.serving),
+            door,
             features: config.features()?,
             auditor: OnceLock::new(),
             encryption: OnceLock::new(),
             authenticator,
-            impersonation: LastModes::default(),
+
             external_address,
             bootstrapped: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
@@ -128,6 +130,15 @@ impl App {
             store,
             config,
         }))
+    }
+
+    /// Answers one request. Never fails: what goes wrong is an answer too.
+    pub fn handle<'a>(
+        self: &'a Arc<Self>,
+        peer: Arc<Peer>,
+        request: http::Request<Payload>,
+    ) -> BoxFuture<'a, http::Response<Body>> {
+        self.door.handle(self.clone(), peer, request)
     }
 
     /// The cached objects of a kind. Every stored kind is registered at start.
@@ -157,7 +168,7 @@ impl App {
 pub fn resource_spec(kind: &Arc<Kind>) -> ResourceSpec {
     let field = |f: &kuorum_kinds::row::SelectableField| Field::new(f.name, f.value);
     // What a default may fill in on the way out is looked up when somebody selects by it.
-    let custom = kind.custom.iter().flat_map(|version| version.fields()).filter(|field| field.as_stored).map(|field| {
+    let custom = kind.defined_fields().iter().filter(|field| field.as_stored).map(|field| {
         let field = field.clone();
         Field::new(field.name.clone(), move |object| field.value(object))
     });
@@ -165,48 +176,5 @@ pub fn resource_spec(kind: &Arc<Kind>) -> ResourceSpec {
         prefix: kind.storage_prefix.clone(),
         namespaced: kind.row.scope == Scope::Namespaced,
         fields: kind.row.fields.iter().map(field).chain(custom).collect(),
-    }
-}
-
-/// One request on its way to a verb handler. Everything is borrowed: a call lives as long as its request, and what
-/// a streaming body needs is cloned out of it.
-#[derive(Clone, Copy)]
-pub struct Call<'a> {
-    pub app: &'a Arc<App>,
-    pub info: &'a RequestInfo<'a>,
-    pub query: &'a Query<'a>,
-    pub headers: &'a HeaderMap,
-    /// What the endpoint can answer with.
-    pub offer: Offer,
-    /// What it answers with.
-    pub accept: Accept,
-    pub user: &'a User,
-    pub kind: &'a Arc<Kind>,
-    /// The caches hold all that was acknowledged before the request came.
-    pub fenced: bool,
-    /// What a write of a custom resource goes by: see [`custom::Found`](crate::custom::Found).
-    pub definition: Option<u64>,
-    /// When the request must have been answered. Watches have their own.
-    pub deadline: Instant,
-    pub warnings: &'a Warnings,
-    /// What admission adds to the request's audit event.
-    pub annotations: &'a admission::Annotations,
-}
-
-/// Texts for `Warning:` headers, collected while a request is worked on; each text once.
-#[derive(Default)]
-pub struct Warnings(Mutex<Vec<String>>);
-
-impl Warnings {
-    pub fn add(&self, text: impl Into<String>) {
-        let text = text.into();
-        let mut texts = self.0.lock();
-        if !texts.contains(&text) {
-            texts.push(text);
-        }
-    }
-
-    pub fn take(&self) -> Vec<String> {
-        std::mem::take(&mut *self.0.lock())
     }
 }

@@ -2,19 +2,21 @@
 //!
 //! No variant copies: `Bytes` that many readers share are handed on as they are.
 
+pub mod part;
+mod payload;
+
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures_util::{Stream, StreamExt};
 use http_body::{Body as _, Frame, SizeHint};
-use http_body_util::BodyExt;
 
-use crate::part::Part;
-use crate::status::ApiError;
+use crate::body::part::Part;
+
+pub use payload::{Payload, REQUEST_BYTES_MAX};
 
 /// A response body. Errors cannot occur in it: what fails before the first byte is a `Status`, what fails later
 /// ends the stream.
@@ -162,102 +164,6 @@ impl http_body::Body for Body {
             Inner::Full(b) => SizeHint::with_exact(b.len() as u64),
             Inner::Chunks(_, left) => SizeHint::with_exact(*left),
             Inner::Pull(_) | Inner::Parts(_) | Inner::Stream(_) => SizeHint::default(),
-        }
-    }
-}
-
-/// A request body: from the network, or from inside the process.
-pub enum Payload {
-    /// Of HTTP/1.1.
-    Incoming(hyper::body::Incoming),
-    /// Of HTTP/2.
-    Stream(Unread),
-    Bytes(Bytes),
-}
-
-/// The body of an HTTP/2 request that nobody has read. A request that is answered without it (403, 404, 405) has its
-/// stream reset as soon as this is gone, and a client that is still sending may then not see the answer (curl): so the
-/// body is read for a moment longer, and thrown away.
-pub struct Unread(Option<hyper::body::Incoming>);
-
-/// How long a body that nobody wants is read.
-const DISCARD_TIME_MAX: Duration = Duration::from_secs(5);
-
-impl Drop for Unread {
-    fn drop(&mut self) {
-        let Some(mut incoming) = self.0.take() else { return };
-        if http_body::Body::is_end_stream(&incoming) {
-            return;
-        }
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move {
-                let _ = tokio::time::timeout(DISCARD_TIME_MAX, discard(&mut incoming, 0)).await;
-            });
-        }
-    }
-}
-
-/// The largest request body, in bytes: what the real server takes.
-pub const REQUEST_BYTES_MAX: usize = 3 * 1024 * 1024;
-
-impl Payload {
-    /// The body of an HTTP/2 request.
-    pub fn stream(incoming: hyper::body::Incoming) -> Self {
-        Payload::Stream(Unread(Some(incoming)))
-    }
-
-    /// Reads the whole body; 413 as soon as it is known to be too large.
-    pub async fn read(self) -> Result<Bytes, ApiError> {
-        let too_large = || ApiError::too_large(format!("Request entity too large: limit is {REQUEST_BYTES_MAX}"));
-        let mut incoming = match self {
-            Payload::Bytes(bytes) if bytes.len() > REQUEST_BYTES_MAX => return Err(too_large()),
-            Payload::Bytes(bytes) => return Ok(bytes),
-            Payload::Incoming(incoming) => incoming,
-            Payload::Stream(mut unread) => match unread.0.take() {
-                Some(incoming) => incoming,
-                None => return Ok(Bytes::new()),
-            },
-        };
-        let announced = http_body::Body::size_hint(&incoming);
-        if announced.lower() > REQUEST_BYTES_MAX as u64 {
-            discard(&mut incoming, REQUEST_BYTES_MAX).await;
-            return Err(too_large());
-        }
-        let mut first: Option<Bytes> = None;
-        let mut all = Vec::new();
-        while let Some(frame) = incoming.frame().await {
-            let frame = frame.map_err(|e| ApiError::bad_request(format!("cannot read the request body: {e}")))?;
-            let Ok(data) = frame.into_data() else { continue };
-            // Most bodies are one frame, which needs no copy.
-            match first.take() {
-                None if all.is_empty() => first = Some(data),
-                None => all.extend_from_slice(&data),
-                Some(head) => {
-                    all.reserve(head.len() + data.len());
-                    all.extend_from_slice(&head);
-                    all.extend_from_slice(&data);
-                }
-            }
-            if all.len().max(first.as_ref().map_or(0, |b| b.len())) > REQUEST_BYTES_MAX {
-                discard(&mut incoming, REQUEST_BYTES_MAX).await;
-                return Err(too_large());
-            }
-        }
-        Ok(first.unwrap_or_else(|| Bytes::from(all)))
-    }
-}
-
-/// Most bytes that are read of a body that is refused, beyond its limit.
-const DISCARD_BYTES_MAX: usize = 1024 * 1024;
-
-/// Reads on for a moment: an HTTP/1.1 client that is still sending when the connection closes does not see the answer.
-/// Bounded in bytes here, and in time by the caller (a request has its deadline).
-async fn discard(incoming: &mut hyper::body::Incoming, limit: usize) {
-    let mut left = limit + DISCARD_BYTES_MAX;
-    while let Some(Ok(frame)) = incoming.frame().await {
-        left = left.saturating_sub(frame.data_ref().map_or(0, |d| d.len()));
-        if left == 0 {
-            return;
         }
     }
 }

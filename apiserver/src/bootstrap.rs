@@ -39,7 +39,9 @@ pub async fn run(app: Arc<App>, port: u16) {
     loop {
         match ensure_all(&app, &client, port).await {
             Ok(()) => break,
-            Err(error) => tracing::warn!(%error, "bootstrap is not complete yet"),
+            Err(error) => {
+                tracing::warn!(%error, "bootstrap objects could not be created; retrying, not ready until then")
+            }
         }
         tokio::select! {
             () = tokio::time::sleep(RETRY_INTERVAL) => {}
@@ -59,7 +61,7 @@ pub async fn keep(app: Arc<App>, port: u16) {
             _ = presence.tick() => {}
             _ = namespaces.tick() => {
                 if let Err(error) = ensure_namespaces(&client).await {
-                    tracing::warn!(%error, "not all system namespaces are there");
+                    tracing::warn!(%error, "system namespaces could not be created; retrying");
                 }
                 continue;
             }
@@ -67,19 +69,21 @@ pub async fn keep(app: Arc<App>, port: u16) {
         }
         // One that fails is tried again at the next tick, and does not hold the others up.
         if let Err(error) = endpoints::reconcile(&app, &client, port).await {
-            tracing::warn!(%error, "the endpoints of the kubernetes Service are not renewed");
+            tracing::warn!(%error, "endpoints of the kubernetes Service could not be renewed; retrying");
         }
         if let Err(error) = identity::renew(&app, &client, port).await {
-            tracing::warn!(%error, "the identity Lease is not renewed");
+            tracing::warn!(%error, "identity Lease could not be renewed; retrying");
         }
         if let Err(error) = ensure_service_cidr(&app, &client).await {
-            tracing::warn!(%error, "there may be no ServiceCIDR kubernetes");
+            tracing::warn!(%error, "ServiceCIDR kubernetes could not be created; retrying");
         }
     }
     match tokio::time::timeout(FAREWELL_TIMEOUT, endpoints::leave(&app, &client, port)).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::warn!(%error, "still among the endpoints, until its lease expires"),
-        Err(_) => tracing::warn!("still among the endpoints, until its lease expires: no answer in time"),
+        Ok(Err(error)) => {
+            tracing::warn!(%error, "endpoint of this front-end could not be removed; it goes when its lease expires")
+        }
+        Err(_) => tracing::warn!("endpoint of this front-end was not removed in time; it goes when its lease expires"),
     }
 }
 
@@ -130,7 +134,7 @@ async fn ensure_all(app: &App, client: &Client, port: u16) -> Result<(), endpoin
 /// The ranges that the flags name are there, and ready unless somebody says otherwise. Ranges that were changed stay so.
 async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), Refused> {
     const PATH: &str = "/apis/networking.k8s.io/v1/servicecidrs";
-    let cidrs: Value = app.allocators.addresses.iter().map(|range| range.to_string()).collect();
+    let cidrs: Value = app.service_ranges.addresses.iter().map(|range| range.to_string()).collect();
     let mut object = json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR",
         "metadata": {"name": "kubernetes"}, "spec": {"cidrs": cidrs},
@@ -143,7 +147,7 @@ async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), Refused> 
     }
     json::remove(&mut object, "spec");
     object["status"] = json!({"conditions": [{
-        "type": "Ready", "status": "True", "lastTransitionTime": crate::verbs::store::now(),
+        "type": "Ready", "status": "True", "lastTransitionTime": crate::clock::now(),
         "message": "Kubernetes default Service CIDR is ready",
     }]});
     // As the controller of the real server does it.
@@ -155,13 +159,13 @@ async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), Refused> 
 async fn ensure_config_maps(app: &App, client: &Client) -> Result<(), Refused> {
     let path = "/api/v1/namespaces/kube-system/configmaps";
     let name = "kube-apiserver-legacy-service-account-token-tracking";
-    let today = crate::verbs::store::now();
+    let today = crate::clock::now();
     let object = json!({
         "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "kube-system"},
         "data": {"since": today.split('T').next().unwrap_or_default()},
     });
     ensure(client, path, name, &object).await?;
-    crate::auth::trust::reconcile(&app.config, client).await
+    crate::controllers::extension_trust::reconcile(&app.config, client).await
 }
 
 /// Creates an object if it is absent. Returns whether it was.

@@ -3,6 +3,7 @@
 //! HTTP/2 streams are tasks of their own, so a slow or stuck client holds only itself. Every phase has a limit of time and
 //! size, named below or in [`patience`].
 
+mod coalesce;
 mod patience;
 
 use std::convert::Infallible;
@@ -24,12 +25,12 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
+use crate::answer::respond;
 use crate::app::App;
 use crate::auth::Peer;
 use crate::body::Payload;
-use crate::coalesce::coalesce;
-use crate::layers::{respond, stack};
-use crate::verbs::Response;
+use crate::call::Response;
+use coalesce::coalesce;
 use patience::PATIENCE;
 
 /// A client that has not finished its handshake by then is cut off.
@@ -129,7 +130,7 @@ async fn speak_http2(
             going_away.cancel();
         }
         let (app, peer) = (app.clone(), peer.clone());
-        async move { Ok::<_, Infallible>(stack::handle(&app, &peer, request.map(Payload::stream)).await) }
+        async move { Ok::<_, Infallible>(app.handle(peer, request.map(Payload::of_http2)).await) }
     });
     let (stream, flusher) = coalesce(stream);
     let connection = builder.serve_connection(TokioIo::new(stream), service);
@@ -166,7 +167,7 @@ async fn speak_http1(
             if header_bytes(request.headers()) > HEADER_BYTES_MAX as usize {
                 return Ok::<_, Infallible>(too_long());
             }
-            Ok(stack::handle(&app, &peer, request.map(Payload::Incoming)).await)
+            Ok(app.handle(peer, request.map(Payload::of_http1)).await)
         }
     });
     let connection = builder.serve_connection(TokioIo::new(stream), service).with_upgrades();

@@ -10,19 +10,6 @@ use serde_json::Value;
 use crate::app::App;
 use crate::auth::Peer;
 use crate::body::Payload;
-use crate::layers::stack;
-
-/// A name as a segment of a path: names of RBAC objects may have any character but `/` and `%`.
-pub fn segment(name: &str) -> String {
-    let mut out = String::with_capacity(name.len());
-    for byte in name.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' | b':' => out.push(byte as char),
-            other => out.push_str(&format!("%{other:02X}")),
-        }
-    }
-    out
-}
 
 /// An answer other than success.
 #[derive(Debug, thiserror::Error)]
@@ -91,9 +78,9 @@ impl Client {
             .uri(path)
             .header(http::header::CONTENT_TYPE, content_type)
             .header(http::header::USER_AGENT, "kube-apiserver/v1.36.0")
-            .body(Payload::Bytes(payload))
+            .body(Payload::from(payload))
             .map_err(|e| refused(400, e.to_string()))?;
-        let response = stack::handle(&self.app, &self.peer, request).await;
+        let response = self.app.handle(self.peer.clone(), request).await;
         let status = response.status();
         let bytes = response.into_body().collect().await.map(|b| b.to_bytes()).unwrap_or_default();
         let value: Value = serde_json::from_slice(&bytes).unwrap_or_default();

@@ -1,19 +1,9 @@
-//! `/metrics`: what was counted while requests were served, and what is looked up when somebody asks. Names, labels and
-//! buckets are kube-apiserver's, so that its alerts and dashboards work.
+//! The recorder of metrics. Names, labels and buckets are kube-apiserver's, so that its alerts and dashboards work.
 
-use std::fmt::Write;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use http::StatusCode;
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
-
-use crate::app::App;
-use crate::discovery::VERSION;
-use crate::health;
-use crate::layers::respond;
-use crate::outcomes::head;
-use crate::verbs::Response;
 
 /// Seconds that requests take.
 const DURATIONS: &[f64] = &[
@@ -44,7 +34,7 @@ pub fn start() {
                 }
             });
         }
-        Err(error) => tracing::warn!(%error, "metrics are collected elsewhere in this process"),
+        Err(error) => tracing::warn!(%error, "metrics recorder could not be installed; /metrics lacks request metrics"),
     }
 }
 
@@ -57,41 +47,8 @@ fn builder() -> Result<PrometheusBuilder, BuildError> {
         .set_buckets(DURATIONS)
 }
 
-/// The metrics in the Prometheus text format.
-pub fn respond(app: &App) -> Response {
+/// All that is recorded, in the Prometheus text format.
+pub fn render() -> String {
     metrics_process::Collector::default().collect();
-    let mut text = RECORDER.get().map(PrometheusHandle::render).unwrap_or_default();
-    app.overload.write_metrics(&mut text);
-    app.authenticator.figures.write(&mut text);
-    app.authorization.figures.write(&mut text);
-    app.admission.figures.write(&mut text);
-    write_objects(app, &mut text);
-    health::write_metrics(app, &mut text);
-    gauge(&mut text, "kubernetes_build_info", "What this server is");
-    let _ = writeln!(text, "kubernetes_build_info{{major=\"1\",minor=\"36\",git_version=\"{VERSION}\"}} 1");
-    respond::bytes_of(StatusCode::OK, text, "text/plain; version=0.0.4; charset=utf-8; escaping=underscores")
-}
-
-/// Begins a gauge.
-pub fn gauge(out: &mut String, name: &str, help: &str) {
-    head(out, name, "gauge", help);
-}
-
-/// How many objects there are of each kind.
-fn write_objects(app: &App, out: &mut String) {
-    let served = app.kinds.load();
-    let counts: Vec<_> = served
-        .registry
-        .stored()
-        .filter_map(|kind| Some((kind.row.group, kind.row.plural, app.resource(kind).ok()?.snapshot().len())))
-        .collect();
-    gauge(out, "apiserver_resource_objects", "Stored objects by resource");
-    for (group, resource, count) in &counts {
-        let _ = writeln!(out, "apiserver_resource_objects{{group=\"{group}\",resource=\"{resource}\"}} {count}");
-    }
-    gauge(out, "apiserver_storage_objects", "Stored objects by resource; apiserver_resource_objects takes its place");
-    for (group, resource, count) in &counts {
-        let dot = if group.is_empty() { "" } else { "." };
-        let _ = writeln!(out, "apiserver_storage_objects{{resource=\"{resource}{dot}{group}\"}} {count}");
-    }
+    RECORDER.get().map(PrometheusHandle::render).unwrap_or_default()
 }

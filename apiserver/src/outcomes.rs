@@ -63,6 +63,11 @@ pub fn nanos(took: Duration) -> Nanos {
     Nanos::try_from(took.as_nanos()).unwrap_or(Nanos::MAX)
 }
 
+/// Begins a gauge.
+pub fn gauge(out: &mut String, name: &str, help: &str) {
+    head(out, name, "gauge", help);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

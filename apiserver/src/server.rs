@@ -1,5 +1,7 @@
 //! The server: sets up all its parts, listens, drains. What happens on a connection is in [`crate::connection`].
 
+mod background;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,14 +12,16 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::admission::Chain;
 use crate::app::{App, AppError};
-use crate::auditor::{self, AuditError};
-use crate::auth;
-use crate::config::{Config, ConfigError};
-use crate::controllers::{self, Selection};
+use crate::audit::setup::AuditError;
+use crate::controllers::Selection;
+use crate::layers::stack;
 use crate::options::features::without_effect;
-use crate::tls::{Certificates, ClientCa, Handshakes, TlsError, sni};
-use crate::{bootstrap, connection, custom, encryption, monitoring, services};
+use crate::options::{Config, ConfigError, sni};
+use crate::tls::{Certificates, ClientCa, Handshakes, TlsError};
+use crate::{audit, auth, connection, encryption, monitoring, routes, services};
+use background::Background;
 
 /// Why a front-end did not start, or stopped.
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +52,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), ServeError> {
     config.validate()?;
     let store = Store::connect(store_config(&config)?);
-    run_embedded(config, store, shutdown, |address| tracing::info!(%address, "serving")).await
+    run_embedded(config, store, shutdown, |address| tracing::info!(%address, "front-end is serving")).await
 }
 
 /// As [`run`], on a store that the caller has connected and not started (`kuorum dev`, tests). `started` is called
@@ -60,8 +64,10 @@ pub async fn run_embedded(
     started: impl FnOnce(SocketAddr) + Send,
 ) -> Result<(), ServeError> {
     config.validate()?;
+    let selection =
+        Selection::parse(&config.controllers).map_err(|why| ConfigError::Invalid { flag: "controllers", why })?;
     for gate in without_effect(&config.feature_gates) {
-        tracing::warn!(gate, "feature gate that changes nothing here");
+        tracing::warn!(gate, "feature gate has no effect in kuorum");
     }
     monitoring::start();
     let certificates = Arc::new(certificates(&config)?);
@@ -75,47 +81,37 @@ pub async fn run_embedded(
     let suites = &config.serving.tls_cipher_suites;
     let tls = Handshakes::new(certificates.clone(), client_cas, &config.tls_min_version, suites)?;
     auth::setup::connect_signer(&config, &mut authentication.authenticator).await?;
-    let selection =
-        Selection::parse(&config.controllers).map_err(|why| ConfigError::Invalid { flag: "controllers", why })?;
-    let external = external_address(&config, address);
-    let auditor = auditor::open(&config.audit)?;
-    let sealing = encryption::load(&config.serving, &store).await?;
-    let app = App::new(config, store, authentication.authenticator, external)?;
-    auditor.iter().for_each(|auditor| drop(app.auditor.set(auditor.clone())));
-    app.store.start();
 
-    let background = TaskTracker::new();
-    if let Some(sealing) = sealing {
-        let _ = app.encryption.set(sealing.clone());
-        let (store, drain) = (app.store.clone(), app.drain.clone());
-        background.spawn(async move {
-            tokio::select! { () = encryption::run(sealing, store) => {}, () = drain.cancelled() => {} }
-        });
-    }
-    let drain = app.drain.clone();
-    background.spawn(async move {
-        tokio::select! {
-            _ = async { tokio::join!(certificates.watch_files(), client_ca.watch_file()) } => {}
-            () = drain.cancelled() => {}
-        }
-    });
-    let (watching, drain) = (app.clone(), app.drain.clone());
-    background.spawn(async move {
-        tokio::select! {
-            () = watching.authorization.watch_file(&watching.config.authorization) => {}
-            () = drain.cancelled() => {}
-        }
-    });
-    auth::setup::spawn(&app, &background, authentication.legacy_uses);
-    background.spawn(prepare(app.clone(), address.port(), selection));
+    let external = external_address(&config, address);
+    let auditor = audit::setup::open(&config.audit)?;
+    let sealing = encryption::load(&config.serving, &store).await?;
+    let app = assemble(config, store, authentication.authenticator, external)?;
+    auditor.iter().for_each(|auditor| drop(app.auditor.set(auditor.clone())));
+    sealing.iter().for_each(|sealing| drop(app.encryption.set(sealing.clone())));
+    app.store.start();
+    let background = Background::new(app.clone());
+    background.follow_files(certificates);
+    background.run_controllers(address.port(), selection, authentication.legacy_uses);
     started(address);
     serve(&app, listener, &tls, shutdown).await;
-    background.close();
+
     background.wait().await;
     if let Some(auditor) = auditor {
         auditor.close().await;
     }
     Ok(())
+}
+
+/// Puts state, admission, routes and stages together. Call before [`Store::start`].
+pub fn assemble(
+    config: Config,
+    store: Store,
+    authenticator: auth::Authenticator,
+    external_address: String,
+) -> Result<Arc<App>, AppError> {
+    store.register(services::ports::resource_spec());
+    let door = stack::around(routes::router(Chain::from_config(&config)?), &config);
+    App::new(config, store, authenticator, external_address, door)
 }
 
 fn certificates(config: &Config) -> Result<Certificates, ServeError> {
@@ -126,27 +122,6 @@ fn certificates(config: &Config) -> Result<Certificates, ServeError> {
     let named = config.serving.tls_sni_cert_key.iter().map(|text| sni::Spec::parse(text)).collect::<Result<_, _>>();
     let named = named.map_err(|why| ConfigError::Invalid { flag: "tls-sni-cert-key", why })?;
     Ok(Certificates::load(cert, key, named)?)
-}
-
-/// What happens beside serving, in order: the caches fill, the first objects are made, controllers begin.
-async fn prepare(app: Arc<App>, port: u16, selection: Selection) {
-    tokio::select! {
-        () = app.store.wait_ready() => {}
-        () = app.drain.cancelled() => return,
-    }
-    let flow_control = tokio::spawn(controllers::flow_control::run(app.clone()));
-    let custom = tokio::spawn(custom::run(app.clone()));
-    let api_services = tokio::spawn(controllers::api_services::run(app.clone()));
-    bootstrap::run(app.clone(), port).await;
-    let identity = format!("{}_{port}", bootstrap::advertised(&app));
-    let controllers = controllers::run(app.clone(), &selection, &identity);
-    let presence = bootstrap::keep(app.clone(), port);
-    let addresses = services::repair::run(app.clone());
-    let (_, _, _, flow_control, custom, api_services) =
-        tokio::join!(controllers, presence, addresses, flow_control, custom, api_services);
-    for error in [flow_control, custom, api_services].into_iter().filter_map(Result::err) {
-        tracing::error!(%error, "a part of the server has ended");
-    }
 }
 
 fn external_address(config: &Config, address: SocketAddr) -> String {
@@ -168,7 +143,10 @@ async fn serve(app: &Arc<App>, listener: TcpListener, tls: &Handshakes, shutdown
         app.stopping.store(true, Ordering::Release);
         app.shutdown.cancel();
         if !delay.is_zero() {
-            tracing::info!(seconds = delay.as_secs(), "no longer ready; still serving");
+            tracing::info!(
+                seconds = delay.as_secs(),
+                "front-end is shutting down: not ready, but serving until the shutdown delay ends"
+            );
             tokio::time::sleep(delay).await;
         }
     };
@@ -183,7 +161,7 @@ async fn serve(app: &Arc<App>, listener: TcpListener, tls: &Handshakes, shutdown
                 connections.spawn(connection::serve(app.clone(), socket, peer, tls.acceptor(), close.clone()));
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection");
+                tracing::warn!(%error, "listener failed to accept a connection; retrying");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -194,7 +172,6 @@ async fn serve(app: &Arc<App>, listener: TcpListener, tls: &Handshakes, shutdown
     let limit = app.config.request_timeout + DRAIN_GRACE;
     let drained = async {
         if app.config.serving.shutdown_send_retry_after {
-            app.edge.refuse();
             turn_away(app, &listener, tls, connections.wait()).await;
         } else {
             drop(listener);
@@ -202,7 +179,7 @@ async fn serve(app: &Arc<App>, listener: TcpListener, tls: &Handshakes, shutdown
         }
     };
     if tokio::time::timeout(limit, drained).await.is_err() {
-        tracing::warn!(connections = connections.len(), "connections were still open at the end of the drain");
+        tracing::warn!(connections = connections.len(), "drain timed out; closing the remaining connections");
     }
 }
 

@@ -311,6 +311,11 @@ pub fn qualified(resource: &str, group: &str) -> String {
     if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") }
 }
 
+/// The Go package of a group's internal types, as messages name it.
+pub fn package(group: &str) -> &str {
+    if group.is_empty() { "core" } else { group.split('.').next().unwrap_or(group) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,7 +4,6 @@
 //! it leads to a CA is decided by the authenticator ([`ClientCa::verify`]), so that a request with a foreign certificate
 //! and a good token is served, as kube-apiserver does.
 
-pub mod ciphers;
 mod client_ca;
 mod handshakes;
 pub mod sni;
@@ -12,13 +11,15 @@ pub mod sni;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
 use kuorum_certificates::{BundleError, Identity, IdentityError};
 use kuorum_schema::text::plain;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
+
+use crate::options::sni::Spec;
 
 pub use client_ca::ClientCa;
 pub use handshakes::Handshakes;
@@ -44,13 +45,13 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 pub struct Certificates {
     cert: PathBuf,
     key: PathBuf,
-    named: Vec<sni::Spec>,
+    named: Vec<Spec>,
     current: ArcSwap<Keys>,
 }
 
 impl Certificates {
     /// Reads the files once.
-    pub fn load(cert: &Path, key: &Path, named: Vec<sni::Spec>) -> Result<Self, TlsError> {
+    pub fn load(cert: &Path, key: &Path, named: Vec<Spec>) -> Result<Self, TlsError> {
         let current = ArcSwap::from_pointee(Keys::read(cert, key, &named)?);
         Ok(Certificates { cert: cert.to_owned(), key: key.to_owned(), named, current })
     }
@@ -68,9 +69,9 @@ impl Certificates {
             match Keys::read(&self.cert, &self.key, &self.named) {
                 Ok(keys) => {
                     self.current.store(Arc::new(keys));
-                    tracing::info!(path = %self.cert.display(), "serving certificates read again");
+                    tracing::info!(path = %self.cert.display(), "serving certificates reloaded");
                 }
-                Err(error) => tracing::error!(%error, "keeping the old serving certificates"),
+                Err(error) => tracing::error!(%error, "serving certificates failed to reload; keeping the old ones"),
             }
             seen = now;
         }
@@ -106,7 +107,7 @@ struct Keys {
 }
 
 impl Keys {
-    fn read(cert: &Path, key: &Path, named: &[sni::Spec]) -> Result<Self, TlsError> {
+    fn read(cert: &Path, key: &Path, named: &[Spec]) -> Result<Self, TlsError> {
         let mut pairs = Vec::with_capacity(named.len());
         for spec in named {
             pairs.push((spec.clone(), read_pair(&spec.cert, &spec.key)?));
@@ -121,9 +122,4 @@ impl ResolvesServerCert for Certificates {
         let named = hello.server_name().and_then(|name| keys.by_name.get(name));
         Some(named.unwrap_or(&keys.default).clone())
     }
-}
-
-/// Seconds since 1970.
-pub fn unix_now() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs() as i64)
 }

@@ -4,7 +4,8 @@ use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use kuorum_fairness::spec::{FlowSchema, PriorityLevel};
-use kuorum_fairness::{Attributes, Fairness, Reason, Ticket, Work, bootstrap};
+use kuorum_fairness::{Fairness, Reason, Ticket, Work, bootstrap};
+use kuorum_request::{Attributes, User};
 use serde_json::json;
 
 fn levels() -> Vec<PriorityLevel> {
@@ -35,10 +36,9 @@ fn fairness(more: usize) -> Fairness<()> {
 }
 
 /// A user whom only the last schemas match.
-fn request<'a>(groups: &'a [String]) -> Attributes<'a> {
+fn request(user: &User) -> Attributes<'_> {
     Attributes {
-        user: "jane@example.com",
-        groups,
+        user,
         verb: "get",
         is_resource: true,
         path: "/api/v1/namespaces/default/configmaps/a",
@@ -51,20 +51,22 @@ fn request<'a>(groups: &'a [String]) -> Attributes<'a> {
 fn bench(c: &mut Criterion) {
     let groups: Vec<String> =
         ["dev", "ops", "team-blue", "system:authenticated"].iter().map(|group| group.to_string()).collect();
+    let user = User::new("jane@example.com", &groups);
     for more in [0, 1000] {
         let fairness = fairness(more);
         c.bench_function(&format!("classify among {} schemas", 11 + more), |b| {
-            b.iter(|| fairness.classify(black_box(&request(&groups))))
+            b.iter(|| fairness.classify(black_box(&request(&user))))
         });
     }
 
     let fairness = fairness(0);
     let mut now = 0;
     for (label, groups) in [("seat free", groups.clone()), ("exempt", vec!["system:masters".to_owned()])] {
+        let user = User::new("jane@example.com", &groups);
         c.bench_function(&format!("classify, arrive, leave: {label}"), |b| {
             b.iter(|| {
                 now += 1000;
-                let flow = fairness.classify(&request(&groups)).expect("a flow");
+                let flow = fairness.classify(&request(&user)).expect("a flow");
                 let ticket = flow.arrive(now, Work::ONE, "jane@example.com", ()).expect("a seat");
                 ticket.leave(now, Reason::Cancelled, false)
             })
@@ -72,7 +74,7 @@ fn bench(c: &mut Criterion) {
     }
 
     // A level that is full, with a hundred flows waiting: one leaves, the next one is chosen, another one arrives.
-    let flow = fairness.classify(&request(&groups)).expect("a flow");
+    let flow = fairness.classify(&request(&user)).expect("a flow");
     let user = |n: u64| format!("user-{}", n % 100);
     let mut arrived = 0;
     let mut tickets: Vec<Ticket<()>> = Vec::new();

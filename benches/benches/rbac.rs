@@ -3,7 +3,7 @@
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use kuorum_auth::authz::rbac::{Kind, Rbac};
 use kuorum_auth::authz::{Answer, Attributes, Authorizer, policy};
-use kuorum_auth::user::User;
+use kuorum_request::user::User;
 use serde_json::json;
 
 /// The bootstrap policy, and `bindings` of one user each, spread over a hundred namespaces and the cluster.

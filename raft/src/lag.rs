@@ -229,15 +229,17 @@ mod tests {
         let (mut watch, peers, start) = (Watch::default(), Peers::default(), Instant::now());
         let later = |seconds| start + Duration::from_secs(seconds);
         let mut look = |last, matched, at| watch.look(&status(1, last, last, matched), &peers, at).followers.remove(0);
-        peers.answered(2, true, false, start);
+        peers.answered(2, false, start);
+        peers.clear_error(2);
         assert_eq!(look(10, 10, start), Follower { id: 2, name: "b".into(), entries: 0, error: None });
         assert_eq!(look(20, 10, later(5)).error, None);
         peers.failed(2, "connection refused");
         assert_eq!(look(20, 10, later(20)).error.unwrap(), "it does not answer: connection refused");
-        peers.answered(2, true, false, later(40));
+        peers.answered(2, false, later(40));
+        peers.clear_error(2);
         assert_eq!(look(20, 20, later(41)).error, None);
         assert_eq!(look(21, 20, later(49)).error, None, "nothing was missing for long");
-        peers.answered(2, false, false, later(59));
+        peers.answered(2, false, later(59));
         assert_eq!(look(21, 20, later(60)).error.unwrap(), "it takes nothing");
     }
 }

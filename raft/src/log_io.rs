@@ -39,7 +39,7 @@ impl LogIoThread {
         if let Some(handle) = handle {
             let joined = tokio::task::spawn_blocking(move || handle.join()).await;
             if !matches!(joined, Ok(Ok(()))) {
-                tracing::error!("the log IO thread panicked");
+                tracing::error!("raft log thread panicked; this member is shutting down");
             }
         }
     }
@@ -131,7 +131,7 @@ impl Writer {
         let sync = ops.iter().any(LogOp::needs_sync);
         if let Err(error) = crate::guarded(|| self.disk.write(ops, sync)) {
             let reason = format!("cannot write the raft log: {error}");
-            tracing::error!("{reason}; leaving service");
+            tracing::error!("{reason}; this member is shutting down");
             self.fatal.send_if_modified(|fatal| {
                 let first = fatal.is_none();
                 fatal.get_or_insert_with(|| reason.clone());

@@ -100,7 +100,7 @@ impl<M: StateMachine> RaftStateMachine<Config<M>> for Machine<M> {
         if let Err(error) = &build
             && !force
         {
-            tracing::warn!("cannot build a snapshot, will try again: {error}");
+            tracing::warn!("raft snapshot could not be built; retrying: {error}");
             return None;
         }
         Some(Builder { build: Mutex::new(Some(build)), force, snapshots: self.snapshots.clone() })
@@ -189,7 +189,7 @@ impl<R: crate::types::Response> RaftSnapshotBuilder<TypeConfig<R>> for Builder {
             // A snapshot that fails (a full disk, say) costs log space, not the member: the library would leave
             // service on an error, so it gets the snapshot it knows already, and the attempt is made again later.
             Err(error) if !self.force => {
-                tracing::warn!("cannot build a snapshot, will try again: {error}");
+                tracing::warn!("raft snapshot could not be built; retrying: {error}");
                 let (meta, snapshot) = match self.snapshots.current() {
                     Some(current) => current,
                     None => (SnapshotMeta::default(), Arc::new(self.snapshots.partial()?)),

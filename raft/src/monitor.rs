@@ -135,7 +135,7 @@ impl<M: StateMachine> Monitor<M> {
     }
 
     fn fail(&self, reason: String) {
-        tracing::error!("leaving service: {reason}");
+        tracing::error!("this member is shutting down: {reason}");
         self.fatal.send_if_modified(|fatal| {
             let first = fatal.is_none();
             fatal.get_or_insert(reason);

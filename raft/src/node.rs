@@ -142,7 +142,7 @@ pub enum ProposeError {
     #[error("leadership was lost; the outcome of the proposal is unknown")]
     OutcomeUnknown,
     /// The member has stopped; a proposal that was taken may be applied by the others, or never.
-    #[error("the member has stopped")]
+    #[error("this member is shutting down")]
     Stopped,
 }
 
@@ -153,7 +153,7 @@ pub enum ReadError {
     #[error("no leader confirmed the read: {0}")]
     NoLeader(String),
     /// The member has stopped.
-    #[error("the member has stopped")]
+    #[error("this member is shutting down")]
     Stopped,
 }
 
@@ -167,7 +167,7 @@ pub enum AdminError {
     #[error("{0}")]
     Refused(String),
     /// The member has stopped.
-    #[error("the member has stopped")]
+    #[error("this member is shutting down")]
     Stopped,
 }
 
@@ -388,7 +388,9 @@ impl<M: StateMachine> Node<M> {
         if self.leads()
             && let Err(error) = self.transfer_leader(None).await
         {
-            tracing::info!("stopping without handing leadership over: {error}");
+            tracing::info!(
+                "leadership transfer failed; shutting down anyway, the others will hold an election: {error}"
+            );
         }
         self.halt().await;
     }
@@ -398,7 +400,7 @@ impl<M: StateMachine> Node<M> {
     pub async fn halt(&self) {
         self.inner.stopping.store(true, Ordering::Relaxed);
         if let Err(error) = self.inner.raft.shutdown().await {
-            tracing::warn!("the consensus core did not end well: {error}");
+            tracing::warn!("raft core failed while shutting down: {error}");
         }
         let monitor = self.inner.monitor.lock().take();
         if let Some(monitor) = monitor {

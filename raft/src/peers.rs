@@ -56,15 +56,17 @@ impl Peers {
         self.known.lock().entry(id).or_default().error = Some(reason.to_owned());
     }
 
-    /// The peer has answered to an append; `entries`: to one that may carry entries.
-    pub(crate) fn answered(&self, id: NodeId, entries: bool, short_of_disk: bool, now: Instant) {
+    /// The peer has answered an append or a heartbeat.
+    pub(crate) fn answered(&self, id: NodeId, short_of_disk: bool, now: Instant) {
         let mut known = self.known.lock();
         let peer = known.entry(id).or_default();
         peer.short_of_disk = short_of_disk;
         peer.answered = Some(now);
-        if entries {
-            peer.error = None;
-        }
+    }
+
+    /// The peer has answered an append that may carry entries: replication works again.
+    pub(crate) fn clear_error(&self, id: NodeId) {
+        self.known.lock().entry(id).or_default().error = None;
     }
 
     /// An append has come from the peer, as the leader.

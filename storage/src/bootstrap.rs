@@ -136,7 +136,7 @@ impl Seeker {
             let answers = join_all(others.iter().map(|(name, client)| self.ask(name, client.clone()))).await;
             match self.judge(&answers) {
                 Verdict::Member { id, founders } => {
-                    tracing::info!("this member is {id:016x} of a cluster that is there");
+                    tracing::info!("this member joins an existing cluster as {id:016x}");
                     return Ok(self.identity(id, founders));
                 }
                 Verdict::New { founders, silent } if silent.is_empty() || began.elapsed() >= MISSING_AFTER => {

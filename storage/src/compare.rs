@@ -50,7 +50,12 @@ impl Housekeeping {
                 continue;
             }
             let name = members.get(&id).map_or("", |member| member.name.as_str());
-            tracing::error!(member = name, revision, hash = hashes.get(&id), "members disagree: alarm CORRUPT");
+            tracing::error!(
+                member = name,
+                revision,
+                hash = hashes.get(&id),
+                "state hashes of members differ; raising alarm CORRUPT"
+            );
             let alarm = command::SetAlarm { member_id: id, kind: Alarm::CORRUPT.into(), active: true };
             if let Err(error) = propose(&self.node, command::Body::Alarm(alarm)).await {
                 tracing::warn!(%error, "could not raise the CORRUPT alarm; the next comparison will");

@@ -13,81 +13,81 @@ use crate::tls;
 #[derive(Debug, Clone, clap::Args)]
 pub struct Config {
     /// This member's name, unique in the cluster; its peer certificate's common name
-    #[arg(long, default_value = "default", env = "KUORUM_NAME")]
+    #[arg(long, default_value = "default")]
     pub name: String,
     /// Where the member keeps its data; made when it does not exist
-    #[arg(long, default_value = "kuorum-storage", env = "KUORUM_DATA_DIR")]
+    #[arg(long, default_value = "kuorum-storage")]
     pub data_dir: PathBuf,
     /// Where other members connect to
-    #[arg(long, value_delimiter = ',', default_value = "http://127.0.0.1:2380", env = "KUORUM_LISTEN_PEER_URLS")]
+    #[arg(long, value_delimiter = ',', default_value = "http://127.0.0.1:2380")]
     pub listen_peer_urls: Vec<String>,
     /// What the cluster tells other members about it; the listen URLs when not given
-    #[arg(long, value_delimiter = ',', env = "KUORUM_INITIAL_ADVERTISE_PEER_URLS")]
+    #[arg(long, value_delimiter = ',')]
     pub initial_advertise_peer_urls: Vec<String>,
     /// Where front-ends and operators connect to
-    #[arg(long, value_delimiter = ',', default_value = "http://127.0.0.1:2379", env = "KUORUM_LISTEN_CLIENT_URLS")]
+    #[arg(long, value_delimiter = ',', default_value = "http://127.0.0.1:2379")]
     pub listen_client_urls: Vec<String>,
     /// What the cluster tells front-ends about it; the listen URLs when not given
-    #[arg(long, value_delimiter = ',', env = "KUORUM_ADVERTISE_CLIENT_URLS")]
+    #[arg(long, value_delimiter = ',')]
     pub advertise_client_urls: Vec<String>,
     /// The first members: name=peerURL,name=peerURL; only this one when not given
-    #[arg(long, default_value = "", env = "KUORUM_INITIAL_CLUSTER")]
+    #[arg(long, default_value = "")]
     pub initial_cluster: String,
     /// `existing`: never make a new cluster; for a member that was added with `kuorum ctl member add`
-    #[arg(long, default_value = "new", value_parser = ["new", "existing"], env = "KUORUM_INITIAL_CLUSTER_STATE")]
+    #[arg(long, default_value = "new", value_parser = ["new", "existing"])]
     pub initial_cluster_state: String,
     /// Tells clusters apart: members with another token refuse each other
-    #[arg(long, default_value = "kuorum-cluster", env = "KUORUM_INITIAL_CLUSTER_TOKEN")]
+    #[arg(long, default_value = "kuorum-cluster")]
     pub initial_cluster_token: String,
     /// Bytes of objects and history beyond which puts are refused
-    #[arg(long, default_value_t = DEFAULT_QUOTA_BYTES, env = "KUORUM_QUOTA_BACKEND_BYTES")]
+    #[arg(long, default_value_t = DEFAULT_QUOTA_BYTES)]
     pub quota_backend_bytes: u64,
     /// Log entries (each of many transactions) between snapshots
-    #[arg(long, default_value_t = 20_000, env = "KUORUM_SNAPSHOT_COUNT")]
+    #[arg(long, default_value_t = 20_000)]
     pub snapshot_count: u64,
     /// Log entries kept behind a snapshot: a member that was away for less gets these, for more a whole snapshot
-    #[arg(long, default_value_t = 5_000, env = "KUORUM_SNAPSHOT_CATCHUP_ENTRIES")]
+    #[arg(long, default_value_t = 5_000)]
     pub snapshot_catchup_entries: u64,
     /// Free space on the disk below which puts are refused, until there is more; a 50th of the disk, but 32 to 256 MiB,
     /// when not given; 0 turns it off
-    #[arg(long, env = "KUORUM_DISK_RESERVE_BYTES")]
+    #[arg(long)]
     pub disk_reserve_bytes: Option<u64>,
     /// Milliseconds between a leader's heartbeats; answers may take longer
-    #[arg(long, default_value_t = 100, env = "KUORUM_HEARTBEAT_INTERVAL")]
+    #[arg(long, default_value_t = 100)]
     pub heartbeat_interval: u64,
     /// Milliseconds without a heartbeat before a follower stands for election: 5 heartbeats or more, and several times
     /// the way to the farthest member and back
-    #[arg(long, default_value_t = 1000, env = "KUORUM_ELECTION_TIMEOUT")]
+    #[arg(long, default_value_t = 1000)]
     pub election_timeout: u64,
     /// How much history is kept: 5m, 1h, 30s; 0 turns compaction by time off
-    #[arg(long, default_value = "5m", value_parser = parse_duration, env = "KUORUM_AUTO_COMPACTION_RETENTION")]
+    #[arg(long, default_value = "5m", value_parser = parse_duration)]
     pub auto_compaction_retention: Duration,
     /// How often the leader compares the members' hashes: 10m; 0 turns it off
-    #[arg(long, default_value = "10m", value_parser = parse_duration, env = "KUORUM_CORRUPT_CHECK_TIME")]
+    #[arg(long, default_value = "10m", value_parser = parse_duration)]
     pub corrupt_check_time: Duration,
     /// Certificate for front-ends and operators
-    #[arg(long, env = "KUORUM_CERT_FILE")]
+    #[arg(long)]
     pub cert_file: Option<PathBuf>,
     /// Its key
-    #[arg(long, env = "KUORUM_KEY_FILE")]
+    #[arg(long)]
     pub key_file: Option<PathBuf>,
     /// The authority that front-ends' and operators' certificates come from
-    #[arg(long, env = "KUORUM_TRUSTED_CA_FILE")]
+    #[arg(long)]
     pub trusted_ca_file: Option<PathBuf>,
     /// Certificate for other members
-    #[arg(long, env = "KUORUM_PEER_CERT_FILE")]
+    #[arg(long)]
     pub peer_cert_file: Option<PathBuf>,
     /// Its key
-    #[arg(long, env = "KUORUM_PEER_KEY_FILE")]
+    #[arg(long)]
     pub peer_key_file: Option<PathBuf>,
     /// The authority that members' certificates come from
-    #[arg(long, env = "KUORUM_PEER_TRUSTED_CA_FILE")]
+    #[arg(long)]
     pub peer_trusted_ca_file: Option<PathBuf>,
     /// Where /metrics and /health are served, without TLS: loopback only
-    #[arg(long, value_delimiter = ',', env = "KUORUM_LISTEN_METRICS_URLS")]
+    #[arg(long, value_delimiter = ',')]
     pub listen_metrics_urls: Vec<String>,
     /// debug, info, warn or error
-    #[arg(long, default_value = "info", env = "KUORUM_LOG_LEVEL")]
+    #[arg(long, default_value = "info")]
     pub log_level: String,
 }
 
@@ -124,11 +124,7 @@ impl Config {
             #[command(flatten)]
             config: Config,
         }
-        // Only environment variables could be wrong here; then the caller sees clap's own words.
-        match <Command as clap::Parser>::try_parse_from(["kuorum"]) {
-            Ok(command) => command.config,
-            Err(error) => error.exit(),
-        }
+        <Command as clap::Parser>::parse_from(["kuorum"]).config
     }
 
     pub fn client_tls(&self) -> Result<Option<tls::Files>, Error> {

@@ -8,11 +8,11 @@ pub enum Error {
     Config(#[from] config::Error),
     #[error(transparent)]
     Engine(#[from] engine::Error),
-    #[error("listen on {address}: {source}")]
+    #[error("cannot listen on {address}: {source}")]
     Listen { address: String, source: std::io::Error },
     #[error("the data directory belongs to member {found:?}, not to {wanted:?}")]
     WrongMember { found: String, wanted: String },
-    #[error("join the cluster: {0}")]
+    #[error("joining the cluster failed: {0}")]
     Join(String),
     #[error(
         "member {name:?} has lost its data: {} is empty, but {by} knows the member (id {id:016x}). It does not start under \

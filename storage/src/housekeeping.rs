@@ -155,7 +155,7 @@ impl Housekeeping {
                     Ok(Ok(true)) => {}
                     Ok(Ok(false)) => cleaned = Some(compacted),
                     outcome => {
-                        tracing::warn!(?outcome, "history rows were not removed");
+                        tracing::warn!(?outcome, "history compaction failed to remove rows; retrying");
                         break;
                     }
                 }
@@ -182,7 +182,9 @@ impl Housekeeping {
                     self.ask_leader_to_publish().await
                 };
                 match published {
-                    Ok(()) => tracing::info!(client_urls = ?self.member.client_urls, "addresses published"),
+                    Ok(()) => {
+                        tracing::info!(client_urls = ?self.member.client_urls, "client addresses of this member published")
+                    }
                     Err(error) => {
                         tracing::debug!(error, "addresses not published yet");
                         tokio::time::sleep(PUBLISH_RETRY).await;

@@ -116,7 +116,7 @@ async fn accept_loop(listener: TcpListener, tls: Option<Arc<Tls>>, sender: mpsc:
         let stream = match accepted {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::warn!(%error, "accept failed");
+                tracing::warn!(%error, "listener failed to accept a connection; retrying");
                 tokio::time::sleep(ACCEPT_RETRY).await;
                 continue;
             }

@@ -68,7 +68,7 @@ impl Lobby {
         let server = Server::builder().add_routes(routes).serve_with_incoming_shutdown(incoming, stopped);
         self.servers.spawn(async move {
             if let Err(error) = server.await {
-                tracing::warn!(%error, "the member does not answer while it looks for the others");
+                tracing::warn!(%error, "peer listener failed during bootstrap; other members cannot reach this one");
             }
         });
     }

@@ -103,7 +103,7 @@ impl Member {
             let known = status.wait_for(|status| !status.membership.membership.members.is_empty());
             let _ = tokio::time::timeout(MEMBERSHIP_WAIT, known).await;
         }
-        let fences = Fences::start(node.clone(), store.clone());
+        let fences = Fences::new(node.clone(), store.clone());
         let proposer = Proposer::start(node.clone(), store.clone(), identity.member_id, config.quota_backend_bytes);
         let (stop, streams) = (CancellationToken::new(), CancellationToken::new());
         Housekeeping {
@@ -188,7 +188,7 @@ impl Member {
         let store = self.store.clone();
         match tokio::task::spawn_blocking(move || store.close()).await {
             Ok(Ok(())) => {}
-            outcome => tracing::warn!(?outcome, "the state was not flushed; the log has it"),
+            outcome => tracing::warn!(?outcome, "state flush failed at shutdown; the next start replays the raft log"),
         }
     }
 }

@@ -62,7 +62,7 @@ pub async fn serve(listener: TcpListener, subject: Subject, stop: CancellationTo
     let router = axum::Router::new().route("/metrics", get(render)).route("/health", get(health)).with_state(subject);
     let served = axum::serve(listener, router).with_graceful_shutdown(stop.cancelled_owned()).await;
     if let Err(error) = served {
-        tracing::error!(%error, "the metrics listener failed");
+        tracing::error!(%error, "metrics listener failed; /metrics and /health are down until a restart");
     }
 }
 

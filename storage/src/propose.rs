@@ -197,7 +197,9 @@ impl Worker {
             let alarm = command::SetAlarm { member_id, kind: Alarm::NO_SPACE.into(), active: true };
             match propose(&node, command::Body::Alarm(alarm)).await {
                 Ok(_) => tracing::error!("quota exceeded: alarm NOSPACE raised, puts are refused until it is disarmed"),
-                Err(error) => tracing::warn!(%error, "could not raise the NOSPACE alarm"),
+                Err(error) => {
+                    tracing::warn!(%error, "alarm NOSPACE could not be raised; the next put over the quota tries again")
+                }
             }
             raising.store(false, Ordering::Relaxed);
         });

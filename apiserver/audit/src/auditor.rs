@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use kuorum_request::Attributes;
 
 use crate::backend::{Outcome, Sink};
 use crate::event::Event;
-use crate::policy::{Attributes, Level, Policy};
+use crate::policy::{Level, Policy};
 use crate::record::{Facts, Record};
 
 /// Decides what is recorded, and records it.

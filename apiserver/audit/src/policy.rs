@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use kuorum_request::Attributes;
 use kuorum_schema::configuration;
 use serde::Deserialize;
 
@@ -77,23 +78,6 @@ pub struct Decision {
     pub level: Level,
     pub omit_stages: Stages,
     pub omit_managed_fields: bool,
-}
-
-/// What rules look at.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Attributes<'a> {
-    /// `None`: nobody was recognised.
-    pub user: Option<&'a str>,
-    pub groups: &'a [String],
-    pub verb: &'a str,
-    /// Whether the request is about a resource; else only `path` counts.
-    pub is_resource: bool,
-    pub path: &'a str,
-    pub namespace: &'a str,
-    pub group: &'a str,
-    pub resource: &'a str,
-    pub subresource: &'a str,
-    pub name: &'a str,
 }
 
 /// Why a policy is refused.
@@ -246,10 +230,10 @@ fn has(list: &[String], text: &str) -> bool {
 
 impl Rule {
     fn matches(&self, request: &Attributes<'_>) -> bool {
-        if !self.users.is_empty() && !request.user.is_some_and(|user| has(&self.users, user)) {
+        if !self.users.is_empty() && !has(&self.users, &request.user.name) {
             return false;
         }
-        if !self.user_groups.is_empty() && !request.groups.iter().any(|group| has(&self.user_groups, group)) {
+        if !self.user_groups.is_empty() && !request.user.groups.iter().any(|group| has(&self.user_groups, group)) {
             return false;
         }
         if !self.verbs.is_empty() && !has(&self.verbs, request.verb) {

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
+use kuorum_request::Attributes;
 use parking_lot::Mutex;
 
 use crate::auditor::Auditor;
 use crate::backend::Outcome;
 use crate::event::{AuthenticationMetadata, Event, ObjectReference, ResponseStatus, UserInfo};
 use crate::json;
-use crate::policy::{Attributes, Decision, Level, Stage};
+use crate::policy::{Decision, Level, Stage};
 
 /// A longer user agent is cut.
 const USER_AGENT_LEN_MAX: usize = 1024;
@@ -123,7 +124,7 @@ impl Record {
         match event.annotations.get(key) {
             None => drop(event.annotations.insert(key.to_owned(), value.to_owned())),
             Some(old) if old == value => {}
-            Some(_) => tracing::warn!(key, "an audit annotation is there already"),
+            Some(_) => tracing::warn!(key, "audit annotation is set twice; keeping the first value"),
         }
     }
 

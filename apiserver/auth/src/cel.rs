@@ -116,7 +116,7 @@ impl Program {
     }
 
     /// The value of a condition.
-    pub fn holds(&self, variable: &Value) -> Result<bool, CelError> {
+    pub fn is_true_of(&self, variable: &Value) -> Result<bool, CelError> {
         match self.evaluate(variable)? {
             Value::Bool(value) => Ok(value),
             _ => Err(CelError::Evaluate("must evaluate to bool".to_owned())),
@@ -218,6 +218,6 @@ mod tests {
         ] {
             assert_eq!(Program::condition(source, variable).is_ok(), is_one, "{source}");
         }
-        assert_eq!(Program::condition("1 == 1", Variable::User).unwrap().holds(&json!({})), Ok(true));
+        assert_eq!(Program::condition("1 == 1", Variable::User).unwrap().is_true_of(&json!({})), Ok(true));
     }
 }

@@ -37,7 +37,9 @@ impl Resource {
         // Up to where the watcher knows: from its initial objects, or because it says so.
         let known = snapshot.state.changed;
         let skip = if initial.is_some() { known } else { after };
-        let selection = watch_selection(scope, filter, namespaced, skip > known);
+        let mut selection = watch_selection(scope, filter, namespaced);
+        // A watch from a future revision skips events that others get.
+        selection.shareable &= skip <= known;
         let mut watcher = Watcher::new(self.clone(), subscription, selection, initial, skip);
         if let WatchStart::After(revision) = start
             && revision < horizon

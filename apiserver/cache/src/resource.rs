@@ -254,7 +254,7 @@ impl Resource {
     pub(crate) fn read(&self, key: &[u8], value: &Bytes, created: u64, modified: u64) -> Read {
         let spec = &self.shared.spec;
         let Some(name) = self.name_of(key).filter(|name| name.contains('/') == spec.namespaced) else {
-            tracing::error!(key = %String::from_utf8_lossy(key), "a key that is no object's; ignored");
+            tracing::error!(key = %String::from_utf8_lossy(key), "store key does not name an object; ignoring it");
             return Read::Foreign;
         };
         let object = self.open(key, value).and_then(|(plain, seal)| {

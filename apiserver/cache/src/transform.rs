@@ -234,7 +234,12 @@ impl Resource {
 
     /// A value that did not open, as it is held.
     pub(crate) fn unopened(&self, key: &str, revision: u64, why: String) -> Unreadable {
-        tracing::error!(key, prefix = self.spec().prefix, why, "a stored value cannot be read");
+        tracing::error!(
+            key,
+            prefix = self.spec().prefix,
+            why,
+            "stored value is unreadable; requests for it fail until it is repaired or deleted"
+        );
         Unreadable { key: key.into(), revision, why }
     }
 

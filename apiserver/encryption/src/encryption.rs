@@ -75,7 +75,7 @@ impl Encryption {
         let text = match read(&self.path) {
             Ok(text) => text,
             Err(error) => {
-                tracing::error!(%error, "keeping the old encryption configuration");
+                tracing::error!(%error, "encryption configuration failed to reload; keeping the old one");
                 return false;
             }
         };
@@ -92,11 +92,11 @@ impl Encryption {
             Ok(transformers) => {
                 self.current.store(Arc::new(transformers));
                 self.changed.send_modify(|count| *count += 1);
-                tracing::info!(path = %self.path.display(), "the encryption configuration was read again");
+                tracing::info!(path = %self.path.display(), "encryption configuration reloaded");
                 true
             }
             Err(why) => {
-                tracing::error!(%why, "keeping the old encryption configuration");
+                tracing::error!(%why, "encryption configuration failed to reload; keeping the old one");
                 false
             }
         }

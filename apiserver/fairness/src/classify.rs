@@ -6,26 +6,10 @@
 
 use std::collections::HashMap;
 
+use kuorum_request::Attributes;
 use smallvec::SmallVec;
 
 use crate::spec::{FlowSchema, NonResourceRule, PolicyRules, ResourceRule, Subject};
-
-/// What of a request decides its flow.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Attributes<'a> {
-    pub user: &'a str,
-    pub groups: &'a [String],
-    /// As request info names it.
-    pub verb: &'a str,
-    /// Whether the path names a resource; else only `path` and `verb` count.
-    pub is_resource: bool,
-    pub path: &'a str,
-    pub group: &'a str,
-    pub resource: &'a str,
-    pub subresource: &'a str,
-    /// Empty: the request is for the whole cluster.
-    pub namespace: &'a str,
-}
 
 /// Finds the schema of a request.
 #[derive(Debug, Default)]
@@ -127,12 +111,13 @@ impl Classifier {
     /// The number of the first schema that matches.
     pub fn find(&self, request: &Attributes<'_>) -> Option<usize> {
         let mut found = self.everybody.clone();
-        join(&mut found, self.users.get(request.user));
-        for group in request.groups {
+        join(&mut found, self.users.get(request.user.name.as_str()));
+        for group in &request.user.groups {
             join(&mut found, self.groups.get(group.as_str()));
         }
         if !self.namespaces.is_empty()
-            && let Some((namespace, _)) = request.user.strip_prefix(SERVICE_ACCOUNT).and_then(|u| u.split_once(':'))
+            && let Some((namespace, _)) =
+                request.user.name.strip_prefix(SERVICE_ACCOUNT).and_then(|u| u.split_once(':'))
         {
             join(&mut found, self.namespaces.get(namespace));
         }

@@ -11,9 +11,10 @@ use std::task::Waker;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use kuorum_request::Attributes;
 use parking_lot::Mutex;
 
-use crate::classify::{self, Attributes, Classifier};
+use crate::classify::{self, Classifier};
 use crate::figures::{FlowFigures, LevelFigures};
 use crate::queue_set::{Key, Left, QueueSet, Reason, State, Woken};
 use crate::retry_after::RetryAfter;

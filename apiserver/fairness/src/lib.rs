@@ -23,7 +23,6 @@ pub mod shuffle;
 pub mod spec;
 pub mod work;
 
-pub use classify::Attributes;
 pub use engine::{ADJUSTMENT_PERIOD, Departure, Fairness, Flow, Level, Refusal, Ticket};
 pub use queue_set::Reason;
 pub use work::Work;

@@ -120,10 +120,10 @@ pub struct Hooks {
     pub from_storage: Option<fn(&mut Value)>,
     /// From this version to the stored one, in place. Objects are validated in their own version, before this.
     pub to_storage: Option<fn(&mut Value)>,
-    /// Where the kind has the template of its pods (`"spec.template"`); empty: it makes none.
-    pub pod_template: &'static str,
-    /// Where pods show the name of an object of this kind, which then better is a DNS label; empty: nowhere.
-    pub name_shows_in: &'static str,
+    /// Where the kind has the template of its pods (`"spec.template"`); `None`: it makes none.
+    pub pod_template: Option<&'static str>,
+    /// Where pods show the name of an object of this kind, which then better is a DNS label; `None`: nowhere.
+    pub name_shows_in: Option<&'static str>,
     /// Whether the kind's own rules look at the metadata of a new object. Where they do not, the rules for all kinds
     /// have the last word, if nothing else is wrong.
     pub create_metadata: bool,
@@ -132,8 +132,8 @@ pub struct Hooks {
     pub update_passes: &'static [Pass],
     /// The same for a change of the status.
     pub status_passes: &'static [Pass],
-    /// A label that permits something in a namespace, for [`Context::namespace_permits`]; empty: the rules ask for none.
-    pub namespace_label: &'static str,
+    /// A label that permits something in a namespace, for [`Context::namespace_permits`]; `None`: the rules ask for none.
+    pub namespace_label: Option<&'static str>,
     /// Finalizers need no domain.
     pub any_finalizer: bool,
     /// Texts of `Warning:` headers. `(new, old)`
@@ -167,12 +167,12 @@ impl Hooks {
         validate_update: None,
         from_storage: None,
         to_storage: None,
-        pod_template: "",
-        name_shows_in: "",
+        pod_template: None,
+        name_shows_in: None,
         create_metadata: true,
         update_passes: &[Pass::Update],
         status_passes: &[Pass::Update],
-        namespace_label: "",
+        namespace_label: None,
         any_finalizer: false,
         warnings: None,
         early_warnings: None,

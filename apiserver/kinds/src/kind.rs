@@ -1,20 +1,23 @@
 //! The runtime form of a kind, the same for built-ins and custom resources.
 
+mod traits;
+
 use std::sync::Arc;
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use kuorum_schema::Schema;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use kuorum_schema::{Schema, Verb};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Column, Context, TablePrinter};
-use crate::metadata::Pass;
+use crate::metadata::{self, Pass};
 use crate::path::Path;
 use crate::pod_template::{self, disabled};
 use crate::row::{KindRow, Scope};
 use crate::table::{self, Head};
-use crate::{amounts, custom, metadata, value};
+use crate::{amounts, custom, value};
 
 /// What the verbs work with. Made from a [`KindRow`] and its schema, or by [`custom::kinds`](crate::custom::kinds).
 pub struct Kind {
@@ -52,7 +55,7 @@ impl Kind {
     }
 
     /// The verbs that discovery lists.
-    pub fn discovered_verbs(&self) -> &'static [&'static str] {
+    pub fn discovered_verbs(&self) -> &'static [Verb] {
         self.custom.as_ref().map_or(self.row.verbs, |version| version.discovered_verbs())
     }
 
@@ -245,12 +248,15 @@ impl Kind {
             warnings.extend(of_status.into_iter().flat_map(|more| more(new)));
             return warnings;
         }
-        if old.is_none() && !self.row.hooks.name_shows_in.is_empty() {
-            warnings.extend(pod_template::warnings::name(new, self.row.hooks.name_shows_in));
+        if old.is_none()
+            && let Some(place) = self.row.hooks.name_shows_in
+        {
+            warnings.extend(pod_template::warnings::name(new, place));
         }
-        let template = self.row.hooks.pod_template;
         let revision = self.row.hooks.template_revision;
-        if !template.is_empty() && old.is_none_or(|old| revision(old) != revision(new)) {
+        if let Some(template) = self.row.hooks.pod_template
+            && old.is_none_or(|old| revision(old) != revision(new))
+        {
             warnings.extend(pod_template::warnings::template(value::get(new, template), &Path::new(template)));
         }
         if let Some(more) = self.row.hooks.warnings {

@@ -18,6 +18,7 @@ pub mod metadata;
 pub mod path;
 pub mod pod_template;
 pub mod registry;
+pub mod resource_names;
 pub mod row;
 pub mod rules;
 pub mod scale;

@@ -127,11 +127,6 @@ pub fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
     validate_managed_fields(items(new, "managedFields"), &Path::new("metadata.managedFields"), errors);
 }
 
-/// The refusal of an update without a version, for kinds that do not allow unconditional updates.
-pub fn version_required() -> FieldError {
-    FieldError::invalid("metadata.resourceVersion", &0.into(), "must be specified for an update")
-}
-
 /// Complaints about a map of labels.
 pub fn validate_labels(labels: &Value, field: &Path, errors: &mut Errors) {
     for (key, value) in labels.as_object().into_iter().flatten() {

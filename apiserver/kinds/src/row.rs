@@ -1,5 +1,7 @@
 //! A row: everything about a kind that is data. Constant, so that a table of rows reads like a table.
 
+use kuorum_schema::Verb;
+
 use crate::hooks::Hooks;
 
 /// Whether objects live in a namespace.
@@ -9,15 +11,12 @@ pub enum Scope {
     Cluster,
 }
 
-/// The verbs of a resource, as discovery lists them (alphabetical).
-pub const ALL_VERBS: &[&str] = &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
-
 /// The verbs of a subresource that is read and written like its parent.
-pub const GET_PATCH_UPDATE: &[&str] = &["get", "patch", "update"];
+pub const GET_PATCH_UPDATE: &[Verb] = &[Verb::Get, Verb::Patch, Verb::Update];
 /// The verbs of a streaming subresource, which opens with GET (WebSocket) or POST (SPDY).
-pub const CREATE_GET: &[&str] = &["create", "get"];
+pub const CREATE_GET: &[Verb] = &[Verb::Create, Verb::Get];
 /// The verbs of an HTTP proxy: every method.
-pub const PROXY_VERBS: &[&str] = &["create", "delete", "get", "patch", "update"];
+pub const PROXY_VERBS: &[Verb] = &[Verb::Create, Verb::Delete, Verb::Get, Verb::Patch, Verb::Update];
 
 /// One subresource of a kind, as discovery lists it.
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +25,7 @@ pub struct Subresource {
     pub name: &'static str,
     /// The kind of its body where it is not the parent's: `("autoscaling", "v1", "Scale")`.
     pub kind: Option<(&'static str, &'static str, &'static str)>,
-    pub verbs: &'static [&'static str],
+    pub verbs: &'static [Verb],
     /// What it does. Data for the verbs; a subresource with its own protocol is `Connect`.
     pub role: SubresourceRole,
 }
@@ -68,6 +67,30 @@ pub enum DefaultDelete {
     Unsupported,
 }
 
+/// What a DELETE waits for, besides finalizers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deletion {
+    Immediate,
+    /// A grace period, which the object's kubelet ends.
+    Graceful,
+    /// The objects inside it: it is `Terminating` until `spec.finalizers` is empty.
+    AfterContents,
+    /// The objects of the kind that it defines.
+    AfterInstances,
+}
+
+/// What answers the requests for a kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Backend {
+    Store,
+    /// Authenticators or authorizers fill in the status of what is posted.
+    Review,
+    /// What is posted assigns a pod to a node.
+    Binding,
+    /// Health endpoints are asked on every read.
+    Probes,
+}
+
 /// One built-in kind.
 #[derive(Clone, Copy)]
 pub struct KindRow {
@@ -78,12 +101,12 @@ pub struct KindRow {
     pub plural: &'static str,
     /// `pod`
     pub singular: &'static str,
-    /// Empty for the usual `<kind>List`.
-    pub list_kind: &'static str,
+    /// `None` for the usual `<kind>List`.
+    pub list_kind: Option<&'static str>,
     pub short_names: &'static [&'static str],
     pub categories: &'static [&'static str],
     pub scope: Scope,
-    pub verbs: &'static [&'static str],
+    pub verbs: &'static [Verb],
     pub subresources: &'static [Subresource],
     /// `group/version/kind` that is stored; `None`: this one. (HPA v1 is stored as v2, events.k8s.io as core.)
     pub storage: Option<(&'static str, &'static str, &'static str)>,
@@ -97,11 +120,21 @@ pub struct KindRow {
     pub create_on_update: bool,
     /// PUT without a resourceVersion is allowed.
     pub unconditional_update: bool,
+    pub backend: Backend,
+    /// The store deletes objects `--event-ttl` after their last write.
+    pub expires: bool,
+    /// Objects are given cluster addresses and node ports.
+    pub allocates: bool,
+    /// Objects are namespaces: in their paths, the segment of the scope names the object.
+    pub is_namespace: bool,
+    pub deletion: Deletion,
     pub default_delete: DefaultDelete,
+    /// The `Warning:` for a DELETE that leaves dependents to `default_delete`.
+    pub default_delete_warning: Option<&'static str>,
     /// DELETE answers with the object as it was, where others answer with a Status.
     pub answers_delete_whole: bool,
-    /// The `Warning:` that every use of the kind brings; empty for nearly all.
-    pub deprecation: &'static str,
+    /// The `Warning:` that every use of the kind brings.
+    pub deprecation: Option<&'static str>,
     /// What is said of a field selector that names none of `fields`.
     pub unknown_field: fn(field: &str) -> String,
     pub hooks: Hooks,
@@ -124,11 +157,11 @@ impl KindRow {
         kind: "",
         plural: "",
         singular: "",
-        list_kind: "",
+        list_kind: None,
         short_names: &[],
         categories: &[],
         scope: Scope::Namespaced,
-        verbs: ALL_VERBS,
+        verbs: Verb::ALL,
         subresources: &[],
         storage: None,
         hash_version: None,
@@ -136,9 +169,15 @@ impl KindRow {
         generation: false,
         create_on_update: false,
         unconditional_update: true,
+        backend: Backend::Store,
+        expires: false,
+        allocates: false,
+        is_namespace: false,
+        deletion: Deletion::Immediate,
         default_delete: DefaultDelete::Background,
+        default_delete_warning: None,
         answers_delete_whole: false,
-        deprecation: "",
+        deprecation: None,
         unknown_field: |field| format!("field label not supported: {field}"),
         hooks: Hooks::NONE,
     };
@@ -153,12 +192,12 @@ impl KindRow {
 
     /// The kind of a list of these: `PodList`.
     pub fn list_kind(&self) -> String {
-        if self.list_kind.is_empty() { format!("{}List", self.kind) } else { self.list_kind.to_owned() }
+        self.list_kind.map_or_else(|| format!("{}List", self.kind), str::to_owned)
     }
 
     /// Whether objects of this kind are kept in the store (reviews and bindings are not).
     pub fn is_stored(&self) -> bool {
-        self.verbs.contains(&"watch")
+        self.backend == Backend::Store
     }
 
     /// `(group, version, kind)` of the stored form.

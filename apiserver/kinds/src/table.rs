@@ -170,8 +170,3 @@ pub fn bool_word(value: &Value) -> Value {
 pub fn quantity(value: &Value) -> String {
     crate::pod_template::resources::quantity(value).map_or_else(|| "0".to_owned(), |q| q.to_string())
 }
-
-/// A text that may be unset.
-pub fn text_cell(object: &Value, path: &str) -> Value {
-    text(object, path).into()
-}

@@ -44,11 +44,6 @@ impl Catalog {
         self.definitions.get(name).map(|&number| self.by_number(number).clone())
     }
 
-    /// The names of all definitions of structs, in no particular order.
-    pub fn definition_names(&self) -> impl Iterator<Item = &'static str> + '_ {
-        self.definitions.keys().copied()
-    }
-
     /// Every `group/version/kind`, in no particular order.
     pub fn kind_names(&self) -> impl Iterator<Item = &'static str> + '_ {
         self.kinds.keys().copied()

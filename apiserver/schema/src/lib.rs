@@ -21,6 +21,7 @@ pub mod selector;
 pub mod text;
 pub mod time;
 pub mod url;
+mod verb;
 pub mod yaml;
 
 pub use catalog::{Catalog, catalog};
@@ -28,3 +29,4 @@ pub use model::{
     AnyKind, Field, GroupVersionKind, List, ListType, Map, MapType, Node, Object, Omit, PatchStrategy, ScalarKind,
     Schema, Union,
 };
+pub use verb::Verb;

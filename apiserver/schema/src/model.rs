@@ -250,14 +250,6 @@ impl Schema {
         }
     }
 
-    /// The map, if it is one.
-    pub fn as_map(&self) -> Option<&Map> {
-        match &self.node {
-            Node::Map(map) => Some(map),
-            _ => None,
-        }
-    }
-
     /// The field `name` of a struct.
     pub fn field(&self, name: &str) -> Option<&Field> {
         self.as_object()?.field(name)

@@ -7,6 +7,7 @@ mod error;
 mod parser;
 mod scalar;
 mod scanner;
+mod writer;
 
 use std::collections::HashMap;
 
@@ -16,6 +17,7 @@ use crate::patch::{document, gofmt};
 pub use error::YamlError;
 use parser::{Event, Parser, Properties};
 use scalar::Scalar;
+pub use writer::write;
 
 /// Deepest nesting. No Kubernetes type comes near it; the real server allows 10,000 levels, on growing stacks.
 pub const DEPTH_MAX: usize = 256;

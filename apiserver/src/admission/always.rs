@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Attributes, Plugin, Verdict, refuse};
+use super::{Plugin, Review, Verdict, refuse};
 
 /// Has nothing against anything: AlwaysAdmit, and plugins whose feature gates are off in kube-apiserver, too.
 pub struct Inert(pub &'static str);
@@ -22,11 +22,11 @@ impl Plugin for AlwaysDeny {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
         let object = object.as_deref().unwrap_or(&Value::Null);
-        Some(refuse(attributes.refusal(object, "admission control is denying all modifications")))
+        Some(refuse(review.refusal(object, "admission control is denying all modifications")))
     }
 }

@@ -5,7 +5,7 @@ use kuorum_kinds::field::FieldError;
 use kuorum_kinds::value as json;
 use serde_json::Value;
 
-use super::{Attributes, Operation, Plugin, Verdict, aggregate, refuse};
+use super::{Operation, Plugin, Review, Verdict, aggregate, refuse};
 
 pub struct AlwaysPullImages;
 
@@ -19,12 +19,12 @@ impl Plugin for AlwaysPullImages {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
         let pod = object?;
-        if concerns(attributes) && brings_images(pod, old) {
+        if concerns(review) && brings_images(pod, old) {
             pull(json::existing(pod, "spec")?);
         }
         None
@@ -32,24 +32,24 @@ impl Plugin for AlwaysPullImages {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
         let pod = object?;
-        if !concerns(attributes) || !brings_images(pod, old) {
+        if !concerns(review) || !brings_images(pod, old) {
             return None;
         }
         let complaints = check(json::get(pod, "spec"));
-        (!complaints.is_empty()).then(|| refuse(attributes.forbidden(aggregate(&complaints))))
+        (!complaints.is_empty()).then(|| refuse(review.forbidden(aggregate(&complaints))))
     }
 }
 
 /// Pods, and containers that are added to running ones.
-fn concerns(attributes: &Attributes<'_>) -> bool {
-    matches!(attributes.operation, Operation::Create | Operation::Update)
-        && attributes.is("", "Pod")
-        && matches!(attributes.subresource, "" | "ephemeralcontainers")
+fn concerns(review: &Review<'_>) -> bool {
+    matches!(review.operation, Operation::Create | Operation::Update)
+        && review.is("", "Pod")
+        && matches!(review.subresource, "" | "ephemeralcontainers")
 }
 
 /// Whether a pod has images that it did not have: pods from before the plugin was on can be changed otherwise.

@@ -4,7 +4,7 @@
 use kuorum_kinds::value as json;
 use serde_json::Value;
 
-use super::{Attributes, Operation, Plugin, Verdict, permission};
+use super::{Operation, Plugin, Review, Verdict, permission};
 
 /// One of the two.
 pub struct SignerCheck {
@@ -29,12 +29,12 @@ impl Plugin for SignerCheck {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        let is_it = attributes.operation == Operation::Update && attributes.subresource == self.subresource;
-        if !is_it || !attributes.is("certificates.k8s.io", "CertificateSigningRequest") {
+        let is_it = review.operation == Operation::Update && review.subresource == self.subresource;
+        if !is_it || !review.is("certificates.k8s.io", "CertificateSigningRequest") {
             return None;
         }
         // The stored signer counts: the new one might be anything, it is not written.
@@ -44,11 +44,11 @@ impl Plugin for SignerCheck {
             return None;
         }
         Some(Box::pin(async move {
-            if permission::may_use_signer(attributes.call, self.verb, signer).await {
+            if permission::may_use_signer(review.call, self.verb, signer).await {
                 return Ok(());
             }
             let why = format!("user not permitted to {} requests with signerName {signer:?}", self.verb);
-            Err(attributes.refusal(old, why))
+            Err(review.refusal(old, why))
         }))
     }
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 
-use super::{Attributes, Plugin, Verdict, refuse};
+use super::{Plugin, Review, Verdict, refuse};
 use crate::auth::MASTERS;
 
 pub struct CertificateSubjectRestriction;
@@ -23,15 +23,15 @@ impl Plugin for CertificateSubjectRestriction {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !attributes.creates("certificates.k8s.io", "CertificateSigningRequest") {
+        if !review.creates("certificates.k8s.io", "CertificateSigningRequest") {
             return None;
         }
         let csr = object.filter(|csr| json::text(csr, "spec.signerName") == SIGNER)?;
-        check(json::text(csr, "spec.request")).err().map(|why| refuse(attributes.refusal(csr, why)))
+        check(json::text(csr, "spec.request")).err().map(|why| refuse(review.refusal(csr, why)))
     }
 }
 

@@ -3,7 +3,7 @@
 use kuorum_kinds::value as json;
 use serde_json::Value;
 
-use super::{Attributes, Operation, Plugin, Verdict, permission};
+use super::{Operation, Plugin, Review, Verdict, permission};
 
 pub struct ClusterTrustBundleAttest;
 
@@ -14,12 +14,12 @@ impl Plugin for ClusterTrustBundleAttest {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
         let written = [Operation::Create, Operation::Update];
-        if !attributes.does(&written, "certificates.k8s.io", "ClusterTrustBundle") {
+        if !review.does(&written, "certificates.k8s.io", "ClusterTrustBundle") {
             return None;
         }
         let bundle = object?;
@@ -28,10 +28,10 @@ impl Plugin for ClusterTrustBundleAttest {
             return None;
         }
         Some(Box::pin(async move {
-            if permission::may_use_signer(attributes.call, "attest", signer).await {
+            if permission::may_use_signer(review.call, "attest", signer).await {
                 return Ok(());
             }
-            Err(attributes.forbidden(format!("user not permitted to attest for signerName {signer:?}")))
+            Err(review.forbidden(format!("user not permitted to attest for signerName {signer:?}")))
         }))
     }
 }

@@ -4,7 +4,7 @@ use kuorum_kinds::value as json;
 use serde_json::Value;
 
 use super::read::{Name, default_class};
-use super::{Attributes, Plugin, Verdict, refuse};
+use super::{Plugin, Review, Verdict, refuse};
 
 /// What gets a class, and where classes are.
 pub struct DefaultClass {
@@ -54,15 +54,15 @@ impl Plugin for DefaultClass {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !attributes.creates(self.group, self.kind) {
+        if !review.creates(self.group, self.kind) {
             return None;
         }
         let object = object.filter(|object| !self.is_named(object))?;
-        match self.classes.marked(attributes.call, self.mark) {
+        match self.classes.marked(review.call, self.mark) {
             Ok(classes) => {
                 let class = default_class(classes, self.is_default)?;
                 json::set(json::child(object, "spec")?, self.field, class);

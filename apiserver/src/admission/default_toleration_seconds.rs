@@ -3,7 +3,7 @@
 use kuorum_kinds::value as json;
 use serde_json::{Value, json};
 
-use super::{Attributes, Operation, Plugin, Verdict};
+use super::{Operation, Plugin, Review, Verdict};
 
 pub struct DefaultTolerationSeconds;
 
@@ -17,13 +17,13 @@ impl Plugin for DefaultTolerationSeconds {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        let written = matches!(attributes.operation, Operation::Create | Operation::Update);
-        if written && attributes.is("", "Pod") && attributes.subresource.is_empty() {
-            let config = &attributes.call.app.config;
+        let written = matches!(review.operation, Operation::Create | Operation::Update);
+        if written && review.is("", "Pod") && review.subresource.is_empty() {
+            let config = &review.call.app.config;
             let seconds = [
                 (NOT_READY, config.default_not_ready_toleration_seconds),
                 (UNREACHABLE, config.default_unreachable_toleration_seconds),

@@ -3,7 +3,7 @@
 use kuorum_kinds::value as json;
 use serde_json::Value;
 
-use super::{Attributes, Operation, Plugin, Verdict, refuse};
+use super::{Operation, Plugin, Review, Verdict, refuse};
 
 pub struct DenyServiceExternalIps;
 
@@ -14,13 +14,13 @@ impl Plugin for DenyServiceExternalIps {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        let concerns = attributes.does(&[Operation::Create, Operation::Update], "", "Service");
+        let concerns = review.does(&[Operation::Create, Operation::Update], "", "Service");
         let adds = concerns && adds_addresses(object?, old);
-        adds.then(|| refuse(attributes.forbidden("Use of external IPs is denied by admission control")))
+        adds.then(|| refuse(review.forbidden("Use of external IPs is denied by admission control")))
     }
 }
 

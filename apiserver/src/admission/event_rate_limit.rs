@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Attributes, Operation, Plugin, Verdict, aggregate, refuse, settings};
+use super::{Operation, Plugin, Review, Verdict, aggregate, refuse, settings};
 use crate::status::ApiError;
 
 const VERSIONS: [(&str, &str); 1] = [("eventratelimit.admission.k8s.io/v1alpha1", "Configuration")];
@@ -86,19 +86,19 @@ impl Plugin for EventRateLimit {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
         // A dry run writes nothing.
-        if attributes.dry_run || !attributes.does(&[Operation::Create, Operation::Update], "", "Event") {
+        if review.dry_run || !review.does(&[Operation::Create, Operation::Update], "", "Event") {
             return None;
         }
         let event = object?;
         let key = |kind| match kind {
             LimitType::Server => String::new(),
-            LimitType::Namespace => attributes.namespace.to_owned(),
-            LimitType::User => attributes.call.user.name.clone(),
+            LimitType::Namespace => review.namespace.to_owned(),
+            LimitType::User => review.call.user.name.clone(),
             LimitType::SourceAndObject => source_and_object(event),
         };
         let why = self.take(key, Instant::now()).err()?;

@@ -7,7 +7,7 @@ use kuorum_kinds::value as json;
 use serde_json::{Value, json};
 
 use super::amounts::is_extended;
-use super::{Attributes, Operation, Plugin, Verdict};
+use super::{Operation, Plugin, Review, Verdict};
 
 pub struct ExtendedResourceToleration;
 
@@ -18,11 +18,11 @@ impl Plugin for ExtendedResourceToleration {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if attributes.does(&[Operation::Create, Operation::Update], "", "Pod") {
+        if review.does(&[Operation::Create, Operation::Update], "", "Pod") {
             tolerate(json::existing(object?, "spec")?);
         }
         None

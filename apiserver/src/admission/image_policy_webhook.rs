@@ -9,7 +9,7 @@ use kuorum_schema::configuration;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::{Attributes, Operation, Plugin, Verdict};
+use super::{Operation, Plugin, Review, Verdict};
 
 /// Answers remembered at once.
 const ANSWERS_MAX: usize = 1024;
@@ -85,7 +85,7 @@ impl ImagePolicyWebhook {
         })
     }
 
-    async fn review(&self, attributes: &Attributes<'_>, spec: Value) -> Result<(), String> {
+    async fn ask_backend(&self, review: &Review<'_>, spec: Value) -> Result<(), String> {
         let question = spec.to_string();
         let status = match self.answers.get(&question) {
             Some(status) => status,
@@ -96,15 +96,15 @@ impl ImagePolicyWebhook {
                     status
                 }
                 Err(error) if self.default_allow => {
-                    tracing::warn!(error, "images are used although their webhook did not answer");
-                    attributes.annotate(format!("{AUDIT_PREFIX}failed-open"), "true");
+                    tracing::warn!(error, "image policy webhook failed; admitting the pod because defaultAllow is set");
+                    review.annotate(format!("{AUDIT_PREFIX}failed-open"), "true");
                     return Ok(());
                 }
                 Err(error) => return Err(error),
             },
         };
         for (key, value) in json::entries(&status, "auditAnnotations") {
-            attributes.annotate(format!("{AUDIT_PREFIX}{key}"), value.as_str().unwrap_or_default());
+            review.annotate(format!("{AUDIT_PREFIX}{key}"), value.as_str().unwrap_or_default());
         }
         match (json::flag(&status, "allowed"), json::text(&status, "reason")) {
             (true, _) => Ok(()),
@@ -114,11 +114,11 @@ impl ImagePolicyWebhook {
     }
 
     async fn ask(&self, spec: Value) -> Result<Value, String> {
-        let review = json!({
+        let image_review = json!({
             "apiVersion": "imagepolicy.k8s.io/v1alpha1", "kind": "ImageReview",
             "metadata": {"creationTimestamp": null}, "spec": spec, "status": {"allowed": false},
         });
-        let answer = self.backoff.run(|| self.client.post(&review, TIMEOUT)).await;
+        let answer = self.backoff.run(|| self.client.post(&image_review, TIMEOUT)).await;
         answer.map(|answer| json::get(&answer, "status").clone()).map_err(|error| error.to_string())
     }
 }
@@ -130,21 +130,21 @@ impl Plugin for ImagePolicyWebhook {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        let written = matches!(attributes.operation, Operation::Create | Operation::Update);
-        if !written || !attributes.is("", "Pod") {
+        let written = matches!(review.operation, Operation::Create | Operation::Update);
+        if !written || !review.is("", "Pod") {
             return None;
         }
-        let lists: &[&str] = match attributes.subresource {
+        let lists: &[&str] = match review.subresource {
             "" => &["containers", "initContainers"],
             "ephemeralcontainers" => &["ephemeralContainers"],
             _ => return None,
         };
-        let spec = spec(object?, lists, attributes.namespace);
-        Some(Box::pin(async move { self.review(attributes, spec).await.map_err(|why| attributes.forbidden(why)) }))
+        let spec = spec(object?, lists, review.namespace);
+        Some(Box::pin(async move { self.ask_backend(review, spec).await.map_err(|why| review.forbidden(why)) }))
     }
 }
 

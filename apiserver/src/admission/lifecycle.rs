@@ -9,10 +9,11 @@ use kuorum_cache::Object;
 use kuorum_kinds::row::Scope;
 use serde_json::Value;
 
-use super::{Attributes, Operation, Plugin, Verdict, refuse};
-use crate::app::Call;
+use super::{Operation, Plugin, Review, Verdict, refuse};
+use crate::call::Call;
+use crate::objects::fence;
+use crate::objects::transaction::{Reason, Transaction};
 use crate::status::ApiError;
-use crate::verbs::store;
 
 pub struct NamespaceLifecycle;
 
@@ -26,30 +27,27 @@ impl Plugin for NamespaceLifecycle {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if attributes.operation != Operation::Create || !is_namespaced(attributes.call) {
+        if review.operation != Operation::Create || !is_namespaced(review.call) {
             return None;
         }
-        let call = attributes.call;
-        let name = object.map_or(attributes.name, |object| attributes.name_in_refusals(object));
+        let call = review.call;
+        let name = object.map_or(review.name, |object| review.name_in_refusals(object));
         Some(Box::pin(async move { usable(call, name).await.map(drop) }))
     }
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         _object: Option<&'a Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        let row = &attributes.kind.row;
-        let immortal = attributes.operation == Operation::Delete
-            && row.group.is_empty()
-            && row.kind == "Namespace"
-            && IMMORTAL.contains(&attributes.name);
-        immortal.then(|| refuse(attributes.forbidden("this namespace may not be deleted")))
+        let row = &review.kind.row;
+        let immortal = review.operation == Operation::Delete && row.is_namespace && IMMORTAL.contains(&review.name);
+        immortal.then(|| refuse(review.forbidden("this namespace may not be deleted")))
     }
 }
 
@@ -57,14 +55,15 @@ fn is_namespaced(call: &Call<'_>) -> bool {
     call.kind.row.scope == Scope::Namespaced && call.kind.row.is_stored()
 }
 
-/// For the creation of `name`: the key of the request's namespace and the revision at which it was found fit; `None` for cluster-scoped kinds.
-pub async fn guard(call: &Call<'_>, name: &str) -> Result<Option<(String, u64)>, ApiError> {
+/// Makes the creation of `name` depend on its namespace staying as it is.
+pub async fn guard(call: &Call<'_>, name: &str, transaction: &mut Transaction) -> Result<(), ApiError> {
     if !is_namespaced(call) {
-        return Ok(None);
+        return Ok(());
     }
     let (_, namespaces) = call.app.resource_named("", "v1", "namespaces")?;
     let object = usable(call, name).await?;
-    Ok(Some((namespaces.key("", call.info.namespace), object.revision())))
+    transaction.require(Reason::Namespace, namespaces.key("", call.info.namespace), object.revision());
+    Ok(())
 }
 
 /// The request's namespace, if things may be created in it.
@@ -74,7 +73,7 @@ async fn usable(call: &Call<'_>, object: &str) -> Result<Arc<Object>, ApiError> 
     let mut found = namespaces.get("", name);
     if found.as_ref().is_none_or(|n| n.deleting()) {
         // Perhaps it was made a moment ago, through another front-end.
-        store::fence(call.app, call.deadline).await?;
+        fence(call.app, call.deadline).await?;
         found = namespaces.get("", name);
     }
     let Some(namespace) = found else { return Err(ApiError::not_found("", "namespaces", name)) };

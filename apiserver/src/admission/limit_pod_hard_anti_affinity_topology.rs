@@ -3,7 +3,7 @@
 use kuorum_kinds::value as json;
 use serde_json::Value;
 
-use super::{Attributes, Operation, Plugin, Verdict, refuse};
+use super::{Operation, Plugin, Review, Verdict, refuse};
 
 pub struct LimitPodHardAntiAffinityTopology;
 
@@ -16,18 +16,18 @@ impl Plugin for LimitPodHardAntiAffinityTopology {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !attributes.does(&[Operation::Create, Operation::Update], "", "Pod") {
+        if !review.does(&[Operation::Create, Operation::Update], "", "Pod") {
             return None;
         }
         let key = other_key(object?)?;
         let why = format!(
             "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {key} but only key {HOSTNAME} is allowed"
         );
-        Some(refuse(attributes.forbidden(why)))
+        Some(refuse(review.forbidden(why)))
     }
 }
 

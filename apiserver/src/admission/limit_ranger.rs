@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::amounts::{self, Amounts};
 use super::read::{Name, decide};
-use super::{Attributes, Operation, Plugin, Verdict, aggregate, refuse};
+use super::{Operation, Plugin, Review, Verdict, aggregate, refuse};
 
 pub struct LimitRanger;
 
@@ -24,15 +24,15 @@ impl Plugin for LimitRanger {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !attributes.is("", "Pod") || !is_limited(attributes, old) {
+        if !review.is("", "Pod") || !is_limited(review, old) {
             return None;
         }
         let pod = object?;
-        match RANGES.in_namespace::<Value>(attributes.call, attributes.namespace) {
+        match RANGES.in_namespace::<Value>(review.call, review.namespace) {
             Ok(ranges) => {
                 ranges.iter().for_each(|range| set_defaults(pod, range));
                 None
@@ -43,20 +43,20 @@ impl Plugin for LimitRanger {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !is_limited(attributes, old) {
+        if !is_limited(review, old) {
             return None;
         }
         let object = object?;
-        let is_pod = attributes.is("", "Pod");
-        decide(attributes.call, move || {
-            for range in RANGES.in_namespace::<Value>(attributes.call, attributes.namespace)? {
+        let is_pod = review.is("", "Pod");
+        decide(review.call, move || {
+            for range in RANGES.in_namespace::<Value>(review.call, review.namespace)? {
                 let complaints = if is_pod { check_pod(object, &range) } else { check_claim(object, &range) };
                 if !complaints.is_empty() {
-                    return Err(attributes.forbidden(aggregate(&complaints)));
+                    return Err(review.forbidden(aggregate(&complaints)));
                 }
             }
             Ok(())
@@ -65,14 +65,14 @@ impl Plugin for LimitRanger {
 }
 
 /// Pods when they are made and resized, claims also when they change. What is on its way out is left alone.
-fn is_limited(attributes: &Attributes<'_>, old: Option<&Value>) -> bool {
+fn is_limited(review: &Review<'_>, old: Option<&Value>) -> bool {
     if old.is_some_and(|old| json::is_set(old, "metadata.deletionTimestamp")) {
         return false;
     }
-    let resizes = attributes.operation == Operation::Update && attributes.subresource == "resize";
-    attributes.creates("", "Pod")
-        || (attributes.is("", "Pod") && resizes)
-        || attributes.does(&[Operation::Create, Operation::Update], "", "PersistentVolumeClaim")
+    let resizes = review.operation == Operation::Update && review.subresource == "resize";
+    review.creates("", "Pod")
+        || (review.is("", "Pod") && resizes)
+        || review.does(&[Operation::Create, Operation::Update], "", "PersistentVolumeClaim")
 }
 
 /// The limits of one type (`Container`, `Pod`, `PersistentVolumeClaim`) in a LimitRange.

@@ -3,11 +3,11 @@
 use kuorum_kinds::row::Scope;
 use serde_json::{Value, json};
 
-use super::{Attributes, Operation, Plugin, Verdict};
-use crate::app::Call;
+use super::{Operation, Plugin, Review, Verdict};
+use crate::call::Call;
 use crate::loopback::Client;
+use crate::objects::fence;
 use crate::status::ApiError;
-use crate::verbs::store;
 
 /// Refuses to write into it.
 pub struct NamespaceExists;
@@ -21,17 +21,17 @@ impl Plugin for NamespaceExists {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         _object: Option<&'a Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if attributes.operation == Operation::Connect || !is_missing(attributes) {
+        if review.operation == Operation::Connect || !is_missing(review) {
             return None;
         }
         Some(Box::pin(async move {
-            store::fence(attributes.call.app, attributes.call.deadline).await?;
-            if is_missing(attributes) {
-                return Err(ApiError::not_found("", "namespaces", attributes.namespace));
+            fence(review.call.app, review.call.deadline).await?;
+            if is_missing(review) {
+                return Err(ApiError::not_found("", "namespaces", review.namespace));
             }
             Ok(())
         }))
@@ -45,15 +45,15 @@ impl Plugin for NamespaceAutoProvision {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         _object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if attributes.operation != Operation::Create || attributes.dry_run || !is_missing(attributes) {
+        if review.operation != Operation::Create || review.dry_run || !is_missing(review) {
             return None;
         }
-        let call = attributes.call;
-        Some(Box::pin(provide(call, attributes.namespace)))
+        let call = review.call;
+        Some(Box::pin(provide(call, review.namespace)))
     }
 }
 
@@ -68,10 +68,10 @@ async fn provide(call: &Call<'_>, name: &str) -> Result<(), ApiError> {
 }
 
 /// Whether the cache lacks the namespace that a namespaced object goes to.
-fn is_missing(attributes: &Attributes<'_>) -> bool {
-    if attributes.namespace.is_empty() || attributes.kind.row.scope != Scope::Namespaced {
+fn is_missing(review: &Review<'_>) -> bool {
+    if review.namespace.is_empty() || review.kind.row.scope != Scope::Namespaced {
         return false;
     }
-    let namespaces = attributes.call.app.resource_named("", "v1", "namespaces");
-    namespaces.is_ok_and(|(_, namespaces)| namespaces.get("", attributes.namespace).is_none())
+    let namespaces = review.call.app.resource_named("", "v1", "namespaces");
+    namespaces.is_ok_and(|(_, namespaces)| namespaces.get("", review.namespace).is_none())
 }

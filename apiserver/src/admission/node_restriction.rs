@@ -15,7 +15,7 @@ use serde_json::Value;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 
-use super::{Attributes, Operation, Plugin, Verdict, refuse};
+use super::{Operation, Plugin, Review, Verdict, refuse};
 use crate::auth::User;
 use crate::status::ApiError;
 
@@ -50,33 +50,33 @@ impl Plugin for NodeRestriction {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
         // Deletions are judged where the object is known for sure.
-        if !matches!(attributes.operation, Operation::Create | Operation::Update) {
+        if !matches!(review.operation, Operation::Create | Operation::Update) {
             return None;
         }
-        let node = node_name(attributes.call.user)?;
-        let attributes: &'a Attributes<'_> = attributes;
-        if attributes.is("", "ServiceAccount") && attributes.subresource == "token" && !node.is_empty() {
-            return token_request(attributes, node, object?);
+        let node = node_name(review.call.user)?;
+        let review: &'a Review<'_> = review;
+        if review.is("", "ServiceAccount") && review.subresource == "token" && !node.is_empty() {
+            return token_request(review, node, object?);
         }
-        restrict(attributes, node, object.as_deref(), old).err().map(refuse)
+        restrict(review, node, object.as_deref(), old).err().map(refuse)
     }
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         _object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if attributes.operation != Operation::Delete {
+        if review.operation != Operation::Delete {
             return None;
         }
-        let node = node_name(attributes.call.user)?;
-        restrict(attributes, node, None, old).err().map(refuse)
+        let node = node_name(review.call.user)?;
+        restrict(review, node, None, old).err().map(refuse)
     }
 }
 
@@ -85,55 +85,50 @@ fn node_name(user: &User) -> Option<&str> {
     user.name.strip_prefix("system:node:").filter(|_| user.is_in("system:nodes"))
 }
 
-fn restrict(
-    attributes: &Attributes<'_>,
-    node: &str,
-    object: Option<&Value>,
-    old: Option<&Value>,
-) -> Result<(), ApiError> {
-    let no = |why: String| Err(attributes.refusal(object.unwrap_or(&Value::Null), why));
+fn restrict(review: &Review<'_>, node: &str, object: Option<&Value>, old: Option<&Value>) -> Result<(), ApiError> {
+    let no = |why: String| Err(review.refusal(object.unwrap_or(&Value::Null), why));
     if node.is_empty() {
-        return no(format!("could not determine node from user {:?}", attributes.call.user.name));
+        return no(format!("could not determine node from user {:?}", review.call.user.name));
     }
-    let row = &attributes.kind.row;
+    let row = &review.kind.row;
     let object = object.unwrap_or(&Value::Null);
-    let outcome = match (row.group, row.plural, attributes.subresource) {
-        ("", "pods", "") => return pods::pod(attributes, node, object, old),
-        ("", "pods", "status") => pods::status(attributes.operation, node, object, old),
-        ("", "pods", "eviction") => return pods::eviction(attributes, node, object),
+    let outcome = match (row.group, row.plural, review.subresource) {
+        ("", "pods", "") => return pods::pod(review, node, object, old),
+        ("", "pods", "status") => pods::status(review.operation, node, object, old),
+        ("", "pods", "eviction") => return pods::eviction(review, node, object),
         ("", "pods", other) => {
             Err(format!("unexpected pod subresource {other:?}, only 'status' and 'eviction' are allowed"))
         }
-        ("", "nodes", _) => own_node(attributes, node, object, old),
+        ("", "nodes", _) => own_node(review, node, object, old),
         ("", "persistentvolumeclaims", "status") => claim_status(node, object, old),
         ("", "persistentvolumeclaims", _) => Err("may only update PVC status".to_owned()),
-        ("coordination.k8s.io", "leases", _) => lease(attributes, node, object),
+        ("coordination.k8s.io", "leases", _) => lease(review, node, object),
         ("storage.k8s.io", "csinodes", _) => {
-            let own = named(attributes, object) == node;
+            let own = named(review, object) == node;
             if own {
                 Ok(())
             } else {
                 Err("can only access CSINode with the same name as the requesting node".to_owned())
             }
         }
-        ("resource.k8s.io", "resourceslices", _) => slice(attributes.operation, node, object, old),
-        ("certificates.k8s.io", "certificatesigningrequests", "") => request_of_node(attributes, node, object),
+        ("resource.k8s.io", "resourceslices", _) => slice(review.operation, node, object, old),
+        ("certificates.k8s.io", "certificatesigningrequests", "") => request_of_node(review, node, object),
         _ => Ok(()),
     };
     outcome.or_else(no)
 }
 
 /// The name of the object: the path's, or on a create its own.
-fn named<'a>(attributes: &'a Attributes<'_>, object: &'a Value) -> &'a str {
-    if attributes.operation == Operation::Create { json::text(object, "metadata.name") } else { attributes.name }
+fn named<'a>(review: &'a Review<'_>, object: &'a Value) -> &'a str {
+    if review.operation == Operation::Create { json::text(object, "metadata.name") } else { review.name }
 }
 
-fn own_node(attributes: &Attributes<'_>, node: &str, new: &Value, old: Option<&Value>) -> Result<(), String> {
-    let name = named(attributes, new);
+fn own_node(review: &Review<'_>, node: &str, new: &Value, old: Option<&Value>) -> Result<(), String> {
+    let name = named(review, new);
     if name != node {
         return Err(format!("node {node:?} is not allowed to modify node {name:?}"));
     }
-    match (attributes.operation, old) {
+    match (review.operation, old) {
         (Operation::Create, _) => new_node(node, new),
         (Operation::Update, Some(old)) => changed_node(node, new, old),
         _ => Ok(()),
@@ -212,20 +207,22 @@ fn claim_status(node: &str, new: &Value, old: Option<&Value>) -> Result<(), Stri
 }
 
 /// Tokens are for pods on the node, and for audiences that these use.
-fn token_request<'a>(attributes: &'a Attributes<'_>, node: &str, request: &'a Value) -> Option<Verdict<'a>> {
-    let unused = pod_of_token(attributes, node, request)
-        .and_then(|pod| audiences::unused(attributes, request, &pod).map_err(|why| attributes.forbidden(why)));
+fn token_request<'a>(review: &'a Review<'_>, node: &str, request: &'a Value) -> Option<Verdict<'a>> {
+    let unused = pod_of_token(review, node, request)
+        .and_then(|pod| audiences::unused(review, request, &pod).map_err(|why| review.forbidden(why)));
     match unused {
         Ok(None) => None,
-        Ok(Some(audience)) => Some(Box::pin(async move {
-            audiences::permit(attributes, audience).await.map_err(|why| attributes.forbidden(why))
-        })),
+        Ok(Some(audience)) => {
+            Some(Box::pin(
+                async move { audiences::permit(review, audience).await.map_err(|why| review.forbidden(why)) },
+            ))
+        }
         Err(error) => Some(refuse(error)),
     }
 }
 
-fn pod_of_token(attributes: &Attributes<'_>, node: &str, request: &Value) -> Result<Value, ApiError> {
-    let no = |why: &str| Err(attributes.forbidden(why));
+fn pod_of_token(review: &Review<'_>, node: &str, request: &Value) -> Result<Value, ApiError> {
+    let no = |why: &str| Err(review.forbidden(why));
     let bound = json::get(request, "spec.boundObjectRef");
     let (name, uid) = (json::text(bound, "name"), json::text(bound, "uid"));
     if json::text(bound, "apiVersion") != "v1" || json::text(bound, "kind") != "Pod" || name.is_empty() {
@@ -234,7 +231,7 @@ fn pod_of_token(attributes: &Attributes<'_>, node: &str, request: &Value) -> Res
     if uid.is_empty() {
         return no("node requested token with a pod binding without a uid");
     }
-    let pod = pods::find(attributes, name)?;
+    let pod = pods::find(review, name)?;
     if json::text(&pod, "metadata.uid") != uid {
         return no(&format!(
             "the UID in the bound object reference ({uid}) does not match the UID in record. The object might have been deleted and then recreated"
@@ -246,11 +243,11 @@ fn pod_of_token(attributes: &Attributes<'_>, node: &str, request: &Value) -> Res
     Ok(pod)
 }
 
-fn lease(attributes: &Attributes<'_>, node: &str, lease: &Value) -> Result<(), String> {
-    if attributes.namespace != LEASES_OF_NODES {
+fn lease(review: &Review<'_>, node: &str, lease: &Value) -> Result<(), String> {
+    if review.namespace != LEASES_OF_NODES {
         return Err(format!("can only access leases in the {LEASES_OF_NODES:?} system namespace"));
     }
-    if named(attributes, lease) != node {
+    if named(review, lease) != node {
         return Err("can only access node lease with the same name as the requesting node".to_owned());
     }
     Ok(())
@@ -268,9 +265,9 @@ fn slice(operation: Operation, node: &str, new: &Value, old: Option<&Value>) -> 
     Err(format!("can only {verb} ResourceSlice with the same NodeName as the requesting node"))
 }
 
-fn request_of_node(attributes: &Attributes<'_>, node: &str, csr: &Value) -> Result<(), String> {
+fn request_of_node(review: &Review<'_>, node: &str, csr: &Value) -> Result<(), String> {
     let of_node = NODE_SIGNERS.contains(&json::text(csr, "spec.signerName"));
-    if attributes.operation != Operation::Create || !of_node {
+    if review.operation != Operation::Create || !of_node {
         return Ok(());
     }
     let name = common_name(json::text(csr, "spec.request")).map_err(|why| format!("unable to parse csr: {why}"))?;

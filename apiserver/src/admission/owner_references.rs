@@ -3,11 +3,12 @@
 
 use kuorum_kinds::row::Scope;
 use kuorum_kinds::value as json;
+use kuorum_request::Attributes;
+use kuorum_schema::Verb;
 use serde_json::Value;
 
-use super::{Attributes, Operation, Plugin, Verdict, permission};
-use crate::auth::authorizer::Attributes as Question;
-use crate::verbs::decode::group_version;
+use super::{Operation, Plugin, Review, Verdict, permission};
+use crate::objects::decode::group_version;
 
 pub struct OwnerReferencesPermissionEnforcement;
 
@@ -20,24 +21,22 @@ impl Plugin for OwnerReferencesPermissionEnforcement {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !matches!(attributes.operation, Operation::Create | Operation::Update) {
+        if !matches!(review.operation, Operation::Create | Operation::Update) {
             return None;
         }
         // Old kubelets spoil the references, and the status of a pod does not write them.
-        if attributes.is("", "Pod") && attributes.subresource == "status" {
+        if review.is("", "Pod") && review.subresource == "status" {
             return None;
         }
         let object = object?;
         if !changes(object, old) {
             return None;
         }
-        Some(Box::pin(
-            async move { check(attributes, object, old).await.map_err(|why| attributes.refusal(object, why)) },
-        ))
+        Some(Box::pin(async move { check(review, object, old).await.map_err(|why| review.refusal(object, why)) }))
     }
 }
 
@@ -46,37 +45,37 @@ fn changes(new: &Value, old: Option<&Value>) -> bool {
     new.len() != old.len() || new.iter().zip(old).any(|(new, old)| !json::equal(new, old))
 }
 
-async fn check(attributes: &Attributes<'_>, new: &Value, old: Option<&Value>) -> Result<(), String> {
-    let row = &attributes.kind.row;
-    let user = attributes.call.user;
-    let deletion = Question {
+async fn check(review: &Review<'_>, new: &Value, old: Option<&Value>) -> Result<(), String> {
+    let row = &review.kind.row;
+    let user = review.call.user;
+    let deletion = Attributes {
         version: row.version,
-        namespace: attributes.namespace,
-        subresource: attributes.subresource,
-        name: attributes.name,
-        ..Question::of_resource(user, "delete", row.group, row.plural)
+        namespace: review.namespace,
+        subresource: review.subresource,
+        name: review.name,
+        ..Attributes::of_resource(user, Verb::Delete.as_str(), row.group, row.plural)
     };
-    permission::may(attributes.call, &deletion)
+    permission::may(review.call, &deletion)
         .await
         .map_err(|why| format!("cannot set an ownerRef on a resource you can't delete: {why}, <nil>"))?;
     for owner in newly_blocking(new, old) {
         let (api_version, kind) = (json::text(owner, "apiVersion"), json::text(owner, "kind"));
-        let served = attributes.call.app.kinds.load_full();
+        let served = review.call.app.kinds.load_full();
         let (group, version) = group_version(api_version).unwrap_or_default();
         let Some(kind) = served.registry.kind(group, version, kind) else {
             return Err(format!(
                 "cannot set blockOwnerDeletion in this case because cannot find RESTMapping for APIVersion {api_version} Kind {kind}: no matches for kind {kind:?} in version {api_version:?}"
             ));
         };
-        let finalizers = Question {
+        let finalizers = Attributes {
             version,
             // An owner is in the namespace of what it owns, or in none.
-            namespace: if kind.row.scope == Scope::Namespaced { attributes.namespace } else { "" },
+            namespace: if kind.row.scope == Scope::Namespaced { review.namespace } else { "" },
             subresource: "finalizers",
             name: json::text(owner, "name"),
-            ..Question::of_resource(user, "update", group, kind.row.plural)
+            ..Attributes::of_resource(user, Verb::Update.as_str(), group, kind.row.plural)
         };
-        permission::may(attributes.call, &finalizers).await.map_err(|why| {
+        permission::may(review.call, &finalizers).await.map_err(|why| {
             format!(
                 "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set finalizers on: {why}, <nil>"
             )

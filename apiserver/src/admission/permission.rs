@@ -1,7 +1,7 @@
 //! What plugins ask the authorizers: may the user of the request do something else as well?
 
-use crate::app::Call;
 use crate::auth::authorizer::{Attributes, Decision};
+use crate::call::Call;
 
 /// `Err` has the authorizers' reason, which may be empty.
 pub async fn may(call: &Call<'_>, question: &Attributes<'_>) -> Result<(), String> {

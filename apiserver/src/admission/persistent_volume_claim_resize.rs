@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::default_class::{STORAGE_CLASS_ANNOTATION, STORAGE_CLASSES};
 use super::read::{decide, null_as_default};
-use super::{Attributes, Operation, Plugin, Verdict};
+use super::{Operation, Plugin, Review, Verdict};
 
 pub struct PersistentVolumeClaimResize;
 
@@ -25,21 +25,21 @@ impl Plugin for PersistentVolumeClaimResize {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
         let (claim, old) = (object?, old?);
-        if !attributes.does(&[Operation::Update], "", "PersistentVolumeClaim") || size(claim) <= size(old) {
+        if !review.does(&[Operation::Update], "", "PersistentVolumeClaim") || size(claim) <= size(old) {
             return None;
         }
-        decide(attributes.call, move || {
+        decide(review.call, move || {
             let class = match class(claim) {
                 "" => None,
-                name => STORAGE_CLASSES.get::<StorageClass>(attributes.call, name)?,
+                name => STORAGE_CLASSES.get::<StorageClass>(review.call, name)?,
             };
             let expandable = class.is_some_and(|c| c.allow_volume_expansion);
-            may_grow(claim, old, expandable).map_err(|why| attributes.refusal(claim, why))
+            may_grow(claim, old, expandable).map_err(|why| review.refusal(claim, why))
         })
     }
 }

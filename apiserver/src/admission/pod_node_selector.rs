@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::read::{Class, Name};
-use super::{Attributes, Plugin, Verdict, refuse};
+use super::{Plugin, Review, Verdict, refuse};
 use crate::status::ApiError;
 
 /// Selectors by namespace; `clusterDefaultNodeSelector` is for namespaces without one of their own.
@@ -36,9 +36,9 @@ impl PodNodeSelector {
     }
 
     /// What the namespace of a request selects.
-    fn selected(&self, attributes: &Attributes<'_>) -> Result<Labels, ApiError> {
-        let namespace = NAMESPACES.get::<Class>(attributes.call, attributes.namespace)?;
-        let namespace = namespace.ok_or_else(|| ApiError::not_found("", "namespaces", attributes.namespace))?;
+    fn selected(&self, review: &Review<'_>) -> Result<Labels, ApiError> {
+        let namespace = NAMESPACES.get::<Class>(review.call, review.namespace)?;
+        let namespace = namespace.ok_or_else(|| ApiError::not_found("", "namespaces", review.namespace))?;
         let own = namespace.metadata.annotations.get(ANNOTATION).or_else(|| self.0.get(CLUSTER_DEFAULT));
         parse(own.map_or("", String::as_str)).map_err(ApiError::plain_500)
     }
@@ -51,16 +51,16 @@ impl Plugin for PodNodeSelector {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !attributes.creates("", "Pod") {
+        if !review.creates("", "Pod") {
             return None;
         }
         let pod = object?;
-        let outcome = self.selected(attributes).and_then(|selected| {
-            check_conflict(pod, &selected).map_err(|why| attributes.refusal(pod, why))?;
+        let outcome = self.selected(review).and_then(|selected| {
+            check_conflict(pod, &selected).map_err(|why| review.refusal(pod, why))?;
             if let Some(own) = json::child(pod, "spec").filter(|_| !selected.is_empty())
                 && let Some(own) = json::child(own, "nodeSelector")
             {
@@ -73,19 +73,19 @@ impl Plugin for PodNodeSelector {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !attributes.creates("", "Pod") {
+        if !review.creates("", "Pod") {
             return None;
         }
         let pod = object?;
-        let outcome = self.selected(attributes).and_then(|selected| {
-            check_conflict(pod, &selected).map_err(|why| attributes.forbidden(why))?;
-            let allowed = self.0.get(attributes.namespace).map_or("", String::as_str);
+        let outcome = self.selected(review).and_then(|selected| {
+            check_conflict(pod, &selected).map_err(|why| review.forbidden(why))?;
+            let allowed = self.0.get(review.namespace).map_or("", String::as_str);
             let allowed = parse(allowed).map_err(ApiError::plain_500)?;
-            check_allowed(pod, &allowed).map_err(|why| attributes.forbidden(why))
+            check_allowed(pod, &allowed).map_err(|why| review.forbidden(why))
         });
         outcome.err().map(refuse)
     }

@@ -6,7 +6,7 @@ use kuorum_kinds::value as json;
 use serde_json::Value;
 
 use super::read::{Name, decide};
-use super::{Attributes, Operation, Plugin, Verdict, amounts};
+use super::{Operation, Plugin, Review, Verdict, amounts};
 use crate::status::ApiError;
 
 pub struct PodResizeValidator;
@@ -21,22 +21,22 @@ impl Plugin for PodResizeValidator {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
         let (pod, old) = (object?, old?);
-        if !changes_bound_pod(attributes, pod, &["resize"]) {
+        if !changes_bound_pod(review, pod, &["resize"]) {
             return None;
         }
         // The generation grows when the spec changes.
         if json::int(pod, "metadata.generation") == json::int(old, "metadata.generation") {
             return None;
         }
-        decide(attributes.call, move || {
-            let node = node_of(attributes, pod)?;
-            check_size(pod, &node).map_err(|why| attributes.forbidden(why).cause("NodeCapacity", "", ""))?;
-            check_platform(&node).map_err(|why| attributes.forbidden(why).cause("UnsupportedPlatform", "", ""))
+        decide(review.call, move || {
+            let node = node_of(review, pod)?;
+            check_size(pod, &node).map_err(|why| review.forbidden(why).cause("NodeCapacity", "", ""))?;
+            check_platform(&node).map_err(|why| review.forbidden(why).cause("UnsupportedPlatform", "", ""))
         })
     }
 }
@@ -48,27 +48,27 @@ impl Plugin for NodeDeclaredFeatureValidator {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
         let (pod, old) = (object?, old?);
-        if !changes_bound_pod(attributes, pod, &["", "resize"]) {
+        if !changes_bound_pod(review, pod, &["", "resize"]) {
             return None;
         }
         let needed = needed_features(pod, old);
         if needed.is_empty() {
             return None;
         }
-        decide(attributes.call, move || {
-            let node = node_of(attributes, pod)?;
+        decide(review.call, move || {
+            let node = node_of(review, pod)?;
             let declared = json::items(&node, "status.declaredFeatures");
             let lacking: Vec<&str> = needed.iter().copied().filter(|f| !declared.iter().any(|d| d == f)).collect();
             if lacking.is_empty() {
                 return Ok(());
             }
             let name = json::text(pod, "spec.nodeName");
-            Err(attributes.forbidden(format!(
+            Err(review.forbidden(format!(
                 "pod update requires features {} which are not available on node {name:?}",
                 lacking.join(", ")
             )))
@@ -77,17 +77,17 @@ impl Plugin for NodeDeclaredFeatureValidator {
 }
 
 /// Whether a pod that has a node is changed, through one of these subresources.
-fn changes_bound_pod(attributes: &Attributes<'_>, pod: &Value, subresources: &[&str]) -> bool {
-    attributes.operation == Operation::Update
-        && attributes.is("", "Pod")
-        && subresources.contains(&attributes.subresource)
+fn changes_bound_pod(review: &Review<'_>, pod: &Value, subresources: &[&str]) -> bool {
+    review.operation == Operation::Update
+        && review.is("", "Pod")
+        && subresources.contains(&review.subresource)
         && json::is_set(pod, "spec.nodeName")
 }
 
-fn node_of(attributes: &Attributes<'_>, pod: &Value) -> Result<Value, ApiError> {
+fn node_of(review: &Review<'_>, pod: &Value) -> Result<Value, ApiError> {
     let name = json::text(pod, "spec.nodeName");
-    let node = NODES.get::<Value>(attributes.call, name)?;
-    node.ok_or_else(|| attributes.forbidden(format!("node {name:?} not found")))
+    let node = NODES.get::<Value>(review.call, name)?;
+    node.ok_or_else(|| review.forbidden(format!("node {name:?} not found")))
 }
 
 fn check_size(pod: &Value, node: &Value) -> Result<(), String> {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::read::{Class, Name};
 use super::tolerations::{implies, merge};
-use super::{Attributes, Operation, Plugin, Verdict, refuse, settings};
+use super::{Operation, Plugin, Review, Verdict, refuse, settings};
 use crate::status::ApiError;
 
 /// The cluster's lists, for namespaces without their own.
@@ -31,9 +31,9 @@ impl PodTolerationRestriction {
 }
 
 /// A list of the request's namespace; `None`: it has none.
-fn of_namespace(attributes: &Attributes<'_>, annotation: &str) -> Result<Option<Vec<Value>>, ApiError> {
-    let namespace = NAMESPACES.get::<Class>(attributes.call, attributes.namespace)?;
-    let namespace = namespace.ok_or_else(|| ApiError::not_found("", "namespaces", attributes.namespace))?;
+fn of_namespace(review: &Review<'_>, annotation: &str) -> Result<Option<Vec<Value>>, ApiError> {
+    let namespace = NAMESPACES.get::<Class>(review.call, review.namespace)?;
+    let namespace = namespace.ok_or_else(|| ApiError::not_found("", "namespaces", review.namespace))?;
     let text = namespace.metadata.annotations.get(annotation).filter(|text| !text.is_empty());
     text.map(|text| serde_json::from_str(text).map_err(|e| ApiError::plain_500(e.to_string()))).transpose()
 }
@@ -45,17 +45,17 @@ impl Plugin for PodTolerationRestriction {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !attributes.does(&[Operation::Create, Operation::Update], "", "Pod") {
+        if !review.does(&[Operation::Create, Operation::Update], "", "Pod") {
             return None;
         }
         let pod = object?;
         let mut added = Vec::new();
-        if attributes.operation == Operation::Create {
-            match of_namespace(attributes, DEFAULT_ANNOTATION) {
+        if review.operation == Operation::Create {
+            match of_namespace(review, DEFAULT_ANNOTATION) {
                 Ok(own) => added = own.unwrap_or_else(|| self.default.clone()),
                 Err(error) => return Some(refuse(error)),
             }
@@ -66,15 +66,15 @@ impl Plugin for PodTolerationRestriction {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !attributes.does(&[Operation::Create, Operation::Update], "", "Pod") {
+        if !review.does(&[Operation::Create, Operation::Update], "", "Pod") {
             return None;
         }
         let tolerations = json::items(object?, "spec.tolerations");
-        let (allowed, of) = match of_namespace(attributes, WHITELIST_ANNOTATION) {
+        let (allowed, of) = match of_namespace(review, WHITELIST_ANNOTATION) {
             Ok(Some(own)) => (own, "namespace"),
             Ok(None) => (self.whitelist.clone(), "cluster"),
             Err(error) => return Some(refuse(error)),

@@ -7,7 +7,7 @@ use kuorum_kinds::value as json;
 use serde_json::Value;
 
 use super::read::{Class, Metadata, Name};
-use super::{Attributes, Operation, Plugin, Verdict, refuse};
+use super::{Operation, Plugin, Review, Verdict, refuse};
 
 pub struct PodTopologyLabels;
 
@@ -21,16 +21,16 @@ impl Plugin for PodTopologyLabels {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if attributes.operation != Operation::Create || !attributes.is("", "Pod") {
+        if review.operation != Operation::Create || !review.is("", "Pod") {
             return None;
         }
         let object = object?;
         // What a binding is labelled with, its pod will be.
-        let node = match attributes.subresource {
+        let node = match review.subresource {
             "" => json::text(object, "spec.nodeName"),
             "binding" => json::text(object, "target.name"),
             _ => return None,
@@ -38,7 +38,7 @@ impl Plugin for PodTopologyLabels {
         if node.is_empty() {
             return None;
         }
-        match NODES.get::<Class>(attributes.call, node) {
+        match NODES.get::<Class>(review.call, node) {
             Ok(node) => {
                 label(object, &node?.metadata);
                 None

@@ -6,10 +6,10 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::read::{Metadata, Name, decide, null_as_default};
-use super::{Attributes, Operation, Plugin, Verdict, refuse};
-use crate::app::Call;
+use super::{Operation, Plugin, Review, Verdict, refuse};
+use crate::call::Call;
+use crate::objects::fence;
 use crate::status::ApiError;
-use crate::verbs::store;
 
 pub struct Priority;
 
@@ -42,20 +42,20 @@ impl Plugin for Priority {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !attributes.is("", "Pod") || !attributes.subresource.is_empty() {
+        if !review.is("", "Pod") || !review.subresource.is_empty() {
             return None;
         }
         let pod = object?;
-        match attributes.operation {
+        match review.operation {
             Operation::Create => {
-                let attributes: &'a Attributes<'_> = attributes;
-                decide(attributes.call, move || {
-                    let class = class_of(attributes.call, pod)?;
-                    resolve(pod, class).map_err(|why| attributes.refusal(pod, why))
+                let review: &'a Review<'_> = review;
+                decide(review.call, move || {
+                    let class = class_of(review.call, pod)?;
+                    resolve(pod, class).map_err(|why| review.refusal(pod, why))
                 })
             }
             Operation::Update => {
@@ -68,16 +68,16 @@ impl Plugin for Priority {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !attributes.is("scheduling.k8s.io", "PriorityClass") {
+        if !review.is("scheduling.k8s.io", "PriorityClass") {
             return None;
         }
-        if attributes.operation == Operation::Delete {
+        if review.operation == Operation::Delete {
             let why = "this is a system priority class and cannot be deleted";
-            return SYSTEM_CLASSES.contains(&attributes.name).then(|| refuse(attributes.forbidden(why)));
+            return SYSTEM_CLASSES.contains(&review.name).then(|| refuse(review.forbidden(why)));
         }
         let class = object?;
         if !json::flag(class, "globalDefault") {
@@ -85,13 +85,13 @@ impl Plugin for Priority {
         }
         // Defaults are rare and must not become two: always with what is true now.
         Some(Box::pin(async move {
-            store::fence(attributes.call.app, attributes.call.deadline).await?;
-            let creates = attributes.operation == Operation::Create;
-            match default_class(attributes.call)? {
+            fence(review.call.app, review.call.deadline).await?;
+            let creates = review.operation == Operation::Create;
+            match default_class(review.call)? {
                 Some(other) if creates || other.metadata.name != json::text(class, "metadata.name") => {
                     let name = other.metadata.name;
                     let why = format!("PriorityClass {name} is already marked as default. Only one default can exist");
-                    Err(attributes.refusal(class, why))
+                    Err(review.refusal(class, why))
                 }
                 _ => Ok(()),
             }

@@ -10,9 +10,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 
 use super::Verdict;
-use crate::app::Call;
+use crate::call::Call;
+use crate::objects::fence;
 use crate::status::ApiError;
-use crate::verbs::store;
 
 /// A built-in resource, as the registry names it: group, version, plural.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +72,7 @@ pub fn decide<'a>(
 ) -> Option<Verdict<'a>> {
     decision().err()?;
     Some(Box::pin(async move {
-        store::fence(call.app, call.deadline).await?;
+        fence(call.app, call.deadline).await?;
         decision()
     }))
 }

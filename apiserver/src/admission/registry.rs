@@ -33,7 +33,7 @@ use super::service_account::ServiceAccount;
 use super::settings::Settings;
 use super::storage_object_in_use_protection::StorageObjectInUseProtection;
 use super::taint_nodes_by_condition::TaintNodesByCondition;
-use crate::config::ConfigError;
+use crate::options::ConfigError;
 
 /// Makes a plugin from its settings, if there are any.
 type Make = fn(Option<&Value>) -> Result<Box<dyn Plugin>, String>;
@@ -102,7 +102,7 @@ const PLUGINS: &[(&str, Entry)] = &[
     ("PodTopologyLabels", On(plain!(PodTopologyLabels))),
     ("NodeDeclaredFeatureValidator", On(plain!(NodeDeclaredFeatureValidator))),
     ("PodResizeValidator", On(plain!(PodResizeValidator))),
-    // Webhooks and CEL policies join here: mutating ones ask for another pass with `Attributes::ask_again`.
+    // Webhooks and CEL policies join here: mutating ones ask for another pass with `Review::ask_again`.
     ("MutatingAdmissionPolicy", OnElsewhere),
     ("MutatingAdmissionWebhook", OnElsewhere),
     ("ValidatingAdmissionPolicy", OnElsewhere),

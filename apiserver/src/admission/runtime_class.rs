@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::read::{Name, decide};
 use super::tolerations::merge;
-use super::{Attributes, Plugin, Verdict};
-use crate::app::Call;
+use super::{Plugin, Review, Verdict};
+use crate::call::Call;
 use crate::status::ApiError;
 
 pub struct RuntimeClass;
@@ -23,33 +23,33 @@ impl Plugin for RuntimeClass {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !attributes.creates("", "Pod") {
+        if !review.creates("", "Pod") {
             return None;
         }
         let pod = object.filter(|pod| class_name(pod).is_some())?;
-        let attributes: &'a Attributes<'_> = attributes;
-        decide(attributes.call, move || {
-            let class = class_of(attributes.call, pod)?;
-            apply(pod, class.as_ref()).map_err(|why| attributes.refusal(pod, why))
+        let review: &'a Review<'_> = review;
+        decide(review.call, move || {
+            let class = class_of(review.call, pod)?;
+            apply(pod, class.as_ref()).map_err(|why| review.refusal(pod, why))
         })
     }
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        let creates = attributes.creates("", "Pod");
+        let creates = review.creates("", "Pod");
         let concerns = |pod: &&Value| class_name(pod).is_some() || json::get(pod, "spec.overhead").is_object();
         let pod = object.filter(|pod| creates && concerns(pod))?;
-        decide(attributes.call, move || {
-            let class = class_of(attributes.call, pod)?;
-            check(pod, class.as_ref()).map_err(|why| attributes.refusal(pod, why))
+        decide(review.call, move || {
+            let class = class_of(review.call, pod)?;
+            check(pod, class.as_ref()).map_err(|why| review.refusal(pod, why))
         })
     }
 }

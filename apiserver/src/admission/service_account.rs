@@ -10,10 +10,11 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::read::{Metadata, Name, null_as_default};
-use super::{Attributes, Operation, Plugin, Verdict, refuse};
-use crate::app::Call;
+use super::{Operation, Plugin, Review, Verdict, refuse};
+use crate::call::Call;
+use crate::objects::fence;
+use crate::objects::identity::generate_name;
 use crate::status::ApiError;
-use crate::verbs::{create, store};
 
 pub struct ServiceAccount;
 
@@ -55,18 +56,18 @@ impl Plugin for ServiceAccount {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !attributes.creates("", "Pod") {
+        if !review.creates("", "Pod") {
             return None;
         }
         let pod = object?;
         if is_mirror(pod) {
-            return check_mirror(pod).err().map(|why| refuse(attributes.refusal(pod, why)));
+            return check_mirror(pod).err().map(|why| refuse(review.refusal(pod, why)));
         }
-        let attributes: &'a Attributes<'_> = attributes;
+        let review: &'a Review<'_> = review;
         if json::text(pod, "spec.serviceAccountName").is_empty()
             && let Some(spec) = json::child(pod, "spec")
         {
@@ -76,44 +77,44 @@ impl Plugin for ServiceAccount {
         }
         let name = json::text(pod, "spec.serviceAccountName").to_owned();
         Some(Box::pin(async move {
-            let account = account(attributes, &name).await.map_err(|why| attributes.refusal(pod, why))?;
+            let account = account(review, &name).await.map_err(|why| review.refusal(pod, why))?;
             use_account(pod, &account);
-            check_secrets(pod, &account).map_err(|why| attributes.refusal(pod, why))
+            check_secrets(pod, &account).map_err(|why| review.refusal(pod, why))
         }))
     }
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        let adds_container = attributes.operation == Operation::Update
-            && attributes.subresource == "ephemeralcontainers"
-            && attributes.is("", "Pod");
-        if !adds_container && !attributes.creates("", "Pod") {
+        let adds_container = review.operation == Operation::Update
+            && review.subresource == "ephemeralcontainers"
+            && review.is("", "Pod");
+        if !adds_container && !review.creates("", "Pod") {
             return None;
         }
         let pod = object?;
         if !adds_container && is_mirror(pod) {
-            return check_mirror(pod).err().map(|why| refuse(attributes.forbidden(why)));
+            return check_mirror(pod).err().map(|why| refuse(review.forbidden(why)));
         }
         let name = json::text(pod, "spec.serviceAccountName");
         if name.is_empty() {
-            let why = format!("no service account specified for pod {}/{}", attributes.namespace, attributes.name);
-            return Some(refuse(attributes.forbidden(why)));
+            let why = format!("no service account specified for pod {}/{}", review.namespace, review.name);
+            return Some(refuse(review.forbidden(why)));
         }
         let check = move |account: &Account| match adds_container {
             true => check_ephemeral_secrets(pod, account),
             false => check_secrets(pod, account),
         };
         // The cache answers at once for all but the first pods of a namespace.
-        if let Ok(Some(found)) = cached(attributes.call, attributes.namespace, name) {
-            return check(&found).err().map(|why| refuse(attributes.forbidden(why)));
+        if let Ok(Some(found)) = cached(review.call, review.namespace, name) {
+            return check(&found).err().map(|why| refuse(review.forbidden(why)));
         }
         Some(Box::pin(async move {
-            let account = account(attributes, name).await.map_err(|why| attributes.forbidden(why))?;
-            check(&account).map_err(|why| attributes.forbidden(why))
+            let account = account(review, name).await.map_err(|why| review.forbidden(why))?;
+            check(&account).map_err(|why| review.forbidden(why))
         }))
     }
 }
@@ -123,15 +124,15 @@ fn cached(call: &Call<'_>, namespace: &str, name: &str) -> Result<Option<Account
 }
 
 /// The account of that name, or why there is none. Waits a little for the default one.
-async fn account(attributes: &Attributes<'_>, name: &str) -> Result<Account, String> {
-    let (call, namespace) = (attributes.call, attributes.namespace);
+async fn account(review: &Review<'_>, name: &str) -> Result<Account, String> {
+    let (call, namespace) = (review.call, review.namespace);
     let failed = |why: &dyn std::fmt::Display| format!("error looking up service account {namespace}/{name}: {why}");
     let look = || cached(call, namespace, name).map_err(|e| failed(&e));
     if let Some(found) = look()? {
         return Ok(found);
     }
     // Perhaps it was made a moment ago, through another front-end.
-    let mut seen = store::fence(call.app, call.deadline).await.map_err(|e| failed(&e))?;
+    let mut seen = fence(call.app, call.deadline).await.map_err(|e| failed(&e))?;
     let until = if name == DEFAULT { (Instant::now() + DEFAULT_WAIT).min(call.deadline) } else { Instant::now() };
     loop {
         if let Some(found) = look()? {
@@ -182,7 +183,7 @@ fn use_account(pod: &mut Value, account: &Account) {
 fn mount_token(spec: &mut Value) {
     let existing = json::items(spec, "volumes").iter().map(|v| json::text(v, "name"));
     let existing = existing.into_iter().find(|name| name.starts_with(VOLUME_PREFIX)).map(str::to_owned);
-    let name = existing.clone().unwrap_or_else(|| create::generate_name(VOLUME_PREFIX));
+    let name = existing.clone().unwrap_or_else(|| generate_name(VOLUME_PREFIX));
     let mount = json!({"name": name, "readOnly": true, "mountPath": MOUNT_PATH});
     let mut used = false;
     for list in ["initContainers", "containers"] {

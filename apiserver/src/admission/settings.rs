@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::config::{Config, ConfigError};
+use crate::options::{Config, ConfigError};
 
 const FLAG: &str = "admission-control-config-file";
 const VERSIONS: [&str; 3] =
@@ -108,7 +108,7 @@ pub fn loosely_versioned<T: DeserializeOwned + Default>(
     let (read, complaints) = content(settings, versions)?.decode()?;
     if !complaints.is_empty() {
         let (kind, parts) = (versions[0].0, complaints.join(", "));
-        tracing::warn!(kind, parts, "settings of an admission plugin that are not understood; the rest is in force");
+        tracing::warn!(kind, parts, "admission plugin settings have unknown fields; the rest is in force");
     }
     Ok(read)
 }

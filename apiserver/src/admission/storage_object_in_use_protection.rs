@@ -3,7 +3,7 @@
 use kuorum_kinds::value as json;
 use serde_json::Value;
 
-use super::{Attributes, Plugin, Verdict};
+use super::{Plugin, Review, Verdict};
 
 pub struct StorageObjectInUseProtection;
 
@@ -21,11 +21,11 @@ impl Plugin for StorageObjectInUseProtection {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        let (.., finalizer) = PROTECTED.iter().find(|(group, kind, _)| attributes.creates(group, kind))?;
+        let (.., finalizer) = PROTECTED.iter().find(|(group, kind, _)| review.creates(group, kind))?;
         protect(json::child(object?, "metadata")?, finalizer);
         None
     }

@@ -3,7 +3,7 @@
 use kuorum_kinds::value as json;
 use serde_json::{Value, json};
 
-use super::{Attributes, Plugin, Verdict};
+use super::{Plugin, Review, Verdict};
 
 pub struct TaintNodesByCondition;
 
@@ -17,11 +17,11 @@ impl Plugin for TaintNodesByCondition {
 
     fn admit<'a>(
         &'a self,
-        attributes: &'a mut Attributes<'_>,
+        review: &'a mut Review<'_>,
         object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if attributes.creates("", "Node") {
+        if review.creates("", "Node") {
             taint(json::child(object?, "spec")?);
         }
         None

@@ -14,8 +14,8 @@ use serde_json::Value;
 
 use super::User;
 use super::figures::{Authorizations, reloaded};
-use crate::config::{Config, ConfigError};
 use crate::options::AuthorizationOptions;
+use crate::options::{Config, ConfigError};
 
 pub use kuorum_auth::authz::{Attributes, Chain, Decision, Reason, Refusal, Selector};
 
@@ -72,8 +72,8 @@ impl Authorization {
             let outcome = self.reload(options, path);
             reloaded("apiserver_authorization_config_controller_automatic_reloads_total", outcome.is_ok());
             match outcome {
-                Ok(()) => tracing::info!(path = %path.display(), "authorization configuration read again"),
-                Err(why) => tracing::error!(%why, "keeping the old authorization configuration"),
+                Ok(()) => tracing::info!(path = %path.display(), "authorization configuration reloaded"),
+                Err(why) => tracing::error!(%why, "authorization configuration failed to reload; keeping the old one"),
             }
             seen = now;
         }

@@ -7,9 +7,9 @@ pub mod authorizer;
 pub mod certificate;
 pub mod credentials;
 pub mod figures;
-pub mod legacy_tokens;
+pub mod impersonation;
+pub mod permission;
 pub mod setup;
-pub mod trust;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,13 +23,14 @@ use kuorum_auth::authn::{Authenticated, Refusal};
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 
+use crate::clock::unix_now;
 use crate::status::ApiError;
-use crate::tls::{ClientCa, unix_now};
+use crate::tls::ClientCa;
 use certificate::Subject;
 use credentials::Credentials;
 use figures::{Attempt, Authentications};
 
-pub use kuorum_auth::user::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, User};
+pub use kuorum_request::user::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, User};
 
 /// The other end of a connection.
 pub struct Peer {

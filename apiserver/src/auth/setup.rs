@@ -18,11 +18,9 @@ use kuorum_auth::jwt::{KeyError, PublicKey, SigningKey, keys_in_pem};
 use kuorum_cache::Store;
 use kuorum_schema::text::plain;
 use tokio::sync::mpsc;
-use tokio_util::task::TaskTracker;
 
 use super::{Anonymous, Authenticator, FrontProxy, RequestHeaderNames};
-use crate::app::App;
-use crate::config::Config;
+use crate::options::Config;
 use crate::tls::{ClientCa, TlsError, stamp};
 
 /// Why authenticators cannot be made.
@@ -55,7 +53,7 @@ const LEGACY_USES_MAX: usize = 64;
 /// How often the configuration file is looked at.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The authenticators, and the uses of Secrets' tokens that [`super::legacy_tokens`] notes.
+/// The authenticators, and the uses of Secrets' tokens that a controller notes.
 pub struct Parts {
     pub authenticator: Authenticator,
     pub legacy_uses: mpsc::Receiver<LegacyTokenUse>,
@@ -226,30 +224,11 @@ fn read_configuration(config: &Config, path: &Path) -> Result<(Vec<Arc<Oidc>>, A
     Ok((issuers, anonymous))
 }
 
-/// Starts what keeps the authenticators up to date, until the server drains.
-pub fn spawn(app: &Arc<App>, tasks: &TaskTracker, legacy_uses: mpsc::Receiver<LegacyTokenUse>) {
-    let until_drain = |app: &Arc<App>| app.drain.clone();
-    if let Some(proxy) = &app.authenticator.front_proxy {
-        let (ca, drain) = (proxy.ca.clone(), until_drain(app));
-        tasks.spawn(async move { drain.run_until_cancelled(ca.watch_file()).await });
-    }
-    if let Some(signer) = app.authenticator.issuer.as_ref().and_then(Issuer::external_signer) {
-        let (signer, drain) = (signer.clone(), until_drain(app));
-        tasks.spawn(async move { drain.run_until_cancelled(signer.keep_keys()).await });
-    }
-    let (own, drain) = (app.clone(), until_drain(app));
-    tasks.spawn(async move { drain.run_until_cancelled(keep_issuers(own)).await });
-    let (own, drain) = (app.clone(), until_drain(app));
-    tasks.spawn(async move { drain.run_until_cancelled(super::trust::keep(own)).await });
-    let (own, drain) = (app.clone(), until_drain(app));
-    tasks.spawn(async move { drain.run_until_cancelled(super::legacy_tokens::note(own, legacy_uses)).await });
-}
-
 /// Fetches the issuers' keys, and reads the configuration file again whenever it changes. A file that cannot be used
 /// is logged and the old configuration stays.
-async fn keep_issuers(app: Arc<App>) {
-    let mut fetching = initialize(&app);
-    let Some(path) = &app.config.authentication.authentication_config else {
+pub async fn keep_issuers(config: &Config, authenticator: &Authenticator) {
+    let mut fetching = initialize(authenticator);
+    let Some(path) = &config.authentication.authentication_config else {
         while fetching.join_next().await.is_some() {}
         return;
     };
@@ -261,24 +240,24 @@ async fn keep_issuers(app: Arc<App>) {
             continue;
         }
         seen = now;
-        let read = read_configuration(&app.config, path);
+        let read = read_configuration(config, path);
         super::figures::reloaded("apiserver_authentication_config_controller_automatic_reloads_total", read.is_ok());
         match read {
             Ok((issuers, anonymous)) => {
-                app.authenticator.tokens.oidc.store(Arc::new(issuers));
-                app.authenticator.tokens.cache.clear();
-                app.authenticator.anonymous.store(Arc::new(anonymous));
+                authenticator.tokens.oidc.store(Arc::new(issuers));
+                authenticator.tokens.cache.clear();
+                authenticator.anonymous.store(Arc::new(anonymous));
                 // Ends what still waits for issuers that have gone.
                 fetching.shutdown().await;
-                fetching = initialize(&app);
-                tracing::info!(path = %path.display(), "authentication configuration read again");
+                fetching = initialize(authenticator);
+                tracing::info!(path = %path.display(), "authentication configuration reloaded");
             }
-            Err(error) => tracing::error!(%error, "keeping the old authentication configuration"),
+            Err(error) => tracing::error!(%error, "authentication configuration failed to reload; keeping the old one"),
         }
     }
 }
 
-fn initialize(app: &App) -> tokio::task::JoinSet<()> {
-    let issuers = app.authenticator.tokens.oidc.load_full();
+fn initialize(authenticator: &Authenticator) -> tokio::task::JoinSet<()> {
+    let issuers = authenticator.tokens.oidc.load_full();
     issuers.iter().cloned().map(|issuer| async move { issuer.initialize().await }).collect()
 }

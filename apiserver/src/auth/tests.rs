@@ -4,7 +4,7 @@ use kuorum_cache::Store;
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer as Signer, KeyPair};
 
 use super::*;
-use crate::config::Config;
+use crate::options::Config;
 
 /// A CA with its file.
 struct Authority {

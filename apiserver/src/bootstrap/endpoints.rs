@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use super::{advertised, ensure};
 use crate::app::App;
 use crate::loopback::{Client, Refused};
+use crate::objects::store_error;
 use crate::status::ApiError;
-use crate::verbs::store::store_error;
 
 /// Not a kind: nothing but this module reads these keys.
 const PREFIX: &str = "/registry/kuorum/masterleases/";
@@ -178,7 +178,7 @@ fn repaired(current: &Value, wanted: &Value, fields: &[&str]) -> Option<Value> {
 
 /// The `kubernetes` Service has the first address of the range.
 async fn ensure_service(app: &App, client: &Client, port: u16) -> Result<(), ReconcileError> {
-    let address = app.allocators.addresses[0].at(1).to_string();
+    let address = app.service_ranges.addresses[0].at(1).to_string();
     let ports = json!([{"name": "https", "port": 443, "protocol": "TCP", "targetPort": port}]);
     let service = json!({
         "apiVersion": "v1", "kind": "Service",

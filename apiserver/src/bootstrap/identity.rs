@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::{advertised, ensure};
 use crate::app::App;
+use crate::clock::unix_now;
 use crate::loopback::{Client, Refused};
-use crate::tls::unix_now;
 
 /// How long a front-end's Lease speaks for it.
 const LEASE_SECONDS: i64 = 3600;
@@ -29,7 +29,7 @@ static LIFE: LazyLock<uuid::Uuid> = LazyLock::new(uuid::Uuid::new_v4);
 /// address, so that a restart renews it.
 pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Refused> {
     let address = format!("{}:{port}", advertised(app));
-    let digest = crate::discovery::hash(address.as_bytes()).to_lowercase();
+    let digest = crate::documents::hash(address.as_bytes()).to_lowercase();
     let name = format!("apiserver-{}", digest.get(..NAME_DIGITS).unwrap_or(&digest));
     let now = unix_now();
     let spec = json!({
@@ -62,7 +62,7 @@ async fn collect(client: &Client, now: i64) -> Result<(), Refused> {
     for lease in json::items(&list, "items").iter().filter(|lease| is_expired(lease, now)) {
         let name = json::text(lease, "metadata.name");
         match client.delete(&format!("{LEASES}/{name}")).await {
-            Ok(_) => tracing::info!(lease = name, "collected the Lease of a front-end that is gone"),
+            Ok(_) => tracing::info!(lease = name, "identity Lease of a departed front-end deleted"),
             // Another front-end was faster.
             Err(refused) if refused.code == 404 => {}
             Err(refused) => return Err(refused),

@@ -27,7 +27,7 @@ pub async fn ensure(client: &Client) -> Result<(), Refused> {
             match ensure_one(client, &object).await {
                 // What cannot be made (its namespace is being deleted, say) must not keep the server from starting.
                 Err(refused) if refused.code < 500 && refused.code != 429 => {
-                    tracing::warn!(%refused, "an object of the bootstrap policy is left out");
+                    tracing::warn!(%refused, "default RBAC object could not be written; skipping it");
                     Ok(())
                 }
                 done => done,
@@ -58,12 +58,16 @@ async fn ensure_one(client: &Client, wanted: &PolicyObject) -> Result<(), Refuse
                 tracing::info!(
                     kind = wanted.kind.plural(),
                     name = wanted.name(),
-                    "the bootstrap policy adds what is missing"
+                    "default RBAC object lacked rules or subjects; added them"
                 );
                 client.put(&path, &updated).await.map(drop)
             }
             Action::Recreate => {
-                tracing::info!(kind = wanted.kind.plural(), name = wanted.name(), "bound another role; made anew");
+                tracing::info!(
+                    kind = wanted.kind.plural(),
+                    name = wanted.name(),
+                    "default RBAC binding named another role; recreated it"
+                );
                 client.delete(&path).await?;
                 client.post(&collection, &wanted.object).await.map(drop)
             }

@@ -17,10 +17,11 @@ use tokio::time::Instant;
 
 use super::queue::Queue;
 use crate::app::App;
+use crate::clock::now;
 use crate::custom;
-use crate::loopback::{Client, Refused, segment};
+use crate::loopback::{Client, Refused};
+use crate::request::query::segment;
 use crate::status::ApiError;
-use crate::verbs::store::now;
 
 const PATH: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
 /// In the queue, where there is no name: all that are extension servers.
@@ -75,14 +76,6 @@ async fn create(
         Err(refused) if refused.code != 409 => Err(refused),
         _ => Ok(()),
     }
-}
-
-/// Whether a group version is served by an extension server.
-pub fn is_remote(app: &App, group: &str, version: &str) -> bool {
-    let Ok((_, services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return false };
-    let found = services.get("", &format!("{version}.{group}"));
-    let object = found.and_then(|found| serde_json::from_slice::<Value>(found.json()).ok());
-    object.is_some_and(|object| get(&object, "spec.service").is_object())
 }
 
 /// Runs until the drain.

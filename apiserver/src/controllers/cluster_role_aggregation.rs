@@ -15,7 +15,8 @@ use serde_json::Value;
 use super::Controller;
 use super::queue::Queue;
 use crate::app::App;
-use crate::loopback::{Client, Refused, segment};
+use crate::loopback::{Client, Refused};
+use crate::request::query::segment;
 use crate::status::ApiError;
 
 /// After a failure, how long until the next try.

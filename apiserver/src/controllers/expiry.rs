@@ -22,9 +22,10 @@ use serde_json::Value;
 use super::queue::Queue;
 use super::{Controller, collection_path};
 use crate::app::App;
-use crate::loopback::{Client, segment};
+use crate::clock::unix_now;
+use crate::loopback::Client;
+use crate::request::query::segment;
 use crate::status::ApiError;
-use crate::tls::unix_now;
 
 /// After a failure, how long until the next try.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -105,7 +106,7 @@ impl Expiry {
         let (name, version, policy) = (segment(object.name()), object.revision(), self.propagation);
         let path = format!("{path}/{name}?resourceVersion={version}&propagationPolicy={policy}");
         match self.client.delete(&path).await {
-            Ok(_) => tracing::info!(object = object.key(), kind = self.kind.row.kind, "deleted: its time is over"),
+            Ok(_) => tracing::info!(object = object.key(), kind = self.kind.row.kind, "expired object deleted"),
             // Gone, or changed: a change has put it into the queue.
             Err(refused) if matches!(refused.code, 404 | 409) => {}
             Err(error) => {

@@ -30,10 +30,10 @@ pub async fn run<F: Future<Output = ()>>(app: &Arc<App>, identity: &str, work: i
             () = election.acquire() => {}
             () = app.drain.cancelled() => return,
         }
-        tracing::info!(identity, "running the controllers");
+        tracing::info!(identity, "controller lease acquired; this front-end runs the controllers");
         tokio::select! {
             () = work() => {}
-            () = election.hold() => tracing::warn!(identity, "the lease could not be renewed: controllers stop"),
+            () = election.hold() => tracing::warn!(identity, "controller lease could not be renewed; controllers stop here until it is won again"),
             () = app.drain.cancelled() => return election.release().await,
         }
     }
@@ -80,7 +80,7 @@ impl Election<'_> {
     /// Takes or renews the lease, if it is free or this front-end's. Of several writers one wins.
     async fn try_acquire(&self, seen: &mut Option<Seen>) -> Result<bool, Refused> {
         let path = format!("{LEASES}/{NAME}");
-        let now = Timestamp { seconds: crate::tls::unix_now(), nanos: 0 }.to_rfc3339_micro();
+        let now = Timestamp { seconds: crate::clock::unix_now(), nanos: 0 }.to_rfc3339_micro();
         let mut lease = match self.client.get(&path).await {
             Ok(lease) => lease,
             Err(refused) if refused.code == 404 => {

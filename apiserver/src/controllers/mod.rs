@@ -3,12 +3,16 @@
 //! They work on what the caches report, not on a clock; each does its work again from the beginning when its front-end
 //! takes over.
 
+pub mod address_repair;
 pub mod api_services;
 mod cluster_role_aggregation;
+pub mod definitions;
 mod expiry;
+pub mod extension_trust;
 pub mod flow_control;
 mod garbage_collector;
 mod leader;
+pub mod legacy_tokens;
 mod namespace;
 pub mod queue;
 mod resource_quota;
@@ -26,8 +30,10 @@ use serde_json::Value;
 use tokio::time::{Duration, Instant};
 
 use crate::app::App;
-use crate::loopback::{Refused, segment};
+use crate::loopback::Refused;
+use crate::request::query::segment;
 use crate::status::ApiError;
+use crate::tasks::supervise;
 use queue::Queue;
 
 /// How long the caches may take to catch up with the store.
@@ -160,17 +166,18 @@ impl Selection {
 pub async fn run(app: Arc<App>, selection: &Selection, identity: &str) {
     let selected = CONTROLLERS.iter().filter(|row| selection.enabled(row.name));
     // They follow the caches from the start, so that a new leader need not read everything first.
-    let controllers: Result<Vec<_>, ApiError> = selected.map(|row| (row.make)(app.clone())).collect();
-    let controllers: Vec<Box<dyn Controller>> = match controllers {
+    let make = |row: &Row| Ok((row.make)(app.clone())?.map(|controller| (row.name, controller)));
+    let controllers: Result<Vec<_>, ApiError> = selected.map(make).collect();
+    let controllers: Vec<_> = match controllers {
         Ok(controllers) => controllers.into_iter().flatten().collect(),
         // A kind is not served: a defect of the build.
-        Err(error) => return tracing::error!(%error, "controllers cannot run"),
+        Err(error) => return tracing::error!(%error, "controllers failed to start; none runs in this front-end"),
     };
     if controllers.is_empty() {
         return;
     }
     let work = || async {
-        join_all(controllers.iter().map(|controller| controller.run())).await;
+        join_all(controllers.iter().map(|(name, controller)| supervise(name, || controller.run()))).await;
     };
     if app.config.leader_elect {
         return leader::run(&app, identity, work).await;
@@ -228,7 +235,7 @@ fn collection_path(kind: &Kind, namespace: &str) -> String {
 }
 
 /// What came of making an object: it may be there already, and its namespace may be gone.
-fn there(created: Result<Value, Refused>) -> Result<(), String> {
+fn created_or_moot(created: Result<Value, Refused>) -> Result<(), String> {
     match created {
         Ok(_) => Ok(()),
         Err(refused) if matches!(refused.code, 404 | 409) => Ok(()),

@@ -9,14 +9,16 @@ use kuorum_cache::Object;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::row::Scope;
 use kuorum_kinds::value as json;
+use kuorum_schema::Verb;
 use serde_json::{Value, json};
 
 use super::queue::Queue;
 use super::{Controller, collection_path};
 use crate::app::App;
-use crate::loopback::{Client, Refused, segment};
+use crate::clock::now;
+use crate::loopback::{Client, Refused};
+use crate::request::query::segment;
 use crate::status::ApiError;
-use crate::verbs::store::now;
 
 /// After a failure, how long until the next try.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -153,7 +155,7 @@ impl Namespaces {
         let deletable = served.registry.iter().filter(|kind| {
             kind.row.scope == Scope::Namespaced
                 && kind.row.is_stored()
-                && kind.row.verbs.contains(&"deletecollection")
+                && kind.row.verbs.contains(&Verb::DeleteCollection)
                 && seen.insert(kind.storage_prefix.as_str())
         });
         let mut kinds: Vec<Arc<Kind>> = deletable.cloned().collect();

@@ -21,9 +21,10 @@ use crate::admission::amounts::{self, Amounts};
 use crate::admission::resource_quota::evaluators::{Evaluator, count_name};
 use crate::admission::resource_quota::quota;
 use crate::app::App;
-use crate::loopback::{Client, segment};
+use crate::clock::unix_now;
+use crate::loopback::Client;
+use crate::request::query::segment;
 use crate::status::ApiError;
-use crate::tls::unix_now;
 
 /// After a lost race or a failure, how long until the next try.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);

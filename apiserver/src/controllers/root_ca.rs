@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 use super::Controller;
 use super::queue::Queue;
 use crate::app::App;
-use crate::loopback::{Client, segment};
+use crate::loopback::Client;
+use crate::request::query::segment;
 use crate::status::ApiError;
 
 const CONFIG_MAP: &str = "kube-root-ca.crt";
@@ -66,7 +67,7 @@ impl RootCa {
         let ca = tokio::fs::read_to_string(&self.file).await.map_err(|e| e.to_string())?;
         let path = format!("/api/v1/namespaces/{}/configmaps", segment(namespace));
         let Some(found) = config_maps.get(namespace, CONFIG_MAP) else {
-            return super::there(client.post(&path, &published(&ca)).await);
+            return super::created_or_moot(client.post(&path, &published(&ca)).await);
         };
         let mut current: Value = serde_json::from_slice(found.json()).map_err(|e| e.to_string())?;
         let wanted = published(&ca);

@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 use super::Controller;
 use super::queue::Queue;
 use crate::app::App;
-use crate::loopback::{Client, segment};
+use crate::loopback::Client;
+use crate::request::query::segment;
 use crate::status::ApiError;
 
 const SECRET_TYPE: &str = "kubernetes.io/service-account-token";
@@ -78,7 +79,7 @@ impl SecretTokens {
         for secret in stray {
             if self.account(namespace, &secret.account)?.is_none() {
                 let path = format!("{}?uid={}", path(namespace, &secret.name), secret.uid);
-                super::there(client.delete(&path).await)?;
+                super::created_or_moot(client.delete(&path).await)?;
             }
         }
         Ok(())
@@ -106,7 +107,7 @@ impl SecretTokens {
             data["ca.crt"] = Value::String(STANDARD.encode(ca));
         }
         let change = json!({"metadata": {"annotations": {ACCOUNT_UID: account.uid}}, "data": data});
-        super::there(client.patch(&path(namespace, secret), &change).await)
+        super::created_or_moot(client.patch(&path(namespace, secret), &change).await)
     }
 
     /// The account as it is, unless it is absent or another one that has taken the name.

@@ -9,7 +9,8 @@ use serde_json::json;
 use super::Controller;
 use super::queue::Queue;
 use crate::app::App;
-use crate::loopback::{Client, segment};
+use crate::loopback::Client;
+use crate::request::query::segment;
 use crate::status::ApiError;
 
 /// The account of pods that name none.
@@ -59,6 +60,6 @@ impl ServiceAccounts {
         }
         let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": ACCOUNT}});
         let path = format!("/api/v1/namespaces/{}/serviceaccounts", segment(namespace));
-        super::there(client.post(&path, &account).await)
+        super::created_or_moot(client.post(&path, &account).await)
     }
 }

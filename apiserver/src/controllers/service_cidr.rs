@@ -16,11 +16,12 @@ use serde_json::{Value, json};
 use super::Controller;
 use super::queue::Queue;
 use crate::app::App;
-use crate::loopback::{Client, Refused, segment};
+use crate::clock::now;
+use crate::loopback::{Client, Refused};
+use crate::options::ranges::IpRange;
+use crate::request::query::segment;
 use crate::services::addresses::MANAGED_BY;
-use crate::services::range::IpRange;
 use crate::status::ApiError;
-use crate::verbs::store::now;
 
 const PATH: &str = "/apis/networking.k8s.io/v1/servicecidrs";
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";

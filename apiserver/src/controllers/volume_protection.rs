@@ -19,7 +19,8 @@ use serde_json::{Value, json};
 use super::queue::Queue;
 use super::{Controller, collection_path};
 use crate::app::App;
-use crate::loopback::{Client, segment};
+use crate::loopback::Client;
+use crate::request::query::segment;
 use crate::status::ApiError;
 
 /// After a failure, how long until the next try.

@@ -1,43 +1,39 @@
 //! Custom resources: every front-end follows the CustomResourceDefinitions in its cache, serves the kinds that they
-//! define ([`serving`]) and moves their life on ([`lifecycle`]).
+//! define ([`serving`]).
 //!
 //! Kinds are swapped in a moment after the change of a definition. So a request about a custom resource first waits until
 //! this front-end serves what was acknowledged anywhere before it came: whoever saw a definition written through one
 //! front-end finds it in force at every other.
 
-mod changes;
-mod lifecycle;
-mod names;
 mod serving;
 
 use std::sync::Arc;
 
 use http::StatusCode;
-use kuorum_cache::{Expect, Resource, Txn};
+use kuorum_cache::Resource;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::row::Scope;
+use kuorum_schema::Verb;
 use tokio::time::Instant;
 
-use crate::app::{App, Call};
-use crate::layers::respond;
+use crate::answer::respond;
+use crate::app::App;
+use crate::call::{Call, Request, Response};
+use crate::objects::fence;
+use crate::objects::transaction::{Reason, Transaction};
 use crate::request::info::RequestInfo;
-use crate::request::query::Query;
 use crate::status::ApiError;
-use crate::verbs::{Response, store};
-pub use changes::Definitions;
 
-/// Serves what the definitions define, and moves their life on. Until the drain.
+pub use serving::is_built_in;
+
+/// Serves what the definitions define. Until the drain.
 pub async fn run(app: Arc<App>) {
-    let work = async { tokio::join!(serving::run(&app), lifecycle::run(&app)) };
-    tokio::select! {
-        _ = work => {}
-        () = app.drain.cancelled() => {}
-    }
+    app.drain.run_until_cancelled(serving::run(&app)).await;
 }
 
 /// Waits until every definition that was acknowledged before now is served by this front-end.
 pub async fn catch_up(app: &App, deadline: Instant) -> Result<(), ApiError> {
-    store::fence(app, deadline).await?;
+    fence(app, deadline).await?;
     serve(app, app.definitions.count(), deadline).await
 }
 
@@ -80,25 +76,28 @@ impl Found {
     }
 }
 
-/// Finds the kind of a request. A custom one is as it was defined by what was acknowledged before the request came; for a
-/// write, only if it is asked for `again`.
-pub async fn find(
-    app: &App,
-    info: &RequestInfo<'_>,
-    query: &Query<'_>,
-    deadline: Instant,
-    again: bool,
-) -> Result<Found, ApiError> {
+/// How new the definition of a custom kind must be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Freshness {
+    /// As new as the objects that a read asks for; for a write, what the cache has.
+    AsNeeded,
+    /// As acknowledged before now.
+    Fenced,
+}
+
+/// Finds the kind of a request.
+pub async fn find(request: &Request, freshness: Freshness) -> Result<Found, ApiError> {
+    let (app, info, query, deadline) = (&request.app, request.info(), request.query(), request.deadline);
     let find = || app.kinds.load().registry.resource(info.group, info.version, info.resource).cloned();
     let kind = find();
     if info.group.is_empty() || kind.as_ref().is_some_and(|kind| kind.custom.is_none()) {
         return Ok(Found { kind, fenced: false, definition: None });
     }
-    // Who is content with objects of yesterday is so with their schema. What is deleted needs none.
-    let reads = matches!(info.verb, "get" | "list" | "watch") && query.text("resourceVersion").is_empty();
-    let fenced = kind.is_none() || reads || again;
+    // A read that accepts stale objects accepts a stale schema. A deletion needs no schema.
+    let reads = info.verb.is_read() && query.text("resourceVersion").is_empty();
+    let fenced = kind.is_none() || reads || freshness == Freshness::Fenced;
     if fenced {
-        store::fence(app, deadline).await?;
+        fence(app, deadline).await?;
     }
     let (_, definitions) = resource(app)?;
     let name = format!("{}.{}", info.resource, info.group);
@@ -111,7 +110,7 @@ pub async fn find(
         serve(app, app.definitions.count(), deadline).await?;
     };
     let kind = find();
-    let writes = matches!(info.verb, "create" | "update" | "patch");
+    let writes = matches!(info.verb, Verb::Create | Verb::Update | Verb::Patch);
     if writes && let Some(kind) = kind.clone().filter(|kind| kind.custom.as_ref().is_some_and(|own| !own.is_compiled()))
     {
         // Making the rules of a large schema takes milliseconds: not on a thread that others wait for.
@@ -121,16 +120,17 @@ pub async fn find(
     Ok(Found { kind, fenced, definition: definition.filter(|_| writes) })
 }
 
-/// Has a write of a custom resource succeed only by the definition that it was looked at by. Refuses it if there is another
-/// one by now: the request begins again.
-pub fn guard(call: &Call<'_>, txn: Txn) -> Result<Txn, ApiError> {
-    let Some(revision) = call.definition else { return Ok(txn) };
+/// Makes the write of a custom resource depend on the definition that it was validated by. Fails if the cache has a newer
+/// one already: the request then begins again.
+pub fn guard(call: &Call<'_>, transaction: &mut Transaction) -> Result<(), ApiError> {
+    let Some(revision) = call.definition else { return Ok(()) };
     let name = call.kind.qualified_resource();
     let (_, definitions) = resource(call.app)?;
     if definitions.get("", &name).is_none_or(|definition| definition.revision() != revision) {
         return Err(ApiError::unavailable(format!("{name} is being defined anew, please try again"), 1));
     }
-    Ok(txn.expect(definitions.key("", &name), Expect::ModRevision(revision)))
+    transaction.require(Reason::Definition, definitions.key("", &name), revision);
+    Ok(())
 }
 
 /// Ends when the objects of a request's kind are shown by another schema than that of its definition now.
@@ -158,7 +158,7 @@ pub fn creatable(call: &Call<'_>, name: &str) -> Result<(), ApiError> {
 pub fn unrouted(kind: &Kind, info: &RequestInfo<'_>) -> Result<Response, ApiError> {
     let row = &kind.row;
     let elsewhere = (row.scope == Scope::Namespaced) == info.namespace.is_empty();
-    let everywhere = row.scope == Scope::Namespaced && matches!(info.verb, "list" | "watch");
+    let everywhere = row.scope == Scope::Namespaced && matches!(info.verb, Verb::List | Verb::Watch);
     if elsewhere && !everywhere {
         return Ok(respond::page_not_found());
     }
@@ -169,6 +169,7 @@ pub fn unrouted(kind: &Kind, info: &RequestInfo<'_>) -> Result<Response, ApiErro
     Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed", why).about(row.group, row.plural, ""))
 }
 
-fn resource(app: &App) -> Result<(Arc<Kind>, Resource), ApiError> {
+/// The cached definitions.
+pub fn resource(app: &App) -> Result<(Arc<Kind>, Resource), ApiError> {
     app.resource_named("apiextensions.k8s.io", "v1", "customresourcedefinitions")
 }

@@ -13,9 +13,9 @@ use kuorum_kinds::value::{get, is_set, text};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::changes::Changed;
+use crate::app::definitions::Changed;
 use crate::app::{App, Served, resource_spec};
-use crate::discovery::Documents;
+use crate::documents::Documents;
 
 /// How long the objects of new kinds may take to load.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -64,7 +64,7 @@ pub async fn run(app: &Arc<App>) {
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "custom resources are not served as defined yet; trying again");
+                tracing::warn!(%error, "changed CustomResourceDefinitions could not be loaded; retrying");
                 definitions.put_back(batch);
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }

@@ -1,7 +1,4 @@
 //! Audit stage: opens a request's record, and writes it when the answer is known.
-//!
-//! The record is at hand while its request is worked on, as the current one of the task ([`note`]): decoders,
-//! authorization and admission add to it wherever they are. Without a policy there is none, and nothing is done.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,75 +7,60 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures_util::{FutureExt, Stream};
+use http::HeaderMap;
 use http::header::{CONTENT_TYPE, USER_AGENT};
-use http::{HeaderMap, HeaderValue};
-use kuorum_audit::policy::Attributes;
-use kuorum_audit::{Facts, Record, ResponseStatus, UserInfo};
+use kuorum_audit::{Facts, Record, ResponseStatus};
 use kuorum_schema::{protobuf, yaml};
-use serde_json::Value;
 
-use crate::app::App;
+use super::{Outcome, Stage};
+use crate::audit;
 use crate::auth::{Peer, User};
-use crate::body::Body;
+use crate::body::{Body, Payload};
+use crate::call::{Received, Request, Response};
 use crate::request::info::RequestInfo;
 use crate::status::ApiError;
-use crate::verbs::Response;
+use crate::tasks::panic_text;
 
 /// A `Status` is smaller; larger answers are not looked at for one.
 const STATUS_BYTES_MAX: usize = 64 * 1024;
 
-tokio::task_local! {
-    static RECORD: Arc<Record>;
+pub struct Audit<N>(pub N);
+
+impl<N: Stage<Request>> Stage<Request> for Audit<N> {
+    async fn run(&self, request: &Request, payload: Payload) -> Outcome {
+        let Some(record) = open(request, &request.user) else { return self.0.run(request, payload).await };
+        let annotate = || request.annotations.take().iter().for_each(|(key, value)| record.annotate(key, value));
+        annotate();
+        Box::pin(recorded(record.clone(), request.info(), self.0.run(request, payload).inspect(|_| annotate()))).await
+    }
 }
 
-/// What a record begins with.
-#[derive(Clone, Copy)]
-pub struct Asked<'a> {
-    pub app: &'a Arc<App>,
-    pub peer: &'a Peer,
-    pub parts: &'a http::request::Parts,
-    pub info: &'a RequestInfo<'a>,
-    pub id: &'a HeaderValue,
-}
-
-/// Opens the record of a request; `None`: nothing is recorded of it. `user`: none was recognised.
-pub fn open(asked: Asked<'_>, user: Option<&User>) -> Option<Arc<Record>> {
-    let auditor = asked.app.auditor.get()?;
-    let Asked { peer, parts, info, id, .. } = asked;
-    let request = Attributes {
-        user: user.map(|user| user.name.as_str()),
-        groups: user.map_or(&[], |user| &user.groups),
-        verb: info.verb,
-        is_resource: info.is_resource,
-        path: info.path,
-        namespace: info.namespace,
-        group: info.group,
-        resource: info.resource,
-        subresource: info.subresource,
-        name: info.name,
-    };
+/// Opens the record of a request; `None`: nothing is recorded of it.
+fn open(request: &Received, user: &User) -> Option<Arc<Record>> {
+    let auditor = request.app.auditor.get()?;
+    let (peer, parts, info, id) = (&request.peer, request.parts(), request.info(), &request.id);
     let facts = || Facts {
         audit_id: String::from_utf8_lossy(id.as_bytes()).into_owned(),
         request_uri: parts.uri.path_and_query().map_or_else(String::new, |uri| uri.as_str().to_owned()),
-        user: user.map(user_info).unwrap_or_default(),
+        user: audit::user_info(user),
         source_ips: source_ips(&parts.headers, peer),
         user_agent: text(&parts.headers, USER_AGENT.as_str()).to_owned(),
         api_version: info.version.to_owned(),
         received: SystemTime::now(),
     };
-    auditor.begin(&request, facts).map(Arc::new)
+    auditor.begin(&info.attributes(user), facts).map(Arc::new)
 }
 
 /// Records a request that is refused before it has a user, or a deadline.
-pub async fn turned_away(asked: Asked<'_>, error: &ApiError) {
-    if let Some(record) = open(asked, None) {
+pub async fn turned_away(request: &Received, error: &ApiError) {
+    if let Some(record) = open(request, User::unknown()) {
         record.response_object(&error.status().to_json());
         record.turned_away(status_of(error)).await;
     }
 }
 
 /// Works on a request and records what came of it.
-pub async fn recorded(
+async fn recorded(
     record: Arc<Record>,
     info: &RequestInfo<'_>,
     work: impl Future<Output = Result<Response, ApiError>>,
@@ -87,7 +69,7 @@ pub async fn recorded(
         metrics::counter!("apiserver_audit_requests_rejected_total").increment(1);
         return Err(ApiError::internal("failed to store audit event"));
     }
-    let work = std::panic::AssertUnwindSafe(RECORD.scope(record.clone(), work)).catch_unwind();
+    let work = std::panic::AssertUnwindSafe(audit::scope(record.clone(), work)).catch_unwind();
     match work.await {
         Ok(Ok(response)) => Ok(answered(record, info, response).await),
         Ok(Err(error)) => {
@@ -99,8 +81,7 @@ pub async fn recorded(
             Err(error)
         }
         Err(panic) => {
-            let text = panic.downcast_ref::<&str>().map(|s| s.to_string()).or_else(|| panic.downcast_ref().cloned());
-            record.panicked(&text.unwrap_or_default()).await;
+            record.panicked(panic_text(&*panic)).await;
             std::panic::resume_unwind(panic)
         }
     }
@@ -196,63 +177,6 @@ impl Drop for Recorded {
     }
 }
 
-/// Does something with the record of the request that this task works on, if there is one.
-pub fn note(what: impl FnOnce(&Record)) {
-    let _ = RECORD.try_with(|record| what(record));
-}
-
-/// Adds an annotation to the current request's record.
-pub fn annotate(key: &str, value: &str) {
-    note(|record| record.annotate(key, value));
-}
-
-/// Notes what the authorizers said: `allow` or `forbid`.
-pub fn authorized(decision: &str, reason: &dyn std::fmt::Display) {
-    note(|record| {
-        record.annotate("authorization.k8s.io/decision", decision);
-        record.annotate("authorization.k8s.io/reason", &reason.to_string());
-    });
-}
-
-/// Notes the user that the current request is made as. `constraint`: the rule that allowed it, where it has a name.
-pub fn impersonated(user: &User, constraint: &str) {
-    note(|record| record.impersonated(user_info(user), constraint));
-}
-
-/// Notes the object that a request carries, decoded.
-pub fn request_object(object: &Value, encode: impl FnOnce(&Value) -> Vec<u8>) {
-    note(|record| {
-        record.refer(&object["metadata"]);
-        if record.wants_request_object() {
-            record.request_object(&encode(object));
-        }
-    });
-}
-
-/// Notes a patch, or options, as they came: JSON, or YAML.
-pub fn request_body(body: &[u8]) {
-    note(|record| {
-        if record.wants_request_object() {
-            match serde_json::from_slice::<serde::de::IgnoredAny>(body) {
-                Ok(_) => record.request_object(body),
-                Err(_) => {
-                    let value = yaml::to_json(body).map(|document| document.value).unwrap_or_default();
-                    record.request_object(&serde_json::to_vec(&value).unwrap_or_default());
-                }
-            }
-        }
-    });
-}
-
-fn user_info(user: &User) -> UserInfo {
-    UserInfo {
-        username: user.name.clone(),
-        uid: user.uid.clone(),
-        groups: user.groups.clone(),
-        extra: user.extra.clone(),
-    }
-}
-
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
@@ -276,6 +200,7 @@ fn source_ips(headers: &HeaderMap, peer: &Peer) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use http::HeaderValue;
 
     #[test]
     fn sources_are_what_proxies_say_and_the_peer() {

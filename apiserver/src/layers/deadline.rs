@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::config;
+use super::{Outcome, Stage};
+use crate::body::Payload;
+use crate::call::Request;
+use crate::options::duration;
 use crate::request::info::RequestInfo;
 use crate::request::query::Query;
 use crate::status::ApiError;
@@ -16,7 +19,7 @@ pub fn deadline(info: &RequestInfo<'_>, query: &Query<'_>, limit: Duration) -> R
         "" => limit,
         _ if info.is_long_running() => limit,
         // Negative durations count as none, as in the real server.
-        text => match config::duration(text.strip_prefix('-').unwrap_or(text)) {
+        text => match duration(text.strip_prefix('-').unwrap_or(text)) {
             Ok(duration) if duration.is_zero() || text.starts_with('-') => limit,
             Ok(duration) => duration.min(limit),
             Err(why) => {
@@ -28,18 +31,24 @@ pub fn deadline(info: &RequestInfo<'_>, query: &Query<'_>, limit: Duration) -> R
     Ok(Instant::now() + wanted)
 }
 
-/// Runs `work` until the deadline; 504 beyond it. Work that may last for as long as the client wants is not cut.
-pub async fn within<T>(
-    info: &RequestInfo<'_>,
-    deadline: Instant,
-    work: impl Future<Output = Result<T, ApiError>>,
-) -> Result<T, ApiError> {
-    if info.is_long_running() {
-        return work.await;
+/// Answers 504 beyond the deadline. Requests that last for as long as the client wants are not cut.
+pub struct Deadline<N>(pub N);
+
+impl<N: Stage<Request>> Stage<Request> for Deadline<N> {
+    async fn run(&self, request: &Request, payload: Payload) -> Outcome {
+        let work = self.0.run(request, payload);
+        if request.info().is_long_running() {
+            return work.await;
+        }
+        let outcome = tokio::time::timeout_at(request.deadline, work).await.unwrap_or_else(|_| {
+            Err(ApiError::timeout("request did not complete within the allotted timeout")
+                .with_details(Default::default()))
+        });
+        if outcome.is_err() && request.deadline <= Instant::now() {
+            request.mark_terminated();
+        }
+        outcome
     }
-    tokio::time::timeout_at(deadline, work).await.unwrap_or_else(|_| {
-        Err(ApiError::timeout("request did not complete within the allotted timeout").with_details(Default::default()))
-    })
 }
 
 #[cfg(test)]

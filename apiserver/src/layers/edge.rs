@@ -1,8 +1,8 @@
-//! The outermost stage: what is decided before a request is looked at, and what every answer carries.
+//! What is decided before a request is looked at, and what every answer carries.
 //!
 //! `Strict-Transport-Security`, answers to scripts of other origins (CORS), and refusals while the server drains.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
@@ -12,53 +12,49 @@ use http::header::{
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
 use regex::Regex;
 
-use super::respond;
-use crate::body::Body;
+use super::Stage;
+use crate::answer::respond;
+use crate::body::{Body, Payload};
+use crate::call::{Received, Response};
+use crate::handlers::health;
 use crate::options::ServingOptions;
-use crate::verbs::Response;
 
 /// Seconds after which a client that met a draining server may come back, to another one.
 const RETRY_AFTER_SECONDS: u32 = 5;
-/// What balancers ask while a server drains.
-const HEALTH_PATHS: [&str; 3] = ["/readyz", "/livez", "/healthz"];
 
-/// Settings of the edge.
-#[derive(Default)]
-pub struct Edge {
+pub struct Edge<N> {
     strict_transport_security: Option<HeaderValue>,
     origins: Vec<Regex>,
-    /// Set when the drain begins, where clients are to be told so.
-    refusing: AtomicBool,
+    next: N,
 }
 
-impl Edge {
+impl<N: Stage<Arc<Received>, Response>> Stage<Arc<Received>, Response> for Edge<N> {
+    async fn run(&self, request: &Arc<Received>, payload: Payload) -> Response {
+        let (app, parts) = (&request.app, request.parts());
+        let refuses = app.config.serving.shutdown_send_retry_after && app.drain.is_cancelled();
+        let refusal = if refuses { refusal_while_draining(parts) } else { None };
+        let mut response = match refusal.or_else(|| self.preflight(parts)) {
+            Some(response) => response,
+            None => self.next.run(request, payload).await,
+        };
+        self.finish(&parts.headers, response.headers_mut());
+        response
+    }
+}
+
+impl<N> Edge<N> {
     /// `options` have been validated; what does not hold then is left out.
-    pub fn new(options: &ServingOptions) -> Self {
+    pub fn new(options: &ServingOptions, next: N) -> Self {
         let directives = options.strict_transport_security().ok().flatten();
         Edge {
             strict_transport_security: directives.and_then(|text| HeaderValue::from_str(&text).ok()),
             origins: options.cors_allowed_origins.iter().filter_map(|origin| Regex::new(origin).ok()).collect(),
-            refusing: AtomicBool::new(false),
+            next,
         }
     }
 
-    /// From now on requests are turned away.
-    pub fn refuse(&self) {
-        self.refusing.store(true, Ordering::Release);
-    }
-
-    /// The answer to a request that goes no further: refused, or a question about other origins.
-    pub fn answer(&self, parts: &http::request::Parts) -> Option<Response> {
-        if self.refusing.load(Ordering::Relaxed) && !HEALTH_PATHS.iter().any(|path| parts.uri.path().starts_with(path))
-        {
-            let text = "The apiserver is shutting down, please try again later.\n";
-            let mut response = respond::text(StatusCode::TOO_MANY_REQUESTS, text);
-            response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(RETRY_AFTER_SECONDS));
-            if parts.version < Version::HTTP_2 {
-                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-            }
-            return Some(response);
-        }
+    /// The answer to a browser that asks what a script of an allowed origin may do.
+    fn preflight(&self, parts: &http::request::Parts) -> Option<Response> {
         if parts.method == Method::OPTIONS && self.allowed_origin(&parts.headers).is_some() {
             let mut response = Response::new(Body::empty());
             *response.status_mut() = StatusCode::NO_CONTENT;
@@ -68,7 +64,7 @@ impl Edge {
     }
 
     /// Adds what every answer carries.
-    pub fn finish(&self, request: &HeaderMap, answer: &mut HeaderMap) {
+    fn finish(&self, request: &HeaderMap, answer: &mut HeaderMap) {
         if let Some(value) = &self.strict_transport_security {
             answer.insert(STRICT_TRANSPORT_SECURITY, value.clone());
         }
@@ -97,6 +93,20 @@ impl Edge {
     }
 }
 
+/// 429 for all but the health checks of balancers.
+fn refusal_while_draining(parts: &http::request::Parts) -> Option<Response> {
+    if health::PATHS.iter().any(|path| parts.uri.path().starts_with(path)) {
+        return None;
+    }
+    let text = "The apiserver is shutting down, please try again later.\n";
+    let mut response = respond::text(StatusCode::TOO_MANY_REQUESTS, text);
+    response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(RETRY_AFTER_SECONDS));
+    if parts.version < Version::HTTP_2 {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    Some(response)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -113,7 +123,7 @@ mod tests {
     fn scripts_of_allowed_origins_are_told_what_they_may_do() {
         let options =
             ServingOptions { cors_allowed_origins: vec!["//example\\.com(:|$)".to_owned()], ..Default::default() };
-        let edge = Edge::new(&options);
+        let edge = Edge::new(&options, ());
         // origin, whether it is allowed
         let table = [
             (Some("https://example.com"), true),
@@ -124,24 +134,25 @@ mod tests {
         ];
         for (origin, allowed) in table {
             let asked = parts("OPTIONS", "/api", origin);
-            assert_eq!(edge.answer(&asked).map(|r| r.status().as_u16()), allowed.then_some(204), "{origin:?}");
-            assert!(edge.answer(&parts("GET", "/api", origin)).is_none());
+            assert_eq!(edge.preflight(&asked).map(|r| r.status().as_u16()), allowed.then_some(204), "{origin:?}");
+            assert!(edge.preflight(&parts("GET", "/api", origin)).is_none());
             let mut headers = HeaderMap::new();
             edge.finish(&asked.headers, &mut headers);
             let told = headers.get(ACCESS_CONTROL_ALLOW_ORIGIN).and_then(|v| v.to_str().ok());
             assert_eq!(told, origin.filter(|_| allowed));
         }
-        assert!(Edge::default().answer(&parts("OPTIONS", "/api", Some("https://example.com"))).is_none());
+        assert!(
+            Edge::new(&ServingOptions::default(), ())
+                .preflight(&parts("OPTIONS", "/api", Some("https://example.com")))
+                .is_none()
+        );
     }
 
     #[test]
     fn a_draining_server_says_so_to_all_but_probes() {
-        let edge = Edge::default();
-        assert!(edge.answer(&parts("GET", "/api/v1/pods", None)).is_none());
-        edge.refuse();
-        let refused = edge.answer(&parts("GET", "/api/v1/pods", None)).unwrap();
+        let refused = refusal_while_draining(&parts("GET", "/api/v1/pods", None)).unwrap();
         assert_eq!((refused.status().as_u16(), refused.headers()[RETRY_AFTER].to_str().unwrap()), (429, "5"));
         assert_eq!(refused.headers()[CONNECTION], "close");
-        assert!(edge.answer(&parts("GET", "/readyz", None)).is_none());
+        assert!(refusal_while_draining(&parts("GET", "/readyz", None)).is_none());
     }
 }

@@ -9,10 +9,14 @@ use std::time::Instant;
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, Method, StatusCode};
 use kuorum_kinds::kind::Kind;
+use kuorum_schema::Verb;
 use metrics::{Counter, Gauge, Histogram, Label};
 use parking_lot::RwLock;
 
-use crate::body::Body;
+use super::Stage;
+use crate::body::{Body, Payload};
+use crate::call::{Received, Response};
+use crate::handlers::health;
 use crate::request::info::RequestInfo;
 use crate::request::options::dry_run_errors;
 use crate::request::query::Query;
@@ -21,8 +25,6 @@ use crate::request::query::Query;
 const SERIES_MAX: usize = 20_000;
 /// Clients whose requests are counted apart, by the first part of their user agent.
 const SYSTEM_CLIENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
-/// Paths that are no resources, and have series of their own.
-const HEALTH_PATHS: [&str; 4] = ["/healthz", "/livez", "/readyz", "/metrics"];
 const APPLY: &str = "application/apply-patch";
 
 /// An answered request.
@@ -39,8 +41,8 @@ pub struct Answered<'a> {
 }
 
 /// All request series.
-#[derive(Default)]
-pub struct Measure {
+pub struct Measure<N> {
+    next: N,
     series: RwLock<HashMap<u64, Arc<Series>>>,
 }
 
@@ -55,14 +57,35 @@ struct Series {
     running: Option<Gauge>,
 }
 
-impl Measure {
+impl<N: Stage<Arc<Received>, Response>> Stage<Arc<Received>, Response> for Measure<N> {
+    async fn run(&self, request: &Arc<Received>, payload: Payload) -> Response {
+        let started = Instant::now();
+        let mut response = self.next.run(request, payload).await;
+        let (parts, query, info) = (request.parts(), request.query(), request.info());
+        let served = request.app.kinds.load();
+        let kind = served
+            .registry
+            .resource(info.group, info.version, info.resource)
+            .filter(|_| info.is_resource)
+            .map(|kind| &**kind);
+        let (code, terminated) = (response.status(), request.is_terminated());
+        self.record(&Answered { parts, query, info, kind, code, started, terminated }, response.body_mut());
+        response
+    }
+}
+
+impl<N> Measure<N> {
+    pub fn new(next: N) -> Self {
+        Measure { next, series: RwLock::default() }
+    }
+
     /// Counts a request when the last part of its answer has been made.
-    pub fn record(&self, answered: &Answered<'_>, body: &mut Body) {
+    fn record(&self, answered: &Answered<'_>, body: &mut Body) {
         let labels = Labels::of(answered);
         if answered.terminated {
             metrics::counter!("apiserver_request_terminations_total", labels.with_code()).increment(1);
         }
-        if let Some(kind) = answered.kind.filter(|kind| !kind.row.deprecation.is_empty()) {
+        if let Some(kind) = answered.kind.filter(|kind| kind.row.deprecation.is_some()) {
             labels.deprecated(kind);
         }
         let Some(series) = self.series(&labels, answered.info) else { return };
@@ -134,7 +157,7 @@ impl<'a> Labels<'a> {
         let client = system_client(&parts.headers);
         let Some(kind) = kind else {
             // A scan of invented paths is one series.
-            let health = HEALTH_PATHS.iter().find(|path| info.path.starts_with(**path));
+            let health = health::PATHS.iter().chain(&["/metrics"]).find(|path| info.path.starts_with(**path));
             let verb = if info.is_resource { "other" } else { plain_verb(&parts.method) };
             return Labels { verb, subresource: health.copied().unwrap_or(""), client, code, ..Labels::default() };
         };
@@ -187,10 +210,10 @@ impl<'a> Labels<'a> {
 fn verb(parts: &http::request::Parts, info: &RequestInfo<'_>) -> &'static str {
     let applies = || parts.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(APPLY.as_bytes()));
     match (info.verb, info.subresource) {
-        ("watch", _) => "WATCH",
-        ("list", _) => "LIST",
-        (_, "attach" | "exec" | "portforward" | "proxy") | ("proxy", _) => "CONNECT",
-        ("patch", _) if applies() => "APPLY",
+        (Verb::Watch, _) => "WATCH",
+        (Verb::List, _) => "LIST",
+        (_, "attach" | "exec" | "portforward" | "proxy") | (Verb::Proxy, _) => "CONNECT",
+        (Verb::Patch, _) if applies() => "APPLY",
         _ => plain_verb(&parts.method),
     }
 }

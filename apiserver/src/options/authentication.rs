@@ -5,121 +5,95 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::config::{ConfigError, duration};
+use crate::options::{ConfigError, duration};
 
 /// Settings of authenticators. `Default` is every flag's default.
 #[derive(Args, Clone, Debug)]
 pub struct AuthenticationOptions {
     /// Longest life of a token of TokenRequest; 0: whatever is asked for. At least an hour.
-    #[arg(long, env = "KUORUM_SERVICE_ACCOUNT_MAX_TOKEN_EXPIRATION", default_value = "0s", value_parser = duration)]
+    #[arg(long, default_value = "0s", value_parser = duration)]
     pub service_account_max_token_expiration: Duration,
     /// Whether pods' tokens outlive the hour that they ask for, and are counted when they do.
-    #[arg(long, env = "KUORUM_SERVICE_ACCOUNT_EXTEND_TOKEN_EXPIRATION", default_value_t = true, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    #[arg(long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     pub service_account_extend_token_expiration: bool,
     /// Whether the Secret and the ServiceAccount of a token that is kept in a Secret must exist.
-    #[arg(long, env = "KUORUM_SERVICE_ACCOUNT_LOOKUP", default_value_t = true, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    #[arg(long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     pub service_account_lookup: bool,
     /// Unix socket of a server that signs service account tokens, in place of --service-account-signing-key-file and
     /// --service-account-key-file.
-    #[arg(long, env = "KUORUM_SERVICE_ACCOUNT_SIGNING_ENDPOINT", value_name = "SOCKET")]
+    #[arg(long, value_name = "SOCKET")]
     pub service_account_signing_endpoint: Option<String>,
     /// Where the discovery document says that the keys are; by default, this server's own address.
-    #[arg(long, env = "KUORUM_SERVICE_ACCOUNT_JWKS_URI", default_value = "")]
+    #[arg(long, default_value = "")]
     pub service_account_jwks_uri: String,
     /// Whether tokens in bootstrap.kubernetes.io/token Secrets of kube-system are accepted.
-    #[arg(long, env = "KUORUM_ENABLE_BOOTSTRAP_TOKEN_AUTH", default_value_t = false, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     pub enable_bootstrap_token_auth: bool,
 
     /// AuthenticationConfiguration: JWT issuers and anonymous requests, YAML. Read again when it changes.
-    #[arg(long, env = "KUORUM_AUTHENTICATION_CONFIG", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     pub authentication_config: Option<PathBuf>,
     /// OpenID Connect issuer, `https://…`.
-    #[arg(long, env = "KUORUM_OIDC_ISSUER_URL", default_value = "")]
+    #[arg(long, default_value = "")]
     pub oidc_issuer_url: String,
     /// Client ID that tokens must be issued for.
-    #[arg(long, env = "KUORUM_OIDC_CLIENT_ID", default_value = "")]
+    #[arg(long, default_value = "")]
     pub oidc_client_id: String,
     /// CA of the issuer, PEM; by default, the host's.
-    #[arg(long, env = "KUORUM_OIDC_CA_FILE", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     pub oidc_ca_file: Option<PathBuf>,
     /// Claim that is the user's name.
-    #[arg(long, env = "KUORUM_OIDC_USERNAME_CLAIM", default_value = "sub")]
+    #[arg(long, default_value = "sub")]
     pub oidc_username_claim: String,
     /// Put in front of the name; by default the issuer and `#`, unless the claim is `email`; `-`: nothing.
-    #[arg(long, env = "KUORUM_OIDC_USERNAME_PREFIX", default_value = "", allow_hyphen_values = true)]
+    #[arg(long, default_value = "", allow_hyphen_values = true)]
     pub oidc_username_prefix: String,
     /// Claim that lists the user's groups.
-    #[arg(long, env = "KUORUM_OIDC_GROUPS_CLAIM", default_value = "")]
+    #[arg(long, default_value = "")]
     pub oidc_groups_claim: String,
     /// Put in front of each group.
-    #[arg(long, env = "KUORUM_OIDC_GROUPS_PREFIX", default_value = "")]
+    #[arg(long, default_value = "")]
     pub oidc_groups_prefix: String,
     /// `claim=value` that tokens must have; may be repeated.
-    #[arg(long, env = "KUORUM_OIDC_REQUIRED_CLAIM", value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',')]
     pub oidc_required_claim: Vec<String>,
     /// Algorithms that the issuer may sign with.
-    #[arg(long, env = "KUORUM_OIDC_SIGNING_ALGS", value_delimiter = ',', default_value = "RS256")]
+    #[arg(long, value_delimiter = ',', default_value = "RS256")]
     pub oidc_signing_algs: Vec<String>,
 
     /// Kubeconfig of the webhook that reviews tokens.
-    #[arg(long, env = "KUORUM_AUTHENTICATION_TOKEN_WEBHOOK_CONFIG_FILE", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     pub authentication_token_webhook_config_file: Option<PathBuf>,
     /// Version of the TokenReviews that it gets: v1 or v1beta1.
-    #[arg(long, env = "KUORUM_AUTHENTICATION_TOKEN_WEBHOOK_VERSION", default_value = "v1beta1")]
+    #[arg(long, default_value = "v1beta1")]
     pub authentication_token_webhook_version: String,
     /// How long its answers are remembered.
-    #[arg(long, env = "KUORUM_AUTHENTICATION_TOKEN_WEBHOOK_CACHE_TTL", default_value = "2m0s", value_parser = duration)]
+    #[arg(long, default_value = "2m0s", value_parser = duration)]
     pub authentication_token_webhook_cache_ttl: Duration,
 
     /// CA of the front proxy, whose headers say who the user is. Read again when it changes.
-    #[arg(long, env = "KUORUM_REQUESTHEADER_CLIENT_CA_FILE", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     pub requestheader_client_ca_file: Option<PathBuf>,
     /// Common names of front proxies; empty: any of that CA.
-    #[arg(long, env = "KUORUM_REQUESTHEADER_ALLOWED_NAMES", value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',')]
     pub requestheader_allowed_names: Vec<String>,
     /// Headers with the user's name, X-Remote-User as a rule.
-    #[arg(long, env = "KUORUM_REQUESTHEADER_USERNAME_HEADERS", value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',')]
     pub requestheader_username_headers: Vec<String>,
     /// Headers with the user's UID, X-Remote-Uid as a rule.
-    #[arg(long, env = "KUORUM_REQUESTHEADER_UID_HEADERS", value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',')]
     pub requestheader_uid_headers: Vec<String>,
     /// Headers with the user's groups, X-Remote-Group as a rule.
-    #[arg(long, env = "KUORUM_REQUESTHEADER_GROUP_HEADERS", value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',')]
     pub requestheader_group_headers: Vec<String>,
     /// Beginnings of headers with the user's extra, X-Remote-Extra- as a rule.
-    #[arg(long, env = "KUORUM_REQUESTHEADER_EXTRA_HEADERS_PREFIX", value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',')]
     pub requestheader_extra_headers_prefix: Vec<String>,
 }
 
 impl Default for AuthenticationOptions {
     fn default() -> Self {
-        AuthenticationOptions {
-            service_account_max_token_expiration: Duration::ZERO,
-            service_account_extend_token_expiration: true,
-            service_account_lookup: true,
-            service_account_signing_endpoint: None,
-            service_account_jwks_uri: String::new(),
-            enable_bootstrap_token_auth: false,
-            authentication_config: None,
-            oidc_issuer_url: String::new(),
-            oidc_client_id: String::new(),
-            oidc_ca_file: None,
-            oidc_username_claim: "sub".to_owned(),
-            oidc_username_prefix: String::new(),
-            oidc_groups_claim: String::new(),
-            oidc_groups_prefix: String::new(),
-            oidc_required_claim: Vec::new(),
-            oidc_signing_algs: vec!["RS256".to_owned()],
-            authentication_token_webhook_config_file: None,
-            authentication_token_webhook_version: "v1beta1".to_owned(),
-            authentication_token_webhook_cache_ttl: Duration::from_secs(120),
-            requestheader_client_ca_file: None,
-            requestheader_allowed_names: Vec::new(),
-            requestheader_username_headers: Vec::new(),
-            requestheader_uid_headers: Vec::new(),
-            requestheader_group_headers: Vec::new(),
-            requestheader_extra_headers_prefix: Vec::new(),
-        }
+        super::defaults()
     }
 }
 

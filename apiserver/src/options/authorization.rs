@@ -1,4 +1,4 @@
-//! Settings of authorization, beside `--authorization-mode` in [`crate::config`].
+//! Settings of authorization, beside `--authorization-mode` in [`super::Config`].
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,43 +7,35 @@ use clap::Args;
 use kuorum_auth::authz::config::{Mode, SetupError, WebhookMode, load};
 use kuorum_auth::authz::webhook::Settings;
 
-use crate::config::{ConfigError, duration};
+use crate::options::{ConfigError, duration};
 
 /// Settings of authorizers. `Default` is every flag's default.
 #[derive(Args, Clone, Debug)]
 pub struct AuthorizationOptions {
     /// AuthorizationConfiguration: authorizers in order, YAML. Instead of --authorization-mode. Read again when it
     /// changes.
-    #[arg(long, env = "KUORUM_AUTHORIZATION_CONFIG", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     pub authorization_config: Option<PathBuf>,
     /// Policies of mode ABAC, one JSON object a line.
-    #[arg(long, env = "KUORUM_AUTHORIZATION_POLICY_FILE", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     pub authorization_policy_file: Option<PathBuf>,
     /// Kubeconfig of the webhook of mode Webhook.
-    #[arg(long, env = "KUORUM_AUTHORIZATION_WEBHOOK_CONFIG_FILE", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     pub authorization_webhook_config_file: Option<PathBuf>,
     /// Version of the SubjectAccessReviews that it gets: v1 or v1beta1.
-    #[arg(long, env = "KUORUM_AUTHORIZATION_WEBHOOK_VERSION", default_value = "v1beta1")]
+    #[arg(long, default_value = "v1beta1")]
     pub authorization_webhook_version: String,
     /// How long its yes counts.
-    #[arg(long, env = "KUORUM_AUTHORIZATION_WEBHOOK_CACHE_AUTHORIZED_TTL", default_value = "5m0s", value_parser = duration)]
+    #[arg(long, default_value = "5m0s", value_parser = duration)]
     pub authorization_webhook_cache_authorized_ttl: Duration,
     /// How long its no counts.
-    #[arg(long, env = "KUORUM_AUTHORIZATION_WEBHOOK_CACHE_UNAUTHORIZED_TTL", default_value = "30s", value_parser = duration)]
+    #[arg(long, default_value = "30s", value_parser = duration)]
     pub authorization_webhook_cache_unauthorized_ttl: Duration,
 }
 
 impl Default for AuthorizationOptions {
     fn default() -> Self {
-        let settings = Settings::default();
-        AuthorizationOptions {
-            authorization_config: None,
-            authorization_policy_file: None,
-            authorization_webhook_config_file: None,
-            authorization_webhook_version: settings.version.to_owned(),
-            authorization_webhook_cache_authorized_ttl: settings.authorized_ttl,
-            authorization_webhook_cache_unauthorized_ttl: settings.unauthorized_ttl,
-        }
+        super::defaults()
     }
 }
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::config::ConfigError;
-use crate::tls::{ciphers, sni};
+use super::{ciphers, sni};
+use crate::options::ConfigError;
 
 /// The largest part of requests that may end their connections.
 const GOAWAY_CHANCE_MAX: f64 = 0.02;
@@ -14,30 +14,30 @@ const GOAWAY_CHANCE_MAX: f64 = 0.02;
 #[derive(Args, Clone, Debug, Default)]
 pub struct ServingOptions {
     /// TLS 1.2 cipher suites, in Go's spelling; by default all that are safe.
-    #[arg(long, env = "KUORUM_TLS_CIPHER_SUITES", value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',')]
     pub tls_cipher_suites: Vec<String>,
     /// Certificate and key for some names, `cert,key[:name,*.domain,…]`; once per pair (or with `;` between them).
-    #[arg(long, env = "KUORUM_TLS_SNI_CERT_KEY", value_delimiter = ';')]
+    #[arg(long, value_delimiter = ';')]
     pub tls_sni_cert_key: Vec<String>,
     /// Part of the HTTP/2 requests after which the client is asked to connect anew, 0 to 0.02: spreads clients over
     /// front-ends.
-    #[arg(long, env = "KUORUM_GOAWAY_CHANCE", default_value_t = 0.0)]
+    #[arg(long, default_value_t = 0.0)]
     pub goaway_chance: f64,
     /// Directives of the Strict-Transport-Security header.
-    #[arg(long, env = "KUORUM_STRICT_TRANSPORT_SECURITY_DIRECTIVES", value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',')]
     pub strict_transport_security_directives: Vec<String>,
     /// Origins whose scripts may call this server, as regular expressions.
-    #[arg(long, env = "KUORUM_CORS_ALLOWED_ORIGINS", value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',')]
     pub cors_allowed_origins: Vec<String>,
     /// Whether requests that come in while the server drains get 429 and Retry-After, rather than no connection.
-    #[arg(long, env = "KUORUM_SHUTDOWN_SEND_RETRY_AFTER", default_value_t = false, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     pub shutdown_send_retry_after: bool,
 
     /// EncryptionConfiguration: which resources are sealed in the store, and with which keys, YAML.
-    #[arg(long, env = "KUORUM_ENCRYPTION_PROVIDER_CONFIG", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     pub encryption_provider_config: Option<PathBuf>,
     /// Whether that file is read again when it changes.
-    #[arg(long, env = "KUORUM_ENCRYPTION_PROVIDER_CONFIG_AUTOMATIC_RELOAD", default_value_t = false, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     pub encryption_provider_config_automatic_reload: bool,
 }
 

@@ -3,6 +3,8 @@
 //! The rules are those of apiserver's `RequestInfoFactory`, because authorization and audit name requests by them.
 
 use http::Method;
+use kuorum_request::{Attributes, User};
+use kuorum_schema::Verb;
 
 /// What a request is about. Borrows from the decoded path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -10,9 +12,7 @@ pub struct RequestInfo<'a> {
     /// Whether the path names a resource of the API; else only `path` and `verb` count.
     pub is_resource: bool,
     pub path: &'a str,
-    /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete`, `deletecollection`; for other paths the
-    /// lower-case method.
-    pub verb: &'static str,
+    pub verb: Verb,
     /// `api` or `apis`
     pub prefix: &'a str,
     pub group: &'a str,
@@ -38,7 +38,7 @@ const NAMESPACE_SUBRESOURCES: [&str; 2] = ["status", "finalize"];
 /// The info of `method` on the percent-decoded `path`. `query` decides between list and watch, and names the object
 /// of a `metadata.name=` field selector.
 pub fn request_info<'a>(method: &Method, path: &'a str, query: &super::query::Query<'_>) -> RequestInfo<'a> {
-    let mut info = RequestInfo { path, verb: lower(method), ..Default::default() };
+    let mut info = RequestInfo { path, verb: verb_on_path(method), ..Default::default() };
     let trimmed = path.trim_matches('/');
     let mut rest = trimmed;
     let mut next = || -> Option<&'a str> {
@@ -62,21 +62,21 @@ pub fn request_info<'a>(method: &Method, path: &'a str, query: &super::query::Qu
     };
     info.is_resource = true;
     info.verb = match *method {
-        Method::POST => "create",
-        Method::GET | Method::HEAD => "get",
-        Method::PUT => "update",
-        Method::PATCH => "patch",
-        Method::DELETE => "delete",
-        _ => "",
+        Method::POST => Verb::Create,
+        Method::GET | Method::HEAD => Verb::Get,
+        Method::PUT => Verb::Update,
+        Method::PATCH => Verb::Patch,
+        Method::DELETE => Verb::Delete,
+        _ => Verb::Method(""),
     };
     if head == "watch" || head == "proxy" {
         match next() {
             Some(following) => {
                 info.legacy_watch = head == "watch";
-                info.verb = if info.legacy_watch { "watch" } else { "proxy" };
+                info.verb = if info.legacy_watch { Verb::Watch } else { Verb::Proxy };
                 head = following;
             }
-            None => return RequestInfo { path, verb: lower(method), cut_off: true, ..Default::default() },
+            None => return RequestInfo { path, verb: verb_on_path(method), cut_off: true, ..Default::default() },
         }
     }
     let mut parts: smallvec::SmallVec<[&'a str; 4]> = smallvec::SmallVec::new();
@@ -106,42 +106,49 @@ pub fn request_info<'a>(method: &Method, path: &'a str, query: &super::query::Qu
     info.resource = parts[0];
     info.name = parts.get(1).copied().unwrap_or("");
     info.subresource = parts.get(2).copied().unwrap_or("");
-    if info.name.is_empty() && info.verb == "get" {
-        info.verb = if query.flag("watch") { "watch" } else { "list" };
+    if info.name.is_empty() && info.verb == Verb::Get {
+        info.verb = if query.flag("watch") { Verb::Watch } else { Verb::List };
     }
-    if info.name.is_empty() && info.verb == "delete" {
-        info.verb = "deletecollection";
+    if info.name.is_empty() && info.verb == Verb::Delete {
+        info.verb = Verb::DeleteCollection;
     }
     info
 }
 
-fn lower(method: &Method) -> &'static str {
+fn verb_on_path(method: &Method) -> Verb {
     match *method {
-        Method::GET => "get",
-        Method::HEAD => "head",
-        Method::POST => "post",
-        Method::PUT => "put",
-        Method::PATCH => "patch",
-        Method::DELETE => "delete",
-        Method::OPTIONS => "options",
-        Method::CONNECT => "connect",
-        Method::TRACE => "trace",
-        _ => "other",
+        Method::GET => Verb::Get,
+        Method::HEAD => Verb::Method("head"),
+        Method::POST => Verb::Method("post"),
+        Method::PUT => Verb::Method("put"),
+        Method::PATCH => Verb::Patch,
+        Method::DELETE => Verb::Delete,
+        Method::OPTIONS => Verb::Method("options"),
+        Method::CONNECT => Verb::Method("connect"),
+        Method::TRACE => Verb::Method("trace"),
+        _ => Verb::Method("other"),
     }
 }
 
-impl RequestInfo<'_> {
+impl<'a> RequestInfo<'a> {
+    /// The request as authorization, audit, fairness and admission see it.
+    pub fn attributes(&self, user: &'a User) -> Attributes<'a> {
+        let RequestInfo { is_resource, version, subresource, namespace, name, path, .. } = *self;
+        let of_resource = Attributes::of_resource(user, self.verb.as_str(), self.group, self.resource);
+        Attributes { is_resource, version, subresource, namespace, name, path, ..of_resource }
+    }
+
     /// Watches, and subresources that carry a stream: no deadline, a limit of their own.
     pub fn is_long_running(&self) -> bool {
         self.is_resource
-            && (self.verb == "watch"
-                || self.verb == "proxy"
+            && (self.verb == Verb::Watch
+                || self.verb == Verb::Proxy
                 || matches!(self.subresource, "attach" | "exec" | "proxy" | "log" | "portforward"))
     }
 
     /// Whether it changes nothing (the two in-flight limits tell these apart).
     pub fn is_read_only(&self) -> bool {
-        matches!(self.verb, "get" | "list" | "watch" | "head" | "options")
+        matches!(self.verb, Verb::Get | Verb::List | Verb::Watch | Verb::Method("head" | "options"))
     }
 }
 
@@ -189,7 +196,11 @@ mod tests {
         for (method, path, query, want) in table {
             let i = info(method.clone(), path, query);
             assert!(i.is_resource, "{path}");
-            assert_eq!([i.verb, i.group, i.version, i.namespace, i.resource, i.subresource, i.name], *want, "{path}");
+            assert_eq!(
+                [i.verb.as_str(), i.group, i.version, i.namespace, i.resource, i.subresource, i.name],
+                *want,
+                "{path}"
+            );
         }
     }
 
@@ -200,7 +211,7 @@ mod tests {
         {
             let i = info(Method::GET, path, "");
             assert!(!i.is_resource, "{path}");
-            assert_eq!((i.verb, i.resource, i.cut_off), ("get", "", path.ends_with("watch")), "{path}");
+            assert_eq!((i.verb.as_str(), i.resource, i.cut_off), ("get", "", path.ends_with("watch")), "{path}");
         }
     }
 }

@@ -157,18 +157,39 @@ pub struct WriteOptions {
     pub force: Option<bool>,
 }
 
+/// The request that [`WriteOptions`] come with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Writing {
+    Create,
+    Update,
+    Patch,
+    Apply,
+}
+
+impl Writing {
+    /// The kind of its options.
+    pub fn kind(self) -> &'static str {
+        match self {
+            Writing::Create => "CreateOptions",
+            Writing::Update => "UpdateOptions",
+            Writing::Patch | Writing::Apply => "PatchOptions",
+        }
+    }
+}
+
 /// The longest `fieldManager`, in bytes.
 pub const FIELD_MANAGER_BYTES_MAX: usize = 128;
 
 impl WriteOptions {
-    /// Reads and validates them. `kind` names them in a refusal: `CreateOptions`, `UpdateOptions`, `PatchOptions`.
-    pub fn parse(query: &Query<'_>, kind: &'static str, apply: bool) -> Result<Self, ApiError> {
+    /// Reads and validates them.
+    pub fn parse(query: &Query<'_>, writing: Writing) -> Result<Self, ApiError> {
+        let apply = writing == Writing::Apply;
         let mut options = WriteOptions::default();
         if query.is_empty() && !apply {
             return Ok(options);
         }
         let mut errors = Errors::new();
-        if kind == "PatchOptions" {
+        if apply || writing == Writing::Patch {
             options.force = query.optional_flag("force");
             if apply && query.text("fieldManager").is_empty() {
                 errors.push(FieldError::required("fieldManager", "is required for apply patch"));
@@ -193,7 +214,7 @@ impl WriteOptions {
                 FieldValidation::Warn
             }
         };
-        if errors.is_empty() { Ok(options) } else { Err(ApiError::invalid("meta.k8s.io", kind, "", &errors)) }
+        if errors.is_empty() { Ok(options) } else { Err(ApiError::invalid("meta.k8s.io", writing.kind(), "", &errors)) }
     }
 }
 
@@ -270,7 +291,7 @@ mod tests {
 
     #[test]
     fn dry_run_is_all_or_nothing() {
-        let parse = |q: &str| WriteOptions::parse(&Query::parse(q), "CreateOptions", false);
+        let parse = |q: &str| WriteOptions::parse(&Query::parse(q), Writing::Create);
         assert!(parse("dryRun=All&dryRun=All").unwrap().dry_run);
         assert_eq!(
             parse("dryRun=Some").unwrap_err().to_string(),

@@ -4,18 +4,20 @@
 use std::net::IpAddr;
 use std::ops::Range;
 
-use kuorum_cache::{Expect, Resource, Txn, value};
+use kuorum_cache::{Expect, Resource, Txn};
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
-use kuorum_schema::codec;
 use serde_json::{Value, json};
 
 use super::invalid;
-use super::range::{IpRange, find_free};
-use crate::app::{App, Call};
+use crate::app::App;
+use crate::call::Call;
+use crate::clock::now;
+use crate::objects::identity::new_uid;
+use crate::objects::{fence, ownership, packed};
+use crate::options::ranges::{IpRange, find_free};
 use crate::status::ApiError;
-use crate::verbs::{create, ownership, store};
 
 const GROUP: &str = "networking.k8s.io";
 /// Labels of addresses that are given out here, as kube-apiserver's.
@@ -139,7 +141,8 @@ fn in_range<'a>(address: &str, ranges: &'a [Announced]) -> Result<&'a Announced,
 
 /// Adds the IPAddress objects of a Service that replaces `old` to the transaction, and takes out those that only `old`
 /// has.
-pub async fn claim(call: &Call<'_>, service: &Value, old: &Value, mut txn: Txn) -> Result<Txn, ApiError> {
+pub async fn claim(call: &Call<'_>, service: &Value, old: &Value) -> Result<Txn, ApiError> {
+    let mut txn = Txn::new();
     let (now, before) = (held(service), held(old));
     if now == before {
         return Ok(txn);
@@ -166,7 +169,7 @@ async fn give_back(
     let name = address.to_string();
     if resource.get("", &name).is_none() {
         // The cache may be behind the one that has shown the Service.
-        store::fence(call.app, call.deadline).await?;
+        fence(call.app, call.deadline).await?;
     }
     let Some(object) = resource.get("", &name) else { return Ok(txn) };
     let value: Value = serde_json::from_slice(object.json()).map_err(ApiError::internal)?;
@@ -202,10 +205,8 @@ pub fn object(address: IpAddr, parent: Value) -> Value {
 /// An IPAddress, as it is stored.
 fn ip_address(call: &Call<'_>, kind: &std::sync::Arc<Kind>, address: IpAddr, service: &Value) -> bytes::Bytes {
     let mut object = object(address, parent(service));
-    object["metadata"]["uid"] = create::new_uid().into();
-    object["metadata"]["creationTimestamp"] = store::now().into();
+    object["metadata"]["uid"] = new_uid().into();
+    object["metadata"]["creationTimestamp"] = now().into();
     ownership::by_server(call, kind, "", None, &mut object);
-    let mut encoded = Vec::new();
-    let offset = codec::encode_stored(&object, &kind.schema, &mut encoded);
-    value::pack(&encoded, offset)
+    packed(kind, &object)
 }

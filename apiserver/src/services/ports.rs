@@ -10,8 +10,8 @@ use kuorum_kinds::value as json;
 use serde_json::Value;
 
 use super::invalid;
-use super::range::{PortRange, find_free};
-use crate::app::Call;
+use crate::call::Call;
+use crate::options::ranges::{PortRange, find_free};
 use crate::status::ApiError;
 
 /// Not a kind: nothing but this module reads these keys.
@@ -81,7 +81,7 @@ impl Taking {
 
 /// Fills in the node ports, and the port for the load balancer's health checks.
 pub fn choose(call: &Call<'_>, service: &mut Value, old: Option<&Value>, dry_run: bool) -> Result<(), ApiError> {
-    let range = call.app.allocators.ports;
+    let range = call.app.service_ranges.ports;
     let mut taking = Taking { others: resource(call)?, range, own: Vec::new(), dry_run };
     if has_external_traffic(service) {
         let ports = json::items(service, "spec.ports").to_vec();
@@ -187,7 +187,8 @@ fn changed_ports(ports: &[Value], allocates: bool, before: &[i64], taking: &mut 
 
 /// Adds the keys of the ports of a Service that replaces `old` to the transaction, and takes out those that only `old`
 /// has.
-pub fn claim(call: &Call<'_>, service: &Value, old: &Value, mut txn: Txn) -> Result<Txn, ApiError> {
+pub fn claim(call: &Call<'_>, service: &Value, old: &Value) -> Result<Txn, ApiError> {
+    let mut txn = Txn::new();
     let (now, before) = (held(service), held(old));
     if now == before {
         return Ok(txn);

@@ -8,7 +8,8 @@ use arc_swap::ArcSwapOption;
 use kuorum_certificates::{Purpose, Roots};
 use rustls_pki_types::CertificateDer;
 
-use super::{RELOAD_INTERVAL, TlsError, read, stamp, unix_now};
+use super::{RELOAD_INTERVAL, TlsError, read, stamp};
+use crate::clock::unix_now;
 
 /// The authorities of a file, read again when it changes.
 pub struct ClientCa {
@@ -49,8 +50,8 @@ impl ClientCa {
             let now = stamp(path);
             if now != seen {
                 match self.reload() {
-                    Ok(()) => tracing::info!(path = %path.display(), "client CA read again"),
-                    Err(error) => tracing::error!(%error, "keeping the old client CA"),
+                    Ok(()) => tracing::info!(path = %path.display(), "client CA reloaded"),
+                    Err(error) => tracing::error!(%error, "client CA failed to reload; keeping the old one"),
                 }
                 seen = now;
             }

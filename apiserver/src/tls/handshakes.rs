@@ -9,7 +9,8 @@ use rustls::crypto::CryptoProvider;
 use rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio_rustls::TlsAcceptor;
 
-use super::{Certificates, ClientCa, TlsError, ciphers};
+use super::{Certificates, ClientCa, TlsError};
+use crate::options::ciphers;
 
 /// Makes handshakes; follows the CAs of clients when they are replaced.
 pub struct Handshakes {
@@ -33,7 +34,7 @@ impl Handshakes {
         let (suites, has_tls12) =
             ciphers::select(cipher_suites).map_err(|why| TlsError::Protocol(rustls::Error::General(why)))?;
         for name in ciphers::weak(cipher_suites) {
-            tracing::warn!(name, "a cipher suite that is not offered: it is weak");
+            tracing::warn!(name, "cipher suite is weak; not offering it");
         }
         let provider = CryptoProvider { cipher_suites: suites, ..rustls::crypto::ring::default_provider() };
         let provider = Arc::new(provider);
@@ -57,7 +58,7 @@ impl Handshakes {
                 acceptor
             }
             Err(error) => {
-                tracing::error!(%error, "clients are told of the client CAs of before");
+                tracing::error!(%error, "TLS settings failed to reload; handshakes still name the previous client CAs");
                 current.1.clone()
             }
         }

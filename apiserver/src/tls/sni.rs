@@ -1,39 +1,13 @@
 //! Certificates by the name that a client asks for (`--tls-sni-cert-key`).
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::sign::CertifiedKey;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// One pair, and the names it is for; none: those in the certificate.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Spec {
-    pub cert: PathBuf,
-    pub key: PathBuf,
-    /// Names, or `*.domain`.
-    pub names: Vec<String>,
-}
-
-impl Spec {
-    /// `cert,key`, or `cert,key:name,name`.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let (files, names) = match text.split_once(':') {
-            Some((files, names)) => (files, names.split(',').map(|name| name.trim().to_lowercase()).collect()),
-            None => (text, Vec::new()),
-        };
-        let files: Vec<&str> = files.split(',').map(str::trim).filter(|file| !file.is_empty()).collect();
-        let [cert, key] = files[..] else {
-            return Err("expected comma separated certificate and key file paths".to_owned());
-        };
-        if names.iter().any(|name: &String| name.is_empty()) {
-            return Err("empty name in domain patterns".to_owned());
-        }
-        Ok(Spec { cert: cert.into(), key: key.into(), names })
-    }
-}
+use crate::options::sni::Spec;
 
 /// Certificates by name.
 #[derive(Debug, Default)]

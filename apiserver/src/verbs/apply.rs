@@ -5,9 +5,9 @@ use kuorum_kinds::value as json;
 use kuorum_schema::{cbor, yaml};
 use serde_json::{Map, Value};
 
-use super::ownership::Owners;
-use super::store::Current;
-use crate::app::Call;
+use crate::call::Call;
+use crate::objects::Current;
+use crate::objects::ownership::Owners;
 use crate::request::options::{FieldValidation, WriteOptions};
 use crate::status::ApiError;
 

@@ -6,18 +6,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::StatusCode;
 use kuorum_auth::webhook::Client;
-use kuorum_schema::codec;
 use kuorum_schema::selector::{FieldSelector, Selector};
+use kuorum_schema::{Verb, codec};
 use serde_json::{Value, json};
 
-use super::{Response, list, reply};
-use crate::app::Call;
-use crate::layers::respond;
-use crate::object::table;
+use super::list;
+use crate::answer::{reply, respond, table};
+use crate::call::{Call, Response};
+use crate::clock::unix_now;
 use crate::request::negotiate::View;
 use crate::request::options::ListOptions;
 use crate::status::ApiError;
-use crate::tls::unix_now;
 
 /// The store, under the name by which clients know it.
 const STORE: &str = "etcd-0";
@@ -27,8 +26,8 @@ const NEIGHBOURS: [(&str, &str); 2] =
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Answers `get` and `list`.
-pub async fn respond(call: &Call<'_>, verb: &str) -> Result<Response, ApiError> {
-    if verb == "get" {
+pub async fn respond(call: &Call<'_>, verb: Verb) -> Result<Response, ApiError> {
+    if verb == Verb::Get {
         let name = call.info.name;
         // The real server names the kind, not the resource, here.
         let status = status(call, name).await.ok_or_else(|| ApiError::not_found("", "componentstatus", name))?;

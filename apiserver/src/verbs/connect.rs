@@ -10,50 +10,50 @@ use http::StatusCode;
 use kuorum_kinds::field::{Errors, FieldError};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
+use kuorum_schema::Verb;
 use kuorum_schema::names::ip::{is_global_unicast, parse_ip_sloppy};
 use kuorum_schema::time::Timestamp;
 use serde_json::Value;
 
-use super::Response;
-use crate::admission::{Attributes, Operation};
-use crate::app::Call;
+use crate::admission::{Chain, Operation, Review};
+use crate::auth::permission;
 use crate::body::Body;
-use crate::layers::authorization;
+use crate::call::{Call, Request, Response};
+use crate::objects::fence;
 use crate::request::negotiate::{Accept, Offer, Views};
 use crate::request::query::{Query, parse_int, parse_uint};
 use crate::request::upgrade::is_upgrade;
-use crate::routes::Request;
 use crate::status::ApiError;
 
 /// Answers a connect request.
-pub async fn respond(request: &Request<'_>, kind: &Arc<Kind>) -> Result<Response, ApiError> {
-    let info = request.info;
+pub async fn respond(request: &Request, admission: &Chain, kind: &Arc<Kind>) -> Result<Response, ApiError> {
+    let info = request.info();
     let streams = matches!(info.subresource, "exec" | "attach" | "portforward");
     if info.subresource == "log" {
         // Logs are text, errors are objects: both must be acceptable.
         let offer = Offer { views: Views::All, cbor: request.app.features.cbor };
-        Accept::routable(&request.parts.headers, offer.media_types().chain(["text/plain"]))?;
-        Accept::negotiate(&request.parts.headers, None, offer)?;
-        let errors = log_option_errors(request.query)?;
+        Accept::routable(&request.parts().headers, offer.media_types().chain(["text/plain"]))?;
+        Accept::negotiate(&request.parts().headers, None, offer)?;
+        let errors = log_option_errors(request.query())?;
         if !errors.is_empty() {
             return Err(ApiError::invalid("", "PodLogOptions", info.name, &errors));
         }
     } else {
-        if request.query.get("dryRun").is_some() {
+        if request.query().get("dryRun").is_some() {
             return Err(ApiError::bad_request("dryRun is not supported"));
         }
         if info.subresource == "portforward" {
-            check_ports(request.query)?;
+            check_ports(request.query())?;
         }
-        admit(request, kind).await?;
+        admit(request, admission, kind).await?;
     }
-    if streams && info.verb == "get" {
+    if streams && info.verb == Verb::Get {
         // A GET can open a WebSocket and then does what a POST does: reading is not permission enough.
-        authorization::check_also(&request.app.authorization, request.user, info, "create").await?;
+        permission::check_also(&request.app.authorization, &request.user, info, Verb::Create.as_str()).await?;
     }
     let (name, port) = if info.subresource == "proxy" { proxied(kind, info.name)? } else { (info.name, "") };
     let resource = request.app.resource(kind)?;
-    super::store::fence(request.app, request.deadline).await?;
+    fence(&request.app, request.deadline).await?;
     let find = || {
         let found = resource.get(info.namespace, name).map(|object| object.value());
         found.ok_or_else(|| ApiError::not_found(kind.row.group, kind.row.plural, name))
@@ -76,7 +76,7 @@ pub async fn respond(request: &Request<'_>, kind: &Arc<Kind>) -> Result<Response
                 check_container(request, &pod)?;
             }
             check_host(request, &pod)?;
-            if !is_upgrade(&request.parts.headers) {
+            if !is_upgrade(&request.parts().headers) {
                 return Err(ApiError::bad_request("Upgrade request required"));
             }
         }
@@ -96,28 +96,11 @@ pub async fn respond(request: &Request<'_>, kind: &Arc<Kind>) -> Result<Response
 }
 
 /// Asks admission about a stream. Plugins see no object: what is connected to is named by the path.
-async fn admit(request: &Request<'_>, kind: &Arc<Kind>) -> Result<(), ApiError> {
-    let Request { app, info, query, user, deadline, warnings, annotations, .. } = *request;
-    let (headers, offer, accept) = (&request.parts.headers, Offer::DOCUMENT, Accept::default());
-    let (fenced, definition) = (false, None);
-    let call = Call {
-        app,
-        info,
-        query,
-        headers,
-        offer,
-        accept,
-        user,
-        kind,
-        fenced,
-        definition,
-        deadline,
-        warnings,
-        annotations,
-    };
-    let mut attributes = Attributes::new(&call, Operation::Connect, false);
-    app.admission.admit(&mut attributes, None, None).await?;
-    app.admission.validate(&attributes, None, None).await
+async fn admit(request: &Request, admission: &Chain, kind: &Arc<Kind>) -> Result<(), ApiError> {
+    let call = Call::new(request, kind);
+    let mut review = Review::new(&call, Operation::Connect, false);
+    admission.admit(&mut review, None, None).await?;
+    admission.validate(&review, None, None).await
 }
 
 /// Name and port in `[scheme:]name[:port]`, as proxies are addressed.
@@ -142,7 +125,7 @@ fn check_address(address: Option<IpAddr>) -> Result<(), ApiError> {
 
 /// 503 for a service that has no such port (by number or name), or nobody behind it.
 fn check_service(
-    request: &Request<'_>,
+    request: &Request,
     name: &str,
     port: &str,
     find: &dyn Fn() -> Result<Value, ApiError>,
@@ -156,7 +139,7 @@ fn check_service(
         let none = || unavailable(format!("no service port {number} found for service {name:?}"));
         port = json::text(found.ok_or_else(none)?, "name").to_owned();
     }
-    let namespace = request.info.namespace;
+    let namespace = request.info().namespace;
     let (_, endpoints) = request.app.resource_named("", "v1", "endpoints")?;
     // Without endpoints the real server says that the service is not there.
     let endpoints = endpoints.get(namespace, name).ok_or_else(|| ApiError::not_found("", "services", name))?.value();
@@ -176,7 +159,7 @@ fn check_service(
         json::items(subset, "ports").iter().any(|own| json::text(own, "name") == port)
             && json::items(subset, "addresses").iter().any(is_pod)
     });
-    if behind { Ok(()) } else { Err(nobody(request.info.name)) }
+    if behind { Ok(()) } else { Err(nobody(request.info().name)) }
 }
 
 /// 400 for ports that are none: numbers, separated by commas or given one by one.
@@ -219,14 +202,14 @@ fn log_option_errors(query: &Query<'_>) -> Result<Errors, ApiError> {
 }
 
 /// 400 unless it is clear which container is meant: it is named, or the only one.
-fn check_container(request: &Request<'_>, pod: &Value) -> Result<(), ApiError> {
-    let name = request.info.name;
+fn check_container(request: &Request, pod: &Value) -> Result<(), ApiError> {
+    let name = request.info().name;
     let names: Vec<&str> = ["initContainers", "containers", "ephemeralContainers"]
         .iter()
         .flat_map(|list| json::items(json::get(pod, "spec"), list))
         .map(|c| json::text(c, "name"))
         .collect();
-    let wanted = request.query.text("container");
+    let wanted = request.query().text("container");
     if !wanted.is_empty() {
         if names.contains(&wanted) {
             return Ok(());
@@ -243,10 +226,10 @@ fn check_container(request: &Request<'_>, pod: &Value) -> Result<(), ApiError> {
 }
 
 /// Whether there is a kubelet that could be asked about the pod.
-fn check_host(request: &Request<'_>, pod: &Value) -> Result<(), ApiError> {
+fn check_host(request: &Request, pod: &Value) -> Result<(), ApiError> {
     let name = json::text(pod, "spec.nodeName");
     if name.is_empty() {
-        return Err(ApiError::bad_request(format!("pod {} does not have a host assigned", request.info.name)));
+        return Err(ApiError::bad_request(format!("pod {} does not have a host assigned", request.info().name)));
     }
     let (_, nodes) = request.app.resource_named("", "v1", "nodes")?;
     // The real server names the node as a pod here.

@@ -7,15 +7,16 @@ use kuorum_kinds::field::FieldError;
 
 use super::delete_options::{DeleteOptions, IGNORE_READ_ERRORS};
 use super::selection::Selection;
-use super::store::Objects;
-use super::{Response, delete, list};
-use crate::app::Call;
+use super::{delete, list};
+use crate::admission::Chain;
 use crate::body::Payload;
+use crate::call::{Call, Response};
+use crate::objects::Objects;
 use crate::request::options::ListOptions;
 use crate::status::ApiError;
 
 /// Deletes the objects of a list; answers with the list as it was.
-pub async fn delete_collection(call: &Call<'_>, payload: Payload) -> Result<Response, ApiError> {
+pub async fn delete_collection(call: &Call<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
     let mut list_options = ListOptions::parse(call.query)?;
     let objects = Objects::of(call)?;
     let selection = Selection::parse(call, &objects.resource, &list_options)?;
@@ -41,7 +42,7 @@ pub async fn delete_collection(call: &Call<'_>, payload: Payload) -> Result<Resp
         }
     }
     for object in &chosen {
-        match delete::remove_of(&objects, object.namespace(), object.name(), &options).await {
+        match delete::remove(&objects, admission, object.namespace(), object.name(), &options).await {
             Ok(_) => {}
             // Gone meanwhile: that is what was wanted.
             Err(error) if error.code() == http::StatusCode::NOT_FOUND => {}

@@ -6,9 +6,9 @@ use kuorum_kinds::value as json;
 use kuorum_schema::{cbor, codec, protobuf, yaml};
 use serde_json::Value;
 
-use super::decode;
-use crate::app::Call;
-use crate::layers::audit;
+use crate::audit;
+use crate::call::Call;
+use crate::objects::decode;
 use crate::request::negotiate::Format;
 use crate::request::options::dry_run_errors;
 use crate::request::query::Query;
@@ -28,8 +28,6 @@ pub struct DeleteOptions {
     pub propagation_policy: Option<Policy>,
     /// The object is deleted although it cannot be read. Only behind a feature gate: [`Features`](crate::options::Features).
     pub ignore_read_errors: bool,
-    /// The deletion is part of an action that has been admitted (an eviction).
-    pub already_admitted: bool,
 }
 
 /// What becomes of dependents.
@@ -176,7 +174,6 @@ impl DeleteOptions {
             orphan_dependents,
             propagation_policy,
             ignore_read_errors: false,
-            already_admitted: false,
         })
     }
 }

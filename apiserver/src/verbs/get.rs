@@ -5,13 +5,12 @@ use std::sync::Arc;
 use http::StatusCode;
 use kuorum_cache::Object;
 
-use crate::app::Call;
-use crate::layers::respond;
-use crate::object::render::Renderer;
+use crate::answer::render::Renderer;
+use crate::answer::{reply, respond};
+use crate::call::{Call, Response};
+use crate::objects::{Objects, version};
 use crate::request::negotiate::{Format, View};
 use crate::status::ApiError;
-use crate::verbs::store::Objects;
-use crate::verbs::{Response, reply, version};
 
 /// The object that the request names, as fresh as its `resourceVersion` asks for.
 pub async fn find(objects: &Objects<'_>) -> Result<Arc<Object>, ApiError> {
@@ -45,7 +44,7 @@ pub async fn get(call: &Call<'_>) -> Result<Response, ApiError> {
     }
     if matches!(accept.view, View::Table | View::PartialObjectMetadata) {
         let mut out = Vec::with_capacity(found.json().len().min(4096));
-        Renderer::of(call)?.single(&found, true, crate::tls::unix_now(), &mut out);
+        Renderer::of(call)?.single(&found, true, crate::clock::unix_now(), &mut out);
         return Ok(respond::json(StatusCode::OK, out, accept));
     }
     let current = objects.decode(found)?;

@@ -12,13 +12,13 @@ use kuorum_cache::{Object, Resource, Snapshot, SnapshotError, Walk};
 use self::body::{Items, ListEncoder, ListMeta};
 use self::token::Token;
 use super::selection::Selection;
-use super::{Response, decode, store, version};
-use crate::app::Call;
-use crate::layers::respond;
-use crate::object::render::Renderer;
+use crate::answer::render::Renderer;
+use crate::answer::respond;
+use crate::call::{Call, Response};
+use crate::objects::{fence, store_error, version};
 use crate::request::negotiate::{Format, View};
 use crate::request::options::ListOptions;
-use crate::status::ApiError;
+use crate::status::{ApiError, package};
 
 pub async fn list(call: &Call<'_>) -> Result<Response, ApiError> {
     let options = ListOptions::parse(call.query)?;
@@ -47,7 +47,7 @@ pub fn check_view(call: &Call<'_>) -> Result<(), ApiError> {
     let row = &call.kind.row;
     Err(ApiError::not_acceptable(format!(
         "you requested PartialObjectMetadata, but the requested object is a list (*{}.{})",
-        decode::package(row.group),
+        package(row.group),
         row.list_kind()
     )))
 }
@@ -117,7 +117,7 @@ pub async fn find(
         match wanted {
             None => {
                 if !call.fenced {
-                    store::fence(call.app, call.deadline).await?;
+                    fence(call.app, call.deadline).await?;
                 }
                 (resource.snapshot(), limit)
             }
@@ -147,7 +147,7 @@ pub async fn find(
         Some(name) if !namespace.is_empty() || !resource.spec().namespaced => resource.check_readable(namespace, name),
         _ => resource.check_all_readable(namespace),
     };
-    readable.map_err(store::store_error)?;
+    readable.map_err(store_error)?;
     let (walk, scoped) = match (&selection.scope.namespace, &selection.scope.name) {
         (Some(namespace), Some(name)) => (snapshot.walk_one(&format!("{namespace}/{name}")), true),
         (None, Some(name)) if !resource.spec().namespaced => (snapshot.walk_one(name), true),
@@ -200,7 +200,7 @@ async fn at(call: &Call<'_>, resource: &Resource, revision: u64) -> Result<Snaps
 /// The state that a token's list shows; 410, with a token to go on anyway, when it is gone.
 async fn continued(call: &Call<'_>, resource: &Resource, token: &Token) -> Result<Snapshot, ApiError> {
     let Some(revision) = token.revision else {
-        store::fence(call.app, call.deadline).await?;
+        fence(call.app, call.deadline).await?;
         return Ok(resource.snapshot());
     };
     version::not_older_than(call, revision).await?;

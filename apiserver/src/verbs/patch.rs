@@ -3,20 +3,21 @@
 
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
 use kuorum_schema::patch::{JsonPatch, MergePatch, PatchError, StrategicPatch, show, strategic};
 use serde_json::Value;
 
 use super::apply::Configuration;
-use super::store::Objects;
-use super::update::{Change, CreateIf, Owner, check_name, guaranteed_update};
-use super::{Response, create, decode, ownership};
-use crate::app::Call;
+use crate::admission::Chain;
+use crate::answer::reply;
+use crate::audit;
 use crate::body::Payload;
-use crate::layers::audit;
+use crate::call::{Call, Response};
+use crate::objects::identity::{check_name, match_namespace};
+use crate::objects::{Current, Objects, decode, ownership};
 use crate::request::negotiate::Format;
-use crate::request::options::{FieldValidation, WriteOptions};
+use crate::request::options::{FieldValidation, WriteOptions, Writing};
 use crate::status::ApiError;
+use crate::write::{Intent, Write};
 
 /// A decoded patch of any type.
 pub enum Patch {
@@ -42,7 +43,7 @@ const CUSTOM_TYPES: &str = "the body of the request was in an unknown format - a
 /// The type of a patch; a content type that is none of them is 415. Compared as spelled, as the router does.
 fn patch_type(call: &Call<'_>) -> Result<PatchType, ApiError> {
     let text = call.headers.get(http::header::CONTENT_TYPE).and_then(|v| v.to_str().ok()).unwrap_or("");
-    let custom = call.kind.custom.is_some();
+    let custom = call.kind.is_unstructured();
     match text.split(';').next().unwrap_or("").trim() {
         "application/json-patch+json" => Ok(PatchType::Json),
         "application/merge-patch+json" => Ok(PatchType::Merge),
@@ -55,31 +56,26 @@ fn patch_type(call: &Call<'_>) -> Result<PatchType, ApiError> {
 }
 
 /// Patches an object, or its status.
-pub async fn patch(call: &Call<'_>, payload: Payload) -> Result<Response, ApiError> {
+pub async fn patch(call: &Call<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
     let (patch, options) = read(call, payload).await?;
     let manager = ownership::manager(call.headers, &options);
-    let applies = matches!(patch, Patch::Apply(_));
-    let change = Change {
-        options: &options,
-        subresource: call.info.subresource,
-        create: if applies { CreateIf::Absent } else { CreateIf::Never },
-        uid: "",
-        owner: if applies { Owner::AsProduced } else { Owner::Manager(&manager) },
-        already_admitted: false,
+    let write = match patch {
+        Patch::Apply(_) => Write::new(call, admission, &options, Intent::ChangeOrCreate),
+        _ => Write { manager: Some(&manager), ..Write::new(call, admission, &options, Intent::Change) },
     };
     let objects = Objects::of(call)?;
-    let changed = guaranteed_update(call, &change, &mut |current| {
+    let decode = |current: Option<&Current>| {
         let mut object = match (&patch, current) {
-            (Patch::Apply(config), current) => config.produce(call, change.subresource, current, &options)?,
+            (Patch::Apply(config), current) => config.produce(call, write.subresource, current, &options)?,
             (_, None) => return Err(ApiError::no_such_path()),
             (patch, Some(current)) => apply(call, patch, &objects.printed(&current.object)?, call.kind, &options)?,
         };
-        create::match_namespace(call, &mut object)?;
+        match_namespace(call, &mut object)?;
         check_name(call, &object)?;
         Ok(object)
-    })
-    .await?;
-    changed.reply(call)
+    };
+    let written = write.run(&decode).await?;
+    reply::object(call, written.code, written.json)
 }
 
 /// Reads and decodes the patch of a request, and its options.
@@ -87,7 +83,8 @@ pub async fn read(call: &Call<'_>, payload: Payload) -> Result<(Patch, WriteOpti
     let kind = patch_type(call)?;
     let body = payload.read().await?;
     audit::request_body(&body);
-    let options = WriteOptions::parse(call.query, "PatchOptions", matches!(kind, PatchType::Apply(_)))?;
+    let writing = if matches!(kind, PatchType::Apply(_)) { Writing::Apply } else { Writing::Patch };
+    let options = WriteOptions::parse(call.query, writing)?;
     let patch = match kind {
         PatchType::Json => Patch::Json(JsonPatch::decode(&body).map_err(patch_error)?),
         PatchType::Merge => Patch::Merge(MergePatch::decode(&body).map_err(patch_error)?),
@@ -142,10 +139,7 @@ pub fn apply(
         }
     }
     let mut object = if decoded.value.is_object() { decoded.value } else { serde_json::json!({}) };
-    if kind.custom.is_none() {
-        json::set(&mut object, "apiVersion", kind.api_version.as_str());
-        json::set(&mut object, "kind", kind.row.kind);
-    }
+    kind.set_type_meta(&mut object);
     ownership::keep_order_to_forget(&patched, &mut object);
     Ok(object)
 }

@@ -4,26 +4,27 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::StatusCode;
-use kuorum_kinds::custom;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::hooks::Hooks;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::row::KindRow;
-use kuorum_kinds::value as json;
-use kuorum_schema::codec;
+use kuorum_kinds::{custom, value as json};
 use kuorum_schema::fields::{Scaled, managed_of, put_managed, take_managed};
 use kuorum_schema::selector::Selector;
+use kuorum_schema::{Verb, codec};
 use serde_json::{Value, json};
 
-use super::ownership::Owners;
-use super::patch::Patch;
-use super::update::{Change, Changed, check_name, guaranteed_update};
-use super::{Response, create, decode, ownership, patch, reply};
-use crate::app::Call;
+use super::patch::{self, Patch};
+use crate::admission::Chain;
+use crate::answer::reply;
 use crate::body::Payload;
-use crate::request::options::WriteOptions;
+use crate::call::{Call, Response};
+use crate::objects::identity::{check_name, match_namespace, uid_of};
+use crate::objects::ownership::{self, Owners};
+use crate::objects::{Current, Objects, decode};
+use crate::request::options::{WriteOptions, Writing};
 use crate::status::ApiError;
-use crate::verbs::store::Objects;
+use crate::write::{Intent, Write, Written};
 
 /// The subresource, as owners have it.
 const SUBRESOURCE: &str = "scale";
@@ -32,12 +33,12 @@ const SUBRESOURCE: &str = "scale";
 const NO_SCHEME: &str = "no kind is registered for the type v1.Scale in scheme \"k8s.io/apiextensions-apiserver/pkg/apiserver/customresource_handler.go:781\"";
 
 /// Reads, replaces or patches the Scale of an object.
-pub async fn handle(call: &Call<'_>, verb: &str, payload: Payload) -> Result<Response, ApiError> {
+pub async fn handle(call: &Call<'_>, admission: &Chain, verb: Verb, payload: Payload) -> Result<Response, ApiError> {
     let kind = scale_kind()?;
-    if verb == "get" {
+    if verb == Verb::Get {
         let objects = Objects::of(call)?;
         let current = objects.decode(super::get::find(&objects).await?)?;
-        if let Some(custom) = custom_scale(call.kind)
+        if let Some(custom) = call.kind.scale_paths()
             && custom.replicas.get(&current.value).is_none()
         {
             let why = format!("the spec replicas field \"{}\" does not exist", custom.replicas);
@@ -45,28 +46,28 @@ pub async fn handle(call: &Call<'_>, verb: &str, payload: Payload) -> Result<Res
         }
         return answer(call, &kind, StatusCode::OK, &current.value);
     }
-    let (body, options) = if verb == "patch" {
+    let (body, options) = if verb == Verb::Patch {
         let (patch, options) = patch::read(call, payload).await?;
         (Body::Patch(patch), options)
     } else {
         let body = payload.read().await?;
         let format = decode::format(call)?;
-        let options = WriteOptions::parse(call.query, "UpdateOptions", false)?;
+        let options = WriteOptions::parse(call.query, Writing::Update)?;
         let expected = decode::Expected::of(&kind);
         let scale = {
             let served = call.app.kinds.load();
             decode::typed(&served.registry, &body, format, expected, options.field_validation, call.warnings)
         };
-        let mut scale = scale.map_err(|error| match &call.kind.custom {
+        let mut scale = scale.map_err(|error| match call.kind.scale_paths() {
             // Custom resources have no scheme that would know what else it could be.
             Some(_) if !decode::is_kind(&body, format, expected) => ApiError::bad_request(NO_SCHEME),
             _ => error,
         })?;
-        create::match_namespace(call, &mut scale)?;
+        match_namespace(call, &mut scale)?;
         check_name(call, &scale)?;
         (Body::Scale(scale), options)
     };
-    let changed = change(call, &kind, &body, &options).await?;
+    let changed = change(call, admission, &kind, &body, &options).await?;
     let object: Value = serde_json::from_slice(&changed.json).unwrap_or_default();
     answer(call, &kind, StatusCode::OK, &object)
 }
@@ -99,39 +100,39 @@ impl Body {
 }
 
 /// Changes the replicas of the object to those of the Scale that `body` makes from its current one.
-async fn change(call: &Call<'_>, kind: &Arc<Kind>, body: &Body, options: &WriteOptions) -> Result<Changed, ApiError> {
+async fn change(
+    call: &Call<'_>,
+    admission: &Chain,
+    kind: &Arc<Kind>,
+    body: &Body,
+    options: &WriteOptions,
+) -> Result<Written, ApiError> {
     // The object is written by its own rules: its hooks see no subresource.
     let uid = match body {
-        Body::Scale(scale) => json::text(scale, "metadata.uid"),
-        Body::Patch(_) => "",
+        Body::Scale(scale) => uid_of(scale),
+        Body::Patch(_) => None,
     };
-    let change = Change { uid, ..Change::untracked(options) };
-    guaranteed_update(call, &change, &mut |current| {
+    let write = Write { uid, subresource: "", ..Write::new(call, admission, options, Intent::Change) };
+    let decode = |current: Option<&Current>| {
         let Some(current) = current else { return Err(ApiError::no_such_path()) };
-        let replicas_at = |api_version: &str| {
-            let kind = ownership::version_of(call, api_version)?;
-            match &kind.custom {
-                Some(version) => version.scale.as_ref().map(|scale| scale.replicas.names().to_vec()),
-                None => Some(vec!["spec".to_owned(), "replicas".to_owned()]),
-            }
-        };
+        let replicas_at = |api_version: &str| ownership::version_of(call, api_version)?.replicas_path();
         let scaled =
             Scaled { managed: managed_of(&current.value), api_version: &call.kind.api_version, replicas: &replicas_at };
         let mut before = view(call.kind, &current.value);
         put_managed(&mut before, scaled.to_scale());
         let mut scale = body.produce(call, kind, &before, options)?;
-        create::match_namespace(call, &mut scale)?;
+        match_namespace(call, &mut scale)?;
         check_name(call, &scale)?;
         let replicas = json::int(&scale, "spec.replicas").unwrap_or(0);
         // That of a custom resource is for its schema to judge.
-        if replicas < 0 && call.kind.custom.is_none() {
+        if replicas < 0 && call.kind.scale_paths().is_none() {
             let error = FieldError::invalid("spec.replicas", &replicas.into(), "must be greater than or equal to 0");
             return Err(ApiError::invalid("autoscaling", "Scale", call.info.name, &[error]));
         }
         check_uid(call, &scale, &current.value)?;
         let owners = scaled.from_scale(managed_of(&scale));
         let mut object = current.value.clone();
-        match custom_scale(call.kind) {
+        match call.kind.scale_paths() {
             Some(custom) => custom.replicas.set(&mut object, replicas.into()),
             None => {
                 if let Some(spec) = json::child(&mut object, "spec") {
@@ -149,8 +150,8 @@ async fn change(call: &Call<'_>, kind: &Arc<Kind>, body: &Body, options: &WriteO
             }
         }
         Ok(object)
-    })
-    .await
+    };
+    write.run(&decode).await
 }
 
 /// A patched Scale that names an object means that object.
@@ -164,11 +165,6 @@ fn check_uid(call: &Call<'_>, scale: &Value, object: &Value) -> Result<(), ApiEr
     Err(ApiError::conflict(row.group, &format!("{}/{SUBRESOURCE}", row.plural), call.info.name, why))
 }
 
-/// Where an object of a custom kind has what its Scale shows.
-fn custom_scale(kind: &Kind) -> Option<&custom::Scale> {
-    kind.custom.as_ref()?.scale.as_ref()
-}
-
 /// The Scale of an object.
 fn view(kind: &Kind, object: &Value) -> Value {
     let mut metadata = json!({});
@@ -177,7 +173,7 @@ fn view(kind: &Kind, object: &Value) -> Value {
             json::set(&mut metadata, key, json::get(object, &format!("metadata.{key}")).clone());
         }
     }
-    let (wanted, actual, selector) = match custom_scale(kind) {
+    let (wanted, actual, selector) = match kind.scale_paths() {
         Some(custom) => {
             let number = |path: &custom::FieldPath| path.get(object).and_then(Value::as_i64);
             let selector = custom.selector.as_ref().and_then(|path| path.get(object)?.as_str());

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use kuorum_cache::watch::{Filter, Scope};
 use kuorum_cache::{Labels, Object, Resource};
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::row;
 use kuorum_schema::selector::{self, FieldSelector, Selector};
 use serde_json::Value;
 
-use crate::app::Call;
+use crate::call::Call;
 use crate::request::options::ListOptions;
 use crate::status::ApiError;
 
@@ -31,7 +30,7 @@ impl Selection {
         let fields = FieldSelector::parse(&options.field_selector).map_err(|e| ApiError::bad_request(e.to_string()))?;
         options.validate()?;
         for term in fields.terms() {
-            check_field(call.kind, &term.field)?;
+            call.kind.check_selectable(&term.field).map_err(ApiError::bad_request)?;
         }
         let name = call.info.name;
         if !name.is_empty() && !fields.is_everything() && fields.requires_exact_match("metadata.name") != Some(name) {
@@ -61,7 +60,7 @@ impl Selection {
             let labels = (!labels.is_everything()).then_some(labels);
             Arc::new(move |object: &Object| {
                 labels.as_ref().is_none_or(|labels| labels.matches(&LabelView(object.labels())))
-                    && rest.iter().all(|condition| condition.holds(object))
+                    && rest.iter().all(|condition| condition.matches(object))
             })
         });
         Ok(Selection { scope, filter, everything })
@@ -99,30 +98,6 @@ fn index_term(scope: &mut Scope, resource: &Resource, namespaced: bool, field: &
     }
 }
 
-/// 400 in the words of the real server, which has its own for kinds with selectable fields.
-fn check_field(kind: &Kind, field: &str) -> Result<(), ApiError> {
-    let known = match field {
-        "metadata.name" => true,
-        // Kinds that say which fields they have leave it out where it would be empty.
-        "metadata.namespace" => {
-            kind.row.scope == row::Scope::Namespaced || kind.custom.is_none() && kind.row.fields.is_empty()
-        }
-        _ => kind.row.fields.iter().any(|known| known.name == field),
-    };
-    if known {
-        return Ok(());
-    }
-    if let Some(version) = &kind.custom {
-        let known = version.fields().iter().any(|known| known.name == field);
-        return if known { Ok(()) } else { Err(ApiError::bad_request((kind.row.unknown_field)(field))) };
-    }
-    Err(ApiError::bad_request(if kind.row.fields.is_empty() {
-        format!("{field:?} is not a known field selector: only \"metadata.name\", \"metadata.namespace\"")
-    } else {
-        (kind.row.unknown_field)(field)
-    }))
-}
-
 /// A field condition that no index answers.
 struct Condition {
     field: FieldOf,
@@ -131,7 +106,7 @@ struct Condition {
 }
 
 impl Condition {
-    fn holds(&self, object: &Object) -> bool {
+    fn matches(&self, object: &Object) -> bool {
         let equal = match &self.field {
             FieldOf::Name => object.name() == self.value,
             FieldOf::Namespace => object.namespace() == self.value,
@@ -163,7 +138,7 @@ impl FieldOf {
             (_, Some(index)) => FieldOf::Index(index),
             (_, None) => {
                 let read = kind.row.fields.iter().find(|known| known.name == field).map(|known| known.value);
-                let custom = kind.custom.iter().flat_map(|version| version.fields()).find(|known| known.name == field);
+                let custom = kind.defined_fields().iter().find(|known| known.name == field);
                 let (kind, custom) = (kind.clone(), custom.cloned());
                 FieldOf::Served(Box::new(move |mut object| {
                     kind.from_storage(&mut object);

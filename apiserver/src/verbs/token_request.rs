@@ -11,15 +11,16 @@ use kuorum_schema::codec;
 use kuorum_schema::time::Timestamp;
 use serde_json::{Value, json};
 
-use super::store::fence;
-use super::{Response, actions, ownership, reply};
-use crate::admission::{Attributes, Operation};
-use crate::app::Call;
+use super::action;
+use crate::admission::{Chain, Operation, Review};
+use crate::answer::reply;
 use crate::auth::setup::audiences;
 use crate::body::Payload;
+use crate::call::{Call, Response};
+use crate::clock::unix_now;
+use crate::objects::{fence, ownership};
 use crate::request::options::WriteOptions;
 use crate::status::ApiError;
-use crate::tls::unix_now;
 
 const GROUP: &str = "authentication.k8s.io";
 const KIND: &str = "TokenRequest";
@@ -29,15 +30,15 @@ const EXPIRATION_SECONDS_MIN: i64 = 600;
 const EXPIRATION_SECONDS_MAX: i64 = 1 << 32;
 
 /// Answers the request with its token. Nothing is stored.
-pub async fn create(call: &Call<'_>, payload: Payload) -> Result<Response, ApiError> {
-    let (mut request, options) = actions::body(call, payload, (GROUP, "v1", KIND)).await?;
+pub async fn create(call: &Call<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
+    let (mut request, options) = action::body(call, payload, (GROUP, "v1", KIND)).await?;
     let Some(issuer) = &call.app.authenticator.issuer else { return Err(ApiError::no_such_path()) };
     let schema = kuorum_schema::catalog()
         .kind(GROUP, "v1", KIND)
         .ok_or_else(|| ApiError::internal(format!("the catalog has no {KIND}")))?;
     set_defaults(&mut request);
     ownership::of_action(call, &mut request, &schema, &ownership::manager(call.headers, &options));
-    admit(call, &mut request, &options).await?;
+    admit(call, admission, &mut request, &options).await?;
     let name = call.info.name;
     let given = json::get(&request, "metadata.name");
     if given.as_str().is_some_and(|given| !given.is_empty() && given != name) {
@@ -51,7 +52,7 @@ pub async fn create(call: &Call<'_>, payload: Payload) -> Result<Response, ApiEr
     let now = unix_now();
     fill_in(call, &mut request, &uid, now);
     check_expiration(&request)?;
-    validate(call, &request, &options).await?;
+    validate(call, admission, &request, &options).await?;
     let bound_to = bound_to(call, &request)?;
     let mut seconds = json::int(&request, "spec.expirationSeconds").unwrap_or(EXPIRATION_SECONDS);
     let own_longest = call.app.config.authentication.service_account_max_token_expiration.as_secs();
@@ -148,16 +149,21 @@ fn check_expiration(request: &Value) -> Result<(), ApiError> {
     if errors.is_empty() { Ok(()) } else { Err(ApiError::invalid(GROUP, KIND, "", &errors)) }
 }
 
-async fn admit(call: &Call<'_>, request: &mut Value, options: &WriteOptions) -> Result<(), ApiError> {
-    let attributes = Attributes::new(call, Operation::Create, options.dry_run);
-    let mut attributes = attributes.named(call.info.name).of_kind(GROUP, "v1", KIND);
-    call.app.admission.admit(&mut attributes, Some(request), None).await
+async fn admit(
+    call: &Call<'_>,
+    admission: &Chain,
+    request: &mut Value,
+    options: &WriteOptions,
+) -> Result<(), ApiError> {
+    let review = Review::new(call, Operation::Create, options.dry_run);
+    let mut review = review.named(call.info.name).of_kind(GROUP, "v1", KIND);
+    admission.admit(&mut review, Some(request), None).await
 }
 
-async fn validate(call: &Call<'_>, request: &Value, options: &WriteOptions) -> Result<(), ApiError> {
-    let attributes = Attributes::new(call, Operation::Create, options.dry_run);
-    let attributes = attributes.named(call.info.name).of_kind(GROUP, "v1", KIND);
-    call.app.admission.validate(&attributes, Some(request), None).await
+async fn validate(call: &Call<'_>, admission: &Chain, request: &Value, options: &WriteOptions) -> Result<(), ApiError> {
+    let review = Review::new(call, Operation::Create, options.dry_run);
+    let review = review.named(call.info.name).of_kind(GROUP, "v1", KIND);
+    admission.validate(&review, Some(request), None).await
 }
 
 /// The object, decoded, or 404. Behind a fence.

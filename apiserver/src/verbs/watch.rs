@@ -14,19 +14,19 @@ use http::header::CONTENT_TYPE;
 use kuorum_cache::Object;
 use kuorum_cache::watch::{Chunk, ChunkLimits, EventType, Format, JsonLines, WatchError, WatchStart, Watcher};
 use kuorum_kinds::kind::Kind;
-use kuorum_schema::{cbor, codec};
+use kuorum_schema::cbor;
 use rand::RngExt;
 use serde_json::json;
 use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::selection::Selection;
-use super::{Response, store, version};
-use crate::app::Call;
+use crate::answer::protobuf;
+use crate::answer::render::Renderer;
 use crate::body::Body;
+use crate::call::{Call, Response};
 use crate::custom;
-use crate::object::protobuf;
-use crate::object::render::Renderer;
+use crate::objects::{fence, store_error, version};
 use crate::request::negotiate;
 use crate::request::options::ListOptions;
 use crate::status::ApiError;
@@ -60,7 +60,7 @@ pub async fn watch(call: &Call<'_>) -> Result<Response, ApiError> {
             Err(WatchError::Expired { wanted, oldest }) => {
                 Err(ApiError::expired(format!("too old resource version: {wanted} ({oldest})")))
             }
-            Err(WatchError::Store(error)) => return Err(store::store_error(error)),
+            Err(WatchError::Store(error)) => return Err(store_error(error)),
         },
         Err(error) => Err(error),
     };
@@ -93,7 +93,7 @@ pub async fn watch(call: &Call<'_>) -> Result<Response, ApiError> {
 async fn start(call: &Call<'_>, options: &ListOptions) -> Result<WatchStart, ApiError> {
     match options.resource_version.as_str() {
         "" if call.fenced => {}
-        "" => drop(store::fence(call.app, call.deadline).await?),
+        "" => drop(fence(call.app, call.deadline).await?),
         "0" => {}
         text => match version::parse(text)? {
             revision if options.send_initial_events != Some(true) => return Ok(WatchStart::After(revision)),
@@ -237,7 +237,7 @@ impl Lines {
         let object = bookmark_object(renderer.kind(), revision, initial_end);
         let mut out = Vec::with_capacity(object.len() + 64);
         event("BOOKMARK", renderer.format(), &mut out, |out| {
-            renderer.single_json(&object, self.first, crate::tls::unix_now(), out);
+            renderer.single_json(&object, self.first, crate::clock::unix_now(), out);
         });
         self.first = false;
         Bytes::from(out)
@@ -249,17 +249,7 @@ fn bookmark_object(kind: &Kind, revision: u64, initial_end: bool) -> Vec<u8> {
     if initial_end {
         metadata["annotations"] = json!({ "k8s.io/initial-events-end": "true" });
     }
-    let mut object = json!({ "apiVersion": kind.api_version, "kind": kind.row.kind, "metadata": metadata });
-    if let Some(fill) = kind.row.hooks.blank {
-        fill(&mut object);
-    }
-    let mut out = Vec::with_capacity(256);
-    match kind.custom {
-        // For so little no schema needs to be compiled.
-        Some(_) => codec::print(&object, &mut out),
-        None => codec::encode(&object, &kind.schema, &mut out),
-    }
-    out
+    kind.encode_blank(metadata)
 }
 
 /// Events in a shape other than the stored one.
@@ -275,7 +265,7 @@ impl Format for Rendered {
 
     fn line(&self, kind: EventType, object: &Object, out: &mut Vec<u8>) {
         event(kind.as_str(), self.renderer.format(), out, |out| {
-            self.renderer.single(object, self.first, crate::tls::unix_now(), out);
+            self.renderer.single(object, self.first, crate::clock::unix_now(), out);
         });
     }
 }

@@ -1,6 +1,6 @@
 //! Admission through all layers: namespaces and how they end, images that a webhook judges, limits on events.
 
-use kuorum_apiserver::config::Config;
+use kuorum_apiserver::options::Config;
 use serde_json::json;
 
 use crate::harness::{Server, config_map, without_accounts};

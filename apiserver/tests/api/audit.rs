@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 use http::Request;
 use http_body_util::BodyExt;
-use kuorum_apiserver::auditor;
+use kuorum_apiserver::audit;
 use kuorum_apiserver::auth::Peer;
 use kuorum_apiserver::body::Payload;
-use kuorum_apiserver::config::Config;
 use kuorum_apiserver::layers::stack;
 use kuorum_apiserver::options::AuditOptions;
+use kuorum_apiserver::options::Config;
 use serde_json::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
@@ -32,7 +32,7 @@ async fn audited(policy: &str) -> Audited {
         ..AuditOptions::default()
     };
     let server = Server::with(Config::default()).await;
-    let auditor = auditor::open(&options).unwrap().unwrap();
+    let auditor = audit::setup::open(&options).unwrap().unwrap();
     assert!(server.app.auditor.set(auditor).is_ok());
     Audited { server, log, _dir: dir }
 }
@@ -178,10 +178,10 @@ async fn watches_are_recorded_when_they_begin_and_when_they_end() {
     let request = Request::builder()
         .uri(format!("{CONFIG_MAPS}?watch=true"))
         .header("authorization", "Bearer admin-token")
-        .body(Payload::Bytes(bytes::Bytes::new()))
+        .body(Payload::from(bytes::Bytes::new()))
         .unwrap();
     let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
-    let mut response = stack::handle(&s.app, &peer, request).await;
+    let mut response = s.app.handle(peer.into(), request).await;
     assert_eq!(a.take().len(), 1, "it goes on");
     s.post(CONFIG_MAPS, &config_map("seen")).await.is(201);
     assert!(response.body_mut().frame().await.is_some());
@@ -204,7 +204,7 @@ async fn a_log_that_must_not_fail_refuses_requests() {
         ..AuditOptions::default()
     };
     let server = Server::with(Config::default()).await;
-    assert!(server.app.auditor.set(auditor::open(&options).unwrap().unwrap()).is_ok());
+    assert!(server.app.auditor.set(audit::setup::open(&options).unwrap().unwrap()).is_ok());
     let refused = server.post(CONFIG_MAPS, &config_map("c")).await.is(500);
     assert!(refused.message().contains("failed to store audit event"));
     let resource = server.app.resource_named("", "v1", "configmaps").unwrap().1;
@@ -228,7 +228,7 @@ async fn a_webhook_gets_batches() {
         ..AuditOptions::default()
     };
     let server = Server::with(Config::default()).await;
-    let auditor = auditor::open(&options).unwrap().unwrap();
+    let auditor = audit::setup::open(&options).unwrap().unwrap();
     assert!(server.app.auditor.set(auditor.clone()).is_ok());
     for index in 0..5 {
         server.post(CONFIG_MAPS, &config_map(&format!("c{index}"))).await.is(201);

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kuorum_apiserver::config::Config;
+use kuorum_apiserver::options::Config;
 use serde_json::{Value, json};
 
 use crate::harness::{Answer, Server};

@@ -4,8 +4,8 @@ use http::{Method, Request};
 use http_body_util::BodyExt;
 use kuorum_apiserver::auth::Peer;
 use kuorum_apiserver::body::Payload;
-use kuorum_apiserver::config::Config;
 use kuorum_apiserver::layers::stack;
+use kuorum_apiserver::options::Config;
 use kuorum_kinds::row::Scope;
 use serde_json::{Value, json};
 
@@ -70,8 +70,8 @@ fn cells(server: &Server) -> Vec<Cell> {
         let base = if row.group.is_empty() { "/api/v1".to_owned() } else { format!("/apis/{}", kind.api_version) };
         let scope = if row.scope == Scope::Namespaced { "/namespaces/default" } else { "" };
         let collection = format!("{base}{scope}/{}", row.plural);
-        for verb in row.verbs {
-            let path = match *verb {
+        for verb in row.verbs.iter().map(|verb| verb.as_str()) {
+            let path = match verb {
                 "list" | "create" => collection.clone(),
                 // In earnest, the roles that the matrix needs would go.
                 "deletecollection" => format!("{collection}?dryRun=All"),
@@ -81,7 +81,7 @@ fn cells(server: &Server) -> Vec<Cell> {
             cells.push(Cell { group: row.group.into(), resource: row.plural.into(), verb, path });
         }
         for sub in row.subresources {
-            for verb in sub.verbs {
+            for verb in sub.verbs.iter().map(|verb| verb.as_str()) {
                 let resource = format!("{}/{}", row.plural, sub.name);
                 cells.push(Cell {
                     group: row.group.into(),
@@ -111,10 +111,10 @@ async fn refused(server: &Server, user: &str, cell: &Cell) -> bool {
         .header("impersonate-user", user)
         .header("content-type", if cell.verb == "patch" { MERGE } else { "application/json" })
         // With a body, a deletion would not look at its query.
-        .body(Payload::Bytes(if cell.verb.starts_with("delete") { "" } else { "{}" }.into()))
+        .body(Payload::from(bytes::Bytes::from(if cell.verb.starts_with("delete") { "" } else { "{}" })))
         .unwrap();
     let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
-    let response = stack::handle(&server.app, &peer, request).await;
+    let response = server.app.handle(peer.into(), request).await;
     if response.status() != 403 {
         return false;
     }

@@ -45,8 +45,7 @@ async fn a_uid_means_one_object() {
     let uid = created["metadata"]["uid"].as_str().unwrap();
     assert_eq!(server.put(&path, &other).await.is(409).message(), words(uid));
     server.delete(&path).await.is(200);
-    // Also where there is none.
-    assert_eq!(server.put(&path, &other).await.is(409).message(), words(""));
+    server.put(&path, &other).await.is(404);
     server.put(&path, &config_map("a")).await.is(404);
 }
 

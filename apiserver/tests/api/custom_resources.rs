@@ -332,8 +332,8 @@ async fn nothing_is_made_while_the_definition_goes() {
     let path = format!("{WIDGETS}/held");
     until(&server, &path, |_, held| held["metadata"]["deletionTimestamp"].is_string()).await;
     server.patch(&path, MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
-    until(&server, &path, |code, _| code == 404).await;
-    server.get("/apis/example.com").await.is(404);
+    until(&server, "/apis/example.com", |code, _| code == 404).await;
+    server.get(&path).await.is(404);
 }
 
 #[tokio::test]

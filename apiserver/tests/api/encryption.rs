@@ -1,7 +1,7 @@
 //! Encryption at rest through the API: what is stored is sealed, what is answered is not, keys can be changed and lost.
 
-use kuorum_apiserver::config::Config;
 use kuorum_apiserver::encryption;
+use kuorum_apiserver::options::Config;
 use kuorum_apiserver::options::ServingOptions;
 use kuorum_cache::Store;
 use serde_json::{Value, json};

@@ -7,11 +7,11 @@ use http::{HeaderMap, Request};
 use http_body_util::BodyExt;
 use kuorum_apiserver::auth::Peer;
 use kuorum_apiserver::body::Payload;
-use kuorum_apiserver::config::Config;
+use kuorum_apiserver::body::part::Part;
 use kuorum_apiserver::layers::{self, stack};
-use kuorum_apiserver::part::Part;
+use kuorum_apiserver::options::Config;
 use kuorum_apiserver::request::negotiate::Format;
-use kuorum_schema::{Schema, catalog, cbor, codec, protobuf, yaml};
+use kuorum_schema::{Schema, Verb, catalog, cbor, codec, protobuf, yaml};
 use serde_json::{Value, json};
 
 use crate::harness::{Answer, MERGE, Server, without_accounts};
@@ -38,7 +38,7 @@ impl Coding for Format {
         let mut out = Vec::new();
         match self {
             Format::Json => out = object.to_string().into_bytes(),
-            Format::Yaml => out = layers::yaml::write(object).into_bytes(),
+            Format::Yaml => out = kuorum_schema::yaml::write(object).into_bytes(),
             Format::Cbor => cbor::encode(object, &mut out),
             Format::Protobuf => {
                 let mut message = Vec::new();
@@ -189,10 +189,10 @@ impl Client {
         let request = Request::get(path)
             .header("authorization", "Bearer admin-token")
             .header("accept", self.format.content_type())
-            .body(Payload::Bytes(Default::default()))
+            .body(Payload::from(bytes::Bytes::new()))
             .unwrap();
         let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
-        let mut body = stack::handle(&self.server.app, &peer, request).await.into_body();
+        let mut body = self.server.app.handle(peer.into(), request).await.into_body();
         self.answers += 1;
         loop {
             let frame = body.frame().await.expect("an event").unwrap();
@@ -283,7 +283,7 @@ async fn every_kind_lives_in_every_format() {
 async fn every_kind_has_a_sample() {
     let server = Server::start().await;
     let served = server.app.kinds.load();
-    let can_be_made = |kind: &kuorum_kinds::kind::Kind| kind.row.is_stored() && kind.row.verbs.contains(&"create");
+    let can_be_made = |kind: &kuorum_kinds::kind::Kind| kind.row.is_stored() && kind.row.verbs.contains(&Verb::Create);
     let served: BTreeSet<(&str, &str)> = served
         .registry
         .iter()

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver::config::Config;
 use kuorum_apiserver::controllers::flow_control;
+use kuorum_apiserver::options::Config;
 use serde_json::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
@@ -81,14 +81,14 @@ async fn config_maps(server: &Server) {
 }
 
 /// A request of alice whose seat stays taken: its answer, a table, is made while it is sent, and nobody reads it.
-async fn occupy(server: &Server) -> kuorum_apiserver::verbs::Response {
+async fn occupy(server: &Server) -> kuorum_apiserver::call::Response {
     let request = http::Request::get(format!("{CONFIG_MAPS}?includeObject=Object"))
         .header(ALICE.0, ALICE.1)
         .header("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")
-        .body(kuorum_apiserver::body::Payload::Bytes(bytes::Bytes::new()))
+        .body(kuorum_apiserver::body::Payload::from(bytes::Bytes::new()))
         .unwrap();
     let peer = kuorum_apiserver::auth::Peer::new(([127, 0, 0, 1], 1).into(), Vec::new());
-    kuorum_apiserver::layers::stack::handle(&server.app, &peer, request).await
+    server.app.handle(peer.into(), request).await
 }
 
 async fn alice_gets(server: &Server, name: &str) -> crate::harness::Answer {
@@ -267,13 +267,13 @@ async fn requests_wait_in_queues_and_leave_them() {
 }
 
 /// A watch of ConfigMaps by alice.
-async fn watch(server: &Server) -> kuorum_apiserver::verbs::Response {
+async fn watch(server: &Server) -> kuorum_apiserver::call::Response {
     let peer = kuorum_apiserver::auth::Peer::new(([127, 0, 0, 1], 1).into(), Vec::new());
     let request = http::Request::get(format!("{CONFIG_MAPS}?watch=true"))
         .header(ALICE.0, ALICE.1)
-        .body(kuorum_apiserver::body::Payload::Bytes(bytes::Bytes::new()))
+        .body(kuorum_apiserver::body::Payload::from(bytes::Bytes::new()))
         .unwrap();
-    let response = kuorum_apiserver::layers::stack::handle(&server.app, &peer, request).await;
+    let response = server.app.handle(peer.into(), request).await;
     assert_eq!(response.status(), 200);
     response
 }

@@ -4,7 +4,7 @@ use std::io::Read;
 
 use futures_util::StreamExt;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, ETAG};
-use kuorum_apiserver::config::Config;
+use kuorum_apiserver::options::Config;
 use kuorum_schema::{catalog, cbor, protobuf};
 use serde_json::{Value, json};
 use tokio_tungstenite::WebSocketStream;
@@ -136,7 +136,7 @@ async fn a_watch_over_websocket() {
     for (accept, binary) in [("application/json", false), (PROTOBUF, true)] {
         let mut stream = connect(&pki, running.address, "localhost", BOTH, b"http/1.1").await.unwrap();
         let request = format!(
-            "GET /api/v1/namespaces?watch=true&timeoutSeconds=1 HTTP/1.1\r\nHost: localhost\r\n\
+            "GET /api/v1/namespaces?watch=true&timeoutSeconds=1 HTTP/1.1\r\nHost: localhost\r\nOrigin: https://localhost\r\n\
              Authorization: Bearer secret\r\nAccept: {accept}\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\
              Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
         );

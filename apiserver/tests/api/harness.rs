@@ -10,9 +10,9 @@ use kuorum_apiserver::auth::Peer;
 use kuorum_apiserver::auth::setup::authenticators;
 use kuorum_apiserver::body::Payload;
 use kuorum_apiserver::bootstrap;
-use kuorum_apiserver::config::Config;
 use kuorum_apiserver::controllers::{self, Selection};
 use kuorum_apiserver::layers::stack;
+use kuorum_apiserver::options::Config;
 use kuorum_apiserver::tls::ClientCa;
 use kuorum_auth::authn::static_tokens::Tokens;
 use kuorum_cache::Store;
@@ -71,15 +71,17 @@ impl Server {
         let ca = Arc::new(ClientCa::load(None).unwrap());
         let mut authenticator = authenticators(&config, &store, ca).unwrap().authenticator;
         authenticator.tokens.static_tokens = tokens;
-        let app = App::new(config, store.clone(), authenticator, "127.0.0.1:6443".to_owned()).unwrap();
+        let app = kuorum_apiserver::server::assemble(config, store.clone(), authenticator, "127.0.0.1:6443".to_owned())
+            .unwrap();
         store.start();
         tokio::spawn(kuorum_apiserver::custom::run(app.clone()));
+        tokio::spawn(kuorum_apiserver::controllers::definitions::run(app.clone()));
         Server { app, store }
     }
 
     pub async fn send(&self, request: Request<Payload>) -> Answer {
         let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
-        let response = stack::handle(&self.app, &peer, request).await;
+        let response = self.app.handle(peer.into(), request).await;
         let (parts, body) = response.into_parts();
         let body = body.collect().await.unwrap().to_bytes().to_vec();
         Answer { code: parts.status.as_u16(), headers: parts.headers, body }
@@ -105,7 +107,7 @@ impl Server {
             request = request.header(*name, *value);
         }
         let body = body.map(Into::into).unwrap_or_default();
-        self.send(request.body(Payload::Bytes(body)).unwrap()).await
+        self.send(request.body(Payload::from(body)).unwrap()).await
     }
 
     pub async fn get(&self, path: &str) -> Answer {

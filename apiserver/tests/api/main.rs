@@ -27,5 +27,6 @@ mod reads;
 mod reports;
 mod services;
 mod serving;
+mod structure;
 mod tls;
 mod webhook;

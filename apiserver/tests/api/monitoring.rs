@@ -23,6 +23,9 @@ fn sum(text: &str, name: &str, labels: &str) -> Option<f64> {
 
 #[tokio::test]
 async fn metrics_have_what_people_alert_on() {
+    if ran_in_a_process_of_its_own() {
+        return;
+    }
     monitoring::start();
     let server = Server::start().await;
     let pod = json!({"spec": {"containers": [{"name": "a", "image": "b"}]}});
@@ -43,8 +46,8 @@ async fn metrics_have_what_people_alert_on() {
     // A watch that goes on while the metrics are read.
     let peer = kuorum_apiserver::auth::Peer::internal();
     let request = http::Request::get(format!("{TEMPLATES}?watch=1"));
-    let request = request.body(kuorum_apiserver::body::Payload::Bytes(Default::default())).unwrap();
-    let mut watch = kuorum_apiserver::layers::stack::handle(&server.app, &peer, request).await.into_body();
+    let request = request.body(kuorum_apiserver::body::Payload::from(bytes::Bytes::new())).unwrap();
+    let mut watch = server.app.handle(peer.into(), request).await.into_body();
     watch.frame().await.unwrap().unwrap();
 
     let answer = server.get("/metrics").await.is(200);
@@ -78,7 +81,7 @@ async fn metrics_have_what_people_alert_on() {
         ("kubernetes_healthcheck", r#"name="etcd",type="readyz""#.to_owned(), 1.0),
     ];
     for (name, labels, value) in exact {
-        assert_eq!(sum(&text, name, &labels), Some(value), "{name}{{{labels}}} in\n{text}");
+        assert_eq!(sum(&text, name, &labels), Some(value), "{name}{{{labels}}}");
     }
     let present = [
         ("apiserver_current_inflight_requests", r#"request_kind="readOnly""#),
@@ -104,4 +107,16 @@ async fn metrics_have_what_people_alert_on() {
     let watches = of(r#"verb="WATCH",scope="namespace""#);
     assert_eq!(sum(&text, "apiserver_longrunning_requests", &watches), Some(0.0));
     assert_eq!(sum(&text, "apiserver_request_total", &watches), Some(1.0));
+}
+
+/// Metrics belong to the process, and other tests touch every kind.
+fn ran_in_a_process_of_its_own() -> bool {
+    if std::env::args().any(|argument| argument == "--exact") {
+        return false;
+    }
+    let mut again = std::process::Command::new(std::env::current_exe().unwrap());
+    let output = again.args(["--exact", std::thread::current().name().unwrap()]).output().unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(said.contains(" 1 passed"), "{said}");
+    true
 }

@@ -1,6 +1,6 @@
 //! What a kubelet may do with NodeRestriction on, through all layers.
 
-use kuorum_apiserver::config::Config;
+use kuorum_apiserver::options::Config;
 use serde_json::{Value, json};
 
 use crate::authentication::with_tokens;

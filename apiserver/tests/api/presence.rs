@@ -1,7 +1,7 @@
 //! The `kubernetes` Service leads to the front-ends that live, and to no others.
 
 use kuorum_apiserver::bootstrap;
-use kuorum_apiserver::config::Config;
+use kuorum_apiserver::options::Config;
 use kuorum_cache::Txn;
 use serde_json::{Value, json};
 use tokio::time::{Duration, Instant};

@@ -30,8 +30,7 @@ impl Watching {
             .header("authorization", "Bearer admin-token")
             .header("accept", accept);
         let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
-        let response =
-            stack::handle(&server.app, &peer, request.body(Payload::Bytes(Default::default())).unwrap()).await;
+        let response = server.app.handle(peer.into(), request.body(Payload::from(bytes::Bytes::new())).unwrap()).await;
         assert_eq!(response.status(), 200);
         Watching { body: response.into_body(), text: Vec::new() }
     }

@@ -1,6 +1,6 @@
 //! Addresses and node ports: given with the Service, unique, given back.
 
-use kuorum_apiserver::config::Config;
+use kuorum_apiserver::options::Config;
 use serde_json::{Value, json};
 
 use crate::harness::{MERGE, Server};
@@ -113,7 +113,7 @@ async fn a_dry_run_takes_nothing() {
     let held = taken(&server).await;
     let node_port = json!({"spec": {"type": "NodePort"}});
     let shown = server.patch(&format!("{SERVICES}/a?dryRun=All"), MERGE, &node_port).await.is(200).json();
-    assert_eq!(shown["spec"]["ports"][0]["nodePort"], 32768);
+    assert_eq!(shown["spec"]["ports"][0]["nodePort"], 32769);
     server.delete(&format!("{SERVICES}/a?dryRun=All")).await.is(200);
     assert_eq!(taken(&server).await, held);
     let mut ports = service("b", "NodePort");
@@ -177,7 +177,7 @@ async fn another_range_is_used_when_the_first_is_full() {
 #[tokio::test]
 async fn an_address_that_is_in_use_cannot_be_deleted_for_long() {
     let server = Server::start().await;
-    let repair = tokio::spawn(kuorum_apiserver::services::repair::run(server.app.clone()));
+    let repair = tokio::spawn(kuorum_apiserver::controllers::address_repair::run(server.app.clone()));
     let made = server.post(SERVICES, &service("a", "ClusterIP")).await.is(201).json();
     let path = format!("{ADDRESSES}/{}", made["spec"]["clusterIP"].as_str().unwrap());
     let uid = server.get(&path).await.is(200).json()["metadata"]["uid"].clone();

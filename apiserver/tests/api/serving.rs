@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http_body_util::{BodyExt, Empty};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use kuorum_apiserver::config::Config;
+use kuorum_apiserver::options::Config;
 use kuorum_apiserver::options::ServingOptions;
 use kuorum_apiserver::server::run_embedded;
 use kuorum_cache::Store;

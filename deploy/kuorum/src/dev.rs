@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
-use kuorum_apiserver::config::Config;
+use kuorum_apiserver::options::Config;
 use kuorum_apiserver::server;
 use kuorum_storage::Embedded;
 use tokio::sync::oneshot;
@@ -124,7 +124,7 @@ fn certificates(layout: &Layout, config: &mut Config) -> Result<()> {
     };
     pki::init(layout, &spec, false)?;
     for path in pki::rotate(layout, Some(RENEW_DAYS), CERTIFICATE_DAYS)? {
-        tracing::info!(path = %path.display(), "renewed a certificate that was about to end");
+        tracing::info!(path = %path.display(), "certificate was about to expire; renewed it");
     }
     pki::ensure_serving_names(layout, &spec)?;
 

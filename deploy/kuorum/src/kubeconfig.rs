@@ -7,11 +7,12 @@ use anyhow::{Context, Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use kuorum_schema::yaml;
 use serde_json::{Map, Value, json};
 
 use crate::files::{MODE_SECRET, create_private_dir, parent_of, write_atomic};
-use crate::pki::{self, layout::Layout};
-use crate::yaml;
+use crate::pki;
+use crate::pki::layout::Layout;
 
 /// Arguments of `kuorum kubeconfig`.
 #[derive(Debug, Args)]
@@ -79,7 +80,7 @@ pub fn run(args: KubeconfigArgs) -> Result<()> {
         }
         write(&path, &config)?;
     } else {
-        print!("{}", yaml::to_string(&config));
+        print!("{}", yaml::write(&config));
     }
     Ok(())
 }
@@ -110,8 +111,7 @@ pub fn build(name: &str, server: &str, ca_pem: &str, client: &Client) -> Value {
 
 /// Writes `config` at `path`, readable by its owner only.
 pub fn write(path: &Path, config: &Value) -> Result<()> {
-    write_atomic(path, yaml::to_string(config).as_bytes(), MODE_SECRET)
-        .with_context(|| format!("write {}", path.display()))
+    write_atomic(path, yaml::write(config).as_bytes(), MODE_SECRET).with_context(|| format!("write {}", path.display()))
 }
 
 /// Adds the entries of `config` to the file at `path`, which need not exist; entries of the same name are replaced.

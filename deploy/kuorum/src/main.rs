@@ -13,7 +13,6 @@ mod servers;
 mod settings;
 mod signals;
 mod table;
-mod yaml;
 
 use std::process::ExitCode;
 

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
-use kuorum_apiserver::config::Config as ApiserverConfig;
+use kuorum_apiserver::options::Config as ApiserverConfig;
 use kuorum_storage::config::Config as StorageConfig;
 
 use crate::logging::{self, Format};

@@ -18,15 +18,15 @@ pub fn shutdown() -> Result<CancellationToken> {
     let mut interrupt = signal(SignalKind::interrupt()).context("SIGINT")?;
     tokio::spawn(async move {
         tokio::select! {
-            _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
-            _ = interrupt.recv() => tracing::info!("interrupted: stopping"),
+            _ = terminate.recv() => tracing::info!("SIGTERM received; shutting down"),
+            _ = interrupt.recv() => tracing::info!("SIGINT received; shutting down"),
         }
         cancel.cancel();
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
-        tracing::warn!("told twice: stopping at once");
+        tracing::warn!("second signal received; exiting without draining");
         std::process::exit(EXIT_INTERRUPTED);
     });
     Ok(token)

@@ -53,7 +53,10 @@ impl Notes {
     }
 
     fn answered(&self, answer: &v1::AppendResponse) {
-        self.peers.answered(self.id, self.entries, answer.short_of_disk, Instant::now().into_std());
+        self.peers.answered(self.id, answer.short_of_disk, Instant::now().into_std());
+        if self.entries {
+            self.peers.clear_error(self.id);
+        }
     }
 }
 

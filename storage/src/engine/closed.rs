@@ -9,7 +9,7 @@ use super::{Batch, Cursor, Engine, Error, Read, Result};
 pub struct ClosedEngine;
 
 fn closed<T>(operation: &'static str) -> Result<T> {
-    Err(Error::Database { operation, message: "the member has stopped".into() })
+    Err(Error::Database { operation, message: "this member is shutting down".into() })
 }
 
 impl Read for ClosedEngine {

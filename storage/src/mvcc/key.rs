@@ -39,11 +39,6 @@ pub fn current_user(key: &[u8]) -> &[u8] {
     key.get(1..).unwrap_or_default()
 }
 
-/// Everything in the table of current objects.
-pub fn current_table() -> (Vec<u8>, Vec<u8>) {
-    (vec![CURRENT], vec![CURRENT + 1])
-}
-
 pub fn event(revision: u64, index: u32) -> Vec<u8> {
     let mut key = tagged(EVENT, 12);
     key.extend_from_slice(&revision.to_be_bytes());

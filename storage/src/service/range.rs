@@ -36,7 +36,8 @@ pub(super) async fn serve_range(
         service.fences.read().await.map_err(from_read)?;
     }
     wait_for(&service, request.revision).await;
-    let permit = service.reads.clone().acquire_owned().await.map_err(|_| Status::unavailable("the member stops"))?;
+    let permit =
+        service.reads.clone().acquire_owned().await.map_err(|_| Status::unavailable("this member is shutting down"))?;
     let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
     tokio::spawn(async move {
         let failed = sender.clone();
@@ -85,7 +86,8 @@ pub(super) async fn serve_history(
         let message = format!("revision {} is in the future (current revision is {newest})", request.up_to_revision);
         return Err(Status::unavailable(message));
     }
-    let permit = service.reads.clone().acquire_owned().await.map_err(|_| Status::unavailable("the member stops"))?;
+    let permit =
+        service.reads.clone().acquire_owned().await.map_err(|_| Status::unavailable("this member is shutting down"))?;
     let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
     tokio::spawn(async move {
         let failed = sender.clone();

@@ -141,7 +141,7 @@ impl Session {
                 },
                 changed = status.changed() => {
                     if changed.is_err() {
-                        return Err(End::Failed(Status::unavailable("the member stops")));
+                        return Err(End::Failed(Status::unavailable("this member is shutting down")));
                     }
                     status.mark_unchanged();
                     let known = self.service.leader();
@@ -151,7 +151,7 @@ impl Session {
                     }
                 }
                 () = self.service.stop.cancelled() => {
-                    return Err(End::Failed(Status::unavailable("the member stops")));
+                    return Err(End::Failed(Status::unavailable("this member is shutting down")));
                 }
                 () = &mut found_corrupt => return Err(End::Failed(corrupt())),
                 () = responses.closed() => return Err(End::Gone),

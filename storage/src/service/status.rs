@@ -14,7 +14,7 @@ pub fn from_mvcc(error: mvcc::Error) -> Status {
 }
 
 pub fn from_engine(error: engine::Error) -> Status {
-    tracing::error!(%error, "storage failure");
+    tracing::error!(%error, "storage engine failed; answering the request with an error");
     match error {
         engine::Error::Corrupt(_) => Status::data_loss("the member's data is corrupt"),
         engine::Error::NotFound(_) => Status::not_found(error.to_string()),
@@ -53,6 +53,6 @@ fn not_leader(leader: Option<String>) -> Status {
 
 /// A task of ours that panicked: a bug, not a reason to end.
 pub fn from_join(error: tokio::task::JoinError) -> Status {
-    tracing::error!(%error, "task failed");
+    tracing::error!(%error, "request task failed; answering the request with an error");
     Status::internal("internal error")
 }

@@ -82,14 +82,14 @@ async fn run(
                 for txn in request.txns {
                     outstanding += 1;
                     if !service.proposer.submit(request.client_id.clone(), request.acked_below, txn, reply.clone()).await {
-                        let _ = responses.send(Err(Status::unavailable("the member stops"))).await;
+                        let _ = responses.send(Err(Status::unavailable("this member is shutting down"))).await;
                         return;
                     }
                 }
             }
             changed = status.changed() => {
                 if changed.is_err() {
-                    let _ = responses.send(Err(Status::unavailable("the member stops"))).await;
+                    let _ = responses.send(Err(Status::unavailable("this member is shutting down"))).await;
                     return;
                 }
             }
@@ -101,7 +101,7 @@ async fn run(
                         return;
                     }
                 }
-                let _ = responses.send(Err(Status::unavailable("the member stops"))).await;
+                let _ = responses.send(Err(Status::unavailable("this member is shutting down"))).await;
                 return;
             }
             () = &mut found_corrupt => {

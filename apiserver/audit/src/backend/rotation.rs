@@ -49,7 +49,7 @@ impl RotatingFile {
         std::thread::Builder::new().name("audit-log-tidy".to_owned()).spawn(move || {
             while wanted.recv().is_ok() {
                 if let Err(error) = tidy_up(&of, limits, SystemTime::now()) {
-                    tracing::warn!(%error, path = %of.display(), "old audit logs could not be tidied up");
+                    tracing::warn!(%error, path = %of.display(), "old audit logs could not be removed or compressed; retrying at the next rotation");
                 }
             }
         })?;

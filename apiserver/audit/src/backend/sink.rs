@@ -113,7 +113,7 @@ impl Kind {
     }
 
     fn failed(&self, why: &str, events: usize) {
-        tracing::error!(plugin = self.name(), why, events, "audit events are lost");
+        tracing::error!(plugin = self.name(), why, events, "audit backend failed; these events are lost");
         metrics::counter!("apiserver_audit_error_total", "plugin" => self.name()).increment(events as u64);
     }
 

@@ -3,11 +3,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use kuorum_request::{Attributes, User};
 use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::*;
-use crate::policy::{Attributes, Policy};
+use crate::policy::Policy;
 use crate::{Auditor, Facts, Record, ResponseStatus, UserInfo};
 
 const BATCH: BatchConfig =
@@ -67,7 +68,7 @@ fn auditor(rules: &str, sinks: Vec<Sink>) -> Arc<Auditor> {
 
 fn begin(auditor: &Arc<Auditor>, id: &str) -> Record {
     let request = Attributes {
-        user: Some("alice"),
+        user: &User::new("alice", &[]),
         verb: "create",
         is_resource: true,
         namespace: "default",

@@ -1,3 +1,5 @@
+use kuorum_request::{Attributes, User};
+
 use super::*;
 
 fn parse(text: &str) -> Result<Policy, PolicyError> {
@@ -17,8 +19,7 @@ struct Asked {
 fn level(policy: &Policy, asked: &Asked) -> Level {
     let [group, resource, subresource, namespace, name] = asked.resource.unwrap_or_default();
     let attributes = Attributes {
-        user: (!asked.user.is_empty()).then_some(asked.user),
-        groups: &asked.groups,
+        user: &User::new(asked.user, &asked.groups),
         verb: asked.verb,
         is_resource: asked.resource.is_some(),
         path: asked.path,
@@ -27,6 +28,7 @@ fn level(policy: &Policy, asked: &Asked) -> Level {
         resource,
         subresource,
         name,
+        ..Attributes::default()
     };
     policy.decide(&attributes).level
 }
@@ -122,7 +124,7 @@ rules:
 - {level: Metadata}",
     )
     .unwrap();
-    let decide = |user| policy.decide(&Attributes { user: Some(user), ..Attributes::default() });
+    let decide = |user| policy.decide(&Attributes { user: &User::new(user, &[]), ..Attributes::default() });
     let own = decide("a");
     assert!(own.omit_stages.contains(Stage::RequestReceived) && own.omit_stages.contains(Stage::Panic));
     assert!(!own.omit_stages.contains(Stage::ResponseComplete) && !own.omit_managed_fields);

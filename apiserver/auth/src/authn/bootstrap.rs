@@ -1,16 +1,16 @@
 //! Bootstrap tokens, with which a node joins: `<id>.<secret>`, kept in Secrets of kube-system.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_cache::Object;
+use kuorum_request::user::User;
 use serde::Deserialize;
-use std::collections::BTreeMap;
 
 use super::objects::{Kind, Objects};
 use super::{Authenticated, Outcome, same};
-use crate::user::User;
 
 const NAMESPACE: &str = "kube-system";
 const SECRET_NAME_PREFIX: &str = "bootstrap-token-";

@@ -15,7 +15,7 @@ pub mod webhook_tokens;
 
 use std::sync::Arc;
 
-use crate::user::User;
+use kuorum_request::user::User;
 
 /// Who it is, and for whom the credentials were made.
 #[derive(Clone, Debug)]

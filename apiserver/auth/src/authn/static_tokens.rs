@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kuorum_request::user::User;
 use kuorum_schema::text::{self, NotText};
 
 use super::Authenticated;
 use super::csv::{self, CsvError, Record};
-use crate::user::User;
 
 /// Why the file cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -78,7 +78,7 @@ mod tests {
 
     fn user(tokens: &Tokens, token: &str) -> Option<(String, Vec<String>)> {
         let user = &tokens.get(token)?.user;
-        let groups = user.groups.iter().filter(|group| *group != crate::user::AUTHENTICATED).cloned();
+        let groups = user.groups.iter().filter(|group| *group != kuorum_request::user::AUTHENTICATED).cloned();
         Some((user.name.clone(), groups.collect()))
     }
 

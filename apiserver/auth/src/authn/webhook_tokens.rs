@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use kuorum_request::user::User;
 use serde_json::{Value, json};
 
 use super::{Authenticated, Outcome, Refusal};
-use crate::user::User;
 use crate::webhook::{Answers, Backoff, Client, Kubeconfig};
 
 /// How long the webhook may take.
@@ -88,7 +88,7 @@ impl WebhookTokens {
         });
         let answer = self.backoff.run(|| self.client.post(&review, TIMEOUT)).await;
         let answer = answer.map_err(|error| {
-            tracing::error!(%error, "failed to make webhook authenticator request");
+            tracing::error!(%error, "authentication webhook failed; the token is refused");
             Refusal::wrong(error.to_string())
         })?;
         Ok(read(&answer["status"], wanted, own))

@@ -3,14 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kuorum_request::Attributes;
+use kuorum_request::user::{AUTHENTICATED, User};
+use kuorum_schema::Verb;
 use kuorum_schema::text::{NotText, decode};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::attributes::Attributes;
 use super::decision::{Answer, Authorizer, Decision, Reason, RuleList};
 use super::rbac::rule::PolicyRule;
-use crate::user::{AUTHENTICATED, User};
 
 const API_VERSION: &str = "abac.authorization.kubernetes.io/v1beta1";
 
@@ -91,7 +92,7 @@ impl Spec {
     }
 
     fn allows(&self, a: &Attributes<'_>) -> bool {
-        if !self.is_for(a.user) || self.readonly && !matches!(a.verb, "get" | "list" | "watch") {
+        if !self.is_for(a.user) || self.readonly && !a.api_verb().is_some_and(Verb::is_read) {
             return false;
         }
         let fits = |own: &str, asked: &str| own == "*" || own == asked;

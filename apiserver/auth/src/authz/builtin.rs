@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use super::attributes::Attributes;
+use kuorum_request::Attributes;
+use kuorum_request::user::{MASTERS, User};
+
 use super::decision::{Answer, Authorizer, Decision, Reason, RuleList};
 use super::rbac::rule::PolicyRule;
-use crate::user::{MASTERS, User};
 
 /// system:masters may do everything. Always first.
 pub struct Masters;

@@ -1,8 +1,9 @@
 //! Several authorizers in order: the first that has an opinion decides.
 
-use super::attributes::Attributes;
+use kuorum_request::Attributes;
+use kuorum_request::user::User;
+
 use super::decision::{Authorizer, Decision, Refusal, RuleList};
-use crate::user::User;
 
 #[derive(Default)]
 pub struct Chain(Vec<Box<dyn Authorizer>>);
@@ -55,7 +56,7 @@ mod tests {
     use super::*;
     use crate::authz::builtin::{AlwaysAllow, AlwaysDeny, Masters};
     use crate::authz::{Answer, Reason};
-    use crate::user::MASTERS;
+    use kuorum_request::user::MASTERS;
 
     struct Says(Decision);
 

@@ -1,10 +1,10 @@
 //! Counts what an authorizer decides; no opinion is no decision.
 
+use kuorum_request::Attributes;
+use kuorum_request::user::User;
 use metrics::Counter;
 
-use super::attributes::Attributes;
 use super::decision::{Answer, Authorizer, Decision, RuleList};
-use crate::user::User;
 
 /// An authorizer with its two counters.
 pub struct Counted {

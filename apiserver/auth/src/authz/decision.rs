@@ -5,10 +5,11 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use super::attributes::Attributes;
+use kuorum_request::Attributes;
+use kuorum_request::user::User;
+
 use super::rbac::Grant;
 use super::rbac::rule::PolicyRule;
-use crate::user::User;
 
 /// What one authorizer says.
 #[derive(Clone, Debug)]

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::attributes::Attributes;
+use kuorum_request::Attributes;
 
 /// What stands behind `… is forbidden: `.
 pub fn forbidden(attributes: &Attributes<'_>, reason: &str) -> String {
@@ -65,7 +65,7 @@ pub fn quoted_list(texts: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::user::User;
+    use kuorum_request::user::User;
 
     #[test]
     fn the_refusal_names_verb_resource_and_scope() {

@@ -4,7 +4,6 @@
 //! from memory, at once; a webhook answers later, and only it pays for that.
 
 pub mod abac;
-pub mod attributes;
 pub mod builtin;
 pub mod chain;
 pub mod config;
@@ -16,6 +15,6 @@ pub mod policy;
 pub mod rbac;
 pub mod webhook;
 
-pub use attributes::{Attributes, Operator, Requirement, Selector};
 pub use chain::Chain;
 pub use decision::{Answer, Authorizer, Decision, Reason, Refusal, RuleList, Verdict};
+pub use kuorum_request::{Attributes, Operator, Requirement, Selector};

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use kuorum_request::user::User;
+use kuorum_request::{Attributes, Requirement, Selector};
 use serde_json::{Map, Value, json};
 
-use super::attributes::{Attributes, Requirement, Selector};
 use super::decision::{Answer, Authorizer, Decision, Reason, Refusal, RuleList};
 use crate::cel::{CelError, Program, Variable};
-use crate::user::User;
 use crate::webhook::{Answers, Backoff, Client};
 
 /// Answers remembered at once, of each webhook.
@@ -91,7 +91,7 @@ impl Webhook {
         let answer = match self.settings.backoff.run(|| self.client.post(&review, self.settings.timeout)).await {
             Ok(answer) => answer,
             Err(error) => {
-                tracing::warn!(%error, "the authorization webhook did not answer");
+                tracing::warn!(%error, "authorization webhook failed; its failure policy decides");
                 return self.failed(error.to_string());
             }
         };
@@ -112,7 +112,7 @@ impl Webhook {
         let request = whole(spec);
         let mut failure = None;
         for condition in &self.conditions {
-            match condition.holds(&request) {
+            match condition.is_true_of(&request) {
                 Ok(true) => {}
                 Ok(false) => return Ok(false),
                 Err(error) => failure = failure.or(Some(error)),

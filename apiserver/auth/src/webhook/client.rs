@@ -164,7 +164,7 @@ impl Client {
             None => None,
         };
         let proxies = match &kubeconfig.proxy_url {
-            Some(url) => Proxies::one(url).map_err(TrustError::BadServer)?,
+            Some(url) => Proxies::at_url(url).map_err(TrustError::BadServer)?,
             None => Proxies::of_environment(),
         };
         let credentials = match (&kubeconfig.token, &kubeconfig.basic, &kubeconfig.exec) {

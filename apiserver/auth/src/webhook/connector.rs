@@ -34,7 +34,7 @@ impl Proxies {
     }
 
     /// One for everything: `http://`, `https://` or `socks5://`.
-    pub fn one(url: &str) -> Result<Self, String> {
+    pub fn at_url(url: &str) -> Result<Self, String> {
         let parsed: Uri = url.parse().map_err(|error| format!("proxy-url: {error}"))?;
         if !matches!(parsed.scheme_str(), Some("http" | "https" | "socks5")) {
             let scheme = parsed.scheme_str().unwrap_or_default();

@@ -83,7 +83,7 @@ impl Kubeconfig {
                 tracing::warn!(
                     user = name,
                     server,
-                    "a kubeconfig does not have its user: calls go without credentials"
+                    "kubeconfig lacks the user of its context; calls go without credentials"
                 );
                 &Value::Null
             }),

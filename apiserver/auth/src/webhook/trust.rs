@@ -126,7 +126,9 @@ impl Followed {
         if stamps != last.stamps {
             match self.source.read() {
                 Ok(trust) => last.trust = Arc::new(trust),
-                Err(error) => tracing::error!(%error, "keeping the old certificates of a webhook's client"),
+                Err(error) => {
+                    tracing::error!(%error, "webhook client certificates failed to reload; keeping the old ones")
+                }
             }
             last.stamps = stamps;
         }

@@ -39,9 +39,9 @@ enum Ended {
     Closed,
     #[error("the history was compacted")]
     Compacted,
-    #[error("moving to the leader")]
+    #[error("the session is moving to the leader")]
     Move,
-    #[error("the store is being dropped")]
+    #[error("this front-end is shutting down")]
     Dropped,
 }
 
@@ -52,7 +52,7 @@ pub(crate) async fn run(store: Weak<Inner>, members: Arc<Members>, fences: Arc<F
     let mut backoff = BACKOFF_MIN;
     loop {
         let Some(url) = session.members.pick(attempt) else {
-            tracing::error!("no store member is configured");
+            tracing::error!("store has no configured member; set --storage-servers");
             return;
         };
         let before = session.revision();
@@ -72,7 +72,7 @@ pub(crate) async fn run(store: Weak<Inner>, members: Arc<Members>, fences: Arc<F
                 attempt += 1;
             }
         }
-        tracing::warn!(%url, reason = %ended, "lost the session with the store");
+        tracing::warn!(%url, reason = %ended, "store session lost; reconnecting");
         backoff = if session.revision() > before { BACKOFF_MIN } else { (backoff * 2).min(BACKOFF_MAX) };
         tokio::time::sleep(super::jittered(backoff)).await;
     }
@@ -172,7 +172,7 @@ impl Session {
                     metrics::counter!("kuorum_store_sessions_total").increment(1);
                     // Some may have come meanwhile.
                     registered.notify_one();
-                    tracing::info!(%url, member = member_id, after_revision, "following the store");
+                    tracing::info!(%url, member = member_id, after_revision, "store session established");
                 }
                 Some(Response::Leader(now)) if now.member_id == member_id && member_id != 0 => {
                     self.members.learn_url(member_id, url);
@@ -222,7 +222,7 @@ impl Session {
             resource.replace(loaded, revision);
         }
         store.progress.advance(revision);
-        tracing::info!(objects = total, revision, "loaded the store's objects");
+        tracing::info!(objects = total, revision, "caches loaded from the store");
         Ok(())
     }
 

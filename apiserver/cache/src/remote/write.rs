@@ -309,7 +309,7 @@ pub(crate) async fn run(writer: Arc<Writer>, members: Arc<Members>) {
                 }
             }
             Ended::Broken(why) => {
-                tracing::warn!(%url, reason = %why, "lost the stream of transactions");
+                tracing::warn!(%url, reason = %why, "store write stream lost; reconnecting and sending open transactions again");
                 writer.close(&why, true);
                 members.discard(&url);
                 members.forget_leader(&url);

@@ -23,7 +23,7 @@ pub(crate) enum BucketKey {
 }
 
 impl BucketKey {
-    pub fn holds(&self, event: &Event) -> bool {
+    pub fn matches(&self, event: &Event) -> bool {
         let either = |test: &dyn Fn(&Object) -> bool| {
             event.before().is_some_and(|object| test(object)) || event.after().is_some_and(|object| test(object))
         };

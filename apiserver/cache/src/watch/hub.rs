@@ -126,7 +126,7 @@ impl Hub {
         let bucket = state.buckets.entry(&key).clone();
         let (slot, position) = bucket.join();
         let first = state.ring.partition_point(|event| event.revision() <= after);
-        let backlog = state.ring.range(first..).filter(|event| key.holds(event)).cloned().collect();
+        let backlog = state.ring.range(first..).filter(|event| key.matches(event)).cloned().collect();
         (Subscription { key, bucket, slot, position, backlog, horizon: state.horizon }, look())
     }
 

@@ -92,19 +92,18 @@ pub(crate) struct Selection {
     scope: Scope,
     filter: Option<Filter>,
     /// Whether the watcher selects exactly what its bucket holds, as others may.
-    shareable: bool,
+    pub(crate) shareable: bool,
 }
 
-/// What a watcher selects. Shareable when the scope is all that there is, the bucket's key says all of it, and no
-/// event that is still to come is to be skipped (`skips`: a watch from a revision in the future).
-pub(crate) fn watch_selection(scope: Scope, filter: Option<Filter>, namespaced: bool, skips: bool) -> Selection {
+/// What a watcher selects. Shareable when the scope is its only condition and the bucket's key says all of it.
+pub(crate) fn watch_selection(scope: Scope, filter: Option<Filter>, namespaced: bool) -> Selection {
     let indexed = match (&scope.namespace, &scope.name, &scope.field) {
         (_, None, None) => true,
         (None, None, Some(_)) => true,
         (namespace, Some(_), None) => namespace.is_some() == namespaced,
         _ => false,
     };
-    let shareable = indexed && !skips && filter.is_none();
+    let shareable = indexed && filter.is_none();
     Selection { scope, filter, shareable }
 }
 

@@ -11,14 +11,24 @@ pub fn text_with_prefix(source: &str, at: usize) -> Option<Result<(Token, usize)
     let raw_at = usize::from(is_bytes);
     let is_raw = matches!(rest.get(raw_at), Some(b'r' | b'R'));
     let prefix = raw_at + usize::from(is_raw);
-    matches!(rest.get(prefix), Some(b'"' | b'\'')).then(|| quoted(source, at, prefix, is_bytes, is_raw))
+    matches!(rest.get(prefix), Some(b'"' | b'\''))
+        .then(|| quoted(source, at, Prefix { length: prefix, bytes: is_bytes, raw: is_raw }))
 }
 
 pub fn text(source: &str, at: usize) -> Result<(Token, usize), SyntaxError> {
-    quoted(source, at, 0, false, false)
+    quoted(source, at, Prefix::default())
 }
 
-fn quoted(source: &str, at: usize, prefix: usize, bytes: bool, raw: bool) -> Result<(Token, usize), SyntaxError> {
+/// The letters before the quotes: `b`, `r`, both or none.
+#[derive(Default)]
+struct Prefix {
+    length: usize,
+    bytes: bool,
+    raw: bool,
+}
+
+fn quoted(source: &str, at: usize, prefix: Prefix) -> Result<(Token, usize), SyntaxError> {
+    let Prefix { length: prefix, bytes, raw } = prefix;
     let rest = &source[at + prefix..];
     let quote = &rest[..1];
     let triple = [quote, quote, quote].concat();

@@ -141,7 +141,7 @@ impl Kms {
     pub async fn poll(&self) -> Result<(), String> {
         let outcome = self.try_poll().await.map_err(|why| {
             let why = format!("kmsv2 Provider {} is not healthy, error: {why}", self.name);
-            tracing::warn!(%why, "a KMS plugin needs attention");
+            tracing::warn!(%why, "KMS plugin failed its status check; retrying");
             why
         });
         self.health.lock().clone_from(&outcome);
@@ -174,7 +174,7 @@ impl Kms {
         let material = Arc::new(Material::new(&seed, true).map_err(|e| e.to_string())?);
         self.remember(envelope.id(), Known::Opened(material.clone()));
         let seal = self.seals.of(&format!("{}{}", self.prefix(), envelope.key_id()));
-        tracing::info!(provider = self.name, "a new seed, sealed with the plugin's key");
+        tracing::info!(provider = self.name, "KMS seed renewed under the plugin's current key");
         self.current.store(Some(Arc::new(Current { material, envelope, seal, expires })));
         Ok(())
     }
@@ -224,7 +224,7 @@ impl Kms {
         let known = match opened {
             Ok(material) => Known::Opened(Arc::new(material)),
             Err(why) => {
-                tracing::warn!(provider = self.name, %why, "the KMS plugin did not open a seed");
+                tracing::warn!(provider = self.name, %why, "KMS plugin failed to decrypt a seed; values under it stay unreadable until it does");
                 Known::Refused { why, until: Instant::now() + REFUSAL_LIFE }
             }
         };

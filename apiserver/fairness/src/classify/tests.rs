@@ -1,3 +1,4 @@
+use kuorum_request::{Attributes, User};
 use serde_json::{Value, json};
 
 use super::*;
@@ -42,8 +43,7 @@ fn subjects() {
     ] {
         let mut schemas = [schema("s", 1, json!([{"subjects": [subject], "resourceRules": everything}]))];
         let request = Attributes {
-            user: name,
-            groups: &groups,
+            user: &User::new(name, &groups),
             verb: "get",
             is_resource: true,
             resource: "pods",
@@ -176,8 +176,17 @@ fn the_bootstrap_schemas() {
         let own = groups(own);
         let [verb, group, resource, subresource, namespace, path] = request;
         let is_resource = !resource.is_empty();
-        let attributes =
-            Attributes { user, groups: &own, verb, is_resource, path, group, resource, subresource, namespace };
+        let attributes = Attributes {
+            user: &User::new(user, &own),
+            verb,
+            is_resource,
+            path,
+            group,
+            resource,
+            subresource,
+            namespace,
+            ..Default::default()
+        };
         assert_eq!(taken(&mut schemas, &attributes), Some(want), "{user} {request:?}");
     }
 }

@@ -1,6 +1,7 @@
 use std::sync::atomic::AtomicUsize;
 use std::task::Wake;
 
+use kuorum_request::{Attributes, User};
 use serde_json::json;
 
 use super::*;
@@ -28,12 +29,12 @@ fn bootstrap_schemas() -> Vec<FlowSchema> {
     bootstrap::flow_schemas().iter().map(|schema| FlowSchema::from_json(&schema.object).unwrap()).collect()
 }
 
-fn of<'a>(user: &'a str, groups: &'a [String]) -> Attributes<'a> {
-    Attributes { user, groups, verb: "get", is_resource: true, resource: "pods", namespace: "a", ..Default::default() }
+fn of(user: &User) -> Attributes<'_> {
+    Attributes { user, verb: "get", is_resource: true, resource: "pods", namespace: "a", ..Default::default() }
 }
 
 fn names(fairness: &Fairness<&'static str>, user: &str, groups: &[String]) -> (String, String) {
-    let flow = fairness.classify(&of(user, groups)).unwrap();
+    let flow = fairness.classify(&of(&User::new(user, groups))).unwrap();
     (flow.schema.clone(), flow.level.name.clone())
 }
 
@@ -45,7 +46,7 @@ fn mandatory_objects_are_there_before_any_other() {
     assert_eq!(names(&fairness, "alice", &others), ("catch-all".to_owned(), "catch-all".to_owned()));
     // Also without any group that a schema names.
     assert_eq!(names(&fairness, "nobody", &[]), ("catch-all".to_owned(), "catch-all".to_owned()));
-    let flow = fairness.classify(&of("alice", &others)).unwrap();
+    let flow = fairness.classify(&of(&User::new("alice", &others))).unwrap();
     let tickets: Vec<_> = (0..10).map(|_| flow.arrive(0, Work::ONE, "", "alice").ok().unwrap()).collect();
     let refused = flow.arrive(0, Work::ONE, "", "alice").err().unwrap();
     assert_eq!(refused, Refusal { reason: Reason::ConcurrencyLimit, retry_after_seconds: 1 });
@@ -71,7 +72,7 @@ fn a_waiting_request_is_woken() {
     }});
     let levels = vec![PriorityLevel::from_json(&level).unwrap()];
     fairness.configure(0, levels, vec![FlowSchema::from_json(&schema).unwrap()]);
-    let flow = fairness.classify(&of("alice", &[])).unwrap();
+    let flow = fairness.classify(&of(&User::new("alice", &[]))).unwrap();
     assert_eq!((&flow.schema_uid[..], &flow.level_uid[..]), (&b"su"[..], &b"lu"[..]));
     assert_eq!(flow.distinguisher("alice", "a"), "alice");
     let first = flow.arrive(0, Work::ONE, "alice", "alice").ok().unwrap();
@@ -121,7 +122,7 @@ fn a_level_that_is_not_wanted_any_more_serves_to_the_last() {
     fairness.configure(0, bootstrap_levels(), bootstrap_schemas());
     let everybody = ["system:authenticated".to_owned()];
     assert_eq!(names(&fairness, "alice", &everybody).1, "global-default");
-    let flow = fairness.classify(&of("alice", &everybody)).unwrap();
+    let flow = fairness.classify(&of(&User::new("alice", &everybody))).unwrap();
     let ticket = flow.arrive(0, Work::ONE, "alice", "alice").ok().unwrap();
     let without: Vec<_> = bootstrap_levels().into_iter().filter(|l| l.metadata.name != "global-default").collect();
     fairness.configure(SECOND, without.clone(), bootstrap_schemas());
@@ -143,7 +144,7 @@ fn busy_levels_borrow_and_give_back() {
     let fairness = Fairness::new(600);
     fairness.configure(0, bootstrap_levels(), bootstrap_schemas());
     let everybody = ["system:authenticated".to_owned()];
-    let flow = fairness.classify(&of("alice", &everybody)).unwrap();
+    let flow = fairness.classify(&of(&User::new("alice", &everybody))).unwrap();
     let limit = || flow.level.set.lock().seats_max();
     let idle = limit();
     let tickets: Vec<_> = (0..300).filter_map(|_| flow.arrive(0, Work::ONE, "alice", "alice").ok()).collect();

@@ -21,13 +21,13 @@ fn condition<'v>(crd: &'v Value, kind: &str) -> &'v Value {
     items(crd, "status.conditions").iter().find(|c| text(c, "type") == kind).unwrap_or(&Value::Null)
 }
 
-fn holds(crd: &Value, kind: &str) -> bool {
+fn is_condition_true(crd: &Value, kind: &str) -> bool {
     text(condition(crd, kind), "status") == "True"
 }
 
 /// Whether objects of the definition are served.
 pub fn is_served(crd: &Value) -> bool {
-    holds(crd, ESTABLISHED)
+    is_condition_true(crd, ESTABLISHED)
 }
 
 /// Whether the names of the definition were looked at.
@@ -94,7 +94,7 @@ fn accept_names<'v>(crd: &Value, group: impl Iterator<Item = &'v Value>, now: &s
         Some((reason, message)) => put(&mut status, NAMES_ACCEPTED, false, reason, message, now),
         None => put(&mut status, NAMES_ACCEPTED, true, "NoConflicts", "no conflicts found", now),
     }
-    if !holds(crd, ESTABLISHED) {
+    if !is_condition_true(crd, ESTABLISHED) {
         let (reason, message) = match conflict {
             None => ("Installing", "the initial names have been accepted"),
             Some(_) => ("NotAccepted", "not all names are accepted"),
@@ -140,7 +140,10 @@ fn approve(crd: &Value, now: &str) -> Option<Value> {
 
 /// The status of a definition whose names were accepted and that is served from now on.
 fn establish(crd: &Value, now: &str) -> Option<Value> {
-    if !holds(crd, NAMES_ACCEPTED) || holds(crd, ESTABLISHED) || value::is_set(crd, "metadata.deletionTimestamp") {
+    if !is_condition_true(crd, NAMES_ACCEPTED)
+        || is_condition_true(crd, ESTABLISHED)
+        || value::is_set(crd, "metadata.deletionTimestamp")
+    {
         return None;
     }
     let mut status = get(crd, "status").clone();

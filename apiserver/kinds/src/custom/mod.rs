@@ -18,7 +18,7 @@ mod version;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kuorum_schema::{Schema, custom};
+use kuorum_schema::{Schema, Verb, custom};
 use serde_json::Value;
 
 use crate::hooks::Context;
@@ -29,9 +29,10 @@ use crate::table::{self, Head};
 use crate::value::{self, flag, get, items, text};
 use columns::Column;
 use definition::Compiled;
+use names::{intern, intern_list};
+
 pub use definition::{Definition, Type};
 pub use fields::{FieldPath, Scale, SelectableField};
-use names::{intern, intern_list};
 pub use version::compare as compare_versions;
 
 /// `groupPriorityMinimum` and `versionPriority` of the groups of custom resources.
@@ -39,9 +40,18 @@ pub const GROUP_PRIORITY: i32 = 1000;
 pub const VERSION_PRIORITY: i32 = 100;
 
 /// In the order in which discovery lists them.
-const VERBS: &[&str] = &["delete", "deletecollection", "get", "list", "patch", "create", "update", "watch"];
+const VERBS: &[Verb] = &[
+    Verb::Delete,
+    Verb::DeleteCollection,
+    Verb::Get,
+    Verb::List,
+    Verb::Patch,
+    Verb::Create,
+    Verb::Update,
+    Verb::Watch,
+];
 /// What discovery lists while the definition is being deleted.
-const TERMINATING_VERBS: &[&str] = &["delete", "deletecollection", "get", "list", "watch"];
+const TERMINATING_VERBS: &[Verb] = &[Verb::Delete, Verb::DeleteCollection, Verb::Get, Verb::List, Verb::Watch];
 
 /// What a definition says of one version, beside its row.
 pub struct Version {
@@ -96,7 +106,7 @@ fn kind(crd: &Value, definition: &Arc<Definition>, at: usize, stored: Option<Arc
         kind: intern(text(names, "kind")),
         plural: intern(text(names, "plural")),
         singular: intern(text(names, "singular")),
-        list_kind: intern(text(names, "listKind")),
+        list_kind: Some(intern(text(names, "listKind"))).filter(|text| !text.is_empty()),
         short_names: intern_list(items(names, "shortNames")),
         categories: intern_list(items(names, "categories")),
         scope: if text(crd, "spec.scope") == "Cluster" { Scope::Cluster } else { Scope::Namespaced },
@@ -110,7 +120,7 @@ fn kind(crd: &Value, definition: &Arc<Definition>, at: usize, stored: Option<Arc
         storage: stored.as_ref().map(|kind| (kind.row.group, kind.row.version, kind.row.kind)),
         generation: true,
         unconditional_update: false,
-        deprecation: intern(&deprecation(crd, version)),
+        deprecation: Some(intern(&deprecation(crd, version))).filter(|text| !text.is_empty()),
         ..KindRow::NAMESPACED
     };
     let schema = get(version, "schema.openAPIV3Schema");
@@ -152,7 +162,7 @@ fn deprecation(crd: &Value, version: &Value) -> String {
 
 impl Version {
     /// The verbs that discovery lists.
-    pub fn discovered_verbs(&self) -> &'static [&'static str] {
+    pub fn discovered_verbs(&self) -> &'static [Verb] {
         if self.terminating { TERMINATING_VERBS } else { VERBS }
     }
 

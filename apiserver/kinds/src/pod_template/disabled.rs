@@ -6,10 +6,8 @@ use super::defaults::CONTAINER_LISTS;
 use crate::value::{existing, get, get_mut, items, items_mut, remove};
 
 /// Drops them from the pod template at `path` of an object, if it has one; `old` is the object before an update.
-pub fn drop_from_template(object: &mut Value, path: &str, old: Option<&Value>) {
-    if path.is_empty() {
-        return;
-    }
+pub fn drop_from_template(object: &mut Value, path: Option<&str>, old: Option<&Value>) {
+    let Some(path) = path else { return };
     if let Some(spec) = get_mut(object, path).and_then(|template| existing(template, "spec")) {
         drop_from_spec(spec, old.map(|old| get(get(old, path), "spec")));
     }

@@ -328,10 +328,9 @@ impl Replay<'_> {
     }
 }
 
-/// Compares warnings, but for those about the body, which the decoder gives. `deprecation`: what the front-end says of
+/// Compares warnings, but for those about the body, which the decoder gives. `of_kind`: what the front-end says of
 /// the kind.
-fn warned(step: &Step, deprecation: &str, warnings: &[String], problems: &mut Vec<String>) {
-    let of_kind = Some(deprecation).filter(|text| !text.is_empty());
+fn warned(step: &Step, of_kind: Option<&str>, warnings: &[String], problems: &mut Vec<String>) {
     let mut mine: Vec<String> =
         of_kind.into_iter().chain(warnings.iter().map(String::as_str)).map(|w| format!("{w:?}")).collect();
     mine.dedup();

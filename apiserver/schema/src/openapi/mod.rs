@@ -16,7 +16,9 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use crate::Verb;
 use crate::catalog::catalog;
+
 pub use document::{Builder, Piece, v2_frame, v3_paths};
 
 /// The `openAPIV3Schema` of a custom resource's version, read when a document needs it: there may be thousands.
@@ -50,8 +52,7 @@ pub struct Resource {
     pub list_kind: String,
     pub plural: String,
     pub namespaced: bool,
-    /// Kubernetes' verbs: `create`, `delete`, `deletecollection`, `get`, `list`, `patch`, `update`, `watch`.
-    pub verbs: Vec<String>,
+    pub verbs: Vec<Verb>,
     /// DELETE answers with the object, where others answer with a Status.
     pub answers_delete_whole: bool,
     pub subresources: Vec<Subresource>,
@@ -70,7 +71,7 @@ pub struct Subresource {
     pub group: String,
     pub version: String,
     pub kind: String,
-    pub verbs: Vec<String>,
+    pub verbs: Vec<Verb>,
 }
 
 /// What fields of built-in types mean, in the order asked for: `(definition, field)`, a text or `None`.
@@ -115,8 +116,8 @@ impl Resource {
         self.schema.is_some()
     }
 
-    fn has(&self, verb: &str) -> bool {
-        self.verbs.iter().any(|own| own == verb)
+    fn has(&self, verb: Verb) -> bool {
+        self.verbs.contains(&verb)
     }
 
     /// The name of the definition of the kind.

@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use super::definitions::META;
 use super::{Resource, Subresource};
+use crate::Verb;
 
 /// A parameter of a path or an operation.
 #[derive(Clone, Copy)]
@@ -161,7 +162,7 @@ pub(super) fn paths(resource: &Resource) -> Vec<Path> {
     let plural = &resource.plural;
     let scope = if resource.namespaced { "/namespaces/{namespace}" } else { "" };
     let mut out = vec![builder.collection(format!("{base}{scope}/{plural}"))];
-    if resource.namespaced && resource.has("list") {
+    if resource.namespaced && resource.has(Verb::List) {
         out.push(builder.all_namespaces(format!("{base}/{plural}")));
     }
     out.push(builder.object(format!("{base}{scope}/{plural}/{{name}}")));
@@ -173,7 +174,7 @@ pub(super) fn paths(resource: &Resource) -> Vec<Path> {
         }
     }
     // The older way is not described for custom resources.
-    if resource.has("watch") && !resource.is_custom() {
+    if resource.has(Verb::Watch) && !resource.is_custom() {
         let watch = base + "/watch";
         if resource.namespaced {
             out.push(builder.watch(format!("{watch}/{plural}"), Watched::AllNamespaces));
@@ -221,7 +222,7 @@ impl Builder<'_> {
     }
 
     fn list_text(&self) -> String {
-        let watched = self.resource.has("watch") && !self.resource.is_custom();
+        let watched = self.resource.has(Verb::Watch) && !self.resource.is_custom();
         format!("list {}objects of kind {}", if watched { "or watch " } else { "" }, self.resource.kind)
     }
 
@@ -237,20 +238,20 @@ impl Builder<'_> {
         let resource = self.resource;
         let kind = &resource.kind;
         let mut operations = Vec::new();
-        if resource.has("list") {
+        if resource.has(Verb::List) {
             let mut list = self.operation("get", "list", self.id("list", ""), self.list_text());
             list.parameters = LIST.to_vec();
             list.answer = Answer::Collection(resource.list_definition());
             operations.push(list);
         }
-        if resource.has("create") {
+        if resource.has(Verb::Create) {
             let mut create = self.operation("post", "post", self.id("create", ""), format!("create a {kind}"));
             create.parameters = WRITE.to_vec();
             create.body = Some(Body::Object(resource.definition(), true));
             create.codes = &[201, 202];
             operations.push(create);
         }
-        if resource.has("deletecollection") {
+        if resource.has(Verb::DeleteCollection) {
             let id = format!("delete{}Collection{}", self.title, self.id("", "").replacen(&self.title, "", 1));
             let text = format!("delete collection of {kind}");
             let mut delete = self.operation("delete", "deletecollection", id, text);
@@ -279,16 +280,16 @@ impl Builder<'_> {
         let resource = self.resource;
         let kind = &resource.kind;
         let mut operations = Vec::new();
-        if resource.has("get") {
+        if resource.has(Verb::Get) {
             let mut get = self.operation("get", "get", self.id("read", ""), format!("read the specified {kind}"));
             get.parameters = self.get_parameters();
             operations.push(get);
         }
-        if resource.has("update") {
+        if resource.has(Verb::Update) {
             let text = format!("replace the specified {kind}");
             operations.push(self.put(self.id("replace", ""), text, resource.definition()));
         }
-        if resource.has("delete") {
+        if resource.has(Verb::Delete) {
             let mut delete = self.operation("delete", "delete", self.id("delete", ""), format!("delete a {kind}"));
             delete.parameters = DELETE.to_vec();
             delete.body = Some(Body::Object(format!("{META}DeleteOptions"), false));
@@ -299,7 +300,7 @@ impl Builder<'_> {
             delete.codes = &[202];
             operations.push(delete);
         }
-        if resource.has("patch") {
+        if resource.has(Verb::Patch) {
             operations.push(self.patch(self.id("patch", ""), format!("partially update the specified {kind}")));
         }
         Path { path, parameters: self.scoped(true), operations }
@@ -338,14 +339,14 @@ impl Builder<'_> {
             .unwrap_or_else(|| self.resource.definition());
         let mut operations = Vec::new();
         for verb in &subresource.verbs {
-            let mut operation = match verb.as_str() {
-                "get" if !connects => {
+            let mut operation = match *verb {
+                Verb::Get if !connects => {
                     let text = format!("read {name} of the specified {kind}");
                     let mut get = self.operation("get", "get", self.id("read", &title), text);
                     get.parameters = self.get_parameters();
                     get
                 }
-                "create" if !connects => {
+                Verb::Create if !connects => {
                     let text = format!("create {name} of a {kind}");
                     let mut create = self.operation("post", "post", self.id("create", &title), text);
                     create.parameters = WRITE.to_vec();
@@ -353,21 +354,21 @@ impl Builder<'_> {
                     create.codes = &[201, 202];
                     create
                 }
-                "update" if !connects => {
+                Verb::Update if !connects => {
                     let text = format!("replace {name} of the specified {kind}");
                     self.put(self.id("replace", &title), text, definition.clone())
                 }
-                "patch" if !connects => {
+                Verb::Patch if !connects => {
                     let text = format!("partially update {name} of the specified {kind}");
                     self.patch(self.id("patch", &title), text)
                 }
                 connecting => {
                     let (method, word) = match connecting {
-                        "get" => ("get", "Get"),
-                        "create" => ("post", "Post"),
-                        "update" => ("put", "Put"),
-                        "patch" => ("patch", "Patch"),
-                        "delete" => ("delete", "Delete"),
+                        Verb::Get => ("get", "Get"),
+                        Verb::Create => ("post", "Post"),
+                        Verb::Update => ("put", "Put"),
+                        Verb::Patch => ("patch", "Patch"),
+                        Verb::Delete => ("delete", "Delete"),
                         _ => continue,
                     };
                     let id = self.id("connect", &title).replacen(&self.title, &format!("{}{word}", self.title), 1);

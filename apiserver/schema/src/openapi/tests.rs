@@ -6,10 +6,6 @@ use serde_json::json;
 
 use super::*;
 
-fn strings(words: &str) -> Vec<String> {
-    words.split_whitespace().map(str::to_owned).collect()
-}
-
 const ALL: &str = "create delete deletecollection get list patch update watch";
 
 fn resource(group: &str, version: &str, kind: &str, plural: &str, namespaced: bool) -> Resource {
@@ -20,7 +16,7 @@ fn resource(group: &str, version: &str, kind: &str, plural: &str, namespaced: bo
         list_kind: format!("{kind}List"),
         plural: plural.into(),
         namespaced,
-        verbs: strings(ALL),
+        verbs: verbs_of(ALL),
         subresources: Vec::new(),
         schema: None,
         selectable_fields: Vec::new(),
@@ -38,7 +34,7 @@ fn sample() -> Vec<Resource> {
         group: group.into(),
         version: version.into(),
         kind: kind.into(),
-        verbs: strings(verbs),
+        verbs: verbs_of(verbs),
     };
     let mut pods = resource("", "v1", "Pod", "pods", true);
     pods.subresources = vec![
@@ -53,7 +49,7 @@ fn sample() -> Vec<Resource> {
     docs.schema = schema(json!({"type": "object", "description": "a doc", "properties": {
         "spec": {"type": "object", "properties": {"b": {"x-kubernetes-int-or-string": true}}}}}));
     let reviews = Resource {
-        verbs: strings("create"),
+        verbs: verbs_of("create"),
         ..resource("authorization.k8s.io", "v1", "SubjectAccessReview", "subjectaccessreviews", false)
     };
     let crds = resource("apiextensions.k8s.io", "v1", "CustomResourceDefinition", "customresourcedefinitions", false);
@@ -86,6 +82,10 @@ fn every_reference_resolves(document: &Value) {
         let pointer = target.trim_start_matches('#');
         assert!(document.pointer(pointer).is_some(), "{target}");
     }
+}
+
+fn verbs_of(names: &str) -> Vec<Verb> {
+    names.split(' ').map(|name| Verb::parse(name).unwrap()).collect()
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn a_recorded_custom_resource() {
         group: docs.group.clone(),
         version: "v1".into(),
         kind: "Doc".into(),
-        verbs: strings("get patch update"),
+        verbs: verbs_of("get patch update"),
     }];
     let answers: Value =
         serde_json::from_str(&std::fs::read_to_string(format!("{scenario}.answers.json")).unwrap()).unwrap();

@@ -50,7 +50,7 @@ impl FieldSelector {
     }
 
     /// A selector of one term `field=value`.
-    pub fn one(field: impl Into<String>, value: impl Into<String>) -> Self {
+    pub fn equal_to(field: impl Into<String>, value: impl Into<String>) -> Self {
         FieldSelector { terms: Box::new([Term { field: field.into(), value: value.into(), equal: true }]) }
     }
 
@@ -212,7 +212,7 @@ mod tests {
         let selector = FieldSelector::parse("metadata.name==web").unwrap();
         assert_eq!(selector.requires_exact_match("metadata.name"), Some("web"));
         assert_eq!(selector.requires_exact_match("x"), None);
-        assert_eq!(FieldSelector::one("a", "b=c").to_string(), r"a=b\=c");
+        assert_eq!(FieldSelector::equal_to("a", "b=c").to_string(), r"a=b\=c");
     }
 
     proptest! {

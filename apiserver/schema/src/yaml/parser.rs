@@ -91,7 +91,7 @@ impl<'t> Parser<'t> {
             State::DocumentStart => self.document_start(false),
             State::DocumentContent => self.document_content(),
             State::DocumentEnd => self.document_end(),
-            State::BlockNode => self.node(true, false),
+            State::BlockNode => self.node(Place::Block),
             State::BlockSequenceFirstEntry | State::BlockSequenceEntry => self.block_sequence_entry(),
             State::IndentlessSequenceEntry => self.indentless_sequence_entry(),
             State::BlockMappingFirstKey | State::BlockMappingKey => self.block_mapping_key(),
@@ -189,7 +189,7 @@ impl<'t> Parser<'t> {
                 let state = self.pop();
                 Ok(self.empty(state, mark))
             }
-            _ => self.node(true, false),
+            _ => self.node(Place::Block),
         }
     }
 
@@ -202,8 +202,8 @@ impl<'t> Parser<'t> {
         Ok((Event::DocumentEnd, mark.line))
     }
 
-    /// A value. `block`: it may be a block collection. `indentless`: also a list that is not indented.
-    fn node(&mut self, block: bool, indentless: bool) -> Result<Located<'t>, YamlError> {
+    /// A value.
+    fn node(&mut self, place: Place) -> Result<Located<'t>, YamlError> {
         let (kind, mark) = self.peek()?;
         if let TokenKind::Alias(name) = *kind {
             self.state = self.pop();
@@ -215,7 +215,7 @@ impl<'t> Parser<'t> {
         let plain_tag = properties.tag.is_none();
         let (kind, mark) = self.peek()?;
         match kind {
-            TokenKind::BlockEntry if indentless => {
+            TokenKind::BlockEntry if place == Place::BlockPair => {
                 self.state = State::IndentlessSequenceEntry;
                 Ok((Event::SequenceStart(properties), start))
             }
@@ -236,11 +236,11 @@ impl<'t> Parser<'t> {
                 self.state = State::FlowMappingFirstKey;
                 Ok((Event::MappingStart(properties), start))
             }
-            TokenKind::BlockSequenceStart if block => {
+            TokenKind::BlockSequenceStart if place != Place::Flow => {
                 self.state = State::BlockSequenceFirstEntry;
                 Ok((Event::SequenceStart(properties), start))
             }
-            TokenKind::BlockMappingStart if block => {
+            TokenKind::BlockMappingStart if place != Place::Flow => {
                 self.state = State::BlockMappingFirstKey;
                 Ok((Event::MappingStart(properties), start))
             }
@@ -282,7 +282,7 @@ impl<'t> Parser<'t> {
         match kind {
             TokenKind::BlockEntry => {
                 self.skip()?;
-                self.value_or_empty(State::BlockSequenceEntry, mark, true, false, |kind| {
+                self.value_or_empty(State::BlockSequenceEntry, mark, Place::Block, |kind| {
                     matches!(kind, TokenKind::BlockEntry | TokenKind::BlockEnd)
                 })
             }
@@ -295,7 +295,7 @@ impl<'t> Parser<'t> {
         let (kind, mark) = self.peek()?;
         if *kind == TokenKind::BlockEntry {
             self.skip()?;
-            return self.value_or_empty(State::IndentlessSequenceEntry, mark, true, false, |kind| {
+            return self.value_or_empty(State::IndentlessSequenceEntry, mark, Place::Block, |kind| {
                 matches!(kind, TokenKind::BlockEntry | TokenKind::Key | TokenKind::Value | TokenKind::BlockEnd)
             });
         }
@@ -311,7 +311,7 @@ impl<'t> Parser<'t> {
         match kind {
             TokenKind::Key => {
                 self.skip()?;
-                self.value_or_empty(State::BlockMappingValue, mark, true, true, ends_block_pair)
+                self.value_or_empty(State::BlockMappingValue, mark, Place::BlockPair, ends_block_pair)
             }
             TokenKind::BlockEnd => self.end_collection(mark),
             _ => Err(parser_error(mark.line, "did not find expected key")),
@@ -324,7 +324,7 @@ impl<'t> Parser<'t> {
             return Ok(self.empty(State::BlockMappingKey, mark));
         }
         self.skip()?;
-        self.value_or_empty(State::BlockMappingKey, mark, true, true, ends_block_pair)
+        self.value_or_empty(State::BlockMappingKey, mark, Place::BlockPair, ends_block_pair)
     }
 
     fn flow_sequence_entry(&mut self, first: bool) -> Result<Located<'t>, YamlError> {
@@ -348,7 +348,7 @@ impl<'t> Parser<'t> {
             }
             _ => {
                 self.states.push(State::FlowSequenceEntry);
-                self.node(false, false)
+                self.node(Place::Flow)
             }
         }
     }
@@ -361,7 +361,7 @@ impl<'t> Parser<'t> {
             return Ok(self.empty(State::FlowSequenceEntryMappingValue, mark));
         }
         self.states.push(State::FlowSequenceEntryMappingValue);
-        self.node(false, false)
+        self.node(Place::Flow)
     }
 
     fn flow_sequence_entry_mapping_value(&mut self) -> Result<Located<'t>, YamlError> {
@@ -370,7 +370,7 @@ impl<'t> Parser<'t> {
             return Ok(self.empty(State::FlowSequenceEntryMappingEnd, mark));
         }
         self.skip()?;
-        self.value_or_empty(State::FlowSequenceEntryMappingEnd, mark, false, false, |kind| {
+        self.value_or_empty(State::FlowSequenceEntryMappingEnd, mark, Place::Flow, |kind| {
             matches!(kind, TokenKind::FlowEntry | TokenKind::FlowSequenceEnd)
         })
     }
@@ -391,13 +391,13 @@ impl<'t> Parser<'t> {
             TokenKind::FlowMappingEnd => self.end_collection(mark),
             TokenKind::Key => {
                 self.skip()?;
-                self.value_or_empty(State::FlowMappingValue, mark, false, false, |kind| {
+                self.value_or_empty(State::FlowMappingValue, mark, Place::Flow, |kind| {
                     matches!(kind, TokenKind::Value | TokenKind::FlowEntry | TokenKind::FlowMappingEnd)
                 })
             }
             _ => {
                 self.states.push(State::FlowMappingEmptyValue);
-                self.node(false, false)
+                self.node(Place::Flow)
             }
         }
     }
@@ -408,7 +408,7 @@ impl<'t> Parser<'t> {
             return Ok(self.empty(State::FlowMappingKey, mark));
         }
         self.skip()?;
-        self.value_or_empty(State::FlowMappingKey, mark, false, false, |kind| {
+        self.value_or_empty(State::FlowMappingKey, mark, Place::Flow, |kind| {
             matches!(kind, TokenKind::FlowEntry | TokenKind::FlowMappingEnd)
         })
     }
@@ -418,15 +418,14 @@ impl<'t> Parser<'t> {
         &mut self,
         state: State,
         mark: Mark,
-        block: bool,
-        indentless: bool,
+        place: Place,
         ends: impl Fn(&TokenKind<'t>) -> bool,
     ) -> Result<Located<'t>, YamlError> {
         if ends(self.peek()?.0) {
             return Ok(self.empty(state, mark));
         }
         self.states.push(state);
-        self.node(block, indentless)
+        self.node(place)
     }
 
     /// A value that is not there, which reads as `null`.
@@ -462,4 +461,14 @@ impl<'t> Parser<'t> {
 
 fn ends_block_pair(kind: &TokenKind<'_>) -> bool {
     matches!(kind, TokenKind::Key | TokenKind::Value | TokenKind::BlockEnd)
+}
+
+/// Where a value stands, which decides what it may be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Flow,
+    /// It may be a block collection.
+    Block,
+    /// Key or value of a block mapping: it may also be a list that is not indented.
+    BlockPair,
 }

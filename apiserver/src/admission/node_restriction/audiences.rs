@@ -2,11 +2,11 @@
 //! those that it is given the right to.
 
 use kuorum_kinds::value as json;
+use kuorum_request::Attributes;
 use serde_json::Value;
 
 use crate::admission::read::Name;
-use crate::admission::{Attributes, aggregate, permission};
-use crate::auth::authorizer::Attributes as Question;
+use crate::admission::{Review, aggregate, permission};
 
 const CLAIMS: Name = Name("", "v1", "persistentvolumeclaims");
 const VOLUMES: Name = Name("", "v1", "persistentvolumes");
@@ -24,13 +24,13 @@ const SUCCESSORS: [(&str, &str); 7] = [
 ];
 
 /// The audience of a TokenRequest, if the pod does not use it. Empty: this API.
-pub fn unused<'a>(attributes: &Attributes<'_>, request: &'a Value, pod: &Value) -> Result<Option<&'a str>, String> {
+pub fn unused<'a>(review: &Review<'_>, request: &'a Value, pod: &Value) -> Result<Option<&'a str>, String> {
     let audience = match json::items(request, "spec.audiences") {
         [] => "",
         [one] => one.as_str().unwrap_or_default(),
         _ => return Err("node may only request 0 or 1 audiences".to_owned()),
     };
-    match uses(attributes, pod, audience) {
+    match uses(review, pod, audience) {
         Ok(true) => Ok(None),
         Ok(false) => Ok(Some(audience)),
         Err(why) => Err(format!("error validating audience {audience:?}: {why}")),
@@ -39,15 +39,15 @@ pub fn unused<'a>(attributes: &Attributes<'_>, request: &'a Value, pod: &Value) 
 
 /// Whether the node has the right to an audience that no pod brings. The audience stands for the resource, the service
 /// account for its name.
-pub async fn permit(attributes: &Attributes<'_>, audience: &str) -> Result<(), String> {
-    let user = attributes.call.user;
-    let question = Question {
+pub async fn permit(review: &Review<'_>, audience: &str) -> Result<(), String> {
+    let user = review.call.user;
+    let question = Attributes {
         version: "v1",
-        namespace: attributes.namespace,
-        name: attributes.name,
-        ..Question::of_resource(user, "request-serviceaccounts-token-audience", "", audience)
+        namespace: review.namespace,
+        name: review.name,
+        ..Attributes::of_resource(user, "request-serviceaccounts-token-audience", "", audience)
     };
-    permission::may(attributes.call, &question).await.map_err(|_| {
+    permission::may(review.call, &question).await.map_err(|_| {
         let name = &user.name;
         format!(
             "audience {audience:?} not found in pod spec volume, {name} is not authorized to request tokens for this audience"
@@ -55,16 +55,16 @@ pub async fn permit(attributes: &Attributes<'_>, audience: &str) -> Result<(), S
     })
 }
 
-fn uses(attributes: &Attributes<'_>, pod: &Value, audience: &str) -> Result<bool, String> {
+fn uses(review: &Review<'_>, pod: &Value, audience: &str) -> Result<bool, String> {
     let mut errors = Vec::new();
     for volume in json::items(pod, "spec.volumes") {
         if projects(volume, audience) {
             return Ok(true);
         }
-        let asks = driver(attributes, pod, volume).and_then(|driver| match driver {
+        let asks = driver(review, pod, volume).and_then(|driver| match driver {
             None => Ok(false),
             Some(name) => {
-                let found = DRIVERS.get::<Value>(attributes.call, &name).map_err(|e| e.to_string())?;
+                let found = DRIVERS.get::<Value>(review.call, &name).map_err(|e| e.to_string())?;
                 let found = found.ok_or_else(|| format!("csidriver.storage.k8s.io {name:?} not found"))?;
                 Ok(json::items(&found, "spec.tokenRequests").iter().any(|t| json::text(t, "audience") == audience))
             }
@@ -84,7 +84,7 @@ fn projects(volume: &Value, audience: &str) -> bool {
 }
 
 /// The driver behind a pod's volume, directly or through its claim.
-fn driver(attributes: &Attributes<'_>, pod: &Value, volume: &Value) -> Result<Option<String>, String> {
+fn driver(review: &Review<'_>, pod: &Value, volume: &Value) -> Result<Option<String>, String> {
     let claim = match json::text(volume, "persistentVolumeClaim.claimName") {
         "" if json::get(volume, "ephemeral.volumeClaimTemplate").is_object() => {
             format!("{}-{}", json::text(pod, "metadata.name"), json::text(volume, "name"))
@@ -92,10 +92,10 @@ fn driver(attributes: &Attributes<'_>, pod: &Value, volume: &Value) -> Result<Op
         "" => return Ok(driver_of(volume)),
         name => name.to_owned(),
     };
-    let found = CLAIMS.get_in::<Value>(attributes.call, attributes.namespace, &claim).map_err(|e| e.to_string())?;
+    let found = CLAIMS.get_in::<Value>(review.call, review.namespace, &claim).map_err(|e| e.to_string())?;
     let found = found.ok_or_else(|| format!("persistentvolumeclaim {claim:?} not found"))?;
     let name = json::text(&found, "spec.volumeName");
-    let found = VOLUMES.get::<Value>(attributes.call, name).map_err(|e| e.to_string())?;
+    let found = VOLUMES.get::<Value>(review.call, name).map_err(|e| e.to_string())?;
     let found = found.ok_or_else(|| format!("persistentvolume {name:?} not found"))?;
     Ok(driver_of(json::get(&found, "spec")))
 }

@@ -4,19 +4,19 @@ use kuorum_kinds::value as json;
 use serde_json::Value;
 
 use crate::admission::read::{Class, Name};
-use crate::admission::{Attributes, Operation, references};
+use crate::admission::{Operation, Review, references};
 use crate::status::ApiError;
 
 const PODS: Name = Name("", "v1", "pods");
 const NODES: Name = Name("", "v1", "nodes");
 const MIRROR: &str = "kubernetes.io/config.mirror";
 
-pub fn pod(attributes: &Attributes<'_>, node: &str, pod: &Value, old: Option<&Value>) -> Result<(), ApiError> {
-    let no = |why: String| attributes.refusal(pod, why);
-    match attributes.operation {
+pub fn pod(review: &Review<'_>, node: &str, pod: &Value, old: Option<&Value>) -> Result<(), ApiError> {
+    let no = |why: String| review.refusal(pod, why);
+    match review.operation {
         Operation::Create => {
             let uid = mirror_owner(node, pod).map_err(no)?;
-            let found = NODES.get::<Class>(attributes.call, node);
+            let found = NODES.get::<Class>(review.call, node);
             let found = found.map_err(|e| no(format!("error looking up node {node} to verify uid: {e}")))?;
             let own = found.ok_or_else(|| ApiError::not_found("", "node", node))?.metadata.uid;
             if uid != own {
@@ -81,26 +81,26 @@ pub fn status(operation: Operation, node: &str, new: &Value, old: Option<&Value>
     }
 }
 
-pub fn eviction(attributes: &Attributes<'_>, node: &str, eviction: &Value) -> Result<(), ApiError> {
-    if attributes.operation != Operation::Create {
-        return Err(attributes.forbidden(format!("unexpected operation {}", attributes.operation)));
+pub fn eviction(review: &Review<'_>, node: &str, eviction: &Value) -> Result<(), ApiError> {
+    if review.operation != Operation::Create {
+        return Err(review.forbidden(format!("unexpected operation {}", review.operation)));
     }
-    let name = match attributes.name {
+    let name = match review.name {
         "" => json::text(eviction, "metadata.name"),
         name => name,
     };
     if name.is_empty() {
-        return Err(attributes.forbidden("could not determine pod from request data"));
+        return Err(review.forbidden("could not determine pod from request data"));
     }
-    if json::text(&find(attributes, name)?, "spec.nodeName") == node {
+    if json::text(&find(review, name)?, "spec.nodeName") == node {
         return Ok(());
     }
-    Err(attributes.forbidden(format!("node {node} can only evict pods with spec.nodeName set to itself")))
+    Err(review.forbidden(format!("node {node} can only evict pods with spec.nodeName set to itself")))
 }
 
 /// A pod of the request's namespace, or 404.
-pub fn find(attributes: &Attributes<'_>, name: &str) -> Result<Value, ApiError> {
-    let pod = PODS.get_in::<Value>(attributes.call, attributes.namespace, name)?;
+pub fn find(review: &Review<'_>, name: &str) -> Result<Value, ApiError> {
+    let pod = PODS.get_in::<Value>(review.call, review.namespace, name)?;
     pod.ok_or_else(|| ApiError::not_found("", "pod", name))
 }
 

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use self::config::Exemptions;
 use self::policy::{EnforceChange, LabelError, LevelVersion, PREFIX, Pod, Policy, evaluate};
-use super::{Attributes, Operation, Plugin, Verdict, refuse};
+use super::{Operation, Plugin, Review, Verdict, refuse};
 use crate::status::ApiError;
 
 /// Pods of a namespace that are looked at when its labels change, and how long that may take.
@@ -59,21 +59,21 @@ impl Plugin for PodSecurity {
 
     fn validate<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        if !matches!(attributes.operation, Operation::Create | Operation::Update) {
+        if !matches!(review.operation, Operation::Create | Operation::Update) {
             return None;
         }
-        let judged = if attributes.is("", "Namespace") {
-            self.namespace(attributes, object?, old)
-        } else if attributes.is("", "Pod") {
-            self.pod(attributes, object?, old)
-        } else if attributes.subresource.is_empty() {
-            let row = &attributes.kind.row;
+        let judged = if review.is("", "Namespace") {
+            self.namespace(review, object?, old)
+        } else if review.is("", "Pod") {
+            self.pod(review, object?, old)
+        } else if review.subresource.is_empty() {
+            let row = &review.kind.row;
             let (.., path) = TEMPLATES.iter().find(|(group, kind, _)| (*group, *kind) == (row.group, row.kind))?;
-            self.template(attributes, json::get(object?, path))
+            self.template(review, json::get(object?, path))
         } else {
             Ok(())
         };
@@ -82,15 +82,15 @@ impl Plugin for PodSecurity {
 }
 
 impl PodSecurity {
-    fn namespace(&self, attributes: &Attributes<'_>, new: &Value, old: Option<&Value>) -> Result<(), ApiError> {
-        if !attributes.subresource.is_empty() {
+    fn namespace(&self, review: &Review<'_>, new: &Value, old: Option<&Value>) -> Result<(), ApiError> {
+        if !review.subresource.is_empty() {
             return Ok(());
         }
         let name = json::text(new, "metadata.name");
         let (policy, errors) = self.policy_of(new);
         let Some(old) = old else {
             return if errors.is_empty() {
-                self.warn_if_ignored(attributes, name, new, &policy);
+                self.warn_if_ignored(review, name, new, &policy);
                 Ok(())
             } else {
                 Err(invalid(name, &errors))
@@ -104,12 +104,11 @@ impl PodSecurity {
         if policy.change_from(&before) == EnforceChange::None {
             return Ok(());
         }
-        if self.warn_if_ignored(attributes, name, new, &policy) || self.exemptions.namespaces.iter().any(|n| n == name)
-        {
+        if self.warn_if_ignored(review, name, new, &policy) || self.exemptions.namespaces.iter().any(|n| n == name) {
             return Ok(());
         }
-        for warning in self.judge_namespace(attributes, name, policy.enforce)? {
-            attributes.call.warnings.add(warning);
+        for warning in self.judge_namespace(review, name, policy.enforce)? {
+            review.call.warnings.add(warning);
         }
         Ok(())
     }
@@ -121,7 +120,7 @@ impl PodSecurity {
     }
 
     /// Labels of an exempt namespace do nothing, which is said.
-    fn warn_if_ignored(&self, attributes: &Attributes<'_>, name: &str, namespace: &Value, policy: &Policy) -> bool {
+    fn warn_if_ignored(&self, review: &Review<'_>, name: &str, namespace: &Value, policy: &Policy) -> bool {
         let exempt = self.exemptions.namespaces.iter().any(|n| n == name);
         if !exempt || policy.is_privileged() || policy.equivalent(&self.defaults) {
             return false;
@@ -136,7 +135,7 @@ impl PodSecurity {
             })
             .map(|(mode, asked)| format!("{mode}={asked}"))
             .collect();
-        attributes.call.warnings.add(format!(
+        review.call.warnings.add(format!(
             "namespace {name:?} is exempt from Pod Security, and the policy ({}) will be ignored",
             said.join(", ")
         ));
@@ -144,13 +143,8 @@ impl PodSecurity {
     }
 
     /// What is to be said about the pods that are there, were they held against `enforce`.
-    fn judge_namespace(
-        &self,
-        attributes: &Attributes<'_>,
-        name: &str,
-        enforce: LevelVersion,
-    ) -> Result<Vec<String>, ApiError> {
-        let (_, pods) = attributes.call.app.resource_named("", "v1", "pods")?;
+    fn judge_namespace(&self, review: &Review<'_>, name: &str, enforce: LevelVersion) -> Result<Vec<String>, ApiError> {
+        let (_, pods) = review.call.app.resource_named("", "v1", "pods")?;
         let mut walk = pods.snapshot().walk(name, "");
         let mut all = Vec::with_capacity(walk.remaining());
         while let Some(pod) = walk.next_object() {
@@ -159,41 +153,41 @@ impl PodSecurity {
         Ok(judge_pods(&all, name, enforce, &self.exemptions.runtime_classes, Instant::now() + NAMESPACE_CHECK_MAX))
     }
 
-    fn pod(&self, attributes: &Attributes<'_>, pod: &Value, old: Option<&Value>) -> Result<(), ApiError> {
-        if IGNORED_SUBRESOURCES.contains(&attributes.subresource) || self.is_exempt(attributes) {
+    fn pod(&self, review: &Review<'_>, pod: &Value, old: Option<&Value>) -> Result<(), ApiError> {
+        if IGNORED_SUBRESOURCES.contains(&review.subresource) || self.is_exempt(review) {
             return Ok(());
         }
-        let (policy, errors) = self.policy_in_force(attributes)?;
+        let (policy, errors) = self.policy_in_force(review)?;
         if errors.is_empty() && policy.is_privileged() {
-            annotate(attributes, "enforce-policy", policy.enforce);
-            count(attributes, "enforce", policy.enforce, true);
+            annotate(review, "enforce-policy", policy.enforce);
+            count(review, "enforce", policy.enforce, true);
             return Ok(());
         }
         if old.is_some_and(|old| !is_significant(pod, old)) {
             return Ok(());
         }
         let pod = Pod { metadata: json::get(pod, "metadata"), spec: json::get(pod, "spec") };
-        self.judge(attributes, &pod, &policy, &errors, true)
+        self.judge(review, &pod, &policy, &errors, true)
     }
 
-    fn template(&self, attributes: &Attributes<'_>, template: &Value) -> Result<(), ApiError> {
-        if !template.is_object() || self.is_exempt(attributes) {
+    fn template(&self, review: &Review<'_>, template: &Value) -> Result<(), ApiError> {
+        if !template.is_object() || self.is_exempt(review) {
             return Ok(());
         }
-        let (policy, errors) = self.policy_in_force(attributes)?;
+        let (policy, errors) = self.policy_in_force(review)?;
         if errors.is_empty() && policy.is_silent() {
             return Ok(());
         }
         let pod = Pod { metadata: json::get(template, "metadata"), spec: json::get(template, "spec") };
-        self.judge(attributes, &pod, &policy, &errors, false)
+        self.judge(review, &pod, &policy, &errors, false)
     }
 
     /// The policy of the request's namespace, from the labels that its cached object has at hand.
-    fn policy_in_force(&self, attributes: &Attributes<'_>) -> Result<(Policy, Vec<LabelError>), ApiError> {
-        let (_, namespaces) = attributes.call.app.resource_named("", "v1", "namespaces")?;
+    fn policy_in_force(&self, review: &Review<'_>) -> Result<(Policy, Vec<LabelError>), ApiError> {
+        let (_, namespaces) = review.call.app.resource_named("", "v1", "namespaces")?;
         let namespace = namespaces
-            .get("", attributes.namespace)
-            .ok_or_else(|| ApiError::internal(format!("failed to lookup namespace {:?}", attributes.namespace)))?;
+            .get("", review.namespace)
+            .ok_or_else(|| ApiError::internal(format!("failed to lookup namespace {:?}", review.namespace)))?;
         let labels = namespace.labels();
         if !labels.iter().any(|(key, _)| key.starts_with(PREFIX)) {
             return Ok((self.defaults, Vec::new()));
@@ -201,38 +195,38 @@ impl PodSecurity {
         Ok(self.defaults.with_labels(|label| labels.get(label)))
     }
 
-    fn is_exempt(&self, attributes: &Attributes<'_>) -> bool {
+    fn is_exempt(&self, review: &Review<'_>) -> bool {
         let Exemptions { usernames, namespaces, .. } = &self.exemptions;
-        let why = if namespaces.iter().any(|n| n == attributes.namespace) {
+        let why = if namespaces.iter().any(|n| n == review.namespace) {
             "namespace"
-        } else if usernames.contains(&attributes.call.user.name) {
+        } else if usernames.contains(&review.call.user.name) {
             "user"
         } else {
             return false;
         };
-        annotate(attributes, "exempt", why);
-        metrics::counter!("pod_security_exemptions_total", labels(attributes)).increment(1);
+        annotate(review, "exempt", why);
+        metrics::counter!("pod_security_exemptions_total", labels(review)).increment(1);
         true
     }
 
     fn judge(
         &self,
-        attributes: &Attributes<'_>,
+        review: &Review<'_>,
         pod: &Pod<'_>,
         policy: &Policy,
         errors: &[LabelError],
         enforce: bool,
     ) -> Result<(), ApiError> {
         if self.exemptions.runtime_classes.iter().any(|c| c == json::text(pod.spec, "runtimeClassName")) {
-            annotate(attributes, "exempt", "runtimeClass");
+            annotate(review, "exempt", "runtimeClass");
             return Ok(());
         }
         if !errors.is_empty() {
             let texts: Vec<String> = errors.iter().map(|e| field_error(e).full()).collect();
-            annotate(attributes, "error", format!("Failed to parse policy: {}", crate::admission::aggregate(&texts)));
+            annotate(review, "error", format!("Failed to parse policy: {}", crate::admission::aggregate(&texts)));
         }
         let enforced = enforce.then(|| {
-            annotate(attributes, "enforce-policy", policy.enforce);
+            annotate(review, "enforce-policy", policy.enforce);
             evaluate(policy.enforce, pod)
         });
         // Equal policies have equal outcomes.
@@ -241,48 +235,48 @@ impl PodSecurity {
             _ => evaluate(asked, pod),
         };
         if let Some(verdict) = &enforced {
-            count(attributes, "enforce", policy.enforce, verdict.allows());
+            count(review, "enforce", policy.enforce, verdict.allows());
         }
         let audit = outcome(policy.audit);
         if !audit.allows() {
-            count(attributes, "audit", policy.audit, false);
+            count(review, "audit", policy.audit, false);
             let text = format!("would violate PodSecurity {:?}: {}", policy.audit.to_string(), audit.details());
-            annotate(attributes, "audit-violations", text);
+            annotate(review, "audit-violations", text);
         }
         if let Some(refused) = enforced.as_ref().filter(|verdict| !verdict.allows()) {
             let why = format!("violates PodSecurity {:?}: {}", policy.enforce.to_string(), refused.details());
-            return Err(attributes.forbidden(why));
+            return Err(review.forbidden(why));
         }
         let warn = outcome(policy.warn);
         if !warn.allows() {
-            count(attributes, "warn", policy.warn, false);
+            count(review, "warn", policy.warn, false);
             let text = format!("would violate PodSecurity {:?}: {}", policy.warn.to_string(), warn.details());
-            attributes.call.warnings.add(text);
+            review.call.warnings.add(text);
         }
         Ok(())
     }
 }
 
-fn annotate(attributes: &Attributes<'_>, key: &str, value: impl ToString) {
-    attributes.annotate(format!("{PREFIX}{key}"), value.to_string());
+fn annotate(review: &Review<'_>, key: &str, value: impl ToString) {
+    review.annotate(format!("{PREFIX}{key}"), value.to_string());
 }
 
 /// What metrics say of a request.
-fn labels(attributes: &Attributes<'_>) -> Vec<metrics::Label> {
-    let operation = if attributes.operation == Operation::Create { "create" } else { "update" };
-    let resource = if attributes.is("", "Pod") { "pod" } else { "controller" };
+fn labels(review: &Review<'_>) -> Vec<metrics::Label> {
+    let operation = if review.operation == Operation::Create { "create" } else { "update" };
+    let resource = if review.is("", "Pod") { "pod" } else { "controller" };
     vec![
         metrics::Label::new("request_operation", operation),
         metrics::Label::new("resource", resource),
-        metrics::Label::new("subresource", attributes.subresource.to_owned()),
+        metrics::Label::new("subresource", review.subresource.to_owned()),
     ]
 }
 
 /// Counts a verdict. Of audits and warnings only those that complain are counted, as in Kubernetes.
-fn count(attributes: &Attributes<'_>, mode: &'static str, policy: LevelVersion, allowed: bool) {
+fn count(review: &Review<'_>, mode: &'static str, policy: LevelVersion, allowed: bool) {
     let policy = policy.to_string();
     let (level, version) = policy.split_once(':').unwrap_or((&policy, ""));
-    let mut labels = labels(attributes);
+    let mut labels = labels(review);
     labels.extend([
         metrics::Label::new("decision", if allowed { "allow" } else { "deny" }),
         metrics::Label::new("mode", mode),

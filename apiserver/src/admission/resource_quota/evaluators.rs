@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use kuorum_kinds::pod_template::resources::{qos_class, quantity};
+use kuorum_kinds::resource_names::{COMPUTE, OF_CLAIMS, OF_SERVICES, is_of_pods};
 use kuorum_kinds::row::KindRow;
 use kuorum_kinds::value as json;
 use kuorum_schema::quantity::{Format, Quantity};
@@ -29,23 +30,6 @@ const OLD_NAMES: [&str; 4] = ["configmaps", "resourcequotas", "replicationcontro
 /// Counted by nobody: they come and go, or are not there at all.
 const IGNORED: [(&str, &str); 2] = [("", "events"), ("events.k8s.io", "events")];
 
-/// `Pods` and `Services` have these, besides the count of objects.
-const POD_RESOURCES: [&str; 10] = [
-    "cpu",
-    "memory",
-    "ephemeral-storage",
-    "requests.cpu",
-    "requests.memory",
-    "requests.ephemeral-storage",
-    "limits.cpu",
-    "limits.memory",
-    "limits.ephemeral-storage",
-    "pods",
-];
-const SERVICE_RESOURCES: [&str; 3] = ["services", "services.nodeports", "services.loadbalancers"];
-const CLAIM_RESOURCES: [&str; 2] = ["persistentvolumeclaims", "requests.storage"];
-/// What a quota of one of these asks every container to say.
-const MUST_BE_SAID: [&str; 6] = ["cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"];
 const STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
 const DEVICE_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
 /// What a request for all devices of a class counts as: an allocation cannot have more.
@@ -89,15 +73,15 @@ impl Evaluator {
         }
         match self {
             Evaluator::Pods => {
-                POD_RESOURCES.contains(&resource)
+                is_of_pods(resource)
                     || resource.starts_with("hugepages-")
                     || resource.starts_with("requests.hugepages-")
                     || (!is_native(resource) && resource.starts_with("requests."))
             }
-            Evaluator::Services => SERVICE_RESOURCES.contains(&resource),
+            Evaluator::Services => OF_SERVICES.contains(&resource),
             Evaluator::Claims => {
                 let of_class = resource.split_once(STORAGE_CLASS).map(|(_, rest)| rest);
-                CLAIM_RESOURCES.contains(&of_class.unwrap_or(resource))
+                OF_CLAIMS.contains(&of_class.unwrap_or(resource))
             }
             Evaluator::ResourceClaims => resource.ends_with(DEVICE_CLASS),
             Evaluator::Objects => row.group.is_empty() && OLD_NAMES.contains(&row.plural) && resource == row.plural,
@@ -126,7 +110,7 @@ impl Evaluator {
             return Ok(());
         }
         let mut missing: Vec<String> = Vec::new();
-        for resource in resources.iter().filter(|resource| MUST_BE_SAID.contains(resource)) {
+        for resource in resources.iter().filter(|resource| COMPUTE.contains(resource)) {
             let silent: BTreeSet<&str> = ["containers", "initContainers"]
                 .iter()
                 .flat_map(|list| json::items(json::get(object, "spec"), list))

@@ -14,10 +14,9 @@ mod tests;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use kuorum_cache::Object;
+use kuorum_cache::{Object, Txn};
 use kuorum_kinds::row::Scope as KindScope;
 use kuorum_kinds::value as json;
-use kuorum_schema::codec;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
@@ -26,12 +25,12 @@ use tokio::sync::{Mutex as Turn, OwnedMutexGuard};
 use self::check::{Charged, Excess, Limited, Request};
 use self::evaluators::Evaluator;
 use self::quota::Quota;
-use super::amounts;
-use super::{Attributes, Charges, Operation, Plugin, Verdict, settings};
-use crate::app::Call;
+use super::{Operation, Plugin, Review, Verdict, amounts, settings};
+use crate::call::Call;
+use crate::clock::unix_now;
+use crate::objects::transaction::{Reason, Transaction};
+use crate::objects::{fence, packed};
 use crate::status::ApiError;
-use crate::tls::unix_now;
-use crate::verbs::store;
 
 const VERSIONS: [(&str, &str); 3] = [
     ("apiserver.config.k8s.io/v1", "ResourceQuotaConfiguration"),
@@ -64,28 +63,28 @@ impl Plugin for ResourceQuota {
 
     fn charge<'a>(
         &'a self,
-        attributes: &'a Attributes<'_>,
+        review: &'a Review<'_>,
         object: &'a Value,
         old: Option<&'a Value>,
-        charges: &'a mut Charges,
+        transaction: &'a mut Transaction,
     ) -> Option<Verdict<'a>> {
-        let row = &attributes.kind.row;
-        if attributes.namespace.is_empty() || row.scope != KindScope::Namespaced || !row.is_stored() {
+        let row = &review.kind.row;
+        if review.namespace.is_empty() || row.scope != KindScope::Namespaced || !row.is_stored() {
             return None;
         }
         let evaluator = Evaluator::of(row)?;
-        if !evaluator.handles(attributes.operation, attributes.subresource) {
+        if !evaluator.handles(review.operation, review.subresource) {
             return None;
         }
-        let quotas = attributes.call.app.resource_named("", "v1", "resourcequotas");
-        let any = quotas.is_ok_and(|(_, quotas)| quotas.snapshot().walk(attributes.namespace, "").remaining() > 0);
+        let quotas = review.call.app.resource_named("", "v1", "resourcequotas");
+        let any = quotas.is_ok_and(|(_, quotas)| quotas.snapshot().walk(review.namespace, "").remaining() > 0);
         if !any && self.limited.is_empty() {
             return None;
         }
-        let old = old.filter(|_| attributes.operation == Operation::Update);
-        let subresource = attributes.subresource;
+        let old = old.filter(|_| review.operation == Operation::Update);
+        let subresource = review.subresource;
         let request = Request { row, evaluator, subresource, object, old, now: unix_now() };
-        Some(Box::pin(self.charge_in_turn(attributes, request, charges)))
+        Some(Box::pin(self.charge_in_turn(review, request, transaction)))
     }
 }
 
@@ -98,26 +97,26 @@ struct Stored {
 impl ResourceQuota {
     async fn charge_in_turn(
         &self,
-        attributes: &Attributes<'_>,
+        review: &Review<'_>,
         request: Request<'_>,
-        charges: &mut Charges,
+        transaction: &mut Transaction,
     ) -> Result<(), ApiError> {
-        let call = attributes.call;
+        let call = review.call;
         // Most changes of objects use no more than before, and need no turn.
-        if request.old.is_some() && self.look(call, attributes.namespace, &request)?.1.is_ok_and(|c| c.is_empty()) {
+        if request.old.is_some() && self.look(call, review.namespace, &request)?.1.is_ok_and(|c| c.is_empty()) {
             return Ok(());
         }
-        if !attributes.dry_run {
-            charges.hold(self.turns.take(attributes.namespace).await);
+        if !review.dry_run {
+            transaction.hold(self.turns.take(review.namespace).await);
         }
-        let (mut stored, mut outcome) = self.look(call, attributes.namespace, &request)?;
+        let (mut stored, mut outcome) = self.look(call, review.namespace, &request)?;
         if outcome.is_err() {
             // Refused for what the cache shows, which may be yesterday's.
-            store::fence(call.app, call.deadline).await?;
-            (stored, outcome) = self.look(call, attributes.namespace, &request)?;
+            fence(call.app, call.deadline).await?;
+            (stored, outcome) = self.look(call, review.namespace, &request)?;
         }
         let charged = outcome.map_err(|excess| match excess {
-            Excess::Forbidden(why) => attributes.forbidden(why),
+            Excess::Forbidden(why) => review.forbidden(why),
             Excess::Plain(why) => ApiError::plain_500(why),
         })?;
         let (kind, quotas) = call.app.resource_named("", "v1", "resourcequotas")?;
@@ -126,10 +125,9 @@ impl ResourceQuota {
             if let Some(status) = json::child(value, "status") {
                 json::set(status, "used", amounts::write(&used));
             }
-            let mut encoded = Vec::with_capacity(object.json().len() + 16);
-            let offset = codec::encode_stored(value, &kind.schema, &mut encoded);
+
             let key = quotas.key(object.namespace(), object.name());
-            charges.write(key, object.revision(), kuorum_cache::value::pack(&encoded, offset));
+            transaction.join(Reason::Quota, Txn::update(key, object.revision(), packed(&kind, value)));
         }
         Ok(())
     }

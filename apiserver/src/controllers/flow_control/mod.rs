@@ -51,7 +51,9 @@ pub async fn run(app: Arc<App>) {
     let (schemas, levels) =
         match (app.resource_named(GROUP, VERSION, SCHEMAS), app.resource_named(GROUP, VERSION, LEVELS)) {
             (Ok((_, schemas)), Ok((_, levels))) => (schemas, levels),
-            (Err(error), _) | (_, Err(error)) => return tracing::error!(%error, "no flow control"),
+            (Err(error), _) | (_, Err(error)) => {
+                return tracing::error!(%error, "flow control objects cannot be followed; FlowSchemas have no effect");
+            }
         };
     let client = Client::new(app.clone());
     let changed = Arc::new(Notify::new());
@@ -98,7 +100,7 @@ async fn work(
     if let Some(fairness) = app.overload.fairness() {
         let usable = read(&levels, "PriorityLevelConfiguration", PriorityLevel::from_json);
         let found = |name: &str| usable.iter().any(|level| level.metadata.name == name);
-        let writes = conditions.due(&schemas, found, Instant::now(), crate::verbs::store::now);
+        let writes = conditions.due(&schemas, found, Instant::now(), crate::clock::now);
         retry = writes.again;
         let parsed = read(&schemas, "FlowSchema", FlowSchema::from_json);
         fairness.engine.configure(fairness.now(), usable, parsed);
@@ -126,7 +128,7 @@ fn note(outcome: Result<(), Refused>, retry: &mut Option<Instant>) {
     if matches!(error.code, 404 | 409) {
         return tracing::debug!(%error, "somebody else was faster");
     }
-    tracing::warn!(%error, "flow control objects are not as they should be yet");
+    tracing::warn!(%error, "flow control objects could not be updated; retrying");
     let soon = Instant::now() + RETRY_INTERVAL;
     *retry = Some(retry.map_or(soon, |at| at.min(soon)));
 }
@@ -139,7 +141,9 @@ fn all(resource: &Resource) -> Vec<Value> {
 fn read<T>(objects: &[Value], kind: &str, from_json: fn(&Value) -> Result<T, String>) -> Vec<T> {
     let parsed = objects.iter().filter_map(|object| {
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
-        from_json(object).inspect_err(|why| tracing::warn!(kind, name, why, "ignored")).ok()
+        from_json(object)
+            .inspect_err(|why| tracing::warn!(kind, name, why, "flow control object cannot be read; ignoring it"))
+            .ok()
     });
     parsed.collect()
 }

@@ -20,7 +20,8 @@ use serde_json::{Value, json};
 use super::queue::Queue;
 use super::{Controller, collection_path};
 use crate::app::App;
-use crate::loopback::{Client, Refused, segment};
+use crate::loopback::{Client, Refused};
+use crate::request::query::segment;
 use owners::{Meta, OwnerReference, Owners};
 
 /// Objects worked on at once: each waits for the store.

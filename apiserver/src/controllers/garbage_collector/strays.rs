@@ -6,9 +6,9 @@ use serde_json::json;
 
 use super::owners::{Meta, OwnerReference};
 use super::{GarbageCollector, Item};
-use crate::controllers::{for_each_namespace, there};
-use crate::loopback::segment;
-use crate::verbs::store::now;
+use crate::clock::now;
+use crate::controllers::{created_or_moot, for_each_namespace};
+use crate::request::query::segment;
 
 const COMPONENT: &str = "garbage-collector-controller";
 /// Events about objects without a namespace are here.
@@ -49,7 +49,7 @@ impl GarbageCollector {
         });
         let at = if namespace.is_empty() { DEFAULT_NAMESPACE } else { namespace };
         let path = format!("/api/v1/namespaces/{}/events", segment(at));
-        if let Err(error) = there(self.client.post(&path, &event).await) {
+        if let Err(error) = created_or_moot(self.client.post(&path, &event).await) {
             tracing::debug!(key = item.key, %error, "no event tells that the owner is in another namespace");
         }
     }

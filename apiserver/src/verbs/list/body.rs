@@ -10,10 +10,10 @@ use serde_json::Value;
 
 use super::super::selection::Selection;
 use super::message::ProtobufList;
+use crate::answer::render::Renderer;
+use crate::answer::table;
 use crate::body::Body;
-use crate::object::render::Renderer;
-use crate::object::table;
-use crate::part::{Part, PartBuilder};
+use crate::body::part::{Part, PartBuilder};
 use crate::request::negotiate::View;
 
 /// A part of a long list, one body frame: large enough that framing costs little.
@@ -91,7 +91,7 @@ enum State {
 
 impl ListEncoder {
     pub fn new(renderer: Renderer, items: Items, mut meta: ListMeta) -> Self {
-        if renderer.kind().custom.is_some() && renderer.view() == View::Object {
+        if renderer.kind().is_unstructured() && renderer.view() == View::Object {
             // Their lists are no Go type that would leave it out.
             meta.continue_token.get_or_insert_default();
         }
@@ -99,7 +99,7 @@ impl ListEncoder {
             Some(rank) if renderer.view() == View::Table => items.ranked(rank),
             _ => items,
         };
-        ListEncoder { renderer, items, meta, now_unix: crate::tls::unix_now(), state: State::Begin }
+        ListEncoder { renderer, items, meta, now_unix: crate::clock::unix_now(), state: State::Begin }
     }
 
     /// The same list in protobuf.

@@ -7,9 +7,9 @@ use kuorum_cache::Object;
 use kuorum_schema::protobuf as wire;
 
 use super::body::ListMeta;
+use crate::answer::protobuf;
+use crate::answer::render::Renderer;
 use crate::body::Body;
-use crate::object::protobuf;
-use crate::object::render::Renderer;
 use crate::request::negotiate::View;
 
 /// A part of a long list, one body frame.

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use kuorum_auth::authz::attributes::{read_fields, read_labels};
 use kuorum_auth::authz::{Operator, Requirement};
 use kuorum_kinds::builtin::authorization_v1::review;
 use kuorum_kinds::value as json;
+use kuorum_request::selector::{read_fields, read_labels};
 use kuorum_schema::codec;
 use kuorum_schema::selector::{self, label};
 use serde_json::{Value, json};
 
-use crate::app::Call;
 use crate::auth::User;
 use crate::auth::authorizer::{Attributes, Decision, Selector};
+use crate::call::Call;
 use crate::status::ApiError;
 
 /// The status of a SelfSubjectAccessReview.

@@ -12,8 +12,10 @@ use kuorum_schema::codec;
 use kuorum_schema::fields::{put_managed, take_managed};
 use serde_json::{Value, json};
 
-use super::{Response, create, reply};
-use crate::app::Call;
+use crate::answer::reply;
+use crate::call::{Call, Response};
+use crate::clock::now;
+use crate::objects::identity::match_namespace;
 use crate::status::ApiError;
 
 /// Fills in the status of a review and answers it.
@@ -46,7 +48,7 @@ fn prepare(call: &Call<'_>, review: &mut Value) -> Result<(), ApiError> {
                 json::remove(meta, key);
             }
         }
-        return create::match_namespace(call, review);
+        return match_namespace(call, review);
     }
     // The others ignore what was sent; a TokenReview shows who asked.
     let owners = take_managed(review);
@@ -57,7 +59,7 @@ fn prepare(call: &Call<'_>, review: &mut Value) -> Result<(), ApiError> {
     if call.kind.row.kind == "SelfSubjectReview"
         && let Some(meta) = json::child(review, "metadata")
     {
-        json::set(meta, "creationTimestamp", super::store::now());
+        json::set(meta, "creationTimestamp", now());
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use kuorum_auth::authz::rbac::rule::PolicyRule;
 use kuorum_kinds::value as json;
 use serde_json::{Value, json};
 
-use crate::app::Call;
+use crate::call::Call;
 use crate::status::ApiError;
 
 /// The rules that the authorizers can list. Others (nodes, webhooks) may allow more; the status says so.

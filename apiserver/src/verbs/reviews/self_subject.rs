@@ -3,8 +3,8 @@
 use kuorum_kinds::value as json;
 use serde_json::{Value, json};
 
-use crate::app::Call;
 use crate::auth::User;
+use crate::call::Call;
 
 /// The status: the requesting user.
 pub fn status(call: &Call<'_>) -> Value {

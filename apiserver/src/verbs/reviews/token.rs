@@ -5,8 +5,8 @@ use kuorum_kinds::value as json;
 use serde_json::{Value, json};
 
 use super::self_subject::user_info;
-use crate::app::Call;
 use crate::auth::setup::audiences;
+use crate::call::Call;
 use crate::status::ApiError;
 
 /// The status: the user of the token, with the audiences that it is good for.

@@ -18,11 +18,11 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
 
+use crate::answer::respond;
 use crate::body::Body;
-use crate::layers::respond;
+use crate::call::Response;
 use crate::request::negotiate::Format;
 use crate::request::upgrade::is_websocket;
-use crate::verbs::Response;
 
 /// A client has nothing to say; more than this in one message ends the connection.
 const RECEIVED_BYTES_MAX: usize = 4096;

@@ -43,8 +43,8 @@ async fn a_port_that_is_there_twice() {
     assert_eq!(
         warnings(&made),
         [
-            format!("{at}.ports[1]: duplicate port definition with spec.template.spec.containers[0].ports[0]\""),
             format!("{at}.env[1]: hides previous definition of \\\"E\\\", which may be dropped when using apply\""),
+            format!("{at}.ports[1]: duplicate port definition with spec.template.spec.containers[0].ports[0]\""),
         ]
     );
     let path = format!("{DEPLOYMENTS}/a");

@@ -1,9 +1,9 @@
 //! From claims to a user, and what must be true of both.
 
+use kuorum_request::user::User;
 use serde_json::Value;
 
 use crate::cel::Program;
-use crate::user::User;
 
 /// Where a value comes from.
 #[derive(Debug)]
@@ -178,7 +178,7 @@ impl UserRule {
 
 fn check(program: &Program, message: &str, variable: &Value) -> Result<(), String> {
     let source = program.source();
-    match program.holds(variable) {
+    match program.is_true_of(variable) {
         Ok(true) => Ok(()),
         Ok(false) => Err(format!("validation expression '{source}' failed: {message}")),
         Err(error) => Err(format!("expression '{source}' resulted in error: {error}")),

@@ -11,11 +11,11 @@ mod tests;
 
 use std::time::Duration;
 
+use kuorum_request::user::User;
 use serde_json::{Map, Value};
 
 use super::{Authenticated, Outcome, Refusal};
 use crate::jwt::{Jwt, one_or_many};
-use crate::user::User;
 use provider::Provider;
 
 pub use config::{AnonymousSpec, AuthenticationConfiguration, ConfigError, Flags, JwtSpec};
@@ -44,7 +44,7 @@ impl Oidc {
     /// Fetches the issuer's document and keys, trying until it succeeds.
     pub async fn initialize(&self) {
         while let Err(error) = self.provider.discover().await {
-            tracing::error!(issuer = self.spec.issuer_url, %error, "oidc authenticator: initializing plugin");
+            tracing::error!(issuer = self.spec.issuer_url, %error, "OIDC issuer cannot be reached; its tokens are refused until a retry succeeds");
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }

@@ -121,7 +121,9 @@ impl Provider {
             match PublicKey::from_jwk(jwk) {
                 Ok(Some(key)) => keys.push(key),
                 Ok(None) => {}
-                Err(error) => tracing::warn!(issuer = self.issuer, %error, "an issuer's key cannot be used"),
+                Err(error) => {
+                    tracing::warn!(issuer = self.issuer, %error, "OIDC issuer publishes an unusable key; skipping that key")
+                }
             }
         }
         Ok(keys)

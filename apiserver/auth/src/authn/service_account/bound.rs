@@ -1,12 +1,13 @@
 //! Tokens of TokenRequest, bound to a service account and perhaps to a pod, a secret or a node.
 
+use kuorum_request::user::User;
+
 use super::claims::{Claims, Reference};
 use super::names::{group_names, user_name};
 use super::{Seen, Verifier};
 use crate::authn::objects::{Facts, Kind, facts};
 use crate::authn::{CREDENTIAL_ID, Refusal};
 use crate::jwt::{LEEWAY_SECONDS, TimeError, check_times};
-use crate::user::User;
 
 const POD_NAME: &str = "authentication.kubernetes.io/pod-name";
 const POD_UID: &str = "authentication.kubernetes.io/pod-uid";
@@ -40,7 +41,7 @@ pub async fn user(
         let text = format!("service account UID ({}) does not match claim ({})", found.uid, account.uid);
         return Err(Refusal::wrong(text));
     }
-    if gone(&found, now) {
+    if is_deleted(&found, now) {
         return Err(Refusal::wrong(format!("service account {namespace}/{} has been deleted", account.name)));
     }
     if let Some(secret) = &own.secret {
@@ -83,7 +84,7 @@ pub async fn user(
 
 /// Whether an object was deleted longer ago than clocks may differ: a pod's containers still use its token while they
 /// are being stopped.
-fn gone(object: &Facts, now: i64) -> bool {
+fn is_deleted(object: &Facts, now: i64) -> bool {
     object.deleted_at.is_some_and(|at| at < now.saturating_sub(LEEWAY_SECONDS))
 }
 
@@ -123,5 +124,5 @@ async fn bound(
             found.uid, reference.uid
         )));
     }
-    if gone(&found, now) { Err(invalidated()) } else { Ok(()) }
+    if is_deleted(&found, now) { Err(invalidated()) } else { Ok(()) }
 }

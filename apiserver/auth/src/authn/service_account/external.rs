@@ -127,7 +127,7 @@ impl ExternalSigner {
             return;
         }
         if let Err(error) = self.fetch(&mut fetched).await {
-            tracing::error!(%error, "cannot fetch the keys of the external signer");
+            tracing::error!(%error, "external signer did not return its keys; tokens with unknown keys are refused");
         }
     }
 
@@ -141,7 +141,7 @@ impl ExternalSigner {
                 continue;
             }
             if let Err(error) = self.fetch(&mut fetched).await {
-                tracing::error!(%error, "keeping the old keys of the external signer");
+                tracing::error!(%error, "external signer did not return its keys; keeping the old ones");
                 fetched.1 = Instant::now() + RETRY_INTERVAL;
             }
         }

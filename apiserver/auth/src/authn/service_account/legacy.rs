@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_cache::Object;
+use kuorum_request::user::User;
 use serde::Deserialize;
 
 use super::claims::Claims;
@@ -10,7 +11,6 @@ use super::names::{group_names, split_username, user_name};
 use super::{LegacyTokenUse, Seen, Verifier};
 use crate::authn::Refusal;
 use crate::authn::objects::{Kind, facts};
-use crate::user::User;
 
 /// Label of a Secret: the day on which its token was last used.
 pub const LAST_USED_LABEL: &str = "kubernetes.io/legacy-token-last-used";
@@ -75,14 +75,14 @@ async fn look_up(
     annotations: &mut Vec<(&'static str, String)>,
 ) -> Result<(), Refusal> {
     let (namespace, name) = (claims.legacy_namespace.as_str(), claims.legacy_name.as_str());
-    let holds = |secret: &Object| {
+    let is_true_of = |secret: &Object| {
         let data = serde_json::from_slice::<Secret>(secret.json()).unwrap_or_default().data;
         let text = STANDARD.decode(data.token).unwrap_or_default();
         crate::authn::same(&text, token.as_bytes())
     };
-    let secret = verifier.look_up(Kind::Secret, namespace, &claims.legacy_secret, |s| !holds(s)).await?;
+    let secret = verifier.look_up(Kind::Secret, namespace, &claims.legacy_secret, |s| !is_true_of(s)).await?;
     let secret = secret.filter(|s| !s.deleting()).ok_or_else(|| Refusal::wrong("Token has been invalidated"))?;
-    if !holds(&secret) {
+    if !is_true_of(&secret) {
         return Err(Refusal::wrong("Token does not match server's copy"));
     }
     let same = |account: &Object| facts(account).uid == claims.legacy_uid;

@@ -1,6 +1,6 @@
 //! Which node a user is.
 
-use crate::user::User;
+use kuorum_request::user::User;
 
 /// The group of all nodes.
 pub const NODES: &str = "system:nodes";

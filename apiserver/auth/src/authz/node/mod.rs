@@ -10,10 +10,12 @@ pub use references::{PodReferences, VolumeReferences};
 
 use std::sync::Arc;
 
-use super::attributes::Attributes;
+use kuorum_request::Attributes;
+use kuorum_request::user::User;
+use kuorum_schema::Verb;
+
 use super::decision::{Answer, Authorizer, Decision, Reason, RuleList};
 use super::rbac::rule::PolicyRule;
-use crate::user::User;
 
 /// Where the Leases of nodes are.
 const LEASE_NAMESPACE: &str = "kube-node-lease";
@@ -44,8 +46,8 @@ impl NodeAuthorizer {
         match (a.group, a.resource) {
             ("", "secrets") => self.read(node, Referenced::Secret, a),
             ("", "configmaps") => self.read(node, Referenced::ConfigMap, a),
-            ("", "persistentvolumeclaims") if a.subresource == "status" => match a.verb {
-                "update" | "patch" => self.related(node, Referenced::Claim, a),
+            ("", "persistentvolumeclaims") if a.subresource == "status" => match a.api_verb() {
+                Some(Verb::Update | Verb::Patch) => self.related(node, Referenced::Claim, a),
                 _ => refuse("can only get/update/patch this type"),
             },
             ("", "persistentvolumeclaims") => self.get(node, Referenced::Claim, a),
@@ -78,7 +80,7 @@ impl NodeAuthorizer {
     }
 
     fn get(&self, node: &str, kind: Referenced, a: &Attributes<'_>) -> Outcome {
-        if a.verb != "get" {
+        if a.api_verb() != Some(Verb::Get) {
             return refuse("can only get individual resources of this type");
         }
         if !a.subresource.is_empty() {
@@ -89,7 +91,7 @@ impl NodeAuthorizer {
 
     /// Secrets and config maps: kubelets also list and watch single ones.
     fn read(&self, node: &str, kind: Referenced, a: &Attributes<'_>) -> Outcome {
-        if !matches!(a.verb, "get" | "list" | "watch") {
+        if !matches!(a.api_verb(), Some(Verb::Get | Verb::List | Verb::Watch)) {
             return refuse("can only read resources of this type");
         }
         if !a.subresource.is_empty() {
@@ -103,10 +105,10 @@ impl NodeAuthorizer {
 
     /// Kubelets make tokens for their pods' accounts, and read them to know how images are pulled.
     fn service_account(&self, node: &str, a: &Attributes<'_>) -> Outcome {
-        if a.verb == "get" {
+        if a.api_verb() == Some(Verb::Get) {
             return self.read(node, Referenced::ServiceAccount, a);
         }
-        if a.verb != "create" || a.name.is_empty() {
+        if a.api_verb() != Some(Verb::Create) || a.name.is_empty() {
             return refuse("can only create tokens for individual service accounts");
         }
         if a.subresource != "token" {
@@ -119,12 +121,16 @@ impl NodeAuthorizer {
         if !a.subresource.is_empty() {
             return refuse("cannot authorize ResourceSlice subresources");
         }
-        match a.verb {
+        match a.api_verb() {
             // Which node it is for is NodeRestriction's to check: the object is not known here.
-            "create" => Ok(()),
-            "get" | "update" | "patch" | "delete" => self.related(node, Referenced::Slice, a),
-            "watch" | "list" | "deletecollection" if a.fields.requires_field("spec.nodeName", node) => Ok(()),
-            "watch" | "list" | "deletecollection" => {
+            Some(Verb::Create) => Ok(()),
+            Some(Verb::Get | Verb::Update | Verb::Patch | Verb::Delete) => self.related(node, Referenced::Slice, a),
+            Some(Verb::Watch | Verb::List | Verb::DeleteCollection)
+                if a.fields.requires_field("spec.nodeName", node) =>
+            {
+                Ok(())
+            }
+            Some(Verb::Watch | Verb::List | Verb::DeleteCollection) => {
                 refuse("can only list/watch/deletecollection resourceslices with nodeName field selector")
             }
             _ => refuse(
@@ -135,9 +141,9 @@ impl NodeAuthorizer {
     }
 
     fn pod(&self, node: &str, a: &Attributes<'_>) -> Outcome {
-        match (a.subresource, a.verb) {
-            ("", "get") => self.get(node, Referenced::Pod, a),
-            ("", "list" | "watch") => {
+        match (a.subresource, a.api_verb()) {
+            ("", Some(Verb::Get)) => self.get(node, Referenced::Pod, a),
+            ("", Some(Verb::List | Verb::Watch)) => {
                 if a.fields.requires_field("spec.nodeName", node) {
                     return Ok(());
                 }
@@ -147,44 +153,46 @@ impl NodeAuthorizer {
                 refuse("can only list/watch pods with spec.nodeName field selector")
             }
             // Mirror pods; status and eviction of its own pods. NodeRestriction sees to which ones.
-            ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create") => Ok(()),
+            ("", Some(Verb::Create | Verb::Delete))
+            | ("status", Some(Verb::Update | Verb::Patch))
+            | ("eviction", Some(Verb::Create)) => Ok(()),
             _ => refuse(""),
         }
     }
 }
 
 fn lease(node: &str, a: &Attributes<'_>) -> Outcome {
-    if !matches!(a.verb, "get" | "create" | "update" | "patch" | "delete") {
+    if !matches!(a.api_verb(), Some(Verb::Get | Verb::Create | Verb::Update | Verb::Patch | Verb::Delete)) {
         return refuse("can only get, create, update, patch, or delete a node lease");
     }
     if a.namespace != LEASE_NAMESPACE {
         return Err(format!("can only access leases in the {LEASE_NAMESPACE:?} system namespace"));
     }
     // The name of a new one is not known yet.
-    if a.verb != "create" && a.name != node {
+    if a.api_verb() != Some(Verb::Create) && a.name != node {
         return refuse("can only access node lease with the same name as the requesting node");
     }
     Ok(())
 }
 
 fn csi_node(node: &str, a: &Attributes<'_>) -> Outcome {
-    if !matches!(a.verb, "get" | "create" | "update" | "patch" | "delete") {
+    if !matches!(a.api_verb(), Some(Verb::Get | Verb::Create | Verb::Update | Verb::Patch | Verb::Delete)) {
         return refuse("can only get, create, update, patch, or delete a CSINode");
     }
     if !a.subresource.is_empty() {
         return refuse("cannot authorize CSINode subresources");
     }
-    if a.verb != "create" && a.name != node {
+    if a.api_verb() != Some(Verb::Create) && a.name != node {
         return refuse("can only access CSINode with the same name as the requesting node");
     }
     Ok(())
 }
 
 fn own_node(node: &str, a: &Attributes<'_>) -> Outcome {
-    match (a.subresource, a.verb) {
+    match (a.subresource, a.api_verb()) {
         // Which one is NodeRestriction's to check.
-        ("", "create" | "update" | "patch") | ("status", "update" | "patch") => Ok(()),
-        ("", "get" | "list" | "watch") => match a.name {
+        ("", Some(Verb::Create | Verb::Update | Verb::Patch)) | ("status", Some(Verb::Update | Verb::Patch)) => Ok(()),
+        ("", Some(Verb::Get | Verb::List | Verb::Watch)) => match a.name {
             own if own == node => Ok(()),
             "" => Err(format!("node '{node}' cannot read all nodes, only its own Node object")),
             other => Err(format!("node '{node}' cannot read '{other}', only its own Node object")),

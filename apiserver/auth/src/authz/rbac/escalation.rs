@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kuorum_request::user::User;
+
 use super::aggregate;
 use super::rule::PolicyRule;
 use crate::authz::message::{quoted, quoted_list};
-use crate::user::User;
 
 /// A rule with more parts than this is not taken apart: only a rule that covers it as a whole does.
 const PARTS_MAX: usize = 100_000;

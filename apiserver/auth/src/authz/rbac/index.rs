@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
+use kuorum_request::user::User;
 use serde_json::Value;
 
 use super::RoleMissing;
 use super::rule::PolicyRule;
 use crate::authz::message::quoted;
-use crate::user::User;
 
 /// A RoleBinding, or (without a namespace) a ClusterRoleBinding.
 pub(super) struct Binding {

@@ -7,13 +7,13 @@ pub mod rule;
 use std::fmt;
 use std::sync::Arc;
 
+use kuorum_request::Attributes;
+use kuorum_request::user::User;
 use parking_lot::RwLock;
 use serde_json::Value;
 
-use super::attributes::Attributes;
 use super::decision::{Answer, Authorizer, Decision, Reason, RuleList};
 use super::message::quoted;
-use crate::user::User;
 use index::{Binding, Index};
 use rule::PolicyRule;
 

@@ -1,8 +1,8 @@
 //! One policy rule: what it allows, and how it is read and shown.
 
+use kuorum_request::Attributes;
 use serde_json::Value;
 
-use crate::authz::attributes::Attributes;
 use crate::authz::message::quoted_list;
 
 /// A rule of a role, as it is stored.
@@ -177,7 +177,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::user::User;
+    use kuorum_request::user::User;
 
     fn rule(value: Value) -> PolicyRule {
         PolicyRule::from_json(&value)

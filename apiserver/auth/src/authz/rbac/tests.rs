@@ -1,7 +1,7 @@
+use kuorum_request::user::AUTHENTICATED;
 use serde_json::json;
 
 use super::*;
-use crate::user::AUTHENTICATED;
 
 fn role(rules: Value) -> Value {
     json!({"rules": rules})

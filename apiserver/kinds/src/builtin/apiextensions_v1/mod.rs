@@ -7,7 +7,7 @@ mod schema_rules;
 mod structural;
 mod validate;
 
-use crate::row::{KindRow, Subresource};
+use crate::row::{Deletion, KindRow, Subresource};
 
 const CLUSTER: KindRow = KindRow { group: "apiextensions.k8s.io", version: "v1", ..KindRow::CLUSTER };
 
@@ -15,6 +15,7 @@ pub const KINDS: &[KindRow] = &[KindRow {
     kind: "CustomResourceDefinition",
     plural: "customresourcedefinitions",
     singular: "customresourcedefinition",
+    deletion: Deletion::AfterInstances,
     short_names: &["crd", "crds"],
     categories: &["api-extensions"],
     subresources: &[Subresource::STATUS],

@@ -47,8 +47,15 @@ const AT_ROOT_WITH_STATUS: [(&str, &str); 22] = [
     (RULES, "XValidations"),
 ];
 
-/// Complaints about the schema at `path`. `rules_are_new`: its expressions have not been looked at yet.
-pub fn validate(schema: &Value, with_status: bool, rules_are_new: bool, path: &Path, errors: &mut Errors) {
+/// Whether the CEL expressions of a schema have been compiled by an earlier write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Rules {
+    New,
+    Accepted,
+}
+
+/// Complaints about the schema at `path`.
+pub fn validate(schema: &Value, with_status: bool, rules: Rules, path: &Path, errors: &mut Errors) {
     let before = errors.len();
     if with_status {
         alone_with_status(schema, path, errors);
@@ -65,7 +72,7 @@ pub fn validate(schema: &Value, with_status: bool, rules_are_new: bool, path: &P
     errors.append(&mut found);
     openapi(schema, Place::ROOT, path, &mut found);
     let mut of_expressions = Errors::new();
-    if is_structural && rules_are_new {
+    if is_structural && rules == Rules::New {
         expression_rules::validate(schema, path, &found, &mut of_expressions);
     }
     errors.append(&mut found);
@@ -355,7 +362,7 @@ mod tests {
 
     fn complaints(schema: &Value, with_status: bool) -> Vec<String> {
         let mut errors = Errors::new();
-        validate(schema, with_status, &Path::new("s"), &mut errors);
+        validate(schema, with_status, Rules::New, &Path::new("s"), &mut errors);
         errors.iter().map(FieldError::full).collect()
     }
 

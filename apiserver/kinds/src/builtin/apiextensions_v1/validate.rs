@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::approval::{self, Approval};
 use super::expression_rules;
-use super::schema_rules;
+use super::schema_rules::{self, Rules};
 use crate::builtin::admissionregistration_v1::webhook_client;
 use crate::builtin::certificates_v1::pem;
 use crate::field::{Errors, FieldError};
@@ -99,7 +99,14 @@ fn spec(crd: &Value, old: Option<&Value>, errors: &mut Errors) {
     }
     let shown = || match list {
         [] => get(spec, "versions").to_string(),
-        list => shown_versions(list, schema.is_some(), subresources.is_some(), columns.is_some()),
+        list => shown_versions(
+            list,
+            [
+                ("schema", schema.is_some()),
+                ("subresources", subresources.is_some()),
+                ("additionalPrinterColumns", columns.is_some()),
+            ],
+        ),
     };
     let name = |version: &Value| text(version, "name").to_owned();
     if list.iter().enumerate().any(|(i, version)| list[..i].iter().any(|earlier| name(earlier) == name(version))) {
@@ -135,11 +142,11 @@ fn spec(crd: &Value, old: Option<&Value>, errors: &mut Errors) {
 }
 
 /// The versions as Go prints them; what all have in common is kept elsewhere.
-fn shown_versions(list: &[Value], schema: bool, subresources: bool, columns: bool) -> String {
+fn shown_versions(list: &[Value], shared_keys: [(&str, bool); 3]) -> String {
     let mut list = list.to_vec();
-    let keys = [("schema", schema), ("subresources", subresources), ("additionalPrinterColumns", columns)];
+
     for version in &mut list {
-        for (key, shared) in keys {
+        for (key, shared) in shared_keys {
             if shared && let Some(fields) = version.as_object_mut() {
                 fields.remove(key);
             }
@@ -195,8 +202,9 @@ fn schema(version: &Value, with_status: bool, old: Option<&Value>, path: &Path, 
             text(before, "name") == text(version, "name") && get(before, "schema.openAPIV3Schema") == schema
         };
         // Rules that were taken stay, whatever later versions think of them.
-        let rules_are_new = !old.is_some_and(|old| items(old, "spec.versions").iter().any(same));
-        schema_rules::validate(schema, with_status, rules_are_new, &path.child("openAPIV3Schema"), errors);
+        let unchanged = old.is_some_and(|old| items(old, "spec.versions").iter().any(same));
+        let expressions = if unchanged { Rules::Accepted } else { Rules::New };
+        schema_rules::validate(schema, with_status, expressions, &path.child("openAPIV3Schema"), errors);
     }
 }
 

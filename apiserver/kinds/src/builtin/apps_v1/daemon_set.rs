@@ -21,7 +21,7 @@ pub const HOOKS: Hooks = Hooks {
     validate_update: Some(validate_update),
     blank: Some(|set| set_template_generation(set, 0)),
     table: Some(TABLE),
-    pod_template: "spec.template",
+    pod_template: Some("spec.template"),
     template_revision: template_generation,
     ..Hooks::NONE
 };

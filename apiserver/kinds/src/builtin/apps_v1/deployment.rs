@@ -25,8 +25,8 @@ pub const HOOKS: Hooks = Hooks {
     validate_update: Some(validate_update),
     blank: Some(workload::no_replicas),
     table: Some(TABLE),
-    pod_template: "spec.template",
-    name_shows_in: "Pod names and hostnames",
+    pod_template: Some("spec.template"),
+    name_shows_in: Some("Pod names and hostnames"),
     ..Hooks::NONE
 };
 

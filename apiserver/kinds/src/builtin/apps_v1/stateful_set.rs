@@ -21,7 +21,7 @@ pub const HOOKS: Hooks = Hooks {
     blank: Some(workload::no_replicas),
     table: Some(TABLE),
     name: name_is_dns_label,
-    pod_template: "spec.template",
+    pod_template: Some("spec.template"),
     ..Hooks::NONE
 };
 

@@ -1,6 +1,8 @@
 //! The rows of authentication.k8s.io/v1.
 
-use crate::row::KindRow;
+use kuorum_schema::Verb;
+
+use crate::row::{Backend, KindRow};
 
 const CLUSTER: KindRow = KindRow { group: "authentication.k8s.io", version: "v1", ..KindRow::CLUSTER };
 
@@ -9,8 +11,16 @@ pub const KINDS: &[KindRow] = &[
         kind: "SelfSubjectReview",
         plural: "selfsubjectreviews",
         singular: "selfsubjectreview",
-        verbs: &["create"],
+        backend: Backend::Review,
+        verbs: &[Verb::Create],
         ..CLUSTER
     },
-    KindRow { kind: "TokenReview", plural: "tokenreviews", singular: "tokenreview", verbs: &["create"], ..CLUSTER },
+    KindRow {
+        kind: "TokenReview",
+        plural: "tokenreviews",
+        singular: "tokenreview",
+        backend: Backend::Review,
+        verbs: &[Verb::Create],
+        ..CLUSTER
+    },
 ];

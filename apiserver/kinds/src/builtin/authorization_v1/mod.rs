@@ -2,7 +2,9 @@
 
 pub mod review;
 
-use crate::row::KindRow;
+use kuorum_schema::Verb;
+
+use crate::row::{Backend, KindRow};
 
 const NAMESPACED: KindRow = KindRow { group: "authorization.k8s.io", version: "v1", ..KindRow::NAMESPACED };
 const CLUSTER: KindRow = KindRow { group: "authorization.k8s.io", version: "v1", ..KindRow::CLUSTER };
@@ -12,28 +14,32 @@ pub const KINDS: &[KindRow] = &[
         kind: "LocalSubjectAccessReview",
         plural: "localsubjectaccessreviews",
         singular: "localsubjectaccessreview",
-        verbs: &["create"],
+        backend: Backend::Review,
+        verbs: &[Verb::Create],
         ..NAMESPACED
     },
     KindRow {
         kind: "SelfSubjectAccessReview",
         plural: "selfsubjectaccessreviews",
         singular: "selfsubjectaccessreview",
-        verbs: &["create"],
+        backend: Backend::Review,
+        verbs: &[Verb::Create],
         ..CLUSTER
     },
     KindRow {
         kind: "SelfSubjectRulesReview",
         plural: "selfsubjectrulesreviews",
         singular: "selfsubjectrulesreview",
-        verbs: &["create"],
+        backend: Backend::Review,
+        verbs: &[Verb::Create],
         ..CLUSTER
     },
     KindRow {
         kind: "SubjectAccessReview",
         plural: "subjectaccessreviews",
         singular: "subjectaccessreview",
-        verbs: &["create"],
+        backend: Backend::Review,
+        verbs: &[Verb::Create],
         ..CLUSTER
     },
 ];

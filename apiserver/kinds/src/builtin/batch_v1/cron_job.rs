@@ -20,8 +20,8 @@ pub const HOOKS: Hooks = Hooks {
         _ => validate_cron(new, Some(old)),
     }),
     table: Some(TABLE),
-    pod_template: "spec.jobTemplate.spec.template",
-    name_shows_in: "Pod names and hostnames",
+    pod_template: Some("spec.jobTemplate.spec.template"),
+    name_shows_in: Some("Pod names and hostnames"),
     warnings: Some(warnings),
     ..Hooks::NONE
 };

@@ -25,8 +25,8 @@ pub const HOOKS: Hooks = Hooks {
     validate_update: Some(validate_update),
     table: Some(TABLE),
     update_passes: &[Pass::Create, Pass::Update],
-    pod_template: "spec.template",
-    name_shows_in: "Pod names and hostnames",
+    pod_template: Some("spec.template"),
+    name_shows_in: Some("Pod names and hostnames"),
     warnings: Some(warnings),
     ..Hooks::NONE
 };

@@ -30,6 +30,7 @@ pub const KINDS: &[KindRow] = &[
         kind: "Job",
         plural: "jobs",
         singular: "job",
+        default_delete_warning: Some(PODS_ARE_PRESERVED),
         unknown_field: |field| format!("field label {field:?} not supported for Job"),
         categories: &["all"],
         subresources: &[Subresource::STATUS],
@@ -40,3 +41,5 @@ pub const KINDS: &[KindRow] = &[
         ..NAMESPACED
     },
 ];
+
+const PODS_ARE_PRESERVED: &str = "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning";

@@ -130,13 +130,7 @@ fn bounds(limit: &Value, lists: &[&str], name: &str, path: &Path, errors: &mut E
                 && small > large
             {
                 let shown = if shown_large { large } else { small };
-                let detail = format!(
-                    "{} value {} is greater than {} value {}",
-                    words.0,
-                    small.to_string(),
-                    words.1,
-                    large.to_string()
-                );
+                let detail = format!("{} value {} is greater than {} value {}", words.0, small, words.1, large);
                 let at = path.child(list);
                 errors.push(FieldError::invalid(at.key(name), &shown.to_string().into(), &detail));
             }

@@ -22,20 +22,32 @@ pub mod service;
 mod service_account;
 mod storage;
 
-use crate::row::{CREATE_GET, DefaultDelete, GET_PATCH_UPDATE, KindRow, PROXY_VERBS, Subresource, SubresourceRole};
+use kuorum_schema::Verb;
+
+use crate::row::{
+    Backend, CREATE_GET, DefaultDelete, Deletion, GET_PATCH_UPDATE, KindRow, PROXY_VERBS, Subresource, SubresourceRole,
+};
 
 const NAMESPACED: KindRow = KindRow { group: "", version: "v1", ..KindRow::NAMESPACED };
 const CLUSTER: KindRow = KindRow { group: "", version: "v1", ..KindRow::CLUSTER };
 
 pub const KINDS: &[KindRow] = &[
-    KindRow { kind: "Binding", plural: "bindings", singular: "binding", verbs: &["create"], ..NAMESPACED },
+    KindRow {
+        kind: "Binding",
+        plural: "bindings",
+        singular: "binding",
+        backend: Backend::Binding,
+        verbs: &[Verb::Create],
+        ..NAMESPACED
+    },
     KindRow {
         kind: "ComponentStatus",
         plural: "componentstatuses",
         singular: "componentstatus",
-        deprecation: "v1 ComponentStatus is deprecated in v1.19+",
+        backend: Backend::Probes,
+        deprecation: Some("v1 ComponentStatus is deprecated in v1.19+"),
         short_names: &["cs"],
-        verbs: &["get", "list"],
+        verbs: &[Verb::Get, Verb::List],
         hooks: component_status::HOOKS,
         ..CLUSTER
     },
@@ -51,7 +63,7 @@ pub const KINDS: &[KindRow] = &[
         kind: "Endpoints",
         plural: "endpoints",
         singular: "endpoints",
-        deprecation: "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice",
+        deprecation: Some("v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"),
         short_names: &["ep"],
         create_on_update: true,
         hooks: endpoints::HOOKS,
@@ -61,6 +73,7 @@ pub const KINDS: &[KindRow] = &[
         kind: "Event",
         plural: "events",
         singular: "event",
+        expires: true,
         short_names: &["ev"],
         fields: event::FIELDS,
         create_on_update: true,
@@ -81,10 +94,12 @@ pub const KINDS: &[KindRow] = &[
         kind: "Namespace",
         plural: "namespaces",
         singular: "namespace",
+        is_namespace: true,
+        deletion: Deletion::AfterContents,
         short_names: &["ns"],
-        verbs: &["create", "delete", "get", "list", "patch", "update", "watch"],
+        verbs: &[Verb::Create, Verb::Delete, Verb::Get, Verb::List, Verb::Patch, Verb::Update, Verb::Watch],
         subresources: &[
-            Subresource { name: "finalize", kind: None, verbs: &["update"], role: SubresourceRole::Part },
+            Subresource { name: "finalize", kind: None, verbs: &[Verb::Update], role: SubresourceRole::Part },
             Subresource::STATUS,
         ],
         fields: namespace::FIELDS,
@@ -133,6 +148,7 @@ pub const KINDS: &[KindRow] = &[
         kind: "Pod",
         plural: "pods",
         singular: "pod",
+        deletion: Deletion::Graceful,
         answers_delete_whole: true,
         short_names: &["po"],
         categories: &["all"],
@@ -146,7 +162,7 @@ pub const KINDS: &[KindRow] = &[
             Subresource {
                 name: "binding",
                 kind: Some(("", "v1", "Binding")),
-                verbs: &["create"],
+                verbs: &[Verb::Create],
                 role: SubresourceRole::Action,
             },
             Subresource {
@@ -158,7 +174,7 @@ pub const KINDS: &[KindRow] = &[
             Subresource {
                 name: "eviction",
                 kind: Some(("policy", "v1", "Eviction")),
-                verbs: &["create"],
+                verbs: &[Verb::Create],
                 role: SubresourceRole::Action,
             },
             Subresource {
@@ -167,7 +183,7 @@ pub const KINDS: &[KindRow] = &[
                 verbs: CREATE_GET,
                 role: SubresourceRole::Connect,
             },
-            Subresource { name: "log", kind: None, verbs: &["get"], role: SubresourceRole::Connect },
+            Subresource { name: "log", kind: None, verbs: &[Verb::Get], role: SubresourceRole::Connect },
             Subresource {
                 name: "portforward",
                 kind: Some(("", "v1", "PodPortForwardOptions")),
@@ -237,7 +253,7 @@ pub const KINDS: &[KindRow] = &[
         subresources: &[Subresource {
             name: "token",
             kind: Some(("authentication.k8s.io", "v1", "TokenRequest")),
-            verbs: &["create"],
+            verbs: &[Verb::Create],
             role: SubresourceRole::Action,
         }],
         hooks: service_account::HOOKS,
@@ -247,6 +263,7 @@ pub const KINDS: &[KindRow] = &[
         kind: "Service",
         plural: "services",
         singular: "service",
+        allocates: true,
         answers_delete_whole: true,
         short_names: &["svc"],
         categories: &["all"],

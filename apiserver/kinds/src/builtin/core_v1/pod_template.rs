@@ -15,7 +15,7 @@ pub const HOOKS: Hooks = Hooks {
     validate_create: Some(|object, _| validate(object)),
     validate_update: Some(|new, _, _| validate(new)),
     table: Some(TABLE),
-    pod_template: "template",
+    pod_template: Some("template"),
     ..Hooks::NONE
 };
 

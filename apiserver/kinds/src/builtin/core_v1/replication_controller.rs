@@ -17,8 +17,8 @@ pub const HOOKS: Hooks = Hooks {
     validate_create: Some(validate_create),
     validate_update: Some(validate_update),
     table: Some(TABLE),
-    pod_template: "spec.template",
-    name_shows_in: "Pod names and hostnames",
+    pod_template: Some("spec.template"),
+    name_shows_in: Some("Pod names and hostnames"),
     ..Hooks::NONE
 };
 

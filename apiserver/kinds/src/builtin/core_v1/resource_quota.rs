@@ -8,6 +8,7 @@ use crate::internal;
 use crate::path::Path;
 use crate::pod_template::resources;
 use crate::pod_template::validate::{amount, resource_name};
+use crate::resource_names::{COMPUTE, OF_CLAIMS, is_of_quotas};
 use crate::table::{self, AGE, NAME};
 use crate::value::{entries, existing, get, items, text};
 
@@ -65,46 +66,19 @@ const SCOPES: [&str; 7] = [
     "CrossNamespacePodAffinity",
     "VolumeAttributesClass",
 ];
-/// What a quota can limit without a domain in the name, besides huge pages.
-const STANDARD: [&str; 19] = [
-    "cpu",
-    "memory",
-    "ephemeral-storage",
-    "requests.cpu",
-    "requests.memory",
-    "requests.storage",
-    "requests.ephemeral-storage",
-    "limits.cpu",
-    "limits.memory",
-    "limits.ephemeral-storage",
-    "pods",
-    "resourcequotas",
-    "services",
-    "replicationcontrollers",
-    "secrets",
-    "persistentvolumeclaims",
-    "configmaps",
-    "services.nodeports",
-    "services.loadbalancers",
-];
-
-fn is_standard(name: &str) -> bool {
-    STANDARD.contains(&name) || name.starts_with("hugepages-") || name.starts_with("requests.hugepages-")
-}
 
 /// Whether objects in the scope can use the resource.
 fn fits(scope: &str, resource: &str) -> bool {
-    const COMPUTE: [&str; 6] = ["cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"];
     match scope {
         "BestEffort" => resource == "pods",
-        "VolumeAttributesClass" => matches!(resource, "persistentvolumeclaims" | "requests.storage"),
+        "VolumeAttributesClass" => OF_CLAIMS.contains(&resource),
         _ => !SCOPES.contains(&scope) || resource == "pods" || COMPUTE.contains(&resource),
     }
 }
 
 /// How many of the limits nothing in the scope can use.
 fn misfits(spec: &Value, scope: &str) -> usize {
-    entries(spec, "hard").filter(|(name, _)| is_standard(name) && !fits(scope, name)).count()
+    entries(spec, "hard").filter(|(name, _)| is_of_quotas(name) && !fits(scope, name)).count()
 }
 
 /// Whether no object can be in all of the scopes.
@@ -149,7 +123,7 @@ fn amounts(list: &Value, path: &Path, errors: &mut Errors) {
     for (name, value) in list.as_object().into_iter().flatten() {
         let at = path.key(name);
         resource_name(name, false, &at, errors);
-        if !name.contains('/') && !is_standard(name) {
+        if !name.contains('/') && !is_of_quotas(name) {
             errors.push(FieldError::invalid(at, &name.as_str().into(), "must be a standard resource for quota"));
         }
         amount(name, value, &at, errors);

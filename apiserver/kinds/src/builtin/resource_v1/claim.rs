@@ -12,7 +12,7 @@ use crate::value::{equal, existing, flag, get, is_set, items, items_mut, set_def
 
 pub const CLAIM: Hooks = Hooks {
     default: Some(default_claim),
-    namespace_label: ADMIN_ACCESS,
+    namespace_label: Some(ADMIN_ACCESS),
     validate_first: Some(|new, old, context| match old {
         None => admin_access(get(new, "spec"), context),
         Some(old) => claim_status::admin_access(new, old, context),
@@ -30,7 +30,7 @@ pub const CLAIM: Hooks = Hooks {
 };
 pub const TEMPLATE: Hooks = Hooks {
     default: Some(default_template),
-    namespace_label: ADMIN_ACCESS,
+    namespace_label: Some(ADMIN_ACCESS),
     validate_first: Some(|new, old, context| match old {
         None => admin_access(get(new, "spec.spec"), context),
         // What a template asks for does not change.

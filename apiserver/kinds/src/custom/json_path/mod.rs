@@ -108,7 +108,7 @@ impl Step {
                 for value in &values {
                     let Some(items) = value.as_array() else { return Err(values) };
                     for item in items {
-                        match test.holds(left, item) {
+                        match test.is_satisfied_by(left, item) {
                             Some(true) => out.push(item),
                             Some(false) => {}
                             None => return Err(values),
@@ -178,7 +178,7 @@ fn descend<'v>(value: &'v Value, out: &mut Vec<&'v Value>) {
 
 impl Test {
     /// `None`: the question makes no sense.
-    fn holds<'v>(&'v self, left: &'v [Step], item: &'v Value) -> Option<bool> {
+    fn is_satisfied_by<'v>(&'v self, left: &'v [Step], item: &'v Value) -> Option<bool> {
         let found = walk(left, vec![item]);
         let (comparison, right) = match self {
             Test::Exists => return Some(!found.unwrap_or_else(|values| values).is_empty()),
@@ -192,13 +192,13 @@ impl Test {
         };
         let Some(left) = one(found)? else { return Some(false) };
         let Some(right) = one(walk(right, vec![item]))? else { return Some(false) };
-        comparison.holds(left, right)
+        comparison.is_satisfied_by(left, right)
     }
 }
 
 impl Comparison {
     /// `None`: values of these types are not compared. A whole number is of another type than a broken one.
-    fn holds(self, left: &Value, right: &Value) -> Option<bool> {
+    fn is_satisfied_by(self, left: &Value, right: &Value) -> Option<bool> {
         let is_equality = matches!(self, Comparison::Equal | Comparison::NotEqual);
         let order = match (left, right) {
             (Value::String(a), Value::String(b)) => Some(a.cmp(b)),

@@ -36,7 +36,7 @@ impl Numbers {
         let value = number.as_f64().unwrap_or_default();
         let shown = Value::Number(number.clone());
         let mut fits = |constraint: f64, prefix: &str| {
-            let fits = self.holds(constraint);
+            let fits = self.admits(constraint);
             if !fits {
                 found.push(walk.general(&self.misfit(prefix, &walk.name(at))));
             }
@@ -68,7 +68,7 @@ impl Numbers {
     }
 
     /// Whether a number can be had in the type and format without loss.
-    fn holds(&self, value: f64) -> bool {
+    fn admits(&self, value: f64) -> bool {
         let within = |low: f64, high: f64| value.fract() == 0.0 && (low..=high).contains(&value);
         match (self.kind.as_str(), self.format.as_str()) {
             ("integer", "int32") => within(f64::from(i32::MIN), f64::from(i32::MAX)),

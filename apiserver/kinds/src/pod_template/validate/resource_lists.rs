@@ -9,50 +9,11 @@ use super::Spec;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::pod_template::resources::{aggregate, is_pod_level, quantity};
+use crate::resource_names::{is_counted, is_standard};
 use crate::rules::invalid_each;
 use crate::value::{entries, get, items, text};
 
 const STANDARD_FOR_CONTAINERS: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
-/// Resources without a domain that mean something somewhere in the API (quotas name more of them).
-const STANDARD: [&str; 20] = [
-    "cpu",
-    "memory",
-    "ephemeral-storage",
-    "requests.cpu",
-    "requests.memory",
-    "requests.ephemeral-storage",
-    "limits.cpu",
-    "limits.memory",
-    "limits.ephemeral-storage",
-    "pods",
-    "resourcequotas",
-    "services",
-    "replicationcontrollers",
-    "secrets",
-    "configmaps",
-    "persistentvolumeclaims",
-    "storage",
-    "requests.storage",
-    "services.nodeports",
-    "services.loadbalancers",
-];
-/// Resources that are counted.
-const COUNTED: [&str; 9] = [
-    "pods",
-    "resourcequotas",
-    "services",
-    "replicationcontrollers",
-    "secrets",
-    "configmaps",
-    "persistentvolumeclaims",
-    "services.nodeports",
-    "services.loadbalancers",
-];
-
-/// Whether the name means something somewhere in the API.
-fn is_standard(name: &str) -> bool {
-    STANDARD.contains(&name) || name.starts_with("hugepages-") || name.starts_with("requests.hugepages-")
-}
 
 fn is_native(name: &str) -> bool {
     !name.contains('/') || name.contains("kubernetes.io/")
@@ -160,7 +121,7 @@ pub fn amount(name: &str, value: &Value, path: &Path, errors: &mut Errors) {
         let detail = "must be greater than or equal to 0";
         errors.push(FieldError::invalid(path, &parsed.to_string().into(), detail));
     }
-    let whole = is_extended(name) || COUNTED.contains(&name);
+    let whole = is_extended(name) || is_counted(name);
     if whole && parsed.milli_value() % 1000 != 0 {
         errors.push(FieldError::invalid(path, &parsed.to_string().into(), "must be an integer"));
     }

@@ -242,7 +242,7 @@ fn of_a_pod_too(kind: &str, source: &Value, volume: &str, path: &Path, errors: &
         volumes::persistent_iscsi(source, volume, path, errors);
         return;
     }
-    volumes::one(kind, source, path, errors);
+    volumes::validate_source(kind, source, path, errors);
     let secret = get(source, "secretRef");
     let secret_path = path.child("secretRef");
     match kind {

@@ -27,7 +27,7 @@ pub const HOOKS: Hooks = Hooks {
     status_warnings: Some(status_warnings),
     table: Some(table::TABLE),
     update_passes: &[Pass::Update, Pass::Create],
-    name_shows_in: "the Pod's hostname",
+    name_shows_in: Some("the Pod's hostname"),
     ..Hooks::NONE
 };
 

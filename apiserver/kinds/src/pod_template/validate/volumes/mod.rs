@@ -102,7 +102,7 @@ fn sources(volume: &Value, pod: &str, is_pod: bool, path: &Path, errors: &mut Er
             if key == "image" && is_pod {
                 required(source, "reference", &path.child(shown), errors);
             }
-            one(key, source, &path.child(shown), errors);
+            validate_source(key, source, &path.child(shown), errors);
         }
         match key {
             "iscsi" if devices::initiator_too_long(source, name) => {
@@ -124,7 +124,7 @@ fn sources(volume: &Value, pod: &str, is_pod: bool, path: &Path, errors: &mut Er
 }
 
 /// One source of a pod's volume (PersistentVolumes share most of them).
-pub fn one(kind: &str, source: &Value, path: &Path, errors: &mut Errors) {
+pub fn validate_source(kind: &str, source: &Value, path: &Path, errors: &mut Errors) {
     let all_required = |keys: &[&str], errors: &mut Errors| {
         for key in keys {
             required(source, key, path, errors);

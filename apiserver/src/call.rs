@@ -1,0 +1,203 @@
+//! One request, as more becomes known of it: [`Received`] at the door, a [`Request`] once it has a user, a [`Call`] once
+//! it has a kind.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use axum::extract::FromRequestParts;
+use http::header::X_CONTENT_TYPE_OPTIONS;
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, HeaderValue};
+use kuorum_kinds::kind::Kind;
+use parking_lot::Mutex;
+use smallvec::SmallVec;
+use tokio::time::Instant;
+
+use crate::app::App;
+use crate::auth::credentials::Credentials;
+use crate::auth::{Peer, User};
+use crate::body::Body;
+use crate::request::audit_id::audit_id;
+use crate::request::head::Head;
+use crate::request::info::RequestInfo;
+use crate::request::negotiate::{Accept, Offer};
+use crate::request::query::Query;
+use crate::status::ApiError;
+
+/// What a request is answered with.
+pub type Response = http::Response<Body>;
+
+/// A request as it arrived, with what stages note for its answer.
+pub struct Received {
+    pub app: Arc<App>,
+    pub peer: Arc<Peer>,
+    /// Without the headers that carry credentials.
+    pub head: Head,
+    pub credentials: Credentials,
+    /// The `Audit-Id`.
+    pub id: HeaderValue,
+    pub warnings: Warnings,
+    pub annotations: Annotations,
+    answer_headers: Mutex<SmallVec<[(HeaderName, HeaderValue); 2]>>,
+    terminated: AtomicBool,
+}
+
+impl Received {
+    pub fn new(app: Arc<App>, peer: Arc<Peer>, mut parts: Parts) -> Self {
+        Received {
+            credentials: Credentials::take(&mut parts.headers, app.authenticator.header_names()),
+            id: audit_id(&parts.headers),
+            head: Head::read(parts),
+            warnings: Warnings::default(),
+            annotations: Annotations::default(),
+            answer_headers: Mutex::default(),
+            terminated: AtomicBool::new(false),
+            app,
+            peer,
+        }
+    }
+
+    pub fn parts(&self) -> &Parts {
+        self.head.parts()
+    }
+
+    pub fn query(&self) -> &Query<'_> {
+        self.head.query()
+    }
+
+    pub fn info(&self) -> &RequestInfo<'_> {
+        self.head.info()
+    }
+
+    /// Notes a header for the answer, be it a success or a refusal.
+    pub fn answer_header(&self, name: HeaderName, value: HeaderValue) {
+        self.answer_headers.lock().push((name, value));
+    }
+
+    /// For a refusal in the words of an authorizer, which may look like anything to a browser.
+    pub fn forbid_sniffing(&self) {
+        self.answer_header(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    }
+
+    pub fn move_answer_headers(&self, to: &mut HeaderMap) {
+        for (name, value) in self.answer_headers.lock().drain(..) {
+            to.insert(name, value);
+        }
+    }
+
+    /// Notes that the server has refused or ended the request to protect itself.
+    pub fn mark_terminated(&self) {
+        self.terminated.store(true, Ordering::Relaxed);
+    }
+
+    pub fn is_terminated(&self) -> bool {
+        self.terminated.load(Ordering::Relaxed)
+    }
+}
+
+/// An authenticated request. Handlers take it as an extractor; by then it is authorized, too.
+#[derive(Clone)]
+pub struct Request {
+    pub received: Arc<Received>,
+    pub user: Arc<User>,
+    pub deadline: Instant,
+}
+
+impl Deref for Request {
+    type Target = Received;
+
+    fn deref(&self) -> &Received {
+        &self.received
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Request {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        parts.extensions.remove().ok_or_else(|| ApiError::internal("the request has not passed authentication"))
+    }
+}
+
+/// One request on its way to a verb handler. Everything is borrowed: a call lives as long as its request, and what
+/// a streaming body needs is cloned out of it.
+#[derive(Clone, Copy)]
+pub struct Call<'a> {
+    pub app: &'a Arc<App>,
+    pub info: &'a RequestInfo<'a>,
+    pub query: &'a Query<'a>,
+    pub headers: &'a HeaderMap,
+    /// What the endpoint can answer with.
+    pub offer: Offer,
+    /// What it answers with.
+    pub accept: Accept,
+    pub user: &'a User,
+    pub kind: &'a Arc<Kind>,
+    /// The caches hold all that was acknowledged before the request came.
+    pub fenced: bool,
+    /// What a write of a custom resource goes by: see [`custom::Found`](crate::custom::Found).
+    pub definition: Option<u64>,
+    /// When the request must have been answered. Watches have their own.
+    pub deadline: Instant,
+    pub warnings: &'a Warnings,
+    /// What admission adds to the request's audit event.
+    pub annotations: &'a Annotations,
+}
+
+impl<'a> Call<'a> {
+    /// A call that is answered in JSON, and knows nothing yet of how fresh the caches are.
+    pub fn new(request: &'a Request, kind: &'a Arc<Kind>) -> Self {
+        Call {
+            app: &request.app,
+            info: request.info(),
+            query: request.query(),
+            headers: &request.parts().headers,
+            offer: Offer::DOCUMENT,
+            accept: Accept::default(),
+            user: &request.user,
+            kind,
+            fenced: false,
+            definition: None,
+            deadline: request.deadline,
+            warnings: &request.warnings,
+            annotations: &request.annotations,
+        }
+    }
+}
+
+/// Texts for `Warning:` headers, collected while a request is worked on; each text once.
+#[derive(Default)]
+pub struct Warnings(Mutex<Vec<String>>);
+
+impl Warnings {
+    pub fn add(&self, text: impl Into<String>) {
+        let text = text.into();
+        let mut texts = self.0.lock();
+        if !texts.contains(&text) {
+            texts.push(text);
+        }
+    }
+
+    pub fn take(&self) -> Vec<String> {
+        std::mem::take(&mut *self.0.lock())
+    }
+}
+
+/// Annotations for the audit event of a request, collected while it is worked on. The first value of a key stays.
+#[derive(Default)]
+pub struct Annotations(Mutex<Vec<(String, String)>>);
+
+impl Annotations {
+    pub fn add(&self, key: impl Into<String>, value: impl Into<String>) {
+        let key = key.into();
+        let mut all = self.0.lock();
+        if !all.iter().any(|(known, _)| *known == key) {
+            all.push((key, value.into()));
+        }
+    }
+
+    pub fn take(&self) -> Vec<(String, String)> {
+        std::mem::take(&mut *self.0.lock())
+    }
+}

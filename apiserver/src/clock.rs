@@ -1,0 +1,13 @@
+//! The wall clock.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Seconds since 1970.
+pub fn unix_now() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs() as i64)
+}
+
+/// Now, as objects carry it.
+pub fn now() -> String {
+    kuorum_schema::time::Timestamp { seconds: unix_now(), nanos: 0 }.to_rfc3339()
+}

@@ -1,0 +1,132 @@
+//! Discovery: which paths, groups, versions and resources are served.
+
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, VARY};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use kuorum_kinds::value as json;
+use serde_json::{Value, json};
+
+use super::health;
+use crate::answer::{Answer, respond};
+use crate::app::App;
+use crate::call::{Request, Response};
+use crate::custom;
+use crate::documents::{VERSION, aggregated, encode, groups};
+use crate::request::negotiate::{Accept, Format, Offer, Views};
+use crate::status::ApiError;
+
+/// Paths of the index that come neither from the registry nor from health checks.
+const OTHER_PATHS: &[&str] =
+    &["/api", "/apis", "/apis/", "/metrics", "/openapi/v2", "/openapi/v3", "/openapi/v3/", "/version"];
+
+/// `/`: the paths that are served.
+pub async fn index(request: Request) -> Result<Answer, ApiError> {
+    custom::settle(&request.app, request.deadline).await;
+    let served = request.app.kinds.load_full();
+    let mut paths: Vec<String> = OTHER_PATHS.iter().map(|&path| path.to_owned()).collect();
+    paths.extend(health::paths(&request.app));
+    for group in served.registry.groups().iter().filter(|group| !group.versions.is_empty()) {
+        let base = if group.name.is_empty() { "/api".to_owned() } else { format!("/apis/{}", group.name) };
+        paths.extend(group.versions.iter().map(|version| format!("{base}/{}", version.version)));
+        paths.extend((!group.name.is_empty()).then_some(base));
+    }
+    paths.sort_unstable();
+    // The real server indents this one for everybody.
+    let mut out = Vec::new();
+    kuorum_schema::codec::pretty(&encode(&json!({ "paths": paths })), &mut out);
+    Ok(Answer(respond::bytes_of(StatusCode::OK, out, Format::Json.content_type())))
+}
+
+/// `/version`. kubectl compares `minor` with its own; `gitVersion` names the compatible release, with ours as build
+/// metadata, which every semantic version parser ignores.
+pub async fn version(request: Request) -> Result<Answer, ApiError> {
+    if request.parts().method != Method::GET {
+        return Err(ApiError::method_not_allowed());
+    }
+    Accept::routable(&request.parts().headers, ["application/json"].into_iter())?;
+    let body = json!({
+        "major": "1",
+        "minor": "36",
+        "emulationMajor": "1",
+        "emulationMinor": "36",
+        "minCompatibilityMajor": "1",
+        "minCompatibilityMinor": "35",
+        "gitVersion": VERSION,
+        "gitCommit": option_env!("KUORUM_GIT_COMMIT").unwrap_or(""),
+        "gitTreeState": "clean",
+        "buildDate": option_env!("KUORUM_BUILD_DATE").unwrap_or("1970-01-01T00:00:00Z"),
+        "goVersion": "rust",
+        "compiler": "rustc",
+        "platform": concat!("linux/", "amd64"),
+    });
+    let mut out = Vec::new();
+    kuorum_schema::codec::pretty(&encode(&body), &mut out);
+    Ok(Answer(respond::bytes_of(StatusCode::OK, out, Format::Json.content_type())))
+}
+
+/// `/api` and `/apis`: the lists of versions and groups, or the aggregated form. Any method is answered, as by the
+/// real server.
+pub async fn root(request: Request) -> Result<Answer, ApiError> {
+    let path = request.info().path.trim_end_matches('/');
+    let headers = &request.parts().headers;
+    let pretty = request.query().get("pretty");
+    custom::settle(&request.app, request.deadline).await;
+    let served = request.app.kinds.load_full();
+    let documents = &served.documents;
+    let aggregated = Offer { views: Views::Discovery, ..Offer::DOCUMENT };
+    if let Ok(accept) = Accept::negotiate(headers, pretty, aggregated) {
+        return Ok(Answer(aggregated_answer(documents.aggregated(path == "/api"), headers, &accept)));
+    }
+    let accept = Accept::negotiate(headers, pretty, Offer::DOCUMENT)?;
+    let body = match path {
+        "/api" => encode(&groups::api_versions(&request.app.external_address)),
+        _ => documents.group_list().clone(),
+    };
+    let mut response = respond::json(StatusCode::OK, body.to_vec(), &accept);
+    response.headers_mut().append(VARY, HeaderValue::from_static("Accept"));
+    Ok(Answer(response))
+}
+
+/// `/apis/<group>`, `/apis/<group>/<version>` and `/api/<version>`.
+pub async fn group(request: Request) -> Result<Answer, ApiError> {
+    let path = request.info().path.trim_end_matches('/');
+    custom::settle(&request.app, request.deadline).await;
+    let served = request.app.kinds.load_full();
+    let Some(body) = served.documents.at(&served.registry, path) else {
+        let mut parts = path.strip_prefix("/apis/").into_iter().flat_map(|rest| rest.split('/'));
+        let (group, version) = (parts.next(), parts.next().unwrap_or_default());
+        return match group {
+            Some(name) if is_remote(&request.app, name, version) => Ok(Answer(respond::extension_unavailable())),
+            Some(name) if name.is_empty() || served.registry.group(name).is_none_or(|group| group.custom) => {
+                Ok(Answer(respond::page_not_found()))
+            }
+            _ => Err(ApiError::no_such_path()),
+        };
+    };
+    let is_group = path.strip_prefix("/apis/").is_some_and(|rest| !rest.contains('/'));
+    if !is_group && request.parts().method != Method::GET {
+        return Err(ApiError::method_not_allowed());
+    }
+    let accept = Accept::negotiate(&request.parts().headers, request.query().get("pretty"), Offer::DOCUMENT)?;
+    Ok(Answer(respond::json(StatusCode::OK, body.to_vec(), &accept)))
+}
+
+fn aggregated_answer(document: &aggregated::Document, request: &HeaderMap, accept: &Accept) -> Response {
+    let mut response = respond::with_etag(request, &document.etag, || {
+        let mut response = respond::json(StatusCode::OK, document.json.to_vec(), accept);
+        let what = format!("{};g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList", accept.format.content_type());
+        if let Ok(value) = HeaderValue::from_str(&what) {
+            response.headers_mut().insert(CONTENT_TYPE, value);
+        }
+        response
+    });
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("public"));
+    response
+}
+
+/// Whether a group version is served by an extension server.
+pub fn is_remote(app: &App, group: &str, version: &str) -> bool {
+    let Ok((_, services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return false };
+    let found = services.get("", &format!("{version}.{group}"));
+    let object = found.and_then(|found| serde_json::from_slice::<Value>(found.json()).ok());
+    object.is_some_and(|object| json::get(&object, "spec.service").is_object())
+}

@@ -1,0 +1,137 @@
+//! Health: `/healthz`, `/livez`, `/readyz` with their checks.
+
+use std::fmt::Write;
+use std::sync::atomic::Ordering;
+
+use http::StatusCode;
+
+use crate::answer::{Answer, respond};
+use crate::app::App;
+use crate::call::{Request, Response};
+use crate::outcomes::gauge;
+use crate::request::query::Query;
+
+/// One check: its name, on which endpoints it counts, and whether it passes.
+struct Check {
+    name: &'static str,
+    on: &'static [&'static str],
+    passes: fn(&App) -> bool,
+}
+
+pub const PATHS: [&str; 3] = ["/healthz", "/livez", "/readyz"];
+const EVERYWHERE: &[&str] = &["healthz", "livez", "readyz"];
+/// There only where keys are, or may come to be, in a KMS.
+const KMS_PROVIDERS: &str = "kms-providers";
+/// The store, by the name that probes and scripts for kube-apiserver ask for. Not a part of `/livez`: to start a
+/// front-end again does not bring a lost store back. `/livez/etcd` answers all the same.
+const STORE: &str = "etcd";
+
+impl Check {
+    fn exists(&self, app: &App) -> bool {
+        self.name != KMS_PROVIDERS || app.encryption.get().is_some_and(|e| e.health().is_some())
+    }
+
+    /// Whether it passes; counted.
+    fn ask(&self, app: &App, endpoint: &str) -> bool {
+        let passes = (self.passes)(app);
+        let status = if passes { "success" } else { "error" };
+        let labels = [("name", self.name.to_owned()), ("type", endpoint.to_owned()), ("status", status.to_owned())];
+        metrics::counter!("kubernetes_healthchecks_total", &labels).increment(1);
+        passes
+    }
+}
+
+/// In the order in which `?verbose` lists them.
+const CHECKS: &[Check] = &[
+    Check { name: "ping", on: EVERYWHERE, passes: |_| true },
+    Check { name: "log", on: EVERYWHERE, passes: |_| true },
+    Check { name: STORE, on: &["healthz", "readyz"], passes: |app| app.store.ready() && app.store.available() },
+    Check {
+        name: KMS_PROVIDERS,
+        on: EVERYWHERE,
+        passes: |app| app.encryption.get().and_then(|e| e.health()).is_none_or(|health| health.is_ok()),
+    },
+    Check { name: "informer-sync", on: &["readyz"], passes: |app| app.store.ready() },
+    Check {
+        name: "poststarthook/rbac/bootstrap-roles",
+        on: EVERYWHERE,
+        passes: |app| app.bootstrapped.load(Ordering::Acquire),
+    },
+    Check {
+        name: "poststarthook/bootstrap-controller",
+        on: EVERYWHERE,
+        passes: |app| app.bootstrapped.load(Ordering::Acquire),
+    },
+    Check { name: "shutdown", on: &["readyz"], passes: |app| !app.stopping.load(Ordering::Acquire) },
+];
+
+/// Every path that is answered here.
+pub fn paths(app: &App) -> impl Iterator<Item = String> {
+    let checks = CHECKS.iter().filter(|check| check.exists(app));
+    let single = checks.flat_map(|check| check.on.iter().map(|endpoint| format!("/{endpoint}/{}", check.name)));
+    PATHS.into_iter().map(str::to_owned).chain(single)
+}
+
+/// All checks of an endpoint.
+pub async fn summary(request: Request) -> Answer {
+    let (app, endpoint) = (&request.app, request.info().path.trim_start_matches('/'));
+    let checks = CHECKS.iter().filter(|check| check.exists(app) && check.on.contains(&endpoint));
+    Answer(run_all(app, endpoint, checks.collect(), request.query()))
+}
+
+/// One check of an endpoint.
+pub async fn check(request: Request) -> Answer {
+    let app = &request.app;
+    let (endpoint, name) = request.info().path.trim_start_matches('/').split_once('/').unwrap_or_default();
+    let mut checks = CHECKS.iter().filter(|check| check.exists(app));
+    Answer(match checks.find(|c| c.name == name && (c.on.contains(&endpoint) || name == STORE)) {
+        None => respond::page_not_found(),
+        Some(check) if check.ask(app, endpoint) => respond::text(StatusCode::OK, "ok".to_owned()),
+        Some(check) => respond::text(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            format!("internal server error: {} is not ready\n", check.name),
+        ),
+    })
+}
+
+fn run_all(app: &App, endpoint: &str, checks: Vec<&Check>, query: &Query<'_>) -> Response {
+    let excluded: Vec<&str> = query.all("exclude").collect();
+    let mut lines = String::new();
+    let mut failed = Vec::new();
+    for check in &checks {
+        if excluded.contains(&check.name) {
+            let _ = writeln!(lines, "[+]{} excluded: ok", check.name);
+        } else if check.ask(app, endpoint) {
+            let _ = writeln!(lines, "[+]{} ok", check.name);
+        } else {
+            let _ = writeln!(lines, "[-]{} failed: reason withheld", check.name);
+            failed.push(check.name);
+        }
+    }
+    let unknown: Vec<String> =
+        excluded.iter().filter(|e| !CHECKS.iter().any(|c| c.name == **e)).map(|e| format!("{e:?}")).collect();
+    if !unknown.is_empty() {
+        let _ = writeln!(lines, "warn: some health checks cannot be excluded: no matches for {}", unknown.join(","));
+    }
+    if !failed.is_empty() {
+        tracing::debug!(endpoint, ?failed, "health check failed");
+        let _ = writeln!(lines, "{endpoint} check failed");
+        return respond::text(StatusCode::INTERNAL_SERVER_ERROR, lines);
+    }
+    if query.get("verbose").is_none() {
+        return respond::text(StatusCode::OK, "ok".to_owned());
+    }
+    let _ = writeln!(lines, "{endpoint} check passed");
+    respond::text(StatusCode::OK, lines)
+}
+
+/// Appends how every check stands.
+pub fn write_metrics(app: &App, out: &mut String) {
+    gauge(out, "kubernetes_healthcheck", "Whether a check holds (1) or not (0)");
+    for check in CHECKS.iter().filter(|check| check.exists(app)) {
+        let passes = u8::from((check.passes)(app));
+        for endpoint in check.on {
+            let _ = writeln!(out, "kubernetes_healthcheck{{name=\"{}\",type=\"{endpoint}\"}} {passes}", check.name);
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! Headers that every answer has, and no body for HEAD.
+
+use std::sync::Arc;
+
+use http::header::CACHE_CONTROL;
+use http::{HeaderValue, Method};
+
+use super::Stage;
+use crate::body::{Body, Payload};
+use crate::call::{Received, Response};
+use crate::request::audit_id::AUDIT_ID;
+
+const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache, private");
+
+pub struct CommonHeaders<N>(pub N);
+
+impl<N: Stage<Arc<Received>, Response>> Stage<Arc<Received>, Response> for CommonHeaders<N> {
+    async fn run(&self, request: &Arc<Received>, payload: Payload) -> Response {
+        let mut response = self.0.run(request, payload).await;
+        response.headers_mut().insert(&AUDIT_ID, request.id.clone());
+        response.headers_mut().entry(CACHE_CONTROL).or_insert(NO_CACHE);
+        if request.parts().method == Method::HEAD {
+            *response.body_mut() = Body::empty();
+        }
+        response
+    }
+}

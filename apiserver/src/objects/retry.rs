@@ -1,0 +1,104 @@
+//! The one loop around every write.
+//!
+//! Writes are optimistic: an attempt works on the cached object and commits with a compare on its revision. The cache may
+//! be a moment behind, so a refusal counts only once a fence has shown that the object is still the same.
+
+use std::sync::Arc;
+
+use kuorum_cache::Object;
+
+use super::transaction::{Failure, Reason};
+use super::{Current, Objects};
+use crate::status::ApiError;
+
+/// How many races a write may lose before the client is asked to come back.
+const ATTEMPTS_MAX: usize = 256;
+
+/// The object that an attempt works on.
+#[derive(Clone)]
+pub struct Seen<'a> {
+    objects: &'a Objects<'a>,
+    /// Namespace and name; `None` for a POST, which looks at no object.
+    place: Option<(&'a str, &'a str)>,
+    pub object: Option<Arc<Object>>,
+    /// Whether the store had `object` at some moment during this request.
+    confirmed: bool,
+}
+
+impl<'a> Seen<'a> {
+    /// What the cache has under a name.
+    pub fn cached(objects: &'a Objects<'a>, namespace: &'a str, name: &'a str) -> Self {
+        Seen {
+            objects,
+            place: Some((namespace, name)),
+            object: objects.resource.get(namespace, name),
+            confirmed: objects.call.fenced,
+        }
+    }
+
+    /// For a write that makes a new object, whatever exists.
+    pub fn nothing(objects: &'a Objects<'a>) -> Self {
+        Seen { objects, place: None, object: None, confirmed: true }
+    }
+
+    /// What is there behind a fence.
+    pub async fn refreshed(&self) -> Result<Self, ApiError> {
+        self.objects.fence().await?;
+        let object = self.place.and_then(|(namespace, name)| self.objects.resource.get(namespace, name));
+        Ok(Seen { object, confirmed: true, ..*self })
+    }
+
+    /// For an answer that no commit backs: a conflict, unless the object is the newest.
+    pub async fn confirm(&self) -> Result<(), Failure> {
+        if self.confirmed {
+            return Ok(());
+        }
+        let fresh = self.refreshed().await.map_err(Failure::Store)?;
+        if fresh.revision() == self.revision() {
+            Ok(())
+        } else {
+            Err(Failure::Conflict { reason: Reason::Object, current: fresh.object })
+        }
+    }
+
+    /// The object, decoded; 404 where there is none.
+    pub fn existing(&self) -> Result<Current, ApiError> {
+        self.objects.decode(self.object.clone().ok_or_else(|| self.objects.not_found(self.name()))?)
+    }
+
+    pub fn revision(&self) -> Option<u64> {
+        self.object.as_ref().map(|object| object.revision())
+    }
+
+    fn name(&self) -> &str {
+        self.place.unwrap_or_default().1
+    }
+}
+
+/// Runs `attempt` until it succeeds, or fails for good.
+pub async fn retry<'a, T, F>(mut seen: Seen<'a>, attempt: impl Fn(Seen<'a>) -> F) -> Result<T, ApiError>
+where
+    F: Future<Output = Result<T, Failure>>,
+{
+    let mut contended = Reason::Object;
+    for _ in 0..ATTEMPTS_MAX {
+        let failure = match attempt(seen.clone()).await {
+            Ok(done) => return Ok(done),
+            Err(refused @ Failure::Refused(_)) => seen.confirm().await.err().unwrap_or(refused),
+            Err(failure) => failure,
+        };
+        (contended, seen) = match failure {
+            Failure::Refused(error) | Failure::Store(error) => return Err(error),
+            Failure::Conflict { reason: Reason::Object, current } => {
+                (Reason::Object, Seen { object: current, confirmed: true, ..seen })
+            }
+            Failure::Conflict { reason, .. } => (reason, seen.refreshed().await?),
+        };
+    }
+    let row = &seen.objects.call.kind.row;
+    Err(match contended {
+        Reason::Object => ApiError::modified(row.group, row.plural, seen.name()),
+        Reason::Budget => ApiError::too_many_requests("the disruption budget is changing, please try again", 10),
+        _ => ApiError::too_many_requests("too many concurrent changes around this object, please try again", 1),
+    })
+}

@@ -1,0 +1,58 @@
+//! The head of a request, read once for all stages.
+
+use std::borrow::Cow;
+
+use http::request::Parts;
+
+use super::info::{RequestInfo, request_info};
+use super::query::{Query, unescape};
+
+struct Source {
+    parts: Parts,
+    /// The path without its escapes, where it has any and they decode.
+    decoded_path: Option<String>,
+    malformed_path: bool,
+}
+
+struct Parsed<'a> {
+    query: Query<'a>,
+    info: RequestInfo<'a>,
+}
+
+self_cell::self_cell! {
+    /// Method, URI and headers, with the query and the request info that borrow from them.
+    pub struct Head {
+        owner: Source,
+        #[covariant]
+        dependent: Parsed,
+    }
+}
+
+impl Head {
+    pub fn read(parts: Parts) -> Self {
+        let path = unescape(parts.uri.path(), false);
+        let malformed_path = path.is_none();
+        let decoded_path = if let Some(Cow::Owned(decoded)) = path { Some(decoded) } else { None };
+        Head::new(Source { parts, decoded_path, malformed_path }, |Source { parts, decoded_path, .. }| {
+            let query = Query::parse(parts.uri.query().unwrap_or_default());
+            let info = request_info(&parts.method, decoded_path.as_deref().unwrap_or(parts.uri.path()), &query);
+            Parsed { query, info }
+        })
+    }
+
+    pub fn has_malformed_path(&self) -> bool {
+        self.borrow_owner().malformed_path
+    }
+
+    pub fn parts(&self) -> &Parts {
+        &self.borrow_owner().parts
+    }
+
+    pub fn query(&self) -> &Query<'_> {
+        &self.borrow_dependent().query
+    }
+
+    pub fn info(&self) -> &RequestInfo<'_> {
+        &self.borrow_dependent().info
+    }
+}

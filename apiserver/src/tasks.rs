@@ -1,0 +1,51 @@
+//! Background tasks that outlive their panics.
+
+use std::any::Any;
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+
+/// So that a task which fails at once does not spin.
+const RESTART_PAUSE: Duration = Duration::from_secs(1);
+
+/// Runs a task to its end, and from its beginning again after a panic.
+pub async fn supervise<F: Future<Output = ()>>(name: &str, task: impl Fn() -> F) {
+    while let Err(panic) = AssertUnwindSafe(task()).catch_unwind().await {
+        tracing::error!(panic = panic_text(&*panic), "background task {name} failed; restarting it");
+        tokio::time::sleep(RESTART_PAUSE).await;
+    }
+}
+
+/// Runs a task whose state would be lost with it, and reports its panic.
+pub async fn run_once(name: &str, task: impl Future<Output = ()>) {
+    if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
+        tracing::error!(
+            panic = panic_text(&*panic),
+            "background task {name} failed and cannot resume; restart this front-end"
+        );
+    }
+}
+
+/// The message of a panic.
+pub fn panic_text(panic: &(dyn Any + Send)) -> &str {
+    panic
+        .downcast_ref::<&str>()
+        .copied()
+        .or_else(|| panic.downcast_ref::<String>().map(String::as_str))
+        .unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_task_that_panics_runs_again() {
+        let runs = Cell::new(0);
+        supervise("test", || async { assert!(runs.replace(runs.get() + 1) > 0, "the first run fails") }).await;
+        assert_eq!(runs.get(), 2);
+    }
+}

@@ -1,0 +1,68 @@
+//! What the actions (binding, eviction, token) share.
+
+use kuorum_kinds::value as json;
+use serde_json::Value;
+
+use crate::body::Payload;
+use crate::call::Call;
+use crate::clock::now;
+use crate::objects::decode;
+use crate::objects::identity::match_namespace;
+use crate::request::options::{WriteOptions, Writing};
+use crate::status::ApiError;
+
+/// Decodes the body of an action, which is about something in the request's namespace.
+pub async fn body(
+    call: &Call<'_>,
+    payload: Payload,
+    (group, version, kind): (&str, &str, &str),
+) -> Result<(Value, WriteOptions), ApiError> {
+    let format = decode::format(call)?;
+    let body = payload.read().await?;
+    let options = WriteOptions::parse(call.query, Writing::Create)?;
+    let schema = kuorum_schema::catalog()
+        .kind(group, version, kind)
+        .ok_or_else(|| ApiError::internal(format!("the catalog has no {kind}")))?;
+    let expected = decode::Expected { group, version, kind, schema: &schema };
+    let served = call.app.kinds.load();
+    let mut object = decode::typed(&served.registry, &body, format, expected, options.field_validation, call.warnings)?;
+    match_namespace(call, &mut object)?;
+    Ok((object, options))
+}
+
+/// Sets a condition in the place of the one of its type. Its time is that of the last change of its status.
+pub fn set_condition(status: &mut Value, mut condition: Value) {
+    json::set(&mut condition, "lastTransitionTime", now());
+    let mut conditions = json::items(status, "conditions").to_vec();
+    match conditions.iter_mut().find(|old| old["type"] == condition["type"]) {
+        Some(old) => {
+            if old["status"] == condition["status"] {
+                json::carry_over(&mut condition, old, "lastTransitionTime");
+            }
+            *old = condition;
+        }
+        None => conditions.push(condition),
+    }
+    json::set(status, "conditions", conditions);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_condition_keeps_its_place_and_its_time() {
+        let at = "2024-05-01T10:00:00Z";
+        let mut status = json!({"conditions": [
+            {"type": "A", "status": "True", "reason": "Old", "lastTransitionTime": at}, {"type": "B", "status": "True"},
+        ]});
+        set_condition(&mut status, json!({"type": "A", "status": "True"}));
+        assert_eq!(status["conditions"][0], json!({"type": "A", "status": "True", "lastTransitionTime": at}));
+        set_condition(&mut status, json!({"type": "A", "status": "False"}));
+        assert_ne!(status["conditions"][0]["lastTransitionTime"], at);
+        set_condition(&mut status, json!({"type": "C", "status": "True"}));
+        let types: Vec<&Value> = json::items(&status, "conditions").iter().map(|c| &c["type"]).collect();
+        assert_eq!(types, ["A", "B", "C"]);
+    }
+}

@@ -1,0 +1,125 @@
+//! The way of every create, update, patch and apply. [`Write::attempt`] lists the steps; `steps.rs` and `commit.rs` have
+//! their bodies; [`retry`] is the loop around them.
+
+mod commit;
+mod grants;
+mod steps;
+
+use bytes::Bytes;
+use http::StatusCode;
+use kuorum_kinds::value as json;
+use serde_json::Value;
+
+use crate::admission::Chain;
+use crate::call::Call;
+use crate::objects::retry::{Seen, retry};
+use crate::objects::transaction::{Failure, Transaction};
+use crate::objects::{Current, Objects};
+use crate::request::options::WriteOptions;
+use crate::status::ApiError;
+
+/// One write of the call's object.
+pub struct Write<'a> {
+    pub call: &'a Call<'a>,
+    /// `None`: the write is part of an action that was admitted itself (a binding).
+    pub admission: Option<&'a Chain>,
+    pub options: &'a WriteOptions,
+    pub intent: Intent,
+    /// The subresource whose rules apply; empty for those of the object itself.
+    pub subresource: &'a str,
+    /// The uid that the object must have.
+    pub uid: Option<&'a str>,
+    /// Who becomes the owner of what changes; `None`: the decoded object says who owns what.
+    pub manager: Option<&'a str>,
+}
+
+/// What a write expects to find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Intent {
+    Create,
+    Change,
+    ChangeOrCreate,
+}
+
+/// Makes the wanted object from the request's body and the current object, once for each attempt.
+pub type Decode<'a> = dyn Fn(Option<&Current>) -> Result<Value, ApiError> + Sync + 'a;
+
+/// An object after a write, in the served version.
+pub struct Written {
+    pub json: Bytes,
+    pub code: StatusCode,
+}
+
+/// The object of one attempt, on its way through the steps.
+struct Draft<'a> {
+    write: &'a Write<'a>,
+    objects: &'a Objects<'a>,
+    object: Value,
+    /// What it replaces.
+    old: Option<&'a Current>,
+    /// Whether the client sent labels; defaults may add some.
+    labelled: bool,
+}
+
+impl<'a> Write<'a> {
+    /// A write of what the path names, by nobody in particular.
+    pub fn new(call: &'a Call<'a>, admission: &'a Chain, options: &'a WriteOptions, intent: Intent) -> Self {
+        Write {
+            call,
+            admission: Some(admission),
+            options,
+            intent,
+            subresource: call.info.subresource,
+            uid: None,
+            manager: None,
+        }
+    }
+
+    pub async fn run(&self, decode: &Decode<'_>) -> Result<Written, ApiError> {
+        let objects = Objects::of(self.call)?;
+        let seen = match self.intent {
+            Intent::Create => Seen::nothing(&objects),
+            Intent::Change | Intent::ChangeOrCreate => Seen::cached(&objects, objects.namespace(), self.call.info.name),
+        };
+        retry(seen, |seen| self.attempt(&objects, seen, decode)).await
+    }
+
+    /// The steps, in kube-apiserver's order.
+    async fn attempt(&self, objects: &Objects<'_>, seen: Seen<'_>, decode: &Decode<'_>) -> Result<Written, Failure> {
+        let old = self.read(objects, &seen).await?;
+        let mut draft = Draft::new(self, objects, decode(old.as_ref())?, old.as_ref());
+        draft.default();
+        draft.own();
+        draft.admit().await?;
+        draft.check_version()?;
+        draft.check_grants().await?;
+        draft.choose_name();
+        let mut transaction = Transaction::about(draft.key(), seen.revision());
+        draft.choose_addresses(&mut transaction).await?;
+        draft.prepare();
+        draft.validate()?;
+        draft.authorize_creation().await?;
+        draft.admit_again().await?;
+        if let Some(old) = draft.finalized() {
+            return draft.remove(old, transaction).await;
+        }
+        draft.guard(&mut transaction).await?;
+        draft.charge(&mut transaction).await?;
+        draft.commit(&seen, transaction).await
+    }
+
+    /// The object to be replaced; `None`: one is to be created.
+    async fn read(&self, objects: &Objects<'_>, seen: &Seen<'_>) -> Result<Option<Current>, Failure> {
+        let creates = seen.object.is_none() && self.intent != Intent::Change && self.subresource.is_empty();
+        let old = if creates { None } else { Some(seen.existing()?) };
+        let actual = old.as_ref().map_or("", |old| json::text(&old.value, "metadata.uid"));
+        if let Some(wanted) = self.uid.filter(|wanted| *wanted != actual) {
+            return Err(objects.other_than("UID", wanted, actual).into());
+        }
+        if creates {
+            // Admission must not see the creation of an object that exists.
+            seen.confirm().await?;
+        }
+        Ok(old)
+    }
+}
