@@ -205,8 +205,8 @@ impl Resource {
         for kv in &kvs {
             objects.extend(self.read_past(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)?);
         }
-        let changed = kvs.iter().map(|kv| kv.mod_revision).max().unwrap_or(0);
-        let state = Arc::new(State { objects: Ordered::from_sorted(objects), changed });
+        // The objects' own revisions do not tell since when this state holds: the last change may have been a deletion.
+        let state = Arc::new(State { objects: Ordered::from_sorted(objects), changed: revision });
         let snapshot = Snapshot { state, revision };
         self.retain(&snapshot);
         Ok(snapshot)

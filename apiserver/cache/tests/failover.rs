@@ -255,3 +255,19 @@ async fn a_lost_quorum_is_noticed_without_any_request() {
     tokio::time::timeout(soon() - Instant::now(), back).await.unwrap();
     assert!(store.available());
 }
+
+#[tokio::test]
+async fn a_past_state_does_not_answer_for_the_time_before_a_deletion() {
+    let store = Store::memory();
+    let resource =
+        store.register(ResourceSpec { prefix: "/registry/core/things/".into(), namespaced: false, fields: Vec::new() });
+    store.start();
+    let key = "/registry/core/things/a";
+    let mut revisions = Vec::new();
+    for txn in [Txn::create(key, packed("a")), Txn::new().delete(key), Txn::create(key, packed("a"))] {
+        store.commit(txn, soon()).await.unwrap();
+        revisions.push(store.revision());
+    }
+    assert_eq!(resource.snapshot_at(revisions[1], soon()).await.unwrap().len(), 0);
+    assert_eq!(resource.snapshot_at(revisions[0], soon()).await.unwrap().len(), 1);
+}
