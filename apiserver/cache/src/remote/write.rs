@@ -38,7 +38,8 @@ const PENDING_MAX: usize = 8192;
 /// How long an answer that is on its way is waited for when patience has ended. Shorter than a pause between streams.
 const REFUSAL_WAIT: Duration = Duration::from_millis(100);
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
-const BACKOFF_MAX: Duration = Duration::from_millis(500);
+/// Short, because every write waits for the next try after an election.
+const BACKOFF_MAX: Duration = Duration::from_millis(80);
 
 pub(crate) struct Writer {
     client_id: bytes::Bytes,
@@ -309,7 +310,10 @@ pub(crate) async fn run(writer: Arc<Writer>, members: Arc<Members>) {
                 }
             }
             Ended::Broken(why) => {
-                tracing::warn!(%url, reason = %why, "store write stream lost; reconnecting and sending open transactions again");
+                // Once for an outage, not for every try.
+                if worked || attempt == 0 {
+                    tracing::warn!(%url, reason = %why, "store write stream lost; reconnecting and sending open transactions again");
+                }
                 writer.close(&why, true);
                 members.discard(&url);
                 members.forget_leader(&url);
