@@ -184,7 +184,7 @@ impl Network {
             ("ip hurt_nat", "nat hook output priority -100", nat),
         ] {
             if !rules.is_empty() {
-                let _ = writeln!(text, "table {table} {{ chain hurt {{ type {chain};\n{rules}}} }}");
+                let _ = writeln!(text, "table {table} {{ chain hurt {{ type {chain};\n{rules}}}\n}}");
             }
         }
         text
@@ -212,13 +212,16 @@ mod tests {
 table ip hurt_input { chain hurt { type filter hook input priority 0;
 ip saddr 10.0.0.4 drop
 numgen random mod 100 < 20 drop
-} }
+}
+}
 table ip hurt_output { chain hurt { type filter hook output priority 0;
 ip daddr 10.0.0.6 tcp dport 2380 reject with tcp reset
-} }
+}
+}
 table ip hurt_nat { chain hurt { type nat hook output priority -100;
 ip daddr 10.0.0.6 tcp dport 2380 dnat to 10.0.0.1:7001
-} }
+}
+}
 ";
         assert_eq!(network.filter(&rules), expected);
         assert_eq!(network.filter(&[]), "flush ruleset\n");

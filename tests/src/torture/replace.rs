@@ -41,6 +41,7 @@ fn member(cluster: &Cluster, name: &str) -> Result<Option<Value>> {
 fn join(cluster: &Cluster, name: &str) -> Result<()> {
     let list = cluster.ctl_at(&others(cluster, name), &["member", "list"])?;
     let members = list["members"].as_array().context("members")?;
+    ensure!(members.iter().any(|member| member["name"] == name), "the member that answers has not heard of {name}");
     let url = |member: &Value| Some(format!("{}={}", member["name"].as_str()?, member["peerURLs"][0].as_str()?));
     let initial: Vec<String> = members.iter().filter_map(url).collect();
     let flags = [format!("--initial-cluster={}", initial.join(",")), "--initial-cluster-state=existing".to_owned()];

@@ -80,7 +80,7 @@ impl Load {
         let register_watchers = follow(&api, &registers, size.watchers, &ending, &mut seed);
         let service_watchers = follow(&api, &services, size.watchers.div_ceil(2), &service_ending, &mut seed);
         let mut workers = Vec::new();
-        let objects = registers::Registers::new(api.clone(), registers.clone(), epoch, judged);
+        let objects = registers::Registers::new(api.clone(), registers.clone(), epoch, size.workers, judged);
         for _ in 0..size.workers {
             workers.push(tokio::spawn(objects.clone().work(seed(), stopped.clone())));
         }

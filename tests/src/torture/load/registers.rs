@@ -19,8 +19,8 @@ use super::super::linear::Span;
 use super::super::record::Count;
 use super::super::register::{Call, Op, Outcome, Value};
 
-/// Objects in use at one time. Few, so that workers meet.
-const OBJECTS: usize = 8;
+/// Enough for workers to meet; the checker's search grows exponentially with it.
+const WORKERS_PER_OBJECT: usize = 3;
 /// Operations on an object before another one takes its place: long enough to meet a fault, short enough to judge.
 const OPERATIONS: usize = 150;
 /// Bytes of an object besides its value, so that entries have the size of real objects.
@@ -80,10 +80,16 @@ enum Said {
 
 impl Registers {
     /// Objects of their own for a time of the run that no other has named so.
-    pub fn new(api: Api, history: Arc<History<RegisterObject>>, epoch: u32, judge: Sender<Judged>) -> Arc<Self> {
+    pub fn new(
+        api: Api,
+        history: Arc<History<RegisterObject>>,
+        epoch: u32,
+        workers: usize,
+        judge: Sender<Judged>,
+    ) -> Arc<Self> {
         let made = AtomicU32::new(epoch * 1_000_000);
         let key = || Mutex::new(Arc::new(new_key(&made, &judge)));
-        let objects = (0..OBJECTS).map(|_| key()).collect();
+        let objects = (0..workers.div_ceil(WORKERS_PER_OBJECT)).map(|_| key()).collect();
         Arc::new(Self { api, history, objects, made, judge })
     }
 
@@ -113,7 +119,7 @@ impl Registers {
 
     /// One of the objects in use, and the one whose place it has just taken because its history is long enough.
     fn key(&self, random: &mut StdRng) -> (Arc<Key>, Option<Arc<Key>>) {
-        let mut key = lock(&self.objects[random.random_range(0..OBJECTS)]);
+        let mut key = lock(&self.objects[random.random_range(0..self.objects.len())]);
         let is_complete = lock(&key.history).len() >= OPERATIONS;
         let complete = is_complete.then(|| std::mem::replace(&mut *key, Arc::new(new_key(&self.made, &self.judge))));
         (key.clone(), complete)
