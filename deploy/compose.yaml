@@ -57,6 +57,16 @@ x-apiserver: &apiserver
     KUORUM_TLS_PRIVATE_KEY_FILE: /certs/apiserver.key
     KUORUM_SERVICE_ACCOUNT_KEY_FILE: /certs/sa.pub
     KUORUM_SERVICE_ACCOUNT_SIGNING_KEY_FILE: /certs/sa.key
+    KUORUM_KUBELET_CLIENT_CERTIFICATE: /certs/apiserver-kubelet-client.crt
+    KUORUM_KUBELET_CLIENT_KEY: /certs/apiserver-kubelet-client.key
+    KUORUM_PROXY_CLIENT_CERT_FILE: /certs/front-proxy-client.crt
+    KUORUM_PROXY_CLIENT_KEY_FILE: /certs/front-proxy-client.key
+    KUORUM_REQUESTHEADER_CLIENT_CA_FILE: /certs/front-proxy-ca.crt
+    KUORUM_REQUESTHEADER_ALLOWED_NAMES: front-proxy-client
+    KUORUM_REQUESTHEADER_USERNAME_HEADERS: X-Remote-User
+    KUORUM_REQUESTHEADER_UID_HEADERS: X-Remote-Uid
+    KUORUM_REQUESTHEADER_GROUP_HEADERS: X-Remote-Group
+    KUORUM_REQUESTHEADER_EXTRA_HEADERS_PREFIX: X-Remote-Extra-
     KUORUM_ALLOW_PRIVILEGED: "true"
     KUORUM_CONTROLLERS: "*"
     KUORUM_ENABLE_ADMISSION_PLUGINS: NodeRestriction

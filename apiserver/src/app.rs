@@ -1,6 +1,8 @@
 //! What every request shares.
 
 pub mod definitions;
+pub mod extensions;
+pub mod node_clients;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -24,6 +26,8 @@ use crate::options::{Config, ConfigError, Features};
 use crate::overload::Overload;
 use crate::status::ApiError;
 use definitions::Definitions;
+use extensions::Extensions;
+use node_clients::NodeClients;
 
 /// The way into the server: the stages and routes. It is handed to [`App`] from above, so that connections, controllers and
 /// plugins can send requests without depending on what answers them.
@@ -45,6 +49,8 @@ pub struct App {
     pub kinds: ArcSwap<Served>,
     /// How far the custom ones among them are.
     pub definitions: Arc<Definitions>,
+    pub extensions: Arc<Extensions>,
+    pub node_clients: NodeClients,
     pub authenticator: Authenticator,
 
     pub authorization: Authorization,
@@ -107,6 +113,10 @@ impl App {
         });
         let definitions = registry.resource("apiextensions.k8s.io", "v1", "customresourcedefinitions");
         let definitions = definitions.map(|kind| Definitions::follow(&store.register(resource_spec(kind))));
+        let extensions = Arc::<Extensions>::default();
+        if let Some(kind) = registry.resource("apiregistration.k8s.io", "v1", "apiservices") {
+            store.register(resource_spec(kind)).observe(extensions.clone());
+        }
         let documents = Documents::of(&registry, None);
         Ok(Arc::new(App {
             service_ranges: ServiceRanges::from_config(&config)?,
@@ -118,6 +128,8 @@ impl App {
             definitions: definitions.unwrap_or_default(),
             door,
             features: config.features()?,
+            extensions,
+            node_clients: NodeClients::new(&config.backends)?,
             auditor: OnceLock::new(),
             encryption: OnceLock::new(),
             authenticator,
@@ -168,10 +180,13 @@ impl App {
 pub fn resource_spec(kind: &Arc<Kind>) -> ResourceSpec {
     let field = |f: &kuorum_kinds::row::SelectableField| Field::new(f.name, f.value);
     // What a default may fill in on the way out is looked up when somebody selects by it.
-    let custom = kind.defined_fields().iter().filter(|field| field.as_stored).map(|field| {
-        let field = field.clone();
-        Field::new(field.name.clone(), move |object| field.value(object))
-    });
+    let custom =
+        kind.defined_fields().iter().filter(|field| field.as_stored && kind.conversion_webhook().is_none()).map(
+            |field| {
+                let field = field.clone();
+                Field::new(field.name.clone(), move |object| field.value(object))
+            },
+        );
     ResourceSpec {
         prefix: kind.storage_prefix.clone(),
         namespaced: kind.row.scope == Scope::Namespaced,

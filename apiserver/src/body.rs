@@ -6,7 +6,6 @@ pub mod part;
 mod payload;
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -18,8 +17,7 @@ use crate::body::part::Part;
 
 pub use payload::{Payload, REQUEST_BYTES_MAX};
 
-/// A response body. Errors cannot occur in it: what fails before the first byte is a `Status`, what fails later
-/// ends the stream.
+/// A response body. What fails before the first byte is a `Status`; only a relayed body can break off later.
 pub struct Body(Inner);
 
 enum Inner {
@@ -32,7 +30,7 @@ enum Inner {
     /// The same, in parts of many pieces that are not copied.
     Parts(Box<dyn Iterator<Item = Part> + Send>),
     /// Parts that arrive over time (a watch).
-    Stream(Pin<Box<dyn Stream<Item = Bytes> + Send>>),
+    Stream(Pin<Box<dyn Stream<Item = Result<Bytes, hyper::Error>> + Send>>),
 }
 
 impl Body {
@@ -62,7 +60,18 @@ impl Body {
     }
 
     pub fn stream(parts: impl Stream<Item = Bytes> + Send + 'static) -> Self {
+        Body::relayed(parts.map(Ok))
+    }
+
+    /// From another server. If it breaks off there, the client sees it break off.
+    pub fn relayed(parts: impl Stream<Item = Result<Bytes, hyper::Error>> + Send + 'static) -> Self {
         Body(Inner::Stream(Box::pin(parts)))
+    }
+
+    /// The body of a 101: no bytes, but it lasts as long as `session`, which the connection runs. So audit and metrics see an
+    /// upgraded connection as they see a watch.
+    pub fn session(session: impl Future<Output = ()> + Send + 'static) -> Self {
+        Body::stream(futures_util::stream::once(session).filter_map(async |()| None))
     }
 
     /// The whole body where it is one ready piece.
@@ -86,7 +95,9 @@ impl Body {
         self.0 = match std::mem::replace(&mut self.0, Inner::Empty) {
             Inner::Pull(parts) => Inner::Pull(Box::new(parts.inspect(move |part| made.add(part)))),
             Inner::Parts(parts) => Inner::Parts(Box::new(parts.inspect(move |part| made.add(part)))),
-            Inner::Stream(parts) => Inner::Stream(Box::pin(parts.inspect(move |part| made.add(part)))),
+            Inner::Stream(parts) => {
+                Inner::Stream(Box::pin(parts.inspect(move |part| part.iter().for_each(|part| made.add(part)))))
+            }
             ready => ready,
         };
     }
@@ -138,11 +149,11 @@ impl<F: FnOnce(u64)> Drop for Made<F> {
 
 impl http_body::Body for Body {
     type Data = Part;
-    type Error = Infallible;
+    type Error = hyper::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Part>, Infallible>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Part>, hyper::Error>>> {
         if let Inner::Stream(stream) = &mut self.0 {
-            return stream.as_mut().poll_next(cx).map(|next| next.map(|b| Ok(Frame::data(b.into()))));
+            return stream.as_mut().poll_next(cx).map_ok(|bytes| Frame::data(bytes.into()));
         }
         if let Inner::Parts(parts) = &mut self.0 {
             return Poll::Ready(parts.next().map(|part| Ok(Frame::data(part))));

@@ -11,6 +11,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use kuorum_kinds::kind::Kind;
 use parking_lot::Mutex;
+use serde_json::Value;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
@@ -41,6 +42,8 @@ pub struct Received {
     pub annotations: Annotations,
     answer_headers: Mutex<SmallVec<[(HeaderName, HeaderValue); 2]>>,
     terminated: AtomicBool,
+    waits_for_backend: AtomicBool,
+    pub conversions: Conversions,
 }
 
 impl Received {
@@ -53,6 +56,8 @@ impl Received {
             annotations: Annotations::default(),
             answer_headers: Mutex::default(),
             terminated: AtomicBool::new(false),
+            waits_for_backend: AtomicBool::new(false),
+            conversions: Conversions::default(),
             app,
             peer,
         }
@@ -91,6 +96,15 @@ impl Received {
         self.terminated.store(true, Ordering::Relaxed);
     }
 
+    /// Notes that the request is about to wait for another server: its seats go to requests that can use them.
+    pub fn give_up_seats(&self) {
+        self.waits_for_backend.store(true, Ordering::Relaxed);
+    }
+
+    pub fn has_given_up_seats(&self) -> bool {
+        self.waits_for_backend.load(Ordering::Relaxed)
+    }
+
     pub fn is_terminated(&self) -> bool {
         self.terminated.load(Ordering::Relaxed)
     }
@@ -124,6 +138,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Request {
 /// a streaming body needs is cloned out of it.
 #[derive(Clone, Copy)]
 pub struct Call<'a> {
+    pub request: &'a Request,
     pub app: &'a Arc<App>,
     pub info: &'a RequestInfo<'a>,
     pub query: &'a Query<'a>,
@@ -149,6 +164,7 @@ impl<'a> Call<'a> {
     /// A call that is answered in JSON, and knows nothing yet of how fresh the caches are.
     pub fn new(request: &'a Request, kind: &'a Arc<Kind>) -> Self {
         Call {
+            request,
             app: &request.app,
             info: request.info(),
             query: request.query(),
@@ -200,4 +216,14 @@ impl Annotations {
     pub fn take(&self) -> Vec<(String, String)> {
         std::mem::take(&mut *self.0.lock())
     }
+}
+
+/// Objects that field ownership needs in other versions, where only a webhook can say what they are there.
+pub type Conversions = Mutex<Vec<Conversion>>;
+
+pub struct Conversion {
+    pub object: Value,
+    pub to: Arc<Kind>,
+    /// `None`: the webhook has not been asked yet.
+    pub converted: Option<Value>,
 }

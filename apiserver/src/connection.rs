@@ -14,10 +14,12 @@ use std::time::Duration;
 
 use http::header::CONNECTION;
 use http::{HeaderMap, HeaderValue, Request, StatusCode};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -28,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use crate::answer::respond;
 use crate::app::App;
 use crate::auth::Peer;
-use crate::body::Payload;
+use crate::body::{Body, Payload};
 use crate::call::Response;
 use coalesce::coalesce;
 use patience::PATIENCE;
@@ -160,23 +162,34 @@ async fn speak_http1(
         .header_read_timeout(PATIENCE.headers)
         .max_buf_size(HTTP1_BUFFER_BYTES)
         .max_headers(HTTP1_HEADERS_MAX);
+    let upgraded = Arc::new(Mutex::new(None));
+    let session = upgraded.clone();
     let service = service_fn(move |request: Request<Incoming>| {
-        let (app, peer) = (app.clone(), peer.clone());
+        let (app, peer, session) = (app.clone(), peer.clone(), session.clone());
         async move {
             // hyper's own limit is that of a buffer, which may be read beyond. HTTP/2 counts exactly.
             if header_bytes(request.headers()) > HEADER_BYTES_MAX as usize {
                 return Ok::<_, Infallible>(too_long());
             }
-            Ok(app.handle(peer, request.map(Payload::of_http1)).await)
+            let mut response = app.handle(peer, request.map(Payload::of_http1)).await;
+            if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+                *session.lock() = Some(std::mem::replace(response.body_mut(), Body::empty()));
+            }
+            Ok(response)
         }
     });
-    let connection = builder.serve_connection(TokioIo::new(stream), service).with_upgrades();
-    tokio::pin!(connection);
-    tokio::select! {
-        outcome = flusher.around(connection.as_mut()) => return outcome,
-        () = close.cancelled() => connection.as_mut().graceful_shutdown(),
+    let mut connection = Box::pin(builder.serve_connection(TokioIo::new(stream), service).with_upgrades());
+    match close.run_until_cancelled(flusher.around(connection.as_mut())).await {
+        Some(outcome) => outcome?,
+        None => {
+            connection.as_mut().graceful_shutdown();
+            flusher.around(connection.as_mut()).await?;
+        }
     }
-    flusher.around(connection.as_mut()).await
+    drop((connection, flusher));
+    // After a 101 the connection belongs to the body of that answer.
+    let Some(session) = upgraded.lock().take() else { return Ok(()) };
+    session.collect().await.map(drop)
 }
 
 fn header_bytes(headers: &HeaderMap) -> usize {

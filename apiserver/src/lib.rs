@@ -30,6 +30,8 @@ pub mod loopback;
 
 // Reading, writing and showing objects
 pub mod answer;
+pub mod backends;
+pub mod conversion;
 pub mod custom;
 pub mod objects;
 pub mod services;

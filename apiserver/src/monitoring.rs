@@ -42,6 +42,10 @@ fn builder() -> Result<PrometheusBuilder, BuildError> {
     PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Full("apiserver_response_sizes".to_owned()), SIZES)?
         .set_buckets_for_metric(Matcher::Prefix("kuorum_".to_owned()), SHORT_DURATIONS)?
+        .set_buckets_for_metric(
+            Matcher::Suffix("_policy_check_duration_seconds".to_owned()),
+            &[0.000_000_5, 0.001, 0.01, 0.1, 1.0],
+        )?
         // Of the store, where it is in the same process.
         .set_buckets_for_metric(Matcher::Prefix("etcd_disk_".to_owned()), SHORT_DURATIONS)?
         .set_buckets(DURATIONS)

@@ -9,7 +9,7 @@ use crate::admission::Chain;
 use crate::handlers::{debug, discovery, health, metrics, openapi, openid, resources};
 use crate::status::ApiError;
 
-pub fn router(admission: Chain) -> Router {
+pub fn router(admission: Arc<Chain>) -> Router {
     Router::new()
         // Objects. Kinds come and go at run time, so the rest of the path is looked up in the registry.
         .route("/api/{version}/{*resource}", any(resources::serve))
@@ -46,5 +46,5 @@ pub fn router(admission: Chain) -> Router {
         .route("/debug/pprof/{*profile}", any(debug::profile))
         // `//api/v1/pods` names a resource, too; anything else is 404 there.
         .fallback(resources::serve)
-        .with_state(Arc::new(admission))
+        .with_state(admission)
 }

@@ -17,6 +17,7 @@ use crate::app::{App, AppError};
 use crate::audit::setup::AuditError;
 use crate::controllers::Selection;
 use crate::layers::stack;
+use crate::objects::epoch;
 use crate::options::features::without_effect;
 use crate::options::{Config, ConfigError, sni};
 use crate::tls::{Certificates, ClientCa, Handshakes, TlsError};
@@ -70,6 +71,10 @@ pub async fn run_embedded(
         tracing::warn!(gate, "feature gate has no effect in kuorum");
     }
     monitoring::start();
+    if let Some(path) = &config.backends.egress_selector_config_file {
+        kuorum_outbound::egress::configure(path)
+            .map_err(|why| ConfigError::Invalid { flag: "egress-selector-config-file", why })?;
+    }
     let certificates = Arc::new(certificates(&config)?);
     let client_ca = Arc::new(ClientCa::load(config.client_ca_file.as_deref())?);
     let address = SocketAddr::new(config.bind_address, config.secure_port);
@@ -110,8 +115,12 @@ pub fn assemble(
     external_address: String,
 ) -> Result<Arc<App>, AppError> {
     store.register(services::ports::resource_spec());
-    let door = stack::around(routes::router(Chain::from_config(&config)?), &config);
-    App::new(config, store, authenticator, external_address, door)
+    store.register(epoch::resource_spec());
+    let admission = Arc::new(Chain::from_config(&config)?);
+    let door = stack::around(routes::router(admission.clone()), &config);
+    let app = App::new(config, store, authenticator, external_address, door)?;
+    admission.observe(&app);
+    Ok(app)
 }
 
 fn certificates(config: &Config) -> Result<Certificates, ServeError> {

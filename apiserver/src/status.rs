@@ -2,11 +2,12 @@
 //!
 //! Texts, reasons, details and causes are those of apimachinery's `api/errors`, because kubectl and tests match them.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use http::StatusCode;
 use kuorum_kinds::field::FieldError;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// A refusal. Boxed, so that `Result<_, ApiError>` stays small on the hot path.
 #[derive(Clone, Debug)]
@@ -23,7 +24,7 @@ pub struct Status {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub reason: &'static str,
+    pub reason: Cow<'static, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub details: Option<Details>,
     #[serde(skip_serializing_if = "is_zero_u16")]
@@ -38,7 +39,8 @@ struct Meta {
 }
 
 /// `StatusDetails`: what the refusal is about.
-#[derive(Clone, Debug, Default, Serialize, PartialEq)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq)]
+#[serde(default)]
 pub struct Details {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
@@ -56,7 +58,8 @@ pub struct Details {
 }
 
 /// One cause of a refusal.
-#[derive(Clone, Debug, Serialize, PartialEq)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq)]
+#[serde(default)]
 pub struct Cause {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
@@ -87,7 +90,7 @@ impl Status {
             metadata: Meta::default(),
             status,
             message: String::new(),
-            reason: "",
+            reason: Cow::Borrowed(""),
             details: None,
             code: 0,
         }
@@ -103,7 +106,18 @@ impl Status {
 impl ApiError {
     /// Any code, reason and text.
     pub fn new(code: StatusCode, reason: &'static str, message: impl Into<String>) -> Self {
-        ApiError(Box::new(Status { code: code.as_u16(), reason, message: message.into(), ..Status::blank("Failure") }))
+        ApiError(Box::new(Status {
+            code: code.as_u16(),
+            reason: reason.into(),
+            message: message.into(),
+            ..Status::blank("Failure")
+        }))
+    }
+
+    /// The same refusal under another code and reason.
+    pub fn recast(mut self, code: StatusCode, reason: &str) -> Self {
+        (self.0.code, self.0.reason) = (code.as_u16(), reason.to_owned().into());
+        self
     }
 
     /// Adds details (group, kind, name).

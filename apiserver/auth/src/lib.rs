@@ -2,6 +2,4 @@
 
 pub mod authn;
 pub mod authz;
-pub mod cel;
 pub mod jwt;
-pub mod webhook;

@@ -29,17 +29,11 @@ struct Data {
     current: BTreeMap<Bytes, v1::KeyValue>,
     /// Every event since the beginning, with what was before it.
     history: Vec<v1::Event>,
-    outage: Option<StoreError>,
 }
 
 impl Memory {
     pub(crate) fn new(store: Weak<Inner>) -> Self {
         Memory { store, data: Arc::default() }
-    }
-
-    /// Every later fence and transaction fails with `error`; `None` ends the outage.
-    pub fn set_outage(&self, error: Option<StoreError>) {
-        self.data.lock().outage = error;
     }
 
     /// Forgets what was before `revision`.
@@ -66,15 +60,13 @@ impl Memory {
 
     pub(crate) fn fence(&self) -> Result<u64, StoreError> {
         let data = self.data.lock();
-        data.outage.clone().map_or(Ok(data.revision), Err)
+        Ok(data.revision)
     }
 
     pub(crate) fn commit(&self, txn: Txn) -> Result<CommitOutcome, StoreError> {
         // The lock is held while the caches are brought forward: events reach them in revision order.
         let mut data = self.data.lock();
-        if let Some(error) = data.outage.clone() {
-            return Err(error);
-        }
+
         let store = self.store.upgrade().ok_or(StoreError::Deadline)?;
         for (index, compare) in txn.compares.iter().enumerate() {
             let current = data.current.get(&compare.key);

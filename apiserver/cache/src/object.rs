@@ -2,9 +2,10 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
@@ -37,7 +38,11 @@ pub struct Object {
     fields: Box<[Box<str>]>,
     /// In another wire format, made when the first reader asks for it.
     message: OnceLock<Box<[u8]>>,
+    variants: OnceLock<Box<Mutex<Vec<Variant>>>>,
 }
+
+/// The JSON of an object in another form, and what defines that form.
+type Variant = (Weak<dyn Send + Sync>, Bytes);
 
 impl Object {
     /// Reads a stored value. `key` is the part behind the resource's prefix.
@@ -65,6 +70,7 @@ impl Object {
             labels: selected.labels,
             fields: selected.fields,
             message: OnceLock::new(),
+            variants: OnceLock::new(),
         })
     }
 
@@ -94,6 +100,7 @@ impl Object {
             labels: self.labels.clone(),
             fields: self.fields.clone(),
             message: OnceLock::new(),
+            variants: OnceLock::new(),
         }
     }
 
@@ -142,6 +149,22 @@ impl Object {
     /// The object as a protobuf message, which `encode` makes from [`Object::json`] once.
     pub fn message(&self, encode: impl FnOnce(&[u8]) -> Vec<u8>) -> &[u8] {
         self.message.get_or_init(|| encode(&self.json).into())
+    }
+
+    /// What [`Object::keep_variant`] was last given for `form`.
+    pub fn variant<T>(&self, form: &Arc<T>) -> Option<Bytes> {
+        let variants = self.variants.get()?.lock();
+        variants
+            .iter()
+            .find(|(known, _)| std::ptr::addr_eq(known.as_ptr(), Arc::as_ptr(form)))
+            .map(|(_, json)| json.clone())
+    }
+
+    /// Keeps JSON that was costly to make, for as long as this version of the object and `form` both live.
+    pub fn keep_variant<T: Send + Sync + 'static>(&self, form: &Arc<T>, json: Bytes) {
+        let mut variants = self.variants.get_or_init(Box::default).lock();
+        variants.retain(|(known, _)| known.strong_count() > 0 && !std::ptr::addr_eq(known.as_ptr(), Arc::as_ptr(form)));
+        variants.push((Arc::<T>::downgrade(form), json));
     }
 
     /// The stored value of this object ([`value::pack`]), for writing it again unchanged.

@@ -69,6 +69,8 @@ pub struct Struct {
     pub name: String,
     /// The values of the fields.
     pub fields: Vec<Node>,
+    /// Their names, and whether each is marked with `?`.
+    pub labels: Vec<(String, bool)>,
 }
 
 /// What macros become: for each item of `range`, as long as `condition` holds, `accumulator` becomes `step`.

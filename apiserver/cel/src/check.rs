@@ -11,6 +11,7 @@ use std::sync::Arc;
 use self::infer::{Checked, Checker, Complaint};
 use self::types::Ty;
 use crate::parse::{self, Extras, Parsed};
+use crate::schema::Schema;
 
 /// A type, as far as it is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,12 +90,17 @@ pub struct Scope<'a> {
     pub object: Option<(&'a str, &'a [(&'a str, Type)])>,
     /// Fields of `variables`, where there is such a thing.
     pub variables: Option<&'a [(String, Type)]>,
+    /// Variables that are objects of a kind: their names, the kind's, and its schema.
+    pub kinds: &'a [(&'a str, &'a str, Arc<Schema>)],
 }
 
 impl Scope<'_> {
     fn variables(&self) -> Vec<(&str, Ty)> {
         let mut all: Vec<(&str, Ty)> = self.names.iter().map(|name| (*name, Ty::Dyn)).collect();
         all.extend(self.typed.iter().map(|(name, kind)| (*name, Ty::of(kind))));
+        all.extend(
+            self.kinds.iter().map(|(name, kind, schema)| (*name, Ty::of_schema(schema, &|| (*kind).to_owned()))),
+        );
         if let Some((name, fields)) = self.object {
             let fields = fields.iter().map(|(name, kind)| ((*name).to_owned(), kind.clone()));
             all.push((name, Ty::Fields(Arc::new(fields.collect()))));

@@ -7,6 +7,7 @@ mod cost;
 mod loops;
 mod operators;
 
+use crate::activation::Activation;
 use crate::ast::{Call, Expr, Item, Literal, Node, operators as names};
 use crate::declarations::Cost;
 use crate::functions;
@@ -16,22 +17,31 @@ use crate::value::{Map, Text, Value};
 pub(crate) type Outcome<'a> = Result<Value<'a>, Error>;
 
 const LIST_COST: u64 = 10;
+const STRUCT_COST: u64 = 40;
 const MAP_COST: u64 = 30;
 
 /// One evaluation.
-pub(crate) struct Evaluator<'a> {
+pub(crate) struct Evaluator<'a, 'e> {
     program: &'a Program,
     /// The innermost is last. What a loop has so far may be an error: a later item can still decide it.
     variables: Vec<(&'a str, Outcome<'a>)>,
-    budget: &'a Budget,
+    budget: &'e Budget,
+    /// Of a policy or a webhook.
+    activation: Option<&'e Activation<'a>>,
+    /// Parts under evaluation, those of the expressions that wait for this one included.
+    depth: usize,
     /// Within what costs nothing.
     free: bool,
 }
 
-impl<'a> Evaluator<'a> {
-    pub fn new(program: &'a Program, variables: &[(&'a str, Value<'a>)], budget: &'a Budget) -> Self {
+impl<'a, 'e> Evaluator<'a, 'e> {
+    pub fn new(program: &'a Program, variables: &[(&'a str, Value<'a>)], budget: &'e Budget) -> Self {
         let variables = variables.iter().map(|(name, value)| (*name, Ok(value.clone()))).collect();
-        Evaluator { program, variables, budget, free: false }
+        Evaluator { program, variables, budget, activation: None, depth: 0, free: false }
+    }
+
+    pub fn within(self, activation: &'e Activation<'a>, depth: usize) -> Self {
+        Evaluator { activation: Some(activation), depth, ..self }
     }
 
     fn spend(&self, units: u64) -> Result<(), Error> {
@@ -39,6 +49,13 @@ impl<'a> Evaluator<'a> {
     }
 
     pub fn eval(&mut self, node: &'a Node) -> Outcome<'a> {
+        self.depth += 1;
+        let outcome = self.step(node);
+        self.depth -= 1;
+        outcome
+    }
+
+    fn step(&mut self, node: &'a Node) -> Outcome<'a> {
         if self.program.constant[node.id] && !self.free {
             self.free = true;
             let outcome = self.eval(node);
@@ -51,7 +68,7 @@ impl<'a> Evaluator<'a> {
             Expr::Select(select) if !select.test => self.place(node, true),
             Expr::Select(select) => {
                 let operand = self.operand(&select.operand, true)?;
-                Ok(Value::Bool(field(&operand, &select.field)?.is_some()))
+                Ok(Value::Bool(self.field(&operand, &select.field)?.is_some()))
             }
             Expr::List(items) => self.list(items),
             Expr::Map(entries) => {
@@ -67,8 +84,16 @@ impl<'a> Evaluator<'a> {
                 }
                 Ok(Value::Map(Map::Made(made.into())))
             }
-            // Changes of objects are made elsewhere.
-            Expr::Struct(_) => Err(Error::no_overload()),
+            Expr::Struct(message) => {
+                self.spend(STRUCT_COST)?;
+                let mut made = Vec::with_capacity(message.fields.len());
+                for ((label, optional), field) in message.labels.iter().zip(&message.fields) {
+                    made.extend(
+                        present(self.eval(field)?, *optional).map(|value| (Value::Text(Text::Borrowed(label)), value)),
+                    );
+                }
+                Ok(Value::Struct(&message.name, Map::Made(made.into())))
+            }
             Expr::Loop(each) => self.each(each),
             Expr::Call(call) if is_place(node) => match call.function.as_str() {
                 names::CONDITIONAL => self.conditional(&call.args),
@@ -89,7 +114,7 @@ impl<'a> Evaluator<'a> {
                 let operand = self.operand(&select.operand, charged)?;
                 let value = match operand {
                     Value::Optional(_) => return self.found(operators::optional_field(&operand, &select.field)?, 1),
-                    operand => field(&operand, &select.field)?,
+                    operand => self.field(&operand, &select.field)?,
                 };
                 self.spend(1)?;
                 value.ok_or_else(|| Error::new(format!("no such key: {}", select.field)))
@@ -120,7 +145,10 @@ impl<'a> Evaluator<'a> {
     /// What a field or an index is looked up in.
     fn operand(&mut self, node: &'a Node, charged: bool) -> Outcome<'a> {
         if is_place(node) && !self.program.constant[node.id] {
-            return self.place(node, charged);
+            self.depth += 1;
+            let outcome = self.place(node, charged);
+            self.depth -= 1;
+            return outcome;
         }
         let value = self.eval(node)?;
         self.spend(u64::from(charged))?;
@@ -131,6 +159,14 @@ impl<'a> Evaluator<'a> {
     fn found(&self, value: Value<'a>, step: u64) -> Outcome<'a> {
         self.spend(if matches!(value, Value::Optional(Some(_))) { step } else { 0 })?;
         Ok(value)
+    }
+
+    fn field(&self, value: &Value<'a>, name: &str) -> Result<Option<Value<'a>>, Error> {
+        match (value, self.activation) {
+            (Value::Variables, Some(activation)) => activation.variable(name, self.depth),
+            (Value::Question(question), _) if name == "requestResource" => Ok(Some(question.about_request())),
+            _ => field(value, name),
+        }
     }
 
     fn name(&self, name: &str) -> Option<Outcome<'a>> {
@@ -206,6 +242,9 @@ impl<'a> Evaluator<'a> {
                 _ => Err(Error::no_overload()),
             },
             (None, [a]) if call.function == names::NEGATE => operators::negate(a),
+            (Some(Value::Question(question)), [Value::Text(verb)]) if call.function == "check" => {
+                self.activation.ok_or_else(Error::no_overload)?.check(question, verb)
+            }
             _ => functions::call(&call.function, target.as_ref(), &args, &self.program.patterns),
         };
         let all: Vec<&Value<'a>> = target.iter().chain(&args).collect();
@@ -265,9 +304,9 @@ fn literal(literal: &Literal) -> Value<'_> {
 /// A field of a map; `None`: it is not there.
 fn field<'a>(value: &Value<'a>, name: &str) -> Result<Option<Value<'a>>, Error> {
     match value {
-        Value::Map(map) => Ok(map.field(name)),
+        Value::Map(map) | Value::Struct(_, map) => Ok(map.field(name)),
         Value::Optional(Some(inner)) => field(inner, name),
-        Value::Optional(None) => Ok(None),
-        _ => Err(Error::no_overload()),
+        // What has no fields lacks this one: `oldObject` of a create is null.
+        _ => Ok(None),
     }
 }

@@ -5,18 +5,23 @@
 //! cost is limited by a [`Budget`], and for rules of definitions estimated beforehand ([`Rule`]). What functions there
 //! are, of which types, and by what their cost grows is one table (`declarations.rs`).
 
+mod activation;
 mod ast;
+pub mod authorizer;
 pub mod check;
 mod cost;
 mod declarations;
 mod eval;
 mod functions;
+pub mod identity;
+mod json;
 mod parse;
 mod program;
 mod rule;
 mod schema;
 mod value;
 
+pub use activation::Activation;
 pub use program::{Budget, Error, Program};
 pub use rule::Rule;
 pub use schema::{Kind, ListKind, Schema};

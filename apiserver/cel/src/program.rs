@@ -43,6 +43,9 @@ impl Error {
 pub struct Budget(Cell<u64>);
 
 impl Budget {
+    /// What one evaluation may cost in kube-apiserver.
+    pub const PER_CALL: u64 = 1_000_000;
+
     pub fn new(units: u64) -> Self {
         Budget(Cell::new(units))
     }
@@ -161,7 +164,7 @@ impl Program {
     ///
     /// # Errors
     /// What cannot be done with these values, or that it would cost too much.
-    pub fn evaluate<'a>(&'a self, variables: &[(&'a str, Value<'a>)], budget: &'a Budget) -> Result<Value<'a>, Error> {
+    pub fn evaluate<'a>(&'a self, variables: &[(&'a str, Value<'a>)], budget: &Budget) -> Result<Value<'a>, Error> {
         Evaluator::new(self, variables, budget).eval(&self.root)
     }
 }

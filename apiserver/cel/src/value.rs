@@ -12,6 +12,7 @@ use kuorum_schema::time::{Timestamp, duration};
 use kuorum_schema::url::Url;
 use serde_json::{Map as JsonMap, Value as Json};
 
+use crate::authorizer::{Decision, Question};
 use crate::functions::cidr::Cidr;
 use crate::functions::semver::Version;
 use crate::program::Error;
@@ -41,6 +42,13 @@ pub enum Value<'a> {
     Semver(Rc<Version>),
     /// A format of names (`format.dns1123Label()`).
     Format(&'static str),
+    /// `Object.spec{…}` or `JSONPatch{…}`, with the name of its type.
+    Struct(&'a str, Map<'a>),
+    /// `variables` of a policy, whose fields are computed when they are first read.
+    Variables,
+    /// `authorizer`, and a question to it while it is put together.
+    Question(Rc<Question>),
+    Decision(&'a Decision),
 }
 
 /// A text, borrowed or made.
@@ -139,6 +147,10 @@ impl<'a> Value<'a> {
             Value::Cidr(_) => "net.CIDR",
             Value::Semver(_) => "kubernetes.Semver",
             Value::Format(_) => "kubernetes.NamedFormat",
+            Value::Struct(..) => "Object",
+            Value::Variables => "kubernetes.variables",
+            Value::Question(_) => "kubernetes.authorization.Authorizer",
+            Value::Decision(_) => "kubernetes.authorization.Decision",
         }
     }
 
@@ -162,7 +174,7 @@ impl<'a> Value<'a> {
             (Value::Text(a), Value::Text(b)) => **a == **b,
             (Value::Bytes(a), Value::Bytes(b)) => a == b,
             (Value::List(a), Value::List(b)) => a.equals(b),
-            (Value::Map(a), Value::Map(b)) => {
+            (Value::Map(a), Value::Map(b)) | (Value::Struct(_, a), Value::Struct(_, b)) => {
                 a.len() == b.len()
                     && a.entries().all(|(key, value)| b.get(&key).is_some_and(|other| value.equals(&other)))
             }

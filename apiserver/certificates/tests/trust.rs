@@ -2,13 +2,15 @@
 
 mod maker;
 
+use std::slice::from_ref;
 use std::sync::Arc;
 
 use kuorum_certificates::tls::TrustedServers;
 use kuorum_certificates::{Purpose, Roots};
-use maker::{Draft, Hash, Key, NOW, any_usage, authority, draft, extension, names, only_domain, rsa_algorithm, usage};
 use rustls::client::danger::ServerCertVerifier;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+
+use maker::{Draft, Hash, Key, NOW, any_usage, authority, draft, extension, names, only_domain, rsa_algorithm, usage};
 
 fn root_key() -> Key {
     Key::p256(1, Hash::Sha256)
@@ -49,7 +51,7 @@ fn ordinary_certificates_are_trusted() {
         ("a key on P-521", Draft { key: Key::p521(2, Hash::Sha512), ..leaf() }),
         ("an extension that nobody knows and need not", leaf().with(&[extension(99, false, &[5, 0])])),
     ] {
-        assert_eq!(verify(&[ca.clone()], &[draft.sign(&root_key)]), Ok(()), "{what}");
+        assert_eq!(verify(from_ref(&ca), &[draft.sign(&root_key)]), Ok(()), "{what}");
     }
     for (what, draft) in [
         ("signs itself", draft("leaf", "leaf", &key())),
@@ -57,8 +59,8 @@ fn ordinary_certificates_are_trusted() {
         ("signs itself, for clients", draft("leaf", "leaf", &key()).with(&[usage(&[2])])),
     ] {
         let own = draft.sign(&key());
-        assert_eq!(verify(&[ca.clone(), own.clone()], &[own.clone()]), Ok(()), "{what}");
-        assert!(verify(&[ca.clone()], &[own]).is_err(), "{what}, not in the bundle");
+        assert_eq!(verify(&[ca.clone(), own.clone()], from_ref(&own)), Ok(()), "{what}");
+        assert!(verify(from_ref(&ca), &[own]).is_err(), "{what}, not in the bundle");
     }
 }
 
@@ -68,7 +70,7 @@ fn authorities_sign_with_any_curve_and_any_sha_2() {
         for key in [Key::p256(3, hash), Key::p384(3, hash), Key::p521(3, hash)] {
             let ca = draft("root", "root", &key).with(&[authority(None)]).sign(&key);
             let mut signed = leaf().sign(&key).to_vec();
-            assert_eq!(verify(&[ca.clone()], &[signed.clone().into()]), Ok(()), "{hash:?}");
+            assert_eq!(verify(from_ref(&ca), &[signed.clone().into()]), Ok(()), "{hash:?}");
             *signed.last_mut().unwrap() ^= 1;
             let refused = verify(&[ca], &[signed.into()]).unwrap_err();
             assert!(refused.contains("signature does not match"), "{hash:?}: {refused}");
@@ -82,9 +84,9 @@ fn ways_to_a_root_are_found() {
     let ca = root().sign(&root_key);
     let middle = draft("middle", "root", &middle_key).with(&[authority(Some(0))]).sign(&root_key);
     let below = draft("leaf", "middle", &key()).sign(&middle_key);
-    assert_eq!(verify(&[ca.clone()], &[below.clone(), middle.clone()]), Ok(()));
-    assert!(verify(&[ca.clone()], &[below.clone()]).unwrap_err().contains("unknown authority"));
-    assert_eq!(verify(&[middle.clone()], &[below.clone()]), Ok(()), "what is in the bundle is a root");
+    assert_eq!(verify(from_ref(&ca), &[below.clone(), middle.clone()]), Ok(()));
+    assert!(verify(from_ref(&ca), from_ref(&below)).unwrap_err().contains("unknown authority"));
+    assert_eq!(verify(from_ref(&middle), from_ref(&below)), Ok(()), "what is in the bundle is a root");
     // Renewed: one name, two keys, in any order.
     let renewed = draft("root", "root", &other_key).with(&[authority(None)]).sign(&other_key);
     assert_eq!(verify(&[renewed.clone(), ca.clone()], &[leaf().sign(&root_key)]), Ok(()));
@@ -120,19 +122,19 @@ fn whoever_is_wrong_is_refused() {
         ("identifiers don't match", Draft { outer_algorithm: sha1(11), ..leaf() }),
         ("algorithm unimplemented", Draft { inner_algorithm: sha1(11), outer_algorithm: sha1(11), ..leaf() }),
     ] {
-        let refused = verify(&[ca.clone()], &[draft.sign(&root_key)]).unwrap_err();
+        let refused = verify(from_ref(&ca), &[draft.sign(&root_key)]).unwrap_err();
         assert!(refused.contains(why), "{why}: {refused}");
     }
-    let forged = verify(&[ca.clone()], &[leaf().sign(&key())]).unwrap_err();
+    let forged = verify(from_ref(&ca), &[leaf().sign(&key())]).unwrap_err();
     assert!(forged.contains("signature does not match"), "another key under the authority's name: {forged}");
-    let stranger = verify(&[ca.clone()], &[draft("leaf", "else", &key()).sign(&root_key)]).unwrap_err();
+    let stranger = verify(from_ref(&ca), &[draft("leaf", "else", &key()).sign(&root_key)]).unwrap_err();
     assert_eq!(stranger, "x509: certificate signed by unknown authority");
     let longer = [leaf().sign(&root_key).to_vec(), vec![0]].concat();
     assert!(verify(&[ca], &[longer.into()]).unwrap_err().contains("trailing data"));
     // In the bundle, a certificate must be good all the same.
     for draft in [Draft { ends: 0, ..draft("a", "a", &key()) }, draft("a", "a", &key()).with(&[usage(&[1])])] {
         let own = Draft { begins: -3, ..draft }.sign(&key());
-        assert!(Roots::from_der(&[own.clone()]).unwrap().verify(&own, &[], Purpose::Client, NOW + 1).is_err());
+        assert!(Roots::from_der(from_ref(&own)).unwrap().verify(&own, &[], Purpose::Client, NOW + 1).is_err());
     }
 }
 
@@ -163,7 +165,7 @@ fn who_may_not_sign_is_no_authority() {
         ("is after", Draft { begins: -3, ends: -1, ..middle().with(&[authority(None)]) }),
         ("incompatible key usage", middle().with(&[authority(None), usage(&[1])])),
     ] {
-        let refused = verify(&[ca.clone()], &[below.clone(), draft.sign(&root_key)]).unwrap_err();
+        let refused = verify(from_ref(&ca), &[below.clone(), draft.sign(&root_key)]).unwrap_err();
         assert!(refused.contains(why), "{why}: {refused}");
     }
     // A root for leaves only.
@@ -205,7 +207,7 @@ fn servers_have_the_name_that_is_called() {
         ("signs itself, and is in the bundle", &own, "own.example", true),
         ("by its address", &own, "127.0.0.1", true),
         ("by another name", &own, "else.example", false),
-        ("signs itself, and is a stranger", &itself(&[own_names.clone()]), "own.example", false),
+        ("signs itself, and is a stranger", &itself(from_ref(&own_names)), "own.example", false),
         ("below a star", &wild, "x.a.org", true),
         ("two below a star", &wild, "x.y.a.org", false),
         ("a common name is none", &signed(&[]), "leaf", false),

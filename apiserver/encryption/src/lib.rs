@@ -14,7 +14,6 @@ pub mod kms;
 mod seal;
 mod seed;
 mod transformers;
-pub mod unix;
 #[cfg(test)]
 mod vectors;
 

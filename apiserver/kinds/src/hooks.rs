@@ -75,12 +75,14 @@ pub struct TablePrinter {
     pub conditions: Option<fn(object: &Value) -> Option<Value>>,
     /// What the rows of a list are sorted by, then by name; `None`: by name alone, as they are stored.
     pub rank: Option<fn(object: &Value) -> i64>,
+    /// Every event of a watch describes the columns, not only the first.
+    pub repeats_columns: bool,
 }
 
 impl TablePrinter {
     /// A printer without row conditions, whose rows are in the order of names.
     pub const fn new(columns: &'static [Column], cells: fn(&Value, i64) -> Vec<Value>) -> TablePrinter {
-        TablePrinter { columns, cells, conditions: None, rank: None }
+        TablePrinter { columns, cells, conditions: None, rank: None, repeats_columns: false }
     }
 
     /// The same, with the rows of a list sorted.

@@ -62,7 +62,9 @@ impl Kind {
     /// Whether what is stored in this version may differ from what is shown: the schema has had other defaults or fields
     /// since, or a status is shown that nobody has written.
     pub fn is_revised(&self) -> bool {
-        self.custom.as_ref().is_some_and(|version| version.revised || version.status_by_default)
+        self.custom
+            .as_ref()
+            .is_some_and(|version| version.revised || version.status_by_default || version.conversion_webhook.is_some())
     }
 
     /// Whether an object shows a status before there is one.

@@ -127,6 +127,8 @@ pub struct KindRow {
     pub allocates: bool,
     /// Objects are namespaces: in their paths, the segment of the scope names the object.
     pub is_namespace: bool,
+    /// Objects are webhook configurations, admission policies or their bindings.
+    pub configures_admission: bool,
     pub deletion: Deletion,
     pub default_delete: DefaultDelete,
     /// The `Warning:` for a DELETE that leaves dependents to `default_delete`.
@@ -173,6 +175,7 @@ impl KindRow {
         expires: false,
         allocates: false,
         is_namespace: false,
+        configures_admission: false,
         deletion: Deletion::Immediate,
         default_delete: DefaultDelete::Background,
         default_delete_warning: None,

@@ -8,6 +8,7 @@ use super::figures::{Figures, Side};
 use super::review::Pass;
 use super::settings::Settings;
 use super::{Operation, Plugin, Review, registry};
+use crate::app::App;
 use crate::objects::transaction::Transaction;
 use crate::options::{Config, ConfigError};
 use crate::status::ApiError;
@@ -30,6 +31,22 @@ impl Chain {
         }
         let figures = Figures::of(plugins.iter().map(|plugin| plugin.name()));
         Ok(Chain { plugins, figures })
+    }
+
+    pub fn observe(&self, app: &App) {
+        self.plugins.iter().for_each(|plugin| plugin.observe(app));
+    }
+
+    /// Tells whoever writes a webhook configuration, a policy or a binding that its plugin is off.
+    fn warn_if_unenforced(&self, review: &Review<'_>) {
+        let kind = review.kind.row.kind;
+        let plugin = kind.trim_end_matches("Binding").replace("WebhookConfiguration", "AdmissionWebhook");
+        if self.plugins.iter().all(|enabled| enabled.name() != plugin) {
+            review
+                .call
+                .warnings
+                .add(format!("admission plugin {plugin} is disabled on this server: this {kind} is not enforced"));
+        }
     }
 
     /// Asks the mutating side of every plugin.
@@ -63,6 +80,9 @@ impl Chain {
         object: Option<&Value>,
         old: Option<&Value>,
     ) -> Result<(), ApiError> {
+        if review.kind.row.configures_admission && object.is_some() {
+            self.warn_if_unenforced(review);
+        }
         let mut clock = self.clock(Side::Validate, review.operation);
         for (position, plugin) in self.plugins.iter().enumerate() {
             let outcome = match plugin.validate(review, object, old) {

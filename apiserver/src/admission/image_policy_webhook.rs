@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kuorum_auth::webhook::{Answers, Backoff, Client, Kubeconfig};
 use kuorum_kinds::value as json;
+use kuorum_outbound::{Answers, Backoff, Client, Kubeconfig};
 use kuorum_schema::configuration;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};

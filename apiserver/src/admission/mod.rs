@@ -13,6 +13,7 @@ mod cluster_trust_bundle_attest;
 mod default_class;
 mod default_toleration_seconds;
 mod deny_service_external_ips;
+mod dynamic;
 mod event_rate_limit;
 mod extended_resource_toleration;
 pub mod figures;
@@ -49,6 +50,7 @@ use std::pin::Pin;
 use kuorum_kinds::value as json;
 use serde_json::Value;
 
+use crate::app::App;
 use crate::objects::transaction::Transaction;
 use crate::status::ApiError;
 
@@ -67,6 +69,9 @@ pub fn refuse<'a>(error: ApiError) -> Verdict<'a> {
 pub trait Plugin: Send + Sync {
     /// As `--enable-admission-plugins` spells it.
     fn name(&self) -> &'static str;
+
+    /// Begins to follow the objects that configure the plugin. Called once, before the caches fill.
+    fn observe(&self, _app: &App) {}
 
     /// May change the object. `None` means that the plugin changes nothing and has nothing against this.
     fn admit<'a>(

@@ -8,7 +8,7 @@ use kuorum_schema::Verb;
 use serde_json::Value;
 
 use super::{Operation, Plugin, Review, Verdict, permission};
-use crate::objects::decode::group_version;
+use crate::request::info::group_version;
 
 pub struct OwnerReferencesPermissionEnforcement;
 

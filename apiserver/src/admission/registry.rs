@@ -2,15 +2,16 @@
 
 use serde_json::Value;
 
-use super::Plugin;
 use super::always::{AlwaysDeny, Inert};
 use super::always_pull_images::AlwaysPullImages;
-use super::certificate_signers;
 use super::certificate_subject_restriction::CertificateSubjectRestriction;
 use super::cluster_trust_bundle_attest::ClusterTrustBundleAttest;
-use super::default_class;
 use super::default_toleration_seconds::DefaultTolerationSeconds;
 use super::deny_service_external_ips::DenyServiceExternalIps;
+use super::dynamic::mutating_policies::MutatingPolicies;
+use super::dynamic::mutating_webhooks::MutatingWebhooks;
+use super::dynamic::validating_policies::ValidatingPolicies;
+use super::dynamic::validating_webhooks::ValidatingWebhooks;
 use super::event_rate_limit::EventRateLimit;
 use super::extended_resource_toleration::ExtendedResourceToleration;
 use super::image_policy_webhook::ImagePolicyWebhook;
@@ -33,7 +34,9 @@ use super::service_account::ServiceAccount;
 use super::settings::Settings;
 use super::storage_object_in_use_protection::StorageObjectInUseProtection;
 use super::taint_nodes_by_condition::TaintNodesByCondition;
+use super::{Plugin, certificate_signers, default_class};
 use crate::options::ConfigError;
+use Entry::{Off, On};
 
 /// Makes a plugin from its settings, if there are any.
 type Make = fn(Option<&Value>) -> Result<Box<dyn Plugin>, String>;
@@ -45,10 +48,7 @@ enum Entry {
     On(Make),
     /// Off unless enabled.
     Off(Make),
-    /// On by default in kube-apiserver and not here yet: known to the flags, so that they work as they are.
-    OnElsewhere,
 }
-use Entry::{Off, On, OnElsewhere};
 
 /// A plugin without settings.
 macro_rules! plain {
@@ -102,11 +102,10 @@ const PLUGINS: &[(&str, Entry)] = &[
     ("PodTopologyLabels", On(plain!(PodTopologyLabels))),
     ("NodeDeclaredFeatureValidator", On(plain!(NodeDeclaredFeatureValidator))),
     ("PodResizeValidator", On(plain!(PodResizeValidator))),
-    // Webhooks and CEL policies join here: mutating ones ask for another pass with `Review::ask_again`.
-    ("MutatingAdmissionPolicy", OnElsewhere),
-    ("MutatingAdmissionWebhook", OnElsewhere),
-    ("ValidatingAdmissionPolicy", OnElsewhere),
-    ("ValidatingAdmissionWebhook", OnElsewhere),
+    ("MutatingAdmissionPolicy", On(plain!(MutatingPolicies::default()))),
+    ("MutatingAdmissionWebhook", On(set_up!(MutatingWebhooks))),
+    ("ValidatingAdmissionPolicy", On(plain!(ValidatingPolicies::default()))),
+    ("ValidatingAdmissionWebhook", On(set_up!(ValidatingWebhooks))),
     ("ResourceQuota", On(set_up!(ResourceQuota))),
     ("AlwaysDeny", Off(plain!(AlwaysDeny))),
 ];
@@ -125,10 +124,7 @@ pub fn chosen(enable: &[String], disable: &[String], settings: &Settings) -> Res
         let make = match entry {
             On(make) if !named(disable, name) => make,
             Off(make) if named(enable, name) => make,
-            OnElsewhere if named(enable, name) => {
-                tracing::warn!(plugin = name, "this admission plugin is not implemented: it checks nothing");
-                continue;
-            }
+
             _ => continue,
         };
         let plugin = make(settings.of(name)).map_err(|why| ConfigError::Invalid {

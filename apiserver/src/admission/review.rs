@@ -8,6 +8,7 @@ use kuorum_kinds::value as json;
 use kuorum_request::Attributes;
 use serde_json::Value;
 
+use super::dynamic::reinvocation::Reinvocation;
 use crate::call::Call;
 use crate::status::ApiError;
 
@@ -21,19 +22,25 @@ pub enum Operation {
     Connect,
 }
 
-impl fmt::Display for Operation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
+impl Operation {
+    pub fn as_str(self) -> &'static str {
+        match self {
             Operation::Create => "CREATE",
             Operation::Update => "UPDATE",
             Operation::Delete => "DELETE",
             Operation::Connect => "CONNECT",
-        })
+        }
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
     }
 }
 
 /// What a plugin may know about a request.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct Review<'a> {
     pub call: &'a Call<'a>,
     pub kind: &'a Kind,
@@ -44,7 +51,11 @@ pub struct Review<'a> {
     /// Group, version and kind of the object that plugins see: the kind's own, or that of a subresource's body
     /// (Binding, Eviction, TokenRequest).
     pub object_kind: (&'a str, &'a str, &'a str),
+    /// The DeleteOptions of a deletion.
+    pub delete_options: Option<&'a Value>,
     pub(super) pass: Pass,
+    pub(super) policies: Reinvocation,
+    pub(super) webhooks: Reinvocation,
 }
 
 /// Which pass of the mutating plugins it is.
@@ -66,7 +77,10 @@ impl<'a> Review<'a> {
             dry_run,
             attributes: call.info.attributes(call.user),
             object_kind: (call.kind.row.group, call.kind.row.version, call.kind.row.kind),
+            delete_options: None,
             pass: Pass::First,
+            policies: Reinvocation::default(),
+            webhooks: Reinvocation::default(),
         }
     }
 
@@ -111,13 +125,15 @@ impl<'a> Review<'a> {
     where
         'a: 'o,
     {
-        let names = [self.name, json::text(object, "metadata.name"), json::text(object, "metadata.generateName")];
+        let named = if self.call.info.verb == kuorum_schema::Verb::DeleteCollection { "" } else { self.name };
+        let names = [named, json::text(object, "metadata.name"), json::text(object, "metadata.generateName")];
         names.into_iter().find(|name| !name.is_empty()).unwrap_or("Unknown")
     }
 
-    /// For an object that the path does not name.
+    /// For an object that the path does not name. A new namespace counts as being in itself, as an existing one does.
     pub fn named(self, name: &'a str) -> Self {
-        Review { attributes: Attributes { name, ..self.attributes }, ..self }
+        let namespace = if self.kind.row.is_namespace { name } else { self.namespace };
+        Review { attributes: Attributes { name, namespace, ..self.attributes }, ..self }
     }
 
     /// For a subresource whose body is of another kind.

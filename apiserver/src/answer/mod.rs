@@ -8,6 +8,7 @@ pub mod reply;
 pub mod respond;
 pub mod table;
 pub mod warnings;
+pub mod websocket;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -57,3 +58,7 @@ fn carrying(extension: impl Clone + Send + Sync + 'static) -> axum::response::Re
     response.extensions_mut().insert(extension);
     response
 }
+
+/// Marks the refusal of an upgrade. Like a 101 it belongs to a handshake, and gets no `Cache-Control`.
+#[derive(Clone, Copy)]
+pub struct RefusedUpgrade;

@@ -92,6 +92,9 @@ impl Renderer {
         if !self.convert {
             return Cow::Borrowed(object.json());
         }
+        if let Some(converted) = object.variant(&self.kind) {
+            return Cow::Owned(converted.into());
+        }
         // What is stored was validated; what does not parse is shown as it is.
         let Ok(mut value) = serde_json::from_slice::<Value>(object.json()) else {
             return Cow::Borrowed(object.json());
@@ -201,6 +204,7 @@ impl Renderer {
             View::Object => out.extend_from_slice(json),
             View::Table => {
                 let revision = partial::resource_version(stored);
+                let columns = columns || self.kind.row.hooks.table.is_some_and(|printer| printer.repeats_columns);
                 table::head(self.view_version, &revision, columns.then_some(&*self.kind), out);
                 self.row(json, stored, now_unix, out);
                 out.extend_from_slice(table::TAIL);

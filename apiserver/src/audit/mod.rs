@@ -24,11 +24,6 @@ pub fn note(what: impl FnOnce(&Record)) {
     let _ = RECORD.try_with(|record| what(record));
 }
 
-/// Adds an annotation to the current request's record.
-pub fn annotate(key: &str, value: &str) {
-    note(|record| record.annotate(key, value));
-}
-
 /// Notes what the authorizers said: `allow` or `forbid`.
 pub fn authorized(decision: &str, reason: &dyn std::fmt::Display) {
     note(|record| {

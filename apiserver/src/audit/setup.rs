@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kuorum_audit::backend::{SendError, Sender, Sink, WebhookConfig};
 use kuorum_audit::{Auditor, Policy, PolicyError};
-use kuorum_auth::webhook::{CallError, Client, Kubeconfig, KubeconfigError, TrustError};
+use kuorum_outbound::{Client, Kubeconfig, KubeconfigError, TrustError};
 
 use crate::options::AuditOptions;
 
@@ -52,11 +52,7 @@ fn sender(client: Client) -> Sender {
     Arc::new(move |body| {
         let client = client.clone();
         Box::pin(async move {
-            match client.post_bytes(body, WEBHOOK_TIMEOUT).await {
-                // What the server says to a batch that it took does not matter.
-                Ok(_) | Err(CallError::BadAnswer(_)) => Ok(()),
-                Err(error) => Err(SendError { may_heal: error.may_heal(), why: error.to_string() }),
-            }
+            client.deliver(body, WEBHOOK_TIMEOUT).await.map_err(|error| SendError { why: error.to_string() })
         })
     })
 }

@@ -122,7 +122,7 @@ pub async fn connect_signer(config: &Config, authenticator: &mut Authenticator) 
     else {
         return Ok(());
     };
-    let channel = kuorum_encryption::unix::channel(socket);
+    let channel = kuorum_outbound::unix::channel(socket);
     let signer = ExternalSigner::connect(channel, authenticator.service_account_keys.clone()).await?;
     let (wanted, longest) = (flags.service_account_max_token_expiration.as_secs(), signer.expiration_seconds_max);
     if i64::try_from(wanted).is_ok_and(|wanted| wanted > longest) {

@@ -1,5 +1,4 @@
-//! APIServices: there is one for each group version that is served here, and those of extension servers say whether
-//! these can be reached.
+//! APIServices of the group versions that are served here.
 //!
 //! Every front-end does this, as kube-apiserver does. Those of built-in groups are made at the start, and stay away if
 //! somebody deletes them; those of custom resources come and go with their definitions.
@@ -8,10 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_cache::{Object, Resource};
+use kuorum_cache::Resource;
 use kuorum_kinds::custom::{GROUP_PRIORITY, VERSION_PRIORITY};
-use kuorum_kinds::value::{get, int, items, set, text};
-use parking_lot::Mutex;
+use kuorum_kinds::value::{get, items, set, text};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -24,12 +22,8 @@ use crate::request::query::segment;
 use crate::status::ApiError;
 
 const PATH: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
-/// In the queue, where there is no name: all that are extension servers.
-const EXTENSION_SERVERS: &str = "";
 /// Says that the server keeps an object: always (`true`), or from the next start on (`onstart`).
 const MANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
-/// Names the Service of an EndpointSlice.
-const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// After a failure, how long until the next try.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -82,18 +76,10 @@ async fn create(
 pub async fn run(app: Arc<App>) {
     let queue = Arc::new(Queue::default());
     let _open = queue.open();
-    let remote = Arc::new(Mutex::new(BTreeSet::new()));
+
     let Ok((_, services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return };
     queue.follow(&services, |before, after| after.or(before).map(|service| service.name().to_owned()));
-    for (group, plural) in [("", "services"), ("discovery.k8s.io", "endpointslices")] {
-        let Ok((_, resource)) = app.resource_named(group, "v1", plural) else { continue };
-        let remote = remote.clone();
-        // One look for all: the changes of services matter only where one is an extension server.
-        queue.follow(&resource, move |_: Option<&Object>, _: Option<&Object>| {
-            (!remote.lock().is_empty()).then(|| EXTENSION_SERVERS.to_owned())
-        });
-    }
-    let all = ApiServices { app: &app, client: Client::new(app.clone()), services, remote };
+    let all = ApiServices { app: &app, client: Client::new(app.clone()), services };
     let mut served = app.definitions.served();
     served.mark_changed();
     let mut known = BTreeSet::new();
@@ -109,9 +95,7 @@ pub async fn run(app: Arc<App>) {
             }
             () = app.drain.cancelled() => return,
         };
-        if name == EXTENSION_SERVERS {
-            all.remote.lock().iter().for_each(|name| queue.add(name));
-        } else if let Err(error) = all.look_at(&name).await {
+        if let Err(error) = all.look_at(&name).await {
             tracing::debug!(api_service = name, %error, "an APIService is not up to date yet; trying again");
             queue.add_later(name, RETRY_INTERVAL);
         }
@@ -129,26 +113,18 @@ struct ApiServices<'a> {
     app: &'a Arc<App>,
     client: Client,
     services: Resource,
-    /// The names of those that are extension servers.
-    remote: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl ApiServices<'_> {
     /// Makes an APIService what it should be.
     async fn look_at(&self, name: &str) -> Result<(), SyncError> {
         let Some(object) = self.services.get("", name) else {
-            self.remote.lock().remove(name);
             if let Some(version) = name.split_once('.').filter(|_| self.is_custom(name)) {
                 create(&self.client, "true", (version.1, version.0), (GROUP_PRIORITY, VERSION_PRIORITY)).await?;
             }
             return Ok(());
         };
-        let mut service = object.value();
-        if get(&service, "spec.service").is_object() {
-            self.remote.lock().insert(name.to_owned());
-        } else {
-            self.remote.lock().remove(name);
-        }
+        let service = object.value();
         let path = format!("{PATH}/{}", segment(name));
         let managed = get(&service, "metadata.labels").get(MANAGED).and_then(Value::as_str);
         if managed == Some("true") && !self.is_custom(name) {
@@ -161,9 +137,9 @@ impl ApiServices<'_> {
                 };
             }
         }
-        if let Some(status) = next_status(self.app, &service)? {
-            set(&mut service, "status", status);
-            self.client.put(&format!("{path}/status"), &service).await?;
+        if !get(&service, "spec.service").is_object() {
+            let message = "Local APIServices are always available".to_owned();
+            report(&self.client, service, Availability { status: "True", reason: "Local", message }).await?;
         }
         Ok(())
     }
@@ -177,13 +153,13 @@ impl ApiServices<'_> {
     }
 }
 
-/// The status of an APIService, if it is to change.
-fn next_status(app: &Arc<App>, service: &Value) -> Result<Option<Value>, ApiError> {
-    let Availability { status, reason, message } = availability(app, get(service, "spec.service"))?;
-    let known = items(service, "status.conditions").iter().find(|c| text(c, "type") == "Available");
+/// Writes the condition `Available` of an APIService, if it has changed.
+pub async fn report(client: &Client, mut service: Value, availability: Availability) -> Result<(), Refused> {
+    let Availability { status, reason, message } = availability;
+    let known = items(&service, "status.conditions").iter().find(|c| text(c, "type") == "Available");
     let same = |key: &str, value: &str| known.is_some_and(|known| text(known, key) == value);
     if same("status", status) && same("reason", reason) && same("message", &message) {
-        return Ok(None);
+        return Ok(());
     }
     let since = match known {
         Some(known) if same("status", status) => text(known, "lastTransitionTime").to_owned(),
@@ -191,63 +167,24 @@ fn next_status(app: &Arc<App>, service: &Value) -> Result<Option<Value>, ApiErro
     };
     let condition = json!({"type": "Available", "status": status, "reason": reason, "message": message,
         "lastTransitionTime": since});
-    let others = items(service, "status.conditions").iter().filter(|c| text(c, "type") != "Available").cloned();
-    Ok(Some(json!({"conditions": others.chain([condition]).collect::<Vec<Value>>()})))
+    let others = items(&service, "status.conditions").iter().filter(|c| text(c, "type") != "Available").cloned();
+    service["status"] = json!({"conditions": others.chain([condition]).collect::<Vec<Value>>()});
+    client.put(&format!("{PATH}/{}/status", segment(text(&service, "metadata.name"))), &service).await.map(drop)
 }
 
 /// What the condition `Available` says.
-struct Availability {
+pub struct Availability {
     status: &'static str,
     reason: &'static str,
     message: String,
 }
 
 impl Availability {
-    fn no(reason: &'static str, message: String) -> Self {
+    pub fn passed() -> Self {
+        Availability { status: "True", reason: "Passed", message: "all checks passed".to_owned() }
+    }
+
+    pub fn no(reason: &'static str, message: String) -> Self {
         Availability { status: "False", reason, message }
     }
-}
-
-fn availability(app: &Arc<App>, backend: &Value) -> Result<Availability, ApiError> {
-    if !backend.is_object() {
-        let message = "Local APIServices are always available".to_owned();
-        return Ok(Availability { status: "True", reason: "Local", message });
-    }
-    let (namespace, name) = (text(backend, "namespace"), text(backend, "name"));
-    let port = int(backend, "port").unwrap_or(443);
-    let shown = format!("service/{name} in {namespace:?}");
-    let (_, services) = app.resource_named("", "v1", "services")?;
-    let Some(service) = services.get(namespace, name) else {
-        return Ok(Availability::no("ServiceNotFound", format!("{shown} is not present")));
-    };
-    let service = service.value();
-    if text(&service, "spec.type") == "ClusterIP" {
-        let Some(found) = items(&service, "spec.ports").iter().find(|p| int(p, "port") == Some(port)) else {
-            let message = format!("{shown} is not listening on port {port}");
-            return Ok(Availability::no("ServicePortError", message));
-        };
-        let port_name = text(found, "name");
-        let (_, slices) = app.resource_named("discovery.k8s.io", "v1", "endpointslices")?;
-        let slices: Vec<Value> = slices
-            .snapshot()
-            .iter()
-            .filter(|slice| slice.namespace() == namespace && slice.labels().get(SERVICE_NAME) == Some(name))
-            .map(|slice| slice.value())
-            .collect();
-        if slices.is_empty() {
-            let message = format!("cannot find endpointslices for {shown}");
-            return Ok(Availability::no("EndpointsNotFound", message));
-        }
-        let ready = |endpoint: &Value| get(endpoint, "conditions.ready") != &Value::Bool(false);
-        let serves = |slice: &Value| {
-            items(slice, "endpoints").iter().any(ready)
-                && items(slice, "ports").iter().any(|port| text(port, "name") == port_name)
-        };
-        if !slices.iter().any(serves) {
-            let message = format!("endpoints for {shown} have no addresses with port name {port_name:?}");
-            return Ok(Availability::no("MissingEndpoints", message));
-        }
-    }
-    let message = format!("failing or missing response from {shown}: extension servers are not proxied to");
-    Ok(Availability::no("FailedDiscoveryCheck", message))
 }

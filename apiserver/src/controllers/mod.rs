@@ -8,12 +8,14 @@ pub mod api_services;
 mod cluster_role_aggregation;
 pub mod definitions;
 mod expiry;
+pub mod extension_servers;
 pub mod extension_trust;
 pub mod flow_control;
 mod garbage_collector;
 mod leader;
 pub mod legacy_tokens;
 mod namespace;
+mod policy_status;
 pub mod queue;
 mod resource_quota;
 mod root_ca;
@@ -118,6 +120,11 @@ const CONTROLLERS: &[Row] = &[
         name: "ttl-after-finished-controller",
         old_name: "ttl-after-finished",
         make: |app| made(expiry::finished_jobs(app)),
+    },
+    Row {
+        name: "validatingadmissionpolicy-status-controller",
+        old_name: "validatingadmissionpolicy-status-controller",
+        make: |app| made(policy_status::PolicyStatus::new(app)),
     },
     Row {
         name: "volumeattributesclass-protection-controller",

@@ -3,6 +3,7 @@
 pub mod aggregated;
 mod compressed;
 pub mod groups;
+pub mod merged;
 pub mod openapi;
 
 use std::collections::HashMap;

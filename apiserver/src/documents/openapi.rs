@@ -10,7 +10,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::{Group, Registry};
 use kuorum_kinds::row::Scope;
 use kuorum_schema::openapi::{self, Builder, CustomSchema, Encoding, v2_frame};
-use serde_json::json;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha512};
 
 use super::compressed::{Document, Part, hash_of};
@@ -52,6 +52,35 @@ struct OfDefinition {
 struct Piece {
     paths: Part,
     definitions: Part,
+}
+
+impl Piece {
+    /// One that stands behind that of the built-in kinds.
+    fn following(piece: openapi::Piece, encoding: Encoding) -> Self {
+        let [paths, definitions] = [piece.paths, piece.definitions].map(|mut members| {
+            if encoding == Encoding::Json && !members.is_empty() {
+                members.insert(0, b',');
+            }
+            Part::new(&members)
+        });
+        Piece { paths, definitions }
+    }
+}
+
+/// What extension servers add to version 2.
+#[derive(Default)]
+pub struct Foreign {
+    pub paths: serde_json::Map<String, Value>,
+    pub definitions: serde_json::Map<String, Value>,
+    piece: Encodings<Piece>,
+}
+
+impl Foreign {
+    fn piece(&self, encoding: Encoding) -> &Piece {
+        self.piece.get(encoding, |encoding| {
+            Piece::following(openapi::v2_foreign_piece(encoding, &self.paths, &self.definitions), encoding)
+        })
+    }
 }
 
 /// Something in both encodings.
@@ -100,9 +129,18 @@ impl Documents {
 
     /// `/openapi/v2`
     pub fn v2(&self, encoding: Encoding) -> Document {
+        self.v2_with(encoding, None)
+    }
+
+    pub fn has_v3(&self, path: &str) -> bool {
+        self.0.documents().any(|document| document.path == path)
+    }
+
+    /// `/openapi/v2`, with what extension servers add.
+    pub fn v2_with(&self, encoding: Encoding, foreign: Option<&Foreign>) -> Document {
         let inner = &self.0;
         let mut texts = Texts::default();
-        let pieces = inner.pieces(encoding, &mut texts);
+        let mut pieces = inner.pieces(encoding, &mut texts);
         let hash = inner.v2_hash.get_or_init(|| match encoding {
             Encoding::Json => {
                 hash_of(&pieces.iter().flat_map(|piece| [&piece.paths, &piece.definitions]).collect::<Vec<_>>())
@@ -113,13 +151,18 @@ impl Documents {
                 hash_of(&pieces.iter().flat_map(|piece| [&piece.paths, &piece.definitions]).collect::<Vec<_>>())
             }
         });
+        pieces.extend(foreign.map(|foreign| foreign.piece(encoding)));
+        let hash = foreign.map(|foreign| foreign.piece(Encoding::Json)).map_or_else(
+            || hash.clone(),
+            |piece| hash_of(&[&Part::new(hash.as_bytes()), &piece.paths, &piece.definitions]),
+        );
         let [head, between, tail] = v2_frame(encoding).map(|text| Part::new(&text));
         let mut parts = vec![&head];
         parts.extend(pieces.iter().map(|piece| &piece.paths));
         parts.push(&between);
         parts.extend(pieces.iter().map(|piece| &piece.definitions));
         parts.push(&tail);
-        Document::of_parts(&parts, hash.clone())
+        Document::of_parts(&parts, hash)
     }
 
     /// `/openapi/v3/<path>`
@@ -213,13 +256,7 @@ impl OfDefinition {
 
     fn piece(&self, encoding: Encoding, texts: &mut Texts) -> Piece {
         let resources: Vec<_> = self.kinds.iter().map(|kind| resource(kind)).collect();
-        let mut piece = texts.builder(&resources).v2_piece(encoding, true);
-        if encoding == Encoding::Json {
-            // Those of built-in kinds come first.
-            piece.paths.insert(0, b',');
-            piece.definitions.insert(0, b',');
-        }
-        Piece { paths: Part::new(&piece.paths), definitions: Part::new(&piece.definitions) }
+        Piece::following(texts.builder(&resources).v2_piece(encoding, true), encoding)
     }
 }
 

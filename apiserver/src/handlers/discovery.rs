@@ -2,12 +2,10 @@
 
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, VARY};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::health;
 use crate::answer::{Answer, respond};
-use crate::app::App;
 use crate::call::{Request, Response};
 use crate::custom;
 use crate::documents::{VERSION, aggregated, encode, groups};
@@ -29,7 +27,12 @@ pub async fn index(request: Request) -> Result<Answer, ApiError> {
         paths.extend(group.versions.iter().map(|version| format!("{base}/{}", version.version)));
         paths.extend((!group.name.is_empty()).then_some(base));
     }
+    for extension in request.app.extensions.all().iter() {
+        let (group, version) = extension.group_version();
+        paths.extend([format!("/apis/{group}"), format!("/apis/{group}/{version}")]);
+    }
     paths.sort_unstable();
+    paths.dedup();
     // The real server indents this one for everybody.
     let mut out = Vec::new();
     kuorum_schema::codec::pretty(&encode(&json!({ "paths": paths })), &mut out);
@@ -72,14 +75,17 @@ pub async fn root(request: Request) -> Result<Answer, ApiError> {
     custom::settle(&request.app, request.deadline).await;
     let served = request.app.kinds.load_full();
     let documents = &served.documents;
+    let merged = request.app.extensions.merged(&served).filter(|_| path == "/apis");
+    let merged = merged.as_ref().map(|merged| merged.discovery(documents));
     let aggregated = Offer { views: Views::Discovery, ..Offer::DOCUMENT };
     if let Ok(accept) = Accept::negotiate(headers, pretty, aggregated) {
-        return Ok(Answer(aggregated_answer(documents.aggregated(path == "/api"), headers, &accept)));
+        let document = merged.map_or_else(|| documents.aggregated(path == "/api"), |merged| &merged.aggregated);
+        return Ok(Answer(aggregated_answer(document, headers, &accept)));
     }
     let accept = Accept::negotiate(headers, pretty, Offer::DOCUMENT)?;
     let body = match path {
         "/api" => encode(&groups::api_versions(&request.app.external_address)),
-        _ => documents.group_list().clone(),
+        _ => merged.map_or_else(|| documents.group_list(), |merged| &merged.group_list).clone(),
     };
     let mut response = respond::json(StatusCode::OK, body.to_vec(), &accept);
     response.headers_mut().append(VARY, HeaderValue::from_static("Accept"));
@@ -91,11 +97,10 @@ pub async fn group(request: Request) -> Result<Answer, ApiError> {
     let path = request.info().path.trim_end_matches('/');
     custom::settle(&request.app, request.deadline).await;
     let served = request.app.kinds.load_full();
-    let Some(body) = served.documents.at(&served.registry, path) else {
-        let mut parts = path.strip_prefix("/apis/").into_iter().flat_map(|rest| rest.split('/'));
-        let (group, version) = (parts.next(), parts.next().unwrap_or_default());
-        return match group {
-            Some(name) if is_remote(&request.app, name, version) => Ok(Answer(respond::extension_unavailable())),
+    let merged = request.app.extensions.merged(&served);
+    let extended = merged.as_ref().and_then(|merged| merged.discovery(&served.documents).groups.get(path));
+    let Some(body) = extended.or_else(|| served.documents.at(&served.registry, path)) else {
+        return match path.strip_prefix("/apis/").and_then(|rest| rest.split('/').next()) {
             Some(name) if name.is_empty() || served.registry.group(name).is_none_or(|group| group.custom) => {
                 Ok(Answer(respond::page_not_found()))
             }
@@ -121,12 +126,4 @@ fn aggregated_answer(document: &aggregated::Document, request: &HeaderMap, accep
     });
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("public"));
     response
-}
-
-/// Whether a group version is served by an extension server.
-pub fn is_remote(app: &App, group: &str, version: &str) -> bool {
-    let Ok((_, services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return false };
-    let found = services.get("", &format!("{version}.{group}"));
-    let object = found.and_then(|found| serde_json::from_slice::<Value>(found.json()).ok());
-    object.is_some_and(|object| json::get(&object, "spec.service").is_object())
 }

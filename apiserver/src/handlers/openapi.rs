@@ -7,6 +7,7 @@ use kuorum_schema::openapi::Encoding;
 
 use crate::answer::respond::{self, empty, with_etag};
 use crate::answer::{Answer, compression};
+use crate::backends::extension::forward;
 use crate::call::{Request, Response};
 use crate::custom;
 use crate::request::negotiate;
@@ -19,14 +20,21 @@ pub async fn document(request: Request) -> Result<Answer, ApiError> {
     let encoding = if path == "/openapi/v3" { Some(Encoding::Json) } else { accepted(headers, path) };
     let Some(encoding) = encoding else { return Ok(Answer(empty(StatusCode::NOT_ACCEPTABLE))) };
     custom::settle(&request.app, request.deadline).await;
-    let documents = request.app.kinds.load().documents.openapi.clone();
+    let served = request.app.kinds.load_full();
+    let (documents, merged) = (served.documents.openapi.clone(), request.app.extensions.merged(&served));
+    if let Some(wanted) = path.strip_prefix("/openapi/v3/")
+        && let Some(extension) =
+            request.app.extensions.all().iter().find(|extension| extension.described.load().has_v3(wanted, &documents))
+    {
+        return forward(&request, extension, Bytes::new().into()).await.map(Answer);
+    }
     let wanted = path.to_owned();
     let compressed = compression::accepts_gzip(headers);
     // Building a document takes milliseconds of CPU: not on a thread that others wait for.
     let built = tokio::task::spawn_blocking(move || {
         let document = match wanted.as_str() {
-            "/openapi/v2" => documents.v2(encoding),
-            "/openapi/v3" => documents.index(),
+            "/openapi/v2" => documents.v2_with(encoding, merged.as_ref().map(|merged| merged.v2(&served.registry))),
+            "/openapi/v3" => merged.map_or_else(|| documents.index(), |merged| merged.v3_index(&documents)),
             other => documents.v3(other.strip_prefix("/openapi/v3/")?, encoding)?,
         };
         let body = if compressed { document.gzip } else { Bytes::from(document.plain()) };

@@ -10,9 +10,8 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::row::Backend;
 use kuorum_schema::Verb;
 
-use super::discovery::is_remote;
 use crate::admission::Chain;
-use crate::answer::{Answer, respond};
+use crate::answer::{Answer, respond, websocket};
 use crate::app::App;
 use crate::body::Payload;
 use crate::call::{Call, Request, Response};
@@ -21,7 +20,6 @@ use crate::request::info::RequestInfo;
 use crate::request::negotiate::{Accept, Offer, Views};
 use crate::status::ApiError;
 use crate::verbs;
-use crate::verbs::watch::websocket;
 use target::Target;
 
 /// How often a write begins again because its custom kind was defined anew.
@@ -85,7 +83,7 @@ async fn of_kind(
     let (Some(target), Some(verb)) = (target, verb) else { return unserved(request, kind, target) };
     warn_of_deprecation(request, kind);
     if target.connects() {
-        return Box::pin(verbs::connect::respond(request, admission, kind)).await;
+        return Box::pin(verbs::connect::respond(request, admission, kind, payload)).await;
     }
     let offer = Offer { views: target.views(kind), cbor: app.features.cbor };
     let accept = negotiate(request, offer)?;
@@ -148,11 +146,7 @@ fn unknown_kind(app: &App, info: &RequestInfo<'_>) -> Result<Response, ApiError>
     if built_in && !(info.group.is_empty() && info.prefix == "apis") {
         return Err(ApiError::no_such_path());
     }
-    Ok(if is_remote(app, info.group, info.version) {
-        respond::extension_unavailable()
-    } else {
-        respond::page_not_found()
-    })
+    Ok(respond::page_not_found())
 }
 
 /// The answer to a path (`target` is `None`) or a method that a kind does not have.

@@ -1,12 +1,10 @@
 //! Audit stage: opens a request's record, and writes it when the answer is known.
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use futures_util::{FutureExt, Stream};
+use futures_util::FutureExt;
 use http::HeaderMap;
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use kuorum_audit::{Facts, Record, ResponseStatus};
@@ -92,8 +90,7 @@ async fn answered(record: Arc<Record>, info: &RequestInfo<'_>, mut response: Res
     if info.is_long_running() {
         record.response_started(code).await;
         if response.body().is_open_ended() {
-            let body = std::mem::replace(response.body_mut(), Body::empty());
-            *response.body_mut() = Body::stream(Recorded { body, record });
+            response.body_mut().when_made(move |_| record.ended());
             return response;
         }
     }
@@ -144,37 +141,6 @@ fn json_of_protobuf(message: &[u8]) -> Option<Vec<u8>> {
 
 fn status_of(error: &ApiError) -> ResponseStatus {
     ResponseStatus::of_answer(error.code().as_u16(), Some(&error.status().to_json()))
-}
-
-/// A body that lasts: its record is complete when it ends, or when the client goes.
-struct Recorded {
-    body: Body,
-    record: Arc<Record>,
-}
-
-impl Stream for Recorded {
-    type Item = Bytes;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
-        loop {
-            let frame = std::task::ready!(http_body::Body::poll_frame(Pin::new(&mut self.body), cx));
-            match frame {
-                None => return Poll::Ready(None),
-                Some(Ok(frame)) => {
-                    if let Ok(part) = frame.into_data() {
-                        return Poll::Ready(Some(part.into_bytes()));
-                    }
-                }
-                Some(Err(never)) => match never {},
-            }
-        }
-    }
-}
-
-impl Drop for Recorded {
-    fn drop(&mut self) {
-        self.record.ended();
-    }
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {

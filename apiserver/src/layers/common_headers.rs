@@ -6,6 +6,7 @@ use http::header::CACHE_CONTROL;
 use http::{HeaderValue, Method};
 
 use super::Stage;
+use crate::answer::RefusedUpgrade;
 use crate::body::{Body, Payload};
 use crate::call::{Received, Response};
 use crate::request::audit_id::AUDIT_ID;
@@ -18,7 +19,9 @@ impl<N: Stage<Arc<Received>, Response>> Stage<Arc<Received>, Response> for Commo
     async fn run(&self, request: &Arc<Received>, payload: Payload) -> Response {
         let mut response = self.0.run(request, payload).await;
         response.headers_mut().insert(&AUDIT_ID, request.id.clone());
-        response.headers_mut().entry(CACHE_CONTROL).or_insert(NO_CACHE);
+        if !response.status().is_informational() && response.extensions().get::<RefusedUpgrade>().is_none() {
+            response.headers_mut().entry(CACHE_CONTROL).or_insert(NO_CACHE);
+        }
         if request.parts().method == Method::HEAD {
             *response.body_mut() = Body::empty();
         }

@@ -1,5 +1,6 @@
 //! What happens to every request, one stage per file. [`stack`] lists them in the order in which a request meets them.
 
+mod aggregation;
 mod audit;
 mod authentication;
 mod authorization;

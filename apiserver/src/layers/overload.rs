@@ -23,14 +23,22 @@ impl<N: Stage<Request>> Stage<Request> for Overload<N> {
         if let Some(classified) = entered.classified {
             classified.tell(|name, value| request.answer_header(name, value));
         }
-        let permit = match entered.outcome {
+        let mut permit = match entered.outcome {
             Ok(permit) => permit,
             Err(busy) => {
                 request.mark_terminated();
                 return Ok(too_many_requests(busy.retry_after_seconds));
             }
         };
-        let mut response = self.0.run(request, payload).await?;
+        let mut serving = std::pin::pin!(self.0.run(request, payload));
+        let served = std::future::poll_fn(|cx| {
+            let progress = serving.as_mut().poll(cx);
+            if request.has_given_up_seats() {
+                permit = crate::overload::Permit::Free;
+            }
+            progress
+        });
+        let mut response = served.await?;
         permit.answered(response.body_mut(), deadline);
         Ok(response)
     }

@@ -9,7 +9,7 @@ use crate::answer::Answer;
 use crate::body::Payload;
 use crate::call::Request;
 use crate::request::info::RequestInfo;
-use crate::request::query::segment;
+use crate::request::query::encode_path;
 
 impl Stage<Request> for Router {
     async fn run(&self, request: &Request, payload: Payload) -> Outcome {
@@ -31,9 +31,9 @@ fn routed_uri(sent: &Uri, info: &RequestInfo<'_>) -> Uri {
     if path == sent.path() {
         return sent.clone();
     }
-    let escaped = path.split('/').map(segment).collect::<Vec<_>>().join("/");
+
     // A path that escaping makes too long leads nowhere.
-    escaped.parse().unwrap_or_else(|_| Uri::from_static("*"))
+    encode_path(path).parse().unwrap_or_else(|_| Uri::from_static("*"))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use tower::ServiceBuilder;
 
 use super::Stage;
+use super::aggregation::Aggregation;
 use super::audit::Audit;
 use super::authentication::Authentication;
 use super::authorization::Authorization;
@@ -44,6 +45,7 @@ pub fn around(router: Router, config: &Config) -> Box<dyn Door> {
         .layer_fn(Overload)
         .layer_fn(Authorization)
         .layer_fn(Deadline)
+        .layer_fn(Aggregation)
         .service(router);
     Box::new(Stack(stages))
 }

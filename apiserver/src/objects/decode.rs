@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::audit;
 use crate::call::{Call, Warnings};
+use crate::request::info::group_version;
 use crate::request::negotiate::{Format, join};
 use crate::request::options::FieldValidation;
 use crate::status::{ApiError, package};
@@ -286,13 +287,4 @@ fn unrecognized(expected: Expected<'_>, why: &str, body: &[u8]) -> ApiError {
         expected.kind,
         codec::summarize(body)
     ))
-}
-
-/// Group and version of an `apiVersion`; `None` for more than one slash.
-pub fn group_version(api_version: &str) -> Option<(&str, &str)> {
-    match api_version.split_once('/') {
-        None => Some(("", api_version)),
-        Some((_, version)) if version.contains('/') => None,
-        Some((group, version)) => Some((group, version)),
-    }
 }

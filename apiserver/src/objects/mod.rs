@@ -1,6 +1,7 @@
 //! Reading and writing objects: decoding what is stored, encoding what is written, and the errors of both.
 
 pub mod decode;
+pub mod epoch;
 pub mod identity;
 pub mod ownership;
 pub mod retry;
@@ -19,6 +20,7 @@ use serde_json::Value;
 
 use crate::app::App;
 use crate::call::Call;
+use crate::conversion;
 use crate::status::ApiError;
 
 /// Where the objects of a call's kind are.
@@ -100,42 +102,51 @@ impl<'a> Objects<'a> {
 
     /// The cached object in the served version as clients see it, with the zero values that Go prints: for patches.
     pub fn printed(&self, object: &Object) -> Result<Value, ApiError> {
-        let mut value: Value = serde_json::from_slice(object.json()).map_err(|e| unreadable(object, &e))?;
-        if !self.reads_as_stored() {
-            self.call.kind.from_storage(&mut value);
-        }
-        Ok(value)
+        let value = if self.reads_as_stored() {
+            serde_json::from_slice(object.json())
+        } else {
+            conversion::shown(self.call.kind, object)
+        };
+        value.map_err(|e| unreadable(object, &e))
     }
 
-    pub fn encode(&self, object: &Value) -> Encoded {
+    pub async fn encode(&self, object: &Value) -> Result<Encoded, ApiError> {
         let mut json = Vec::with_capacity(1024);
         let offset = if self.same_version() {
             codec::encode_stored(object, &self.stored.schema, &mut json)
         } else {
-            let mut converted = object.clone();
-            self.call.kind.to_storage(&mut converted);
+            let converted = conversion::between(self.call, self.call.kind, &self.stored, object.clone()).await?;
             codec::encode_stored(&converted, &self.stored.schema, &mut json)
         };
-        Encoded { json, offset }
+        Ok(Encoded { json, offset })
     }
 
     /// The object as it is answered: in the served version, at a revision (0: none, as after a dry run of a create).
-    pub fn answer(&self, object: &Value, encoded: &Encoded, revision: u64) -> Bytes {
+    pub async fn answer(&self, object: &Value, encoded: &Encoded, revision: u64) -> Result<Bytes, ApiError> {
         if self.same_version() && !self.call.kind.has_status_by_default() {
-            return if revision == 0 {
+            return Ok(if revision == 0 {
                 Bytes::copy_from_slice(&encoded.json)
             } else {
                 value::splice(&encoded.json, encoded.offset, revision)
-            };
+            });
         }
         // As it is read back: with the defaults of the stored version, and without what that does not know.
-        let mut object = object.clone();
-        self.call.kind.to_storage(&mut object);
-        self.call.kind.from_storage(&mut object);
+        let kind = self.call.kind;
+        let mut object = if kind.conversion_webhook().is_some() {
+            let mut stored =
+                conversion::revised(kind, serde_json::from_slice(&encoded.json).map_err(ApiError::internal)?);
+            set_resource_version(&mut stored, revision);
+            conversion::between(self.call, &self.stored, kind, stored).await?
+        } else {
+            let mut object = object.clone();
+            kind.to_storage(&mut object);
+            kind.from_storage(&mut object);
+            object
+        };
         set_resource_version(&mut object, revision);
         let mut out = Vec::with_capacity(encoded.json.len() + 32);
         codec::encode(&object, &self.call.kind.schema, &mut out);
-        out.into()
+        Ok(out.into())
     }
 
     /// A stored object as it is answered.
@@ -240,6 +251,28 @@ pub fn packed(kind: &Kind, object: &Value) -> Bytes {
     let mut json = Vec::new();
     let offset = codec::encode_stored(object, &kind.schema, &mut json);
     value::pack(&json, offset)
+}
+
+/// The cache's labels as selectors see them.
+pub struct LabelView<'a>(pub &'a kuorum_cache::Labels);
+
+impl kuorum_schema::selector::Labels for LabelView<'_> {
+    fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key)
+    }
+}
+
+/// An object without its empty texts, lists and maps, as Go's `omitempty` prints it.
+pub fn without_empties(mut object: Value) -> Value {
+    if let Value::Object(members) = &mut object {
+        members.retain(|_, value| match value {
+            Value::String(text) => !text.is_empty(),
+            Value::Array(items) => !items.is_empty(),
+            Value::Object(members) => !members.is_empty(),
+            _ => true,
+        });
+    }
+    object
 }
 
 #[cfg(test)]

@@ -7,8 +7,10 @@ use std::sync::Arc;
 
 use kuorum_cache::Object;
 
-use super::transaction::{Failure, Reason};
+use super::epoch::Epoch;
+use super::transaction::{Failure, Reason, Transaction};
 use super::{Current, Objects};
+use crate::conversion;
 use crate::status::ApiError;
 
 /// How many races a write may lose before the client is asked to come back.
@@ -23,6 +25,8 @@ pub struct Seen<'a> {
     pub object: Option<Arc<Object>>,
     /// Whether the store had `object` at some moment during this request.
     confirmed: bool,
+    /// Set when an attempt begins.
+    epoch: Epoch,
 }
 
 impl<'a> Seen<'a> {
@@ -33,12 +37,13 @@ impl<'a> Seen<'a> {
             place: Some((namespace, name)),
             object: objects.resource.get(namespace, name),
             confirmed: objects.call.fenced,
+            epoch: Epoch::default(),
         }
     }
 
     /// For a write that makes a new object, whatever exists.
     pub fn nothing(objects: &'a Objects<'a>) -> Self {
-        Seen { objects, place: None, object: None, confirmed: true }
+        Seen { objects, place: None, object: None, confirmed: true, epoch: Epoch::default() }
     }
 
     /// What is there behind a fence.
@@ -50,24 +55,46 @@ impl<'a> Seen<'a> {
 
     /// For an answer that no commit backs: a conflict, unless the object is the newest.
     pub async fn confirm(&self) -> Result<(), Failure> {
-        if self.confirmed {
+        if self.confirmed && self.epoch.0.is_none() {
             return Ok(());
         }
-        let fresh = self.refreshed().await.map_err(Failure::Store)?;
-        if fresh.revision() == self.revision() {
+        let fresh = self.refreshed().await.map_err(Failure::Final)?;
+        self.check_epoch().await?;
+        if self.confirmed || fresh.revision() == self.revision() {
             Ok(())
         } else {
             Err(Failure::Conflict { reason: Reason::Object, current: fresh.object })
         }
     }
 
+    /// Behind a fence: a conflict, if webhooks or policies have changed since the attempt began.
+    pub async fn check_epoch(&self) -> Result<(), Failure> {
+        if Epoch::current(self.objects.call).await? == self.epoch {
+            return Ok(());
+        }
+        Err(Failure::Conflict { reason: Reason::Admission, current: None })
+    }
+
+    /// A transaction that commits only if what was seen is still true.
+    pub fn transaction(&self, key: String) -> Transaction {
+        let mut transaction = Transaction::about(key, self.revision());
+        self.epoch.guard(self.objects.call.kind, &mut transaction);
+        transaction
+    }
+
     /// The object, decoded; 404 where there is none.
-    pub fn existing(&self) -> Result<Current, ApiError> {
-        self.objects.decode(self.object.clone().ok_or_else(|| self.objects.not_found(self.name()))?)
+    pub async fn existing(&self) -> Result<Current, ApiError> {
+        let object = self.object.clone().ok_or_else(|| self.objects.not_found(self.name()))?;
+        conversion::refresh(self.objects.call, &object).await?;
+        self.objects.decode(object)
     }
 
     pub fn revision(&self) -> Option<u64> {
         self.object.as_ref().map(|object| object.revision())
+    }
+
+    fn is_late(&self) -> bool {
+        self.objects.call.deadline <= tokio::time::Instant::now()
     }
 
     fn name(&self) -> &str {
@@ -82,13 +109,16 @@ where
 {
     let mut contended = Reason::Object;
     for _ in 0..ATTEMPTS_MAX {
+        seen.epoch = Epoch::current(seen.objects.call).await?;
         let failure = match attempt(seen.clone()).await {
             Ok(done) => return Ok(done),
+            // A webhook has used up the time: a fence could only fail, and blame the store.
+            Err(Failure::Refused(error)) if error.code().is_server_error() && seen.is_late() => return Err(error),
             Err(refused @ Failure::Refused(_)) => seen.confirm().await.err().unwrap_or(refused),
             Err(failure) => failure,
         };
         (contended, seen) = match failure {
-            Failure::Refused(error) | Failure::Store(error) => return Err(error),
+            Failure::Refused(error) | Failure::Final(error) => return Err(error),
             Failure::Conflict { reason: Reason::Object, current } => {
                 (Reason::Object, Seen { object: current, confirmed: true, ..seen })
             }

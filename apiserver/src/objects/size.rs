@@ -20,12 +20,12 @@ const _: () = assert!(REQUEST_BYTES_MAX < MESSAGE_BYTES_MAX);
 impl Objects<'_> {
     /// Refuses an object that is too large. Its owners may be what is too much: they are forgotten first, unless the
     /// request is about them (`keep_owners`).
-    pub fn fit(&self, object: &mut Value, encoded: &mut Encoded, keep_owners: bool) -> Result<(), ApiError> {
+    pub async fn fit(&self, object: &mut Value, encoded: &mut Encoded, keep_owners: bool) -> Result<(), ApiError> {
         let Err(refusal) = self.check_size(encoded) else { return Ok(()) };
         if keep_owners || take_managed(object).is_none() {
             return Err(refusal);
         }
-        *encoded = self.encode(object);
+        *encoded = self.encode(object).await?;
         self.check_size(encoded)
     }
 

@@ -24,6 +24,8 @@ pub enum Reason {
     Quota,
     /// A PodDisruptionBudget has not been charged by somebody else.
     Budget,
+    /// Webhooks and policies are still those that have admitted it.
+    Admission,
 }
 
 /// Why an attempt to write has not succeeded.
@@ -33,8 +35,8 @@ pub enum Failure {
     Refused(ApiError),
     /// A precondition did not hold, and nothing was written. `current` is what its key holds now.
     Conflict { reason: Reason, current: Option<Arc<Object>> },
-    /// The store has not decided, or not said how: another attempt could write twice.
-    Store(ApiError),
+    /// The write may have happened, or has: another attempt could write twice.
+    Final(ApiError),
 }
 
 impl From<ApiError> for Failure {
@@ -50,6 +52,7 @@ pub struct Transaction {
     /// Of each precondition in `txn`.
     reasons: SmallVec<[Reason; 8]>,
     turns: Vec<OwnedMutexGuard<()>>,
+    waits_for_caches: bool,
 }
 
 impl Transaction {
@@ -76,16 +79,24 @@ impl Transaction {
         self.turns.push(turn);
     }
 
+    /// Makes the commit return only when the caches of this front-end show it.
+    pub fn wait_for_caches(&mut self) {
+        self.waits_for_caches = true;
+    }
+
     /// Returns the revision of the write.
     pub async fn commit(self, store: &Store, deadline: tokio::time::Instant) -> Result<u64, Failure> {
-        let Transaction { txn, reasons, turns } = self;
-        let revision = match store.commit(txn, deadline).await.map_err(|error| Failure::Store(store_error(error)))? {
+        let Transaction { txn, reasons, turns, waits_for_caches } = self;
+        let revision = match store.commit(txn, deadline).await.map_err(|error| Failure::Final(store_error(error)))? {
             CommitOutcome::Committed(revision) => revision,
             CommitOutcome::Conflict { index, current, .. } => {
-                let unknown = || Failure::Store(ApiError::internal("the store names a precondition that was not sent"));
+                let unknown = || Failure::Final(ApiError::internal("the store names a precondition that was not sent"));
                 return Err(Failure::Conflict { reason: *reasons.get(index).ok_or_else(unknown)?, current });
             }
         };
+        if waits_for_caches {
+            store.wait_for_revision(revision, deadline).await;
+        }
         if !turns.is_empty() {
             let store = store.clone();
             tokio::spawn(async move {

@@ -5,6 +5,7 @@
 pub mod audit;
 pub mod authentication;
 pub mod authorization;
+pub mod backends;
 pub mod ciphers;
 pub mod features;
 pub mod ranges;
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 use clap::Args;
 
+use backends::BackendOptions;
 use ranges::ServiceRanges;
 
 pub use audit::AuditOptions;
@@ -146,6 +148,8 @@ pub struct Config {
     pub audit: AuditOptions,
     #[command(flatten)]
     pub serving: ServingOptions,
+    #[command(flatten)]
+    pub backends: BackendOptions,
     /// Feature gates, `Name=true,…`. Here, CBORServingAndStorage has an effect.
     #[arg(long, value_delimiter = ',')]
     pub feature_gates: Vec<String>,
@@ -216,6 +220,7 @@ impl Config {
             return invalid("service-account-signing-endpoint", why.into());
         }
         self.serving.validate()?;
+        self.backends.validate()?;
         self.features()?;
 
         Ok(())

@@ -152,6 +152,15 @@ impl<'a> RequestInfo<'a> {
     }
 }
 
+/// Group and version of an `apiVersion`; `None` for more than one slash.
+pub fn group_version(api_version: &str) -> Option<(&str, &str)> {
+    match api_version.split_once('/') {
+        None => Some(("", api_version)),
+        Some((_, version)) if version.contains('/') => None,
+        Some((group, version)) => Some((group, version)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

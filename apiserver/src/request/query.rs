@@ -27,6 +27,11 @@ impl<'a> Query<'a> {
         Query { pairs }
     }
 
+    /// As Go writes it: sorted by name.
+    pub fn encode(&self) -> String {
+        encode_query(self.pairs.iter().map(|(key, value)| (&**key, &**value)))
+    }
+
     pub fn is_empty(&self) -> bool {
         self.pairs.is_empty()
     }
@@ -111,11 +116,34 @@ pub fn unescape(text: &str, query: bool) -> Option<Cow<'_, str>> {
 
 /// A name as a segment of a path: names of RBAC objects may have any character but `/` and `%`.
 pub fn segment(name: &str) -> String {
-    let mut out = String::with_capacity(name.len());
-    for byte in name.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' | b':' => out.push(byte as char),
-            other => out.push_str(&format!("%{other:02X}")),
+    escape(name, b":")
+}
+
+/// `?a=b&c=d`, sorted by name; empty without pairs.
+pub fn encode_query<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    let mut pairs: Vec<_> = pairs.collect();
+    pairs.sort_by_key(|(key, _)| *key);
+    let escaped = |text| escape(text, b" ").replace(' ', "+");
+    let pairs = pairs
+        .iter()
+        .enumerate()
+        .map(|(at, (key, value))| format!("{}{}={}", if at == 0 { '?' } else { '&' }, escaped(key), escaped(value)));
+    pairs.collect()
+}
+
+/// A decoded path as it is sent.
+pub fn encode_path(path: &str) -> String {
+    escape(path, b"$&+,/:;=@")
+}
+
+/// Percent-encodes all but letters, digits, `-._~` and `kept`.
+pub fn escape(text: &str, kept: &[u8]) -> String {
+    let mut out = String::with_capacity(text.len());
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || kept.contains(&byte) {
+            out.push(byte.into());
+        } else {
+            out.push_str(&format!("%{byte:02X}"));
         }
     }
     out

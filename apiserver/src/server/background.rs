@@ -63,6 +63,7 @@ impl Background {
             this.keep("definitions", app, definitions::run);
             this.keep("flow-control", app, flow_control::run);
             this.keep("api-services", app, api_services::run);
+            this.keep("extension-servers", app, controllers::extension_servers::run);
             bootstrap::run(app.clone(), port).await;
             this.keep("extension-trust", app, extension_trust::keep);
             this.keep("address-repair", app, address_repair::run);

@@ -6,8 +6,8 @@ use serde_json::Value;
 use crate::body::Payload;
 use crate::call::Call;
 use crate::clock::now;
-use crate::objects::decode;
 use crate::objects::identity::match_namespace;
+use crate::objects::{decode, fence, ownership};
 use crate::request::options::{WriteOptions, Writing};
 use crate::status::ApiError;
 
@@ -16,6 +16,7 @@ pub async fn body(
     call: &Call<'_>,
     payload: Payload,
     (group, version, kind): (&str, &str, &str),
+    set_defaults: fn(&mut Value),
 ) -> Result<(Value, WriteOptions), ApiError> {
     let format = decode::format(call)?;
     let body = payload.read().await?;
@@ -27,6 +28,10 @@ pub async fn body(
     let served = call.app.kinds.load();
     let mut object = decode::typed(&served.registry, &body, format, expected, options.field_validation, call.warnings)?;
     match_namespace(call, &mut object)?;
+    set_defaults(&mut object);
+    ownership::of_action(call, &mut object, &schema, &ownership::manager(call.headers, &options));
+    // An action is admitted outside the transaction that would compare the admission epoch.
+    fence(call.app, call.deadline).await?;
     Ok((object, options))
 }
 

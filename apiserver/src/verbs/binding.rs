@@ -11,7 +11,7 @@ use crate::answer::reply;
 use crate::body::Payload;
 use crate::call::{Call, Response};
 use crate::objects::identity::match_namespace;
-use crate::objects::{Current, Objects};
+use crate::objects::{Current, Objects, fence};
 use crate::request::info::RequestInfo;
 use crate::request::options::{WriteOptions, Writing};
 use crate::status::ApiError;
@@ -19,11 +19,12 @@ use crate::write::{Intent, Write};
 
 /// POST pods/binding.
 pub async fn bind(call: &Call<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
-    let (object, options) = action::body(call, payload, ("", "v1", "Binding")).await?;
+    let (object, options) = action::body(call, payload, ("", "v1", "Binding"), |_| ()).await?;
     if json::text(&object, "metadata.name") != call.info.name {
         return Err(ApiError::bad_request("name in URL does not match name in Binding object"));
     }
-    assign(call, admission, &object, &options).await
+    let review = Review::new(call, Operation::Create, options.dry_run).of_kind("", "v1", "Binding");
+    assign(call, admission, review, &object, &options).await
 }
 
 /// POST bindings: as [`bind`], the pod named by the object. Its uid is none of the pod's: new objects have none.
@@ -33,6 +34,7 @@ pub async fn bind_object(call: &Call<'_>, admission: &Chain, mut object: Value) 
         json::remove(meta, "uid");
     }
     let options = WriteOptions::parse(call.query, Writing::Create)?;
+    fence(call.app, call.deadline).await?;
     let served = call.app.kinds.load_full();
     let pods = served.registry.resource("", "v1", "pods").ok_or_else(ApiError::no_such_path)?;
     let info = RequestInfo {
@@ -41,19 +43,20 @@ pub async fn bind_object(call: &Call<'_>, admission: &Chain, mut object: Value) 
         subresource: "binding",
         ..call.info.clone()
     };
-    let call = Call { info: &info, kind: pods, ..*call };
-    assign(&call, admission, &object, &options).await
+    let review = Review::new(call, Operation::Create, options.dry_run).named(info.name);
+    assign(&Call { info: &info, kind: pods, ..*call }, admission, review, &object, &options).await
 }
 
 async fn assign(
     call: &Call<'_>,
     admission: &Chain,
+    mut review: Review<'_>,
     binding: &Value,
     options: &WriteOptions,
 ) -> Result<Response, ApiError> {
     let mut binding = binding.clone();
     let objects = Objects::of(call)?;
-    let mut review = Review::new(call, Operation::Create, options.dry_run).of_kind("", "v1", "Binding");
+
     admission.admit(&mut review, Some(&mut binding), None).await?;
     let binding = &binding;
     let node = json::text(binding, "target.name").to_owned();

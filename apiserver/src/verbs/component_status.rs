@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
-use kuorum_auth::webhook::Client;
+use kuorum_outbound::Client;
 use kuorum_schema::selector::{FieldSelector, Selector};
 use kuorum_schema::{Verb, codec};
 use serde_json::{Value, json};

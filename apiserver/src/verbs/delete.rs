@@ -62,11 +62,12 @@ pub async fn remove(
         call.warnings.add(warning);
     }
     retry(Seen::cached(objects, namespace, name), |seen| async move {
-        let current = &seen.existing()?;
+        let current = &seen.existing().await?;
         check_preconditions(call.kind, name, current, options)?;
-        admit(call, admission, current, options).await?;
         let decision = decide(call.kind, &current.value, options, unix_now());
-        let transaction = Transaction::about(objects.resource.key(namespace, name), seen.revision());
+        let grace_period_seconds = decision.grace_period(call.kind).or(options.grace_period_seconds);
+        admit(call, admission, current, &DeleteOptions { grace_period_seconds, ..options.clone() }).await?;
+        let transaction = seen.transaction(objects.resource.key(namespace, name));
         Removal { objects, seen: &seen, current, dry_run: options.dry_run }.carry_out(decision, transaction).await
     })
     .await
@@ -74,7 +75,9 @@ pub async fn remove(
 
 /// Asks admission about the deletion of one object, also where a collection is deleted.
 async fn admit(call: &Call<'_>, admission: &Chain, current: &Current, options: &DeleteOptions) -> Result<(), ApiError> {
+    let shown = options.to_value();
     let mut review = Review::new(call, Operation::Delete, options.dry_run).named(current.object.name());
+    review.delete_options = Some(&shown);
     admission.admit(&mut review, None, Some(&current.value)).await?;
     admission.validate(&review, None, Some(&current.value)).await
 }
@@ -116,7 +119,7 @@ impl Removal<'_> {
     /// Returns the marked object as it is answered, and its revision.
     async fn mark(&self, marked: &Value, mut transaction: Transaction) -> Result<(Bytes, u64), Failure> {
         let (objects, call) = (self.objects, self.objects.call);
-        let encoded = objects.encode(marked);
+        let encoded = objects.encode(marked).await?;
         let revision = if self.dry_run || objects.is_unchanged(&encoded, &self.current.object) {
             self.seen.confirm().await?;
             self.current.object.revision()
@@ -124,7 +127,7 @@ impl Removal<'_> {
             transaction.join(Reason::Object, objects.put(self.key(), &encoded));
             transaction.commit(&call.app.store, call.deadline).await?
         };
-        Ok((objects.answer(marked, &encoded, revision), revision))
+        Ok((objects.answer(marked, &encoded, revision).await.map_err(Failure::Final)?, revision))
     }
 
     async fn erase(&self, mut transaction: Transaction) -> Result<(), Failure> {

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use kuorum_kinds::field::{Errors, FieldError};
 use kuorum_kinds::value as json;
 use kuorum_schema::{cbor, codec, protobuf, yaml};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::audit;
 use crate::call::Call;
-use crate::objects::decode;
+use crate::objects::{decode, without_empties};
 use crate::request::negotiate::Format;
 use crate::request::options::dry_run_errors;
 use crate::request::query::Query;
@@ -44,6 +44,26 @@ pub const IGNORE_READ_ERRORS: &str = "ignoreStoreReadErrorWithClusterBreakingPot
 const SCHEME: &str = "k8s.io/apimachinery/pkg/apis/meta/internalversion/scheme/register.go:27";
 
 impl DeleteOptions {
+    /// As webhooks and policies see them.
+    pub fn to_value(&self) -> Value {
+        let preconditions = json!({"uid": self.uid.as_deref().unwrap_or_default(), "resourceVersion": self.resource_version.as_deref().unwrap_or_default()});
+        let mut options = without_empties(
+            json!({"apiVersion": "meta.k8s.io/v1", "kind": "DeleteOptions", "preconditions": without_empties(preconditions)}),
+        );
+        let optional = [
+            ("dryRun", self.dry_run.then(|| json!(["All"]))),
+            ("gracePeriodSeconds", self.grace_period_seconds.map(Value::from)),
+            ("orphanDependents", self.orphan_dependents.map(Value::from)),
+            ("propagationPolicy", self.propagation_policy.map(|policy| format!("{policy:?}").into())),
+        ];
+        for (key, value) in optional {
+            if let Some(value) = value {
+                options[key] = value;
+            }
+        }
+        options
+    }
+
     /// The options of a request. A body, whatever is in it, replaces the query.
     pub fn read(call: &Call<'_>, body: &Bytes) -> Result<Self, ApiError> {
         let unsafe_deletion = call.app.features.unsafe_deletion;

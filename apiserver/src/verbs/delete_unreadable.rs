@@ -33,6 +33,6 @@ pub async fn delete(call: &Call<'_>) -> Result<Response, ApiError> {
     match transaction.commit(&call.app.store, call.deadline).await {
         Ok(_) => Ok(reply::deleted(call, name, "")),
         Err(Failure::Conflict { .. }) => Err(ApiError::modified(row.group, row.plural, name)),
-        Err(Failure::Refused(error) | Failure::Store(error)) => Err(error),
+        Err(Failure::Refused(error) | Failure::Final(error)) => Err(error),
     }
 }

@@ -17,7 +17,7 @@ use crate::body::Payload;
 use crate::call::{Call, Response};
 use crate::clock::{now, unix_now};
 use crate::objects::retry::{Seen, retry};
-use crate::objects::transaction::{Failure, Reason, Transaction};
+use crate::objects::transaction::{Failure, Reason};
 use crate::objects::{Current, Objects, ownership, packed};
 use crate::request::options::WriteOptions;
 use crate::status::ApiError;
@@ -27,7 +27,7 @@ const RETRY_AFTER_SECONDS: u32 = 10;
 
 /// POST pods/eviction: a deletion that disruption budgets must allow.
 pub async fn evict(call: &Call<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
-    let (mut object, options) = action::body(call, payload, ("policy", "v1", "Eviction")).await?;
+    let (mut object, options) = action::body(call, payload, ("policy", "v1", "Eviction"), |_| ()).await?;
     let mut review = Review::new(call, Operation::Create, options.dry_run).of_kind("policy", "v1", "Eviction");
     admission.admit(&mut review, Some(&mut object), None).await?;
     if json::text(&object, "metadata.name") != call.info.name {
@@ -48,8 +48,7 @@ pub async fn evict(call: &Call<'_>, admission: &Chain, payload: Payload) -> Resu
     }
     admission.validate(&review, Some(&object), None).await?;
     let objects = Objects::of(call)?;
-    // Behind a fence from the start: the budget must be as fresh as the pod.
-    let seen = Seen::cached(&objects, objects.namespace(), call.info.name).refreshed().await?;
+    let seen = Seen::cached(&objects, objects.namespace(), call.info.name);
     retry(seen, |seen| attempt(&objects, seen, wanted, &options)).await?;
     Ok(reply::success(call, StatusCode::CREATED))
 }
@@ -61,8 +60,8 @@ async fn attempt(
     delete_options: &Value,
     options: &WriteOptions,
 ) -> Result<(), Failure> {
-    let (call, mut pod) = (objects.call, seen.existing()?);
-    let mut transaction = Transaction::about(objects.key(call.info.name), seen.revision());
+    let (call, mut pod) = (objects.call, seen.existing().await?);
+    let mut transaction = seen.transaction(objects.key(call.info.name));
     if needs_budget(&pod.value) {
         transaction.join(Reason::Budget, budget_charge(call, &pod)?);
     }

@@ -8,6 +8,7 @@ use kuorum_cache::Object;
 use crate::answer::render::Renderer;
 use crate::answer::{reply, respond};
 use crate::call::{Call, Response};
+use crate::conversion;
 use crate::objects::{Objects, version};
 use crate::request::negotiate::{Format, View};
 use crate::status::ApiError;
@@ -22,7 +23,9 @@ pub async fn find(objects: &Objects<'_>) -> Result<Arc<Object>, ApiError> {
         text => version::not_older_than(call, version::parse(text)?).await?,
     }
     let name = call.info.name;
-    objects.resource.get(objects.namespace(), name).ok_or_else(|| objects.not_found(name))
+    let object = objects.resource.get(objects.namespace(), name).ok_or_else(|| objects.not_found(name))?;
+    conversion::refresh(call, &object).await?;
+    Ok(object)
 }
 
 pub async fn get(call: &Call<'_>) -> Result<Response, ApiError> {

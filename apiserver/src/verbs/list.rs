@@ -15,6 +15,7 @@ use super::selection::Selection;
 use crate::answer::render::Renderer;
 use crate::answer::respond;
 use crate::call::{Call, Response};
+use crate::conversion;
 use crate::objects::{fence, store_error, version};
 use crate::request::negotiate::{Format, View};
 use crate::request::options::ListOptions;
@@ -153,7 +154,17 @@ pub async fn find(
         (None, Some(name)) if !resource.spec().namespaced => (snapshot.walk_one(name), true),
         (namespace, name) => (snapshot.walk(namespace.as_deref().unwrap_or(""), &start), name.is_none()),
     };
-    Ok(Page { scoped, ..cut(resource, selection, snapshot, walk, limit, &prefix) })
+    let converts = selection.needs_conversion(call);
+    let objects = |mut walk: Walk| std::iter::from_fn(move || walk.next_object().cloned());
+    if converts && selection.reads_served_fields {
+        conversion::prepare(call, &objects(walk.clone()).collect::<Vec<_>>()).await?;
+    }
+    let page = Page { scoped, ..cut(resource, selection, snapshot, walk, limit, &prefix) };
+    if converts {
+        let shown: Vec<_> = objects(page.walk.clone()).filter(|object| selection.matches(object)).collect();
+        conversion::prepare(call, &shown).await?;
+    }
+    Ok(page)
 }
 
 /// Ends the page behind `limit` matching objects (0: no limit).

@@ -24,10 +24,12 @@ use crate::objects::ownership::{self, Owners};
 use crate::objects::{Current, Objects, decode};
 use crate::request::options::{WriteOptions, Writing};
 use crate::status::ApiError;
-use crate::write::{Intent, Write, Written};
+use crate::write::{Facet, Intent, Write, Written};
 
 /// The subresource, as owners have it.
 const SUBRESOURCE: &str = "scale";
+
+const FACET: Facet = Facet { kind: ("autoscaling", "v1", "Scale"), show: view, apply: set_replicas };
 
 /// What is said of a body of another kind where a custom resource is scaled.
 const NO_SCHEME: &str = "no kind is registered for the type v1.Scale in scheme \"k8s.io/apiextensions-apiserver/pkg/apiserver/customresource_handler.go:781\"";
@@ -112,7 +114,8 @@ async fn change(
         Body::Scale(scale) => uid_of(scale),
         Body::Patch(_) => None,
     };
-    let write = Write { uid, subresource: "", ..Write::new(call, admission, options, Intent::Change) };
+    let write =
+        Write { uid, facet: Some(FACET), subresource: "", ..Write::new(call, admission, options, Intent::Change) };
     let decode = |current: Option<&Current>| {
         let Some(current) = current else { return Err(ApiError::no_such_path()) };
         let replicas_at = |api_version: &str| ownership::version_of(call, api_version)?.replicas_path();
@@ -132,14 +135,7 @@ async fn change(
         check_uid(call, &scale, &current.value)?;
         let owners = scaled.from_scale(managed_of(&scale));
         let mut object = current.value.clone();
-        match call.kind.scale_paths() {
-            Some(custom) => custom.replicas.set(&mut object, replicas.into()),
-            None => {
-                if let Some(spec) = json::child(&mut object, "spec") {
-                    json::set(spec, "replicas", replicas);
-                }
-            }
-        }
+        set_replicas(call.kind, &scale, &mut object);
         take_managed(&mut object);
         put_managed(&mut object, owners);
         // The client's version, where it gave one, is the condition; else any version will do.
@@ -218,4 +214,13 @@ fn scale_kind() -> Result<Arc<Kind>, ApiError> {
     let row =
         KindRow { group: "autoscaling", version: "v1", kind: "Scale", plural: "scales", hooks, ..KindRow::NAMESPACED };
     Ok(Arc::new(Kind::new(row, schema)))
+}
+
+fn set_replicas(kind: &Kind, scale: &Value, object: &mut Value) {
+    let replicas = json::int(scale, "spec.replicas").unwrap_or(0);
+    if let Some(paths) = kind.scale_paths() {
+        paths.replicas.set(object, replicas.into());
+    } else if let Some(spec) = json::child(object, "spec") {
+        json::set(spec, "replicas", replicas);
+    }
 }

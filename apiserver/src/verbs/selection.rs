@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use kuorum_cache::watch::{Filter, Scope};
-use kuorum_cache::{Labels, Object, Resource};
+use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;
-use kuorum_schema::selector::{self, FieldSelector, Selector};
-use serde_json::Value;
+use kuorum_schema::selector::{FieldSelector, Selector};
 
 use crate::call::Call;
+use crate::conversion;
+use crate::objects::LabelView;
+use crate::request::negotiate::View;
 use crate::request::options::ListOptions;
 use crate::status::ApiError;
 
@@ -20,6 +22,8 @@ pub struct Selection {
     pub filter: Option<Filter>,
     /// Whether the client named no selector: a partial list can then say how many objects remain.
     pub everything: bool,
+    /// Whether it looks at fields that only the served version has.
+    pub reads_served_fields: bool,
 }
 
 impl Selection {
@@ -56,6 +60,7 @@ impl Selection {
             }
         }
         let everything = labels.is_everything() && fields.is_everything();
+        let reads_served_fields = rest.iter().any(|condition| matches!(condition.field, FieldOf::Served(_)));
         let filter = (!labels.is_everything() || !rest.is_empty()).then(|| -> Filter {
             let labels = (!labels.is_everything()).then_some(labels);
             Arc::new(move |object: &Object| {
@@ -63,7 +68,7 @@ impl Selection {
                     && rest.iter().all(|condition| condition.matches(object))
             })
         });
-        Ok(Selection { scope, filter, everything })
+        Ok(Selection { scope, filter, everything, reads_served_fields })
     }
 
     /// The selection of objects that are known to be in the scope's namespace and to have its name.
@@ -71,6 +76,12 @@ impl Selection {
         self.scope.namespace = None;
         self.scope.name = None;
         self
+    }
+
+    /// Whether objects must pass a conversion webhook. Metadata alone does not: garbage collectors go on when it is down.
+    pub fn needs_conversion(&self, call: &Call<'_>) -> bool {
+        call.kind.conversion_webhook().is_some()
+            && (self.reads_served_fields || matches!(call.accept.view, View::Object | View::Table))
     }
 
     pub fn matches(&self, object: &Object) -> bool {
@@ -111,10 +122,7 @@ impl Condition {
             FieldOf::Name => object.name() == self.value,
             FieldOf::Namespace => object.namespace() == self.value,
             FieldOf::Index(index) => object.field(*index) == self.value,
-            FieldOf::Served(read) => {
-                let Ok(value) = serde_json::from_slice::<Value>(object.json()) else { return false };
-                read(value) == self.value
-            }
+            FieldOf::Served(read) => read(object) == self.value,
         };
         equal == self.equal
     }
@@ -127,7 +135,7 @@ enum FieldOf {
     /// Of the cache.
     Index(usize),
     /// Only the served version has it (`regarding.kind` of events.k8s.io): the object is converted.
-    Served(Box<dyn Fn(Value) -> String + Send + Sync>),
+    Served(Box<dyn Fn(&Object) -> String + Send + Sync>),
 }
 
 impl FieldOf {
@@ -140,21 +148,12 @@ impl FieldOf {
                 let read = kind.row.fields.iter().find(|known| known.name == field).map(|known| known.value);
                 let custom = kind.defined_fields().iter().find(|known| known.name == field);
                 let (kind, custom) = (kind.clone(), custom.cloned());
-                FieldOf::Served(Box::new(move |mut object| {
-                    kind.from_storage(&mut object);
+                FieldOf::Served(Box::new(move |object| {
+                    let object = conversion::shown(&kind, object).unwrap_or_default();
                     let custom = || custom.as_ref().map(|field| field.value(&object));
                     read.map(|read| read(&object)).or_else(custom).unwrap_or_default()
                 }))
             }
         }
-    }
-}
-
-/// The cache's labels as selectors see them.
-struct LabelView<'a>(&'a Labels);
-
-impl selector::Labels for LabelView<'_> {
-    fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key)
     }
 }

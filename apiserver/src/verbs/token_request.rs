@@ -18,7 +18,6 @@ use crate::auth::setup::audiences;
 use crate::body::Payload;
 use crate::call::{Call, Response};
 use crate::clock::unix_now;
-use crate::objects::{fence, ownership};
 use crate::request::options::WriteOptions;
 use crate::status::ApiError;
 
@@ -31,13 +30,12 @@ const EXPIRATION_SECONDS_MAX: i64 = 1 << 32;
 
 /// Answers the request with its token. Nothing is stored.
 pub async fn create(call: &Call<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
-    let (mut request, options) = action::body(call, payload, (GROUP, "v1", KIND)).await?;
+    let (mut request, options) = action::body(call, payload, (GROUP, "v1", KIND), set_defaults).await?;
     let Some(issuer) = &call.app.authenticator.issuer else { return Err(ApiError::no_such_path()) };
     let schema = kuorum_schema::catalog()
         .kind(GROUP, "v1", KIND)
         .ok_or_else(|| ApiError::internal(format!("the catalog has no {KIND}")))?;
-    set_defaults(&mut request);
-    ownership::of_action(call, &mut request, &schema, &ownership::manager(call.headers, &options));
+
     admit(call, admission, &mut request, &options).await?;
     let name = call.info.name;
     let given = json::get(&request, "metadata.name");
@@ -45,7 +43,7 @@ pub async fn create(call: &Call<'_>, admission: &Chain, payload: Payload) -> Res
         let error = FieldError::invalid("metadata.name", given, "must match the service account name if specified");
         return Err(ApiError::invalid(GROUP, KIND, name, &[error]));
     }
-    fence(call.app, call.deadline).await?;
+
     let account = find(call, "serviceaccounts", call.info.namespace, name)?;
     let uid = json::text(&account, "metadata.uid").to_owned();
     check_uid(&request, name, &uid)?;

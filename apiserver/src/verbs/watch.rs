@@ -1,6 +1,6 @@
 //! WATCH: a stream of events, one JSON document per line, with bookmarks.
 
-pub mod websocket;
+mod converting;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -30,6 +30,7 @@ use crate::objects::{fence, store_error, version};
 use crate::request::negotiate;
 use crate::request::options::ListOptions;
 use crate::status::ApiError;
+use converting::Converting;
 
 /// Longer wishes are cut.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -53,6 +54,7 @@ pub async fn watch(call: &Call<'_>) -> Result<Response, ApiError> {
     let content_type = call.accept.stream(call.offer)?;
     let deadline = Instant::now() + START_TIMEOUT;
     let initial_bookmark = options.allow_watch_bookmarks && options.send_initial_events == Some(true);
+    let converting = selection.needs_conversion(call).then(|| Converting::new(call));
     let Selection { scope, filter, .. } = selection;
     let begun = match start {
         Ok(start) => match resource.watch(start, scope, filter, deadline).await {
@@ -70,6 +72,7 @@ pub async fn watch(call: &Call<'_>) -> Result<Response, ApiError> {
             let end = Instant::now() + duration(&options, call.app.config.min_request_timeout);
             Body::stream(Events {
                 watcher,
+                converting,
                 lines,
                 initial_bookmark,
                 bookmarks: options.allow_watch_bookmarks.then(|| Box::pin(sleep_until(next_bookmark(end)))),
@@ -131,6 +134,7 @@ fn next_bookmark(end: Instant) -> Instant {
 /// The events of one watch as lines.
 struct Events {
     watcher: Watcher,
+    converting: Option<Converting>,
     lines: Lines,
     /// The end of the initial objects is to be marked.
     initial_bookmark: bool,
@@ -153,16 +157,21 @@ impl Stream for Events {
             return Poll::Ready(None);
         }
         loop {
-            match this.watcher.poll_chunk(cx, this.lines.format(), this.lines.limits()) {
+            let (format, limits) = (this.lines.format(), this.lines.limits());
+            let next = match &mut this.converting {
+                Some(converting) => converting.poll_chunk(cx, &mut this.watcher, format, limits),
+                None => this.watcher.poll_chunk(cx, format, limits).map_err(|_| fell_behind()),
+            };
+            match next {
                 Poll::Ready(Ok(chunk)) => {
                     if let Some(bytes) = this.with_bookmark(chunk) {
                         return Poll::Ready(Some(bytes));
                     }
                     continue;
                 }
-                Poll::Ready(Err(_)) => {
+                Poll::Ready(Err(error)) => {
                     this.ended = true;
-                    let error = ApiError::expired("too old resource version: the watch fell behind");
+
                     return Poll::Ready(Some(error_line(&error, this.lines.formats[0].renderer.format())));
                 }
                 Poll::Pending => {}
@@ -300,4 +309,8 @@ fn error_line(error: &ApiError, format: negotiate::Format) -> Bytes {
         _ => out.extend_from_slice(&status),
     });
     Bytes::from(out)
+}
+
+fn fell_behind() -> ApiError {
+    ApiError::expired("too old resource version: the watch fell behind")
 }

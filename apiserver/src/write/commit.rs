@@ -35,13 +35,13 @@ impl<'a> Draft<'a> {
     }
 
     pub async fn remove(self, old: &Current, mut transaction: Transaction) -> Result<Written, Failure> {
-        let call = self.write.call;
+        let (call, encoded) = (self.write.call, self.objects.encode(&self.object).await?);
         if !self.write.options.dry_run {
             transaction.join(Reason::Object, Txn::new().delete(self.key()));
             services::claim(call, None, Some(&old.value), &mut transaction).await?;
             transaction.commit(&call.app.store, call.deadline).await?;
         }
-        Ok(self.written(&self.objects.encode(&self.object), old.object.revision()))
+        self.written(&encoded, old.object.revision()).await
     }
 
     /// Makes the write depend on its namespace and its definition.
@@ -65,7 +65,7 @@ impl<'a> Draft<'a> {
     }
 
     pub async fn commit(mut self, seen: &Seen<'_>, transaction: Transaction) -> Result<Written, Failure> {
-        let mut encoded = self.encode();
+        let mut encoded = self.encode().await?;
         // A change that changes nothing is not written, so that the version stays.
         let unchanged = self.old.is_some_and(|old| self.objects.is_unchanged(&encoded, &old.object));
         let revision = if self.write.options.dry_run || unchanged {
@@ -77,13 +77,13 @@ impl<'a> Draft<'a> {
             Err(Failure::Conflict { reason: Reason::Object, current }) if self.write.intent == Intent::Create => {
                 Err(already_exists(self.write.call, &self.object, current.as_deref()).into())
             }
-            revision => Ok(self.written(&encoded, revision?)),
+            revision => self.written(&encoded, revision?).await,
         }
     }
 
     async fn store(&mut self, encoded: &mut Encoded, mut transaction: Transaction) -> Result<u64, Failure> {
         let call = self.write.call;
-        self.objects.fit(&mut self.object, encoded, self.write.manager.is_none())?;
+        self.objects.fit(&mut self.object, encoded, self.write.manager.is_none()).await?;
         transaction.join(Reason::Object, self.objects.put(self.key(), encoded));
         transaction.commit(&call.app.store, call.deadline).await
     }
@@ -94,6 +94,7 @@ impl<'a> Draft<'a> {
             seen.confirm().await?;
         } else {
             self.objects.fence().await?;
+            seen.check_epoch().await?;
             if let current @ Some(_) = self.objects.resource.get(self.objects.namespace(), self.name()) {
                 return Err(Failure::Conflict { reason: Reason::Object, current });
             }
@@ -103,21 +104,21 @@ impl<'a> Draft<'a> {
     }
 
     /// The object as it is stored. The times of its managers move only if something else does.
-    fn encode(&mut self) -> Encoded {
-        let Some(old) = self.old else { return self.objects.encode(&self.object) };
+    async fn encode(&mut self) -> Result<Encoded, ApiError> {
+        let Some(old) = self.old else { return self.objects.encode(&self.object).await };
         let new_times = ownership::keep_times(&mut self.object, &old.value);
-        let encoded = self.objects.encode(&self.object);
+        let encoded = self.objects.encode(&self.object).await?;
         if new_times.is_none() || encoded.packed() == old.object.stored() {
-            return encoded;
+            return Ok(encoded);
         }
         take_managed(&mut self.object);
         put_managed(&mut self.object, new_times);
-        self.objects.encode(&self.object)
+        self.objects.encode(&self.object).await
     }
 
-    fn written(&self, encoded: &Encoded, revision: u64) -> Written {
+    async fn written(&self, encoded: &Encoded, revision: u64) -> Result<Written, Failure> {
         let code = if self.old.is_some() { StatusCode::OK } else { StatusCode::CREATED };
-        Written { json: self.objects.answer(&self.object, encoded, revision), code }
+        Ok(Written { json: self.objects.answer(&self.object, encoded, revision).await.map_err(Failure::Final)?, code })
     }
 }
 

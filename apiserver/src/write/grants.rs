@@ -21,7 +21,13 @@ const COLLECTED_FIELDS: [&str; 4] = ["ownerReferences", "finalizers", "managedFi
 
 /// Refuses roles and bindings that would give the user, or others, more than the user has. `old` is the stored object.
 pub async fn check(call: &Call<'_>, object: &Value, old: Option<&Value>) -> Result<(), ApiError> {
-    if call.kind.row.group != GROUP || call.user.is_in(MASTERS) {
+    if call.user.is_in(MASTERS) {
+        return Ok(());
+    }
+    if call.kind.row.configures_admission {
+        return Box::pin(super::param_access::check(call, object, old)).await;
+    }
+    if call.kind.row.group != GROUP {
         return Ok(());
     }
     match call.kind.row.kind {

@@ -3,17 +3,20 @@
 
 mod commit;
 mod grants;
+mod param_access;
 mod steps;
 
 use bytes::Bytes;
 use http::StatusCode;
+use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
 use serde_json::Value;
 
 use crate::admission::Chain;
 use crate::call::Call;
+use crate::conversion;
 use crate::objects::retry::{Seen, retry};
-use crate::objects::transaction::{Failure, Transaction};
+use crate::objects::transaction::Failure;
 use crate::objects::{Current, Objects};
 use crate::request::options::WriteOptions;
 use crate::status::ApiError;
@@ -31,6 +34,17 @@ pub struct Write<'a> {
     pub uid: Option<&'a str>,
     /// Who becomes the owner of what changes; `None`: the decoded object says who owns what.
     pub manager: Option<&'a str>,
+    /// What admission sees in the place of the object.
+    pub facet: Option<Facet>,
+}
+
+/// A part of an object that is a kind of its own: its Scale.
+#[derive(Clone, Copy)]
+pub struct Facet {
+    pub kind: (&'static str, &'static str, &'static str),
+    pub show: fn(&Kind, &Value) -> Value,
+    /// Brings a changed facet back into the object.
+    pub apply: fn(&Kind, &Value, &mut Value),
 }
 
 /// What a write expects to find.
@@ -72,6 +86,7 @@ impl<'a> Write<'a> {
             subresource: call.info.subresource,
             uid: None,
             manager: None,
+            facet: None,
         }
     }
 
@@ -87,14 +102,18 @@ impl<'a> Write<'a> {
     /// The steps, in kube-apiserver's order.
     async fn attempt(&self, objects: &Objects<'_>, seen: Seen<'_>, decode: &Decode<'_>) -> Result<Written, Failure> {
         let old = self.read(objects, &seen).await?;
-        let mut draft = Draft::new(self, objects, decode(old.as_ref())?, old.as_ref());
-        draft.default();
-        draft.own();
+        let owned = || {
+            let mut draft = Draft::new(self, objects, decode(old.as_ref())?, old.as_ref());
+            draft.default();
+            draft.own();
+            Ok(draft)
+        };
+        let mut draft = conversion::for_owners(self.call, owned).await?;
         draft.admit().await?;
         draft.check_version()?;
         draft.check_grants().await?;
         draft.choose_name();
-        let mut transaction = Transaction::about(draft.key(), seen.revision());
+        let mut transaction = seen.transaction(draft.key());
         draft.choose_addresses(&mut transaction).await?;
         draft.prepare();
         draft.validate()?;
@@ -111,7 +130,7 @@ impl<'a> Write<'a> {
     /// The object to be replaced; `None`: one is to be created.
     async fn read(&self, objects: &Objects<'_>, seen: &Seen<'_>) -> Result<Option<Current>, Failure> {
         let creates = seen.object.is_none() && self.intent != Intent::Change && self.subresource.is_empty();
-        let old = if creates { None } else { Some(seen.existing()?) };
+        let old = if creates { None } else { Some(seen.existing().await?) };
         let actual = old.as_ref().map_or("", |old| json::text(&old.value, "metadata.uid"));
         if let Some(wanted) = self.uid.filter(|wanted| *wanted != actual) {
             return Err(objects.other_than("UID", wanted, actual).into());

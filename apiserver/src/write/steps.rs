@@ -1,5 +1,7 @@
 //! The steps of a write that shape and judge the object.
 
+use std::borrow::Cow;
+
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::hooks::Context;
 use kuorum_kinds::value as json;
@@ -7,12 +9,14 @@ use kuorum_schema::Verb;
 use kuorum_schema::fields::{put_managed, take_managed};
 use serde_json::Value;
 
-use super::{Draft, Intent, Write, grants};
+use super::{Draft, Facet, Intent, Write, grants};
 use crate::admission::{Operation, Review};
 use crate::auth::permission;
 use crate::call::Call;
 use crate::clock::now;
-use crate::objects::identity::{REPEATED_OWNERS_ADMITTED, keep_owners_once, new_uid, unused_name};
+use crate::objects::identity::{
+    REPEATED_OWNERS_ADMITTED, check_name, keep_owners_once, match_namespace, new_uid, unused_name,
+};
 use crate::objects::ownership::Owners;
 use crate::objects::transaction::Transaction;
 use crate::objects::{Current, Objects, set_resource_version};
@@ -48,7 +52,21 @@ impl<'a> Draft<'a> {
         if old.is_none() {
             custom::creatable(call, &name)?;
         }
-        admission.admit(&mut self.review().named(&name), Some(&mut self.object), old).await?;
+        let mut review = self.review().named(&name);
+        if let Some(Facet { show, apply, .. }) = self.write.facet {
+            let (mut shown, old) = (show(call.kind, &self.object), old.map(|old| show(call.kind, old)));
+            admission.admit(&mut review, Some(&mut shown), old.as_ref()).await?;
+            apply(call.kind, &shown, &mut self.object);
+            return Ok(());
+        }
+        admission.admit(&mut review, Some(&mut self.object), old).await?;
+        if review.is_asked_again() {
+            // A webhook or a policy has changed the object; it may not move it.
+            match_namespace(call, &mut self.object)?;
+            if old.is_none() && self.write.intent != Intent::Create {
+                check_name(call, &self.object)?;
+            }
+        }
         keep_owners_once(call, &mut self.object, REPEATED_OWNERS_ADMITTED);
         Ok(())
     }
@@ -139,7 +157,17 @@ impl<'a> Draft<'a> {
     /// Validating admission.
     pub async fn admit_again(&self) -> Result<(), ApiError> {
         let Some(admission) = self.write.admission else { return Ok(()) };
-        admission.validate(&self.review().named(self.name()), Some(&self.object), self.old_value()).await
+        let shown = |object| match self.write.facet {
+            Some(facet) => Cow::Owned((facet.show)(self.write.call.kind, object)),
+            None => Cow::Borrowed(object),
+        };
+        admission
+            .validate(
+                &self.review().named(self.name()),
+                Some(&shown(&self.object)),
+                self.old_value().map(shown).as_deref(),
+            )
+            .await
     }
 
     pub fn name(&self) -> &str {
@@ -156,7 +184,9 @@ impl<'a> Draft<'a> {
 
     pub fn review(&self) -> Review<'a> {
         let operation = if self.old.is_some() { Operation::Update } else { Operation::Create };
-        Review::new(self.write.call, operation, self.write.options.dry_run)
+        let mut review = Review::new(self.write.call, operation, self.write.options.dry_run);
+        review.object_kind = self.write.facet.map_or(review.object_kind, |facet| facet.kind);
+        review
     }
 
     fn drop_deletion_marks(&mut self) {

@@ -7,9 +7,7 @@ use http_body_util::BodyExt;
 use kuorum_apiserver::audit;
 use kuorum_apiserver::auth::Peer;
 use kuorum_apiserver::body::Payload;
-use kuorum_apiserver::layers::stack;
-use kuorum_apiserver::options::AuditOptions;
-use kuorum_apiserver::options::Config;
+use kuorum_apiserver::options::{AuditOptions, Config};
 use serde_json::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};

@@ -4,7 +4,6 @@ use http::{Method, Request};
 use http_body_util::BodyExt;
 use kuorum_apiserver::auth::Peer;
 use kuorum_apiserver::body::Payload;
-use kuorum_apiserver::layers::stack;
 use kuorum_apiserver::options::Config;
 use kuorum_kinds::row::Scope;
 use serde_json::{Value, json};

@@ -8,7 +8,6 @@ use http_body_util::BodyExt;
 use kuorum_apiserver::auth::Peer;
 use kuorum_apiserver::body::Payload;
 use kuorum_apiserver::body::part::Part;
-use kuorum_apiserver::layers::{self, stack};
 use kuorum_apiserver::options::Config;
 use kuorum_apiserver::request::negotiate::Format;
 use kuorum_schema::{Schema, Verb, catalog, cbor, codec, protobuf, yaml};

@@ -11,7 +11,6 @@ use kuorum_apiserver::auth::setup::authenticators;
 use kuorum_apiserver::body::Payload;
 use kuorum_apiserver::bootstrap;
 use kuorum_apiserver::controllers::{self, Selection};
-use kuorum_apiserver::layers::stack;
 use kuorum_apiserver::options::Config;
 use kuorum_apiserver::tls::ClientCa;
 use kuorum_auth::authn::static_tokens::Tokens;

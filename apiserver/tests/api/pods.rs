@@ -73,18 +73,26 @@ async fn streams_need_a_kubelet_and_an_upgrade() {
     let get = async |path: &str| server.get(&format!("{PODS}/p/{path}")).await;
     assert_eq!(get("exec?dryRun=All").await.is(400).message(), "dryRun is not supported");
     assert!(get("portforward?ports=x").await.is(400).message().starts_with("cannot convert to []int32: "));
+    assert!(get("portforward?ports=80,65536").await.is(400).message().ends_with("value out of range"));
     get("exec").await.is(404);
     server.post(NODES, &json!({"metadata": {"name": "n"}})).await.is(201);
     for path in ["exec", "log"] {
         let refused = get(path).await.is(500).message();
         assert_eq!(refused, "no preferred addresses found; known addresses: []");
     }
-    let addresses = json!({"status": {"addresses": [{"type": "InternalIP", "address": "127.0.0.1"}]}});
+    // Bound, so that the port is nobody else's, but not listening.
+    let kubelet = tokio::net::TcpSocket::new_v4().unwrap();
+    kubelet.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let addresses = json!({"status": {
+        "addresses": [{"type": "ExternalIP", "address": "127.0.0.2"}, {"type": "InternalIP", "address": "127.0.0.1"}],
+        "daemonEndpoints": {"kubeletEndpoint": {"Port": kubelet.local_addr().unwrap().port()}},
+    }});
     server.patch(&format!("{NODES}/n/status"), MERGE, &addresses).await.is(200);
     for path in ["exec", "attach", "portforward"] {
         assert_eq!(get(path).await.is(400).message(), "Upgrade request required");
     }
-    get("log").await.is(501);
+    let refused = format!("dial tcp {}: connect: connection refused", kubelet.local_addr().unwrap());
+    assert!(get("log").await.is(500).message().ends_with(&refused));
     assert_eq!(server.get(&format!("{NODES}/n/proxy/")).await.is(400).message(), "address not allowed");
 }
 
@@ -97,16 +105,18 @@ async fn a_service_is_reached_through_pods_only() {
     assert_eq!(get("s:81").await.is(503).message(), "no service port 81 found for service \"s\"");
     get("s:80").await.is(404);
     let address =
-        |pod: &str| json!({"ip": "10.1.1.1", "targetRef": {"kind": "Pod", "namespace": "default", "name": pod}});
+        |pod: &str| json!({"ip": "239.1.1.1", "targetRef": {"kind": "Pod", "namespace": "default", "name": pod}});
     let endpoints = |addresses: Value| json!({"metadata": {"name": "s"}, "subsets": [{"addresses": addresses, "ports": [{"name": "web", "port": 8}]}]});
     let path = "/api/v1/namespaces/default/endpoints/s";
     server.put(path, &endpoints(json!([address("none")]))).await.is(201);
     assert_eq!(get("http:s:80").await.is(503).message(), "no endpoints available for service \"http:s:80\"");
     pod(&server, "p", "n").await;
-    let addresses = json!({"status": {"podIP": "10.1.1.1", "podIPs": [{"ip": "10.1.1.1"}]}});
+    let addresses = json!({"status": {"podIP": "239.1.1.1", "podIPs": [{"ip": "239.1.1.1"}]}});
     server.patch(&format!("{PODS}/p/status"), MERGE, &addresses).await.is(200);
     server.put(path, &endpoints(json!([address("p")]))).await.is(200);
-    get("s:80").await.is(501);
-    get("s:web").await.is(501);
+    // The pod is found now. Its address is a multicast one, so that nothing is dialed.
+    for name in ["s:80", "s:web"] {
+        assert_eq!(get(name).await.is(400).message(), "address not allowed");
+    }
     get("s:other").await.is(503);
 }

@@ -13,9 +13,9 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::logging::{self, LogArgs};
-use crate::pki::{self, layout::Layout};
+use crate::pki::layout::{FRONT_PROXY_CLIENT, Layout};
 use crate::probe::{self, Trust};
-use crate::{files, kubeconfig, signals};
+use crate::{files, kubeconfig, pki, signals};
 
 /// Name of the cluster, the context and the user in the kubeconfig.
 const NAME: &str = "kuorum-dev";
@@ -133,6 +133,7 @@ fn certificates(layout: &Layout, config: &mut Config) -> Result<()> {
         (config.tls_cert_file, config.tls_private_key_file) = (Some(pair.cert), Some(pair.key));
     }
     config.client_ca_file.get_or_insert_with(|| layout.ca().cert);
+    client_certificates(layout, config);
     let signs = config.authentication.service_account_signing_endpoint.is_none();
     if signs && config.service_account_key_file.is_empty() {
         config.service_account_key_file.push(layout.service_account_public_key());
@@ -176,4 +177,28 @@ fn reachable(address: SocketAddr) -> SocketAddr {
         ip => ip,
     };
     SocketAddr::new(ip, address.port())
+}
+
+/// The certificates for kubelets and extension servers, where the flags name none.
+fn client_certificates(layout: &Layout, config: &mut Config) {
+    let (backends, proxy) = (&mut config.backends, &mut config.authentication);
+    backends.kubelet_client_certificate.get_or_insert(layout.kubelet_client().cert);
+    backends.kubelet_client_key.get_or_insert(layout.kubelet_client().key);
+    if backends.proxy_client_cert_file.is_some() || proxy.requestheader_client_ca_file.is_some() {
+        return;
+    }
+    backends.proxy_client_cert_file = Some(layout.front_proxy_client().cert);
+    backends.proxy_client_key_file = Some(layout.front_proxy_client().key);
+    proxy.requestheader_client_ca_file = Some(layout.front_proxy_ca().cert);
+    for (list, usual) in [
+        (&mut proxy.requestheader_allowed_names, FRONT_PROXY_CLIENT),
+        (&mut proxy.requestheader_username_headers, "X-Remote-User"),
+        (&mut proxy.requestheader_uid_headers, "X-Remote-Uid"),
+        (&mut proxy.requestheader_group_headers, "X-Remote-Group"),
+        (&mut proxy.requestheader_extra_headers_prefix, "X-Remote-Extra-"),
+    ] {
+        if list.is_empty() {
+            list.push(usual.to_owned());
+        }
+    }
 }

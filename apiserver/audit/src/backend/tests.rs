@@ -18,8 +18,8 @@ const BATCH: BatchConfig =
 #[derive(Clone, Default)]
 struct Server {
     taken: Arc<Mutex<Vec<Value>>>,
-    /// Whether each refusal may heal.
-    refusals: Arc<Mutex<VecDeque<bool>>>,
+    /// The words of the refusals to come.
+    refusals: Arc<Mutex<VecDeque<&'static str>>>,
 }
 
 impl Server {
@@ -27,7 +27,7 @@ impl Server {
         let server = self.clone();
         Arc::new(move |body: Bytes| {
             let outcome = match server.refusals.lock().pop_front() {
-                Some(may_heal) => Err(SendError { why: "refused".to_owned(), may_heal }),
+                Some(why) => Err(SendError { why: why.to_owned() }),
                 None => {
                     server.taken.lock().push(serde_json::from_slice(&body).unwrap());
                     Ok(())
@@ -188,21 +188,19 @@ async fn batches_are_bounded_and_nothing_is_lost_at_the_end() {
 #[tokio::test]
 async fn a_webhook_is_asked_again_while_that_may_help() {
     let server = Server::default();
-    server.refusals.lock().extend([true, true]);
+    server.refusals.lock().extend(["timeout", "400"]);
     let auditor = auditor("rules: [{level: Metadata}]", vec![Sink::webhook(&server.webhook(Mode::BlockingStrict))]);
     let record = begin(&auditor, "one");
     assert!(record.received().await);
     assert_eq!(server.batches(), [1]);
-    server.refusals.lock().push_back(false);
+    server.refusals.lock().extend(["502"; 5]);
     let record = begin(&auditor, "two");
     assert!(!record.received().await, "strict: what cannot be recorded is not done");
-    server.refusals.lock().extend([true; 5]);
-    let record = begin(&auditor, "three");
-    assert!(!record.received().await, "five attempts");
+    assert!(server.refusals.lock().is_empty(), "five attempts");
 
     let lenient = Sink::webhook(&server.webhook(Mode::Blocking));
     let auditor = self::auditor("rules: [{level: Metadata}]", vec![lenient]);
-    server.refusals.lock().push_back(false);
+    server.refusals.lock().extend(["502"; 5]);
     assert!(begin(&auditor, "four").received().await);
 }
 

@@ -18,8 +18,6 @@ const BACKOFF_JITTER: f64 = 0.2;
 #[derive(Debug)]
 pub struct SendError {
     pub why: String,
-    /// Whether the same batch may be taken later.
-    pub may_heal: bool,
 }
 
 /// Posts a body to the webhook's server.
@@ -60,7 +58,7 @@ pub async fn send(sender: &Sender, body: Bytes, initial_backoff: Duration) -> Re
             Ok(()) => return Ok(()),
             Err(error) => error,
         };
-        if !error.may_heal || attempt >= ATTEMPTS_MAX {
+        if attempt >= ATTEMPTS_MAX {
             return Err(error.why);
         }
         attempt += 1;

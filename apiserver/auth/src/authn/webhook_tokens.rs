@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
+use kuorum_outbound::{Answers, Backoff, Client, Kubeconfig};
 use kuorum_request::user::User;
 use serde_json::{Value, json};
 
 use super::{Authenticated, Outcome, Refusal};
-use crate::webhook::{Answers, Backoff, Client, Kubeconfig};
 
 /// How long the webhook may take.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -18,9 +18,9 @@ const ANSWERS_MAX: usize = 16 * 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     #[error(transparent)]
-    Kubeconfig(#[from] crate::webhook::KubeconfigError),
+    Kubeconfig(#[from] kuorum_outbound::KubeconfigError),
     #[error(transparent)]
-    Trust(#[from] crate::webhook::TrustError),
+    Trust(#[from] kuorum_outbound::TrustError),
     #[error("unsupported authentication webhook version {0:?}, supported versions are \"v1\", \"v1beta1\"")]
     Version(String),
 }
@@ -66,7 +66,10 @@ impl WebhookTokens {
             Some(answer) => answer,
             None => {
                 let answer = self.ask(token, wanted, own).await?;
-                self.answers.put(key, answer.clone(), self.ttl);
+                // An error says nothing about the token.
+                if !matches!(answer, Answer::Unknown(Some(_))) {
+                    self.answers.put(key, answer.clone(), self.ttl);
+                }
                 answer
             }
         };
@@ -122,7 +125,7 @@ fn read(status: &Value, wanted: &[String], own: &[String]) -> Answer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::webhook::test_server::{Answers as Script, TestServer};
+    use kuorum_outbound::test_server::{Answers as Script, TestServer};
 
     async fn hook(ttl: Duration) -> (WebhookTokens, TestServer) {
         let server = TestServer::start(Script::default()).await;

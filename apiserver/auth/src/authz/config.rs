@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_outbound::{Backoff, Client, Kubeconfig, KubeconfigError, TrustError};
 use kuorum_request::user::User;
 use kuorum_schema::configuration;
 use kuorum_schema::time::duration;
@@ -20,7 +21,6 @@ use super::policy::{BadPolicy, node_rules};
 use super::rbac::Rbac;
 use super::webhook::{FailurePolicy, Settings, Webhook};
 use super::{Answer, Attributes};
-use crate::webhook::{Backoff, Client, Kubeconfig, KubeconfigError, TrustError};
 
 const API_GROUP: &str = "apiserver.config.k8s.io/";
 const API_VERSIONS: [&str; 3] = ["v1", "v1beta1", "v1alpha1"];

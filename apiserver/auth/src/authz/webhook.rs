@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use kuorum_cel::identity::{CelError, Program, Variable};
+use kuorum_outbound::{Answers, Backoff, Client};
 use kuorum_request::user::User;
 use kuorum_request::{Attributes, Requirement, Selector};
 use serde_json::{Map, Value, json};
 
 use super::decision::{Answer, Authorizer, Decision, Reason, Refusal, RuleList};
-use crate::cel::{CelError, Program, Variable};
-use crate::webhook::{Answers, Backoff, Client};
 
 /// Answers remembered at once, of each webhook.
 const ANSWERS_MAX: usize = 8192;

@@ -62,10 +62,19 @@ impl Event {
             (None, None) => None,
             (None, Some(object)) => Some((EventType::Added, object)),
             (Some(_), Some(object)) => Some((EventType::Modified, object)),
-            (Some(object), None) => {
-                Some((EventType::Deleted, self.gone.get_or_init(|| Arc::new(object.at_revision(self.revision)))))
-            }
+            (Some(object), None) => Some((EventType::Deleted, self.last_state(object))),
         }
+    }
+
+    /// All that [`Event::seen_by`] may look at or return. A watcher that is `filtered` can lose sight of a changed object.
+    pub(crate) fn objects(&self, filtered: bool) -> impl Iterator<Item = &Arc<Object>> {
+        let leaving = self.before.as_ref().filter(|_| filtered || self.after.is_none());
+        self.after.iter().chain(leaving.filter(|_| filtered)).chain(leaving.map(|before| self.last_state(before)))
+    }
+
+    /// The object as a DELETED event shows it.
+    fn last_state(&self, before: &Object) -> &Arc<Object> {
+        self.gone.get_or_init(|| Arc::new(before.at_revision(self.revision)))
     }
 
     /// Bytes of memory that the ring holds only because of this event, about. The new object is usually held anyway.

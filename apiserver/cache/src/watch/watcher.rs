@@ -79,6 +79,8 @@ pub enum WatchEnd {
 
 /// One client's watch.
 pub struct Watcher {
+    /// Nothing is delivered that [`Watcher::poll_stage`] has not announced.
+    staging: bool,
     resource: Resource,
     subscription: Subscription,
     selection: Selection,
@@ -122,7 +124,7 @@ impl Watcher {
         after: u64,
     ) -> Self {
         let backlog = std::mem::take(&mut subscription.backlog).into();
-        Watcher { resource, subscription, selection, initial, backlog, after }
+        Watcher { resource, subscription, selection, initial, backlog, after, staging: false }
     }
 
     /// Puts older events before those that are known.
@@ -146,6 +148,9 @@ impl Watcher {
             if !chunk.bytes.is_empty() {
                 return Poll::Ready(Ok(chunk));
             }
+        }
+        if self.staging {
+            return Poll::Pending;
         }
         let Subscription { bucket, slot, position, .. } = &mut self.subscription;
         let mut events = Vec::new();
@@ -179,6 +184,26 @@ impl Watcher {
                 }
             }
         }
+    }
+
+    /// For a reader that must prepare objects before it can select or show them: those that the next chunks are made of.
+    /// Call it first, and again whenever [`Watcher::poll_chunk`] is pending.
+    pub fn poll_stage(&mut self, cx: &mut Context<'_>) -> Poll<Result<Vec<Arc<Object>>, WatchEnd>> {
+        if std::mem::replace(&mut self.staging, true) {
+            let (Subscription { bucket, slot, position, .. }, limits) =
+                (&mut self.subscription, ChunkLimits::default());
+            let mut events = Vec::new();
+            match bucket.poll(cx, *slot, *position, None, (limits.events, limits.bytes), &mut events) {
+                Pending::Nothing => return Poll::Pending,
+                Pending::Passed => return Poll::Ready(Err(WatchEnd::Expired)),
+                Pending::Events | Pending::Shared(_) => *position += events.len() as u64,
+            }
+            self.backlog.extend(events);
+        }
+        let mut initial = self.initial.clone();
+        let mut objects: Vec<_> = std::iter::from_fn(|| initial.as_mut()?.next_object().cloned()).collect();
+        objects.extend(self.backlog.iter().flat_map(|event| event.objects(self.selection.filter.is_some())).cloned());
+        Poll::Ready(Ok(objects))
     }
 
     /// As [`Watcher::poll_chunk`].

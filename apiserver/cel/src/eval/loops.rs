@@ -18,14 +18,14 @@ enum Added<'a> {
     Entries(&'a Node),
 }
 
-impl<'a> Evaluator<'a> {
+impl<'a> Evaluator<'a, '_> {
     pub(super) fn each(&mut self, each: &'a Loop) -> Outcome<'a> {
         if each.is_binding() {
             let value = self.eval(&each.start);
             if matches!(value, Err(Error::OverBudget)) {
                 return value;
             }
-            return self.within([(each.accumulator.as_str(), value)], &each.result);
+            return self.with_bound([(each.accumulator.as_str(), value)], &each.result);
         }
         let range = self.eval(&each.range)?;
         if let Some(gathered) = gathered(each) {
@@ -54,11 +54,11 @@ impl<'a> Evaluator<'a> {
                 }
             }
         }
-        self.within([(each.accumulator.as_str(), result)], &each.result)
+        self.with_bound([(each.accumulator.as_str(), result)], &each.result)
     }
 
     /// Evaluates with more variables, which are gone afterwards.
-    fn within(&mut self, more: impl IntoIterator<Item = (&'a str, Outcome<'a>)>, node: &'a Node) -> Outcome<'a> {
+    fn with_bound(&mut self, more: impl IntoIterator<Item = (&'a str, Outcome<'a>)>, node: &'a Node) -> Outcome<'a> {
         let depth = self.variables.len();
         self.variables.extend(more);
         let outcome = self.eval(node);

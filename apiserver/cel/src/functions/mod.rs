@@ -88,7 +88,17 @@ pub(crate) fn call<'a>(
     patterns: &Patterns,
 ) -> Outcome<'a> {
     let call = Call { function, target, arguments, patterns };
-    for library in [strings::call, numbers::call, lists::call, time::call, net::call, names::call, semver::call] {
+    for library in [
+        strings::call,
+        numbers::call,
+        lists::call,
+        time::call,
+        net::call,
+        names::call,
+        semver::call,
+        crate::authorizer::call,
+        escape_key,
+    ] {
         if let Some(outcome) = library(&call) {
             return outcome;
         }
@@ -126,6 +136,7 @@ pub(crate) fn shown(value: &Value<'_>) -> String {
         Value::Cidr(cidr) => cidr.to_string(),
         Value::Semver(version) => version.to_string(),
         Value::Format(name) => (*name).to_owned(),
+        Value::Struct(..) | Value::Variables | Value::Question(_) | Value::Decision(_) => value.type_name().to_owned(),
     }
 }
 
@@ -137,4 +148,10 @@ pub(crate) fn double(value: f64) -> String {
         value if value.is_nan() => value.to_string(),
         value => gofmt::float(value),
     }
+}
+
+/// A key as a segment of a JSON pointer.
+fn escape_key<'a>(call: &Call<'_, 'a>) -> Option<Outcome<'a>> {
+    let ("jsonpatch.escapeKey", [Value::Text(key)]) = (call.function, call.arguments) else { return None };
+    Some(Ok(Value::text(key.replace('~', "~0").replace('/', "~1"))))
 }

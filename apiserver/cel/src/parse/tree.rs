@@ -360,12 +360,11 @@ impl Parser {
     /// The fields of an object that is made.
     fn message(&mut self, name: String) -> Outcome {
         let at = self.expect("{")?;
-        let mut fields = Vec::new();
+        let (mut fields, mut labels) = (Vec::new(), Vec::new());
         while self.take("}").is_none() {
-            self.take("?");
-            if !matches!(self.advance().1, Token::Ident(_)) {
-                return Err(SyntaxError::Token(at));
-            }
+            let optional = self.take("?").is_some();
+            let Token::Ident(label) = self.advance().1 else { return Err(SyntaxError::Token(at)) };
+            labels.push((label, optional));
             self.expect(":")?;
             fields.push(self.expression()?);
             if self.take(",").is_none() {
@@ -373,7 +372,7 @@ impl Parser {
                 break;
             }
         }
-        Ok(self.node(at, Expr::Struct(Struct { name, fields })))
+        Ok(self.node(at, Expr::Struct(Struct { name, fields, labels })))
     }
 }
 

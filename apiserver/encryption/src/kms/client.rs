@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuorum_outbound::unix;
 use tonic::transport::Channel;
 
 use super::proto;
 use super::proto::key_management_service_client::KeyManagementServiceClient;
 use crate::config::KmsConfig;
-use crate::unix;
 
 /// A lazy connection, made again when it breaks.
 pub struct Client {

@@ -70,6 +70,8 @@ pub struct Version {
     pub stored: Option<Arc<Kind>>,
     /// Where the replicas are; `None`: objects have no scale.
     pub scale: Option<Scale>,
+    /// `spec.conversion.webhook`; `None`: versions differ in nothing but `apiVersion`.
+    pub conversion_webhook: Option<Value>,
     fields: Vec<SelectableField>,
 }
 
@@ -135,6 +137,8 @@ fn kind(crd: &Value, definition: &Arc<Definition>, at: usize, stored: Option<Arc
         terminating: value::is_set(crd, "metadata.deletionTimestamp"),
         stored,
         scale: Scale::parse(scale),
+        conversion_webhook: (text(crd, "spec.conversion.strategy") == "Webhook")
+            .then(|| get(crd, "spec.conversion.webhook").clone()),
         fields: fields.filter_map(|path| SelectableField::parse(path, schema, revised)).collect(),
     };
     Kind { custom: Some(Box::new(custom)), ..Kind::of_type(row, Type::Custom(definition.clone(), at)) }
@@ -189,17 +193,20 @@ impl Version {
         std::iter::once(table::name(object)).chain(columns.map(|column| column.cell(object, now_unix))).collect()
     }
 
-    /// A stored object as it is in the version `to` of the definition: without what the version in which it was written
-    /// does not know any more, with the defaults that this has now, and without what `to` does not know.
-    pub fn from_storage(&self, object: &mut Value, to: &Kind) {
-        let api_version = text(object, "apiVersion");
-        let same = api_version == to.api_version;
-        let written = api_version.rsplit('/').next().unwrap_or_default();
+    /// Prunes and defaults a stored object by today's schema of the version that it was written in.
+    pub fn revise(&self, object: &mut Value) {
+        let written = text(object, "apiVersion").rsplit('/').next().unwrap_or_default();
         if let Some(schema) = self.definition.schema(written) {
             prune(object, schema);
             custom::default(object, schema);
         }
-        if !same {
+    }
+
+    /// A stored object as it is in the version `to` of the definition: without what the version in which it was written
+    /// does not know any more, with the defaults that this has now, and without what `to` does not know.
+    pub fn from_storage(&self, object: &mut Value, to: &Kind) {
+        self.revise(object);
+        if text(object, "apiVersion") != to.api_version {
             convert(object, to);
         }
     }

@@ -14,6 +14,11 @@ impl Kind {
         self.custom.is_some()
     }
 
+    /// The settings of the webhook that converts between the kind's versions, if one does.
+    pub fn conversion_webhook(&self) -> Option<&Value> {
+        self.custom.as_ref()?.conversion_webhook.as_ref()
+    }
+
     /// Whether kube-apiserver leaves the kind to one of its embedded extension servers, which store JSON under the group's
     /// name.
     pub fn is_of_extension_server(&self) -> bool {

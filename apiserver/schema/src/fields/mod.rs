@@ -8,6 +8,7 @@
 //! The rules are those of sigs.k8s.io/structured-merge-diff v6 and of apimachinery's `managedfields`.
 
 mod apply;
+mod atomics;
 mod compare;
 mod element;
 mod managed;
@@ -20,6 +21,7 @@ mod tracker;
 mod validate;
 
 pub use apply::ApplyError;
+pub use atomics::atomics;
 pub use compare::{Comparison, compare};
 pub use element::Element;
 pub use managed::{Conflict, Conflicts, Entry, Managed, Operation, equal_but_for_times};

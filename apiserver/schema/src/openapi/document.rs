@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::custom;
+use serde_json::Value;
+
 use super::definitions::{Definitions, META};
 use super::descriptions::Descriptions;
 use super::operations::{self, Answer, Operation, Path};
 use super::render::path_item;
-pub use super::writer::Piece;
 use super::writer::{Writer, frame};
-use super::{Dialect, Encoding, Resource};
+use super::{Dialect, Encoding, Resource, custom};
+
+pub use super::writer::Piece;
 
 /// Builds the documents of some resources. Holds some megabytes of texts: drop it when they are built.
 pub struct Builder<'r> {
@@ -180,4 +182,16 @@ fn discovery(document: &str) -> Option<Path> {
         custom: false,
     };
     Some(Path { path, parameters: Vec::new(), operations: vec![operation] })
+}
+
+/// Paths and definitions from elsewhere, to follow other pieces of version 2.
+pub fn v2_foreign_piece(
+    encoding: Encoding,
+    paths: &serde_json::Map<String, Value>,
+    definitions: &serde_json::Map<String, Value>,
+) -> Piece {
+    let mut writer = Writer::new(Dialect::V2, encoding, false);
+    paths.iter().for_each(|(path, item)| writer.path(path, item));
+    definitions.iter().for_each(|(name, schema)| writer.definition(name, schema));
+    writer.into_piece()
 }

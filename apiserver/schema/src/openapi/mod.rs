@@ -19,7 +19,7 @@ use serde_json::Value;
 use crate::Verb;
 use crate::catalog::catalog;
 
-pub use document::{Builder, Piece, v2_frame, v3_paths};
+pub use document::{Builder, Piece, v2_foreign_piece, v2_frame, v3_paths};
 
 /// The `openAPIV3Schema` of a custom resource's version, read when a document needs it: there may be thousands.
 #[derive(Clone)]

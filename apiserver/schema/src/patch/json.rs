@@ -15,6 +15,8 @@ pub const OPERATIONS_MAX: usize = 10_000;
 /// copied, fill the memory.
 pub const COPIED_BYTES_MAX: usize = 3 * 1024 * 1024;
 
+const MISSING_PATH: &str = "doc is missing path: ";
+
 /// A decoded JSON Patch.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JsonPatch {
@@ -107,7 +109,7 @@ impl JsonPatch {
     pub fn apply(&self, mut doc: Value) -> Result<Value, PatchError> {
         let mut budget = Budget { copied: 0, depth: depth(&doc) };
         for operation in &self.operations {
-            operation.apply(&mut doc, &mut budget).map_err(PatchError::Unprocessable)?;
+            operation.apply(&mut doc, &mut budget).map_err(|why| PatchError::Unprocessable(operation.explain(why)))?;
         }
         Ok(doc)
     }
@@ -217,10 +219,32 @@ impl Operation {
             Kind::Test => {
                 let path = self.path()?;
                 let actual = if path.is_empty() { &*doc } else { get(doc, path)? };
-                if *actual == self.value { Ok(()) } else { Err(format!("testing value {path} failed")) }
+                if *actual == self.value { Ok(()) } else { Err(format!("testing value {path} failed: test failed")) }
             }
             Kind::Unknown(kind) => Err(format!("unexpected kind: {kind}")),
         }
+    }
+
+    /// In the words of the server's library, which the authors of webhooks and policies get to see.
+    fn explain(&self, why: String) -> String {
+        let path = self.path.as_deref().unwrap_or_default();
+        let Some(missing) = why.strip_prefix(MISSING_PATH) else {
+            return match self.kind {
+                Kind::Add => format!("error in add for path: '{path}': {why}"),
+                Kind::Remove => format!("error in remove for path: '{path}': {why}"),
+                _ => why,
+            };
+        };
+        let end = if self.from.as_deref() == Some(missing) { "from" } else { "destination" };
+        let (name, detail) = match self.kind {
+            Kind::Add => ("add", format!("{MISSING_PATH}\"{missing}\"")),
+            Kind::Remove => ("remove", format!("{MISSING_PATH}\"{missing}\"")),
+            Kind::Move => ("move", format!("doc is missing {end} path: {missing}")),
+            Kind::Copy => ("copy", format!("doc is missing {end} path: {missing}")),
+            Kind::Test => ("test", format!("is missing path: {missing}")),
+            Kind::Replace | Kind::Unknown(_) => ("replace", why),
+        };
+        format!("{name} operation does not apply: {detail}: missing value")
     }
 
     fn path(&self) -> Result<&str, String> {
@@ -236,7 +260,7 @@ impl Operation {
 ///
 /// Whatever stands before the first slash is ignored; a path without a slash leads nowhere.
 fn find<'d>(doc: &'d mut Value, path: &str) -> Result<(&'d mut Value, String), String> {
-    let missing = || format!("doc is missing path: {path}");
+    let missing = || format!("{MISSING_PATH}{path}");
     let (_, tail) = path.split_once('/').ok_or_else(missing)?;
     let mut container = doc;
     let mut segments = tail.split('/');
@@ -266,7 +290,7 @@ fn get<'d>(doc: &'d mut Value, path: &str) -> Result<&'d Value, String> {
     match container {
         Value::Object(fields) => Ok(fields.get(&key).unwrap_or(&Value::Null)),
         Value::Array(items) => Ok(&items[existing_index(&key, items.len())?]),
-        _ => Err(format!("doc is missing path: {path}")),
+        _ => Err(format!("{MISSING_PATH}{path}")),
     }
 }
 
@@ -282,7 +306,7 @@ fn add(doc: &mut Value, path: &str, value: Value) -> Result<(), String> {
             let at = existing_index(&key, items.len() + 1)?;
             items.insert(at, value);
         }
-        _ => return Err(format!("doc is missing path: {path}")),
+        _ => return Err(format!("{MISSING_PATH}{path}")),
     }
     Ok(())
 }
@@ -291,9 +315,11 @@ fn add(doc: &mut Value, path: &str, value: Value) -> Result<(), String> {
 fn remove(doc: &mut Value, path: &str) -> Result<Value, String> {
     let (container, key) = find(doc, path)?;
     match container {
-        Value::Object(fields) => fields.remove(&key).ok_or_else(|| format!("unable to remove nonexistent key: {key}")),
+        Value::Object(fields) => {
+            fields.remove(&key).ok_or_else(|| format!("Unable to remove nonexistent key: {key}: missing value"))
+        }
         Value::Array(items) => Ok(items.remove(existing_index(&key, items.len())?)),
-        _ => Err(format!("doc is missing path: {path}")),
+        _ => Err(format!("{MISSING_PATH}{path}")),
     }
 }
 
@@ -314,7 +340,7 @@ fn replace(doc: &mut Value, path: &str, value: &Value) -> Result<(), String> {
             let at = existing_index(&key, items.len())?;
             items[at] = value.clone();
         }
-        _ => return Err(format!("doc is missing path: {path}")),
+        _ => return Err(format!("{MISSING_PATH}{path}")),
     }
     Ok(())
 }
@@ -326,7 +352,7 @@ fn existing_index(key: &str, len: usize) -> Result<usize, String> {
     position
         .and_then(|at| usize::try_from(at).ok())
         .filter(|&at| at < len)
-        .ok_or_else(|| format!("unable to access invalid index: {index}"))
+        .ok_or_else(|| format!("Unable to access invalid index: {index}: invalid index referenced"))
 }
 
 /// `~1` is a slash, `~0` a tilde; other tildes stand for themselves.

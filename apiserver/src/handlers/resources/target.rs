@@ -48,7 +48,7 @@ impl Target {
     pub fn verb(self, row: &KindRow, method: &Method, info: &RequestInfo<'_>) -> Option<Verb> {
         let verb = match *method {
             // A proxy passes every method on.
-            Method::HEAD | Method::OPTIONS if self.connects() => Verb::Get,
+            Method::HEAD | Method::OPTIONS if self.connects() && info.subresource == "proxy" => Verb::Get,
             Method::GET if !info.subresource.is_empty() => Verb::Get,
             Method::GET => info.verb,
             // On a `/watch/` path there is nothing to write.

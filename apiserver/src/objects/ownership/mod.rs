@@ -15,10 +15,11 @@ use kuorum_schema::fields::{
 };
 use serde_json::Value;
 
-use super::decode::group_version;
 use crate::app::Served;
 use crate::call::Call;
 use crate::clock::now;
+use crate::conversion;
+use crate::request::info::group_version;
 use crate::request::options::{FIELD_MANAGER_BYTES_MAX, WriteOptions, is_print};
 use crate::status::ApiError;
 
@@ -64,6 +65,7 @@ pub fn keep_order_in_body(body: &[u8], object: &mut Value) {
 /// The versions of the kinds that are served.
 struct OfRegistry<'a> {
     registry: &'a Registry,
+    call: &'a Call<'a>,
     kind: &'a Arc<Kind>,
 }
 
@@ -83,6 +85,12 @@ impl Versions for OfRegistry<'_> {
     fn convert(&self, object: &Value, api_version: &str) -> Option<(Value, Arc<Schema>)> {
         let to = self.sibling(api_version)?;
         let from = self.sibling(json::text(object, "apiVersion"))?;
+        if to.conversion_webhook().is_some()
+            && !Arc::ptr_eq(from, to)
+            && let Some(converted) = conversion::known_or_wanted(self.call, object, to)
+        {
+            return Some((converted, to.schema.clone()));
+        }
         let mut object = object.clone();
         to.convert_for_owners(from, &mut object);
         Some((object, to.schema.clone()))
@@ -110,7 +118,7 @@ impl<'a> Owners<'a> {
             kind: kind.row.kind,
             subresource: self.subresource,
             reset: reset::reset(kind, self.subresource),
-            versions: &OfRegistry { registry: &self.served.registry, kind },
+            versions: &OfRegistry { registry: &self.served.registry, call: self.call, kind },
             now: &self.now,
         })
     }
@@ -150,7 +158,7 @@ pub fn of_action(call: &Call<'_>, body: &mut Value, schema: &Schema, manager: &s
 /// Whether objects of the call's kind can be written in a version.
 pub fn version_of(call: &Call<'_>, api_version: &str) -> Option<Arc<Kind>> {
     let served = call.app.kinds.load();
-    OfRegistry { registry: &served.registry, kind: call.kind }.sibling(api_version).cloned()
+    OfRegistry { registry: &served.registry, call, kind: call.kind }.sibling(api_version).cloned()
 }
 
 /// What a refused apply answers.

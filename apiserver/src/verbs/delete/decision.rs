@@ -20,6 +20,14 @@ pub enum Decision {
     Remove(Option<Value>),
 }
 
+impl Decision {
+    /// The seconds that the object is given, where its kind knows grace.
+    pub fn grace_period(&self, kind: &Kind) -> Option<i64> {
+        let (Decision::Mark(marked) | Decision::Remove(Some(marked))) = self else { return None };
+        json::int(marked, "metadata.deletionGracePeriodSeconds").filter(|_| kind.row.deletion == Deletion::Graceful)
+    }
+}
+
 /// What deleting `object` means now (`now`: seconds since 1970). The rules of `rest.BeforeDelete` and the registry.
 pub fn decide(kind: &Kind, object: &Value, options: &DeleteOptions, now: i64) -> Decision {
     let row = &kind.row;

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{DEPLOYMENTS, container, deployment, said};
+use super::{DEPLOYMENTS, deployment, said};
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
 
 /// `manager:operation` of each owner.

@@ -3,6 +3,9 @@
 
 use std::path::{Path, PathBuf};
 
+/// File name and common name of the front proxy's certificate.
+pub const FRONT_PROXY_CLIENT: &str = "front-proxy-client";
+
 /// A PKI directory.
 #[derive(Clone, Debug)]
 pub struct Layout {
@@ -58,6 +61,21 @@ impl Layout {
     /// Client certificate of the cluster's administrator (`system:masters`).
     pub fn admin(&self) -> Pair {
         Pair::at(&self.dir, "admin")
+    }
+
+    /// A front-end as the client of kubelets.
+    pub fn kubelet_client(&self) -> Pair {
+        Pair::at(&self.dir, "apiserver-kubelet-client")
+    }
+
+    /// Authority of the front proxy: whoever it signs may speak for any user.
+    pub fn front_proxy_ca(&self) -> Pair {
+        Pair::at(&self.dir, "front-proxy-ca")
+    }
+
+    /// A front-end as the client of extension servers.
+    pub fn front_proxy_client(&self) -> Pair {
+        Pair::at(&self.dir, FRONT_PROXY_CLIENT)
     }
 
     /// Signs service-account tokens.

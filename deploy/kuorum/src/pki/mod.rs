@@ -22,7 +22,7 @@ use time::{Duration, OffsetDateTime};
 use crate::files::{MODE_PUBLIC, MODE_SECRET, create_private_dir, write_atomic};
 use crate::table::Table;
 use authority::{Authority, Leaf, Usage};
-use layout::{Layout, Pair};
+use layout::{FRONT_PROXY_CLIENT, Layout, Pair};
 
 /// Organizations of store certificates: what a connection may do follows from them.
 pub const ROLE_PEER: &str = "kuorum:peer";
@@ -175,9 +175,12 @@ pub fn init(layout: &Layout, spec: &Spec, overwrite: bool) -> Result<Vec<PathBuf
     let cluster = authority(&layout.ca(), "kubernetes", overwrite, &mut written)?;
     let store = authority(&layout.store_ca(), "kuorum-store-ca", overwrite, &mut written)?;
 
+    let front_proxy = authority(&layout.front_proxy_ca(), "front-proxy-ca", overwrite, &mut written)?;
     let mut wanted = vec![
         (&cluster, layout.apiserver(), serving_leaf(spec)?),
         (&cluster, layout.admin(), client("kubernetes-admin", "system:masters")),
+        (&cluster, layout.kubelet_client(), client("kube-apiserver-kubelet-client", "system:masters")),
+        (&front_proxy, layout.front_proxy_client(), client(FRONT_PROXY_CLIENT, "")),
         (&store, layout.front_end(), client("front-end", ROLE_FRONT_END)),
         (&store, layout.operator(), client("operator", ROLE_OPERATOR)),
     ];
@@ -210,9 +213,8 @@ pub fn rotate(layout: &Layout, expiring_within: Option<u32>, days: u32) -> Resul
     let mut written = Vec::new();
     let now = OffsetDateTime::from(SystemTime::now());
     for (dir, ca) in [(layout.dir().to_path_buf(), layout.ca()), (layout.store_dir(), layout.store_ca())] {
-        let signer = load_authority(&ca)?;
         for cert in certificates_in(&dir)? {
-            if cert == ca.cert {
+            if cert == ca.cert || cert == layout.front_proxy_ca().cert {
                 continue;
             }
             let pem = read(&cert)?;
@@ -220,6 +222,8 @@ pub fn rotate(layout: &Layout, expiring_within: Option<u32>, days: u32) -> Resul
             if expiring_within.is_some_and(|days| found.not_after > now + Duration::days(i64::from(days))) {
                 continue;
             }
+            let is_front_proxy = cert == layout.front_proxy_client().cert;
+            let signer = if is_front_proxy { load_authority(&layout.front_proxy_ca())? } else { load_authority(&ca)? };
             let pair = Pair { key: cert.with_extension("key"), cert };
             write_pair(&pair, &signer.issue(&found.leaf, days)?, &mut written)?;
         }

@@ -22,7 +22,7 @@ fn init_makes_everything_once() {
     let dir = tempfile::tempdir().unwrap();
     let layout = Layout::new(dir.path().join("pki"));
     let first = init(&layout, &spec(), false).unwrap();
-    assert_eq!(first.len(), 18, "two authorities, six leaves, two files each, and the service-account pair");
+    assert_eq!(first.len(), 24, "three authorities, eight leaves, two files each, and the service-account pair");
     assert!(init(&layout, &spec(), false).unwrap().is_empty(), "a second run keeps everything");
 
     let serving = hosts(&layout.apiserver().cert);
@@ -51,7 +51,9 @@ fn rotate_keeps_names_and_authorities_and_changes_keys() {
     let before = hosts(&layout.apiserver().cert);
 
     assert!(rotate(&layout, Some(7), 365).unwrap().is_empty(), "nothing ends within a week");
-    assert_eq!(rotate(&layout, Some(31), 365).unwrap().len(), 12, "six leaves, two files each");
+    assert_eq!(rotate(&layout, Some(31), 365).unwrap().len(), 16, "eight leaves, two files each");
+    let front_proxy = inspect::inspect(&read(&layout.front_proxy_client().cert).unwrap()).unwrap();
+    assert_eq!(front_proxy.issuer, "front-proxy-ca");
     assert_eq!(read(&layout.ca().cert).unwrap(), ca);
     assert_ne!(read(&layout.apiserver().key).unwrap(), key);
     assert_eq!(hosts(&layout.apiserver().cert), before);

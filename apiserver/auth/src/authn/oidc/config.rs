@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
+use kuorum_cel::identity::{CelError, Program, Variable};
 use kuorum_certificates::Roots;
+use kuorum_outbound::egress::Network;
 use kuorum_schema::configuration;
 use serde::Deserialize;
 
 use super::mapping::{ClaimRule, Mapping, Mappings, UserRule};
-use crate::cel::{CelError, Program, Variable};
 
 /// Algorithms that an issuer may sign with.
 const SIGNING_ALGORITHMS: [&str; 9] = ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"];
@@ -31,6 +32,8 @@ pub struct JwtSpec {
     pub discovery_url: Option<String>,
     /// PEM.
     pub certificate_authority: Option<String>,
+    /// The egress tunnel that leads to the issuer.
+    pub network: Option<Network>,
     pub audiences: Vec<String>,
     pub signing_algorithms: Vec<String>,
     pub mappings: Mappings,
@@ -92,6 +95,7 @@ impl Flags {
         Ok(JwtSpec {
             issuer_url: self.issuer_url.clone(),
             discovery_url: None,
+            network: None,
             certificate_authority: self.certificate_authority.clone(),
             audiences: vec![self.client_id.clone()],
             signing_algorithms: self.signing_algorithms.clone(),
@@ -333,6 +337,7 @@ mod file {
             Some(JwtSpec {
                 issuer_url: self.issuer.url,
                 discovery_url: text(self.issuer.discovery_url),
+                network: kuorum_outbound::egress::Network::named(&self.issuer.egress_selector_type),
                 certificate_authority: text(self.issuer.certificate_authority),
                 audiences: self.issuer.audiences,
                 signing_algorithms: SIGNING_ALGORITHMS.map(str::to_owned).to_vec(),

@@ -1,9 +1,8 @@
 //! From claims to a user, and what must be true of both.
 
+use kuorum_cel::identity::Program;
 use kuorum_request::user::User;
 use serde_json::Value;
-
-use crate::cel::Program;
 
 /// Where a value comes from.
 #[derive(Debug)]

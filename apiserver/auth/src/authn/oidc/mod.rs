@@ -35,9 +35,13 @@ pub struct Oidc {
 impl Oidc {
     /// Nothing is fetched before [`Oidc::initialize`].
     pub fn new(spec: JwtSpec) -> Result<Self, ConfigError> {
-        let provider =
-            Provider::new(&spec.issuer_url, spec.discovery_url.as_deref(), spec.certificate_authority.as_deref())
-                .map_err(|e| ConfigError::Invalid(format!("issuer {}: {e}", spec.issuer_url)))?;
+        let provider = Provider::new(
+            &spec.issuer_url,
+            spec.discovery_url.as_deref(),
+            spec.certificate_authority.as_deref(),
+            spec.network,
+        )
+        .map_err(|e| ConfigError::Invalid(format!("issuer {}: {e}", spec.issuer_url)))?;
         Ok(Oidc { spec, provider })
     }
 

@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use kuorum_certificates::Roots;
+use kuorum_outbound::egress::Network;
+use kuorum_outbound::{CallError, Client, Route, TrustError};
 use serde_json::Value;
 use tokio::sync::Mutex;
 
 use crate::jwt::{Jwt, PublicKey};
-use crate::webhook::{CallError, Client, TrustError};
 
 /// How long an issuer may take to answer.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -20,6 +21,7 @@ pub struct Provider {
     issuer: String,
     discovery_url: String,
     authority: Option<String>,
+    network: Option<Network>,
     client: Client,
     keys: ArcSwapOption<Keys>,
     /// Held while keys are fetched; when they last were.
@@ -33,7 +35,12 @@ struct Keys {
 
 impl Provider {
     /// `authority` is PEM; without it the host's authorities are trusted.
-    pub fn new(issuer: &str, discovery_url: Option<&str>, authority: Option<&str>) -> Result<Self, TrustError> {
+    pub fn new(
+        issuer: &str,
+        discovery_url: Option<&str>,
+        authority: Option<&str>,
+        network: Option<Network>,
+    ) -> Result<Self, TrustError> {
         let discovery_url = discovery_url.map_or_else(
             || format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/')),
             str::to_owned,
@@ -42,11 +49,12 @@ impl Provider {
             Some(pem) => Arc::new(Roots::from_pem(pem.as_bytes())?),
             None => Roots::system(),
         };
-        let client = Client::new(&discovery_url, Some(roots))?;
+        let client = Client::anonymous(Route { network, ..Route::DIRECT }, &discovery_url, Some(roots))?;
         Ok(Provider {
             issuer: issuer.to_owned(),
             discovery_url,
             authority: authority.map(str::to_owned),
+            network,
             client,
             keys: ArcSwapOption::empty(),
             fetched: Mutex::new(None),
@@ -55,7 +63,7 @@ impl Provider {
 
     /// Another issuer, trusted in the same way.
     pub fn of_issuer(&self, issuer: &str) -> Result<Self, TrustError> {
-        Self::new(issuer, None, self.authority.as_deref())
+        Self::new(issuer, None, self.authority.as_deref(), self.network)
     }
 
     pub fn issuer(&self) -> &str {

@@ -1,11 +1,11 @@
 use std::sync::Arc;
 
+use kuorum_outbound::test_server::{Answers, TestServer};
 use serde_json::{Value, json};
 
 use super::*;
 use crate::authn::unix_now;
 use crate::jwt::SigningKey;
-use crate::webhook::test_server::{Answers, TestServer};
 
 const RSA: &[u8] = include_bytes!("../../jwt/testdata/rsa.pem");
 const P256: &[u8] = include_bytes!("../../jwt/testdata/p256.pem");

@@ -3,7 +3,7 @@
 mod policy;
 mod policy_rules;
 mod rules;
-mod variables;
+pub mod variables;
 mod webhook;
 pub mod webhook_client;
 
@@ -26,7 +26,8 @@ fn reserved_name(object: &Value, _: Option<&Value>) -> Vec<String> {
     text(object, "metadata.name").ends_with(RESERVED_SUFFIX).then(warning).into_iter().collect()
 }
 
-const CLUSTER: KindRow = KindRow { group: "admissionregistration.k8s.io", version: "v1", ..KindRow::CLUSTER };
+const CLUSTER: KindRow =
+    KindRow { configures_admission: true, group: "admissionregistration.k8s.io", version: "v1", ..KindRow::CLUSTER };
 
 pub const KINDS: &[KindRow] = &[
     KindRow {

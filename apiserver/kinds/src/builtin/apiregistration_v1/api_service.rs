@@ -27,23 +27,26 @@ pub const HOOKS: Hooks = Hooks {
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter::new(
-    &[
-        NAME,
-        table::own("Service", "string", "The reference to the service that hosts this API endpoint."),
-        table::own("Available", "string", "Whether this service is available."),
-        AGE,
-    ],
-    |service, now| {
-        let backend = get(service, "spec.service");
-        let backend = if backend.is_object() {
-            format!("{}/{}", text(backend, "namespace"), text(backend, "name"))
-        } else {
-            "Local".to_owned()
-        };
-        vec![table::name(service), backend.into(), available(service).into(), table::age(service, now)]
-    },
-);
+const TABLE: TablePrinter = TablePrinter {
+    repeats_columns: true,
+    ..TablePrinter::new(
+        &[
+            NAME,
+            table::own("Service", "string", "The reference to the service that hosts this API endpoint."),
+            table::own("Available", "string", "Whether this service is available."),
+            AGE,
+        ],
+        |service, now| {
+            let backend = get(service, "spec.service");
+            let backend = if backend.is_object() {
+                format!("{}/{}", text(backend, "namespace"), text(backend, "name"))
+            } else {
+                "Local".to_owned()
+            };
+            vec![table::name(service), backend.into(), available(service).into(), table::age(service, now)]
+        },
+    )
+};
 
 fn available(service: &Value) -> String {
     let condition = items(service, "status.conditions").iter().find(|c| text(c, "type") == "Available");

@@ -28,6 +28,7 @@ pub const TABLE: TablePrinter = TablePrinter {
     cells,
     conditions: Some(conditions),
     rank: None,
+    repeats_columns: false,
 };
 
 fn cells(pod: &Value, now: i64) -> Vec<Value> {

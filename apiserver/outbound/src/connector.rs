@@ -1,6 +1,6 @@
 //! Connections to a server: straight, or through the proxy that a kubeconfig or the environment names.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -9,15 +9,18 @@ use std::time::Duration;
 use http::{HeaderValue, Uri};
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use rustls::ClientConfig;
 use tower::Service;
+use tower::util::BoxCloneSyncService;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::egress;
+use crate::transport::Route;
 
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Where connections lead first.
 #[derive(Clone)]
@@ -31,6 +34,10 @@ impl Proxies {
     /// `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
     pub fn of_environment() -> Self {
         Proxies { matcher: Arc::new(Matcher::from_env()), skips_loopback: true }
+    }
+
+    pub fn none() -> Self {
+        Proxies { matcher: Arc::new(Matcher::builder().build()), skips_loopback: false }
     }
 
     /// One for everything: `http://`, `https://` or `socks5://`.
@@ -58,20 +65,20 @@ impl Proxies {
 /// Opens connections. TLS to the server itself is for whoever wraps it.
 #[derive(Clone)]
 pub struct Connector {
-    tcp: HttpConnector,
+    tcp: Tcp,
+    timeout: Duration,
     /// To proxies, which may speak TLS.
-    proxy: HttpsConnector<HttpConnector>,
+    proxy: HttpsConnector<Tcp>,
     proxies: Proxies,
+    /// Takes the place of the proxies.
+    tunnel: Option<egress::Tunnel>,
 }
 
 impl Connector {
-    pub fn new(tls: ClientConfig, proxies: Proxies) -> Self {
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    pub fn new(tls: ClientConfig, proxies: Proxies, route: Route) -> Self {
+        let (tcp, tunnel) = (tcp(route), route.network.and_then(egress::tunnel));
         let proxy = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
-        Connector { proxy: proxy.wrap_connector(tcp.clone()), tcp, proxies }
+        Connector { proxy: proxy.wrap_connector(tcp.clone()), tcp, timeout: route.connect_timeout, proxies, tunnel }
     }
 }
 
@@ -86,6 +93,10 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, to: Uri) -> Self::Future {
+        if let Some(tunnel) = self.tunnel.clone() {
+            let timeout = self.timeout;
+            return Box::pin(async move { tokio::time::timeout(timeout, tunnel.dial(with_port(to)?)).await? });
+        }
         let Some(proxy) = self.proxies.of(&to) else {
             let connecting = self.tcp.call(to);
             return Box::pin(async move { Ok(Stream::new(connecting.await?, false)) });
@@ -124,7 +135,7 @@ fn with_port(url: Uri) -> Result<Uri, BoxError> {
     Ok(Uri::from_parts(parts)?)
 }
 
-trait Bytes: Read + Write + Send + Unpin {}
+pub trait Bytes: Read + Write + Send + Unpin {}
 impl<T: Read + Write + Send + Unpin> Bytes for T {}
 
 /// An open connection.
@@ -135,7 +146,7 @@ pub struct Stream {
 }
 
 impl Stream {
-    fn new(bytes: impl Bytes + 'static, is_read_by_proxy: bool) -> Self {
+    pub fn new(bytes: impl Bytes + 'static, is_read_by_proxy: bool) -> Self {
         Stream { bytes: Box::new(bytes), is_read_by_proxy }
     }
 }
@@ -164,4 +175,33 @@ impl Write for Stream {
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
         Pin::new(&mut self.bytes).poll_shutdown(cx)
     }
+}
+
+/// The failure of a call to a name whose address the route does not allow.
+pub const NOT_ALLOWED: &str = "address not allowed";
+
+/// Idle connections are probed, so that one to a host that has vanished ends.
+const KEEPALIVE: Duration = Duration::from_secs(30);
+
+type Tcp = HttpConnector<BoxCloneSyncService<Name, std::vec::IntoIter<SocketAddr>, std::io::Error>>;
+
+pub fn tcp(route: Route) -> Tcp {
+    // The addresses that are checked are those that are dialed: a name cannot change in between.
+    let resolve = tower::service_fn(move |name: Name| async move {
+        let found: Vec<_> = tokio::net::lookup_host((name.as_str(), 0))
+            .await
+            .map_err(|_| std::io::Error::other(format!("dial tcp: lookup {name}: no such host")))?
+            .collect();
+        if found.iter().all(|address| (route.allowed)(address.ip())) {
+            Ok(found.into_iter())
+        } else {
+            Err(std::io::Error::other(NOT_ALLOWED))
+        }
+    });
+    let mut tcp = HttpConnector::new_with_resolver(BoxCloneSyncService::new(resolve));
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(route.connect_timeout));
+    tcp.set_keepalive(Some(KEEPALIVE));
+    tcp
 }

@@ -6,12 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kuorum_cel::check::{Scope, Type, check_type};
-use kuorum_cel::{Budget, Value as Cel};
+use crate::check::{Scope, Type, check_type};
+use crate::{Budget, Value as Cel};
 use serde_json::Value;
-
-/// What one evaluation may cost: kube-apiserver's limit of a call.
-const COST_MAX: u64 = 1_000_000;
 
 /// Why an expression has no value.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -81,7 +78,7 @@ impl Variable {
 /// A compiled expression. May be shared between threads.
 #[derive(Debug)]
 pub struct Program {
-    program: kuorum_cel::Program,
+    program: crate::Program,
     variable: Variable,
 }
 
@@ -99,7 +96,7 @@ impl Program {
     fn of_type(source: &str, variable: Variable, wanted: &[Type]) -> Result<Self, CelError> {
         let typed = [(variable.name(), variable.kind())];
         check_type(source, &Scope { typed: &typed, ..Scope::default() }, wanted).map_err(CelError::Compile)?;
-        let program = kuorum_cel::Program::parse(source).map_err(CelError::Compile)?;
+        let program = crate::Program::parse(source).map_err(CelError::Compile)?;
         Ok(Program { program, variable })
     }
 
@@ -109,10 +106,10 @@ impl Program {
 
     /// The value for the variable, as JSON.
     pub fn evaluate(&self, variable: &Value) -> Result<Value, CelError> {
-        let budget = Budget::new(COST_MAX);
+        let budget = Budget::new(Budget::PER_CALL);
         let value = self.program.evaluate(&[(self.variable.name(), Cel::dynamic(variable))], &budget);
         let value = value.map_err(|error| CelError::Evaluate(error.to_string()))?;
-        json(&value).ok_or_else(|| CelError::Evaluate(format!("a {} is no JSON value", value.type_name())))
+        value.to_json().map_err(CelError::Evaluate)
     }
 
     /// The value of a condition.
@@ -122,23 +119,6 @@ impl Program {
             _ => Err(CelError::Evaluate("must evaluate to bool".to_owned())),
         }
     }
-}
-
-fn json(value: &Cel<'_>) -> Option<Value> {
-    Some(match value {
-        Cel::Null => Value::Null,
-        Cel::Bool(value) => (*value).into(),
-        Cel::Int(value) => (*value).into(),
-        Cel::Uint(value) => (*value).into(),
-        Cel::Double(value) => serde_json::Number::from_f64(*value).map(Value::Number)?,
-        Cel::Text(text) => Value::String(text.to_string()),
-        Cel::List(items) => Value::Array(items.iter().map(|item| json(&item)).collect::<Option<_>>()?),
-        Cel::Map(map) => {
-            let entries = map.entries().map(|(key, value)| Some((key.as_str()?.to_owned(), json(&value)?)));
-            Value::Object(entries.collect::<Option<_>>()?)
-        }
-        _ => return None,
-    })
 }
 
 #[cfg(test)]

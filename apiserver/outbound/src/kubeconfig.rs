@@ -89,6 +89,10 @@ impl Kubeconfig {
             }),
             None => &Value::Null,
         };
+        Self::of(server, cluster, user, directory)
+    }
+
+    fn of(server: &str, cluster: &Value, user: &Value, directory: &Path) -> Result<Self, String> {
         let impersonation = impersonation(user);
         // As client-go: in plain HTTP anybody could read them.
         let user = if server.starts_with("http://") { &Value::Null } else { user };
@@ -193,4 +197,46 @@ fn pem(value: &Value, key: &str, directory: &Path) -> Result<Option<Pem>, String
             .map_err(|e| format!("{inline}: {e}"));
     }
     Ok(text(value, key).map(|file| Pem::File(directory.join(file))))
+}
+
+/// A kubeconfig whose users are named after the hosts that get their credentials, as admission webhooks have it.
+#[derive(Debug, Default)]
+pub struct Users {
+    by_host: std::collections::HashMap<String, Kubeconfig>,
+    /// The user of the current context, for all other hosts.
+    fallback: Option<String>,
+}
+
+impl Users {
+    pub fn load(path: &Path) -> Result<Self, KubeconfigError> {
+        Self::parse(&read(path)?, path.parent().unwrap_or(Path::new("")))
+            .map_err(|why| KubeconfigError::Invalid { path: path.to_owned(), why })
+    }
+
+    pub fn parse(yaml: &[u8], directory: &Path) -> Result<Self, String> {
+        let document = configuration::File::parse(yaml).map_err(|e| e.to_string())?.value;
+        let context =
+            text(&document, "current-context").and_then(|name| named(&document, "contexts", "context", name).ok());
+        let mut users = Users {
+            fallback: context.and_then(|context| text(context, "user")).map(str::to_owned),
+            ..Users::default()
+        };
+        for entry in document["users"].as_array().into_iter().flatten() {
+            let name = text(entry, "name").unwrap_or_default();
+            users.by_host.insert(name.to_owned(), Kubeconfig::of(name, &Value::Null, &entry["user"], directory)?);
+        }
+        Ok(users)
+    }
+
+    /// The credentials for a server: by its name, then by ever wider wildcards; port 443 may be left out.
+    pub fn of(&self, host: &str, port: u16) -> Kubeconfig {
+        let spellings = [Some(format!("{host}:{port}")), (port == 443).then(|| host.to_owned())];
+        let mut names = Vec::new();
+        for exact in spellings.iter().flatten() {
+            names.push(exact.clone());
+            names.extend(exact.match_indices('.').map(|(dot, _)| format!("*{}", &exact[dot..])));
+        }
+        names.push("*".to_owned());
+        names.iter().chain(&self.fallback).find_map(|name| self.by_host.get(name)).cloned().unwrap_or_default()
+    }
 }

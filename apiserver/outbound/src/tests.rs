@@ -182,3 +182,63 @@ fn files_are_read_as_people_save_them() {
         assert_eq!(Kubeconfig::parse(text, Path::new("/")).unwrap().server, "http://127.0.0.1:1/k8s");
     }
 }
+
+#[test]
+fn credentials_are_chosen_by_host() {
+    let users =
+        ["a.ns.svc", "*.ns.svc", "a.ns.svc:8443", "*"].map(|name| json!({"name": name, "user": {"username": name}}));
+    let users = Users::parse(json!({"users": users}).to_string().as_bytes(), Path::new("")).unwrap();
+    for (host, port, name) in [
+        ("a.ns.svc", 443, "a.ns.svc"),
+        ("b.ns.svc", 443, "*.ns.svc"),
+        ("a.ns.svc", 8443, "a.ns.svc:8443"),
+        ("b.ns.svc", 1, "*"),
+    ] {
+        assert_eq!(users.of(host, port).basic.unwrap().0, name);
+    }
+}
+
+/// A client of a server that answers with `head`, and then with spaces for as long as anybody reads.
+async fn endless(head: String) -> Client {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = Client::new(&format!("http://{}/", listener.local_addr().unwrap()), None).unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
+            stream.write_all(format!("HTTP/1.1 {head}\r\nConnection: close\r\n\r\n").as_bytes()).await.unwrap();
+            while stream.write_all(&[b' '; 4096]).await.is_ok() {}
+        }
+    });
+    client
+}
+
+#[tokio::test]
+async fn bad_answers_are_errors_and_are_not_asked_for_again() {
+    for (head, complaint) in [
+        ("200 OK", "longer than"),
+        ("200 OK\r\nContent-Length: 0", "0-length response"),
+        ("200 OK\r\nContent-Encoding: gzip\r\nContent-Length: 9", "json parse error"),
+        ("307 Moved\r\nLocation: /other\r\nContent-Length: 0", "status code 307"),
+    ] {
+        let error = endless(head.to_owned()).await.post(&json!({}), Duration::from_secs(30)).await.unwrap_err();
+        assert!(error.to_string().contains(complaint) && !error.may_heal(), "{head}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn a_refused_connection_is_not_tried_again() {
+    let unheard = tokio::net::TcpSocket::new_v4().unwrap();
+    unheard.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let client = Client::new(&format!("https://{}/", unheard.local_addr().unwrap()), None).unwrap();
+    let error = client.get(Duration::from_secs(30)).await.unwrap_err();
+    assert!(error.to_string().ends_with("connect: connection refused") && !error.may_heal(), "{error}");
+}
+
+#[tokio::test]
+async fn calls_to_a_silent_server_do_not_pile_up() {
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = Client::new(&format!("http://{}/", silent.local_addr().unwrap()), None).unwrap();
+    let calls = (0..1025).map(|_| Box::pin(client.get(Duration::from_secs(600))));
+    let (outcome, position, _) = futures_util::future::select_all(calls).await;
+    assert_eq!((position, outcome.unwrap_err().to_string().contains("still waiting")), (1024, true));
+}

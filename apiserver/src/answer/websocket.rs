@@ -1,7 +1,9 @@
-//! A watch over WebSocket, for browsers: each event is a message of its own.
+//! Answers over WebSocket: the handshake, and watches and logs for browsers.
 
 use std::ops::ControlFlow;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
 use http::header::{
@@ -18,8 +20,10 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
 
+use super::RefusedUpgrade;
 use crate::answer::respond;
 use crate::body::Body;
+use crate::body::part::Part;
 use crate::call::Response;
 use crate::request::negotiate::Format;
 use crate::request::upgrade::is_websocket;
@@ -29,63 +33,118 @@ const RECEIVED_BYTES_MAX: usize = 4096;
 
 /// The watch as it is, or over the WebSocket that the request asks for.
 pub fn or_plain(request: &http::request::Parts, response: Response, format: Format) -> Response {
+    over_websocket(request, response, handshake, move |events| messages(events, format))
+}
+
+/// A log as it is, or over the WebSocket that the request asks for: in binary messages, or in base64.
+pub fn text_or_plain(request: &http::request::Parts, response: Response) -> Response {
+    const BASE64: &str = "base64.binary.k8s.io";
+    let protocol = offered(&request.headers).find(|protocol| ["binary.k8s.io", BASE64].contains(protocol));
+    let in_base64 = protocol == Some(BASE64);
+    let handshake = |headers: &HeaderMap| match protocol {
+        None if offered(headers).next().is_some() => Err(StatusCode::FORBIDDEN),
+        _ => switching(headers, protocol),
+    };
+    // An empty message says that the stream is open.
+    let greeted = |body: Body| {
+        Body::relayed(
+            futures_util::stream::iter([Ok(Bytes::new())])
+                .chain(body.into_data_stream().map(|part| part.map(Part::into_bytes))),
+        )
+    };
+    let response = if is_websocket(&request.headers) { response.map(greeted) } else { response };
+    over_websocket(request, response, handshake, move |text| {
+        vec![if in_base64 { Message::text(STANDARD.encode(text)) } else { Message::Binary(text) }]
+    })
+}
+
+fn over_websocket(
+    request: &http::request::Parts,
+    response: Response,
+    handshake: impl FnOnce(&HeaderMap) -> Result<Response, StatusCode>,
+    messages: impl Fn(Bytes) -> Vec<Message> + Send + 'static,
+) -> Response {
     // Over HTTP/2 nothing is upgraded.
     let upgrade = request.extensions.get::<OnUpgrade>().filter(|_| is_websocket(&request.headers));
     let Some(upgrade) = upgrade.cloned() else { return response };
-    let switching = match handshake(&request.headers) {
+    let mut switching = match handshake(&request.headers) {
         Ok(switching) => switching,
-        Err(code) => {
-            let mut refused = respond::text(code, format!("{}\n", code.canonical_reason().unwrap_or_default()));
-            refused.headers_mut().insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
-            return refused;
-        }
+        Err(code) => return refused(code),
     };
     let body = response.into_body();
-    tokio::spawn(async move {
+    *switching.body_mut() = Body::session(async move {
         let ended = match upgrade.await {
-            Ok(upgraded) => send(upgraded, body, format).await.map_err(|error| error.to_string()),
+            Ok(upgraded) => send(upgraded, body, messages).await.map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         };
         if let Err(error) = ended {
-            tracing::debug!(%error, "a watch over WebSocket ended");
+            tracing::debug!(%error, "WebSocket of a watch or log ended");
         }
     });
     switching
 }
 
-/// The answer to an opening handshake, or why there is none.
+/// The handshake of a watch.
 fn handshake(request: &HeaderMap) -> Result<Response, StatusCode> {
-    let header = |name| request.get(name).map(HeaderValue::as_bytes).ok_or(StatusCode::BAD_REQUEST);
-    let key = derive_accept_key(header(SEC_WEBSOCKET_KEY)?);
-    if header(SEC_WEBSOCKET_VERSION)? != b"13" {
-        return Err(StatusCode::BAD_REQUEST);
-    }
-    // A script cannot hide where it comes from; who sends no origin is none, and may watch without a WebSocket.
-    let origin = request.get(ORIGIN).and_then(|origin| origin.to_str().ok()).unwrap_or_default();
-    if Url::parse(origin).is_err() {
+    let response = switching(request, offered(request).next())?;
+    // A script cannot hide where it comes from; a client without an origin can watch without a WebSocket.
+    if Url::parse(request.get(ORIGIN).and_then(|origin| origin.to_str().ok()).unwrap_or_default()).is_err() {
         return Err(StatusCode::FORBIDDEN);
     }
-    let mut response = Response::new(Body::empty());
-    *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-    let headers = response.headers_mut();
-    headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
-    headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-    headers.insert(SEC_WEBSOCKET_ACCEPT, HeaderValue::from_str(&key).map_err(|_| StatusCode::BAD_REQUEST)?);
-    if let Some(protocol) = request.get(SEC_WEBSOCKET_PROTOCOL) {
-        // No subprotocol has a meaning here: one is confirmed, of several none could be.
-        if protocol.as_bytes().contains(&b',') {
-            return Err(StatusCode::BAD_REQUEST);
-        }
-        headers.insert(SEC_WEBSOCKET_PROTOCOL, protocol.clone());
+    // No subprotocol has a meaning here: one is confirmed, of several none could be.
+    if offered(request).count() > 1 { Err(StatusCode::BAD_REQUEST) } else { Ok(response) }
+}
+
+/// The subprotocols of an opening handshake.
+pub fn offered(request: &HeaderMap) -> impl Iterator<Item = &str> {
+    request
+        .get_all(SEC_WEBSOCKET_PROTOCOL)
+        .into_iter()
+        .filter_map(|list| list.to_str().ok())
+        .flat_map(|list| list.split(','))
+        .map(str::trim)
+}
+
+/// The 101 for an opening handshake, or why there is none.
+pub fn switching(request: &HeaderMap, protocol: Option<&str>) -> Result<Response, StatusCode> {
+    let key = request
+        .get(SEC_WEBSOCKET_KEY)
+        .filter(|_| request.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13"))
+        .ok_or(StatusCode::BAD_REQUEST)?;
+    let mut response = http::Response::builder()
+        .status(StatusCode::SWITCHING_PROTOCOLS)
+        .header(UPGRADE, "websocket")
+        .header(CONNECTION, "Upgrade")
+        .header(SEC_WEBSOCKET_ACCEPT, derive_accept_key(key.as_bytes()));
+    if let Some(protocol) = protocol {
+        response = response.header(SEC_WEBSOCKET_PROTOCOL, protocol);
     }
-    Ok(response)
+    response.body(Body::empty()).map_err(|_| StatusCode::BAD_REQUEST)
+}
+
+pub fn refused(code: StatusCode) -> Response {
+    let mut refused = respond::empty(code);
+    refused.extensions_mut().insert(RefusedUpgrade);
+    if code == StatusCode::BAD_REQUEST {
+        refused.headers_mut().insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
+    }
+    refused
+}
+
+pub type Socket = WebSocketStream<TokioIo<Upgraded>>;
+
+/// With small buffers: most sockets are idle.
+pub async fn accept(connection: Upgraded, message_bytes_max: usize) -> Socket {
+    let limits = WebSocketConfig::default()
+        .read_buffer_size(4096)
+        .max_message_size(Some(message_bytes_max))
+        .max_frame_size(Some(message_bytes_max));
+    WebSocketStream::from_raw_socket(TokioIo::new(connection), Role::Server, Some(limits)).await
 }
 
 /// Sends events until either side ends.
-async fn send(connection: Upgraded, mut events: Body, format: Format) -> Result<(), Error> {
-    let limits =
-        WebSocketConfig::default().max_message_size(Some(RECEIVED_BYTES_MAX)).max_frame_size(Some(RECEIVED_BYTES_MAX));
-    let mut socket = WebSocketStream::from_raw_socket(TokioIo::new(connection), Role::Server, Some(limits)).await;
+async fn send(connection: Upgraded, mut events: Body, messages: impl Fn(Bytes) -> Vec<Message>) -> Result<(), Error> {
+    let mut socket = accept(connection, RECEIVED_BYTES_MAX).await;
     loop {
         let next = tokio::select! {
             part = events.frame() => match part {
@@ -100,7 +159,7 @@ async fn send(connection: Upgraded, mut events: Body, format: Format) -> Result<
         };
         match next {
             ControlFlow::Continue(Some(part)) => {
-                for message in messages(part.into_bytes(), format) {
+                for message in messages(part.into_bytes()) {
                     socket.feed(message).await?;
                 }
                 socket.flush().await?;

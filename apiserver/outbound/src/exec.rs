@@ -12,8 +12,6 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
-use crate::authn::unix_now;
-
 const GROUP: &str = "client.authentication.k8s.io/";
 /// Where the program finds what it is asked for.
 const REQUEST: &str = "KUBERNETES_EXEC_INFO";
@@ -172,6 +170,10 @@ impl Plugin {
             *current = None;
         }
     }
+}
+
+fn unix_now() -> i64 {
+    std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs() as i64)
 }
 
 #[cfg(test)]

@@ -1,0 +1,135 @@
+//! `--egress-selector-config-file`: tunnels into networks that a front-end cannot dial.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use http::Uri;
+use hyper_util::client::legacy::connect::proxy::Tunnel as Connect;
+use hyper_util::rt::TokioIo;
+use kuorum_schema::configuration;
+use rustls::ClientConfig;
+use serde_json::Value;
+use tokio::net::UnixStream;
+use tower::ServiceExt;
+
+use crate::connector::{BoxError, Stream, tcp};
+use crate::tls::client_config;
+use crate::transport::Route;
+use crate::trust::{Followed, Pem, Source};
+
+/// Where a server is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Network {
+    /// Webhooks with a URL or a kubeconfig.
+    ControlPlane,
+    /// Services, pods and kubelets.
+    Cluster,
+}
+
+impl Network {
+    pub fn named(name: &str) -> Option<Network> {
+        match name {
+            "controlplane" | "master" => Some(Network::ControlPlane),
+            "cluster" => Some(Network::Cluster),
+            _ => None,
+        }
+    }
+}
+
+/// A way into a network.
+#[derive(Clone)]
+pub(crate) enum Tunnel {
+    Connect(Uri, Arc<ClientConfig>),
+    ConnectOverSocket(String),
+    Konnectivity(String),
+}
+
+/// Like the proxies of the environment, tunnels hold for the whole process.
+static TUNNELS: OnceLock<Vec<(Network, Tunnel)>> = OnceLock::new();
+
+/// Reads the file. Call it once, before any client is made.
+pub fn configure(path: &Path) -> Result<(), String> {
+    let text = std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    TUNNELS.set(parse(&text)?).map_err(|_| "egress is configured already".to_owned())
+}
+
+pub(crate) fn tunnel(network: Network) -> Option<Tunnel> {
+    TUNNELS.get()?.iter().find(|(own, _)| *own == network).map(|(_, tunnel)| tunnel.clone())
+}
+
+pub(crate) fn parse(text: &[u8]) -> Result<Vec<(Network, Tunnel)>, String> {
+    let file = configuration::File::parse(text).map_err(|error| error.to_string())?;
+    if !matches!(
+        file.version_and_kind(),
+        ("apiserver.k8s.io/v1beta1" | "apiserver.k8s.io/v1alpha1", "EgressSelectorConfiguration")
+    ) {
+        return Err("is not an EgressSelectorConfiguration of apiserver.k8s.io/v1beta1".to_owned());
+    }
+    let mut tunnels = Vec::new();
+    for selection in file.value["egressSelections"].as_array().ok_or("egressSelections is missing")? {
+        let name = selection["name"].as_str().unwrap_or_default().to_lowercase();
+        let tunnel = Tunnel::read(&selection["connection"]).map_err(|why| format!("{name}: {why}"))?;
+        match Network::named(&name) {
+            Some(network) if tunnels.iter().any(|(own, _)| *own == network) => {
+                return Err(format!("{name} is listed twice"));
+            }
+            Some(network) => tunnels.extend(tunnel.map(|tunnel| (network, tunnel))),
+            None if name == "etcd" && tunnel.is_none() => {}
+            None if name == "etcd" => return Err("etcd: the store is always dialed directly".to_owned()),
+            None => return Err(format!("{name:?} is none of controlplane, cluster, etcd")),
+        }
+    }
+    Ok(tunnels)
+}
+
+impl Tunnel {
+    fn read(connection: &Value) -> Result<Option<Self>, BoxError> {
+        let (socket, tcp) = (connection["transport"]["uds"]["udsName"].as_str(), &connection["transport"]["tcp"]);
+        Ok(Some(match (connection["proxyProtocol"].as_str().unwrap_or_default(), socket, tcp["url"].as_str()) {
+            ("Direct", None, None) => return Ok(None),
+            ("GRPC", Some(socket), None) => Tunnel::Konnectivity(socket.to_owned()),
+            ("HTTPConnect", Some(socket), None) => Tunnel::ConnectOverSocket(socket.to_owned()),
+            ("HTTPConnect", None, Some(url)) => {
+                let file = |key: &str| tcp["tlsConfig"][key].as_str().map(|path| Pem::File(PathBuf::from(path)));
+                let source = Source::Pem {
+                    authority: file("caBundle"),
+                    identity: file("clientCert").zip(file("clientKey")),
+                    trusts_any: false,
+                };
+                let trust = Followed::new(source)?.current();
+                Tunnel::Connect(url.parse()?, Arc::new(client_config(trust.roots.clone(), trust.identity.clone())?))
+            }
+            _ => {
+                return Err(
+                    "needs proxyProtocol Direct without a transport, GRPC with uds, or HTTPConnect with uds or tcp"
+                        .into(),
+                );
+            }
+        }))
+    }
+
+    /// `to` has a port.
+    pub async fn dial(self, to: Uri) -> Result<Stream, BoxError> {
+        Ok(match self {
+            Tunnel::Connect(proxy, tls) => {
+                let builder = hyper_rustls::HttpsConnectorBuilder::new().with_tls_config((*tls).clone());
+                let connector = builder.https_or_http().enable_http1().wrap_connector(tcp(Route::DIRECT));
+                Stream::new(Connect::new(proxy, connector).oneshot(to).await?, false)
+            }
+            Tunnel::ConnectOverSocket(socket) => {
+                let connector = tower::service_fn(move |_: Uri| {
+                    let socket = socket.clone();
+                    async { UnixStream::connect(socket).await.map(TokioIo::new) }
+                });
+                Stream::new(Connect::new(Uri::from_static("http://localhost"), connector).oneshot(to).await?, false)
+            }
+            Tunnel::Konnectivity(socket) => {
+                let address = to.authority().map(ToString::to_string).unwrap_or_default();
+                Stream::new(TokioIo::new(crate::konnectivity::dial(&socket, address).await?), false)
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,129 @@
+//! Why a call has failed, in the words of Go's client: people search for them, and tools match them.
+
+use std::error::Error;
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{StatusCode, Uri};
+use rustls::CertificateError;
+use serde_json::Value;
+
+/// Of a server's own words, so many bytes are passed on.
+const QUOTED_BYTES_MAX: usize = 2048;
+
+#[derive(Debug, thiserror::Error)]
+pub enum CallError {
+    /// Could not be sent, or no whole answer came back.
+    #[error("{0}")]
+    Transport(String),
+    #[error("read: connection reset by peer")]
+    Reset,
+    #[error("context deadline exceeded")]
+    Timeout(Duration),
+    #[error("{text}")]
+    Status { code: StatusCode, text: String, retry_after: Option<u64> },
+    /// The answer is not what was asked for.
+    #[error("{0}")]
+    BadAnswer(String),
+}
+
+impl CallError {
+    /// Whether kube-apiserver would repeat the call. A refused connection is not: every request would wait for it.
+    pub fn may_heal(&self) -> bool {
+        match self {
+            CallError::Reset => true,
+            CallError::Status { code, retry_after, .. } => {
+                retry_after.is_some() || matches!(code.as_u16(), 429 | 500 | 502..=504)
+            }
+            CallError::Transport(_) | CallError::Timeout(_) | CallError::BadAnswer(_) => false,
+        }
+    }
+
+    /// With the request that got no answer: `Post "https://…": EOF`.
+    pub fn of_request(&self, method: &str, url: &str) -> String {
+        match self {
+            CallError::Status { .. } | CallError::BadAnswer(_) => self.to_string(),
+            _ => format!("{method} {url:?}: {self}"),
+        }
+    }
+
+    pub(crate) fn of_connection(error: &(dyn Error + 'static), to: &Uri) -> Self {
+        let address = to.authority().map_or("", |authority| authority.as_str());
+        let mut innermost = error;
+        for cause in std::iter::successors(Some(error), |cause| (*cause).source()) {
+            let closed = cause.downcast_ref().is_some_and(hyper::Error::is_incomplete_message);
+            let text = match cause.downcast_ref().map(io::Error::kind) {
+                Some(ErrorKind::ConnectionReset) => return CallError::Reset,
+                Some(ErrorKind::ConnectionRefused) => format!("dial tcp {address}: connect: connection refused"),
+                Some(ErrorKind::NetworkUnreachable) => format!("dial tcp {address}: connect: network is unreachable"),
+                Some(ErrorKind::HostUnreachable) => format!("dial tcp {address}: connect: no route to host"),
+                Some(ErrorKind::TimedOut) => format!("dial tcp {address}: i/o timeout"),
+                Some(ErrorKind::UnexpectedEof) => "EOF".to_owned(),
+                _ if closed => "EOF".to_owned(),
+                _ => {
+                    innermost = cause;
+                    continue;
+                }
+            };
+            return CallError::Transport(text);
+        }
+        CallError::Transport(certificate_refusal(innermost).unwrap_or_else(|| innermost.to_string()))
+    }
+
+    pub(crate) fn of_answer(answer: &http::Response<Bytes>) -> Self {
+        let header = |name| answer.headers().get(name).and_then(|value| value.to_str().ok());
+        let retry_after = header(http::header::RETRY_AFTER).and_then(|seconds| seconds.parse().ok());
+        let is_text = header(http::header::CONTENT_TYPE).is_none_or(|kind| kind.starts_with("text/"));
+        let (code, body) = (answer.status(), answer.body());
+        let quoted =
+            if is_text { String::from_utf8_lossy(&body[..body.len().min(QUOTED_BYTES_MAX)]) } else { "unknown".into() };
+        let status: Value = serde_json::from_slice(body).unwrap_or_default();
+        let text = match status["message"].as_str() {
+            Some(message) => message.chars().take(QUOTED_BYTES_MAX).collect(),
+            None => status_text(code, quoted.trim()),
+        };
+        CallError::Status { code, text, retry_after }
+    }
+}
+
+/// Why a server's certificate was refused, if it was. `io::Error` hides what it wraps from `source`.
+fn certificate_refusal(mut error: &(dyn Error + 'static)) -> Option<String> {
+    while let Some(inner) = error.downcast_ref().and_then(io::Error::get_ref) {
+        error = inner;
+    }
+    let rustls::Error::InvalidCertificate(refusal) = error.downcast_ref()? else { return None };
+    let why = match refusal {
+        CertificateError::Other(why) => &why.to_string(),
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            "x509: certificate signed by unknown authority"
+        }
+        CertificateError::Expired | CertificateError::NotValidYet => {
+            "x509: certificate has expired or is not yet valid"
+        }
+        CertificateError::InvalidPurpose => "x509: certificate specifies an incompatible key usage",
+        other => &format!("x509: {other}"),
+    };
+    Some(format!("tls: failed to verify certificate: {why}"))
+}
+
+/// What an answer without a `Status` means.
+pub fn status_text(code: StatusCode, body: &str) -> String {
+    let text = match code.as_u16() {
+        400 => "the server rejected our request for an unknown reason",
+        401 => "the server has asked for the client to provide credentials",
+        403 | 406 | 415 => body,
+        404 => "the server could not find the requested resource",
+        405 => "the server does not allow this method on the requested resource",
+        409 => "the server reported a conflict",
+        422 => "the server rejected our request due to an error in our request",
+        429 => "the server has received too many requests and has asked us to try again later",
+        503 => "the server is currently unable to handle the request",
+        504 => {
+            "the server was unable to return a response in the time allotted, but may still be processing the request"
+        }
+        500.. => return format!("an error on the server ({body:?}) has prevented the request from succeeding"),
+        code => return format!("the server responded with the status code {code} but did not return more information"),
+    };
+    text.to_owned()
+}

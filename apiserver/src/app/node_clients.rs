@@ -1,0 +1,51 @@
+//! The clients of kubelets, and of what runs on their nodes.
+
+use kuorum_outbound::{Client, Kubeconfig, Pem, Protocols, Route};
+use kuorum_schema::names::ip::is_global_unicast;
+
+use crate::options::ConfigError;
+use crate::options::backends::BackendOptions;
+
+pub struct NodeClients {
+    pub kubelet: Client,
+    /// For logs with `insecureSkipTLSVerifyBackend`.
+    pub unverified_kubelet: Client,
+    /// For `nodes/proxy` to the kubelet's port, where the user chooses the path: never to the front-end's own host.
+    pub proxied_kubelet: Client,
+    /// For pods, services and other ports of nodes: shows no certificate, and checks none.
+    pub workload: Client,
+}
+
+impl NodeClients {
+    pub fn new(options: &BackendOptions) -> Result<Self, ConfigError> {
+        // A slow reader of one log must not hold up the other streams of its node.
+        let route = Route { protocols: Protocols::Http1, connect_timeout: options.kubelet_timeout, ..Route::CLUSTER };
+        let guarded = Route { allowed: is_global_unicast, ..route };
+        let workload = Kubeconfig {
+            server: "https://workload".to_owned(),
+            insecure_skip_tls_verify: true,
+            ..Kubeconfig::default()
+        };
+        let unverified = Kubeconfig {
+            server: "https://kubelet".to_owned(),
+            client_certificate: options.kubelet_identity(),
+            ..workload.clone()
+        };
+        let authority = options.kubelet_certificate_authority.clone().map(Pem::File);
+        let verified = Kubeconfig {
+            insecure_skip_tls_verify: authority.is_none(),
+            certificate_authority: authority,
+            ..unverified.clone()
+        };
+        let client = |route, settings, flag| {
+            Client::by(route, settings).map_err(|why| ConfigError::Invalid { flag, why: why.to_string() })
+        };
+        let (certificate, ca) = ("kubelet-client-certificate", "kubelet-certificate-authority");
+        Ok(NodeClients {
+            unverified_kubelet: client(route, &unverified, certificate)?,
+            kubelet: client(route, &verified, ca)?,
+            proxied_kubelet: client(guarded, &verified, ca)?,
+            workload: client(guarded, &workload, ca)?,
+        })
+    }
+}

@@ -1,0 +1,79 @@
+//! Copies the bytes of upgraded connections. An idle one holds no buffer.
+
+use std::io;
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::time::Instant;
+
+use crate::app::App;
+
+/// What TLS takes in one system call.
+const CHUNK_BYTES_MAX: usize = 64 * 1024;
+/// How long one side may go on, or take to say goodbye, after the other has ended.
+pub const LINGER: Duration = Duration::from_secs(2);
+
+/// Until either side ends, or the front-end drains.
+pub async fn join(app: &App, client: impl AsyncRead + AsyncWrite, backend: impl AsyncRead + AsyncWrite) {
+    let ((from_client, mut to_client), (from_backend, mut to_backend)) =
+        (tokio::io::split(client), tokio::io::split(backend));
+    tokio::select! {
+        () = copy(from_client, &mut to_backend, Throttle::of(app)) => {}
+        () = copy(from_backend, &mut to_client, Throttle::of(app)) => {}
+        () = app.drain.cancelled() => {}
+    }
+    let _ = tokio::time::timeout(LINGER, async { tokio::join!(to_client.shutdown(), to_backend.shutdown()) }).await;
+}
+
+async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, mut throttle: Throttle) {
+    while let Some(chunk) = read_chunk(&mut from).await {
+        throttle.pass(chunk.len()).await;
+        if write_chunk(&mut to, &chunk).await.is_err() {
+            break;
+        }
+    }
+    // The last words of the other side may still be on their way; to close with unread bytes would lose them.
+    let _ = tokio::time::timeout(LINGER, to.shutdown()).await;
+    tokio::time::sleep(LINGER).await;
+}
+
+/// What has arrived, as soon as there is anything; `None` at the end.
+pub async fn read_chunk(from: &mut (impl AsyncRead + Unpin)) -> Option<Vec<u8>> {
+    std::future::poll_fn(|cx| {
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES_MAX);
+        let mut read = |chunk: &mut Vec<u8>| std::pin::pin!(from.read_buf(chunk)).poll(cx);
+        let mut more = matches!(ready!(read(&mut chunk)), Ok(1..));
+        while more && chunk.len() < CHUNK_BYTES_MAX {
+            more = matches!(read(&mut chunk), Poll::Ready(Ok(1..)));
+        }
+        Poll::Ready(Some(chunk).filter(|chunk| !chunk.is_empty()))
+    })
+    .await
+}
+
+pub async fn write_chunk(to: &mut (impl AsyncWrite + Unpin), chunk: &[u8]) -> io::Result<()> {
+    to.write_all(chunk).await?;
+    to.flush().await
+}
+
+/// `--max-connection-bytes-per-sec`, for one direction.
+pub struct Throttle {
+    bytes_per_second: u64,
+    free_at: Instant,
+}
+
+impl Throttle {
+    pub fn of(app: &App) -> Self {
+        Throttle { bytes_per_second: app.config.backends.max_connection_bytes_per_sec, free_at: Instant::now() }
+    }
+
+    /// Waits until the bytes before these have had their time.
+    pub async fn pass(&mut self, bytes: usize) {
+        if self.bytes_per_second > 0 {
+            let start = self.free_at.max(Instant::now());
+            self.free_at = start + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
+            tokio::time::sleep_until(start).await;
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! From a reference to a Service to an address.
+
+use kuorum_kinds::value as json;
+use rand::seq::IndexedRandom;
+use serde_json::Value;
+
+use crate::app::App;
+
+/// Names the Service of an EndpointSlice.
+const SERVICE_NAME: &str = "kubernetes.io/service-name";
+
+#[derive(Clone, Debug)]
+pub struct ServiceRef {
+    pub namespace: String,
+    pub name: String,
+    pub port: u16,
+}
+
+impl ServiceRef {
+    pub fn read(reference: &Value) -> Self {
+        ServiceRef {
+            namespace: json::text(reference, "namespace").to_owned(),
+            name: json::text(reference, "name").to_owned(),
+            port: json::int(reference, "port").and_then(|port| port.try_into().ok()).unwrap_or(443),
+        }
+    }
+
+    /// The name that its certificate must have.
+    pub fn host(&self) -> String {
+        format!("{}.{}.svc", self.name, self.namespace)
+    }
+
+    pub fn service(&self, app: &App) -> Option<Value> {
+        Some(app.resource_named("", "v1", "services").ok()?.1.get(&self.namespace, &self.name)?.value())
+    }
+
+    /// The name that the port has in `service`.
+    pub fn port_name<'a>(&self, service: &'a Value) -> Option<&'a str> {
+        let port =
+            json::items(service, "spec.ports").iter().find(|port| json::int(port, "port") == Some(self.port.into()))?;
+        Some(json::text(port, "name"))
+    }
+
+    pub fn slices(&self, app: &App) -> Vec<Value> {
+        let Ok((_, slices)) = app.resource_named("discovery.k8s.io", "v1", "endpointslices") else { return Vec::new() };
+        let mut walk = slices.snapshot().walk(&self.namespace, "");
+        let all = std::iter::from_fn(|| walk.next_object().cloned());
+        all.filter(|slice| slice.labels().get(SERVICE_NAME) == Some(&self.name)).map(|slice| slice.value()).collect()
+    }
+
+    /// `host:port` to dial now.
+    pub fn resolve(&self, app: &App) -> Result<String, String> {
+        let ServiceRef { name, port, .. } = self;
+        let service = self.service(app).ok_or_else(|| format!("service {name:?} not found"))?;
+        if json::text(&service, "spec.type") == "ExternalName" {
+            return Ok(host_port(json::text(&service, "spec.externalName"), port));
+        }
+        let (to_endpoints, cluster_ip) =
+            (app.config.backends.enable_aggregator_routing, json::text(&service, "spec.clusterIP"));
+        if !to_endpoints && cluster_ip == "None" {
+            return Err("cannot route to service with ClusterIP \"None\"".to_owned());
+        }
+        let port_name =
+            self.port_name(&service).ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
+        if !to_endpoints {
+            return Ok(host_port(cluster_ip, port));
+        }
+        ready_endpoints(&self.slices(app), port_name)
+            .choose(&mut rand::rng())
+            .cloned()
+            .ok_or_else(|| format!("no endpoints available for service {name:?}"))
+    }
+}
+
+/// `host:port` of every ready endpoint that has the port.
+pub fn ready_endpoints(slices: &[Value], port_name: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for slice in slices {
+        let port = json::items(slice, "ports").iter().find(|port| json::text(port, "name") == port_name);
+        let Some(port) = port.and_then(|port| json::int(port, "port")) else { continue };
+        let ready =
+            json::items(slice, "endpoints").iter().filter(|endpoint| *json::get(endpoint, "conditions.ready") != false);
+        found.extend(ready.filter_map(|endpoint| endpoint["addresses"][0].as_str()).map(|host| host_port(host, port)));
+    }
+    found
+}
+
+pub fn host_port(host: &str, port: impl std::fmt::Display) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}

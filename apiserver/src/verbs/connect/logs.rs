@@ -1,0 +1,121 @@
+//! A container's log, passed on as the kubelet sends it.
+
+use futures_util::StreamExt;
+use http::{Method, StatusCode};
+use http_body_util::BodyExt;
+use kuorum_kinds::field::{Errors, FieldError};
+use kuorum_kinds::value as json;
+use kuorum_outbound::redirect_target;
+use kuorum_schema::time::Timestamp;
+
+use super::find;
+use super::kubelet::{Kubelet, container};
+use crate::answer::{respond, websocket};
+use crate::backends::proxy;
+use crate::body::Body;
+use crate::call::{Call, Response};
+use crate::objects::fence;
+use crate::request::negotiate::{Accept, Offer, Views};
+use crate::request::query::{Query, encode_query};
+use crate::status::ApiError;
+
+pub async fn follow(call: &Call<'_>) -> Result<Response, ApiError> {
+    let (request, query) = (call.request, call.query);
+    // Logs are text, errors are objects: both must be acceptable.
+    let offer = Offer { views: Views::All, cbor: call.app.features.cbor };
+    Accept::routable(call.headers, offer.media_types().chain(["text/plain"]))?;
+    Accept::negotiate(call.headers, None, offer)?;
+    let errors = log_option_errors(query)?;
+    if !errors.is_empty() {
+        return Err(ApiError::invalid("", "PodLogOptions", call.info.name, &errors));
+    }
+    fence(call.app, call.deadline).await?;
+    let pod = find(call, call.info.name)?;
+    let container = container(&pod, query.text("container"))?;
+    if !json::is_set(&pod, "spec.nodeName") {
+        return Ok(respond::empty(StatusCode::NO_CONTENT));
+    }
+    let url = format!(
+        "{}/{container}{}",
+        Kubelet::of_pod(request, &pod)?.url("containerLogs", call.info),
+        kubelet_query(query)?
+    );
+    let clients = &call.app.node_clients;
+    let client =
+        if query.flag("insecureSkipTLSVerifyBackend") { &clients.unverified_kubelet } else { &clients.kubelet };
+    let answer = proxy::send(request, client, proxy::new_request(Method::GET, &url)?)
+        .await
+        .map_err(|why| ApiError::plain_500(why.of_request("Get", &url)))?;
+    if let Some(target) = redirect_target(&answer) {
+        return Err(ApiError::plain_500(format!("Get {target:?}: redirects forbidden")));
+    }
+    if !answer.status().is_success() {
+        return Err(refusal(call, answer.status(), proxy::excerpt(request, answer.into_body()).await));
+    }
+    // A log that breaks off ends like a whole one, as in kube-apiserver.
+    let lines = answer.into_body().into_data_stream().scan((), |(), part| std::future::ready(part.ok()));
+    let response = respond::bytes_of(StatusCode::OK, "", "text/plain")
+        .map(|_| Body::stream(lines.take_until(call.app.drain.clone().cancelled_owned())));
+    Ok(websocket::text_or_plain(request.parts(), response))
+}
+
+fn kubelet_query(query: &Query<'_>) -> Result<String, ApiError> {
+    let flags = ["follow", "previous", "timestamps"].into_iter().filter(|flag| query.flag(flag));
+    let mut pairs: Vec<_> = flags.map(|flag| (flag, "true".to_owned())).collect();
+    for key in ["sinceSeconds", "tailLines", "limitBytes"] {
+        pairs.extend(query.integer(key)?.map(|number| (key, number.to_string())));
+    }
+    pairs.extend(
+        Timestamp::parse(query.text("sinceTime"))
+            .map(|time| ("sinceTime", Timestamp { nanos: 0, ..time }.to_rfc3339())),
+    );
+    Ok(encode_query(pairs.iter().map(|(key, value)| (*key, value.as_str()))))
+}
+
+fn refusal(call: &Call<'_>, code: StatusCode, text: String) -> ApiError {
+    let reason = match code.as_u16() {
+        400 => return ApiError::bad_request(text),
+        500 => return ApiError::internal(text),
+        401 => "Unauthorized",
+        403 => "Forbidden",
+        404 => "NotFound",
+        405 => "MethodNotAllowed",
+        409 => "Conflict",
+        429 => "TooManyRequests",
+        503 => "ServiceUnavailable",
+        504 => "Timeout",
+        501.. => "InternalError",
+        _ => "",
+    };
+    let name = call.info.name;
+    let message = format!("{} ( pods/log {name})", kuorum_outbound::status_text(code, &text));
+    ApiError::new(if code.is_informational() { StatusCode::BAD_GATEWAY } else { code }, reason, message)
+        .about("", "pods/log", name)
+}
+
+fn log_option_errors(query: &Query<'_>) -> Result<Errors, ApiError> {
+    let mut errors = Errors::new();
+    let since = query.text("sinceTime");
+    if !matches!(since, "" | "null") {
+        Timestamp::parse(since).map_err(|why| ApiError::bad_request(why.to_string()))?;
+    }
+    let positive = |key: &str, errors: &mut Errors| -> Result<(), ApiError> {
+        if let Some(value) = query.integer(key)?.filter(|v| *v < 1) {
+            errors.push(FieldError::invalid(key, &value.into(), "must be greater than 0"));
+        }
+        Ok(())
+    };
+    if let Some(value) = query.integer("tailLines")?.filter(|v| *v < 0) {
+        errors.push(FieldError::invalid("tailLines", &value.into(), "must be greater than or equal to 0"));
+    }
+    positive("limitBytes", &mut errors)?;
+    if query.get("sinceSeconds").is_some() && query.get("sinceTime").is_some() {
+        errors.push(FieldError::forbidden("[]", "at most one of `sinceTime` or `sinceSeconds` may be specified"));
+    } else {
+        positive("sinceSeconds", &mut errors)?;
+    }
+    if query.get("stream").is_some() {
+        errors.push(FieldError::forbidden("stream", "may not be specified"));
+    }
+    Ok(errors)
+}

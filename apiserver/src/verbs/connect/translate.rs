@@ -1,0 +1,266 @@
+//! exec and attach in WebSocket channels, translated to the SPDY streams of a kubelet that speaks nothing else.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use futures_util::stream::{SplitSink, SplitStream};
+use futures_util::{SinkExt, StreamExt};
+use http::{Method, StatusCode};
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use kuorum_kinds::value as json;
+use kuorum_outbound::redirect_target;
+use serde_json::{Value, json};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::mpsc;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::protocol::CloseFrame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+
+use super::spdy::{self, Frame};
+use super::streams::MESSAGE_BYTES_MAX;
+use crate::answer::websocket::{self, Socket};
+use crate::backends::pipe::{self, Throttle};
+use crate::backends::proxy;
+use crate::body::Body;
+use crate::call::{Request, Response};
+use crate::status::ApiError;
+
+pub const PROTOCOL: &str = "v5.channel.k8s.io";
+const OFFERED: [&str; 5] = [PROTOCOL, "v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io"];
+
+/// The types of streams, by the numbers of their channels.
+const STREAM_TYPES: [&str; 5] = ["stdin", "stdout", "stderr", "error", "resize"];
+const STDIN: u8 = 0;
+const STDOUT: u8 = 1;
+const STDERR: u8 = 2;
+const ERROR: u8 = 3;
+const RESIZE: u8 = 4;
+/// Followed by the channel that the client has nothing more to say on.
+const HALF_CLOSE: u8 = 255;
+
+/// Keeps balancers between here and the kubelet from cutting an idle shell.
+const PING_INTERVAL: Duration = Duration::from_secs(5);
+const STATUS_BYTES_MAX: usize = 1 << 20;
+
+/// The client gets its 101 before the kubelet is asked; what fails then is a Status on the error channel.
+pub fn open(request: &Request, url: String, options: &Value) -> Result<Response, ApiError> {
+    let (front, parts) = (proxy::client_upgrade(request)?, request.parts());
+    if parts.method != Method::GET {
+        return Ok(websocket::refused(StatusCode::METHOD_NOT_ALLOWED).map(|_| Body::full("bad method")));
+    }
+    let Ok(switching) = websocket::switching(&parts.headers, Some(PROTOCOL)) else {
+        return Ok(websocket::refused(StatusCode::BAD_REQUEST).map(|_| Body::full("missing or bad WebSocket Version")));
+    };
+    let [stdin, stdout, stderr, tty] = ["stdin", "stdout", "stderr", "tty"].map(|flag| json::flag(options, flag));
+    let wanted = [(ERROR, true), (STDIN, stdin), (STDOUT, stdout), (STDERR, stderr && !tty), (RESIZE, tty)];
+    let channels = wanted.into_iter().filter_map(|(channel, wanted)| wanted.then_some(channel)).collect();
+    let greeting = if stdout {
+        STDOUT
+    } else if stderr {
+        STDERR
+    } else {
+        ERROR
+    };
+    let session = Session { request: request.clone(), url, channels };
+    Ok(switching.map(|_| {
+        Body::session(async move {
+            if let Ok(front) = front.await {
+                session.run(websocket::accept(front, MESSAGE_BYTES_MAX).await, greeting).await;
+            }
+        })
+    }))
+}
+
+struct Session {
+    request: Request,
+    url: String,
+    /// In the order of their streams: 1, 3, 5…
+    channels: Vec<u8>,
+}
+
+type ToClient = SplitSink<Socket, Message>;
+
+impl Session {
+    async fn run(&self, socket: Socket, greeting: u8) {
+        let (mut to_client, mut from_client) = socket.split();
+        let _ = to_client.send(Message::binary(vec![greeting])).await;
+        let drain = &self.request.app.drain;
+        let ended = drain.run_until_cancelled(self.relay(&mut to_client, &mut from_client)).await;
+        let status = match ended
+            .unwrap_or_else(|| Err("this front-end is shutting down".to_owned()))
+            .and_then(|said| exit_status(&said))
+        {
+            Ok(status) => status,
+            Err(why) => {
+                let mut status = json!(ApiError::internal(why).status());
+                json::remove(&mut status, "kind");
+                json::remove(&mut status, "apiVersion");
+                status
+            }
+        };
+        // The client may still be reading output; it answers the close when it has come to it.
+        let farewell = async {
+            to_client.send(on_channel(ERROR, status.to_string().as_bytes())).await?;
+            to_client.send(Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() }))).await?;
+            while from_client.next().await.transpose()?.is_some() {}
+            Ok::<_, tokio_tungstenite::tungstenite::Error>(())
+        };
+        let patience = if drain.is_cancelled() { pipe::LINGER } else { self.request.app.config.request_timeout };
+        let _ = tokio::time::timeout(patience, farewell).await;
+    }
+
+    /// Returns what the kubelet has said on the error stream.
+    async fn relay(&self, to_client: &mut ToClient, from_client: &mut SplitStream<Socket>) -> Result<Vec<u8>, String> {
+        let kubelet = tokio::time::timeout_at(self.request.deadline, Box::pin(self.connect()))
+            .await
+            .map_err(|_| "the kubelet did not answer in time")??;
+        let ((from_kubelet, to_kubelet), (replies, replied)) =
+            (tokio::io::split(kubelet), mpsc::channel(2 * STREAM_TYPES.len()));
+        tokio::select! {
+            said = self.outward(from_kubelet, to_client, replies) => said,
+            _ = self.inward(from_client, to_kubelet, replied) => Err("the client has gone".to_owned()),
+        }
+    }
+
+    async fn connect(&self) -> Result<TokioIo<Upgraded>, String> {
+        let mut outgoing = proxy::new_request(Method::POST, &self.url).map_err(|why| why.to_string())?;
+        spdy::ask_for(&mut outgoing, &OFFERED);
+        let answer = proxy::send(&self.request, &self.request.app.node_clients.kubelet, outgoing).await;
+        let mut answer =
+            answer.map_err(|why| format!("error sending request: {}", why.of_request("Post", &self.url)))?;
+        if let Some(target) = redirect_target(&answer) {
+            return Err(format!("error sending request: Post {target:?}: redirect not allowed"));
+        }
+        if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
+            return Err(format!(
+                "unable to upgrade connection: {}",
+                proxy::excerpt(&self.request, answer.into_body()).await.trim()
+            ));
+        }
+        let mut kubelet = proxy::upgraded(&mut answer).await.map_err(|why| why.to_string())?;
+        let opening: Vec<u8> = self
+            .streams()
+            .flat_map(|(stream, channel)| spdy::open(stream, STREAM_TYPES[usize::from(channel)]))
+            .collect();
+        pipe::write_chunk(&mut kubelet, &opening).await.map_err(|why| why.to_string())?;
+        Ok(kubelet)
+    }
+
+    fn streams(&self) -> impl Iterator<Item = (u32, u8)> {
+        (1..).step_by(2).zip(self.channels.iter().copied())
+    }
+
+    /// Until the client has gone. `replied`: frames of the kubelet that this direction has to know of.
+    async fn inward(
+        &self,
+        from_client: &mut SplitStream<Socket>,
+        mut to_kubelet: impl AsyncWrite + Unpin,
+        mut replied: mpsc::Receiver<Frame>,
+    ) -> Option<()> {
+        let (mut throttle, mut unaccepted) = (Throttle::of(&self.request.app), self.channels.len());
+        let mut pings = tokio::time::interval_at(tokio::time::Instant::now() + PING_INTERVAL, PING_INTERVAL);
+        pings.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            let frames = tokio::select! {
+                // A kubelet drops data for a stream that it has not accepted yet.
+                message = from_client.next(), if unaccepted == 0 => self.frames_of(message?.ok()?)?,
+                Some(frame) = replied.recv() => match frame {
+                    Frame::Ping(id) => spdy::ping(id),
+                    _ => {
+                        unaccepted = unaccepted.saturating_sub(1);
+                        continue;
+                    }
+                },
+                _ = pings.tick() => spdy::ping(1),
+            };
+            throttle.pass(frames.len()).await;
+            // A command may end before its input does; its output and status still count.
+            let _ = pipe::write_chunk(&mut to_kubelet, &frames).await;
+        }
+    }
+
+    /// `None`: the client says goodbye.
+    fn frames_of(&self, message: Message) -> Option<Vec<u8>> {
+        let stream = |wanted: &u8| {
+            self.streams()
+                .find(|(_, channel)| channel == wanted && matches!(*channel, STDIN | RESIZE))
+                .map(|(stream, _)| stream)
+        };
+        let data = |stream, bytes: &[u8]| {
+            bytes.chunks(spdy::DATA_BYTES_MAX).map(|chunk| spdy::data(stream, chunk)).collect::<Vec<_>>().concat()
+        };
+        let frames = match message {
+            Message::Close(_) => return None,
+            Message::Binary(_) | Message::Text(_) => match &message.into_data()[..] {
+                [HALF_CLOSE, channel] => stream(channel).map(spdy::half_close),
+                [RESIZE, size @ ..] if size.ends_with(b"}") => {
+                    stream(&RESIZE).map(|stream| data(stream, &[size, b"\n"].concat()))
+                }
+                [channel, bytes @ ..] => stream(channel).map(|stream| data(stream, bytes)),
+                [] => None,
+            },
+            _ => None,
+        };
+        Some(frames.unwrap_or_default())
+    }
+
+    /// Until the kubelet has closed its streams.
+    async fn outward(
+        &self,
+        mut from_kubelet: impl AsyncRead + Unpin,
+        to_client: &mut ToClient,
+        replies: mpsc::Sender<Frame>,
+    ) -> Result<Vec<u8>, String> {
+        let mut open: HashMap<u32, u8> =
+            self.streams().filter(|(_, channel)| matches!(*channel, STDOUT | STDERR | ERROR)).collect();
+        let (mut status, mut throttle) = (Vec::new(), Throttle::of(&self.request.app));
+        while !open.is_empty() {
+            match spdy::read(&mut from_kubelet).await {
+                Ok(Frame::Data { stream, bytes, last }) => {
+                    match open.get(&stream).filter(|_| !bytes.is_empty()) {
+                        Some(&ERROR) => status.extend(bytes.iter().take(STATUS_BYTES_MAX - status.len())),
+                        Some(&channel) => {
+                            throttle.pass(bytes.len()).await;
+                            to_client.send(on_channel(channel, &bytes)).await.map_err(|why| why.to_string())?;
+                        }
+                        None => {}
+                    }
+                    if last {
+                        open.remove(&stream);
+                    }
+                }
+                Ok(Frame::Reset { stream }) => drop(open.remove(&stream)),
+                // Odd pings are our own, come back.
+                Ok(Frame::Ping(id)) if id % 2 == 1 => {}
+                Ok(frame @ (Frame::Ping(_) | Frame::Accepted)) => drop(replies.try_send(frame)),
+                Ok(Frame::Other) => {}
+                Err(_) if status.is_empty() => return Err("the connection to the kubelet broke off".to_owned()),
+                Err(_) => break,
+            }
+        }
+        Ok(status)
+    }
+}
+
+fn on_channel(channel: u8, bytes: &[u8]) -> Message {
+    Message::binary([&[channel], bytes].concat())
+}
+
+/// The Status for the client, from the kubelet's.
+fn exit_status(said: &[u8]) -> Result<Value, String> {
+    let status: Value = serde_json::from_slice(said).unwrap_or_default();
+    if said.is_empty() || status["status"] == "Success" {
+        return Ok(json!({"metadata": {}, "status": "Success"}));
+    }
+    let Some(cause) = json::items(&status, "details.causes").iter().find(|cause| cause["reason"] == "ExitCode") else {
+        return Err(status["message"]
+            .as_str()
+            .map_or_else(|| String::from_utf8_lossy(said).into_owned(), str::to_owned));
+    };
+    let code = json::text(cause, "message");
+    Ok(json!({
+        "metadata": {}, "status": "Failure", "reason": "NonZeroExitCode", "details": {"causes": [cause]},
+        "message": format!("command terminated with non-zero exit code: command terminated with exit code {code}"),
+    }))
+}

@@ -1,0 +1,61 @@
+//! A watch whose objects pass a conversion webhook before they are selected and shown.
+
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use futures_util::future::BoxFuture;
+use kuorum_cache::watch::{Chunk, ChunkLimits, Format, Watcher};
+use kuorum_kinds::kind::Kind;
+use tokio::time::Instant;
+
+use super::fell_behind;
+use crate::call::{Call, Request};
+use crate::conversion;
+use crate::status::ApiError;
+
+pub struct Converting {
+    request: Request,
+    kind: Arc<Kind>,
+    phase: Phase,
+}
+
+enum Phase {
+    WaitingForEvents,
+    WaitingForWebhook(BoxFuture<'static, Result<(), ApiError>>),
+    Delivering,
+}
+
+impl Converting {
+    pub fn new(call: &Call<'_>) -> Self {
+        Converting { request: call.request.clone(), kind: call.kind.clone(), phase: Phase::WaitingForEvents }
+    }
+
+    pub fn poll_chunk(
+        &mut self,
+        cx: &mut Context<'_>,
+        watcher: &mut Watcher,
+        format: &dyn Format,
+        limits: ChunkLimits,
+    ) -> Poll<Result<Chunk, ApiError>> {
+        loop {
+            self.phase = match &mut self.phase {
+                Phase::WaitingForEvents => {
+                    let objects = ready!(watcher.poll_stage(cx)).map_err(|_| fell_behind())?;
+                    let (request, kind) = (self.request.clone(), self.kind.clone());
+                    let deadline = Instant::now() + request.app.config.request_timeout;
+                    Phase::WaitingForWebhook(Box::pin(async move {
+                        conversion::prepare_until(&request, &kind, &objects, deadline).await
+                    }))
+                }
+                Phase::WaitingForWebhook(converted) => {
+                    ready!(converted.as_mut().poll(cx))?;
+                    Phase::Delivering
+                }
+                Phase::Delivering => match watcher.poll_chunk(cx, format, limits) {
+                    Poll::Pending => Phase::WaitingForEvents,
+                    chunk => return chunk.map_err(|_| fell_behind()),
+                },
+            };
+        }
+    }
+}
