@@ -143,6 +143,6 @@ webhooks:
   admissionReviewVersions: [v1]
   sideEffects: None
   failurePolicy: Ignore
-  clientConfig: {url: "https://policy.example.com/validate"}
+  clientConfig: {url: "https://127.0.0.1:1/validate"}
   rules:
   - {apiGroups: [example.com], apiVersions: [v1], operations: [CREATE], resources: [widgets]}

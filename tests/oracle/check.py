@@ -1,14 +1,14 @@
 #!/usr/bin/env python3
 """Replays the recorded answers and holds the result against differs.txt, the steps that are known to differ.
 
-  check.py check   --server URL --token T    fails on a new difference, and on one that is gone but still listed
-  check.py update  --server URL --token T    takes the lines that are gone off the list; never adds one
-  check.py propose --server URL --token T    prints a line for every step that differs, with a guess at the reason
+  check.py check   FLAGS    fails on a new difference, and on one that is gone but still listed
+  check.py update  FLAGS    takes the lines that are gone off the list; never adds one
+  check.py propose FLAGS    prints a line for every step that differs, with a guess at the reason
 
 The list may only shrink. A line is `scenario step reason`; the reasons, and which of them may come and go:
 
 """
-import argparse, collections, concurrent.futures, os, queue, sys, time
+import argparse, collections, concurrent.futures, os, queue, shutil, sys, tempfile, time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, HERE)
@@ -17,8 +17,6 @@ import oracle, json, yaml  # noqa: E402
 LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 REASONS = {
-    "admission": "needs an admission policy in CEL or a webhook, a later issue",
-    "aggregation": "needs APIService proxying, a later issue",
     "texts": "descriptions in OpenAPI documents are in our own words",
     "recording": "tells of the recording machine: its port, its pace, what it may not reach",
     "random": "the real server's own answer varies: may differ or not",
@@ -31,12 +29,26 @@ __doc__ += "\n".join("  %-18s %s" % r for r in REASONS.items())
 KNOWN_WAIT_SECONDS = 0.3
 
 
+# Recorded with front-proxy flags or a controller, which would change the answers of others.
+EXTENDED = ("aggregation-", "policy-type-checking")
+
+
 # How long a controller may take to say what it found of an object.
 CONTROLLER_SECONDS = 2
 
 
+def scenarios(only):
+    return sorted(f[:-5] for f in os.listdir(os.path.join(HERE, "scenarios")) if f.endswith(".yaml") and f.startswith(only))
+
+
 class Server(oracle.Server):
     """As the recorded one, whose controller had always written a FlowSchema's condition when the next request came."""
+
+    def __init__(self, url, token, pki):
+        super().__init__(url, token)
+        # A backend writes its own certificate beside the authority's.
+        self.directory = tempfile.TemporaryDirectory()
+        self.backend = oracle.Backend(shutil.copytree(pki, os.path.join(self.directory.name, "pki")), scenarios(""))
 
     def call(self, method, path, headers, body, *more):
         answer = super().call(method, path, headers, body, *more)
@@ -61,7 +73,7 @@ def replay(server, name, ignore, hopeless):
     for i, step in enumerate(setup + scenario["steps"], 1 - len(setup)):
         if step.get("wait") and hopeless(name, i):
             step["wait"]["seconds"] = min(step["wait"].get("seconds", 0), KNOWN_WAIT_SECONDS)
-    got, differ = oracle.run(server, name, scenario), {}
+    got, differ = oracle.run(server, server.backend, name, scenario), {}
     for i, w in enumerate(want):
         g = got[i] if i < len(got) else {"do": w["do"], "status": "no answer"}
         found = list(oracle.differences(oracle.without(oracle.canon(w), ignore), oracle.without(oracle.canon(g), ignore)))
@@ -70,14 +82,15 @@ def replay(server, name, ignore, hopeless):
     return want, scenario["steps"], differ
 
 
-def replay_all(servers, only, ignore, hopeless):
+def replay_all(servers, extended, only, ignore, hopeless):
     """Yields (name, recorded answers, steps, differences) by name. A server replays one scenario at a time."""
-    names = sorted(f[:-5] for f in os.listdir(os.path.join(HERE, "scenarios")) if f.endswith(".yaml") and f.startswith(only))
-    free = queue.SimpleQueue()
+    plain, special = queue.SimpleQueue(), queue.SimpleQueue()
+    special.put(extended)
     for server in servers:
-        free.put(server)
+        plain.put(server)
 
     def one(name):
+        free = special if name.startswith(EXTENDED) else plain
         server = free.get()
         try:
             return (name,) + replay(server, name, ignore, hopeless)
@@ -86,7 +99,7 @@ def replay_all(servers, only, ignore, hopeless):
 
     # Most of the time is spent in watches that wait for their own end.
     with concurrent.futures.ThreadPoolExecutor(len(servers)) as pool:
-        yield from pool.map(one, names)
+        yield from pool.map(one, scenarios(only))
 
 
 def read_list(path):
@@ -102,18 +115,20 @@ def read_list(path):
     return listed
 
 
-def guess(name, differences):
-    """Why a step may differ: a guess by family, for a person to look at."""
+def guess(differences):
+    """Why a step may differ: a guess, for a person to look at."""
     if any("targetPort" in d for d in differences):
         return "recording"
-    return "admission" if name.startswith("admission-") else "defect"
+    return "defect"
 
 
 def main():
     p = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     p.add_argument("mode", choices=["check", "update", "propose"])
     p.add_argument("--server", required=True, action="append", help="repeat it for several servers alike, each empty")
+    p.add_argument("--extended-server", required=True, help="for " + ", ".join(EXTENDED))
     p.add_argument("--token", required=True)
+    p.add_argument("--pki", required=True, help="what `oracle.py pki` made; the servers were given it")
     p.add_argument("--only", default="", type=lambda names: tuple(names.split(",")),
                    help="scenarios whose name begins with one of these, separated by commas")
     p.add_argument("--ignore", action="append", default=[], metavar="KEY", help="leave this key out wherever it stands")
@@ -128,8 +143,8 @@ def main():
     def hopeless(name, step):
         return a.mode == "propose" or (name, step) in listed
 
-    servers = [Server(url, a.token) for url in a.server]
-    for name, want, steps, differ in replay_all(servers, a.only, a.ignore, hopeless):
+    servers = [Server(url, a.token, a.pki) for url in a.server]
+    for name, want, steps, differ in replay_all(servers, Server(a.extended_server, a.token, a.pki), a.only, a.ignore, hopeless):
         for step, found in differ.items() if a.verbose else ():
             print("%s step %d %s" % (name, step, want[step - 1]["do"]))
             for d in found[: None if a.verbose > 1 else 4]:
@@ -141,7 +156,7 @@ def main():
             reason = listed.get((name, step))
             if step in differ and reason is None:
                 new.append((name, step, want[step - 1]["do"], differ[step]))
-                proposed.append("%s %d %s" % (name, step, guess(name, differ[step])))
+                proposed.append("%s %d %s" % (name, step, guess(differ[step])))
             elif step not in differ and reason not in (None, "random"):
                 gone.append((name, step))
 

@@ -33,6 +33,11 @@ impl Kubectl {
         Some(Self::with(program, version, kubeconfig))
     }
 
+    /// Its executable.
+    pub fn program(&self) -> &Path {
+        &self.program
+    }
+
     fn with(program: PathBuf, version: (u32, u32), kubeconfig: &Path) -> Self {
         println!("kubectl {}.{}: {}", version.0, version.1, program.display());
         // Discovery is cached by host and port, and ports come back: every test has its own cache.

@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod compose;
 pub mod dev;
 pub mod informer;
+pub mod isolated;
 pub mod kms;
 pub mod kubectl;
 pub mod load;

@@ -14,3 +14,10 @@ pub fn run(what: &str, command: &mut Command) -> Result<String> {
     }
     Ok(said)
 }
+
+/// The tests' Python with a program under `tests/`.
+pub fn python(program: &str) -> Command {
+    let mut command = Command::new(crate::paths::python());
+    command.arg("-B").arg(crate::paths::repository().join("tests").join(program));
+    command
+}

@@ -3,11 +3,11 @@
 //! `KUORUM_ORACLE` is `check` (the default), `update` or `propose`; `KUORUM_ORACLE_ONLY` names scenarios by their
 //! first letters; `KUORUM_ORACLE_VERBOSE` prints what differs.
 
-use std::process::Command;
+use std::path::Path;
 
 use anyhow::Result;
 use kuorum_tests::dev::Dev;
-use kuorum_tests::{machine, paths, script};
+use kuorum_tests::{isolated, paths, script};
 
 /// The recording server's shape; README.md has the list.
 const FLAGS: [&str; 8] = [
@@ -16,9 +16,29 @@ const FLAGS: [&str; 8] = [
     "--service-cluster-ip-range=10.0.0.0/16",
     "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
     "--allow-privileged",
-    "--controllers=-*",
+    "--advertise-address=10.99.0.1",
     "--max-requests-inflight=0",
     "--log-level=warn",
+];
+
+/// What some scenarios were recorded with; `check.py` knows which.
+const EXTENDED_FLAGS: [&str; 7] = [
+    "--controllers=validatingadmissionpolicy-status-controller",
+    "--requestheader-client-ca-file=PKI/ca.crt",
+    "--requestheader-allowed-names=proxy",
+    "--requestheader-username-headers=X-Remote-User",
+    "--requestheader-uid-headers=X-Remote-Uid",
+    "--requestheader-group-headers=X-Remote-Group",
+    "--requestheader-extra-headers-prefix=X-Remote-Extra-",
+];
+
+/// Given these, `kuorum dev` sets up no front proxy of its own.
+const PROXY_FLAGS: [&str; 2] = ["--proxy-client-cert-file=PKI/proxy.crt", "--proxy-client-key-file=PKI/proxy.key"];
+
+const KUBELET_FLAGS: [&str; 3] = [
+    "--kubelet-certificate-authority=PKI/kubelet-ca.crt",
+    "--kubelet-client-certificate=PKI/apiserver.crt",
+    "--kubelet-client-key=PKI/apiserver.key",
 ];
 
 /// Servers that share the scenarios: these can run in any order, but some lists reach across namespaces, so no two run
@@ -34,7 +54,10 @@ const AGAIN_MAX: usize = 40;
 
 #[test]
 fn recorded_answers() -> Result<()> {
-    let _machine = machine();
+    isolated::run(replay_patiently)
+}
+
+fn replay_patiently() -> Result<()> {
     let mode = std::env::var("KUORUM_ORACLE").unwrap_or_else(|_| "check".to_owned());
     let only = std::env::var("KUORUM_ORACLE_ONLY").unwrap_or_default();
     let Err(error) = replay(&mode, &only) else { return Ok(()) };
@@ -52,22 +75,49 @@ fn recorded_answers() -> Result<()> {
 /// Replays the scenarios whose names begin with `only` on fresh servers.
 fn replay(mode: &str, only: &str) -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let tokens = dir.path().join("tokens.csv");
-    std::fs::write(&tokens, TOKENS)?;
-    let mut flags: Vec<String> = FLAGS.iter().map(|flag| (*flag).to_owned()).collect();
-    flags.push(format!("--token-auth-file={}", tokens.display()));
-    let mut servers = (0..SERVERS).map(|_| Dev::start(&flags)).collect::<Result<Vec<_>>>()?;
+    let pki = dir.path();
+    script::run("certificates", script::python("oracle/oracle.py").arg("pki").arg(pki))?;
+    let extended = start(pki, &[&PROXY_FLAGS, &EXTENDED_FLAGS])?;
+    let mut servers =
+        (0..SERVERS).map(|_| start(pki, &[&PROXY_FLAGS, &["--controllers=-*"]])).collect::<Result<Vec<_>>>()?;
 
-    let mut check = Command::new(paths::python());
-    check.arg(paths::repository().join("tests/oracle/check.py")).arg(mode);
+    let mut check = script::python("oracle/check.py");
+    check.arg(mode).arg("--pki").arg(pki);
     check.args(["--token", "admin-token", "--only", only]);
     for server in &servers {
         check.args(["--server", server.endpoint()]);
     }
+    check.args(["--extended-server", extended.endpoint()]);
+    servers.push(extended);
     if std::env::var_os("KUORUM_ORACLE_VERBOSE").is_some() {
         check.arg("-v");
     }
     let result = script::run("recorded answers", &mut check);
     servers.iter_mut().try_for_each(Dev::check_alive)?;
     result.map(drop)
+}
+
+#[test]
+fn recorded_streams() -> Result<()> {
+    isolated::run(|| {
+        let pki = tempfile::tempdir()?;
+        let streams = || {
+            let mut command = script::python("oracle/streams.py");
+            command.args(["--address", isolated::ADDRESS]);
+            command
+        };
+        script::run("certificates", streams().arg("pki").arg(pki.path()))?;
+        let mut server = start(pki.path(), &[&KUBELET_FLAGS, &["--controllers=-*"]])?;
+        let mut replay = streams();
+        replay.arg("replay").arg(paths::repository().join("tests/oracle/streams"));
+        script::run("recorded streams", replay.args(["--server", server.endpoint(), "--pki"]).arg(pki.path()))?;
+        server.check_alive()
+    })
+}
+
+/// A server of the recorded shape. `PKI` in a flag stands for `directory`.
+fn start(directory: &Path, more: &[&[&str]]) -> Result<Dev> {
+    std::fs::write(directory.join("tokens.csv"), TOKENS)?;
+    let flags = FLAGS.into_iter().chain(["--token-auth-file=PKI/tokens.csv"]).chain(more.concat());
+    Dev::start(&flags.map(|flag| flag.replace("PKI", &directory.to_string_lossy())).collect::<Vec<_>>())
 }

@@ -1,0 +1,147 @@
+"""A cluster with two front-ends, and HTTPS servers behind its Services. For a network namespace: see backends.rs."""
+import base64, http.client, http.server, itertools, json, os, shutil, socket, ssl, subprocess, sys, tempfile, threading, time
+from pathlib import Path
+
+TESTS = Path(__file__).resolve().parent.parent
+sys.path.insert(0, str(TESTS / "oracle"))
+from oracle import certificate  # noqa: E402
+
+ADDRESS = "10.99.0.1"
+BALANCER = 16443
+TOKEN = "secret-of-ann"
+ADMISSION = "/apis/admissionregistration.k8s.io/v1"
+
+
+def until(what, condition, seconds=60):
+    deadline = time.monotonic() + seconds
+    while not (found := condition()):
+        assert time.monotonic() < deadline, f"waited in vain for {what}"
+        time.sleep(0.02)
+    return found
+
+
+class Cluster:
+    def __init__(self, *flags, files={}):
+        """`$DIR` in flags and files is where the files, and the backends' `ca.crt`, are."""
+        outside = subprocess.check_output(["ip", "route", "show", "default"])
+        assert not outside, "run this in a network namespace that leads nowhere"
+        self.dir = Path(tempfile.mkdtemp(prefix="kuorum-backends-"))
+        self.routes_to_endpoints = "--enable-aggregator-routing" in flags
+        self.tls = ssl._create_unverified_context()
+        (self.dir / "tokens.csv").write_text(f'{TOKEN},ann,ann-uid,"system:masters"\n')
+        certificate(self.dir, "ca")
+        self.ca_bundle = base64.b64encode((self.dir / "ca.crt").read_bytes()).decode()
+        for name, content in files.items():
+            (self.dir / name).write_text(json.dumps(content).replace("$DIR", str(self.dir)))
+        flags = [flag.replace("$DIR", str(self.dir)) for flag in flags]
+        self.script("up", "--stores", "1", "--", f"--token-auth-file={self.dir}/tokens.csv", *flags)
+        until("the default account", lambda: self.call("GET", "/api/v1/namespaces/default/serviceaccounts/default")[0] == 200)
+
+    def script(self, name, *arguments):
+        subprocess.run([TESTS.parent / "deploy/local" / name, "--dir", self.dir, *arguments], check=True, stdout=subprocess.DEVNULL)
+
+    def stop(self):
+        self.script("down")
+        logs = "".join(log.read_text() for log in self.dir.glob("*.log"))
+        shutil.rmtree(self.dir)
+        assert "panicked" not in logs and TOKEN not in logs, logs
+
+    def pid(self, name):
+        return int((self.dir / f"{name}.pid").read_text())
+
+    def memory_mb(self, field="VmRSS"):
+        status = Path(f"/proc/{self.pid('apiserver-1')}/status").read_text()
+        return int(status.split(field + ":")[1].split()[0]) / 1024
+
+    def call(self, method, path, body=None, front_end=1, headers={}):
+        connection = http.client.HTTPSConnection("127.0.0.1", BALANCER + front_end, context=self.tls, timeout=60)
+        media = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        connection.request(method, path, body and json.dumps(body), {"Authorization": f"Bearer {TOKEN}", "Content-Type": media, **headers})
+        answer = connection.getresponse()
+        data = answer.read()
+        connection.close()
+        return answer.status, json.loads(data) if data.startswith(b"{") else data.decode()
+
+    def ok(self, *request, **options):
+        code, answer = self.call(*request, **options)
+        assert code < 300, answer
+        return answer
+
+    def command(self, *arguments, program=None):
+        return [program or os.environ["KUBECTL"], f"--kubeconfig={self.dir}/kubeconfig-1", f"--cache-dir={self.dir}/cache", *arguments]
+
+    def kubectl(self, *arguments, code=0, input="", program=None):
+        done = subprocess.run(self.command(*arguments, program=program), input=input, capture_output=True, text=True, timeout=120)
+        assert done.returncode == code, f"kubectl {arguments}: {done.returncode}: {done.stdout}{done.stderr}"
+        return done.stdout + done.stderr
+
+
+class Backend(http.server.ThreadingHTTPServer):
+    """Stands for the pods of the Service `name` in the namespace `name`. `answer(request)` returns JSON, or writes itself."""
+
+    request_queue_size = 1024
+    hosts = itertools.count(10)
+
+    def __init__(self, cluster, name, answer):
+        cluster.call("POST", "/api/v1/namespaces", {"metadata": {"name": name}})
+        service = cluster.ok("POST", f"/api/v1/namespaces/{name}/services", {"metadata": {"name": name}, "spec": {"ports": [{"port": 443}]}})
+        pod = f"10.99.0.{next(self.hosts)}"
+        cluster.ok("POST", f"/apis/discovery.k8s.io/v1/namespaces/{name}/endpointslices", {
+            "metadata": {"name": name, "labels": {"kubernetes.io/service-name": name}},
+            "addressType": "IPv4", "ports": [{"port": 8443}], "endpoints": [{"addresses": [pod], "conditions": {"ready": True}}]})
+        subprocess.run(["ip", "addr", "add", service["spec"]["clusterIP"], "dev", "lo"], check=True)
+        super().__init__((pod, 8443) if cluster.routes_to_endpoints else (service["spec"]["clusterIP"], 443), Request)
+        certificate(cluster.dir, name, f"DNS:{name}.{name}.svc")
+        tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=cluster.dir / "pki/front-proxy-ca.crt")
+        tls.verify_mode = ssl.CERT_OPTIONAL
+        tls.load_cert_chain(cluster.dir / f"{name}.crt", cluster.dir / f"{name}.key")
+        self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
+        self.answer, self.seen, self.connections = answer, [], set()
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def handle_error(self, *request):
+        if not isinstance(sys.exc_info()[1], OSError):
+            super().handle_error(*request)
+
+    def stop(self):
+        self.shutdown()
+        self.server_close()
+        for connection in list(self.connections):
+            socket.socket.shutdown(connection, socket.SHUT_RDWR)
+
+
+class Request(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def handle(self):
+        self.server.connections.add(self.connection)
+        try:
+            super().handle()
+        finally:
+            self.server.connections.discard(self.connection)
+
+    def do_POST(self):
+        self.review = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "{}")
+        self.asked = self.review.get("request")
+        self.server.seen.append({"path": self.path, "headers": self.headers, "asked": self.asked, "peer": self.connection.getpeercert()})
+        if (answer := self.server.answer(self)) is not None:
+            self.send(200, json.dumps(answer).encode())
+
+    do_GET = do_POST
+
+    def send(self, code, body, headers={}):
+        self.send_response(code)
+        for name, value in {"Content-Type": "application/json", "Content-Length": len(body), **headers}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(body)
+
+    def response(self, **fields):
+        return {"apiVersion": self.review["apiVersion"], "kind": self.review["kind"], "response": {"uid": self.asked["uid"], **fields}}
+
+    def patch(self, *operations):
+        return self.response(allowed=True, patchType="JSONPatch", patch=base64.b64encode(json.dumps(operations).encode()).decode())
+
+    def log_message(self, *_):
+        pass

@@ -1,0 +1,144 @@
+"""A webhook that is wrong or slow fails the requests that need it, and no others. It is reached at its endpoint."""
+import contextlib, gzip, json, os, select, socket, socketserver, threading, unittest
+from concurrent.futures import ThreadPoolExecutor
+
+from harness import ADMISSION, TOKEN, Backend, Cluster, until
+
+CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
+HOOK = ADMISSION + "/mutatingwebhookconfigurations"
+ENDPOINT = "10.99.0.10", 8443
+# Only the proxy knows this name.
+URL = "https://broken.broken.svc"
+FILES = {
+    "hook.json": {
+        "apiVersion": "v1", "kind": "Config", "current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "c"}}],
+        "clusters": [{"name": "c", "cluster": {"server": URL + "/review", "certificate-authority": "$DIR/ca.crt"}}]},
+    "authorization.json": {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthorizationConfiguration", "authorizers": [
+        {"type": "Webhook", "name": "hook", "webhook": {
+            "timeout": "10s", "failurePolicy": "Deny", "subjectAccessReviewVersion": "v1",
+            "matchConditionSubjectAccessReviewVersion": "v1", "matchConditions": [{"expression": "request.user == 'eve'"}],
+            "connectionInfo": {"type": "KubeConfigFile", "kubeConfigFile": "$DIR/hook.json"}}},
+        {"type": "RBAC", "name": "rbac"}]},
+}
+
+
+class Proxy(socketserver.BaseRequestHandler):
+    def handle(self):
+        assert self.request.recv(4096).startswith(b"CONNECT broken.broken.svc:443 ")
+        with contextlib.suppress(OSError), socket.create_connection(ENDPOINT) as server:
+            self.request.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
+            other = {self.request: server, server: self.request}
+            while data := (ready := select.select(other, [], [])[0][0]).recv(65536):
+                other[ready].sendall(data)
+
+
+def issuer_that_has_moved(request):
+    documents = {"/moved": {"issuer": URL, "jwks_uri": URL + "/keys"}, "/keys": {"keys": []}}
+    return documents.get(request.path) or request.send(302, b"", {"Location": "/moved"})
+
+
+def setUpModule():
+    global cluster, backend
+    proxy = socketserver.ThreadingTCPServer(("127.0.0.1", 0), Proxy)
+    threading.Thread(target=proxy.serve_forever, daemon=True).start()
+    os.environ.update(HTTPS_PROXY="http://%s:%d" % proxy.server_address, NO_PROXY="127.0.0.1")
+    cluster = Cluster(
+        "--enable-aggregator-routing", "--max-requests-inflight=20", "--max-mutating-requests-inflight=10",
+        "--authentication-token-webhook-config-file=$DIR/hook.json", "--authorization-config=$DIR/authorization.json",
+        f"--oidc-issuer-url={URL}", "--oidc-client-id=k", "--oidc-ca-file=$DIR/ca.crt",
+        "--disable-admission-plugins=ValidatingAdmissionWebhook", files=FILES)
+    unittest.addModuleCleanup(cluster.stop)
+    backend = Backend(cluster, "broken", issuer_that_has_moved)
+    until("OIDC to start behind the proxy", lambda: [call["path"] for call in backend.seen].count("/keys") >= 2)
+    cluster.kubectl("create", "clusterrolebinding", "bob", "--clusterrole=cluster-admin", "--user=bob")
+    cluster.ok("POST", HOOK, {"metadata": {"name": "broken"}, "webhooks": [{
+        "name": "hook.broken.test", "admissionReviewVersions": ["v1"], "sideEffects": "None", "timeoutSeconds": 30,
+        "clientConfig": {"caBundle": cluster.ca_bundle, "service": {"namespace": "broken", "name": "broken"}},
+        "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["*"], "resources": ["configmaps"]}],
+        "objectSelector": {"matchLabels": {"hook": "yes"}}}]})
+
+
+def create(name, hook="yes", query=""):
+    """As somebody whom priority and fairness does not exempt."""
+    body = {"metadata": {"name": name, "labels": {"hook": hook}}}
+    return cluster.call("POST", CONFIG_MAPS + query, body, headers={"Impersonate-User": "bob"})
+
+
+def endless(request):
+    request.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\r\n")
+    while True:
+        request.wfile.write(b" " * 65536)
+
+
+def doubling(request):
+    copies = [{"op": "copy", "from": "/data", "path": f"/data/{i}"} for i in range(40)]
+    return request.patch({"op": "add", "path": "/data", "value": {"a": "x" * 1000}}, *copies)
+
+
+def setting(path, value):
+    return lambda request: request.patch({"op": "add", "path": path, "value": value})
+
+
+class Broken(unittest.TestCase):
+    def test_an_authorizer_that_says_nothing_fails_closed(self):
+        ask = lambda: cluster.call("GET", "/api", headers={"Impersonate-User": "eve"})[0]
+        backend.answer = lambda request: request.send(200, b"")
+        self.assertIn(ask(), (403, 500))
+        backend.answer = lambda request: {**request.review, "status": {"allowed": False}}
+        self.assertEqual(ask(), 200)
+
+    def test_the_error_of_an_authenticator_is_not_remembered(self):
+        for status, code in ({"error": "database is down"}, 401), ({"authenticated": True, "user": {"username": "cy"}}, 200):
+            backend.answer = lambda request: {**request.review, "status": status}
+            self.assertEqual(cluster.call("GET", "/api", headers={"Authorization": "Bearer of-cy"})[0], code)
+
+    def test_what_is_not_enforced_is_not_accepted_in_silence(self):
+        manifest = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration", "metadata": {"name": "a"}}
+        self.assertRegex(cluster.kubectl("create", "-f-", input=json.dumps(manifest)), "Warning: .*ValidatingAdmissionWebhook")
+
+    def test_wrong_answers_are_errors_and_store_nothing(self):
+        packed = gzip.compress(b" " * (200 << 20), 1)
+        for name, answer, words in [
+            ("endless", endless, "longer than"),
+            ("compressed", lambda r: r.send(200, packed, {"Content-Encoding": "gzip"}), "failed calling webhook"),
+            ("empty", lambda r: r.send(200, b""), "failed calling webhook"),
+            ("deep", lambda r: r.send(200, b"[" * 100000), "failed calling webhook"),
+            ("uid", lambda r: r.response(allowed=True, uid="other"), "expected response.uid"),
+            ("redirect", lambda r: r.send(307, b"", {"Location": "https://127.0.0.1:1/elsewhere"}), "another host"),
+            ("circle", lambda r: r.send(307, b"", {"Location": "/again"}), "stopped after 10 redirects"),
+            ("doubling", doubling, "copy"),
+            ("namespace", setting("/metadata/namespace", "kube-system"), "namespace"),
+            ("invalid", setting("/data", {"no key": ""}), "a valid config key"),
+        ]:
+            with self.subTest(name):
+                backend.answer = answer
+                self.assertIn(words, create(name)[1]["message"])
+                self.assertEqual(cluster.ok("GET", f"/api/v1/configmaps?fieldSelector=metadata.name={name}")["items"], [])
+        self.assertFalse([call for call in backend.seen if  TOKEN in str(call["headers"])])
+        self.assertLess(cluster.memory_mb("VmHWM"), 200)
+
+    def test_a_patch_cannot_change_what_an_object_is(self):
+        create("kept", hook="no")
+        for path in "/metadata/name", "/metadata/namespace", "/metadata/uid":
+            backend.answer = setting(path, "other")
+            code, answer = cluster.call("PATCH", CONFIG_MAPS + "/kept", {"metadata": {"labels": {"hook": "yes"}}})
+            self.assertIn(code, (400, 409, 422), answer)
+
+    def test_those_who_wait_for_a_webhook_hold_no_seats_and_few_connections(self):
+        go_on = threading.Event()
+        backend.answer = lambda request: go_on.wait() and request.response(allowed=True)
+        backend.seen.clear()
+        with ThreadPoolExecutor(200) as pool:
+            try:
+                waiting = [pool.submit(create, f"waits-{i}") for i in range(200)]
+                until("the webhook to be busy", lambda: len(backend.seen) >= 128, 20)
+                self.assertEqual(create("passes", hook="no")[0], 201)
+                self.assertIn(create("hurried", query="?timeout=1s")[0], (500, 504))
+                self.assertEqual(len(backend.seen), 128)
+            finally:
+                go_on.set()
+        self.assertEqual({answer.result()[0] for answer in waiting}, {201})
+
+
+if __name__ == "__main__":
+    unittest.main()
