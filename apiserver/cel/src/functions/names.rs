@@ -28,7 +28,7 @@ pub(crate) fn pattern_length(format: &str) -> u64 {
     match format {
         "dns1123Subdomain" | "dns1123SubdomainPrefix" | "qualifiedName" => 60,
         "labelValue" => 40,
-        "uuid" | "date" | "datetime" => 76,
+        "uuid" | "date" | "datetime" => 72,
         "byte" => 88,
         "uri" => 1108,
         _ => 30,

@@ -15,6 +15,8 @@ pub(super) fn call<'a>(call: &Call<'_, 'a>) -> Option<Outcome<'a>> {
         (None, "int", [value]) => int(value),
         (None, "uint", [value]) => uint(value),
         (None, "double", [value]) => double(value),
+        (None, "bytes", [bytes @ Value::Bytes(_)]) => Ok(bytes.clone()),
+        (None, "bytes", [Value::Text(text)]) => Ok(Value::Bytes(text.as_bytes().into())),
         (None, "bool", [value]) => match value {
             Value::Bool(_) => Ok(value.clone()),
             Value::Text(text) => match &**text {
