@@ -105,7 +105,13 @@ fn search<M: Model>(initial: &M::State, history: &[Span<M::Op>]) -> Found {
         return Found::Order;
     }
     let mut tried: HashSet<(Vec<u64>, M::State)> = HashSet::new();
-    let frame = |state, open: &Open| Frame { state, candidates: open.candidates(history), next: 0 };
+    let frame = |state, open: &Open| {
+        let candidates = open.candidates(history);
+        // A read that fits now can stand here in any order that there is, so nothing else has to be tried.
+        let fits = |op: &M::Op| !M::writes(op) && M::step(&state, op).is_some();
+        let read = candidates.iter().copied().find(|index| fits(&history[*index].op));
+        Frame { state, candidates: read.map_or(candidates, |read| vec![read]), next: 0 }
+    };
     let mut path = vec![frame(initial.clone(), &open)];
     while let Some(top) = path.last_mut() {
         let Some(&chosen) = top.candidates.get(top.next) else {
@@ -184,6 +190,8 @@ impl Open {
             }
             index = self.next[index];
         }
+        // Writes that wait for each other take effect about when they are answered.
+        known.sort_by_key(|index| history[*index].returned);
         known.extend(unknown);
         known
     }
