@@ -70,8 +70,7 @@ fn secrets_are_for_users_that_exist_and_for_https() {
 #[tokio::test]
 async fn calls_are_repeated_while_they_may_heal() {
     for (error, attempts) in
-        [(|| CallError::Transport("reset".to_owned()), 5), (|| CallError::BadAnswer("no".to_owned()), 1)]
-            as [(fn() -> CallError, usize); 2]
+        [(|| CallError::Reset, 5), (|| CallError::BadAnswer("no".to_owned()), 1)] as [(fn() -> CallError, usize); 2]
     {
         let mut count = 0;
         let outcome: Result<(), _> = Backoff { first: std::time::Duration::from_millis(1), ..Backoff::default() }
@@ -218,7 +217,7 @@ async fn bad_answers_are_errors_and_are_not_asked_for_again() {
         ("200 OK", "longer than"),
         ("200 OK\r\nContent-Length: 0", "0-length response"),
         ("200 OK\r\nContent-Encoding: gzip\r\nContent-Length: 9", "json parse error"),
-        ("307 Moved\r\nLocation: /other\r\nContent-Length: 0", "status code 307"),
+        ("307 Moved\r\nLocation: https://127.0.0.1:1/\r\nContent-Length: 0", "another host"),
     ] {
         let error = endless(head.to_owned()).await.post(&json!({}), Duration::from_secs(30)).await.unwrap_err();
         assert!(error.to_string().contains(complaint) && !error.may_heal(), "{head}: {error}");

@@ -350,6 +350,7 @@ async fn group_versions_have_api_services() {
     server.delete(&format!("{DEFINITIONS}/widgets.example.com")).await.is(200);
     until(&server, &own, |code, _| code == 404).await;
     // An extension server that is not there.
+    tokio::spawn(kuorum_apiserver::controllers::extension_servers::run(server.app.clone()));
     let remote = json!({
         "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": "v1.metrics.example.com"},
         "spec": {"group": "metrics.example.com", "version": "v1", "groupPriorityMinimum": 100, "versionPriority": 100,

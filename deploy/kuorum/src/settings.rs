@@ -166,8 +166,9 @@ mod tests {
 
         let empty = dir.path().join("empty.yaml");
         std::fs::write(&empty, "secure-port:\nverbose: ~\n").unwrap();
+        let named = format!("--config={}", empty.display());
         let empty = completed("kuorum serve", &[("KUORUM_CONFIG", empty.to_str().unwrap())]).unwrap();
-        assert_eq!(empty, ["kuorum", "serve"], "a key without a value is not set");
+        assert_eq!(empty, ["kuorum", "serve", &named], "a key without a value is not set");
 
         let from_file = completed("kuorum serve", &[config]).unwrap();
         for flag in ["--secure-port=1", "--verbose", "--feature-gates=A=true", "--key=x", "--key=z"] {

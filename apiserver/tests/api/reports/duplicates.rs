@@ -66,7 +66,7 @@ async fn a_port_that_is_there_twice() {
     let force = "x&force=true";
     let applied = server.apply(&path, force, &apply(json!({"name": "c", "image": "i2"}))).await.is(200).json();
     assert_eq!((ports(&applied), env(&applied)), (vec!["p".to_owned(), "q".to_owned()], "E=1 E=2".to_owned()));
-    let one = json!({"name": "c", "ports": [{"containerPort": 93, "name": "r"}]});
+    let one = json!({"name": "c", "image": "i2", "ports": [{"containerPort": 93, "name": "r"}]});
     assert_eq!(ports(&server.apply(&path, force, &apply(one)).await.is(200).json()), ["r"]);
     let put = server.put(&path, &twice("a")).await.is(200).json();
     assert_eq!(ports(&put), ["p", "q"]);

@@ -85,9 +85,10 @@ mod tests {
 
     #[test]
     fn a_class_has_a_handler() {
-        for (class, message) in
-            [(json!({}), "Required value"), (json!({"handler": "a.b"}), "Invalid value: \"a.b\": a lowercase")]
-        {
+        for (class, message) in [
+            (json!({}), "Required value"),
+            (json!({"handler": "a.b"}), "Invalid value: \"a.b\": must not contain dots"),
+        ] {
             let errors = validate(&class);
             assert!(matches!(errors.as_slice(), [error] if error.message.starts_with(message)), "{errors:?}");
         }

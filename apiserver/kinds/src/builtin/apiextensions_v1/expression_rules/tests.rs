@@ -1,4 +1,5 @@
 //! Rules in the shapes that widely installed definitions have, and mistakes, with the answers of kube-apiserver 1.36.
+//! Of rules that cost the same it blames any four, in the order of a Go map; here they are the first.
 
 use serde_json::{Value, json};
 
@@ -18,7 +19,8 @@ fn rules_are_taken_or_refused_as_by_kube_apiserver() {
     let shapes: Vec<Value> = serde_json::from_str(include_str!("shapes.json")).unwrap();
     assert!(shapes.len() > 15);
     for shape in shapes {
-        let wanted: Vec<&str> = shape["complaints"].as_array().unwrap().iter().filter_map(Value::as_str).collect();
+        let mut wanted: Vec<&str> = shape["complaints"].as_array().unwrap().iter().filter_map(Value::as_str).collect();
+        wanted.sort_unstable();
         assert_eq!(complaints(&shape["schema"]), wanted, "{}", shape["name"]);
     }
 }
