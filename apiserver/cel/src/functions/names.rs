@@ -29,8 +29,8 @@ pub(crate) fn pattern_length(format: &str) -> u64 {
         "dns1123Subdomain" | "dns1123SubdomainPrefix" | "qualifiedName" => 60,
         "labelValue" => 40,
         "uuid" | "date" | "datetime" => 72,
-        "byte" => 88,
-        "uri" => 1108,
+        "byte" => 84,
+        "uri" => 1103,
         _ => 30,
     }
 }
