@@ -52,6 +52,11 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// Whether the request had no effect, and may be sent again. A full disk is a 500, as with etcd.
+    pub fn is_refusal(&self) -> bool {
+        matches!(self.code, 429 | 503) || self.code == 500 && self.status().message.ends_with("database space exceeded")
+    }
+
     /// Kubernetes' reason and message, of an error.
     pub fn status(&self) -> Status {
         serde_json::from_slice(&self.body).unwrap_or_default()

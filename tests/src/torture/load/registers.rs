@@ -209,7 +209,7 @@ impl Registers {
             (409, Call::Replace { .. } | Call::Patch(_) | Call::Delete(_)) if reason() == "Conflict" => {
                 Said::Ended(Outcome::Conflict, None)
             }
-            (429 | 503, _) => Said::Refused,
+            _ if answer.is_refusal() => Said::Refused,
             (504, _) => Said::Unknown,
             (code, _) => Said::Wrong(format!("{code} {}", answer.status().message)),
         }

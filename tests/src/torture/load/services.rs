@@ -64,7 +64,7 @@ pub async fn work(api: Api, history: Arc<History<ServiceObject>>, seed: u64, sto
                 }
                 // Beyond the quota, there already, not there.
                 200 | 403 | 404 | 409 => record.count(Count::Checked),
-                429 | 503 => record.count(Count::Refused),
+                _ if answer.is_refusal() => record.count(Count::Refused),
                 504 => record.count(Count::Unknown),
                 code => record.find(format!("service {name}: {code} {}", answer.status().message)),
             },
