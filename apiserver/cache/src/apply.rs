@@ -84,3 +84,28 @@ impl Resource {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::watch::{ChunkLimits, JsonLines, Scope, WatchStart};
+    use crate::{ResourceSpec, Store, value};
+
+    #[tokio::test]
+    async fn a_bookmark_is_not_older_than_an_event_of_a_batch_that_is_half_applied() {
+        let store = Store::memory();
+        let resource = store.register(ResourceSpec {
+            prefix: "/registry/core/things/".into(),
+            namespaced: false,
+            fields: Vec::new(),
+        });
+        store.start();
+        let (start, revision) = (WatchStart::After(store.revision()), store.revision() + 1);
+        let mut watcher = resource.watch(start, Scope::default(), None, tokio::time::Instant::now()).await.unwrap();
+        let value = value::pack(br#"{"metadata":{"name":"a"}}"#, r#"{"metadata":{"#.len() as u32);
+        let (kind, key) = (v1::event::Kind::Put.into(), "/registry/core/things/a".into());
+        resource.apply(&[&v1::Event { kind, key, value, revision, ..Default::default() }]);
+        watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap();
+        assert_eq!(watcher.synced_revision(), Some(revision));
+    }
+}

@@ -88,6 +88,8 @@ pub struct Watcher {
     backlog: VecDeque<Arc<Event>>,
     /// Events up to this revision are not for this watcher.
     after: u64,
+    /// The revision of the last event that was delivered.
+    delivered: u64,
 }
 
 pub(crate) struct Selection {
@@ -124,7 +126,7 @@ impl Watcher {
         after: u64,
     ) -> Self {
         let backlog = std::mem::take(&mut subscription.backlog).into();
-        Watcher { resource, subscription, selection, initial, backlog, after, staging: false }
+        Watcher { resource, subscription, selection, initial, backlog, after, delivered: 0, staging: false }
     }
 
     /// Puts older events before those that are known.
@@ -135,6 +137,17 @@ impl Watcher {
 
     /// The next lines. At most one task polls a watcher.
     pub fn poll_chunk(
+        &mut self,
+        cx: &mut Context<'_>,
+        format: &dyn Format,
+        limits: ChunkLimits,
+    ) -> Poll<Result<Chunk, WatchEnd>> {
+        let chunk = std::task::ready!(self.poll_lines(cx, format, limits))?;
+        self.delivered = self.delivered.max(chunk.revision);
+        Poll::Ready(Ok(chunk))
+    }
+
+    fn poll_lines(
         &mut self,
         cx: &mut Context<'_>,
         format: &dyn Format,
@@ -214,8 +227,8 @@ impl Watcher {
     /// A revision up to which this watcher has delivered everything: what a bookmark carries. `None` while there is
     /// something to deliver.
     pub fn synced_revision(&self) -> Option<u64> {
-        // The revision first: what it covers is in the buckets by then.
-        let revision = self.resource.current_revision();
+        // The revision first: what it covers is in the buckets by then. So an event can be ahead of it.
+        let revision = self.resource.current_revision().max(self.delivered);
         let synced = self.initial.is_none()
             && self.backlog.is_empty()
             && self.subscription.bucket.is_end(self.subscription.position);
