@@ -18,7 +18,7 @@ use tokio::runtime::Runtime;
 use super::api::Api;
 use super::cluster::{Cluster, Shape};
 use super::inject::RECOVERY;
-use super::kinds::{Kind, RegisterObject};
+use super::kinds::{Kind, NAMESPACE, RegisterObject};
 use super::load::{Load, Size};
 use super::record::Record;
 use super::{check_restored, replace};
@@ -47,7 +47,7 @@ pub const ALL: [(&str, Defect, &str); 15] = [
     ("none", Defect::Lie(Lie::None), ""),
     ("stale-read", Defect::Lie(Lie::StaleRead), "no order of the requests"),
     ("lost-event", Defect::Lie(Lie::LostEvent), "was not told of"),
-    ("lost-history", Defect::Lie(Lie::LostHistory), ""),
+    ("lost-history", Defect::Lie(Lie::LostHistory), "was not told of"),
     ("told-too-early", Defect::Lie(Lie::Ahead), ""),
     ("no-compare", Defect::Lie(Lie::NoCompare), "no order of the requests"),
     ("forgotten-write", Defect::Lie(Lie::Forgotten), ""),
@@ -138,14 +138,17 @@ impl Bench {
 
 fn lied_to(lie: Lie, words: &str, seed: u64) -> Result<Vec<String>> {
     let (bench, liars) = Bench::start(1, Some(lie))?;
-    let load = bench.load(seed)?;
+    let mut load = bench.load(seed)?;
     liars.iter().for_each(Liar::begin);
     if lie == Lie::LostHistory {
         std::thread::sleep(SHORT_LOAD);
-        bench.cluster.kill("apiserver-1")?;
-        std::thread::sleep(Duration::from_millis(500));
-        bench.cluster.start_node("apiserver-1")?;
-        bench.cluster.wait_ready("apiserver-1")?;
+        // Afterwards only the store knows the past.
+        for name in bench.cluster.front_ends() {
+            bench.cluster.kill(&name)?;
+            bench.cluster.start_node(&name)?;
+            bench.cluster.wait_ready(&name)?;
+        }
+        load.watch_the_past(&bench.runtime, seed);
     }
     if !bench.watch(words) {
         bench.runtime.block_on(load.finish())?;
@@ -225,6 +228,8 @@ fn reused_revision(seed: u64) -> Result<Vec<String>> {
 fn other_contents() -> Result<Vec<String>> {
     let (bench, _) = Bench::start(3, None)?;
     let cluster = &bench.cluster;
+    let namespace = json!({"metadata": {"name": NAMESPACE}}).to_string();
+    bench.runtime.block_on(bench.api.insist(Method::POST, "/api/v1/namespaces", namespace))?;
     bench.write(1)?;
     cluster.converge(RECOVERY)?;
     cluster.stop("storage-3")?;

@@ -42,6 +42,8 @@ pub struct Size {
 
 /// Everything that is at work between a start and a stop. After a restore there is another one.
 pub struct Load {
+    /// The revision from which the registers are known.
+    began: u64,
     api: Api,
     record: Arc<Record>,
     registers: Arc<History<RegisterObject>>,
@@ -70,6 +72,7 @@ impl Load {
         services::limit(&api).await?;
         let registers = History::<RegisterObject>::begin(&api, record.clone()).await?;
         let services = History::<ServiceObject>::begin(&api, record.clone()).await?;
+        let began = registers.last();
         let (judged, judge) = judge::start(record.clone());
         let (stop, stopped) = watch::channel(false);
         let (until, ending) = watch::channel(None);
@@ -97,6 +100,7 @@ impl Load {
         let events = Arc::new(expiry::Made::default());
         workers.push(tokio::spawn(expiry::work(api.clone(), record.clone(), events.clone(), epoch, stopped)));
         Ok(Self {
+            began,
             api,
             record,
             registers,
@@ -110,6 +114,13 @@ impl Load {
             service_until,
             service_watchers,
         })
+    }
+
+    /// Adds a watcher that asks for everything since the load began.
+    pub fn watch_the_past(&mut self, runtime: &tokio::runtime::Runtime, seed: u64) {
+        let watcher =
+            Watcher::new(self.api.clone(), self.registers.clone(), "a late watcher".to_owned(), self.began, seed);
+        self.register_watchers.push(runtime.spawn(watcher.run(self.until.subscribe())));
     }
 
     /// Stops it on a cluster that is well again, and judges everything; returns the registers that are left.
