@@ -1,13 +1,13 @@
 //! Configuration objects, compiled once for each of their versions and indexed by the resources that they name.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use kuorum_cache::{Object, Observer};
 use kuorum_kinds::kind::Kind;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use serde_json::Value;
 
 use super::matching::Criteria;
@@ -75,14 +75,16 @@ pub struct Index<T>(ArcSwap<Built<T>>);
 
 struct Built<T> {
     changes: u64,
-    by_resource: HashMap<String, Vec<Arc<T>>>,
-    /// For resources that no rule names.
-    wildcards: Vec<Arc<T>>,
+    all: Vec<Arc<T>>,
+    /// By group and plural; filled by the first request for each.
+    by_resource: RwLock<HashMap<(&'static str, &'static str), Candidates<T>>>,
 }
+
+type Candidates<T> = Arc<[Arc<T>]>;
 
 impl<T> Default for Index<T> {
     fn default() -> Self {
-        Index(ArcSwap::from_pointee(Built { changes: 0, by_resource: HashMap::new(), wildcards: Vec::new() }))
+        Index(ArcSwap::from_pointee(Built { changes: 0, all: Vec::new(), by_resource: RwLock::default() }))
     }
 }
 
@@ -103,27 +105,27 @@ impl<T: AsRef<Criteria>> Index<T> {
         }
         let mut built = self.0.load();
         if built.changes < changes {
-            let fresh = Arc::new(Built::of(changes, &all()));
+            let fresh = Arc::new(Built { changes, all: all(), by_resource: RwLock::default() });
             self.0.store(fresh.clone());
             built = arc_swap::Guard::from_inner(fresh);
         }
-        let candidates = built.by_resource.get(review.resource).unwrap_or(&built.wildcards);
+        if built.all.is_empty() {
+            return None;
+        }
+        let candidates = built.candidates(review);
         let version = |hook: &Arc<T>| (**hook).as_ref().version_for(review).map(|version| (hook.clone(), version));
         Some(candidates.iter().filter_map(version).collect::<Vec<_>>()).filter(|matched| !matched.is_empty())
     }
 }
 
 impl<T: AsRef<Criteria>> Built<T> {
-    fn of(changes: u64, all: &[Arc<T>]) -> Self {
-        let naming = |resource: &str| {
-            let names = |hook: &&Arc<T>| T::as_ref(hook).resources().any(|named| named == "*" || named == resource);
-            all.iter().filter(names).cloned().collect()
-        };
-        let named: BTreeSet<&str> = all.iter().flat_map(|hook| T::as_ref(hook).resources()).collect();
-        Built {
-            changes,
-            by_resource: named.into_iter().map(|resource| (resource.to_owned(), naming(resource))).collect(),
-            wildcards: naming("*"),
+    fn candidates(&self, review: &Review<'_>) -> Candidates<T> {
+        let key = (review.kind.row.group, review.kind.row.plural);
+        if let Some(known) = self.by_resource.read().get(&key) {
+            return known.clone();
         }
+        let found: Candidates<T> = self.all.iter().filter(|hook| T::as_ref(hook).concerns(review)).cloned().collect();
+        self.by_resource.write().insert(key, found.clone());
+        found
     }
 }

@@ -58,9 +58,12 @@ impl Criteria {
         }
     }
 
-    /// The plurals that the rules name, or `*`. All versions of a resource have the same.
-    pub fn resources(&self) -> impl Iterator<Item = &str> {
-        self.rules.iter().flat_map(|rule| &rule.resources).map(|(resource, _)| resource.as_str())
+    /// Whether a rule may match any request for the resource of this one, in any version.
+    pub fn concerns(&self, review: &Review<'_>) -> bool {
+        self.rules.iter().any(|rule| {
+            rule.resources.iter().any(|(resource, _)| covers(resource, review.kind.row.plural))
+                && (lists(&rule.groups, review.kind.row.group) || rule.equivalent(review).is_some())
+        })
     }
 
     /// The version that the rules match the request in.
