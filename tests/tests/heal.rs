@@ -163,10 +163,11 @@ fn full_disks() -> Result<()> {
     k.run(&["delete", "cm", "kept-0"])?;
     let revision = cluster.statuses().values().find_map(|status| status["revision"].as_u64()).context("revision")?;
     cluster.ctl(&["compact", &revision.to_string()])?;
-    for (name, status) in cluster.statuses() {
-        let alarms = status["alarms"].to_string();
-        ensure!(alarms.contains("NOSPACE"), "{name}: {status}");
-    }
+    // A majority of full disks refuses puts; the last member may not have looked at its own yet.
+    wait::until("the alarm at every member", || {
+        let alarmed = cluster.statuses().values().filter(|s| s["alarms"].to_string().contains("NOSPACE")).count();
+        Ok((alarmed == disks.len()).then_some(()))
+    })?;
 
     filled.iter().try_for_each(fs::remove_file)?;
     wait::until("puts after there is space", || Ok((k.try_run(&["create", "cm", "again"])?.0 == 0).then_some(())))?;
