@@ -6,7 +6,7 @@ use axum::Router;
 use axum::routing::any;
 
 use crate::admission::Chain;
-use crate::handlers::{debug, discovery, health, metrics, openapi, openid, resources};
+use crate::handlers::{debug, discovery, health, metrics, openapi, openid, resources, ui};
 use crate::status::ApiError;
 
 pub fn router(admission: Arc<Chain>) -> Router {
@@ -39,6 +39,10 @@ pub fn router(admission: Arc<Chain>) -> Router {
         .route("/livez/{*check}", any(health::check))
         .route("/readyz", any(health::summary))
         .route("/readyz/{*check}", any(health::check))
+        // The page of the cluster
+        .route("/ui", any(ui::serve))
+        .route("/ui/", any(ui::serve))
+        .route("/ui/{file}", any(ui::serve))
         // Metrics and debugging
         .route("/metrics", any(metrics::scrape))
         .route("/debug/api_priority_and_fairness/{table}", any(debug::fairness))

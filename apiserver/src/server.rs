@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kuorum_cache::Store;
+use kuorum_cache::{PlainText, Store};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -219,6 +219,11 @@ fn store_config(config: &Config) -> Result<kuorum_cache::Config, ServeError> {
     let needed = |flag, why: &str| ServeError::Config(ConfigError::Invalid { flag, why: why.to_owned() });
     if config.storage_servers.is_empty() {
         return Err(needed("storage-servers", "is needed"));
+    }
+    if config.storage_servers.iter().any(|url| url.starts_with("http://")) {
+        let checked = config.storage_servers.iter().try_for_each(|url| PlainText::check(url));
+        checked.map_err(|error| needed("storage-servers", &error.to_string()))?;
+        return Ok(kuorum_cache::Config::new(config.storage_servers.clone(), PlainText));
     }
     let (Some(ca), Some(cert), Some(key)) = (&config.storage_cafile, &config.storage_certfile, &config.storage_keyfile)
     else {

@@ -83,7 +83,13 @@ pub struct Config {
     /// The authority that members' certificates come from
     #[arg(long)]
     pub peer_trusted_ca_file: Option<PathBuf>,
-    /// Where /metrics and /health are served, without TLS: loopback only
+    /// Whether a certificate must name its role. If not, one without a role may do all that its port offers, as with etcd
+    #[arg(long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    pub require_certificate_roles: bool,
+    /// Acknowledge writes before they are on the disk: for tests, whose data a power cut may destroy
+    #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    pub unsafe_no_fsync: bool,
+    /// Where /metrics and /health are served beside the client URLs, without TLS: loopback only
     #[arg(long, value_delimiter = ',')]
     pub listen_metrics_urls: Vec<String>,
     /// debug, info, warn or error

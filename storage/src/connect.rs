@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-use crate::tls::{Identity, Role, Tls};
+use crate::tls::{Role, Tls};
 
 /// A member that does not answer within it counts as down; consensus tries again.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -113,7 +113,7 @@ async fn connect(target: &Uri, tls: Option<&Tls>, name: Option<&str>) -> io::Res
     if let Some(name) = name {
         let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let leaf = leaf.ok_or_else(|| io::Error::other(format!("{target}: no certificate")))?;
-        let identity = Identity::from_certificate(leaf).map_err(io::Error::other)?;
+        let identity = tls.identify(leaf).map_err(io::Error::other)?;
         if identity.role != Some(Role::Peer) || identity.name != name {
             return Err(io::Error::other(format!(
                 "{target} has the certificate of {:?}, not of member {name:?}",

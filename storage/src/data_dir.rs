@@ -64,6 +64,10 @@ impl DataDir {
     /// # Errors
     /// [`Error::InUse`], [`Error::NewerFormat`], or a directory that holds something else.
     pub fn open(root: &Path) -> Result<Self> {
+        // An empty store beside it would tell every kubelet that its pods are gone.
+        if root.join("member/snap").exists() && !root.join("FORMAT").exists() {
+            return Err(Error::OfEtcd(root.to_path_buf()));
+        }
         fs::create_dir_all(root).map_err(Error::io("create", root))?;
         restrict(root)?;
         let lock_path = root.join("LOCK");
@@ -219,5 +223,13 @@ mod tests {
         assert!(matches!(DataDir::open(root.path()), Err(Error::Corrupt(_))));
         fs::remove_file(root.path().join("FORMAT")).unwrap();
         assert!(matches!(DataDir::open(root.path()), Err(Error::Corrupt(_))));
+    }
+
+    #[test]
+    fn the_directory_of_an_etcd_is_left_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir_all(dir.path().join("member/snap")).unwrap();
+        assert!(matches!(DataDir::open(dir.path()), Err(Error::OfEtcd(_))));
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 }

@@ -141,6 +141,6 @@ async fn shake(stream: TcpStream, tls: Option<Arc<Tls>>) -> io::Result<Connectio
     let stream = TlsAcceptor::from(tls.server()).accept(stream).await?;
     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let leaf = certificates.first().ok_or_else(|| io::Error::other("no client certificate"))?;
-    let identity = Identity::from_certificate(leaf).map_err(io::Error::other)?;
+    let identity = tls.identify(leaf).map_err(io::Error::other)?;
     Ok(Connection { io: Io::Tls(Box::new(stream)), identity })
 }

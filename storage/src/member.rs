@@ -11,6 +11,7 @@ use kuorum_raft::ports::{LogDisk, Member as RaftMember, NO_DIRECTORY};
 use kuorum_raft::{Node, NodeConfig};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::Router;
 
@@ -26,10 +27,10 @@ use crate::housekeeping::Housekeeping;
 use crate::listen;
 use crate::lobby::Lobby;
 use crate::machine::{Machine, Store};
-use crate::metrics::Subject;
+use crate::metrics::{self, Subject};
 use crate::propose::Proposer;
 use crate::service::{ClusterService, StoreService, raft_only_peers};
-use crate::tls::Tls;
+use crate::tls::{Files, Role, Tls};
 
 /// Largest message: a transaction with a few objects of the largest size, or a chunk of events that holds one.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
@@ -66,7 +67,7 @@ impl Member {
     /// # Errors
     /// A directory that is in use, damaged or of a newer format; a log that lost acknowledged entries.
     pub async fn open(config: &Config, peer_tls: Option<Arc<Tls>>) -> Result<Self> {
-        Self::open_on(config, peer_tls, on_disk).await
+        Self::open_on(config, peer_tls, |directory| on_disk(directory, config)).await
     }
 
     /// As [`Member::open`], with a log and a home for the state of the caller's choice.
@@ -89,7 +90,7 @@ impl Member {
         identity: Identity,
         ground: impl FnOnce(&DataDir) -> Result<(D, Home)>,
     ) -> Result<Self> {
-        crate::metrics::install();
+        metrics::install();
         let (log, home) = ground(&directory)?;
         let (machine, store) = Machine::open(home)?;
         store.set_member_id(identity.member_id);
@@ -122,6 +123,7 @@ impl Member {
             corrupt_check: config.corrupt_check_time,
         }
         .start(&stop);
+        tokio::spawn(stop.clone().run_until_cancelled_owned(metrics::keep(node.status())));
         let store_service = StoreService::new(
             node.clone(),
             store.clone(),
@@ -151,7 +153,14 @@ impl Member {
         let store = StoreServer::new(self.store_service.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        server().add_service(store).add_service(ClusterServer::new(self.cluster_service.clone()))
+        let calls = Routes::new(store).add_service(ClusterServer::new(self.cluster_service.clone()));
+        let routes = metrics::grpc::counted(calls.into_axum_router()).merge(self.pages());
+        server().accept_http1(true).add_routes(routes.into())
+    }
+
+    fn pages(&self) -> axum::Router {
+        let quota_bytes = self.cluster_service.quota_bytes;
+        metrics::pages(Subject { node: self.node.clone(), store: self.store.clone(), quota_bytes })
     }
 
     /// What other members may call.
@@ -201,8 +210,12 @@ fn server() -> Server {
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
 }
 
-fn on_disk(directory: &DataDir) -> Result<(RaftLog, Home)> {
-    let log = RaftLog::open(&directory.raft_log(), LogTuning::default())?;
+fn on_disk(directory: &DataDir, config: &Config) -> Result<(RaftLog, Home)> {
+    if config.unsafe_no_fsync {
+        tracing::warn!("raft log is not synced (--unsafe-no-fsync): a power cut loses acknowledged writes");
+    }
+    let log =
+        RaftLog::open(&directory.raft_log(), LogTuning { fsync: !config.unsafe_no_fsync, ..LogTuning::default() })?;
     Ok((log, Home::Disk(directory.state())))
 }
 
@@ -296,9 +309,12 @@ pub(crate) async fn serve(
     listeners: Listeners,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<()> {
-    let load = |files: Option<crate::tls::Files>| files.map(Tls::new).transpose().map(|t| t.map(Arc::new));
-    let client_tls = load(config.client_tls()?).map_err(crate::config::Error::from)?;
-    let peer_tls = load(config.peer_tls()?).map_err(crate::config::Error::from)?;
+    let load = |files: Option<Files>, role| {
+        let default_role = (!config.require_certificate_roles).then_some(role);
+        files.map(|files| Tls::new(files, default_role).map(Arc::new)).transpose().map_err(crate::config::Error::from)
+    };
+    let client_tls = load(config.client_tls()?, Role::Client)?;
+    let peer_tls = load(config.peer_tls()?, Role::Peer)?;
     crate::disk::make_way(&config.data_dir);
     let directory = DataDir::open(&config.data_dir)?;
     let connector = Arc::new(PeerConnector::new(peer_tls.clone()));
@@ -313,7 +329,8 @@ pub(crate) async fn serve(
             () = &mut shutdown => return Ok(()),
         }
     };
-    let member = Member::start(&config, directory, connector, identity, on_disk).await?;
+    let member =
+        Member::start(&config, directory, connector, identity, |directory| on_disk(directory, &config)).await?;
     member.watch_disk(&config, true);
     let stop = CancellationToken::new();
     let mut servers = tokio::task::JoinSet::new();
@@ -326,9 +343,7 @@ pub(crate) async fn serve(
         }
     }
     for listener in metrics {
-        let subject =
-            Subject { node: member.node.clone(), store: member.store.clone(), quota_bytes: config.quota_backend_bytes };
-        tokio::spawn(crate::metrics::serve(listener, subject, stop.clone()));
+        tokio::spawn(metrics::serve(listener, member.pages(), stop.clone()));
     }
     tracing::info!(
         name = config.name,

@@ -1,28 +1,37 @@
-//! `/metrics` and `/health` as plain HTTP on loopback. What etcd measures too has etcd's name, so that its alerts and
-//! dashboards work; what only kuorum has begins with `kuorum_`.
+//! `/metrics` and the health pages. What etcd measures too has etcd's name, so that its alerts and dashboards work; what only
+//! kuorum has begins with `kuorum_`.
+
+pub mod grpc;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use axum::routing::get;
-use kuorum_raft::{Direction, Node};
+use kuorum_raft::{Direction, Node, Status};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::housekeeping::ticks;
 use crate::machine::{Machine, Store};
+use crate::mvcc::Alarm;
 use crate::service::troubles;
 
 /// Seconds, from a fast SSD's fsync to a disk in trouble.
 const FSYNC_BUCKETS: &[f64] =
-    &[0.000_05, 0.000_1, 0.000_2, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1.0, 5.0];
+    &[0.000_05, 0.000_1, 0.000_2, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.15, 0.25, 0.5, 1.0, 5.0];
 /// Counts of transactions or entries.
 const COUNT_BUCKETS: &[f64] = &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0];
+
+/// How often observations are folded into their histograms. They wait in memory until then, scraped or not.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The process's recorder. Installed once; where something else installed one already, `/metrics` is empty.
 fn recorder() -> &'static PrometheusHandle {
@@ -48,7 +57,7 @@ pub fn install() {
     recorder();
 }
 
-/// What the two pages look at.
+/// What the pages look at.
 #[derive(Clone)]
 pub struct Subject {
     pub node: Arc<Node<Machine>>,
@@ -56,20 +65,42 @@ pub struct Subject {
     pub quota_bytes: u64,
 }
 
+/// etcd's paths.
+pub fn pages(subject: Subject) -> axum::Router {
+    axum::Router::new()
+        .route("/metrics", get(render))
+        .route("/health", get(health))
+        .route("/readyz", get(ready))
+        // A member that fails ends its process, and a restart brings no leader.
+        .route("/livez", get(async || "ok\n"))
+        .with_state(subject)
+}
+
 /// Serves until `stop`.
-pub async fn serve(listener: TcpListener, subject: Subject, stop: CancellationToken) {
-    tokio::spawn(count_leaders(subject.node.clone()));
-    let router = axum::Router::new().route("/metrics", get(render)).route("/health", get(health)).with_state(subject);
+pub async fn serve(listener: TcpListener, router: axum::Router, stop: CancellationToken) {
     let served = axum::serve(listener, router).with_graceful_shutdown(stop.cancelled_owned()).await;
     if let Err(error) = served {
         tracing::error!(%error, "metrics listener failed; /metrics and /health are down until a restart");
     }
 }
 
+/// What has to be done between scrapes.
+pub async fn keep(status: watch::Receiver<Status>) {
+    // A rate needs a first sample.
+    metrics::counter!("etcd_server_proposals_failed_total").increment(0);
+    let upkeep = async {
+        let mut ticks = ticks(UPKEEP_INTERVAL);
+        loop {
+            ticks.tick().await;
+            recorder().run_upkeep();
+        }
+    };
+    tokio::join!(upkeep, count_leaders(status));
+}
+
 /// Counts the leaders that this member sees, until it stops.
-async fn count_leaders(node: Arc<Node<Machine>>) {
+async fn count_leaders(mut status: watch::Receiver<Status>) {
     let seen = metrics::counter!("etcd_server_leader_changes_seen_total");
-    let mut status = node.status();
     let mut last = None;
     loop {
         let leader = status.borrow_and_update().leader;
@@ -90,14 +121,16 @@ async fn render(State(subject): State<Subject>) -> String {
     let store = subject.store.clone();
     let size = tokio::task::spawn_blocking(move || store.size_bytes()).await.unwrap_or_default();
     let committed = status.committed.map_or(0, |id| id.index);
-    let gauges: [(&'static str, u64); 13] = [
+    let gauges: [(&'static str, u64); 14] = [
         ("etcd_server_has_leader", u64::from(status.leader.is_some())),
         ("etcd_server_is_leader", u64::from(status.leader == Some(status.id))),
         ("etcd_server_proposals_committed_total", committed),
         ("etcd_server_proposals_applied_total", progress.applied_index),
         ("etcd_server_proposals_pending", status.last_log_index.unwrap_or(0).saturating_sub(committed)),
         ("etcd_server_quota_backend_bytes", subject.quota_bytes),
-        ("etcd_mvcc_db_total_size_in_bytes", size),
+        // Alerts compare it with the quota, which counts bytes before compression.
+        ("etcd_mvcc_db_total_size_in_bytes", size.max(counters.used_bytes)),
+        ("kuorum_db_disk_bytes", size),
         ("etcd_mvcc_db_total_size_in_use_in_bytes", counters.used_bytes),
         ("etcd_debugging_mvcc_keys_total", counters.live_keys),
         ("etcd_debugging_mvcc_current_revision", progress.revision),
@@ -157,6 +190,17 @@ fn render_progress(node: &Node<Machine>) {
     if free != u64::MAX {
         metrics::gauge!("kuorum_disk_free_bytes").set(free as f64);
         metrics::gauge!("kuorum_disk_reserve_bytes").set(reserve as f64);
+    }
+}
+
+/// Unlike `/health` it passes with a full disk: a start-up probe must not end the member that takes the deletes.
+async fn ready(State(subject): State<Subject>) -> impl IntoResponse {
+    if subject.node.leader().is_none() {
+        (StatusCode::SERVICE_UNAVAILABLE, "no leader\n")
+    } else if Alarm::is_corrupt(&subject.store.counters().alarms, subject.node.id()) {
+        (StatusCode::SERVICE_UNAVAILABLE, "alarm CORRUPT\n")
+    } else {
+        (StatusCode::OK, "ok\n")
     }
 }
 

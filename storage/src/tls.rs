@@ -20,6 +20,8 @@ pub enum Role {
     Peer,
     /// An operator: the `Cluster` service.
     Operator,
+    /// A client that names no role, where that is allowed: a front-end and an operator.
+    Client,
     /// This machine without TLS, on loopback only: everything.
     Local,
 }
@@ -43,7 +45,7 @@ impl Identity {
     ///
     /// # Errors
     /// A certificate that does not parse.
-    pub fn from_certificate(der: &[u8]) -> Result<Self, Error> {
+    fn from_certificate(der: &[u8]) -> Result<Self, Error> {
         let (_, certificate) =
             x509_parser::parse_x509_certificate(der).map_err(|e| Error::Certificate(e.to_string()))?;
         let subject = certificate.subject();
@@ -82,6 +84,8 @@ const RELOAD_CHECK: Duration = Duration::from_secs(1);
 /// TLS settings that follow their files.
 pub struct Tls {
     files: Files,
+    /// Of certificates that name none.
+    default_role: Option<Role>,
     loaded: Mutex<Loaded>,
 }
 
@@ -95,9 +99,18 @@ struct Loaded {
 impl Tls {
     /// # Errors
     /// Files that cannot be read, or do not fit together.
-    pub fn new(files: Files) -> Result<Self, Error> {
+    pub fn new(files: Files, default_role: Option<Role>) -> Result<Self, Error> {
         let loaded = load(&files)?;
-        Ok(Self { files, loaded: Mutex::new(loaded) })
+        Ok(Self { files, default_role, loaded: Mutex::new(loaded) })
+    }
+
+    /// Who holds a certificate that these settings have accepted.
+    ///
+    /// # Errors
+    /// A certificate that does not parse.
+    pub fn identify(&self, der: &[u8]) -> Result<Identity, Error> {
+        let Identity { role, name } = Identity::from_certificate(der)?;
+        Ok(Identity { role: role.or(self.default_role), name })
     }
 
     pub fn server(&self) -> Arc<ServerConfig> {
@@ -161,7 +174,7 @@ fn load(files: &Files) -> Result<Loaded, Error> {
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain.clone(), key()?)?;
-    server.alpn_protocols = vec![b"h2".to_vec()];
+    server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     let mut client = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)

@@ -15,6 +15,7 @@ use crate::memory::Memory;
 use crate::observer::Observer;
 use crate::remote::Remote;
 use crate::remote::connect::Config;
+use crate::remote::survey::MemberState;
 use crate::resource::{Resource, ResourceSpec};
 use crate::snapshot::SnapshotError;
 use crate::transform::ValueTransformer;
@@ -143,6 +144,14 @@ impl Store {
         match &self.inner.backend {
             Backend::Memory(memory) => memory.fence().is_ok(),
             Backend::Remote(remote) => remote.available(),
+        }
+    }
+
+    /// Asks every member for its status. Needs no quorum.
+    pub async fn members(&self) -> Vec<MemberState> {
+        match &self.inner.backend {
+            Backend::Memory(_) => Vec::new(),
+            Backend::Remote(remote) => remote.survey().await,
         }
     }
 

@@ -25,7 +25,10 @@ impl Chain {
     /// kube-apiserver does not know, on contradictions, and on settings that mean nothing.
     pub fn from_config(config: &Config) -> Result<Self, ConfigError> {
         let settings = Settings::load(config)?;
-        let plugins = registry::chosen(&config.enable_admission_plugins, &config.disable_admission_plugins, &settings)?;
+        let plugins = match &config.admission_control {
+            Some(names) => registry::exactly(names, &settings)?,
+            None => registry::chosen(&config.enable_admission_plugins, &config.disable_admission_plugins, &settings)?,
+        };
         for plugin in settings.names().filter(|name| plugins.iter().all(|plugin| plugin.name() != *name)) {
             tracing::warn!(plugin, "admission plugin is disabled; its settings have no effect");
         }

@@ -136,6 +136,14 @@ pub fn chosen(enable: &[String], disable: &[String], settings: &Settings) -> Res
     Ok(chosen)
 }
 
+/// The plugins of `--admission-control`, and no others.
+pub fn exactly(names: &[String], settings: &Settings) -> Result<Vec<Box<dyn Plugin>>, ConfigError> {
+    check("admission-control", names)?;
+    let others: Vec<_> =
+        PLUGINS.iter().map(|(name, _)| (*name).to_owned()).filter(|name| !names.contains(name)).collect();
+    chosen(names, &others, settings)
+}
+
 fn check(flag: &'static str, names: &[String]) -> Result<(), ConfigError> {
     let known = |name: &String| name.is_empty() || PLUGINS.iter().any(|(known, _)| known == name);
     match names.iter().find(|name| !known(name)) {

@@ -14,6 +14,7 @@ use super::{advertised, ensure};
 use crate::app::App;
 use crate::loopback::{Client, Refused};
 use crate::objects::store_error;
+use crate::options::EndpointReconciler;
 use crate::status::ApiError;
 
 /// Not a kind: nothing but this module reads these keys.
@@ -43,6 +44,9 @@ pub enum ReconcileError {
 
 /// Renews this front-end's lease, and makes the objects follow the leases.
 pub async fn reconcile(app: &App, client: &Client, port: u16) -> Result<(), ReconcileError> {
+    if app.config.endpoint_reconciler_type == EndpointReconciler::None {
+        return ensure_service(app, client, port).await;
+    }
     let own = advertised(app);
     // Not an address that another host could use; endpoints may not have it.
     let announces = !own.is_loopback() && !own.is_unspecified();
@@ -61,6 +65,9 @@ pub async fn reconcile(app: &App, client: &Client, port: u16) -> Result<(), Reco
 
 /// Takes this front-end out. The last one stays: nobody is better off without an address.
 pub async fn leave(app: &App, client: &Client, port: u16) -> Result<(), ReconcileError> {
+    if app.config.endpoint_reconciler_type == EndpointReconciler::None {
+        return Ok(());
+    }
     let name = SocketAddr::new(advertised(app), port).to_string();
     let txn = Txn::new().delete([PREFIX, &name].concat());
     app.store.commit(txn, Instant::now() + TIMEOUT).await.map_err(|e| ReconcileError::Lease(store_error(e)))?;

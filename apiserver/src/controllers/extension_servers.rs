@@ -84,12 +84,17 @@ struct Checker {
 impl Checker {
     async fn run(&self) {
         let mut retry = RETRY_MIN;
+        let mut was_available = false;
         loop {
             let checked = self.check().await;
             // Before the condition is written: whoever sees it finds the resources in discovery.
             self.fetch_discovery(checked.as_ref().ok()).await;
             let available = checked.is_ok();
             self.unavailable().set(u8::from(!available));
+            if let (Err(no), true) = (&checked, std::mem::replace(&mut was_available, available)) {
+                let labels = [("name", self.extension.name.clone()), ("reason", no.reason.to_owned())];
+                metrics::counter!("aggregator_unavailable_apiservice_total", &labels).increment(1);
+            }
             let reported = self.report(checked.map_or_else(|no| no, |_| Availability::passed())).await;
             if available {
                 self.fetch_openapi().await;

@@ -7,3 +7,4 @@ pub mod metrics;
 pub mod openapi;
 pub mod openid;
 pub mod resources;
+pub mod ui;

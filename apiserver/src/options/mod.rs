@@ -93,6 +93,9 @@ pub struct Config {
     /// Admission plugins to leave out.
     #[arg(long, value_delimiter = ',')]
     pub disable_admission_plugins: Vec<String>,
+    /// Exactly these admission plugins, in place of the two flags above.
+    #[arg(long, value_delimiter = ',', conflicts_with_all = ["enable_admission_plugins", "disable_admission_plugins"])]
+    pub admission_control: Option<Vec<String>>,
     /// AdmissionConfiguration: settings of admission plugins, YAML.
     #[arg(long, value_name = "FILE")]
     pub admission_control_config_file: Option<PathBuf>,
@@ -113,6 +116,9 @@ pub struct Config {
     #[arg(long, default_value = "30000-32767")]
     pub service_node_port_range: String,
 
+    /// Who keeps the endpoints of the `kubernetes` Service.
+    #[arg(long, value_enum, default_value_t = EndpointReconciler::Lease)]
+    pub endpoint_reconciler_type: EndpointReconciler,
     /// How long events are kept.
     #[arg(long, default_value = "1h0m0s", value_parser = duration)]
     pub event_ttl: Duration,
@@ -164,18 +170,26 @@ pub struct Config {
     #[arg(long, value_name = "FILE")]
     pub root_ca_file: Option<PathBuf>,
 
-    /// Store members, `https://host:port`.
-    #[arg(long, value_delimiter = ',')]
+    /// Store members, `https://host:port`; on loopback also `http://`.
+    #[arg(long, visible_alias = "etcd-servers", value_delimiter = ',')]
     pub storage_servers: Vec<String>,
     /// CA of the store members, PEM.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, visible_alias = "etcd-cafile", value_name = "FILE")]
     pub storage_cafile: Option<PathBuf>,
     /// Client certificate (role front-end) for the store, PEM.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, visible_alias = "etcd-certfile", value_name = "FILE")]
     pub storage_certfile: Option<PathBuf>,
     /// Its private key, PEM.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, visible_alias = "etcd-keyfile", value_name = "FILE")]
     pub storage_keyfile: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum EndpointReconciler {
+    /// The front-ends: each one that runs is an endpoint.
+    Lease,
+    /// Somebody else.
+    None,
 }
 
 impl Default for Config {

@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::{completion, ctl, dev, kubeconfig, pki, probe, servers, settings};
+use crate::drop_in::{self, Program, assets, foreign, tables};
+use crate::{completion, ctl, dev, kubeconfig, manual, pki, probe, servers, settings};
 
 /// A Kubernetes API server cluster: stateless front-ends and a Raft store in one program
 ///
@@ -38,12 +39,16 @@ pub enum Command {
     Pki(pki::PkiArgs),
     /// Write a kubeconfig, or merge one into yours
     Kubeconfig(kubeconfig::KubeconfigArgs),
+    /// Make a directory in which this program is kube-apiserver and etcd, for KUBEBUILDER_ASSETS, and print it
+    Assets(assets::AssetsArgs),
     /// Ask a health endpoint, for containers without curl
     Probe(probe::ProbeArgs),
     /// Print the version
     Version(VersionArgs),
     /// Print a shell's completion script
     Completion(completion::CompletionArgs),
+    /// Write the manual pages
+    Man(manual::ManArgs),
 }
 
 /// Arguments of `kuorum version`.
@@ -65,27 +70,52 @@ pub enum ParseError {
     Settings(anyhow::Error),
 }
 
+/// An understood command line.
+pub struct Invocation {
+    command: Command,
+    /// What a server logs about it.
+    notes: Vec<String>,
+}
+
+/// The servers, and whose flags they know beside their own.
+const SERVERS: [(&str, &[foreign::Flags]); 3] =
+    [("dev", tables::KUBE_APISERVER), ("apiserver", tables::KUBE_APISERVER), ("storage", tables::ETCD)];
+
 /// Parses the command line, completed from the environment and the settings file.
-pub fn parse(arguments: Vec<OsString>) -> Result<Command, ParseError> {
-    let arguments =
-        settings::complete(command(), arguments, |name| std::env::var_os(name)).map_err(ParseError::Settings)?;
-    let matches = command().try_get_matches_from(arguments).map_err(ParseError::Usage)?;
-    Ok(Cli::from_arg_matches(&matches).map_err(ParseError::Usage)?.command)
+pub fn parse(mut arguments: Vec<OsString>) -> Result<Invocation, ParseError> {
+    let mut command = SERVERS.into_iter().fold(command(), |command, (name, table)| {
+        command.mut_subcommand(name, |server| server.args(foreign::arguments(table)))
+    });
+    let program = arguments.first().and_then(|path| Program::called(path));
+    if let Some(program) = program {
+        command = program.adapt(command);
+        arguments = program.translate(&command, &arguments[1..]);
+    }
+    let env = |name: &str| std::env::var_os(name).or_else(|| std::env::var_os(program?.variable(name)?));
+    let mut arguments = settings::complete(command.clone(), arguments, env).map_err(ParseError::Settings)?;
+    let mut notes = Vec::from_iter(program.and_then(|_| drop_in::keep_on_loopback(&mut arguments)));
+    let matches = command.try_get_matches_from(arguments).map_err(ParseError::Usage)?;
+    for (name, table) in SERVERS {
+        notes.extend(matches.subcommand_matches(name).map_or_else(Vec::new, |server| foreign::notes(table, server)));
+    }
+    Ok(Invocation { command: Cli::from_arg_matches(&matches).map_err(ParseError::Usage)?.command, notes })
 }
 
 /// Runs a subcommand to its end.
-pub fn run(command: Command) -> Result<()> {
+pub fn run(Invocation { command, notes }: Invocation) -> Result<()> {
     match command {
-        Command::Dev(args) => serve(cores(), dev::run(*args)),
-        Command::Apiserver(args) => serve(cores(), servers::apiserver(*args)),
+        Command::Dev(args) => serve(cores(), dev::run(*args, &notes)),
+        Command::Apiserver(args) => serve(cores(), servers::apiserver(*args, &notes)),
         // A member's work is a chain: log, apply, publish. Handing it from core to core costs more than it brings.
-        Command::Storage(args) => serve(cores().div_ceil(STORAGE_CORES_PER_WORKER), servers::storage(*args)),
+        Command::Storage(args) => serve(cores().div_ceil(STORAGE_CORES_PER_WORKER), servers::storage(*args, &notes)),
         Command::Ctl(args) => {
             install_crypto();
             // One request at a time: threads would cost more than they bring.
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.context("start the runtime")?.block_on(ctl::run(args))
         }
+        Command::Assets(args) => assets::run(args),
+        Command::Man(args) => manual::run(&args, self::command()),
         Command::Pki(args) => pki::run(args),
         Command::Kubeconfig(args) => kubeconfig::run(args),
         Command::Probe(args) => {
@@ -167,5 +197,19 @@ mod tests {
             command.get_subcommands().for_each(walk);
         }
         walk(&command());
+    }
+
+    fn parsed(line: &str) -> Invocation {
+        parse(line.split(' ').map(OsString::from).collect()).unwrap_or_else(|_| panic!("refused: {line}"))
+    }
+
+    #[test]
+    fn the_name_of_the_program_chooses_the_server_and_its_defaults() {
+        let etcd = parsed("/bin/etcd -data-dir d -wal-dir w --listen-client-urls http://0.0.0.0:1");
+        let settings = format!("{:?}", etcd.command);
+        assert!(settings.contains("http://127.0.0.1:1") && settings.contains("require_certificate_roles: false"));
+        assert_eq!(etcd.notes.len(), 2);
+        assert!(format!("{:?}", parsed("kuorum storage").command).contains("require_certificate_roles: true"));
+        assert!(matches!(parsed("kube-apiserver -v=2 --controllers -*").command, Command::Apiserver(_)));
     }
 }

@@ -39,9 +39,9 @@ pub struct DevArgs {
 }
 
 /// Runs until a signal, or until the store has to leave service.
-pub async fn run(args: DevArgs) -> Result<()> {
+pub async fn run(args: DevArgs, notes: &[String]) -> Result<()> {
     let start = Instant::now();
-    logging::init(&args.log.log_level, args.log.log_format)?;
+    logging::init(&args.log.log_level, args.log.log_format, notes)?;
     let shutdown = signals::shutdown()?;
 
     files::create_private_dir(&args.data_dir).with_context(|| format!("make {}", args.data_dir.display()))?;

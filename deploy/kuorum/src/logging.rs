@@ -12,7 +12,7 @@ pub struct LogArgs {
     #[arg(long, default_value = "info", value_name = "LEVEL")]
     pub log_level: String,
     /// Form of log lines
-    #[arg(long, value_enum, default_value_t = Format::Text, value_name = "FORMAT")]
+    #[arg(long, alias = "logging-format", value_enum, default_value_t = Format::Text, value_name = "FORMAT")]
     pub log_format: Format,
 }
 
@@ -20,16 +20,17 @@ pub struct LogArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
     /// A line for people.
+    #[value(alias = "console")]
     Text,
     /// An object a line.
     Json,
 }
 
-/// Starts logging; called once.
+/// Starts logging, with the `notes` about the command line; called once.
 ///
 /// # Errors
 /// When the level is none.
-pub fn init(level: &str, format: Format) -> Result<()> {
+pub fn init(level: &str, format: Format, notes: &[String]) -> Result<()> {
     // A bare level is about kuorum; the consensus library tells its every step at `info`, warns of what is normal (a
     // first start has no vote, an election no leader), and is asked for by name.
     let directives = match level {
@@ -46,5 +47,6 @@ pub fn init(level: &str, format: Format) -> Result<()> {
         Format::Text => builder.init(),
         Format::Json => builder.json().flatten_event(true).init(),
     }
+    notes.iter().for_each(|note| tracing::warn!("{note}"));
     Ok(())
 }

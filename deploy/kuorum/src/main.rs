@@ -4,9 +4,11 @@ mod cli;
 mod completion;
 mod ctl;
 mod dev;
+mod drop_in;
 mod files;
 mod kubeconfig;
 mod logging;
+mod manual;
 mod pki;
 mod probe;
 mod servers;
@@ -25,11 +27,18 @@ const PIPE_CLOSED: i32 = 141;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    #[cfg(all(target_arch = "x86_64", target_feature = "sse4.2"))]
+    if !raw_cpuid::CpuId::new().get_feature_info().is_some_and(|cpu| cpu.has_sse42() && cpu.has_popcnt()) {
+        eprintln!(
+            "kuorum: this CPU lacks SSE4.2 (x86-64-v2). Choose a newer CPU model, or build with `cargo install --git`"
+        );
+        return ExitCode::FAILURE;
+    }
     end_with_the_reader();
     // The allocator asks for huge pages; a heap of a few megabytes would occupy tens of them. An older kernel refuses.
     let _ = nix::sys::prctl::set_thp_disable(true);
-    let command = match cli::parse(std::env::args_os().collect()) {
-        Ok(command) => command,
+    let invocation = match cli::parse(std::env::args_os().collect()) {
+        Ok(invocation) => invocation,
         Err(cli::ParseError::Usage(error)) => {
             // A broken pipe on the help text is nobody's problem.
             let _ = error.print();
@@ -37,7 +46,7 @@ fn main() -> ExitCode {
         }
         Err(cli::ParseError::Settings(error)) => return fail(&error),
     };
-    match cli::run(command) {
+    match cli::run(invocation) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(&error),
     }

@@ -1,11 +1,14 @@
 //! `kuorum apiserver` and `kuorum storage`: one part of a cluster each, until a signal ends it.
 
+use std::path::PathBuf;
+
 use anyhow::Result;
 use clap::Args;
 use kuorum_apiserver::options::Config as ApiserverConfig;
 use kuorum_storage::config::Config as StorageConfig;
 
 use crate::logging::{self, Format};
+use crate::pki::self_signed;
 use crate::signals;
 
 /// Arguments of `kuorum apiserver`.
@@ -13,12 +16,16 @@ use crate::signals;
 pub struct ApiserverArgs {
     #[command(flatten)]
     config: ApiserverConfig,
+    /// Without --tls-cert-file: the directory of apiserver.crt and apiserver.key, self-signed if they are not there
+    #[arg(long, value_name = "DIR")]
+    cert_dir: Option<PathBuf>,
     #[command(flatten)]
     log: logging::LogArgs,
 }
 
 /// Arguments of `kuorum storage`.
 #[derive(Debug, Args)]
+#[command(args_override_self = true)]
 pub struct StorageArgs {
     #[command(flatten)]
     config: StorageConfig,
@@ -28,15 +35,18 @@ pub struct StorageArgs {
 }
 
 /// Runs a front-end.
-pub async fn apiserver(args: ApiserverArgs) -> Result<()> {
-    logging::init(&args.log.log_level, args.log.log_format)?;
+pub async fn apiserver(mut args: ApiserverArgs, notes: &[String]) -> Result<()> {
+    logging::init(&args.log.log_level, args.log.log_format, notes)?;
+    if let (Some(dir), None, None) = (&args.cert_dir, &args.config.tls_cert_file, &args.config.tls_private_key_file) {
+        self_signed::serve_from(dir, &mut args.config)?;
+    }
     let shutdown = signals::shutdown()?;
     Ok(kuorum_apiserver::server::run(args.config, shutdown).await?)
 }
 
 /// Runs a store member.
-pub async fn storage(args: StorageArgs) -> Result<()> {
-    logging::init(&args.config.log_level, args.log_format)?;
+pub async fn storage(args: StorageArgs, notes: &[String]) -> Result<()> {
+    logging::init(&args.config.log_level, args.log_format, notes)?;
     let shutdown = signals::shutdown()?;
     Ok(kuorum_storage::run(args.config, shutdown.cancelled_owned()).await?)
 }

@@ -33,7 +33,8 @@ pub fn complete(
     let mut added = Vec::new();
     let file = settings_file(matches, &env)?;
     let mut known = Vec::new();
-    for arg in leaf.get_arguments() {
+    // Installation scripts set KUORUM_VERSION or ETCD_VERSION, and mean no flag.
+    for arg in leaf.get_arguments().filter(|arg| !matches!(arg.get_action(), ArgAction::Version)) {
         let Some(long) = arg.get_long() else { continue };
         known.push(long);
         if matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine) {

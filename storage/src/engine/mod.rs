@@ -50,6 +50,8 @@ pub enum Error {
     /// Another process holds the data directory.
     #[error("data directory {} is in use by another process", .0.display())]
     InUse(PathBuf),
+    #[error("{} holds the data of etcd, which kuorum cannot read: name another directory", .0.display())]
+    OfEtcd(PathBuf),
     /// A file or row that the caller asked for does not exist.
     #[error("{0} not found")]
     NotFound(String),

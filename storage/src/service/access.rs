@@ -16,6 +16,7 @@ pub fn require<T>(request: &Request<T>, roles: &[Role]) -> Result<(), Status> {
     };
     match identity.role {
         Some(Role::Local) => Ok(()),
+        Some(Role::Client) if roles.contains(&Role::FrontEnd) || roles.contains(&Role::Operator) => Ok(()),
         Some(role) if roles.contains(&role) => Ok(()),
         role => {
             let message = format!("certificate of {:?} has role {role:?}, needed is one of {roles:?}", identity.name);

@@ -1,6 +1,7 @@
 //! How a front-end reaches the store's members: addresses, TLS, and the connector that tests and `kuorum dev` replace.
 
 use std::future::Future;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -84,6 +85,33 @@ impl Connect for TlsFiles {
     }
 }
 
+/// No TLS, for members on this machine.
+#[derive(Clone, Copy, Debug)]
+pub struct PlainText;
+
+impl PlainText {
+    /// Refuses a URL that would take plain text off the machine.
+    pub fn check(url: &str) -> Result<(), ConnectError> {
+        let endpoint = endpoint(url)?;
+        let host = endpoint.uri().host().unwrap_or_default().trim_matches(['[', ']']);
+        let loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        if loopback && endpoint.uri().scheme_str() == Some("http") {
+            return Ok(());
+        }
+        Err(ConnectError::Other(format!("{url}: members are either all https://, or all http:// on loopback")))
+    }
+}
+
+impl Connect for PlainText {
+    fn connect(&self, url: String) -> Pin<Box<dyn Future<Output = Result<Channel, ConnectError>> + Send + '_>> {
+        Box::pin(async move {
+            // Members name their leader: not every URL is a configured one.
+            Self::check(&url)?;
+            endpoint(&url)?.connect().await.map_err(|source| ConnectError::Transport { url, source })
+        })
+    }
+}
+
 /// The transport settings of a connection to a member, before TLS. For own connectors
 /// (`endpoint(url)?.connect_with_connector(…)`).
 pub fn endpoint(url: &str) -> Result<Endpoint, ConnectError> {
@@ -97,4 +125,21 @@ pub fn endpoint(url: &str) -> Result<Endpoint, ConnectError> {
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_text_stays_on_loopback() {
+        for url in ["http://127.0.0.1:2379", "http://localhost:1", "http://[::1]:2379"] {
+            assert!(PlainText::check(url).is_ok(), "{url}");
+        }
+        for url in
+            ["http://192.0.2.1:2379", "http://localhost.example:1", "http://127.0.0.1@example:1", "https://127.0.0.1:1"]
+        {
+            assert!(PlainText::check(url).is_err(), "{url}");
+        }
+    }
 }

@@ -39,6 +39,10 @@ impl Members {
         }
     }
 
+    pub fn configured(&self) -> &[String] {
+        &self.config.members
+    }
+
     /// The `attempt`-th member to try: the leader first, then the configured ones in turn.
     pub fn pick(&self, attempt: usize) -> Option<String> {
         let leader = self.leader.borrow().url.clone();
@@ -88,12 +92,16 @@ impl Members {
         if let Some(channel) = self.channels.lock().get(url) {
             return Ok(channel.clone());
         }
-        let connecting = self.config.connect.connect(url.to_owned());
-        let channel = tokio::time::timeout(CONNECT_TIMEOUT, connecting)
-            .await
-            .map_err(|_| ConnectError::Other(format!("{url}: no answer in {CONNECT_TIMEOUT:?}")))??;
+        let channel = self.connect(url).await?;
         self.channels.lock().insert(url.to_owned(), channel.clone());
         Ok(channel)
+    }
+
+    /// A channel that nobody shares.
+    pub async fn connect(&self, url: &str) -> Result<Channel, ConnectError> {
+        tokio::time::timeout(CONNECT_TIMEOUT, self.config.connect.connect(url.to_owned()))
+            .await
+            .map_err(|_| ConnectError::Other(format!("{url}: no answer in {CONNECT_TIMEOUT:?}")))?
     }
 
     /// The channel failed: the next use opens another.

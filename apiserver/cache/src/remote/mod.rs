@@ -6,6 +6,7 @@ mod fence;
 mod members;
 mod read;
 mod session;
+pub mod survey;
 mod write;
 
 use std::sync::{Arc, Weak};
@@ -69,6 +70,10 @@ impl Remote {
     /// Whether a leader has answered lately.
     pub fn available(&self) -> bool {
         !self.contact.lost()
+    }
+
+    pub async fn survey(&self) -> Vec<survey::MemberState> {
+        survey::survey(&self.members).await
     }
 
     pub async fn fence(&self, deadline: Instant) -> Result<u64, StoreError> {

@@ -7,6 +7,7 @@
 pub mod authority;
 mod inspect;
 pub mod layout;
+pub mod self_signed;
 
 use std::collections::BTreeSet;
 use std::fs;

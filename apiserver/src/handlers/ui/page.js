@@ -1,0 +1,118 @@
+// @ts-check
+// Draws /ui/state. Text from the cluster goes into the page as text, never as markup.
+
+/**
+ * @typedef {{revision: number, behind: number, bytes: number, quota: number}} Data
+ * @typedef {{name: string, role: string, problems: string[], data?: Data}} Member
+ * @typedef {{name: string, host: string, silentSeconds: number}} FrontEnd
+ * @typedef {{count: number, failed: number, seconds: number, buckets: Record<string, number>}} Requests
+ * @typedef {{name: string, objects: number, bytes: number}} Kind
+ * @typedef {{version: string, address: string, storeAvailable: boolean, members: Member[], frontEnds: FrontEnd[],
+ *   requests: Record<string, Requests>, kinds: Kind[], at: number}} State
+ * @typedef {{cells: string[], tone?: string}} Row
+ */
+
+const REFRESH_MS = 3000;
+const TIMEOUT_MS = 10000;
+const WINDOW_MS = 60000;
+/** Three missed renewals of a front-end's Lease. */
+const SILENT_SECONDS = 30;
+/** @type {Requests} */
+const NONE = { count: 0, failed: 0, seconds: 0, buckets: {} };
+
+/** @type {State[]} */
+let earlier = [];
+
+/** @type {(selector: string) => Element} */
+const find = (selector) => /** @type {Element} */ (document.querySelector(selector));
+/** @type {(tag: string, textContent: string) => HTMLElement} */
+const element = (tag, textContent) => Object.assign(document.createElement(tag), { textContent });
+/** @type {(value: number) => string} */
+const number = (value) => value.toLocaleString("en", { maximumFractionDigits: value < 10 ? 1 : 0 });
+/** @type {(seconds: number) => string} */
+const duration = (seconds) => (seconds < 1 ? `${number(seconds * 1000)} ms` : `${number(seconds)} s`);
+
+/** @type {(bytes: number) => string} */
+function size(bytes) {
+  const power = Math.min(3, Math.floor(Math.log10(bytes || 1) / 3));
+  return `${number(bytes / 1000 ** power)} ${["B", "kB", "MB", "GB"][power]}`;
+}
+
+/** @type {(selector: string, rows: Row[]) => void} */
+function fill(selector, rows) {
+  find(selector).replaceChildren(...rows.map(({ cells, tone }) => {
+    const row = Object.assign(document.createElement("tr"), { className: tone ?? "" });
+    row.append(...cells.map((cell) => element("td", cell)));
+    return row;
+  }));
+}
+
+/** @type {(member: Member) => Row} */
+function memberRow({ name, role, problems, data }) {
+  const figures = data
+    ? [number(data.revision), number(data.behind), size(data.bytes), `${number(100 * data.bytes / data.quota)} %`]
+    : ["", "", "", ""];
+  return { cells: [name, role, ...figures], tone: problems.length ? "bad" : role === "leader" ? "good" : "" };
+}
+
+/** @type {(verb: string, now: Requests, before: Requests, seconds: number) => Row} */
+function requestRow(verb, now, before, seconds) {
+  const count = now.count - before.count;
+  const failed = now.failed - before.failed;
+  const enough = Object.keys(now.buckets).filter((le) => now.buckets[le] - (before.buckets[le] ?? 0) >= 0.99 * count);
+  const p99 = Math.min(...enough.map(Number).filter(Number.isFinite));
+  const latencies = count
+    ? [duration((now.seconds - before.seconds) / count), p99 < Infinity ? `≤ ${duration(p99)}` : "> 60 s"]
+    : ["–", "–"];
+  const rate = seconds ? number(count / seconds) : "–";
+  return { cells: [verb, number(count), rate, ...latencies, number(failed)], tone: failed ? "bad" : "" };
+}
+
+/** @type {(state: State) => void} */
+function drawRequests(state) {
+  // Counters begin anew after a restart, and a balancer may have led to another front-end.
+  earlier = earlier.filter((old) => state.at - old.at < WINDOW_MS && old.address === state.address &&
+    Object.entries(old.requests).every(([verb, { count }]) => count <= state.requests[verb]?.count));
+  const first = earlier.at(0);
+  const seconds = first ? (state.at - first.at) / 1000 : 0;
+  earlier.push(state);
+  find("#period").textContent = first ? `last ${Math.round(seconds)} s` : "since its start";
+  fill("#requests", Object.entries(state.requests)
+    .map(([verb, now]) => requestRow(verb, now, first?.requests[verb] ?? NONE, seconds)));
+}
+
+/** @type {(verdict: string, problems: string[]) => void} */
+function judge(verdict, problems) {
+  document.title = `kuorum: ${verdict}`;
+  Object.assign(find("#verdict"), { textContent: verdict, className: problems.length ? "bad" : "good" });
+  find("#problems").replaceChildren(...problems.map((problem) => element("li", problem)));
+}
+
+/** @type {(state: State) => void} */
+function draw(state) {
+  const problems = state.members.flatMap(({ name, problems }) => problems.map((problem) => `${name}: ${problem}`));
+  if (state.storeAvailable) judge(problems.length ? "Needs attention" : "Healthy", problems);
+  else judge("No quorum", ["No leader answers this front-end: it refuses writes and consistent reads.", ...problems]);
+  find("#server").textContent = `${state.address} · ${state.version}`;
+  fill("#members", state.members.map(memberRow));
+  fill("#front-ends", state.frontEnds.map(({ name, host, silentSeconds }) => (
+    { cells: [name, host, `${number(silentSeconds)} s ago`], tone: silentSeconds > SILENT_SECONDS ? "bad" : "" })));
+  fill("#kinds", state.kinds.map(({ name, objects, bytes }) => ({ cells: [name, number(objects), size(bytes)] })));
+  drawRequests(state);
+}
+
+/** @type {() => Promise<void>} */
+async function refresh() {
+  try {
+    const answer = await fetch("state", { signal: AbortSignal.timeout(TIMEOUT_MS) });
+    if (!answer.ok) throw new Error(`status ${answer.status}`);
+    draw({ ...await answer.json(), at: performance.now() });
+    find("main").className = "";
+  } catch (error) {
+    judge("No answer", [`The front-end does not answer (${error}). The figures are old.`]);
+    find("main").className = "stale";
+  }
+  setTimeout(refresh, REFRESH_MS);
+}
+
+refresh();

@@ -1,0 +1,59 @@
+//! `kuorum assets`: the directory that envtest and its relatives take their servers from.
+
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+
+use super::Program;
+
+/// Arguments of `kuorum assets`.
+#[derive(Debug, Args)]
+pub struct AssetsArgs {
+    /// Where the links are made [default: kuorum/assets in the user's cache directory]
+    dir: Option<PathBuf>,
+}
+
+/// Makes the links, and prints their directory.
+pub fn run(args: AssetsArgs) -> Result<()> {
+    let dir = args.dir.or_else(default_directory).context("HOME is not set: name a directory")?;
+    fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
+    let dir = dir.canonicalize()?;
+    let kuorum = env::current_exe().context("find this program")?;
+    let links = Program::ALL.map(|program| dir.join(program.name()));
+    for path in &links {
+        ensure!(
+            path.is_symlink() || !path.exists(),
+            "{} exists and is no link: name another directory",
+            path.display()
+        );
+    }
+    links.iter().try_for_each(|path| link(&kuorum, path))?;
+    if !dir.join("kubectl").exists() {
+        match kubectl() {
+            Some(kubectl) => link(&kubectl, &dir.join("kubectl"))?,
+            None => eprintln!("kuorum: kubectl is not on the PATH; the directory has none"),
+        }
+    }
+    println!("{}", dir.display());
+    Ok(())
+}
+
+fn default_directory() -> Option<PathBuf> {
+    let chosen = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
+    Some(chosen.or_else(|| Some(env::home_dir()?.join(".cache")))?.join("kuorum/assets"))
+}
+
+fn kubectl() -> Option<PathBuf> {
+    let found = env::split_paths(&env::var_os("PATH")?).map(|dir| dir.join("kubectl")).find(|path| path.is_file())?;
+    std::path::absolute(found).ok()
+}
+
+/// In one step: other test suites may be starting from the same directory.
+fn link(target: &Path, path: &Path) -> Result<()> {
+    let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
+    let linked = symlink(target, &temporary).and_then(|()| fs::rename(&temporary, path));
+    linked.with_context(|| format!("link {}", path.display()))
+}

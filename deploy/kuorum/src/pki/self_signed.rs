@@ -1,0 +1,38 @@
+//! `--cert-dir`: the serving certificate of a front-end that was given none.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use kuorum_apiserver::options::Config;
+
+use super::authority::{Authority, Leaf, Usage};
+use super::layout::Layout;
+use crate::files::{MODE_PUBLIC, MODE_SECRET, create_private_dir, write_atomic};
+
+/// As kube-apiserver's.
+const DAYS: u32 = 365;
+const NAMES: [&str; 6] =
+    ["localhost", "127.0.0.1", "::1", "kubernetes", "kubernetes.default", "kubernetes.default.svc"];
+
+/// Has `config` serve with the pair in `dir`. A new certificate is followed by its authority, for clients to trust.
+pub fn serve_from(dir: &Path, config: &mut Config) -> Result<()> {
+    let pair = Layout::new(dir.to_owned()).apiserver();
+    if !pair.cert.exists() && !pair.key.exists() {
+        let root = Authority::create("kuorum-self-signed", DAYS)?;
+        let issued = Authority::load(&root.cert_pem, &root.key_pem)?.issue(&leaf(config), DAYS)?;
+        create_private_dir(dir)
+            .and_then(|()| write_atomic(&pair.key, issued.key_pem.as_bytes(), MODE_SECRET))
+            .and_then(|()| write_atomic(&pair.cert, (issued.cert_pem + &root.cert_pem).as_bytes(), MODE_PUBLIC))
+            .with_context(|| format!("--cert-dir: write to {}", dir.display()))?;
+        tracing::info!(path = %pair.cert.display(), "serving certificate was missing; made a self-signed one");
+    }
+    (config.tls_cert_file, config.tls_private_key_file) = (Some(pair.cert), Some(pair.key));
+    Ok(())
+}
+
+fn leaf(config: &Config) -> Leaf {
+    let addresses = config.advertise_address.into_iter().chain([config.bind_address]);
+    let addresses = addresses.filter(|address| !address.is_unspecified()).map(|address| address.to_string());
+    let hosts = NAMES.into_iter().map(str::to_owned).chain(addresses).collect();
+    Leaf { common_name: "kube-apiserver".to_owned(), organization: None, hosts, usage: Usage::Server }
+}

@@ -1,0 +1,43 @@
+//! The calls of clients, under the names of go-grpc-prometheus. A stream counts when it is opened or refused.
+
+use std::time::Instant;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::middleware::{Next, from_fn};
+use axum::response::Response;
+use metrics::Label;
+use tonic::{Code, Status};
+
+pub fn counted(services: Router) -> Router {
+    services.route_layer(from_fn(count))
+}
+
+async fn count(request: Request, next: Next) -> Response {
+    let (uri, began) = (request.uri().clone(), Instant::now());
+    let response = next.run(request).await;
+    // A refusal has its status in the headers.
+    let code = Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code());
+    // Invented methods must not become series.
+    if code != Code::Unimplemented {
+        let mut labels = labels(uri.path());
+        metrics::histogram!("grpc_server_handling_seconds", labels.iter()).record(began.elapsed());
+        labels.push(Label::new("grpc_code", if code == Code::Ok { "OK".to_owned() } else { format!("{code:?}") }));
+        metrics::counter!("grpc_server_handled_total", labels).increment(1);
+    }
+    response
+}
+
+fn labels(path: &str) -> Vec<Label> {
+    let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
+    let kind = match method {
+        "Session" | "Write" => "bidi_stream",
+        "Range" | "History" | "Snapshot" => "server_stream",
+        _ => "unary",
+    };
+    vec![
+        Label::new("grpc_service", service.to_owned()),
+        Label::new("grpc_method", method.to_owned()),
+        Label::new("grpc_type", kind),
+    ]
+}
