@@ -51,8 +51,12 @@ pub fn member_id(cluster_id: u64, name: &str, salt: u64) -> NodeId {
 
 /// Runs a call that may wait for the disk, without holding up the other tasks of this thread. See [`guarded`].
 fn blocking<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    may_block(|| guarded(call))
+}
+
+/// Hands the other tasks of this thread to another one while `call` runs.
+pub fn may_block<T>(call: impl FnOnce() -> T) -> T {
     use tokio::runtime::{Handle, RuntimeFlavor};
-    let call = || guarded(call);
     match Handle::try_current().map(|handle| handle.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(call),
         _ => call(),

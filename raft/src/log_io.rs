@@ -6,7 +6,7 @@ use std::{io, sync::Arc, thread};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
-use crate::ports::{LogDisk, LogOp, Payload};
+use crate::ports::{LogDisk, LogId, LogOp, Payload};
 
 /// Changes that may wait for the thread. Each is already a whole append of the consensus core, so this is only reached
 /// when the disk stands still; the core then waits too, and the proposers behind it.
@@ -23,9 +23,13 @@ struct Job {
     done: Option<Done>,
 }
 
+/// The commit position is only a hint, not worth waking the thread for: it rides on the next batch.
+type Committed = Arc<Mutex<Option<LogOp>>>;
+
 /// Where changes are queued. The thread ends, after writing what is queued, when this is dropped.
 pub(crate) struct LogIo {
     jobs: mpsc::Sender<Job>,
+    committed: Committed,
 }
 
 /// Joins the IO thread. The [`LogIo`] must have been dropped, or it waits for that.
@@ -55,10 +59,10 @@ impl LogIo {
         fatal: watch::Sender<Option<String>>,
     ) -> io::Result<(Self, LogIoThread)> {
         let (jobs, queue) = mpsc::channel(QUEUE_OPS_MAX);
-        let handle = thread::Builder::new()
-            .name("raft-log".into())
-            .spawn(move || Writer { disk, fatal, failed: None }.run(queue))?;
-        Ok((Self { jobs }, LogIoThread(Arc::new(Mutex::new(Some(handle))))))
+        let committed = Committed::default();
+        let writer = Writer { disk, fatal, failed: None, committed: committed.clone() };
+        let handle = thread::Builder::new().name("raft-log".into()).spawn(move || writer.run(queue))?;
+        Ok((Self { jobs, committed }, LogIoThread(Arc::new(Mutex::new(Some(handle))))))
     }
 
     /// Queues a change; `done` is called when it is carried out (and durable, if it [`LogOp::needs_sync`]). Waits
@@ -69,6 +73,11 @@ impl LogIo {
     pub(crate) async fn submit(&self, op: LogOp, done: Option<Done>) -> io::Result<()> {
         let gone = |_| io::Error::other("the log IO thread is gone");
         self.jobs.send(Job { op, done }).await.map_err(gone)
+    }
+
+    /// Has the commit position written with a later change.
+    pub(crate) fn save_committed(&self, id: Option<LogId>) {
+        *self.committed.lock() = Some(LogOp::SaveCommitted(id));
     }
 
     /// Queues a change and waits for it.
@@ -86,39 +95,31 @@ struct Writer {
     disk: Box<dyn LogDisk>,
     fatal: watch::Sender<Option<String>>,
     failed: Option<String>,
+    committed: Committed,
 }
 
 impl Writer {
     fn run(mut self, mut queue: mpsc::Receiver<Job>) {
         let mut ops = Vec::new();
         let mut dones: Vec<Done> = Vec::new();
-        // A commit position is worth no write of its own: it is only a hint, and rides on the next batch.
-        let mut committed = None;
-        let take = |job: Job, ops: &mut Vec<LogOp>, dones: &mut Vec<Done>, committed: &mut Option<LogOp>| {
-            let bytes = op_bytes(&job.op);
-            match job.op {
-                op @ LogOp::SaveCommitted(_) => *committed = Some(op),
-                op => ops.push(op),
+        while let Some(first) = queue.blocking_recv() {
+            // Before the queue is emptied: the entries up to it are then in this batch, or on the disk.
+            let committed = self.committed.lock().take();
+            let (mut next, mut bytes) = (Some(first), 0);
+            while let Some(Job { op, done }) = next {
+                bytes += op_bytes(&op);
+                ops.push(op);
+                dones.extend(done);
+                next = if bytes < BATCH_BYTES_MAX { queue.try_recv().ok() } else { None };
             }
-            dones.extend(job.done);
-            bytes
-        };
-        while let Some(job) = queue.blocking_recv() {
-            let mut bytes = take(job, &mut ops, &mut dones, &mut committed);
-            while bytes < BATCH_BYTES_MAX
-                && let Ok(job) = queue.try_recv()
-            {
-                bytes += take(job, &mut ops, &mut dones, &mut committed);
-            }
-            if !ops.is_empty() {
-                ops.extend(committed.take());
-                self.write(&ops);
-            }
+            ops.extend(committed.filter(|_| bytes < BATCH_BYTES_MAX));
+            self.write(&ops);
             ops.clear();
             for done in dones.drain(..) {
                 done(self.outcome());
             }
         }
+        let committed = self.committed.lock().take();
         if let Some(op) = committed {
             self.write(&[op]);
         }
@@ -167,7 +168,7 @@ mod tests {
     use super::*;
     use crate::{
         memory::MemoryLog,
-        ports::{LogEntry, LogId, Vote},
+        ports::{LogEntry, Vote},
     };
 
     fn append(index: u64) -> LogOp {
@@ -214,7 +215,7 @@ mod tests {
         let (io, thread) = LogIo::spawn(Box::new(log.clone()), watch::Sender::new(None)).unwrap();
         let id = LogId { term: 1, node_id: 1, index: 0 };
         io.write(append(0)).await.unwrap();
-        io.submit(LogOp::SaveCommitted(Some(id)), None).await.unwrap();
+        io.save_committed(Some(id));
         drop(io);
         thread.join().await;
         assert_eq!(log.clone().load().unwrap().committed, Some(id));

@@ -112,7 +112,8 @@ impl<R: Response> RaftLogStorage<TypeConfig<R>> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.state().write().committed = committed;
-        self.io.submit(LogOp::SaveCommitted(committed.map(Into::into)), None).await
+        self.io.save_committed(committed.map(Into::into));
+        Ok(())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
-    blocking,
+    blocking, guarded,
     ports::{self, LogEntry, Payload, SnapshotBuild, StateMachine},
     snapshot::{SnapshotDir, SnapshotStore},
     tail::cost,
@@ -22,6 +22,9 @@ use crate::{
 const APPLY_ENTRIES_MAX: usize = 1024;
 /// Payload bytes given to the state machine at once: it makes one write batch of them.
 const APPLY_BYTES_MAX: usize = 4 << 20;
+
+/// So much is applied in about a millisecond. Moving the other tasks to another thread would cost more than their wait.
+const INLINE_BYTES_MAX: usize = 512 << 10;
 
 type Config<M> = TypeConfig<<M as StateMachine>::Response>;
 
@@ -88,7 +91,8 @@ impl<M: StateMachine> RaftStateMachine<Config<M>> for Machine<M> {
                     next = entries.next().now_or_never().flatten();
                 }
             }
-            let responses = blocking(|| self.machine.get_mut().apply(&batch))?;
+            let apply = || self.machine.get_mut().apply(&batch);
+            let responses = if bytes <= INLINE_BYTES_MAX { guarded(apply) } else { blocking(apply) }?;
             self.announce(last);
             answer::<M>(batch.drain(..), responders.drain(..), responses)?;
         }
@@ -182,7 +186,7 @@ impl<R: crate::types::Response> RaftSnapshotBuilder<TypeConfig<R>> for Builder {
     async fn build_snapshot(&mut self) -> io::Result<SmSnapshot> {
         let build = self.build.get_mut().take().ok_or_else(|| io::Error::other("a snapshot is built once"))??;
         let snapshots = self.snapshots.clone();
-        let finish = move || crate::guarded(|| build.finish(&snapshots));
+        let finish = move || guarded(|| build.finish(&snapshots));
         let built = tokio::task::spawn_blocking(finish).await.unwrap_or_else(|e| Err(io::Error::other(e)));
         match built {
             Ok(snapshot) => Ok(snapshot),

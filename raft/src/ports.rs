@@ -289,6 +289,8 @@ pub trait StateMachine: Send + 'static {
     ///
     /// A command that cannot be carried out (a failed compare, a malformed one) is a response, not an error.
     ///
+    /// Small runs are applied on a thread of the runtime: a long wait belongs into [`crate::may_block`].
+    ///
     /// # Errors
     /// Storage failures.
     fn apply(&mut self, entries: &[LogEntry]) -> io::Result<Vec<Self::Response>>;

@@ -1,10 +1,12 @@
 //! Tests whose servers call out: they run in a network namespace that leads nowhere.
 
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::{machine, script};
+use crate::kubectl::Kubectl;
+use crate::{machine, paths, script};
 
 /// The namespace's own address beside loopback, which an API server refuses to proxy to.
 pub const ADDRESS: &str = "10.99.0.1";
@@ -28,6 +30,20 @@ pub fn run(test: impl FnOnce() -> Result<()>) -> Result<()> {
     again.arg(std::env::current_exe()?).args(["--exact", name, "--include-ignored", "--nocapture"]);
     ensure!(script::run(name, &mut again)?.contains(" 1 passed"), "{name} did not run");
     Ok(())
+}
+
+/// Runs a file of Python tests in such a namespace. Its environment names the programs that it needs.
+pub fn python(program: &str) -> Result<()> {
+    run(|| {
+        let unused = Path::new("kubeconfig");
+        let mut command = script::python(program);
+        command.env("KUORUM_BIN", paths::kuorum()).env("KUORUM_TOOLS", paths::tools());
+        command.env("KUBECTL", Kubectl::newest(unused)?.program());
+        if let Some(oldest) = Kubectl::oldest(unused) {
+            command.env("KUBECTL_OLDEST", oldest.program());
+        }
+        script::run(program, command.arg("-v")).map(drop)
+    })
 }
 
 fn inside() -> Command {

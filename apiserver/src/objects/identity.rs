@@ -47,7 +47,7 @@ pub fn check_name(call: &Call<'_>, object: &Value) -> Result<(), ApiError> {
 }
 
 /// A name for an object that has none but a `generateName`: one that is free as far as the cache knows, if there is any
-/// soon. That somebody else finds the same one before it is written is a matter of one in millions.
+/// soon.
 pub fn unused_name(objects: &Objects<'_>, object: &Value) -> Option<String> {
     let prefix = json::text(object, "metadata.generateName");
     if prefix.is_empty() || !json::text(object, "metadata.name").is_empty() {

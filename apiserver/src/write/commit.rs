@@ -74,6 +74,10 @@ impl<'a> Draft<'a> {
             self.store(&mut encoded, transaction).await
         };
         match revision {
+            // Another request drew the same name: the next attempt draws again.
+            Err(Failure::Conflict { reason: Reason::Object, .. }) if self.generated_name => {
+                Err(Failure::Conflict { reason: Reason::Object, current: None })
+            }
             Err(Failure::Conflict { reason: Reason::Object, current }) if self.write.intent == Intent::Create => {
                 Err(already_exists(self.write.call, &self.object, current.as_deref()).into())
             }

@@ -73,6 +73,8 @@ struct Draft<'a> {
     old: Option<&'a Current>,
     /// Whether the client sent labels; defaults may add some.
     labelled: bool,
+    /// Whether the server has chosen the name.
+    generated_name: bool,
 }
 
 impl<'a> Write<'a> {

@@ -29,7 +29,7 @@ impl<'a> Draft<'a> {
         if old.is_none() && write.intent != Intent::Create {
             set_resource_version(&mut object, 0);
         }
-        Draft { labelled: json::is_set(&object, "metadata.labels"), write, objects, object, old }
+        Draft { labelled: json::is_set(&object, "metadata.labels"), generated_name: false, write, objects, object, old }
     }
 
     pub fn default(&mut self) {
@@ -98,6 +98,7 @@ impl<'a> Draft<'a> {
             && let Some(meta) = json::child(&mut self.object, "metadata")
         {
             json::set(meta, "name", name);
+            self.generated_name = true;
         }
     }
 

@@ -48,6 +48,12 @@ pub struct Args {
     /// Watches of `watch-fan-out`.
     #[arg(long, default_value_t = 100)]
     pub watchers: u32,
+    /// How many of them share a connection; each kubelet has its own.
+    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+    pub watchers_per_connection: u32,
+    /// Nodes of `kubelets`.
+    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
+    pub nodes: u32,
     /// Process ids of the servers: their CPU time and peak memory go into the report (Linux, same machine).
     #[arg(long, value_delimiter = ',')]
     pub pids: Vec<u32>,
@@ -80,6 +86,8 @@ pub enum Scenario {
     UpdateConflict,
     /// One user floods the server with lists in all requests in flight, another one's GETs go on at --rate.
     Fairness,
+    /// Nodes that renew their Leases, report their status, and start the Pods that are created for them at --rate.
+    Kubelets,
     /// 70% get, 15% create, 10% patch, 5% list of a page.
     Mixed,
 }

@@ -4,20 +4,18 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail};
-use bytes::{Buf as _, Bytes, BytesMut};
+use anyhow::{Context as _, Result};
+use bytes::Bytes;
 use http::Method;
-use http_body_util::BodyExt as _;
-use serde::Deserialize;
 
 use super::client::Client;
 use super::kubeconfig::Target;
+use super::meter::Meter;
 use super::pace::Pace;
-use super::report::record;
+use super::watch::Watch;
+
 use super::scenario::{Run, Tally};
 
-/// Watches on one connection: below the 100 streams that servers commonly allow.
-const WATCHES_PER_CONNECTION: usize = 50;
 /// A watch that is behind by this long after the last create counts what it missed as failed.
 const DRAIN: Duration = Duration::from_secs(30);
 
@@ -25,7 +23,7 @@ const DRAIN: Duration = Duration::from_secs(30);
 type Sent = Arc<Mutex<HashMap<String, Instant>>>;
 
 /// Opens the watches, creates objects at the pace of the run, waits until every watch has seen every object.
-pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client]) -> Result<Tally> {
+pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mut Meter) -> Result<Tally> {
     let mut first = clients[0].clone();
     let list = first.expect(Method::GET, &format!("{}?limit=1", run.objects.collection), Bytes::new(), &[200]).await?;
     let version = list["metadata"]["resourceVersion"].as_str().context("a list without resourceVersion")?;
@@ -35,17 +33,15 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client]) -> Result<
 
     let mut watches = Vec::new();
     let mut client = Client::connect(target).await?;
-    for i in 0..run.args.watchers as usize {
-        if i > 0 && i % WATCHES_PER_CONNECTION == 0 {
+    for i in 0..run.args.watchers {
+        if i > 0 && i % run.args.watchers_per_connection == 0 {
             client = Client::connect(target).await?;
         }
-        let response = client.clone().send(Method::GET, &path, "", Bytes::new()).await?;
-        if response.status() != 200 {
-            bail!("GET {path}: {}", response.status());
-        }
-        watches.push(tokio::spawn(follow(run.clone(), response.into_body(), sent.clone(), wanted.clone())));
+        let watch = Watch::open(&mut client, &path).await?;
+        watches.push(tokio::spawn(follow(run.clone(), watch, sent.clone(), wanted.clone())));
     }
 
+    meter.restart()?;
     let pace = Arc::new(Pace::new(run.args.requests, run.args.seconds, run.args.rate));
     let creators: Vec<_> = (0..run.args.concurrency as usize)
         .map(|i| {
@@ -76,51 +72,22 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client]) -> Result<
     Ok(tally)
 }
 
-#[derive(Deserialize)]
-struct Event<'a> {
-    #[serde(rename = "type", borrow)]
-    kind: &'a str,
-    object: Object,
-}
-
-#[derive(Deserialize)]
-struct Object {
-    metadata: Metadata,
-}
-
-#[derive(Deserialize)]
-struct Metadata {
-    #[serde(default)]
-    name: String,
-}
-
 /// Reads one watch until it has seen as many objects as `wanted` says, once that is known.
-async fn follow(
-    run: Arc<Run>,
-    mut body: hyper::body::Incoming,
-    sent: Sent,
-    mut wanted: tokio::sync::watch::Receiver<u64>,
-) -> Tally {
+async fn follow(run: Arc<Run>, mut watch: Watch, sent: Sent, mut wanted: tokio::sync::watch::Receiver<u64>) -> Tally {
     let mut tally = Tally::default();
-    let mut rest = BytesMut::new();
+
     let mut deadline = None;
     while tally.done < *wanted.borrow_and_update() {
-        let frame = tokio::select! {
-            frame = body.frame() => frame,
+        let added = tokio::select! {
+            biased;
+            added = watch.added() => added,
             _ = wanted.changed() => { deadline = Some(tokio::time::Instant::now() + DRAIN); continue }
             () = async { match deadline { Some(at) => tokio::time::sleep_until(at).await, None => std::future::pending().await } } => None,
         };
-        let Some(Ok(frame)) = frame else { break };
-        let Some(data) = frame.data_ref() else { continue };
-        rest.extend_from_slice(data);
-        while let Some(end) = rest.iter().position(|b| *b == b'\n') {
-            if let Some(started) = arrival(&rest[..end], &sent) {
-                run.progress.inc(1);
-                tally.done += 1;
-                tally.bytes += end as u64;
-                record(&mut tally.latency_us, started.elapsed());
-            }
-            rest.advance(end + 1);
+        let Some(added) = added else { break };
+        if let Some(started) = lock(&sent).get(&added.name) {
+            run.progress.inc(1);
+            tally.count(started.elapsed(), Ok(added.bytes));
         }
     }
     let wanted = *wanted.borrow();
@@ -129,15 +96,6 @@ async fn follow(
         tally.example = Some(format!("a watch ended after {} of {wanted} events", tally.done));
     }
     tally
-}
-
-/// When the object that `line` announces was sent, if it is one of this run.
-fn arrival(line: &[u8], sent: &Sent) -> Option<Instant> {
-    let event: Event = serde_json::from_slice(line).ok()?;
-    if event.kind != "ADDED" {
-        return None;
-    }
-    lock(sent).get(&event.object.metadata.name).copied()
 }
 
 fn lock(sent: &Sent) -> std::sync::MutexGuard<'_, HashMap<String, Instant>> {

@@ -22,6 +22,12 @@ impl Meter {
         Ok(Meter { pids: pids.to_vec(), before: usage::read(pids)?, started: Instant::now() })
     }
 
+    /// Begins again, for a scenario that has connections to open first.
+    pub fn restart(&mut self) -> Result<()> {
+        *self = Meter::start(&self.pids)?;
+        Ok(())
+    }
+
     /// Ends now.
     pub fn stop(self) -> Result<Measured> {
         let elapsed = self.started.elapsed();

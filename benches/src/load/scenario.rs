@@ -18,7 +18,7 @@ use super::meter::Meter;
 use super::objects::Objects;
 use super::pace::Pace;
 use super::report::{Report, histogram, record};
-use super::{fairness, fanout};
+use super::{fairness, fanout, kubelets};
 
 /// Conflicts in a row after which a writer of `update-conflict` gives up and counts a failure.
 const CONFLICTS_MAX: u32 = 10_000;
@@ -89,10 +89,11 @@ pub async fn run(args: Args, target: Target) -> Result<Report> {
 
     run.progress.set_position(0);
     run.progress.set_message(format!("{:?}", run.args.scenario));
-    let meter = Meter::start(&run.args.pids)?;
+    let mut meter = Meter::start(&run.args.pids)?;
     let mut notes = Vec::new();
     let tally = match run.args.scenario {
-        Scenario::WatchFanOut => fanout::run(&run, &target, &clients).await?,
+        Scenario::WatchFanOut => fanout::run(&run, &target, &clients, &mut meter).await?,
+        Scenario::Kubelets => kubelets::run(&run, &target, &mut meter).await?,
         Scenario::Fairness => {
             let outcome = fairness::run(&run, &target).await?;
             notes = outcome.notes;
@@ -116,7 +117,7 @@ async fn prepare(run: &Arc<Run>, clients: &mut [Client]) -> Result<()> {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": run.args.namespace}});
     let body = Bytes::from(namespace.to_string());
     clients[0].expect(Method::POST, "/api/v1/namespaces", body, &[201, 409]).await?;
-    if run.args.kind == super::args::ObjectKind::Pod {
+    if run.args.kind == super::args::ObjectKind::Pod || run.args.scenario == Scenario::Kubelets {
         // A real API server admits a Pod only with its service account, which a controller would make.
         let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}});
         let path = format!("/api/v1/namespaces/{}/serviceaccounts", run.args.namespace);
@@ -201,7 +202,9 @@ async fn one(run: &Run, client: &mut Client, n: u64, conflicts: &mut u64) -> Res
             }
             _ => page(run, client).await,
         },
-        Scenario::WatchFanOut | Scenario::Fairness => bail!("{:?} has workers of its own", run.args.scenario),
+        Scenario::WatchFanOut | Scenario::Fairness | Scenario::Kubelets => {
+            bail!("{:?} has workers of its own", run.args.scenario)
+        }
     }
 }
 
@@ -236,7 +239,8 @@ async fn update(run: &Run, client: &mut Client, n: u64, conflicts: &mut u64) -> 
     bail!("PUT {path}: {CONFLICTS_MAX} conflicts in a row")
 }
 
-async fn plain(client: &mut Client, method: Method, path: &str, kind: &str, body: Bytes, want: u16) -> Result<u64> {
+/// One request that must be answered with `want`; the size of the answer in bytes.
+pub async fn plain(client: &mut Client, method: Method, path: &str, kind: &str, body: Bytes, want: u16) -> Result<u64> {
     let (status, bytes) = client.exchange(method.clone(), path, kind, body).await?;
     if status.as_u16() != want {
         bail!("{method} {path}: {status}, expected {want}");

@@ -4,11 +4,11 @@
 //! when a session ends with nothing outstanding, and closed otherwise.
 
 use std::{
-    collections::VecDeque,
     future::Future,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use futures_util::{Stream, StreamExt};
@@ -25,16 +25,19 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming, transport::Channel};
 
 use super::{
-    APPEND_WINDOW, APPEND_WINDOW_BYTES,
+    APPEND_WINDOW,
     client::{APPEND_TIMEOUT, unreachable},
     entry_to_wire, id_from_wire, id_to_wire, vote_from_wire, vote_to_wire,
+    window::Window,
 };
 use crate::{
     peers::Peers,
     ports::NodeId,
-    tail::cost,
     types::{Response, TypeConfig},
 };
+
+/// How long a notice waits for the next append. Followers apply that much later; front-ends follow the leader.
+const NOTICE_DELAY: Duration = Duration::from_millis(5);
 
 /// Notes what the other end of a link says about itself.
 #[derive(Clone)]
@@ -47,15 +50,19 @@ pub(super) struct Notes {
 
 impl Notes {
     pub(super) fn failed(&self, reason: &str) {
+        metrics::counter!("etcd_network_peer_sent_failures_total", "To" => format!("{:x}", self.id)).increment(1);
         if self.entries {
             self.peers.failed(self.id, reason);
         }
     }
 
-    fn answered(&self, answer: &v1::AppendResponse) {
+    fn answered(&self, answer: &v1::AppendResponse, asked: Instant) {
         self.peers.answered(self.id, answer.short_of_disk, Instant::now().into_std());
         if self.entries {
             self.peers.clear_error(self.id);
+        } else {
+            metrics::histogram!("etcd_network_peer_round_trip_time_seconds", "To" => format!("{:x}", self.id))
+                .record(asked.elapsed());
         }
     }
 }
@@ -66,6 +73,8 @@ pub(super) struct Link {
     answers: Streaming<v1::AppendResponse>,
     /// When the oldest unanswered request is given up.
     deadline: Pin<Box<Sleep>>,
+    /// When a notice that is held back is sent.
+    notice: Pin<Box<Sleep>>,
 }
 
 impl Link {
@@ -79,7 +88,25 @@ impl Link {
     ) -> Result<Self, Status> {
         let (requests, outgoing) = mpsc::channel(APPEND_WINDOW);
         let answers = client.append(address(ReceiverStream::new(outgoing))).await?.into_inner();
-        Ok(Self { requests, answers, deadline: Box::pin(tokio::time::sleep(APPEND_TIMEOUT)) })
+        let timer = || Box::pin(tokio::time::sleep(APPEND_TIMEOUT));
+        Ok(Self { requests, answers, deadline: timer(), notice: timer() })
+    }
+
+    /// The next answer, or why there will be none. `awaited`: whether anything was asked.
+    fn poll_answer(&mut self, cx: &mut Context<'_>, awaited: bool) -> Poll<Result<v1::AppendResponse, String>> {
+        Poll::Ready(match self.answers.poll_next_unpin(cx) {
+            Poll::Ready(Some(Ok(answer))) if awaited => {
+                self.deadline.as_mut().reset(Instant::now() + APPEND_TIMEOUT);
+                Ok(answer)
+            }
+            Poll::Ready(Some(Ok(_))) => Err("an answer to nothing".to_owned()),
+            Poll::Ready(Some(Err(status))) => Err(status.message().to_owned()),
+            Poll::Ready(None) => Err("the append stream was closed".to_owned()),
+            Poll::Pending if awaited && self.deadline.as_mut().poll(cx).is_ready() => {
+                Err("an append is not answered in time".to_owned())
+            }
+            Poll::Pending => return Poll::Pending,
+        })
     }
 
     /// Whether the peer still takes requests, as far as is known here.
@@ -96,15 +123,46 @@ pub(super) struct Exchange<'p, S> {
     link: Option<Link>,
     /// `None` when it has ended.
     input: Option<S>,
-    /// Payload bytes of each request that was sent and not answered. Never more than [`APPEND_WINDOW`] of them, so the
-    /// link's queue has room for each.
-    outstanding: VecDeque<usize>,
+    /// Never more than [`APPEND_WINDOW`] requests, so the link's queue has room for each.
+    window: Window,
+    began: Instant,
     notes: Notes,
 }
 
 impl<'p, S> Exchange<'p, S> {
     pub(super) fn new(home: &'p mut Option<Link>, link: Link, input: S, notes: Notes) -> Self {
-        Self { home, link: Some(link), input: Some(input), outstanding: VecDeque::new(), notes }
+        Self { home, link: Some(link), input: Some(input), window: Window::default(), began: Instant::now(), notes }
+    }
+
+    /// Sends what the core has, as far as there is room.
+    fn send<R: Response>(&mut self, cx: &mut Context<'_>)
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Unpin,
+    {
+        let Some(link) = &mut self.link else { return };
+        let was_idle = !self.window.awaits_answer();
+        // A request that the link does not take gets no answer, and that ends the session.
+        while self.window.has_room()
+            && let Some(input) = &mut self.input
+        {
+            match input.poll_next_unpin(cx) {
+                Poll::Pending => break,
+                Poll::Ready(None) => self.input = None,
+                Poll::Ready(Some(request)) => match self.window.offer(request_to_wire(request)) {
+                    Some(request) => drop(link.requests.try_send(request)),
+                    None => link.notice.as_mut().reset(Instant::now() + NOTICE_DELAY),
+                },
+            }
+        }
+        if self.window.holds_notice()
+            && (self.input.is_none() || !self.notes.entries || link.notice.as_mut().poll(cx).is_ready())
+            && let Some(notice) = self.window.release()
+        {
+            drop(link.requests.try_send(notice));
+        }
+        if was_idle && self.window.awaits_answer() {
+            link.deadline.as_mut().reset(Instant::now() + APPEND_TIMEOUT);
+        }
     }
 }
 
@@ -119,57 +177,29 @@ where
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Item<R>>> {
         let this = self.get_mut();
-        let Some(link) = this.link.as_mut() else { return Poll::Ready(None) };
-
-        while this.outstanding.len() < APPEND_WINDOW
-            && this.outstanding.iter().sum::<usize>() < APPEND_WINDOW_BYTES
-            && let Some(input) = this.input.as_mut()
-        {
-            match input.poll_next_unpin(cx) {
-                Poll::Pending => break,
-                Poll::Ready(None) => this.input = None,
-                Poll::Ready(Some(request)) => {
-                    let bytes = request.entries.iter().map(cost).sum();
-                    if link.requests.try_send(request_to_wire(request)).is_err() {
-                        // The answers tell why, if anything does.
-                        this.input = None;
-                        break;
-                    }
-                    if this.outstanding.is_empty() {
-                        link.deadline.as_mut().reset(Instant::now() + APPEND_TIMEOUT);
-                    }
-                    this.outstanding.push_back(bytes);
+        loop {
+            this.send(cx);
+            let Some(link) = &mut this.link else { return Poll::Ready(None) };
+            if !this.window.awaits_answer() && this.input.is_none() {
+                *this.home = this.link.take().filter(Link::is_open);
+                return Poll::Ready(None);
+            }
+            let item = match ready!(link.poll_answer(cx, this.window.awaits_answer())) {
+                Ok(answer) => {
+                    this.notes.answered(&answer, this.began);
+                    let Some(answer) = this.window.answered(answer) else { continue };
+                    answer_from_wire(answer)
                 }
-            }
-        }
-
-        if this.outstanding.is_empty() && this.input.is_none() {
-            *this.home = this.link.take().filter(Link::is_open);
-            return Poll::Ready(None);
-        }
-
-        let failure = match link.answers.poll_next_unpin(cx) {
-            Poll::Ready(Some(Ok(answer))) if !this.outstanding.is_empty() => {
-                this.outstanding.pop_front();
-                this.notes.answered(&answer);
-                link.deadline.as_mut().reset(Instant::now() + APPEND_TIMEOUT);
-                let answer = answer_from_wire(answer);
-                if !matches!(answer, Ok(Ok(_))) {
-                    this.link = None; // the peer ends the stream behind a refusal
+                Err(failure) => {
+                    this.notes.failed(&failure);
+                    Err(unreachable(failure))
                 }
-                return Poll::Ready(Some(answer));
+            };
+            if !matches!(item, Ok(Ok(_))) {
+                this.link = None; // the peer ends the stream behind a refusal
             }
-            Poll::Ready(Some(Ok(_))) => "an answer to nothing".to_owned(),
-            Poll::Ready(Some(Err(status))) => status.message().to_owned(),
-            Poll::Ready(None) => "the append stream was closed".to_owned(),
-            Poll::Pending if !this.outstanding.is_empty() && link.deadline.as_mut().poll(cx).is_ready() => {
-                "an append is not answered in time".to_owned()
-            }
-            Poll::Pending => return Poll::Pending,
-        };
-        this.link = None;
-        this.notes.failed(&failure);
-        Poll::Ready(Some(Err(unreachable(failure))))
+            return Poll::Ready(Some(item));
+        }
     }
 }
 

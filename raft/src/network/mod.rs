@@ -5,6 +5,7 @@ mod exchange;
 mod receiver;
 pub mod server;
 mod snapshot;
+mod window;
 
 use std::time::Duration;
 

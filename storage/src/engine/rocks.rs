@@ -19,6 +19,8 @@ pub struct RocksEngine {
     // Behind `db`, which must be closed before its files go.
     files: Files,
     unsynced: WriteOptions,
+    /// Fails where RocksDB would make the writer wait for a flush or a compaction.
+    impatient: WriteOptions,
 }
 
 struct Files {
@@ -42,14 +44,21 @@ impl RocksEngine {
     pub fn open(directory: &Path) -> Result<Self> {
         let options = options::state(options::cache());
         let db = DB::open(&options, directory).map_err(failed("open state machine"))?;
-        let mut unsynced = WriteOptions::default();
-        unsynced.disable_wal(true);
+        let mut impatient = unsynced();
+        impatient.set_no_slowdown(true);
         let files = Files { directory: directory.to_path_buf(), retired: AtomicBool::new(false) };
-        Ok(Self { db, files, unsynced })
+        Ok(Self { db, files, unsynced: unsynced(), impatient })
     }
 
     pub fn directory(&self) -> &Path {
         &self.files.directory
+    }
+
+    fn write_patiently(&self, batch: &[u8]) -> Result<()> {
+        match self.db.write_opt(WriteBatch::from_data(batch), &self.unsynced) {
+            Err(error) if is_full(&error) => self.write_when_there_is_space(batch),
+            written => written.map_err(failed("write state machine")),
+        }
     }
 
     /// Tries again until there is space. A database that could not flush takes nothing, also no part of a batch, and goes
@@ -69,6 +78,12 @@ impl RocksEngine {
             }
         }
     }
+}
+
+fn unsynced() -> WriteOptions {
+    let mut options = WriteOptions::default();
+    options.disable_wal(true);
+    options
 }
 
 /// RocksDB tells the cause of an error in words only.
@@ -136,8 +151,10 @@ impl Engine for RocksEngine {
         let batch = batch.into_rocks()?;
         // The database takes the batch away, also when it cannot write it.
         let copy = batch.data().to_vec();
-        match self.db.write_opt(batch, &self.unsynced) {
-            Err(error) if is_full(&error) => self.write_when_there_is_space(&copy),
+        match self.db.write_opt(batch, &self.impatient) {
+            Err(error) if is_full(&error) || error.kind() == rocksdb::ErrorKind::Incomplete => {
+                kuorum_raft::may_block(|| self.write_patiently(&copy))
+            }
             written => written.map_err(failed("write state machine")),
         }
     }
