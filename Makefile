@@ -22,7 +22,8 @@ run: build ## Build and start `kuorum dev`: an API server with a one-member stor
 
 .PHONY: build
 build: setup-build ## Build the binary
-	cargo build --release -p kuorum
+	@[ -x $(BIN) ] || echo "The first build takes about ten minutes on two cores."
+	@KUORUM_PROGRESS=$$(tty <&2 || true) cargo build --release -p kuorum
 	@echo "built $(BIN)"
 
 .PHONY: test

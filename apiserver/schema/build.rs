@@ -1,16 +1,16 @@
 //! Takes the descriptions of the built-in types out of crate `k8s-openapi`, for the OpenAPI documents.
 //!
-//! Writes `descriptions.zst` into `OUT_DIR`: zstd of a JSON object `{definition: {"": text, field: text}}`.
+//! Writes `descriptions.gz` into `OUT_DIR`: gzip of a JSON object `{definition: {"": text, field: text}}`.
 
 use std::collections::BTreeMap;
+use std::io::Read;
 use std::path::Path;
 
+use flate2::Compression;
+use flate2::bufread::GzEncoder;
 use k8s_openapi::schemars::SchemaGenerator;
 use k8s_openapi::schemars::generate::SchemaSettings;
 use serde_json::Value;
-
-/// zstd's strongest level without extra memory for the reader; a build takes a second longer for it.
-const LEVEL: i32 = 19;
 
 /// Adds the schemas of types; what they refer to comes along.
 macro_rules! describe {
@@ -42,9 +42,10 @@ fn main() {
         descriptions.insert(definition, texts);
     }
     let json = serde_json::to_vec(&descriptions).expect("maps of strings are JSON");
-    let packed = zstd::encode_all(json.as_slice(), LEVEL).expect("zstd can compress to memory");
+    let mut packed = Vec::new();
+    GzEncoder::new(json.as_slice(), Compression::best()).read_to_end(&mut packed).expect("memory can be read");
     let out = std::env::var_os("OUT_DIR").expect("cargo sets OUT_DIR");
-    std::fs::write(Path::new(&out).join("descriptions.zst"), packed).expect("OUT_DIR can be written");
+    std::fs::write(Path::new(&out).join("descriptions.gz"), packed).expect("OUT_DIR can be written");
 }
 
 #[rustfmt::skip]

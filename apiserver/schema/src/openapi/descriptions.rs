@@ -1,9 +1,10 @@
 //! What the built-in types and their fields mean, taken out of crate `k8s-openapi` by the build script.
 
 use std::collections::HashMap;
+use std::io::Read;
 
-/// zstd of `{definition: {"": text, field: text}}`.
-static PACKED: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptions.zst"));
+/// gzip of `{definition: {"": text, field: text}}`.
+static PACKED: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptions.gz"));
 
 /// The texts, unpacked. Takes some megabytes: made for the time in which documents are built, and dropped.
 pub(super) struct Descriptions(HashMap<String, HashMap<String, String>>);
@@ -11,7 +12,8 @@ pub(super) struct Descriptions(HashMap<String, HashMap<String, String>>);
 impl Descriptions {
     pub(super) fn unpack() -> Self {
         // The build wrote this data: if it cannot be read, the documents just have no texts.
-        let json = zstd::decode_all(PACKED).unwrap_or_default();
+        let mut json = Vec::new();
+        let _ = flate2::bufread::GzDecoder::new(PACKED).read_to_end(&mut json);
         Descriptions(serde_json::from_slice(&json).unwrap_or_default())
     }
 
