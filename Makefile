@@ -8,6 +8,7 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/kuorum-target
 export KUORUM_TOOLS ?= $(CARGO_TARGET_DIR)/tools
 export PATH := $(HOME)/.cargo/bin:$(PATH)
 BIN := $(CARGO_TARGET_DIR)/release/kuorum
+DIST_BIN := $(CARGO_TARGET_DIR)/dist/kuorum
 
 # What `make run ARGS="--secure-port 7443"` hands to `kuorum dev`.
 ARGS ?=
@@ -25,6 +26,17 @@ build: setup-build ## Build the binary
 	@[ -x $(BIN) ] || echo "The first build takes about ten minutes on two cores."
 	@KUORUM_PROGRESS=$$(tty <&2 || true) cargo build --release -p kuorum
 	@echo "built $(BIN)"
+
+.PHONY: dist
+dist: setup-build ## An optimised binary as .deb, tarball and image, in DIST (deploy/out/dist)
+	cargo build --profile dist --locked -p kuorum
+	deploy/package/build $(DIST_BIN) $(or $(DIST),deploy/out/dist)
+	@if docker version >/dev/null 2>&1; then KUORUM_BIN=$(DIST_BIN) deploy/docker/build; \
+	  else echo "no Docker engine answers: the image was not built"; fi
+
+.PHONY: kubernetes
+kubernetes: setup-test ## Make the catalog of types for VERSION=1.37, and print what is new; docs/extending.md
+	$(KUORUM_TOOLS)/venv/bin/python apiserver/schema/generate/release.py $(VERSION) $(ARGS)
 
 .PHONY: test
 test: setup-build setup-test ## Run all tests (unit, contract, real clients, recorded answers, crashes, containers)

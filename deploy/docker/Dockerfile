@@ -1,5 +1,5 @@
 # The kuorum image. `docker build -f deploy/docker/Dockerfile -t kuorum .` in the repository's root compiles in a
-# container, which takes half an hour for RocksDB alone; deploy/docker/build takes the binary that `make build` has made.
+# container, from nothing; deploy/docker/build takes the binary that `make build` has made.
 #
 # Where no image can be pulled, deploy/docker/make-base-images makes the base images under these names.
 
@@ -8,7 +8,9 @@ FROM debian:bookworm-slim AS base
 # directory it is mounted over.
 RUN groupadd --gid 10001 kuorum \
  && useradd --uid 10001 --gid kuorum --home-dir /var/lib/kuorum --create-home --shell /usr/sbin/nologin kuorum \
- && install -d -o kuorum -g kuorum -m 0700 /data
+ && install -d -o kuorum -g kuorum -m 0700 /data \
+ && ln -s kuorum /usr/local/bin/kube-apiserver \
+ && ln -s kuorum /usr/local/bin/etcd
 WORKDIR /var/lib/kuorum
 USER 10001:10001
 ENTRYPOINT ["kuorum"]
@@ -25,8 +27,8 @@ RUN apt-get update \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked -p kuorum --target-dir /target \
- && strip --strip-debug /target/release/kuorum
+RUN cargo build --profile dist --locked -p kuorum --target-dir /target \
+ && strip --strip-debug /target/dist/kuorum
 
 FROM base
-COPY --from=build /target/release/kuorum /usr/local/bin/kuorum
+COPY --from=build /target/dist/kuorum /usr/local/bin/kuorum

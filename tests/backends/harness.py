@@ -21,7 +21,7 @@ def until(what, condition, seconds=60):
 
 
 class Cluster:
-    def __init__(self, *flags, files={}):
+    def __init__(self, *flags, files={}, stores=1):
         """`$DIR` in flags and files is where the files, and the backends' `ca.crt`, are."""
         outside = subprocess.check_output(["ip", "route", "show", "default"])
         assert not outside, "run this in a network namespace that leads nowhere"
@@ -34,7 +34,7 @@ class Cluster:
         for name, content in files.items():
             (self.dir / name).write_text(json.dumps(content).replace("$DIR", str(self.dir)))
         flags = [flag.replace("$DIR", str(self.dir)) for flag in flags]
-        self.script("up", "--stores", "1", "--", f"--token-auth-file={self.dir}/tokens.csv", *flags)
+        self.script("up", "--stores", str(stores), "--", f"--token-auth-file={self.dir}/tokens.csv", *flags)
         until("the default account", lambda: self.call("GET", "/api/v1/namespaces/default/serviceaccounts/default")[0] == 200)
 
     def script(self, name, *arguments):

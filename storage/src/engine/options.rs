@@ -7,15 +7,15 @@ use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options};
 
 use super::Error;
 
-/// Blocks, index and filter blocks. Current objects that are hot live in the front-ends'
+/// Data blocks. Current objects that are hot live in the front-ends'
 /// memory; a member reads blocks for old revisions, history and front-ends that start.
-pub const BLOCK_CACHE_BYTES: usize = 4 << 20;
+pub const BLOCK_CACHE_BYTES: usize = 2 << 20;
 /// A memtable. What it holds is replayed from the raft log after a crash, so it also bounds restart.
 const WRITE_BUFFER_BYTES: usize = 4 << 20;
 /// Memtables: one that takes writes and one that is flushed.
 const WRITE_BUFFERS: i32 = 2;
 /// Files held open. Table readers beyond it are opened again when needed.
-const OPEN_FILES_MAX: i32 = 64;
+const OPEN_FILES_MAX: i32 = 256;
 /// Flushes and compactions at one time, per process: members are usually one of several processes on a machine.
 const BACKGROUND_JOBS: i32 = 2;
 /// RocksDB's own text log: kept short, it only gets warnings.
@@ -49,8 +49,9 @@ pub(super) fn state(cache: &Cache) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_block_size(16 << 10);
-    table.set_cache_index_and_filter_blocks(true);
-    table.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    // Indexes and filters stay with their open files, at a few bytes a row. Those of large files would not fit into the cache,
+// and every create would read them again.
+table.set_cache_index_and_filter_blocks(false);
     table.set_format_version(5);
     table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
     options.set_block_based_table_factory(&table);

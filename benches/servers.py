@@ -1,0 +1,147 @@
+"""The servers that the scripts beside this file measure, and the load that they put on them."""
+
+import json
+import os
+import random
+import re
+import socket
+import ssl
+import subprocess
+import sys
+import tempfile
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+ROOT = Path(__file__).resolve().parent.parent
+RELEASE = Path(os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/kuorum-target")) / "release"
+KUORUM = Path(os.environ.get("KUORUM_BIN", RELEASE / "kuorum"))
+LOAD = Path(os.environ.get("KUORUM_LOAD", RELEASE / "kuorum-load"))
+TOKEN = "measure"
+
+
+def run(*command: object) -> str:
+    words = [str(word) for word in command]
+    done = subprocess.run(words, env={**os.environ, "KUORUM_BIN": str(KUORUM), "KUORUM_CONTROLLERS": "-*"}, capture_output=True, text=True)
+    if done.returncode:
+        sys.exit(f"{' '.join(words)}: exit code {done.returncode}\n{done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def free_ports() -> int:
+    """A base port for deploy/local/up, which takes some above it. Outside of the range that connections take."""
+    while True:
+        base = random.randrange(12_000, 30_000)
+        try:
+            for port in (base + block + number for block in (0, 100, 200) for number in range(5)):
+                with socket.socket() as probe:
+                    probe.bind(("127.0.0.1", port))
+            return base
+        except OSError:
+            continue
+
+
+def duration(seconds: float) -> str:
+    unit, factor = ("s", 1.0) if seconds >= 0.9995 else ("ms", 1e3) if seconds >= 0.9995e-3 else ("µs", 1e6)
+    return f"{seconds * factor:.3g} {unit}"
+
+
+def row(*cells: object) -> None:
+    print("|", " | ".join(map(str, cells)), "|", flush=True)
+
+
+def table(*heads: str) -> None:
+    print()
+    row(*heads)
+    print("|---" * len(heads) + "|")
+
+
+@dataclass
+class Figures:
+    """Times are in seconds; `cpu` is that of the servers for one request or event, 0 if they are not known."""
+
+    rate: float
+    cpu: float
+    p50: float
+    p99: float
+
+    def __str__(self) -> str:
+        return f"{self.rate:,.{int(self.rate < 100)}f} /s" + (f", {duration(self.cpu)}" if self.cpu else "")
+
+
+@dataclass
+class Server:
+    """Any Kubernetes API server."""
+
+    kubeconfig: Path
+    pids: list[int]
+
+    def load(self, arguments: str) -> Figures:
+        """Runs kuorum-load."""
+        with tempfile.NamedTemporaryFile() as file:
+            pids = [f"--pids={pid}" for pid in self.pids]
+            run(LOAD, *arguments.split(), "--quiet", "--kubeconfig", self.kubeconfig, "--json", file.name, *pids)
+            report = json.load(file)
+        if report["failed"]:
+            sys.exit(f"{arguments}: {report['failed']} failed: {report['example_failure']}")
+        micros = report["server_cpu_us_each"] or 0, report["latency_us"]["p50"], report["latency_us"]["p99"]
+        return Figures(report["per_second"], *(time / 1e6 for time in micros))
+
+    def memory_mb(self) -> list[float]:
+        """What each process holds now; pages that several share are divided among them."""
+        return self.megabytes("smaps_rollup", "Pss")
+
+    def peak_mb(self) -> list[float]:
+        """The largest resident set of each process; the program counts in each."""
+        return self.megabytes("status", "VmHWM")
+
+    def megabytes(self, file: str, key: str) -> list[float]:
+        return [int(re.findall(rf"\n{key}:\s+(\d+)", Path(f"/proc/{pid}/{file}").read_text())[0]) * 1024 / 1e6 for pid in self.pids]
+
+
+class Cluster(Server):
+    """Front-ends without controllers and three members, for a `with` block. The front-ends come first in `pids`."""
+
+    def __init__(self, front_ends: int = 1) -> None:
+        self.directory = Path(tempfile.mkdtemp(prefix="kuorum-measure-"))
+        tokens = self.directory / "tokens.csv"
+        tokens.write_text(f'{TOKEN},measure,measure,"system:masters"\n')
+        port = free_ports()
+        self.url = f"https://127.0.0.1:{port + 1}"
+        self.tls = ssl._create_unverified_context()
+        run(ROOT / "deploy/local/up", "--dir", self.directory, "--base-port", port, "--apiservers", front_ends, "--",
+            f"--token-auth-file={tokens}", "--disable-admission-plugins=ServiceAccount")
+        files = sorted(self.directory.glob("*-[0-9].pid"))
+        super().__init__(self.directory / "kubeconfig-1", [int(file.read_text()) for file in files])
+
+    def __enter__(self) -> "Cluster":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        run(ROOT / "deploy/local/down", "--dir", self.directory, "--purge")
+
+    def request(self, path: str, body: Any = None) -> bytes:
+        """A POST if there is a body."""
+        headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json"}
+        request = urllib.request.Request(self.url + path, body and json.dumps(body).encode(), headers)
+        with urllib.request.urlopen(request, context=self.tls) as answer:
+            return answer.read()
+
+    def define(self, numbers: range) -> None:
+        """Adds custom kinds of twenty fields, ten to a group, and makes an object of the last."""
+        spec = {"type": "object", "properties": {f"field{i}": {"type": "string"} for i in range(20)}}
+        schema = {"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}}
+
+        def one(number: int) -> str:
+            group = f"g{number // 10}.bench.test"
+            self.request("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", {
+                "metadata": {"name": f"k{number}s.{group}"},
+                "spec": {"group": group, "scope": "Cluster", "names": {"plural": f"k{number}s", "kind": f"K{number}"},
+                         "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}]}})
+            return f"{group}/v1"
+
+        with ThreadPoolExecutor(8) as clients:
+            *_, version = clients.map(one, numbers)
+        self.request(f"/apis/{version}/k{numbers[-1]}s", {"apiVersion": version, "kind": f"K{numbers[-1]}", "metadata": {"name": "a"}})

@@ -1,0 +1,69 @@
+"""Servers under the names kube-apiserver and etcd, with certificates that are not kuorum's. See deployments.rs."""
+import os, signal, ssl, subprocess, sys, tempfile, unittest, urllib.error, urllib.request
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests/backends"))
+from harness import BALANCER, TOKEN, Cluster, until  # noqa: E402, F401
+
+KUORUM = os.environ["KUORUM_BIN"]
+
+
+def run(*command, code=0, **options):
+    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, timeout=900, **options)
+    assert done.returncode == code, f"{command}: {done.returncode}: {done.stdout}{done.stderr}"
+    return (done.stdout + done.stderr).strip()
+
+
+def get(url):
+    """Status and text, as a probe gets them; status 0 without a connection."""
+    handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=ssl._create_unverified_context())
+    try:
+        with urllib.request.build_opener(*handlers).open(url, timeout=10) as answer:
+            return answer.status, answer.read().decode()
+    except urllib.error.HTTPError as refusal:
+        return refusal.code, refusal.read().decode()
+    except OSError:
+        return 0, ""
+
+
+def issue(path, subject, by=None, hosts=None):
+    """path.crt and path.key: an authority, or a certificate signed `by` one."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    leaf = ["-CA", f"{by}.crt", "-CAkey", f"{by}.key", "-addext", "basicConstraints=CA:FALSE"] if by else []
+    names = ["-addext", f"subjectAltName={hosts}"] if hosts else []
+    run("openssl", "genrsa", "-traditional", "-out", f"{path}.key", 2048)
+    run("openssl", "req", "-x509", "-key", f"{path}.key", "-subj", subject, "-out", f"{path}.crt", *leaf, *names)
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        assert not run("ip", "route", "show", "default"), "run this in a network namespace that leads nowhere"
+        directory = tempfile.TemporaryDirectory(ignore_cleanup_errors=True)
+        self.addCleanup(directory.cleanup)
+        self.dir = Path(directory.name)
+        self.assets = self.dir / "assets"
+        run(KUORUM, "assets", self.assets)
+
+    def start(self, program, *flags):
+        with open(self.dir / "log", "a") as log:
+            process = subprocess.Popen([self.assets / program, *flags], stdout=log, stderr=log, start_new_session=True)
+        self.addCleanup(process.wait)
+        self.addCleanup(lambda: process.poll() is None and os.killpg(process.pid, signal.SIGKILL))
+        return process
+
+    def cluster(self):
+        cluster = Cluster(stores=3)
+        self.addCleanup(cluster.stop)
+        return cluster
+
+    def log(self):
+        return (self.dir / "log").read_text()
+
+    def wait_for(self, process, url):
+        until(url, lambda: get(url)[0] == 200 or self.assertIsNone(process.poll(), self.log()))
+
+    def kubectl(self, server, authority, user, arguments, code=0):
+        return run(os.environ["KUBECTL"], "--kubeconfig=/dev/null", f"--cache-dir={self.dir}/cache", f"--server={server}",
+                   f"--certificate-authority={authority}.crt", f"--client-certificate={user}.crt", f"--client-key={user}.key",
+                   *arguments.split(), code=code)

@@ -1,0 +1,98 @@
+"""A real Prometheus on a cluster that falls ill. KUORUM_MIXINS: rule files of kubernetes-mixin and etcd-mixin, `:` between."""
+import json, os, signal, unittest
+from pathlib import Path
+from urllib.parse import quote
+import yaml
+from support import BALANCER, ROOT, TOKEN, Case, get, run, until
+
+TOOLS = {path.name: path for path in Path(os.environ["KUORUM_TOOLS"]).glob("debian-prom*/usr/bin/*")}
+MIXINS = [Path(path) for path in os.environ.get("KUORUM_MIXINS", "").split(":") if path]
+OURS = ROOT / "deploy/monitoring"
+PROMETHEUS = "http://127.0.0.1:9090"
+# The series that the mixins select, as far as a healthy cluster has them.
+SELECTED = """apiserver_request_total{verb="POST",code="201"} apiserver_request_sli_duration_seconds_bucket{scope="resource",le="1"}
+    apiserver_request_sli_duration_seconds_bucket{scope="namespace",le="5"} apiserver_request_sli_duration_seconds_bucket{scope="cluster",le="30"}
+    apiserver_client_certificate_expiration_seconds_bucket kubernetes_build_info etcd_server_has_leader etcd_server_leader_changes_seen_total
+    etcd_server_proposals_failed_total etcd_disk_wal_fsync_duration_seconds_bucket etcd_disk_backend_commit_duration_seconds_bucket
+    etcd_network_peer_round_trip_time_seconds_bucket{To!=""} grpc_server_handled_total{grpc_code="OK"} grpc_server_handling_seconds_bucket
+    etcd_mvcc_db_total_size_in_bytes>=etcd_mvcc_db_total_size_in_use_in_bytes etcd_server_quota_backend_bytes""".split()
+# About programs that do not run here, and a forecast of hours from seconds.
+BESIDE_THE_POINT = {"KubeletDown", "KubeSchedulerDown", "KubeControllerManagerDown", "KubeProxyDown", "etcdExcessiveDatabaseGrowth"}
+
+
+def api(path):
+    status, text = get(f"{PROMETHEUS}/api/v1/{path}")
+    assert status == 200, text
+    return json.loads(text)["data"]
+
+
+def query(expression):
+    return api("query?query=" + quote(expression))["result"]
+
+
+def rules():
+    return [rule for group in api("rules")["groups"] for rule in group["rules"]]
+
+
+def alerts():
+    """Pending ones too: their conditions hold."""
+    return {alert["labels"]["alertname"] for alert in api("alerts")["alerts"]} - BESIDE_THE_POINT
+
+
+@unittest.skipUnless({"prometheus", "promtool"} <= TOOLS.keys(), "SKIPPED: no Prometheus")
+class Alerts(Case):
+    def scrape(self, cluster):
+        files = [OURS / "rules.yaml"]
+        for number, path in enumerate(MIXINS):
+            document = yaml.safe_load(path.read_text())
+            groups = [{**group, "interval": "2s"} for group in document.get("spec", document)["groups"]]
+            files.append(self.dir / f"mixin-{number}.yaml")
+            files[-1].write_text(json.dumps({"groups": groups}))
+        pki = cluster.dir / "pki"
+        job = lambda name, *ports: {"job_name": name, "scheme": "https", "static_configs": [{"targets": [f"127.0.0.1:{BALANCER + n}" for n in ports]}]}
+        config = self.dir / "prometheus.yaml"
+        config.write_text(json.dumps({"global": {"scrape_interval": "1s", "evaluation_interval": "1s"}, "rule_files": files, "scrape_configs": [
+            {**job("apiserver", 1, 2), "bearer_token": TOKEN, "tls_config": {"ca_file": pki / "ca.crt"}},
+            {**job("etcd", 101, 102, 103), "tls_config": {
+                "ca_file": pki / "store/ca.crt", "cert_file": pki / "store/operator.crt", "key_file": pki / "store/operator.key"}},
+        ]}, default=str))
+        print(run(TOOLS["promtool"], "check", "config", config))
+        flags = f"--config.file={config}", f"--storage.tsdb.path={self.dir}/series", "--web.listen-address=127.0.0.1:9090"
+        self.wait_for(self.start(TOOLS["prometheus"], *flags), f"{PROMETHEUS}/-/ready")
+
+    def expect(self, ours, theirs):
+        wanted = ours | (theirs if MIXINS else set())
+        until(wanted, lambda: wanted <= alerts())
+        print("alerts:", sorted(alerts()))
+
+    def test_healthy_then_sick(self):
+        cluster = self.cluster()
+        self.scrape(cluster)
+
+        def scraped_under_load():
+            cluster.ok("POST", "/api/v1/namespaces/default/configmaps", {"metadata": {"generateName": "a"}})
+            cluster.kubectl("get", "configmaps,namespaces")
+            return len(query("sum_over_time(up[1m]) >= 6")) == 5
+
+        until("six scrapes of every server", scraped_under_load)
+        panels = json.loads((OURS / "dashboard.json").read_text())["panels"]
+        drawn = [target["expr"].replace("$__rate_interval", "1m") for panel in panels for target in panel["targets"]]
+        self.assertEqual([expression for expression in SELECTED + drawn + ["kuorum_stands_still"] if not query(expression)], [])
+        until("every rule to evaluate", lambda: all(rule["health"] == "ok" for rule in rules()))
+        self.assertEqual(alerts(), set())
+
+        followers = [int(series["metric"]["instance"].split(":")[1]) - BALANCER - 100 for series in query("etcd_server_is_leader == 0")]
+        os.kill(cluster.pid(f"storage-{followers[0]}"), signal.SIGKILL)
+        self.expect({"KuorumFollowerFails"}, {"etcdMembersDown"})
+        until("failed sends", lambda: query("rate(etcd_network_peer_sent_failures_total[1m]) > 0"))
+        self.assertNotIn("KuorumFrontEndWithoutStore", alerts())
+
+        os.kill(cluster.pid(f"storage-{followers[1]}"), signal.SIGKILL)
+        self.expect({"KuorumFrontEndWithoutStore"}, {"etcdNoLeader", "etcdInsufficientMembers"})
+        failing = lambda: cluster.call("GET", "/api/v1/namespaces")[0] == 503
+        until("errors", lambda: failing() and query('rate(apiserver_request_total{verb="LIST",code="503"}[1m]) > 0'))
+        self.expect(set(), {"KubeAPIErrorBudgetBurn"})
+
+
+if __name__ == "__main__":
+    unittest.main()
