@@ -175,7 +175,7 @@ pub async fn report(client: &Client, mut service: Value, availability: Availabil
 /// What the condition `Available` says.
 pub struct Availability {
     status: &'static str,
-    reason: &'static str,
+    pub reason: &'static str,
     message: String,
 }
 

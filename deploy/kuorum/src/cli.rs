@@ -144,7 +144,7 @@ fn cores() -> usize {
 fn serve(workers: usize, server: impl Future<Output = Result<()>>) -> Result<()> {
     install_crypto();
     raise_file_limit();
-let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.worker_threads(workers).enable_all().build().context("start the runtime")?;
     let result = runtime.block_on(server);
     // All that must be finished is; a blocking call that hangs must not keep the process.
@@ -165,9 +165,9 @@ fn command() -> clap::Command {
 
 /// As Go's runtime does: the usual soft limit of 1,024 files is fewer than a thousand kubelets need.
 fn raise_file_limit() {
-use nix::sys::resource::{Resource::RLIMIT_NOFILE, getrlimit, setrlimit};
-// Where it is refused, the limit is as the operator has set it.
-let _ = getrlimit(RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(RLIMIT_NOFILE, hard, hard));
+    use nix::sys::resource::{Resource::RLIMIT_NOFILE, getrlimit, setrlimit};
+    // Where it is refused, the limit is as the operator has set it.
+    let _ = getrlimit(RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(RLIMIT_NOFILE, hard, hard));
 }
 
 /// rustls takes its primitives from one provider for the whole process; ring is the only one that is compiled in.

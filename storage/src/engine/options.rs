@@ -50,8 +50,8 @@ pub(super) fn state(cache: &Cache) -> Options {
     table.set_block_cache(cache);
     table.set_block_size(16 << 10);
     // Indexes and filters stay with their open files, at a few bytes a row. Those of large files would not fit into the cache,
-// and every create would read them again.
-table.set_cache_index_and_filter_blocks(false);
+    // and every create would read them again.
+    table.set_cache_index_and_filter_blocks(false);
     table.set_format_version(5);
     table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
     options.set_block_based_table_factory(&table);
