@@ -1,5 +1,5 @@
 """kubectl, old and new, against the kubelet double: on a node that needs SPDY, and on one that takes WebSockets."""
-import contextlib, fcntl, os, pty, random, re, select, signal, socket, ssl, struct, subprocess, sys, tempfile, termios, unittest
+import contextlib, fcntl, os, pty, random, re, select, signal, socket, ssl, struct, subprocess, sys, tempfile, termios, time, unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -124,6 +124,14 @@ class Commands(unittest.TestCase):
 
 
 class Life(unittest.TestCase):
+    def test_the_limit_of_bytes_per_second(self):
+        with cluster_with_pods("--max-connection-bytes-per-sec=200000") as cluster:
+            for pod in NODES:
+                began, text = time.monotonic(), "x" * 400_000
+                self.assertEqual(len(cluster.kubectl("exec", "-i", pod, "--", "cat", input=text)), len(text))
+                # All but the last chunk have had their time.
+                self.assertGreater(time.monotonic() - began, 1.5, pod)
+
     def test_a_stream_outlives_certificates_and_the_store_and_ends_with_the_drain(self):
         with cluster_with_pods("--shutdown-delay-duration=3s") as cluster, running(cluster.command("exec", "-i", "plain", "--", "cat")) as cat:
             def is_alive(when):

@@ -270,21 +270,22 @@ struct Selected {
 impl Selected {
     /// Values were validated before they were stored; one that is no JSON selects as if it were empty.
     fn read(json: &[u8], fields: &[Field]) -> Self {
-        let Ok(head) = serde_json::from_slice::<Head>(json) else {
-            return Selected { fields: fields.iter().map(|_| "".into()).collect(), ..Selected::default() };
-        };
-        let fields = if fields.is_empty() {
-            Box::default()
+        let (head, object) = if fields.is_empty() {
+            (serde_json::from_slice(json), Value::Null)
         } else {
             let object = serde_json::from_slice::<WithoutLists>(json).map_or(Value::Null, |object| object.0);
-            fields.iter().map(|field| field.value(&object).into_boxed_str()).collect()
+            (Head::deserialize(&object), object)
         };
+        let Ok(head) = head else {
+            return Selected { fields: fields.iter().map(|_| "".into()).collect(), ..Selected::default() };
+        };
+        let fields = fields.iter().map(|field| field.value(&object).into_boxed_str()).collect();
         let Metadata { deleting, owners, labels } = head.metadata;
         Selected { deleting: deleting.is_some(), owned: owners.is_some(), labels: labels.0, fields }
     }
 }
 
-/// JSON without its lists, which selectors cannot look into: most of an object is in them (containers, managed fields).
+/// JSON with empty lists, which selectors cannot look into: most of an object is in them (containers, managed fields).
 struct WithoutLists(Value);
 
 impl<'de> Deserialize<'de> for WithoutLists {
@@ -328,7 +329,7 @@ impl<'de> Visitor<'de> for ValueVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Value, A::Error> {
         while list.next_element::<IgnoredAny>()?.is_some() {}
-        Ok(Value::Null)
+        Ok(Value::Array(Vec::new()))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {

@@ -271,3 +271,15 @@ async fn a_past_state_does_not_answer_for_the_time_before_a_deletion() {
     assert_eq!(resource.snapshot_at(revisions[1], soon()).await.unwrap().len(), 0);
     assert_eq!(resource.snapshot_at(revisions[0], soon()).await.unwrap().len(), 1);
 }
+
+#[tokio::test]
+async fn a_session_that_began_at_a_follower_moves_to_the_leader() {
+    let cluster = Cluster::new();
+    cluster.set_leader(2);
+    let (store, _) = front_end(&cluster);
+    let deadline = soon();
+    while cluster.session_at() != 2 {
+        assert!(Instant::now() < deadline, "the session stays at member {}", cluster.session_at());
+        store.commit(Txn::new().put("/registry/core/things/a".to_owned(), packed("a")), soon()).await.unwrap();
+    }
+}

@@ -362,6 +362,11 @@ impl Object {
 
     /// Where the field `name` is in [`Object::fields`].
     pub(crate) fn position(&self, name: &str) -> Option<usize> {
+        // Most names differ in length, which costs less to find out than their order.
+        const SCAN_FIELDS_MAX: usize = 32;
+        if self.fields.len() <= SCAN_FIELDS_MAX {
+            return self.fields.iter().position(|field| field.name == name);
+        }
         let found = self.by_name.binary_search_by(|&at| (*self.fields[at as usize].name).cmp(name));
         found.ok().map(|at| self.by_name[at] as usize)
     }

@@ -46,7 +46,7 @@ enum PeerCredentials {
     Certificate {
         chain: Vec<CertificateDer<'static>>,
         user: Mutex<Option<Verified<Option<Arc<Authenticated>>>>>,
-        proxy: Mutex<Option<Verified<()>>>,
+        proxy: Mutex<Option<Verified<Result<(), String>>>>,
     },
 }
 
@@ -115,6 +115,34 @@ pub struct FrontProxy {
     /// Common names that may speak for others; empty: any.
     pub allowed_names: Vec<String>,
     pub names: RequestHeaderNames,
+}
+
+/// Every kubelet's certificate is refused as the proxy's, so that is remembered too. Briefly: it may be one that is not valid yet.
+const REFUSAL_SECONDS: i64 = 5;
+
+impl FrontProxy {
+    fn recognize(
+        &self,
+        chain: &[CertificateDer<'_>],
+        last: &mut Option<Verified<Result<(), String>>>,
+    ) -> Result<(), String> {
+        Verified::current(last, &self.ca).unwrap_or_else(|| {
+            let generation = self.ca.generation();
+            let subject = self.verify(chain);
+            let expires = subject.as_ref().map_or(unix_now() + REFUSAL_SECONDS, |subject| subject.expires);
+            last.insert(Verified { generation, expires, outcome: subject.map(drop) }).outcome.clone()
+        })
+    }
+
+    fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<Subject, String> {
+        self.ca.verify(chain)?;
+        let subject = Subject::of(chain.first().ok_or("no certificate")?)?;
+        let name = &subject.common_name;
+        if !self.allowed_names.is_empty() && !self.allowed_names.contains(name) {
+            return Err(format!("x509: subject with cn={name} is not in the allowed list"));
+        }
+        Ok(subject)
+    }
 }
 
 /// Who may come without credentials.
@@ -231,24 +259,11 @@ impl Authenticator {
     fn proxied_user(
         &self,
         chain: &[CertificateDer<'static>],
-        verified: &Mutex<Option<Verified<()>>>,
+        verified: &Mutex<Option<Verified<Result<(), String>>>>,
         credentials: &Credentials,
     ) -> Result<Option<Arc<Authenticated>>, String> {
         let Some(proxy) = &self.front_proxy else { return Ok(None) };
-        {
-            let mut last = verified.lock();
-            if Verified::current(&last, &proxy.ca).is_none() {
-                let generation = proxy.ca.generation();
-                proxy.ca.verify(chain)?;
-                let Some(leaf) = chain.first() else { return Ok(None) };
-                let subject = Subject::of(leaf)?;
-                let name = &subject.common_name;
-                if !proxy.allowed_names.is_empty() && !proxy.allowed_names.contains(name) {
-                    return Err(format!("x509: subject with cn={name} is not in the allowed list"));
-                }
-                *last = Some(Verified { generation, expires: subject.expires, outcome: () });
-            }
-        }
+        proxy.recognize(chain, &mut verified.lock())?;
         let headers = credentials.proxy_headers();
         let all = |names: &[String]| -> Vec<String> {
             names.iter().flat_map(|n| headers.get_all(n)).map(credentials::text).filter(|v| !v.is_empty()).collect()

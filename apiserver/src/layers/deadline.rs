@@ -36,7 +36,7 @@ pub struct Deadline<N>(pub N);
 
 impl<N: Stage<Request>> Stage<Request> for Deadline<N> {
     async fn run(&self, request: &Request, payload: Payload) -> Outcome {
-        let work = self.0.run(request, payload);
+        let work = std::pin::pin!(self.0.run(request, payload));
         if request.info().is_long_running() {
             return work.await;
         }

@@ -80,6 +80,11 @@ impl<'a> Objects<'a> {
         self.resource.key(self.namespace(), name)
     }
 
+    /// Whether [`Objects::answer`] needs nothing but the encoded object.
+    pub fn answers_as_encoded(&self) -> bool {
+        self.same_version() && !self.call.kind.has_status_by_default()
+    }
+
     /// Whether what is stored is what is served.
     pub fn reads_as_stored(&self) -> bool {
         self.same_version() && !self.call.kind.is_revised()
@@ -123,7 +128,7 @@ impl<'a> Objects<'a> {
 
     /// The object as it is answered: in the served version, at a revision (0: none, as after a dry run of a create).
     pub async fn answer(&self, object: &Value, encoded: &Encoded, revision: u64) -> Result<Bytes, ApiError> {
-        if self.same_version() && !self.call.kind.has_status_by_default() {
+        if self.answers_as_encoded() {
             return Ok(if revision == 0 {
                 Bytes::copy_from_slice(&encoded.json)
             } else {

@@ -89,7 +89,18 @@ impl<'a> Draft<'a> {
         let call = self.write.call;
         self.objects.fit(&mut self.object, encoded, self.write.manager.is_none()).await?;
         transaction.join(Reason::Object, self.objects.put(self.key(), encoded));
+        if self.objects.answers_as_encoded() {
+            self.keep_metadata_only();
+        }
         transaction.commit(&call.app.store, call.deadline).await
+    }
+
+    /// The tree is ten times the size of its JSON. Freed now, the next request finds that memory in the CPU's cache.
+    fn keep_metadata_only(&mut self) {
+        take_managed(&mut self.object);
+        if let Value::Object(members) = &mut self.object {
+            members.retain(|name, _| name == "metadata");
+        }
     }
 
     /// Checks behind a fence what a commit would have checked. Returns the revision to show, 0 for none.

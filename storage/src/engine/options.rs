@@ -14,6 +14,8 @@ pub const BLOCK_CACHE_BYTES: usize = 2 << 20;
 const WRITE_BUFFER_BYTES: usize = 4 << 20;
 /// Memtables: one that takes writes and one that is flushed.
 const WRITE_BUFFERS: i32 = 2;
+/// For each file that a flush or a compaction reads or writes.
+const FILE_BUFFER_BYTES: usize = 256 << 10;
 /// Files held open. Table readers beyond it are opened again when needed.
 const OPEN_FILES_MAX: i32 = 256;
 /// Flushes and compactions at one time, per process: members are usually one of several processes on a machine.
@@ -35,6 +37,8 @@ pub(super) fn state(cache: &Cache) -> Options {
     options.set_memtable_whole_key_filtering(true);
     options.set_arena_block_size(256 << 10);
     options.set_allow_concurrent_memtable_write(false); // one writer
+    options.set_compaction_readahead_size(FILE_BUFFER_BYTES);
+    options.set_writable_file_max_buffer_size(FILE_BUFFER_BYTES as u64);
     options.set_paranoid_checks(true);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(INFO_LOG_BYTES);

@@ -97,6 +97,10 @@ impl Members {
         Ok(channel)
     }
 
+    pub fn is_connected(&self, url: &str) -> bool {
+        self.channels.lock().contains_key(url)
+    }
+
     /// A channel that nobody shares.
     pub async fn connect(&self, url: &str) -> Result<Channel, ConnectError> {
         tokio::time::timeout(CONNECT_TIMEOUT, self.config.connect.connect(url.to_owned()))

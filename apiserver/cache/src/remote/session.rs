@@ -109,8 +109,8 @@ impl Session {
         let open = v1::session_request::Open { prefix: PREFIX.into(), after_revision };
         let mut responses = client.session(self.fences.open(open)).await?.into_inner();
         let mut member_id = 0;
-        let mut leader = self.members.leader();
-        let opened = tokio::time::Instant::now();
+        let leader = self.members.leader();
+        let mut moves = tokio::time::interval_at(tokio::time::Instant::now() + MOVE_INTERVAL, MOVE_INTERVAL);
         let mut housekeeping = tokio::time::interval(HOUSEKEEPING_INTERVAL);
         let registered = self.store.upgrade().ok_or(Ended::Dropped)?.registered.clone();
         let mut probe = tokio::time::interval(PROBE_INTERVAL);
@@ -125,10 +125,11 @@ impl Session {
                     fence_retry.set(tokio::time::sleep(Duration::MAX));
                     continue;
                 }
-                _ = leader.changed(), if member_id != 0 => {
-                    let hint = leader.borrow_and_update().clone();
+                _ = moves.tick(), if member_id != 0 => {
+                    let hint = leader.borrow().clone();
                     let elsewhere = !hint.url.is_empty() && hint.url != url && hint.member_id != member_id;
-                    if elsewhere && opened.elapsed() > MOVE_INTERVAL {
+                    // A session that works is not given up for a leader that is out of reach.
+                    if elsewhere && self.members.is_connected(&hint.url) {
                         return Err(Ended::Move);
                     }
                     continue;

@@ -34,6 +34,8 @@ struct Data {
     /// Members that take no connection.
     down: Vec<usize>,
     applied_twice: usize,
+    /// The member that was last asked for a session.
+    session_at: usize,
 }
 
 #[derive(Clone)]
@@ -45,6 +47,10 @@ pub struct Cluster {
 impl Cluster {
     pub fn new() -> Self {
         Cluster { data: Arc::default(), revision: Arc::new(watch::Sender::new(0)) }
+    }
+
+    pub fn session_at(&self) -> usize {
+        self.data.lock().unwrap().session_at
     }
 
     pub fn url(member: usize) -> String {
@@ -189,6 +195,7 @@ impl Store for Member {
         let mut requests = request.into_inner();
         let (out, answers) = mpsc::channel(16);
         let (data, mut revision) = (self.cluster.data.clone(), self.cluster.revision.subscribe());
+        data.lock().unwrap().session_at = self.id;
         let (member_id, leader) = (self.id as u64 + 1, self.leader());
         tokio::spawn(async move {
             let Ok(Some(v1::SessionRequest { request: Some(Ask::Open(open)) })) = requests.message().await else {

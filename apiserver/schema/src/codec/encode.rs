@@ -235,23 +235,12 @@ pub(crate) fn left_out(field: &Field) -> bool {
     }
 }
 
-/// The members that are fields, by the position of the field. Both sides are sorted by name: one pass.
+/// The members that are fields, by the position of the field.
 fn by_position<'v>(members: &'v JsonMap<String, Value>, object: &Object) -> SmallVec<[Option<&'v Value>; 64]> {
     let mut values = SmallVec::from_elem(None, object.fields.len());
-    let mut fields = object.by_name.iter().map(|&at| usize::from(at)).peekable();
     for (key, value) in members {
-        while let Some(&at) = fields.peek() {
-            match (*object.fields[at].name).cmp(key.as_str()) {
-                std::cmp::Ordering::Less => {
-                    fields.next();
-                }
-                std::cmp::Ordering::Equal => {
-                    values[at] = Some(value);
-                    fields.next();
-                    break;
-                }
-                std::cmp::Ordering::Greater => break,
-            }
+        if let Some(at) = object.position(key) {
+            values[at] = Some(value);
         }
     }
     values

@@ -317,7 +317,7 @@ fn collect<'s>(tree: &'s Tree, path: &mut Vec<&'s str>, paths: &mut Vec<Vec<&'s 
 /// The nodes below a node in the order of their elements. Field names are in order already.
 fn in_order(tree: &Tree) -> Vec<(&str, &Value)> {
     let nodes = below(tree).map(|(key, node)| (key.as_str(), node));
-    if tree.keys().all(|key| key.starts_with("f:") || key == SELF) {
+    if has_only_fields(tree) {
         return nodes.collect();
     }
     // A key that is no element is not printed by the real server either.
@@ -327,23 +327,31 @@ fn in_order(tree: &Tree) -> Vec<(&str, &Value)> {
     parsed.into_iter().map(|(_, key, node)| (key, node)).collect()
 }
 
+fn has_only_fields(tree: &Tree) -> bool {
+    tree.keys().all(|key| key.starts_with("f:") || key == SELF)
+}
+
 fn print_tree(tree: &Tree, out: &mut Vec<u8>) {
     out.push(b'{');
     let mut separate = tree.contains_key(SELF);
     if separate {
         out.extend_from_slice(b"\".\":{}");
     }
-    for (key, node) in in_order(tree) {
-        if separate {
+    let mut print = |key: &str, node: &Value| {
+        if std::mem::replace(&mut separate, true) {
             out.push(b',');
         }
-        separate = true;
         crate::codec::print_text(key, out);
         out.push(b':');
         match node {
-            Value::Object(children) => print_tree(children, out),
+            Value::Object(children) if !children.is_empty() => print_tree(children, out),
             _ => out.extend_from_slice(b"{}"),
         }
+    };
+    if has_only_fields(tree) {
+        below(tree).for_each(|(key, node)| print(key, node));
+    } else {
+        in_order(tree).into_iter().for_each(|(key, node)| print(key, node));
     }
     out.push(b'}');
 }
