@@ -69,6 +69,7 @@ x-apiserver: &apiserver
     KUORUM_REQUESTHEADER_EXTRA_HEADERS_PREFIX: X-Remote-Extra-
     KUORUM_ALLOW_PRIVILEGED: "true"
     KUORUM_CONTROLLERS: "*"
+    KUORUM_SHUTDOWN_DELAY_DURATION: 2s
     KUORUM_ENABLE_ADMISSION_PLUGINS: NodeRestriction
   command: ["apiserver"]
   healthcheck:

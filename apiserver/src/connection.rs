@@ -174,6 +174,9 @@ async fn speak_http1(
             let mut response = app.handle(peer, request.map(Payload::of_http1)).await;
             if response.status() == StatusCode::SWITCHING_PROTOCOLS {
                 *session.lock() = Some(std::mem::replace(response.body_mut(), Body::empty()));
+            } else if app.stopping.load(Ordering::Acquire) {
+                // HTTP/1.1 has no GOAWAY: a connection that is closed unannounced loses the request that is just being sent.
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok(response)
         }

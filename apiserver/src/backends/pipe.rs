@@ -4,6 +4,7 @@ use std::io;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 
@@ -11,6 +12,9 @@ use crate::app::App;
 
 /// What TLS takes in one system call.
 const CHUNK_BYTES_MAX: usize = 64 * 1024;
+/// Keeps a chunk off the start of its page. TLS copies it to five bytes behind the start of another, and AMD's `rep movsb`
+/// crawls between such addresses: it was a third of a stream's CPU time.
+const SKEW_BYTES: usize = 256;
 /// How long one side may go on, or take to say goodbye, after the other has ended.
 pub const LINGER: Duration = Duration::from_secs(2);
 
@@ -39,15 +43,16 @@ async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin,
 }
 
 /// What has arrived, as soon as there is anything; `None` at the end.
-pub async fn read_chunk(from: &mut (impl AsyncRead + Unpin)) -> Option<Vec<u8>> {
+pub async fn read_chunk(from: &mut (impl AsyncRead + Unpin)) -> Option<Bytes> {
     std::future::poll_fn(|cx| {
         let mut chunk = Vec::with_capacity(CHUNK_BYTES_MAX);
+        chunk.resize(SKEW_BYTES, 0);
         let mut read = |chunk: &mut Vec<u8>| std::pin::pin!(from.read_buf(chunk)).poll(cx);
         let mut more = matches!(ready!(read(&mut chunk)), Ok(1..));
         while more && chunk.len() < CHUNK_BYTES_MAX {
             more = matches!(read(&mut chunk), Poll::Ready(Ok(1..)));
         }
-        Poll::Ready(Some(chunk).filter(|chunk| !chunk.is_empty()))
+        Poll::Ready(Some(Bytes::from(chunk).slice(SKEW_BYTES..)).filter(|chunk| !chunk.is_empty()))
     })
     .await
 }

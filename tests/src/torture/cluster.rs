@@ -260,6 +260,8 @@ impl Cluster {
         command.arg("apiserver").arg(format!("--bind-address={}", self.network.address(host_of(name))));
         command.arg(format!("--secure-port={SECURE_PORT}")).arg(format!("--storage-servers={}", members.join(",")));
         command.arg(format!("--event-ttl={}s", EVENT_TTL.as_secs()));
+        // Two checks of the balancer.
+        command.arg("--shutdown-delay-duration=1500ms");
         command.args(["--controllers=*", "--enable-admission-plugins=NodeRestriction"]);
         for (flag, file) in [
             ("--storage-cafile", store.join("ca.crt")),
