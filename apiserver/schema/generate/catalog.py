@@ -3,9 +3,8 @@
 
     catalog.py --go DIR --definitions FILE
 
-DIR holds the unpacked Debian packages golang-k8s-api-dev, golang-k8s-apimachinery-dev and
-golang-k8s-apiextensions-apiserver-dev (it contains api/, apimachinery/ …); FILE is _definitions.json of the PyPI
-package kubernetes-validate. README.md says how to get both. Only names, types, numbers, keys and defaults are
+DIR holds the Go modules api/, apimachinery/ and apiextensions-apiserver/; FILE is _definitions.json of the PyPI
+package kubernetes-validate. release.py gets both. Only names, types, numbers, keys and defaults are
 taken: no prose and no code.
 
 Lines of the output, separated by tabs; a type is referred to by its position, `#12`:

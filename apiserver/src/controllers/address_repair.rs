@@ -11,11 +11,13 @@ use serde_json::Value;
 use crate::app::App;
 use crate::controllers::queue::Queue;
 use crate::loopback::Client;
+use crate::objects::fence;
 use crate::request::query::segment;
 use crate::services::addresses;
 use crate::status::ApiError;
 
 const PATH: &str = "/apis/networking.k8s.io/v1/ipaddresses";
+const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// After a failure, how long until the next try.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -44,7 +46,7 @@ pub async fn run(app: Arc<App>) {
 
 async fn restore(app: &App, client: &Client, gone: &str) -> Result<(), String> {
     let gone: Value = serde_json::from_str(gone).map_err(|e| e.to_string())?;
-    if !is_in_use(app, &gone).map_err(|e| e.to_string())? {
+    if !is_in_use(app, &gone).await.map_err(|e| e.to_string())? {
         return Ok(());
     }
     let name = json::text(&gone, "metadata.name");
@@ -56,15 +58,16 @@ async fn restore(app: &App, client: &Client, gone: &str) -> Result<(), String> {
         Err(refused) => return Err(refused.to_string()),
     }
     // The Service may have gone in the same moment.
-    app.store.fence(tokio::time::Instant::now() + Duration::from_secs(5)).await.map_err(|e| e.to_string())?;
-    if is_in_use(app, &gone).map_err(|e| e.to_string())? {
+    if is_in_use(app, &gone).await.map_err(|e| e.to_string())? {
         return Ok(());
     }
     client.delete(&format!("{PATH}/{}", segment(name))).await.map(drop).map_err(|e| e.to_string())
 }
 
 /// Whether the Service that an IPAddress names has the address.
-fn is_in_use(app: &App, object: &Value) -> Result<bool, ApiError> {
+async fn is_in_use(app: &App, object: &Value) -> Result<bool, ApiError> {
+    // A Service and its address go in one transaction, but reach their caches one after the other.
+    fence(app, tokio::time::Instant::now() + FENCE_TIMEOUT).await?;
     let parent = json::get(object, "spec.parentRef");
     if json::text(parent, "resource") != "services" || !json::text(parent, "group").is_empty() {
         return Ok(false);
