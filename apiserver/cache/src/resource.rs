@@ -191,6 +191,12 @@ impl Resource {
     /// All objects as they were at `revision`: from memory if nothing changed since or a list holds on to it, else
     /// read from the store.
     pub async fn snapshot_at(&self, revision: u64, deadline: Instant) -> Result<Snapshot, SnapshotError> {
+        let store = self.shared.store.upgrade().ok_or(StoreError::Deadline)?;
+        // Also where memory could still answer: Kubernetes' conformance tests wait for a continue token to expire.
+        let oldest = store.progress.compacted();
+        if revision < oldest {
+            return Err(SnapshotError::Compacted { wanted: revision, oldest });
+        }
         if let Some(snapshot) = self.held_snapshot(revision)? {
             return Ok(snapshot);
         }
@@ -199,7 +205,6 @@ impl Resource {
         if let Some(snapshot) = self.held_snapshot(revision)? {
             return Ok(snapshot);
         }
-        let store = self.shared.store.upgrade().ok_or(StoreError::Deadline)?;
         let kvs = store.range_at(&self.shared.spec.prefix, revision, deadline).await?;
         let mut objects = Vec::with_capacity(kvs.len());
         for kv in &kvs {

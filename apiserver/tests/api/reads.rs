@@ -145,11 +145,8 @@ async fn an_expired_list_can_go_on() {
     }
     let first = server.get(&format!("{CONFIG_MAPS}?limit=2")).await.is(200).json();
     let token = first["metadata"]["continue"].as_str().unwrap();
-    // More lists than are held on to, each of another state; then the history goes.
-    for i in 0..20 {
-        server.patch(&format!("{CONFIG_MAPS}/c3"), MERGE, &json!({"data": {"n": i.to_string()}})).await.is(200);
-        server.get(&format!("{CONFIG_MAPS}?limit=1")).await.is(200);
-    }
+    // The first page still holds its state in memory.
+    server.patch(&format!("{CONFIG_MAPS}/c3"), MERGE, &json!({"data": {"n": "1"}})).await.is(200);
     server.store.memory_backend().unwrap().compact(u64::MAX);
     let expired = server.get(&format!("{CONFIG_MAPS}?limit=2&continue={token}")).await.is(410).json();
     assert_eq!(expired["reason"], "Expired");
