@@ -77,8 +77,11 @@ impl Connect for TlsFiles {
                 tokio::fs::read(path).await.map_err(|source| ConnectError::File { path: path.clone(), source })
             };
             let identity = Identity::from_pem(read(&self.cert).await?, read(&self.key).await?);
-            let tls =
-                ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(&self.ca).await?)).identity(identity);
+            // A channel also reconnects by itself, and nothing else would end a handshake with a member that has died in it.
+            let tls = ClientTlsConfig::new()
+                .ca_certificate(Certificate::from_pem(read(&self.ca).await?))
+                .identity(identity)
+                .timeout(CONNECT_TIMEOUT);
             let transport = |source| ConnectError::Transport { url: url.clone(), source };
             endpoint(&url)?.tls_config(tls).map_err(transport)?.connect().await.map_err(transport)
         })
@@ -141,5 +144,18 @@ mod tests {
         {
             assert!(PlainText::check(url).is_err(), "{url}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_handshake_without_an_answer_ends() {
+        let (dir, pair) = (tempfile::tempdir().unwrap(), rcgen::generate_simple_self_signed(Vec::new()).unwrap());
+        let (cert, key) = (dir.path().join("cert"), dir.path().join("key"));
+        std::fs::write(&cert, pair.cert.pem()).unwrap();
+        std::fs::write(&key, pair.signing_key.serialize_pem()).unwrap();
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let files = TlsFiles { ca: cert.clone(), cert, key };
+        let connecting = files.connect(format!("https://{}", silent.local_addr().unwrap()));
+        let error = tokio::time::timeout(10 * CONNECT_TIMEOUT, connecting).await.expect("it hangs").unwrap_err();
+        assert!(format!("{error:?}").contains("HandshakeTimeout"), "{error:?}");
     }
 }
