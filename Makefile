@@ -23,7 +23,7 @@ run: build ## Build and start `kuorum dev`: an API server with a one-member stor
 
 .PHONY: build
 build: setup-build ## Build the binary
-	@[ -x $(BIN) ] || echo "The first build takes about ten minutes on two cores."
+	@[ -x $(BIN) ] || echo "The first build takes about eleven minutes on two cores."
 	@KUORUM_PROGRESS=$$(tty <&2 || true) cargo build --release -p kuorum
 	@echo "built $(BIN)"
 
