@@ -13,7 +13,7 @@ use crate::app::App;
 /// What TLS takes in one system call.
 const CHUNK_BYTES_MAX: usize = 64 * 1024;
 /// Keeps a chunk off the start of its page. TLS copies it to five bytes behind the start of another, and AMD's `rep movsb`
-/// crawls between such addresses: it was a third of a stream's CPU time.
+/// crawls between such addresses.
 const SKEW_BYTES: usize = 256;
 /// How long one side may go on, or take to say goodbye, after the other has ended.
 pub const LINGER: Duration = Duration::from_secs(2);
