@@ -1,5 +1,5 @@
 """/ui/ in Chromium, through `kubectl proxy`. KUORUM_SCREENSHOTS names a directory for pictures."""
-import base64, itertools, json, os, shutil, signal, unittest
+import base64, itertools, json, os, re, shutil, signal, unittest
 from pathlib import Path
 import websocket
 from support import BALANCER, Case, get, until
@@ -65,8 +65,8 @@ class Page(Case):
         self.assertEqual(sorted(roles.values()), ["follower", "follower", "leader"])
         self.assertEqual(len(tab.text("#front-ends").splitlines()), 2)
         self.assertRegex(tab.text("#kinds"), r"^configmaps\t\d+\t9\d\d kB")
-        until("rates", lambda: cluster.ok("GET", "/api/v1/pods") and "last" in tab.text("#period"))
-        self.assertRegex(tab.text("#requests"), r"LIST\t[\d,]+\t[\d.,]+\t[\d.]+ ms\t≤ ")
+        rates = r"LIST\t[\d,]+\t[\d.,]+\t[\d.]+ ms\t≤ "
+        until("rates", lambda: cluster.ok("GET", "/api/v1/pods") and re.search(rates, tab.text("#requests")))
         self.assertGreater(tab.show("desk", 1280, 720, "light"), 200)
 
         first, second = (name for name, role in roles.items() if role == "follower")
