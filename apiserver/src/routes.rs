@@ -40,7 +40,6 @@ pub fn router(admission: Arc<Chain>) -> Router {
         .route("/readyz", any(health::summary))
         .route("/readyz/{*check}", any(health::check))
         // The page of the cluster
-        .route("/ui", any(ui::serve))
         .route("/ui/", any(ui::serve))
         .route("/ui/{file}", any(ui::serve))
         // Metrics and debugging

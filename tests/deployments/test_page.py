@@ -59,7 +59,7 @@ class Page(Case):
         self.wait_for(browser, "http://127.0.0.1:9222/json")
         tab = Tab()
         self.addCleanup(tab.socket.close)
-        tab.call("Page.navigate", url="http://127.0.0.1:8001/ui")
+        tab.call("Page.navigate", url="http://127.0.0.1:8001/ui/")
         until("a healthy cluster", lambda: tab.text("#verdict") == "Healthy" and "learner" not in tab.text("#members"))
         roles = dict(row.split()[:2] for row in tab.text("#members").splitlines())
         self.assertEqual(sorted(roles.values()), ["follower", "follower", "leader"])

@@ -2,7 +2,7 @@
 
 mod state;
 
-use http::header::{ALLOW, CONTENT_SECURITY_POLICY, LOCATION};
+use http::header::{ALLOW, CONTENT_SECURITY_POLICY};
 use http::{HeaderValue, Method, StatusCode};
 
 use crate::answer::{Answer, respond};
@@ -17,8 +17,6 @@ pub async fn serve(request: Request) -> Result<Answer, ApiError> {
     let reads = matches!(request.parts().method, Method::GET | Method::HEAD);
     let mut response = match request.info().path {
         _ if !reads => with(respond::empty(StatusCode::METHOD_NOT_ALLOWED), ALLOW, "GET, HEAD"),
-        // Relative, for proxies that add a prefix.
-        "/ui" => with(respond::empty(StatusCode::FOUND), LOCATION, "ui/"),
         "/ui/" => file(include_str!("ui/index.html"), "text/html; charset=utf-8"),
         "/ui/page.css" => file(include_str!("ui/page.css"), "text/css; charset=utf-8"),
         "/ui/page.js" => file(include_str!("ui/page.js"), "text/javascript; charset=utf-8"),
