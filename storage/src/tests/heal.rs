@@ -150,9 +150,8 @@ async fn join(cluster: &mut Cluster, name: &str, adjust: impl Fn(&mut Config)) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_member_of_a_cluster_that_has_purged_its_log() {
     let mut cluster = Cluster::start_with(3, short_log).await;
-    cluster.leader().await;
-    let client = Client::new(cluster.front_end());
-    write(&client, "before", 60).await;
+    let leader = cluster.leader().await;
+    outrun_log(&cluster, &leader, &Client::new(cluster.front_end())).await;
     join(&mut cluster, "m4", short_log).await;
     caught_up(&cluster, "m4").await;
     assert_eq!(state_number(&cluster.configs["m4"].data_dir), 2, "it came by a snapshot");
