@@ -1,52 +1,56 @@
-//! A persistent ordered set of objects: two levels of sorted blocks, copied on write, with ranks.
+//! A persistent ordered set of objects: a B+ tree, copied on write, that counts its subtrees.
 //!
-//! A reader clones it in O(1) and keeps it as long as it likes. A writer copies only the blocks that it touches, and
-//! copies each at most once per batch. Chosen over a general B-tree map because lists walk it in long runs, count
-//! what remains (a rank), and because a separator key of such a map would keep old object versions alive.
+//! A reader clones it in O(1) and keeps it as long as it likes. A writer copies only the nodes that it touches, each at most
+//! once per batch. Chosen over a general map because lists walk it in long runs and count what remains, and because a
+//! separator key would keep an old object version alive.
 
 use std::sync::Arc;
 
 use crate::object::Object;
 
-/// Objects of one block. Copying one costs a reference count per object, so a block is small; the upper level has
-/// one pointer per block, so it is not tiny.
-const BLOCK_LEN_MAX: usize = 128;
-/// How full blocks are made by a bulk load: some room for inserts before the first split.
-const BLOCK_LEN_LOADED: usize = 96;
-/// Neighbours that together hold no more than this are merged after a removal.
-const BLOCK_LEN_MERGED: usize = 64;
+/// Entries of a node. Copying one costs a reference count for each. Tests want deep trees.
+const WIDTH_MAX: usize = if cfg!(test) { 8 } else { 48 };
+/// How full a bulk load makes nodes: some room for inserts before the first split.
+const WIDTH_LOADED: usize = WIDTH_MAX * 3 / 4;
 
-type Block = Vec<Arc<Object>>;
-
-/// Objects in key order.
-#[derive(Clone, Default)]
+/// Objects in key order. The *rank* of one is the number of those before it.
+#[derive(Clone)]
 pub(crate) struct Ordered {
-    /// No block is empty; every key of a block is less than every key of the next.
-    blocks: Arc<Vec<Arc<Block>>>,
+    node: Arc<Node>,
     len: usize,
 }
 
-/// A place between two objects. Ordered; meaningful only in the set that made it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Position {
-    block: usize,
-    item: usize,
+/// All leaves are equally deep. Only a root is ever empty.
+#[derive(Clone)]
+enum Node {
+    Leaf(Vec<Arc<Object>>),
+    Branch(Vec<Ordered>),
+}
+
+impl Default for Ordered {
+    fn default() -> Self {
+        Node::Leaf(Vec::new()).into()
+    }
+}
+
+impl From<Node> for Ordered {
+    fn from(node: Node) -> Self {
+        let len = match &node {
+            Node::Leaf(objects) => objects.len(),
+            Node::Branch(children) => children.iter().map(Ordered::len).sum(),
+        };
+        Ordered { node: Arc::new(node), len }
+    }
 }
 
 impl Ordered {
     /// Builds the set from objects in strictly ascending key order.
     pub fn from_sorted(objects: Vec<Arc<Object>>) -> Self {
-        let len = objects.len();
-        let mut blocks = Vec::with_capacity(len.div_ceil(BLOCK_LEN_LOADED));
-        let mut objects = objects.into_iter();
-        loop {
-            let block: Block = objects.by_ref().take(BLOCK_LEN_LOADED).collect();
-            if block.is_empty() {
-                break;
-            }
-            blocks.push(Arc::new(block));
+        let mut level = parents(objects, Node::Leaf);
+        while level.len() > 1 {
+            level = parents(level, Node::Branch);
         }
-        Ordered { blocks: Arc::new(blocks), len }
+        level.pop().unwrap_or_default()
     }
 
     pub fn len(&self) -> usize {
@@ -54,116 +58,161 @@ impl Ordered {
     }
 
     pub fn get(&self, key: &str) -> Option<&Arc<Object>> {
-        let block = self.blocks.get(self.block_of(key))?;
-        let found = block.binary_search_by(|object| object.key().cmp(key)).ok()?;
-        block.get(found)
+        self.at(self.rank(key)).filter(|object| object.key() == key)
     }
 
-    /// Adds or replaces; returns the version before.
-    pub fn insert(&mut self, object: Arc<Object>) -> Option<Arc<Object>> {
-        let index = self.block_of(object.key());
-        let blocks = Arc::make_mut(&mut self.blocks);
-        let Some(block) = blocks.get_mut(index) else {
-            blocks.push(Arc::new(vec![object]));
-            self.len = 1;
-            return None;
-        };
-        let block = Arc::make_mut(block);
-        match block.binary_search_by(|candidate| candidate.key().cmp(object.key())) {
-            Ok(found) => Some(std::mem::replace(&mut block[found], object)),
-            Err(place) => {
-                block.insert(place, object);
-                self.len += 1;
-                if block.len() > BLOCK_LEN_MAX {
-                    // Names often grow (generateName, events): a split at the end keeps the left block full.
-                    let at = if place + 1 == block.len() { BLOCK_LEN_LOADED } else { BLOCK_LEN_MAX / 2 };
-                    let right = block.split_off(at);
-                    blocks.insert(index + 1, Arc::new(right));
-                }
-                None
+    /// How many objects have a smaller key.
+    pub fn rank(&self, key: &str) -> usize {
+        match &*self.node {
+            Node::Leaf(objects) => objects.partition_point(|object| object.key() < key),
+            Node::Branch(children) => {
+                let index = child_for(children, key);
+                children[..index].iter().map(Ordered::len).sum::<usize>() + children[index].rank(key)
             }
         }
     }
 
-    pub fn remove(&mut self, key: &str) -> Option<Arc<Object>> {
-        let index = self.block_of(key);
-        let found = self.blocks.get(index)?.binary_search_by(|object| object.key().cmp(key)).ok()?;
-        let blocks = Arc::make_mut(&mut self.blocks);
-        let block = Arc::make_mut(&mut blocks[index]);
-        let removed = block.remove(found);
-        let left = block.len();
-        self.len -= 1;
-        if left == 0 {
-            blocks.remove(index);
-        } else if blocks.get(index + 1).is_some_and(|next| left + next.len() <= BLOCK_LEN_MERGED) {
-            let next = blocks.remove(index + 1);
-            Arc::make_mut(&mut blocks[index]).extend(next.iter().cloned());
+    pub fn at(&self, rank: usize) -> Option<&Arc<Object>> {
+        self.run(rank).first()
+    }
+
+    /// The leaf that holds a rank, and the rank within that leaf.
+    pub fn leaf(&self, mut rank: usize) -> (&Ordered, usize) {
+        if let Node::Branch(children) = &*self.node {
+            for child in children {
+                if rank < child.len {
+                    return child.leaf(rank);
+                }
+                rank -= child.len;
+            }
         }
-        Some(removed)
+        (self, rank)
     }
 
-    /// The first object whose key is not less than `key`.
-    pub fn lower_bound(&self, key: &str) -> Position {
-        let block = self.block_of(key);
-        let item = self.blocks.get(block).map_or(0, |b| b.partition_point(|object| object.key() < key));
-        self.normal(Position { block, item })
-    }
-
-    pub fn start(&self) -> Position {
-        Position { block: 0, item: 0 }
-    }
-
-    pub fn end(&self) -> Position {
-        Position { block: self.blocks.len(), item: 0 }
-    }
-
-    /// How many objects lie between two positions.
-    pub fn count(&self, from: Position, to: Position) -> usize {
-        if from >= to {
-            return 0;
+    /// The objects from a rank to the end of its leaf.
+    fn run(&self, rank: usize) -> &[Arc<Object>] {
+        let (leaf, rank) = self.leaf(rank);
+        match &*leaf.node {
+            Node::Leaf(objects) => objects.get(rank..).unwrap_or_default(),
+            Node::Branch(_) => &[],
         }
-        let whole: usize = self.blocks[from.block..to.block].iter().map(|block| block.len()).sum();
-        whole + to.item - from.item
-    }
-
-    /// The object at a position, and the position behind it.
-    pub fn at(&self, position: Position) -> Option<(&Arc<Object>, Position)> {
-        let block = self.blocks.get(position.block)?;
-        let object = block.get(position.item)?;
-        let next = match position.item + 1 < block.len() {
-            true => Position { block: position.block, item: position.item + 1 },
-            false => Position { block: position.block + 1, item: 0 },
-        };
-        Some((object, next))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Object>> {
-        self.blocks.iter().flat_map(|block| block.iter())
+        let mut rank = 0;
+        std::iter::from_fn(move || (rank < self.len).then(|| self.run(rank)).inspect(|run| rank += run.len())).flatten()
     }
 
     /// Up to `max` objects from all over the set.
     pub fn sample(&self, max: usize) -> impl Iterator<Item = &Arc<Object>> {
-        let blocks = self.blocks.len();
-        let per_block = max.checked_div(blocks).unwrap_or(0).max(1);
-        let step = blocks.div_ceil(max.max(1)).max(1);
-        self.blocks
-            .iter()
-            .step_by(step)
-            .flat_map(move |block| block.iter().step_by(block.len().div_ceil(per_block).max(1)).take(per_block))
+        let count = max.min(self.len);
+        (0..count).filter_map(move |nth| self.at(nth * self.len / count))
     }
 
-    /// The block where `key` is or belongs: the last one that does not begin behind it.
-    fn block_of(&self, key: &str) -> usize {
-        let behind = self.blocks.partition_point(|block| block.first().is_some_and(|first| first.key() <= key));
-        behind.saturating_sub(1)
+    /// Adds or replaces; returns the version before.
+    pub fn insert(&mut self, object: Arc<Object>) -> Option<Arc<Object>> {
+        let before = self.insert_below(object);
+        if let Some(right) = self.split_if_wide() {
+            *self = Node::Branch(vec![self.clone(), right]).into();
+        }
+        before
     }
 
-    fn normal(&self, position: Position) -> Position {
-        match self.blocks.get(position.block) {
-            Some(block) if position.item >= block.len() => Position { block: position.block + 1, item: 0 },
-            _ => position,
+    fn insert_below(&mut self, object: Arc<Object>) -> Option<Arc<Object>> {
+        let before = match Arc::make_mut(&mut self.node) {
+            Node::Leaf(objects) => match objects.binary_search_by(|other| other.key().cmp(object.key())) {
+                Ok(found) => Some(std::mem::replace(&mut objects[found], object)),
+                Err(place) => {
+                    objects.reserve_exact(1);
+                    objects.insert(place, object);
+                    None
+                }
+            },
+            Node::Branch(children) => {
+                let index = child_for(children, object.key());
+                let before = children[index].insert_below(object);
+                if let Some(right) = children[index].split_if_wide() {
+                    children.insert(index + 1, right);
+                }
+                before
+            }
+        };
+        self.len += usize::from(before.is_none());
+        before
+    }
+
+    pub fn remove(&mut self, key: &str) -> Option<Arc<Object>> {
+        let removed = self.remove_below(key);
+        while let Node::Branch(children) = &*self.node
+            && children.len() <= 1
+        {
+            *self = children.first().cloned().unwrap_or_default();
+        }
+        removed
+    }
+
+    fn remove_below(&mut self, key: &str) -> Option<Arc<Object>> {
+        let removed = match Arc::make_mut(&mut self.node) {
+            Node::Leaf(objects) => objects.remove(objects.binary_search_by(|object| object.key().cmp(key)).ok()?),
+            Node::Branch(children) => {
+                let index = child_for(children, key);
+                let removed = children[index].remove_below(key)?;
+                if children[index].len == 0 {
+                    children.remove(index);
+                } else if let Some(merged) =
+                    children.get(index + 1).and_then(|next| children[index].merge_if_narrow(next))
+                {
+                    children.splice(index..=index + 1, [merged]);
+                }
+                removed
+            }
+        };
+        self.len -= 1;
+        Some(removed)
+    }
+
+    fn width(&self) -> usize {
+        match &*self.node {
+            Node::Leaf(objects) => objects.len(),
+            Node::Branch(children) => children.len(),
         }
     }
+
+    /// Gives up its right half.
+    fn split_if_wide(&mut self) -> Option<Ordered> {
+        if self.width() <= WIDTH_MAX {
+            return None;
+        }
+        let right = Ordered::from(match Arc::make_mut(&mut self.node) {
+            Node::Leaf(objects) => Node::Leaf(objects.split_off(WIDTH_MAX / 2)),
+            Node::Branch(children) => Node::Branch(children.split_off(WIDTH_MAX / 2)),
+        });
+        self.len -= right.len;
+        Some(right)
+    }
+
+    fn merge_if_narrow(&self, next: &Ordered) -> Option<Ordered> {
+        let narrow = self.width() + next.width() <= WIDTH_MAX / 2;
+        match (&*self.node, &*next.node) {
+            (Node::Leaf(left), Node::Leaf(right)) if narrow => Some(Node::Leaf([&left[..], right].concat()).into()),
+            (Node::Branch(left), Node::Branch(right)) if narrow => {
+                Some(Node::Branch([&left[..], right].concat()).into())
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The child where `key` is or belongs: the last one that does not begin behind it.
+fn child_for(children: &[Ordered], key: &str) -> usize {
+    children.partition_point(|child| child.at(0).is_some_and(|first| first.key() <= key)).saturating_sub(1)
+}
+
+/// The level above `entries` in a bulk load.
+fn parents<T>(entries: Vec<T>, node: fn(Vec<T>) -> Node) -> Vec<Ordered> {
+    let count = entries.len().div_ceil(WIDTH_LOADED);
+    let mut entries = entries.into_iter();
+    (0..count).map(|_| node(entries.by_ref().take(WIDTH_LOADED).collect()).into()).collect()
 }
 
 #[cfg(test)]
@@ -181,6 +230,16 @@ mod tests {
 
     fn versions(set: &Ordered) -> Vec<(String, u64)> {
         set.iter().map(|o| (o.key().to_owned(), o.revision())).collect()
+    }
+
+    /// Asserts the invariants, and returns the height.
+    fn check(set: &Ordered) -> usize {
+        assert!(set.width() <= WIDTH_MAX);
+        assert_eq!(set.len, Ordered::from(Node::clone(&set.node)).len);
+        let Node::Branch(children) = &*set.node else { return 0 };
+        let heights: Vec<_> = children.iter().inspect(|child| assert_ne!(child.len, 0)).map(check).collect();
+        assert!(heights.iter().all(|height| *height == heights[0]));
+        heights[0] + 1
     }
 
     proptest! {
@@ -202,33 +261,32 @@ mod tests {
                 prop_assert_eq!(before.0.map(|o| o.revision()), before.1);
                 prop_assert_eq!(set.len(), model.len());
             }
-            prop_assert!(set.blocks.iter().all(|b| !b.is_empty() && b.len() <= BLOCK_LEN_MAX));
+            check(&set);
             prop_assert_eq!(versions(&set), model.clone().into_iter().collect::<Vec<_>>());
             if let Some((set, expected)) = kept {
                 prop_assert_eq!(versions(&set), expected);
             }
             for probe in ["", "ns/", "ns/0000", "ns/0350", "ns/0350\0", "ns/0699", "ns0"] {
-                let position = set.lower_bound(probe);
+                let rank = set.rank(probe);
                 let expected: Vec<_> = model.range(probe.to_owned()..).collect();
-                prop_assert_eq!(set.count(position, set.end()), expected.len());
-                prop_assert_eq!(set.at(position).map(|(o, _)| o.key()), expected.first().map(|(k, _)| k.as_str()));
+                prop_assert_eq!(set.len() - rank, expected.len());
+                prop_assert_eq!(set.at(rank).map(|o| o.key()), expected.first().map(|(k, _)| k.as_str()));
                 prop_assert_eq!(set.get(probe).map(|o| o.revision()), model.get(probe).copied());
             }
         }
 
         #[test]
-        fn a_bulk_load_gives_what_was_loaded(len in 0usize..600) {
-            let objects: Vec<_> = (0..len).map(|i| object(&format!("{i:05}"), i as u64)).collect();
-            let set = Ordered::from_sorted(objects);
-            prop_assert_eq!(set.len(), len);
-            let mut position = set.start();
-            for i in 0..len {
-                prop_assert_eq!(set.count(set.start(), position), i);
-                let (object, next) = set.at(position).unwrap();
-                prop_assert_eq!(object.revision(), i as u64);
-                position = next;
+        fn what_was_loaded_can_be_removed_in_any_order(order in (0usize..600).prop_flat_map(|len| Just(Vec::from_iter(0..len)).prop_shuffle())) {
+            let key = |i| format!("{i:05}");
+            let loaded = Ordered::from_sorted((0..order.len()).map(|i| object(&key(i), i as u64)).collect());
+            prop_assert_eq!(loaded.sample(32).count(), order.len().min(32));
+            let mut set = loaded.clone();
+            for i in order {
+                check(&set);
+                prop_assert_eq!(set.remove(&key(i)).map(|o| o.revision()), Some(i as u64));
+                prop_assert_eq!((loaded.rank(&key(i)), loaded.at(i).map(|o| o.revision())), (i, Some(i as u64)));
             }
-            prop_assert_eq!(position, set.end());
+            prop_assert_eq!((set.len(), check(&set)), (0, 0));
         }
     }
 }

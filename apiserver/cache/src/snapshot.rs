@@ -1,10 +1,11 @@
 //! Snapshots: all objects of one resource at one revision, immutable, taken in O(1).
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::error::StoreError;
 use crate::object::Object;
-use crate::ordered::{Ordered, Position};
+use crate::ordered::Ordered;
 
 /// Why there is no snapshot of the wanted revision.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -59,26 +60,22 @@ impl Snapshot {
     /// The objects of a namespace (empty: of all) whose key is not less than `start` (empty: from the first).
     pub fn walk(&self, namespace: &str, start: &str) -> Walk {
         let objects = &self.state.objects;
-        let (mut next, end) = match namespace {
-            "" => (objects.start(), objects.end()),
+        let (first, end) = match namespace {
+            "" => (0, objects.len()),
             // '0' is the character behind '/'.
-            _ => (objects.lower_bound(&format!("{namespace}/")), objects.lower_bound(&format!("{namespace}0"))),
+            _ => (objects.rank(&format!("{namespace}/")), objects.rank(&format!("{namespace}0"))),
         };
-        if !start.is_empty() {
-            next = next.max(objects.lower_bound(start));
-        }
-        Walk { snapshot: self.clone(), next, end }
+        self.walk_ranks(first.max(objects.rank(start))..end)
     }
 
     /// The one object with this key, if there is one.
     pub fn walk_one(&self, key: &str) -> Walk {
-        let objects = &self.state.objects;
-        let next = objects.lower_bound(key);
-        let end = match objects.at(next) {
-            Some((object, behind)) if object.key() == key => behind,
-            _ => next,
-        };
-        Walk { snapshot: self.clone(), next, end }
+        let rank = self.state.objects.rank(key);
+        self.walk_ranks(rank..rank + usize::from(self.get(key).is_some()))
+    }
+
+    fn walk_ranks(&self, ranks: Range<usize>) -> Walk {
+        Walk { snapshot: self.clone(), ranks, leaf: Ordered::default(), leaf_rank: 0 }
     }
 }
 
@@ -86,47 +83,37 @@ impl Snapshot {
 #[derive(Clone)]
 pub struct Walk {
     snapshot: Snapshot,
-    next: Position,
-    end: Position,
+    ranks: Range<usize>,
+    /// Where the last object was, and the rank at which that leaf begins.
+    leaf: Ordered,
+    leaf_rank: usize,
 }
 
 impl Walk {
     /// The next object, borrowed from the snapshot.
     pub fn next_object(&mut self) -> Option<&Arc<Object>> {
-        if self.next >= self.end {
-            return None;
+        let rank = self.ranks.next()?;
+        if rank >= self.leaf_rank + self.leaf.len() {
+            let (leaf, within) = self.snapshot.state.objects.leaf(rank);
+            (self.leaf, self.leaf_rank) = (leaf.clone(), rank - within);
         }
-        let (object, next) = self.snapshot.state.objects.at(self.next)?;
-        self.next = next;
-        Some(object)
+        self.leaf.at(rank - self.leaf_rank)
     }
 
-    /// The object that [`Walk::next_object`] would return.
-    pub fn peek(&self) -> Option<&Arc<Object>> {
-        if self.next >= self.end {
-            return None;
-        }
-        self.snapshot.state.objects.at(self.next).map(|(object, _)| object)
+    /// The object that the walk ends with.
+    pub fn last(&self) -> Option<&Arc<Object>> {
+        self.snapshot.state.objects.at(self.ranks.clone().next_back()?)
     }
 
     /// How many objects are left.
     pub fn remaining(&self) -> usize {
-        self.snapshot.state.objects.count(self.next, self.end)
+        self.ranks.len()
     }
 
     /// Ends the walk behind the next `count` objects; returns how many were cut off.
     pub fn truncate(&mut self, count: usize) -> usize {
         let cut = self.remaining().saturating_sub(count);
-        let mut end = self.next;
-        if cut > 0 {
-            for _ in 0..count {
-                match self.snapshot.state.objects.at(end) {
-                    Some((_, next)) => end = next,
-                    None => break,
-                }
-            }
-            self.end = end;
-        }
+        self.ranks.end -= cut;
         cut
     }
 

@@ -182,17 +182,14 @@ fn cut(
     }
     let mut ahead = walk.clone();
     let (mut passed, mut matched) = (0, 0);
-    let mut last = None;
-    while matched < limit {
-        let Some(object) = ahead.next_object() else { break };
+    while matched < limit
+        && let Some(object) = ahead.next_object()
+    {
         passed += 1;
-        if selection.matches(object) {
-            matched += 1;
-            last = Some(object.clone());
-        }
+        matched += usize::from(selection.matches(object));
     }
     let remaining = walk.truncate(passed);
-    let next = last.filter(|_| remaining > 0).map(|last| {
+    let next = walk.last().filter(|_| remaining > 0).map(|last| {
         let key = last.key().strip_prefix(prefix).unwrap_or(last.key());
         Token::behind(key, Some(revision))
     });
