@@ -1,24 +1,29 @@
 //! One version of one object, as every reader of it shares it: bytes, and what selectors look at.
 
-use std::borrow::Cow;
+mod selected;
+
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use serde::Deserialize;
-use serde::de::{Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+
 use serde_json::Value;
 
 use crate::resource::Field;
 use crate::transform::Seal;
 use crate::value::{self, ValueError};
+use selected::Selected;
 
 /// An immutable object version. Kept compact: a front-end holds one for every object of the cluster.
 pub struct Object {
-    /// `<namespace>/<name>`, or `<name>` for cluster-scoped objects.
-    key: Box<str>,
-    /// Length of the namespace in `key`; 0 for cluster-scoped objects.
+    /// In one allocation: the key, the labels, the fields, the JSON, a newline.
+    text: Box<str>,
+    labels_start: u32,
+    /// Each field is its length in decimal, a colon and its value, in the order of the resource's fields.
+    fields_start: u32,
+    json_start: u32,
+    /// Length of the namespace in the key; 0 for cluster-scoped objects.
     namespace_len: u16,
     /// Whether `metadata.deletionTimestamp` is set.
     deleting: bool,
@@ -26,19 +31,18 @@ pub struct Object {
     owned: bool,
     /// What the stored value is sealed with; 0: nothing.
     seal: Seal,
-    /// Where `"resourceVersion":"…",` begins in `json`.
+    /// Where `"resourceVersion":"…",` begins in the JSON.
     revision_offset: u32,
     revision: u64,
     create_revision: u64,
-    json: Bytes,
-    /// `json` and a newline, in the same memory: the body of a GET.
-    line: Bytes,
-    labels: Labels,
-    /// In the order of the resource's fields.
-    fields: Box<[Box<str>]>,
-    /// In another wire format, made when the first reader asks for it.
+    forms: OnceLock<Box<Forms>>,
+}
+
+/// Made when the first reader asks for them.
+#[derive(Default)]
+struct Forms {
     message: OnceLock<Box<[u8]>>,
-    variants: OnceLock<Box<Mutex<Vec<Variant>>>>,
+    variants: Mutex<Vec<Variant>>,
 }
 
 /// The JSON of an object in another form, and what defines that form.
@@ -54,23 +58,26 @@ impl Object {
         fields: &[Field],
     ) -> Result<Self, ValueError> {
         let (offset, json) = value::unpack(stored)?;
-        let selected = Selected::read(json, fields);
-        let (line, json) = line_and_json(value::splice_line(json, offset, revision));
+        let json = str::from_utf8(json).map_err(|_| ValueError::Encoding)?;
+        let (head, tail) = json.split_at_checked(offset as usize).ok_or(ValueError::Encoding)?;
+        let Selected { deleting, owned, labels, fields: values } = Selected::read(json, fields);
+        let mut fields = String::new();
+        for value in &values {
+            fields.extend([itoa::Buffer::new().format(value.len()), ":", value]);
+        }
         Ok(Object {
+            text: [key, &labels, &fields, head, &value::revision_member(revision), tail, "\n"].concat().into(),
+            labels_start: key.len() as u32,
+            fields_start: (key.len() + labels.len()) as u32,
+            json_start: (key.len() + labels.len() + fields.len()) as u32,
             namespace_len: key.find('/').unwrap_or(0) as u16,
-            key: key.into(),
-            deleting: selected.deleting,
-            owned: selected.owned,
+            deleting,
+            owned,
             seal: 0,
             revision_offset: offset,
             revision,
             create_revision,
-            json,
-            line,
-            labels: selected.labels,
-            fields: selected.fields,
-            message: OnceLock::new(),
-            variants: OnceLock::new(),
+            forms: OnceLock::new(),
         })
     }
 
@@ -85,39 +92,26 @@ impl Object {
 
     /// The same object with another resourceVersion: what a DELETED event carries.
     pub(crate) fn at_revision(&self, revision: u64) -> Self {
-        let (line, json) = line_and_json(value::resplice(&self.line, self.revision_offset, self.revision, revision));
-        Object {
-            key: self.key.clone(),
-            namespace_len: self.namespace_len,
-            deleting: self.deleting,
-            owned: self.owned,
-            seal: self.seal,
-            revision_offset: self.revision_offset,
-            revision,
-            create_revision: self.create_revision,
-            json,
-            line,
-            labels: self.labels.clone(),
-            fields: self.fields.clone(),
-            message: OnceLock::new(),
-            variants: OnceLock::new(),
-        }
+        let (head, rest) = self.text.split_at((self.json_start + self.revision_offset) as usize);
+        let tail = &rest[value::revision_member(self.revision).len()..];
+        let text = [head, &value::revision_member(revision), tail].concat().into();
+        Object { text, revision, forms: OnceLock::new(), ..*self }
     }
 
     /// `<namespace>/<name>`, or `<name>` for cluster-scoped objects: the order of lists.
     pub fn key(&self) -> &str {
-        &self.key
+        &self.text[..self.labels_start as usize]
     }
 
     /// Empty for cluster-scoped objects.
     pub fn namespace(&self) -> &str {
-        &self.key[..usize::from(self.namespace_len)]
+        &self.key()[..usize::from(self.namespace_len)]
     }
 
     pub fn name(&self) -> &str {
         match self.namespace_len {
-            0 => &self.key,
-            len => &self.key[usize::from(len) + 1..],
+            0 => self.key(),
+            len => &self.key()[usize::from(len) + 1..],
         }
     }
 
@@ -131,29 +125,34 @@ impl Object {
     }
 
     /// The object in its storage version, resourceVersion included.
-    pub fn json(&self) -> &Bytes {
-        &self.json
+    pub fn json(&self) -> &[u8] {
+        &self.text.as_bytes()[self.json_start as usize..self.text.len() - 1]
     }
 
     /// [`Object::json`], parsed. For those who look at a few objects, not at all of them.
     pub fn value(&self) -> Value {
         // It was JSON when the object was decoded.
-        serde_json::from_slice(&self.json).unwrap_or_default()
+        serde_json::from_slice(self.json()).unwrap_or_default()
     }
 
-    /// [`Object::json`] and a newline.
-    pub fn json_line(&self) -> &Bytes {
-        &self.line
+    /// [`Object::json`], uncopied.
+    pub fn shared_json(self: &Arc<Self>) -> Bytes {
+        self.json_line().slice(..self.json().len())
+    }
+
+    /// [`Object::json`] and a newline, uncopied: the body of a GET.
+    pub fn json_line(self: &Arc<Self>) -> Bytes {
+        Bytes::from_owner(Line(self.clone()))
     }
 
     /// The object as a protobuf message, which `encode` makes from [`Object::json`] once.
     pub fn message(&self, encode: impl FnOnce(&[u8]) -> Vec<u8>) -> &[u8] {
-        self.message.get_or_init(|| encode(&self.json).into())
+        self.forms.get_or_init(Box::default).message.get_or_init(|| encode(self.json()).into())
     }
 
     /// What [`Object::keep_variant`] was last given for `form`.
     pub fn variant<T>(&self, form: &Arc<T>) -> Option<Bytes> {
-        let variants = self.variants.get()?.lock();
+        let variants = self.forms.get()?.variants.lock();
         variants
             .iter()
             .find(|(known, _)| std::ptr::addr_eq(known.as_ptr(), Arc::as_ptr(form)))
@@ -162,23 +161,30 @@ impl Object {
 
     /// Keeps JSON that was costly to make, for as long as this version of the object and `form` both live.
     pub fn keep_variant<T: Send + Sync + 'static>(&self, form: &Arc<T>, json: Bytes) {
-        let mut variants = self.variants.get_or_init(Box::default).lock();
+        let mut variants = self.forms.get_or_init(Box::default).variants.lock();
         variants.retain(|(known, _)| known.strong_count() > 0 && !std::ptr::addr_eq(known.as_ptr(), Arc::as_ptr(form)));
         variants.push((Arc::<T>::downgrade(form), json));
     }
 
     /// The stored value of this object ([`value::pack`]), for writing it again unchanged.
     pub fn stored(&self) -> Bytes {
-        value::unsplice(&self.json, self.revision_offset, self.revision)
+        value::unsplice(self.json(), self.revision_offset, self.revision)
     }
 
-    pub fn labels(&self) -> &Labels {
-        &self.labels
+    pub fn labels(&self) -> Labels<'_> {
+        Labels(&self.text[self.labels_start as usize..self.fields_start as usize])
     }
 
     /// The value of the resource's `index`-th field; empty where unset.
     pub fn field(&self, index: usize) -> &str {
-        self.fields.get(index).map_or("", |value| value)
+        let mut rest = &self.text[self.fields_start as usize..self.json_start as usize];
+        let mut values = std::iter::from_fn(|| {
+            let colon = rest.bytes().position(|byte| byte == b':')?;
+            let (value, behind) = rest[colon + 1..].split_at_checked(rest[..colon].parse().ok()?)?;
+            rest = behind;
+            Some(value)
+        });
+        values.nth(index).unwrap_or_default()
     }
 
     /// Whether `metadata.deletionTimestamp` is set.
@@ -193,204 +199,46 @@ impl Object {
 
     /// Bytes of memory that this version holds, about.
     pub fn memory_bytes(&self) -> usize {
-        let fields: usize = self.fields.iter().map(|field| field.len() + size_of::<Box<str>>()).sum();
-        size_of::<Self>()
-            + self.key.len()
-            + self.json.len()
-            + self.labels.0.len()
-            + fields
-            + self.message.get().map_or(0, |message| message.len())
+        let message = self.forms.get().and_then(|forms| forms.message.get());
+        size_of::<Self>() + self.text.len() + message.map_or(0, |message| message.len())
     }
 }
 
-/// A line, and the same without its newline.
-fn line_and_json(line: Bytes) -> (Bytes, Bytes) {
-    let json = line.slice(..line.len().saturating_sub(1));
-    (line, json)
+struct Line(Arc<Object>);
+
+impl AsRef<[u8]> for Line {
+    fn as_ref(&self) -> &[u8] {
+        &self.0.text.as_bytes()[self.0.json_start as usize..]
+    }
 }
 
 impl fmt::Debug for Object {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.key, self.revision)
+        write!(f, "{}@{}", self.key(), self.revision)
     }
 }
 
 /// The labels of an object: one block of text, `key NUL value NUL …`, in the object's order.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Labels(Box<str>);
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Labels<'a>(&'a str);
 
-impl Labels {
+impl<'a> Labels<'a> {
     /// The value of a label.
-    pub fn get(&self, key: &str) -> Option<&str> {
+    pub fn get(self, key: &str) -> Option<&'a str> {
         self.iter().find(|(candidate, _)| *candidate == key).map(|(_, value)| value)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn iter(self) -> impl Iterator<Item = (&'a str, &'a str)> {
         let mut parts = self.0.split_terminator('\0');
         std::iter::from_fn(move || Some((parts.next()?, parts.next()?)))
     }
 }
 
-impl<'a> FromIterator<(&'a str, &'a str)> for Labels {
-    fn from_iter<I: IntoIterator<Item = (&'a str, &'a str)>>(pairs: I) -> Self {
-        let mut text = String::new();
-        for (key, value) in pairs {
-            push_label(&mut text, key, value);
-        }
-        Labels(text.into())
-    }
-}
-
-impl fmt::Debug for Labels {
+impl fmt::Debug for Labels<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()
     }
 }
-
-/// No legal label contains NUL; one that does cannot be selected, and must not shift the others.
-fn push_label(text: &mut String, key: &str, value: &str) {
-    if key.contains('\0') || value.contains('\0') {
-        return;
-    }
-    text.push_str(key);
-    text.push('\0');
-    text.push_str(value);
-    text.push('\0');
-}
-
-/// What selectors look at.
-#[derive(Default)]
-struct Selected {
-    deleting: bool,
-    owned: bool,
-    labels: Labels,
-    fields: Box<[Box<str>]>,
-}
-
-impl Selected {
-    /// Values were validated before they were stored; one that is no JSON selects as if it were empty.
-    fn read(json: &[u8], fields: &[Field]) -> Self {
-        let (head, object) = if fields.is_empty() {
-            (serde_json::from_slice(json), Value::Null)
-        } else {
-            let object = serde_json::from_slice::<WithoutLists>(json).map_or(Value::Null, |object| object.0);
-            (Head::deserialize(&object), object)
-        };
-        let Ok(head) = head else {
-            return Selected { fields: fields.iter().map(|_| "".into()).collect(), ..Selected::default() };
-        };
-        let fields = fields.iter().map(|field| field.value(&object).into_boxed_str()).collect();
-        let Metadata { deleting, owners, labels } = head.metadata;
-        Selected { deleting: deleting.is_some(), owned: owners.is_some(), labels: labels.0, fields }
-    }
-}
-
-/// JSON with empty lists, which selectors cannot look into: most of an object is in them (containers, managed fields).
-struct WithoutLists(Value);
-
-impl<'de> Deserialize<'de> for WithoutLists {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(ValueVisitor).map(WithoutLists)
-    }
-}
-
-struct ValueVisitor;
-
-impl<'de> Visitor<'de> for ValueVisitor {
-    type Value = Value;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("JSON")
-    }
-
-    fn visit_unit<E>(self) -> Result<Value, E> {
-        Ok(Value::Null)
-    }
-
-    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_str<E>(self, value: &str) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Value, A::Error> {
-        while list.next_element::<IgnoredAny>()?.is_some() {}
-        Ok(Value::Array(Vec::new()))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
-        let mut object = serde_json::Map::new();
-        while let Some((key, WithoutLists(value))) = map.next_entry()? {
-            object.insert(key, value);
-        }
-        Ok(object.into())
-    }
-}
-
-#[derive(Deserialize)]
-struct Head {
-    #[serde(default)]
-    metadata: Metadata,
-}
-
-#[derive(Default, Deserialize)]
-struct Metadata {
-    #[serde(default, rename = "deletionTimestamp")]
-    deleting: Option<IgnoredAny>,
-    #[serde(default, rename = "ownerReferences")]
-    owners: Option<IgnoredAny>,
-    #[serde(default)]
-    labels: LabelText,
-}
-
-#[derive(Default)]
-struct LabelText(Labels);
-
-impl<'de> Deserialize<'de> for LabelText {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(LabelVisitor)
-    }
-}
-
-struct LabelVisitor;
-
-impl<'de> Visitor<'de> for LabelVisitor {
-    type Value = LabelText;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a map of labels")
-    }
-
-    fn visit_unit<E>(self) -> Result<LabelText, E> {
-        Ok(LabelText::default())
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<LabelText, A::Error> {
-        let mut text = String::new();
-        while let Some((key, value)) = map.next_entry::<CowStr, CowStr>()? {
-            push_label(&mut text, &key.0, &value.0);
-        }
-        Ok(LabelText(Labels(text.into())))
-    }
-}
-
-/// A string borrowed from the JSON where it has no escapes.
-#[derive(Deserialize)]
-struct CowStr<'a>(#[serde(borrow)] Cow<'a, str>);
 
 #[cfg(test)]
 mod tests {
@@ -439,5 +287,21 @@ mod tests {
     fn bytes_that_are_no_json_are_held_and_select_as_empty() {
         let object = object("a", "{not json at all", &[Field::new("x", |_| "y".into())]);
         assert_eq!(object.field(0), "");
+    }
+
+    #[test]
+    fn fields_may_hold_any_text() {
+        let values = ["", "3:a", "\0é", "10.0.0.1:80, fd00::1"];
+        let object = object("a", r#"{"metadata":{}}"#, &values.map(|value| Field::new("x", move |_| value.into())));
+        let later = Arc::new(object.at_revision(1234));
+        assert_eq!([0, 1, 2, 3].map(|index| later.field(index)), values);
+        assert_eq!(later.json_line(), [&later.shared_json(), &b"\n"[..]].concat());
+    }
+
+    #[test]
+    fn a_value_that_is_not_text_is_refused() {
+        for (json, offset) in [(&b"{\xff}"[..], 1), ("{é}".as_bytes(), 2)] {
+            assert_eq!(Object::decode("a", &value::pack(json, offset), 1, 1, &[]).unwrap_err(), ValueError::Encoding);
+        }
     }
 }

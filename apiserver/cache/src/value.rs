@@ -7,8 +7,6 @@ use bytes::Bytes;
 
 const FORMAT: u8 = 1;
 const HEADER_LEN: usize = 5;
-const BEFORE_REVISION: &[u8] = b"\"resourceVersion\":\"";
-const AFTER_REVISION: &[u8] = b"\",";
 
 /// The value is not in the stored format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -19,6 +17,8 @@ pub enum ValueError {
     Format(u8),
     #[error("offset {offset} is beyond the value's {len} bytes")]
     Offset { offset: u32, len: usize },
+    #[error("value is not UTF-8")]
+    Encoding,
 }
 
 /// Makes the stored value of `json` (without `metadata.resourceVersion`), whose revision belongs at `offset`.
@@ -47,50 +47,14 @@ pub fn unpack(value: &[u8]) -> Result<(u32, &[u8]), ValueError> {
 
 /// The JSON of an object with its resourceVersion in place. `offset` is clamped to the text.
 pub fn splice(json: &[u8], offset: u32, revision: u64) -> Bytes {
-    Bytes::from(spliced(json, offset, revision, b""))
-}
-
-/// As [`splice`], with a final newline: the body of a response.
-pub fn splice_line(json: &[u8], offset: u32, revision: u64) -> Bytes {
-    Bytes::from(spliced(json, offset, revision, b"\n"))
-}
-
-fn spliced(json: &[u8], offset: u32, revision: u64, end: &[u8]) -> Vec<u8> {
-    let mut digits = itoa::Buffer::new();
-    let digits = digits.format(revision).as_bytes();
     let (head, tail) = json.split_at((offset as usize).min(json.len()));
-    let revision = [BEFORE_REVISION, digits, AFTER_REVISION];
-    let len = json.len() + revision.iter().map(|part| part.len()).sum::<usize>() + end.len();
-    let mut out = Vec::with_capacity(len);
-    out.extend_from_slice(head);
-    revision.iter().for_each(|part| out.extend_from_slice(part));
-    out.extend_from_slice(tail);
-    out.extend_from_slice(end);
-    out
-}
-
-/// The same object under another revision: `json` has `old` spliced in at `offset`, the result has `new`.
-pub fn resplice(json: &[u8], offset: u32, old: u64, new: u64) -> Bytes {
-    let spliced = spliced_len(old);
-    let start = offset as usize;
-    if start + spliced > json.len() {
-        return Bytes::copy_from_slice(json);
-    }
-    let mut digits = itoa::Buffer::new();
-    let digits = digits.format(new).as_bytes();
-    let mut out = Vec::with_capacity(json.len() - spliced + spliced_len(new));
-    out.extend_from_slice(&json[..start]);
-    out.extend_from_slice(BEFORE_REVISION);
-    out.extend_from_slice(digits);
-    out.extend_from_slice(AFTER_REVISION);
-    out.extend_from_slice(&json[start + spliced..]);
-    Bytes::from(out)
+    [head, revision_member(revision).as_bytes(), tail].concat().into()
 }
 
 /// The stored form of an object again, without its revision.
 pub fn unsplice(json: &[u8], offset: u32, revision: u64) -> Bytes {
     let start = (offset as usize).min(json.len());
-    let end = (start + spliced_len(revision)).min(json.len());
+    let end = (start + revision_member(revision).len()).min(json.len());
     let mut value = Vec::with_capacity(HEADER_LEN + json.len() - (end - start));
     value.push(FORMAT);
     value.extend_from_slice(&offset.to_le_bytes());
@@ -99,9 +63,9 @@ pub fn unsplice(json: &[u8], offset: u32, revision: u64) -> Bytes {
     Bytes::from(value)
 }
 
-/// Length of the text that [`splice`] inserts.
-fn spliced_len(revision: u64) -> usize {
-    BEFORE_REVISION.len() + revision.checked_ilog10().map_or(1, |log| log as usize + 1) + AFTER_REVISION.len()
+/// The text that [`splice`] inserts.
+pub(crate) fn revision_member(revision: u64) -> String {
+    ["\"resourceVersion\":\"", itoa::Buffer::new().format(revision), "\","].concat()
 }
 
 #[cfg(test)]
@@ -124,10 +88,9 @@ mod tests {
     }
 
     #[test]
-    fn resplice_and_unsplice_reverse_splice() {
+    fn unsplice_reverses_splice() {
         for old in [0, 9, 10, 99, 100, u64::MAX] {
             let spliced = splice(JSON, OFFSET, old);
-            assert_eq!(resplice(&spliced, OFFSET, old, 12345), splice(JSON, OFFSET, 12345));
             assert_eq!(unsplice(&spliced, OFFSET, old), pack(JSON, OFFSET));
         }
     }

@@ -174,7 +174,7 @@ impl Serving<'_> {
 
 impl Defined {
     /// `known`: what the definition was before.
-    fn read(registry: &Registry, object: &Object, known: Option<Defined>) -> Option<Defined> {
+    fn read(registry: &Registry, object: &Arc<Object>, known: Option<Defined>) -> Option<Defined> {
         let crd = object.value();
         if !conditions::is_served(&crd) || is_built_in(registry, &crd) {
             return None;
@@ -186,7 +186,7 @@ impl Defined {
         };
         let known = known.filter(|known| known.identity == identity);
         let definition = known.as_ref().and_then(Defined::definition);
-        let kinds = custom::kinds(&crd, object.json().clone(), definition);
+        let kinds = custom::kinds(&crd, object.shared_json(), definition);
         Some(Defined { identity, terminating: is_set(&crd, "metadata.deletionTimestamp"), kinds })
     }
 

@@ -157,7 +157,7 @@ impl<'a> Objects<'a> {
     /// A stored object as it is answered.
     pub fn answer_current(&self, current: &Current) -> Bytes {
         if self.reads_as_stored() {
-            return current.object.json().clone();
+            return current.object.shared_json();
         }
         let mut out = Vec::with_capacity(current.object.json().len());
         codec::encode(&current.value, &self.call.kind.schema, &mut out);
@@ -259,7 +259,7 @@ pub fn packed(kind: &Kind, object: &Value) -> Bytes {
 }
 
 /// The cache's labels as selectors see them.
-pub struct LabelView<'a>(pub &'a kuorum_cache::Labels);
+pub struct LabelView<'a>(pub kuorum_cache::Labels<'a>);
 
 impl kuorum_schema::selector::Labels for LabelView<'_> {
     fn get(&self, key: &str) -> Option<&str> {

@@ -128,7 +128,7 @@ fn budget_charge(call: &Call<'_>, pod: &Current) -> Result<Txn, ApiError> {
     Ok(Txn::update(key, object.revision(), packed(&kind, &charged)))
 }
 
-fn covers(budget: &Value, labels: &kuorum_cache::Labels) -> bool {
+fn covers(budget: &Value, labels: kuorum_cache::Labels<'_>) -> bool {
     let selector = json::get(budget, "spec.selector");
     if selector.is_null() {
         return false;

@@ -38,7 +38,7 @@ pub async fn get(call: &Call<'_>) -> Result<Response, ApiError> {
     let accept = &call.accept;
     if objects.reads_as_stored() && accept.view == View::Object && accept.format == Format::Json && !accept.pretty {
         // Encoded when it was written: every reader gets the same bytes.
-        return Ok(respond::bytes_of(StatusCode::OK, found.json_line().clone(), Format::Json.content_type()));
+        return Ok(respond::bytes_of(StatusCode::OK, found.json_line(), Format::Json.content_type()));
     }
     if accept.format == Format::Protobuf && accept.view != View::PartialObjectMetadataList {
         let mut out = Vec::with_capacity(found.json().len() + 64);

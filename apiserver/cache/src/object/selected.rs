@@ -1,0 +1,156 @@
+//! Reads from an object's JSON what selectors look at.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use serde::Deserialize;
+use serde::de::{Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::Value;
+
+use crate::resource::Field;
+
+/// No legal label contains NUL; one that does cannot be selected, and must not shift the others.
+fn push_label(text: &mut String, key: &str, value: &str) {
+    if key.contains('\0') || value.contains('\0') {
+        return;
+    }
+    text.push_str(key);
+    text.push('\0');
+    text.push_str(value);
+    text.push('\0');
+}
+
+/// What selectors look at.
+#[derive(Default)]
+pub struct Selected {
+    pub deleting: bool,
+    pub owned: bool,
+    /// The text of [`Labels`](super::Labels).
+    pub labels: String,
+    pub fields: Vec<String>,
+}
+
+impl Selected {
+    /// Values were validated before they were stored; one that is no JSON selects as if it were empty.
+    pub fn read(json: &str, fields: &[Field]) -> Self {
+        let (head, object) = if fields.is_empty() {
+            (serde_json::from_str(json), Value::Null)
+        } else {
+            let object = serde_json::from_str::<WithoutLists>(json).map_or(Value::Null, |object| object.0);
+            (Head::deserialize(&object), object)
+        };
+        let Ok(head) = head else {
+            return Selected::default();
+        };
+        let fields = fields.iter().map(|field| field.value(&object)).collect();
+        let Metadata { deleting, owners, labels } = head.metadata;
+        Selected { deleting: deleting.is_some(), owned: owners.is_some(), labels: labels.0, fields }
+    }
+}
+
+/// JSON with empty lists, which selectors cannot look into: most of an object is in them (containers, managed fields).
+struct WithoutLists(Value);
+
+impl<'de> Deserialize<'de> for WithoutLists {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(ValueVisitor).map(WithoutLists)
+    }
+}
+
+struct ValueVisitor;
+
+impl<'de> Visitor<'de> for ValueVisitor {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JSON")
+    }
+
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Value, A::Error> {
+        while list.next_element::<IgnoredAny>()?.is_some() {}
+        Ok(Value::Array(Vec::new()))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
+        let mut object = serde_json::Map::new();
+        while let Some((key, WithoutLists(value))) = map.next_entry()? {
+            object.insert(key, value);
+        }
+        Ok(object.into())
+    }
+}
+
+#[derive(Deserialize)]
+struct Head {
+    #[serde(default)]
+    metadata: Metadata,
+}
+
+#[derive(Default, Deserialize)]
+struct Metadata {
+    #[serde(default, rename = "deletionTimestamp")]
+    deleting: Option<IgnoredAny>,
+    #[serde(default, rename = "ownerReferences")]
+    owners: Option<IgnoredAny>,
+    #[serde(default)]
+    labels: LabelText,
+}
+
+#[derive(Default)]
+struct LabelText(String);
+
+impl<'de> Deserialize<'de> for LabelText {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(LabelVisitor)
+    }
+}
+
+struct LabelVisitor;
+
+impl<'de> Visitor<'de> for LabelVisitor {
+    type Value = LabelText;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a map of labels")
+    }
+
+    fn visit_unit<E>(self) -> Result<LabelText, E> {
+        Ok(LabelText::default())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<LabelText, A::Error> {
+        let mut text = String::new();
+        while let Some((key, value)) = map.next_entry::<CowStr, CowStr>()? {
+            push_label(&mut text, &key.0, &value.0);
+        }
+        Ok(LabelText(text))
+    }
+}
+
+/// A string borrowed from the JSON where it has no escapes.
+#[derive(Deserialize)]
+struct CowStr<'a>(#[serde(borrow)] Cow<'a, str>);
