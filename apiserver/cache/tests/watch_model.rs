@@ -304,3 +304,21 @@ async fn what_was_compacted_is_refused() {
     assert!(bench.resource.snapshot_at(100, soon()).await.is_ok());
     assert!(bench.resource.snapshot_at(20_001, soon()).await.is_err());
 }
+
+#[tokio::test]
+async fn a_watcher_that_is_some_chunks_behind_gets_the_bytes_made_for_the_first() {
+    let mut bench = Bench::new();
+    let watch = || bench.resource.watch(WatchStart::After(bench.store.revision()), Scope::default(), None, soon());
+    let (mut first, mut second) = (watch().await.unwrap(), watch().await.unwrap());
+    let mut made = Vec::new();
+    for _ in 0..3 {
+        bench.write(vec![("ns0/o0".into(), Some(Thing { label: 'x', field: 'y' }))]).await;
+        made.push(first.chunk(&JsonLines, ChunkLimits::default()).await.unwrap());
+    }
+    for chunk in &made {
+        assert_eq!(
+            second.chunk(&JsonLines, ChunkLimits::default()).await.unwrap().bytes.as_ptr(),
+            chunk.bytes.as_ptr()
+        );
+    }
+}

@@ -45,6 +45,9 @@ const INTERVAL_PER_WATCHER: Duration = Duration::from_micros(100);
 /// What a burst adds to an event's way at most.
 const INTERVAL_MAX: Duration = Duration::from_millis(20);
 
+/// How far a watcher may be behind the first one, and still find its lines made.
+const SHARED_CHUNKS_MAX: usize = 16;
+
 pub(crate) struct Bucket {
     state: Mutex<State>,
 }
@@ -71,7 +74,8 @@ struct State {
     slots: Vec<Option<Waker>>,
     free: Vec<usize>,
     waiting: usize,
-    shared: Option<SharedChunk>,
+    /// Kept until all watchers wait.
+    shared: VecDeque<SharedChunk>,
     /// When the watchers were woken last.
     delivered: Instant,
     /// A timer will wake them.
@@ -121,15 +125,12 @@ impl Bucket {
     }
 
     pub fn watchers(&self) -> usize {
-        let state = self.state.lock();
-        state.slots.len() - state.free.len()
+        self.state.lock().watchers()
     }
 
     /// Appends an event; the watchers are woken by [`Bucket::take_waiting`], once for a batch.
     pub fn push(&self, event: Arc<Event>) {
-        let mut state = self.state.lock();
-        state.shared = None;
-        state.events.push_back(event);
+        self.state.lock().events.push_back(event);
     }
 
     /// When to wake the watchers for what was just pushed.
@@ -175,7 +176,7 @@ impl Bucket {
         let mut state = self.state.lock();
         state.first = state.end() + 1;
         state.events.clear();
-        state.shared = None;
+        state.shared.clear();
     }
 
     /// Looks for what is at `position`: a shared chunk in `format`, or events (into `out`, until one more would
@@ -201,9 +202,12 @@ impl Bucket {
                     state.waiting += 1;
                 }
             }
+            if state.waiting == state.watchers() {
+                state.shared.clear();
+            }
             return Pending::Nothing;
         }
-        if let Some(shared) = state.shared.as_ref().filter(|s| Some(s.format) == format && s.from == position) {
+        if let Some(shared) = state.shared.iter().find(|s| Some(s.format) == format && s.from == position) {
             return Pending::Shared(shared.clone());
         }
         let mut bytes = 0;
@@ -220,8 +224,9 @@ impl Bucket {
     /// Offers lines to the other watchers, if there are any.
     pub fn share(&self, chunk: SharedChunk) {
         let mut state = self.state.lock();
-        if state.slots.len() - state.free.len() > 1 {
-            state.shared = Some(chunk);
+        if state.watchers() > 1 {
+            state.shared.truncate(SHARED_CHUNKS_MAX - 1);
+            state.shared.push_front(chunk);
         }
     }
 
@@ -239,10 +244,14 @@ impl State {
             slots: Vec::new(),
             free: Vec::new(),
             waiting: 0,
-            shared: None,
+            shared: VecDeque::new(),
             delivered: Instant::now(),
             arranged: false,
         }
+    }
+
+    fn watchers(&self) -> usize {
+        self.slots.len() - self.free.len()
     }
 
     fn end(&self) -> u64 {
