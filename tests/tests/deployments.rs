@@ -32,3 +32,18 @@ fn package() -> Result<()> {
     let _machine = machine();
     script::run("package", script::python("deployments/test_package.py").env("KUORUM_BIN", paths::kuorum())).map(drop)
 }
+
+#[test]
+#[cfg(all(target_arch = "x86_64", target_feature = "sse4.2"))]
+fn a_cpu_below_the_baseline_is_named_as_the_reason() -> Result<()> {
+    for (model, code) in [("qemu64", 1), ("core2duo", 1), ("Nehalem", 0)] {
+        let output = std::process::Command::new("qemu-x86_64")
+            .args(["-cpu", model])
+            .arg(paths::kuorum())
+            .arg("--version")
+            .output()?;
+        let explained = String::from_utf8_lossy(&output.stderr).contains("lacks SSE4.2");
+        assert_eq!((output.status.code(), explained), (Some(code), code != 0), "{model}: {output:?}");
+    }
+    Ok(())
+}

@@ -2,6 +2,8 @@
 
 mod cli;
 mod completion;
+#[cfg(all(target_arch = "x86_64", target_feature = "sse4.2"))]
+mod cpu;
 mod ctl;
 mod dev;
 mod drop_in;
@@ -27,13 +29,6 @@ const PIPE_CLOSED: i32 = 141;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    #[cfg(all(target_arch = "x86_64", target_feature = "sse4.2"))]
-    if !raw_cpuid::CpuId::new().get_feature_info().is_some_and(|cpu| cpu.has_sse42() && cpu.has_popcnt()) {
-        eprintln!(
-            "kuorum: this CPU lacks SSE4.2 (x86-64-v2). Choose a newer CPU model, or build with `cargo install --git`"
-        );
-        return ExitCode::FAILURE;
-    }
     end_with_the_reader();
     // The allocator asks for huge pages; a heap of a few megabytes would occupy tens of them. An older kernel refuses.
     let _ = nix::sys::prctl::set_thp_disable(true);
