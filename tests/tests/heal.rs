@@ -1,5 +1,6 @@
 //! Members that were away for long, and disks that fill up, in a cluster of processes.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -47,9 +48,14 @@ fn a_member_that_was_away_for_long() -> Result<()> {
     let away = cluster.store_names().into_iter().find(|name| *name != leader).context("a follower")?;
     let crashed = cluster.crash(&away)?;
     let load = runtime.block_on(Load::start(&[cluster.kubeconfig_of(1), cluster.kubeconfig_of(2)], 2))?;
-    let index = |cluster: &Cluster| cluster.statuses().get(&leader).and_then(|status| status["raftIndex"].as_u64());
-    let before = index(&cluster).context("the leader's status")?;
-    wait::until("300 entries without it", || Ok((index(&cluster) > Some(before + 300)).then_some(())))?;
+    // The log is purged behind one snapshot before the next is made.
+    let mut made = BTreeSet::new();
+    wait::until("three snapshots without it", || {
+        let names =
+            fs::read_dir(cluster.dir().join(&leader).join("snapshots"))?.flatten().map(|entry| entry.file_name());
+        made.extend(names.filter(|name| name.to_string_lossy().starts_with("snapshot-")));
+        Ok((made.len() > 3).then_some(()))
+    })?;
 
     let start = Instant::now();
     crashed.start()?;

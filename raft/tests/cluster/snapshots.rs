@@ -1,6 +1,8 @@
 //! Members that the log no longer helps: they get a snapshot, whatever breaks on its way, and nothing of the attempts that
 //! failed stays behind.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use kuorum_raft::{Direction, Lag, Transfer};
 
@@ -50,6 +52,8 @@ async fn with_a_member_away() -> (Cluster, usize) {
         member.node().snapshot().await.unwrap();
         eventually("the log is purged", || member.log.purged_index() > Some(COMMANDS as u64 / 2)).await;
     }
+    // However fast the machine is, a transfer lasts long enough to be seen half way.
+    cluster.links.lengthen(Duration::from_millis(30));
     (cluster, away)
 }
 

@@ -1,11 +1,12 @@
 //! A cluster of members in this process, on ports chosen by the kernel, with certificates made on the spot.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kuorum_proto::v1;
 use kuorum_proto::v1::cluster_client::ClusterClient;
+use parking_lot::Mutex;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -76,8 +77,15 @@ pub struct Cluster {
     running: BTreeMap<String, Running>,
 }
 
+/// The kernel may offer a port again while its member is not running.
 async fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port()
+    static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    loop {
+        let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
+        if TAKEN.lock().insert(port) {
+            return port;
+        }
+    }
 }
 
 impl Cluster {
@@ -210,7 +218,7 @@ impl Cluster {
         }
         let any = self.running.keys().next()?;
         let members = self.operator(any).member_list(v1::MemberListRequest {}).await.ok()?.into_inner().members;
-        let leader = members.iter().find(|m| m.id == id)?;
+        let leader = members.iter().find(|m| m.id == id && self.running.contains_key(&m.name))?;
         members
             .iter()
             .all(|m| !m.client_urls.is_empty() || !self.running.contains_key(&m.name))

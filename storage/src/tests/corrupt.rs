@@ -110,9 +110,10 @@ async fn a_member_with_other_data_is_found_and_serves_nobody() {
     assert_eq!(cluster.operator(&leader).alarm(disarm()).await.unwrap().into_inner().alarms, []);
     assert_eq!(raised(&cluster, &leader).await, found);
     client.commit(vec![], vec![put("/corrupt/7", "right again")]).await.unwrap();
-    cluster.operator(&leader).alarm(disarm()).await.unwrap();
     let served = async {
-        while refusing.range(range()).await.is_err() {
+        // A comparison that began before the cure raises the alarm once more.
+        while !alarms(&cluster, &leader).await.is_empty() || refusing.range(range()).await.is_err() {
+            cluster.operator(&leader).alarm(disarm()).await.unwrap();
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };

@@ -14,11 +14,11 @@ use crate::snapshot::{self, Restore};
 use crate::suite::{Client, PATIENCE, delete, put};
 
 /// So few entries stay in the log that nobody can be served from it who was away for a few writes.
-fn short_log(config: &mut Config) {
+pub(super) fn short_log(config: &mut Config) {
     (config.snapshot_count, config.snapshot_catchup_entries) = (20, 5);
 }
 
-async fn write(client: &Client, prefix: &str, keys: usize) -> u64 {
+pub(super) async fn write(client: &Client, prefix: &str, keys: usize) -> u64 {
     let mut last = 0;
     for i in 0..keys {
         last = client.commit(vec![], vec![put(&format!("/{prefix}/{i}"), vec![i as u8; 500])]).await.unwrap();
@@ -75,7 +75,7 @@ fn leftovers(data_dir: &Path) -> Vec<String> {
 }
 
 /// Writes until the leader's log has lost what it has now: it is purged behind one snapshot before the next is made.
-async fn outrun_log(cluster: &Cluster, leader: &str, client: &Client) {
+pub(super) async fn outrun_log(cluster: &Cluster, leader: &str, client: &Client) {
     let directory = cluster.configs[leader].data_dir.join("snapshots");
     let mut made = std::collections::BTreeSet::new();
     until("the leader has made three snapshots", async || {
@@ -127,7 +127,7 @@ async fn a_member_that_was_away_for_long_is_a_full_voter_again() {
 }
 
 /// Adds a member to a running cluster and waits until it has a vote.
-async fn join(cluster: &mut Cluster, name: &str, adjust: impl Fn(&mut Config)) {
+pub(super) async fn join(cluster: &mut Cluster, name: &str, adjust: impl Fn(&mut Config)) {
     let some = cluster.names()[0].clone();
     let mut initial = cluster.configs[&some].initial_cluster.clone();
     cluster.configure(name).await;

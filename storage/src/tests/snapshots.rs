@@ -1,53 +1,22 @@
 //! Members that come and go, and clusters made from a snapshot.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use kuorum_proto::v1;
 
 use super::cluster::Cluster;
+use super::heal::{join, outrun_log, short_log, write};
 use crate::snapshot::{self, REVISION_BUMP, Restore};
-use crate::suite::{Client, PATIENCE, put};
-
-async fn write(client: &Client, prefix: &str, keys: usize) -> u64 {
-    let mut last = 0;
-    for i in 0..keys {
-        last = client.commit(vec![], vec![put(&format!("/{prefix}/{i}"), vec![0; 500])]).await.unwrap();
-    }
-    last
-}
+use crate::suite::{Client, put};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_member_gets_a_snapshot_and_a_removed_one_is_gone() {
-    // So few entries stay in the log that a new member cannot be served from it.
-    let mut cluster = Cluster::start_with(3, |config| {
-        (config.snapshot_count, config.snapshot_catchup_entries) = (20, 5);
-    })
-    .await;
-    cluster.leader().await;
+    let mut cluster = Cluster::start_with(3, short_log).await;
+    let leader = cluster.leader().await;
     let client = Client::new(cluster.front_end());
-    let last = write(&client, "before", 60).await;
-    cluster.configure("m4").await;
-    let peer_urls = cluster.configs["m4"].listen_peer_urls.clone();
-    let mut initial = cluster.configs["m1"].initial_cluster.clone();
-    initial.push_str(&format!(",m4={}", peer_urls[0]));
-    let config = cluster.configs.get_mut("m4").unwrap();
-    (config.initial_cluster, config.initial_cluster_state) = (initial, "existing".into());
-    let add = v1::MemberAddRequest { name: "m4".into(), peer_urls, client_urls: vec![], learner: false };
-    let members = cluster.operator("m2").member_add(add).await.unwrap().into_inner().members;
-    assert_eq!(members.len(), 4);
-    cluster.launch("m4").await;
-    let promoted = async {
-        loop {
-            let list = cluster.operator("m1").member_list(v1::MemberListRequest {}).await;
-            let members = list.map(|l| l.into_inner().members).unwrap_or_default();
-            if members.iter().any(|m| m.name == "m4" && !m.learner) {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, promoted).await.expect("the new member has a vote");
+    outrun_log(&cluster, &leader, &client).await;
+    let last = write(&client, "before", 1).await;
+    join(&mut cluster, "m4", |_| {}).await;
     cluster.same_hash().await;
     let client = Client::new(cluster.front_end());
     assert!(write(&client, "after", 10).await > last);
