@@ -16,6 +16,7 @@ use tokio::net::TcpListener;
 /// One request that was asked.
 #[derive(Clone, Debug)]
 pub struct Asked {
+    pub version: http::Version,
     pub path: String,
     pub authorization: String,
     pub body: Value,
@@ -78,12 +79,13 @@ impl TestServer {
 
     async fn with((chain, key, ca_pem): Certificate, answers: Answers) -> Self {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = rustls::ServerConfig::builder_with_provider(provider)
+        let mut config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()
             .with_single_cert(chain, key)
             .unwrap();
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let url = format!("https://localhost:{}", listener.local_addr().unwrap().port());
         let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
@@ -130,6 +132,6 @@ async fn answer(
     let body = serde_json::from_slice(&body).unwrap_or_default();
     let mut state = answers.0.lock();
     let (code, text) = state.answers.get(&path).cloned().unwrap_or((404, String::new()));
-    state.asked.push(Asked { path, authorization, body });
+    state.asked.push(Asked { version: parts.version, path, authorization, body });
     Ok(http::Response::builder().status(code).body(Full::new(Bytes::from(text))).unwrap())
 }

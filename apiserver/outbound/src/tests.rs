@@ -241,3 +241,15 @@ async fn calls_to_a_silent_server_do_not_pile_up() {
     let (outcome, position, _) = futures_util::future::select_all(calls).await;
     assert_eq!((position, outcome.unwrap_err().to_string().contains("still waiting")), (1024, true));
 }
+
+#[tokio::test]
+async fn http2_is_spoken_where_the_route_allows_it() {
+    for (protocols, version) in [(Protocols::Any, http::Version::HTTP_2), (Protocols::Http1, http::Version::HTTP_11)] {
+        let server = TestServer::start(Script::default()).await;
+        server.answers.set("/review", 200, json!({"a": 1}));
+        let client = Client::by(Route { protocols, ..Route::DIRECT }, &kubeconfig(&server)).unwrap();
+        assert_eq!(client.post(&json!({"b": 2}), 10 * SECOND).await.unwrap(), json!({"a": 1}));
+        let asked = server.answers.requests().remove(0);
+        assert_eq!((asked.version, asked.body), (version, json!({"b": 2})));
+    }
+}
