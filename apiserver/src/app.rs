@@ -29,6 +29,9 @@ use definitions::Definitions;
 use extensions::Extensions;
 use node_clients::NodeClients;
 
+/// Marks the Leases by which front-ends are known.
+pub const IDENTITY_LABEL: &str = "apiserver.kubernetes.io/identity";
+
 /// The way into the server: the stages and routes. It is handed to [`App`] from above, so that connections, controllers and
 /// plugins can send requests without depending on what answers them.
 pub trait Door: Send + Sync {

@@ -8,7 +8,7 @@ use kuorum_schema::time::Timestamp;
 use serde_json::{Value, json};
 
 use super::{advertised, ensure};
-use crate::app::App;
+use crate::app::{App, IDENTITY_LABEL};
 use crate::clock::unix_now;
 use crate::loopback::{Client, Refused};
 
@@ -20,7 +20,6 @@ const NAME_DIGITS: usize = 26;
 const RENEWALS_PER_COLLECTION: i64 = 6;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
-const LABEL: &str = "apiserver.kubernetes.io/identity";
 
 /// Tells this process from others of the same name, before and after it.
 static LIFE: LazyLock<uuid::Uuid> = LazyLock::new(uuid::Uuid::new_v4);
@@ -37,7 +36,7 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Refused>
         "leaseDurationSeconds": LEASE_SECONDS,
         "renewTime": Timestamp { seconds: now, nanos: 0 }.to_rfc3339_micro(),
     });
-    let mut labels = json!({LABEL: "kube-apiserver"});
+    let mut labels = json!({IDENTITY_LABEL: "kube-apiserver"});
     if let Some(host) = hostname() {
         labels["kubernetes.io/hostname"] = host.into();
     }
@@ -58,7 +57,7 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Refused>
 }
 
 async fn collect(client: &Client, now: i64) -> Result<(), Refused> {
-    let list = client.get(&format!("{LEASES}?labelSelector={LABEL}%3Dkube-apiserver")).await?;
+    let list = client.get(&format!("{LEASES}?labelSelector={IDENTITY_LABEL}%3Dkube-apiserver")).await?;
     for lease in json::items(&list, "items").iter().filter(|lease| is_expired(lease, now)) {
         let name = json::text(lease, "metadata.name");
         match client.delete(&format!("{LEASES}/{name}")).await {

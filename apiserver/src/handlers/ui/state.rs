@@ -10,7 +10,7 @@ use kuorum_schema::time::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::app::App;
+use crate::app::{App, IDENTITY_LABEL};
 use crate::clock::unix_now;
 use crate::documents::VERSION;
 use crate::monitoring;
@@ -67,9 +67,8 @@ fn member(state: &MemberState) -> Value {
 /// By their identity Leases.
 fn front_ends(app: &App) -> Result<Value, ApiError> {
     let (_, leases) = app.resource_named("coordination.k8s.io", "v1", "leases")?;
-    let is_identity = |lease: &Object| {
-        lease.namespace() == "kube-system" && lease.labels().get("apiserver.kubernetes.io/identity").is_some()
-    };
+    let is_identity =
+        |lease: &Object| lease.namespace() == "kube-system" && lease.labels().get(IDENTITY_LABEL).is_some();
     let snapshot = leases.snapshot();
     let described = snapshot.iter().filter(|lease| is_identity(lease)).filter_map(|lease| {
         let renewed = Timestamp::parse(json::text(&lease.value(), "spec.renewTime")).ok()?;
