@@ -4,6 +4,9 @@ use anyhow::{Context as _, Result};
 use clap::Parser as _;
 use kuorum_benches::load::{args::Args, kubeconfig, plot, scenario};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> Result<()> {
     let args = Args::parse();
     let target = kubeconfig::read(&args.kubeconfig)?;

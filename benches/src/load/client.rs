@@ -7,6 +7,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -14,6 +15,8 @@ use super::kubeconfig::Target;
 
 /// A list of 5,000 Pods is 14 MB: windows that do not make the client the bottleneck.
 const WINDOW_BYTES: u32 = 8 << 20;
+/// rustls would read 4 KiB with each system call.
+const READ_BYTES: usize = 64 << 10;
 
 /// One connection; clones share it.
 #[derive(Clone)]
@@ -29,6 +32,7 @@ impl Client {
     pub async fn connect(target: &Target) -> Result<Client> {
         let tcp = TcpStream::connect(&target.authority).await.with_context(|| target.authority.clone())?;
         tcp.set_nodelay(true)?;
+        let tcp = BufReader::with_capacity(READ_BYTES, tcp);
         let tls = TlsConnector::from(target.tls.clone()).connect(target.server_name.clone(), tcp).await?;
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .initial_stream_window_size(WINDOW_BYTES)

@@ -9,8 +9,9 @@ use super::args::{Args, ObjectKind};
 #[derive(Clone)]
 pub struct Objects {
     pub collection: String,
-    kind: ObjectKind,
-    payload: String,
+    /// The manifest before the name, and behind it.
+    head: String,
+    tail: String,
 }
 
 impl Objects {
@@ -19,10 +20,14 @@ impl Objects {
             ObjectKind::Configmap => "configmaps",
             ObjectKind::Pod => "pods",
         };
+        let payload = &"0123456789abcdef".repeat(args.size.div_ceil(16))[..args.size];
+        let template = manifest(args.kind, "<name>", payload);
+        let template = String::from_utf8_lossy(&template);
+        let (head, tail) = template.split_once("<name>").expect("the name was just put there");
         Objects {
             collection: format!("/api/v1/namespaces/{}/{plural}", args.namespace),
-            kind: args.kind,
-            payload: "0123456789abcdef".repeat(args.size.div_ceil(16))[..args.size].to_owned(),
+            head: head.into(),
+            tail: tail.into(),
         }
     }
 
@@ -32,7 +37,7 @@ impl Objects {
 
     /// The manifest of one object.
     pub fn manifest(&self, name: &str) -> Bytes {
-        manifest(self.kind, name, &self.payload)
+        [&self.head, name, &self.tail].concat().into()
     }
 }
 
