@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader, DuplexStream, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_rustls::TlsAcceptor;
@@ -32,7 +32,7 @@ pub struct Connection {
 
 enum Io {
     Plain(TcpStream),
-    Tls(Box<tokio_rustls::server::TlsStream<TcpStream>>),
+    Tls(Box<tokio_rustls::server::TlsStream<BufReader<TcpStream>>>),
     Pipe(DuplexStream),
 }
 
@@ -138,6 +138,7 @@ async fn shake(stream: TcpStream, tls: Option<Arc<Tls>>) -> io::Result<Connectio
     let Some(tls) = tls else {
         return Ok(Connection { io: Io::Plain(stream), identity: Identity::local() });
     };
+    let stream = BufReader::with_capacity(kuorum_proto::TRANSFER_BYTES as usize, stream);
     let stream = TlsAcceptor::from(tls.server()).accept(stream).await?;
     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let leaf = certificates.first().ok_or_else(|| io::Error::other("no client certificate"))?;

@@ -7,7 +7,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioIo;
+use kuorum_proto::TRANSFER_BYTES;
+use tokio::io::BufReader;
+use tokio::net::TcpStream;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tower::ServiceExt;
 
 /// How long a member may take to accept a connection before another one is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -77,13 +83,25 @@ impl Connect for TlsFiles {
                 tokio::fs::read(path).await.map_err(|source| ConnectError::File { path: path.clone(), source })
             };
             let identity = Identity::from_pem(read(&self.cert).await?, read(&self.key).await?);
-            // A channel also reconnects by itself, and nothing else would end a handshake with a member that has died in it.
-            let tls = ClientTlsConfig::new()
-                .ca_certificate(Certificate::from_pem(read(&self.ca).await?))
-                .identity(identity)
-                .timeout(CONNECT_TIMEOUT);
+            let tls =
+                ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(&self.ca).await?)).identity(identity);
+            let mut tcp = HttpConnector::new();
+            tcp.enforce_http(false);
+            tcp.set_nodelay(true);
+            tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+            let buffered = tcp.map_response(|stream: TokioIo<TcpStream>| {
+                TokioIo::new(BufReader::with_capacity(TRANSFER_BYTES as usize, stream.into_inner()))
+            });
             let transport = |source| ConnectError::Transport { url: url.clone(), source };
-            endpoint(&url)?.tls_config(tls).map_err(transport)?.connect().await.map_err(transport)
+            // Each step has its limit. A channel also reconnects by itself, and nothing else would end a handshake with a
+            // member that has died in it.
+            let endpoint = endpoint(&url)?.connect_timeout(2 * CONNECT_TIMEOUT);
+            endpoint
+                .tls_config(tls.timeout(CONNECT_TIMEOUT))
+                .map_err(transport)?
+                .connect_with_connector(buffered)
+                .await
+                .map_err(transport)
         })
     }
 }
@@ -127,7 +145,8 @@ pub fn endpoint(url: &str) -> Result<Endpoint, ConnectError> {
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES))
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_frame_size(TRANSFER_BYTES))
 }
 
 #[cfg(test)]
