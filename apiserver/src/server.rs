@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kuorum_cache::{PlainText, Store};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -53,16 +54,28 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), ServeError> {
     config.validate()?;
     let store = Store::connect(store_config(&config)?);
-    run_embedded(config, store, shutdown, |address| tracing::info!(%address, "front-end is serving")).await
+    run_embedded(config, store, shutdown, Box::new(|address| tracing::info!(%address, "front-end is serving"))).await
 }
 
 /// As [`run`], on a store that the caller has connected and not started (`kuorum dev`, tests). `started` is called
 /// with the address once connections are accepted.
-pub async fn run_embedded(
+pub fn run_embedded(
     config: Config,
     store: Store,
     shutdown: CancellationToken,
-    started: impl FnOnce(SocketAddr) + Send,
+    started: Started,
+) -> BoxFuture<'static, Result<(), ServeError>> {
+    // Boxed, so that the server is compiled here, and not again by each caller.
+    Box::pin(start_and_serve(config, store, shutdown, started))
+}
+
+type Started = Box<dyn FnOnce(SocketAddr) + Send>;
+
+async fn start_and_serve(
+    config: Config,
+    store: Store,
+    shutdown: CancellationToken,
+    started: Started,
 ) -> Result<(), ServeError> {
     config.validate()?;
     let selection =

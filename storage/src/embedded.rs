@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
@@ -73,7 +74,12 @@ impl Embedded {
     ///
     /// # Errors
     /// A directory that is in use, damaged or of a newer format.
-    pub async fn with(mut config: Config) -> Result<Self> {
+    pub fn with(config: Config) -> BoxFuture<'static, Result<Self>> {
+        // Boxed for the same reason as `run`.
+        Box::pin(Self::open(config))
+    }
+
+    async fn open(mut config: Config) -> Result<Self> {
         config.initial_cluster = String::new();
         config.validate()?;
         let member = Member::open(&config, None).await?;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kuorum_proto::v1::bootstrap_server::BootstrapServer;
 use kuorum_proto::v1::cluster_server::ClusterServer;
 use kuorum_proto::v1::store_server::StoreServer;
@@ -206,6 +207,7 @@ fn server() -> Server {
     Server::builder()
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
+        .max_frame_size(kuorum_proto::TRANSFER_BYTES)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
 }
@@ -293,14 +295,17 @@ async fn bind(listeners: &[Listen]) -> Result<Vec<TcpListener>> {
     Ok(bound)
 }
 
-/// Runs a member until `shutdown` resolves, then stops it in good order.
+/// Runs a member until `shutdown` is cancelled, then stops it in good order.
 ///
 /// # Errors
 /// What keeps it from starting, or the reason why it had to leave service; each is one clear line.
-pub async fn run(config: Config, shutdown: impl Future<Output = ()> + Send) -> Result<()> {
-    config.validate()?;
-    let listeners = Listeners::bind(&config).await?;
-    serve(config, listeners, shutdown).await
+pub fn run(config: Config, shutdown: CancellationToken) -> BoxFuture<'static, Result<()>> {
+    // Boxed, so that consensus and the servers are compiled here, and not again by the caller.
+    Box::pin(async move {
+        config.validate()?;
+        let listeners = Listeners::bind(&config).await?;
+        serve(config, listeners, shutdown.cancelled_owned()).await
+    })
 }
 
 /// [`run`] on sockets that are there.

@@ -94,7 +94,7 @@ async fn each_name_has_its_certificate() {
     stop(running).await;
 
     let bad = serving(&pki, ServingOptions { tls_sni_cert_key: vec![pair("absent", "")], ..ServingOptions::default() });
-    let error = run_embedded(bad, Store::memory(), CancellationToken::new(), |_| {}).await.unwrap_err();
+    let error = run_embedded(bad, Store::memory(), CancellationToken::new(), Box::new(drop)).await.unwrap_err();
     assert!(error.to_string().contains("absent.pem"), "{error}");
 }
 

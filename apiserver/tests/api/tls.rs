@@ -96,7 +96,7 @@ pub async fn start_with(config: Config) -> Running {
     let (tell, told) = tokio::sync::oneshot::channel();
     let stop = shutdown.clone();
     let task = tokio::spawn(async move {
-        run_embedded(config, Store::memory(), stop, move |address| tell.send(address).unwrap()).await
+        run_embedded(config, Store::memory(), stop, Box::new(move |address| tell.send(address).unwrap())).await
     });
     Running { address: told.await.unwrap(), shutdown, task }
 }
@@ -176,7 +176,7 @@ async fn a_port_in_use_is_one_clear_error() {
     let pki = Pki::new();
     let taken = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let config = Config { secure_port: taken.local_addr().unwrap().port(), ..config(&pki) };
-    let error = run_embedded(config, Store::memory(), CancellationToken::new(), |_| {}).await.unwrap_err();
+    let error = run_embedded(config, Store::memory(), CancellationToken::new(), Box::new(drop)).await.unwrap_err();
     assert!(error.to_string().starts_with("cannot listen on 127.0.0.1:"), "{error}");
 }
 

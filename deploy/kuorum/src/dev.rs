@@ -79,7 +79,7 @@ async fn serve(
     let started = move |address: SocketAddr| {
         let _ = started.send(address);
     };
-    let mut server = std::pin::pin!(server::run_embedded(config, front_end, shutdown.clone(), started));
+    let mut server = server::run_embedded(config, front_end, shutdown.clone(), Box::new(started));
     let announced = announce(dir, &layout, address, start);
     let mut announced = std::pin::pin!(announced);
     let mut is_announced = false;

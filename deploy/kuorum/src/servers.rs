@@ -48,5 +48,5 @@ pub async fn apiserver(mut args: ApiserverArgs, notes: &[String]) -> Result<()> 
 pub async fn storage(args: StorageArgs, notes: &[String]) -> Result<()> {
     logging::init(&args.config.log_level, args.log_format, notes)?;
     let shutdown = signals::shutdown()?;
-    Ok(kuorum_storage::run(args.config, shutdown.cancelled_owned()).await?)
+    Ok(kuorum_storage::run(args.config, shutdown).await?)
 }
