@@ -14,6 +14,12 @@ pub const BLOCK_CACHE_BYTES: usize = 2 << 20;
 const WRITE_BUFFER_BYTES: usize = 4 << 20;
 /// Memtables: one that takes writes and one that is flushed.
 const WRITE_BUFFERS: i32 = 2;
+/// The level that flushed files are merged into. Each of them spans all keys, so every merge rewrites that level whole:
+/// with RocksDB's 256 MiB, a write would cost more the more there is stored.
+const BASE_LEVEL_BYTES: u64 = 8 << 20;
+/// A compaction rewrites whole files. Each level below the base has larger ones, so that they stay few.
+const BASE_FILE_BYTES: u64 = 2 << 20;
+const FILE_GROWTH: i32 = 8;
 /// For each file that a flush or a compaction reads or writes.
 const FILE_BUFFER_BYTES: usize = 256 << 10;
 /// Files held open. Table readers beyond it are opened again when needed.
@@ -48,6 +54,9 @@ pub(super) fn state(cache: &Cache) -> Options {
     options.set_skip_stats_update_on_db_open(true);
     options.set_max_file_opening_threads(1);
     options.set_level_compaction_dynamic_level_bytes(true);
+    options.set_max_bytes_for_level_base(BASE_LEVEL_BYTES);
+    options.set_target_file_size_base(BASE_FILE_BYTES);
+    options.set_target_file_size_multiplier(FILE_GROWTH);
     options.set_compression_type(DBCompressionType::Lz4);
 
     let mut table = BlockBasedOptions::default();

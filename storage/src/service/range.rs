@@ -14,12 +14,12 @@ use super::StoreService;
 use super::status::{from_join, from_mvcc, from_read};
 use crate::mvcc::{Bounds, KEY_BYTES_MAX};
 
-/// Keys and values of one message.
-const CHUNK_BYTES_MAX: usize = 1 << 20;
+/// Keys and values of one message. It is copied several times, and should stay in the CPU's cache meanwhile.
+const CHUNK_BYTES_MAX: usize = 128 << 10;
 /// Keys of one message, for small values.
 const CHUNK_KEYS_MAX: usize = 4_096;
 /// Messages ahead of the connection.
-const CHUNKS_AHEAD: usize = 2;
+const CHUNKS_AHEAD: usize = 8;
 /// How long a read waits for a revision that this member has not applied yet: another member may be ahead by a moment.
 const FUTURE_WAIT: Duration = Duration::from_secs(3);
 
