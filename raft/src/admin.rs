@@ -177,7 +177,10 @@ impl<M: StateMachine> Node<M> {
     }
 
     async fn change(&self, change: ChangeMembers<NodeId, Member>, retain: bool) -> Result<(), AdminError> {
-        self.raft().change_membership(change, retain).await.map(|_| ()).map_err(admin_error)
+        let index = self.raft().change_membership(change, retain).await.map_err(admin_error)?.log_id.index;
+        // Another task publishes the status, in which callers look for the result. It ends if this member has left.
+        let _ = self.status().wait_for(|status| status.membership.log_id.is_some_and(|id| id.index >= index)).await;
+        Ok(())
     }
 }
 

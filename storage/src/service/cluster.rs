@@ -261,7 +261,11 @@ impl Cluster for ClusterService {
         request: Request<v1::MemberListRequest>,
     ) -> Result<Response<v1::MemberListResponse>, Status> {
         require(&request, &[Role::Operator, Role::Peer, Role::FrontEnd])?;
-        Ok(Response::new(self.members()))
+        let list = self.members();
+        if list.members.is_empty() {
+            return Err(Status::unavailable("this member has not received the membership yet"));
+        }
+        Ok(Response::new(list))
     }
 
     async fn member_add(

@@ -216,8 +216,11 @@ impl Cluster {
         if leaders.iter().any(|other| *other != id) {
             return None;
         }
-        let any = self.running.keys().next()?;
-        let members = self.operator(any).member_list(v1::MemberListRequest {}).await.ok()?.into_inner().members;
+        let mut lists = Vec::new();
+        for name in self.running.keys() {
+            lists.push(self.operator(name).member_list(v1::MemberListRequest {}).await.ok()?.into_inner().members);
+        }
+        let members = lists.first().filter(|first| lists.iter().all(|list| list == *first))?;
         let leader = members.iter().find(|m| m.id == id && self.running.contains_key(&m.name))?;
         members
             .iter()
