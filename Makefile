@@ -23,13 +23,13 @@ run: build ## Build and start `kuorum dev`: an API server with a one-member stor
 
 .PHONY: build
 build: setup-build ## Build the binary
-	@[ -x $(BIN) ] || echo "The first build takes about eleven minutes on two cores."
+	@[ -x $(BIN) ] || echo "The first build takes about nine minutes on two cores."
 	@KUORUM_PROGRESS=$$(tty <&2 || true) cargo build --release -p kuorum
 	@echo "built $(BIN)"
 
 .PHONY: dist
 dist: setup-build ## An optimised binary as .deb, tarball and image, in DIST (deploy/out/dist)
-	cargo build --profile dist --locked -p kuorum
+	deploy/package/compile
 	deploy/package/build $(DIST_BIN) $(or $(DIST),deploy/out/dist)
 	@if docker version >/dev/null 2>&1; then KUORUM_BIN=$(DIST_BIN) deploy/docker/build; \
 	  else echo "no Docker engine answers: the image was not built"; fi
