@@ -27,7 +27,7 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mu
     let mut first = clients[0].clone();
     let list = first.expect(Method::GET, &format!("{}?limit=1", run.objects.collection), Bytes::new(), &[200]).await?;
     let version = list["metadata"]["resourceVersion"].as_str().context("a list without resourceVersion")?;
-    let path = format!("{}?watch=1&resourceVersion={version}&timeoutSeconds=600", run.objects.collection);
+
     let sent: Sent = Arc::default();
     let (total, wanted) = tokio::sync::watch::channel(u64::MAX);
 
@@ -37,8 +37,8 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mu
         if i > 0 && i % run.args.watchers_per_connection == 0 {
             client = Client::connect(target).await?;
         }
-        let watch = Watch::open(&mut client, &path).await?;
-        watches.push(tokio::spawn(follow(run.clone(), watch, sent.clone(), wanted.clone())));
+        let watch = open(run, &mut client, version).await?;
+        watches.push(tokio::spawn(follow(run.clone(), client.clone(), watch, sent.clone(), wanted.clone())));
     }
 
     meter.restart()?;
@@ -72,8 +72,19 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mu
     Ok(tally)
 }
 
+async fn open(run: &Run, client: &mut Client, version: &str) -> Result<Watch> {
+    Watch::open(client, &format!("{}?watch=1&resourceVersion={version}&timeoutSeconds=600", run.objects.collection))
+        .await
+}
+
 /// Reads one watch until it has seen as many objects as `wanted` says, once that is known.
-async fn follow(run: Arc<Run>, mut watch: Watch, sent: Sent, mut wanted: tokio::sync::watch::Receiver<u64>) -> Tally {
+async fn follow(
+    run: Arc<Run>,
+    mut client: Client,
+    mut watch: Watch,
+    sent: Sent,
+    mut wanted: tokio::sync::watch::Receiver<u64>,
+) -> Tally {
     let mut tally = Tally::default();
 
     let mut deadline = None;
@@ -82,9 +93,15 @@ async fn follow(run: Arc<Run>, mut watch: Watch, sent: Sent, mut wanted: tokio::
             biased;
             added = watch.added() => added,
             _ = wanted.changed() => { deadline = Some(tokio::time::Instant::now() + DRAIN); continue }
-            () = async { match deadline { Some(at) => tokio::time::sleep_until(at).await, None => std::future::pending().await } } => None,
+            () = async { match deadline { Some(at) => tokio::time::sleep_until(at).await, None => std::future::pending().await } } => break,
         };
-        let Some(added) = added else { break };
+        let Some(added) = added else {
+            // kube-apiserver ends a watch that lags in a burst; an informer would resume it.
+            let Some(version) = watch.version() else { break };
+            let Ok(resumed) = open(&run, &mut client, version).await else { break };
+            watch = resumed;
+            continue;
+        };
         if let Some(started) = lock(&sent).get(&added.name) {
             run.progress.inc(1);
             tally.count(started.elapsed(), Ok(added.bytes));

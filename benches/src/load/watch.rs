@@ -12,6 +12,7 @@ use super::client::Client;
 pub struct Watch {
     body: Incoming,
     rest: BytesMut,
+    last_added: BytesMut,
 }
 
 /// An ADDED event.
@@ -24,15 +25,22 @@ impl Watch {
     pub async fn open(client: &mut Client, path: &str) -> Result<Self> {
         let response = client.send(Method::GET, path, "", Bytes::new()).await?;
         ensure!(response.status() == 200, "GET {path}: {}", response.status());
-        Ok(Watch { body: response.into_body(), rest: BytesMut::new() })
+        Ok(Watch { body: response.into_body(), rest: BytesMut::new(), last_added: BytesMut::new() })
+    }
+
+    /// Of the last object that was added.
+    pub fn version(&self) -> Option<&str> {
+        added_member(&self.last_added, br#""resourceVersion":""#)
     }
 
     /// `None` when the watch has ended. Cancel safe.
     pub async fn added(&mut self) -> Option<Added> {
         loop {
             while let Some(end) = memchr(b'\n', &self.rest) {
-                if let Some(name) = added_name(&self.rest.split_to(end + 1)) {
-                    return Some(Added { name: name.to_owned(), bytes: end as u64 });
+                let line = self.rest.split_to(end + 1);
+                if let Some(name) = added_member(&line, br#""name":""#).map(str::to_owned) {
+                    self.last_added = line;
+                    return Some(Added { name, bytes: end as u64 });
                 }
             }
             self.rest.extend_from_slice(self.body.frame().await?.ok()?.data_ref()?);
@@ -40,10 +48,9 @@ impl Watch {
     }
 }
 
-/// In built-in kinds the first name is the object's.
-fn added_name(line: &[u8]) -> Option<&str> {
-    const NAME: &[u8] = br#""name":""#;
+/// The text behind `key`. In built-in kinds the first name and the first version are the object's.
+fn added_member<'a>(line: &'a [u8], key: &[u8]) -> Option<&'a str> {
     let object = line.strip_prefix(br#"{"type":"ADDED""#)?;
-    let name = &object[memmem::find(object, NAME)? + NAME.len()..];
-    str::from_utf8(&name[..memchr(b'"', name)?]).ok()
+    let text = &object[memmem::find(object, key)? + key.len()..];
+    str::from_utf8(&text[..memchr(b'"', text)?]).ok()
 }
