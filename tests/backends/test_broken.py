@@ -124,6 +124,13 @@ class Broken(unittest.TestCase):
             code, answer = cluster.call("PATCH", CONFIG_MAPS + "/kept", {"metadata": {"labels": {"hook": "yes"}}})
             self.assertIn(code, (400, 409, 422), answer)
 
+    def test_creates_do_not_wait_for_a_fence_because_a_webhook_is_configured(self):
+        fenced = lambda: int(cluster.ok("GET", "/metrics").split("\nkuorum_store_fenced_reads_total ")[1].split()[0])
+        before = fenced()
+        self.assertEqual({create(f"unfenced-{i}", hook="no")[0] for i in range(100)}, {201})
+        # The front-end reads for itself now and then.
+        self.assertLess(fenced() - before, 100)
+
     def test_those_who_wait_for_a_webhook_hold_no_seats_and_few_connections(self):
         go_on = threading.Event()
         backend.answer = lambda request: go_on.wait() and request.response(allowed=True)

@@ -137,8 +137,8 @@ impl<'a> Write<'a> {
         if let Some(wanted) = self.uid.filter(|wanted| *wanted != actual) {
             return Err(objects.other_than("UID", wanted, actual).into());
         }
-        if creates {
-            // Admission must not see the creation of an object that exists.
+        if creates && self.intent != Intent::Create {
+            // Admission must not see a PUT or an apply as the creation of an object that exists.
             seen.confirm().await?;
         }
         Ok(old)
