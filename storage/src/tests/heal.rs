@@ -137,7 +137,8 @@ pub(super) async fn join(cluster: &mut Cluster, name: &str, adjust: impl Fn(&mut
     initial.push_str(&format!(",{name}={}", peer_urls[0]));
     (config.initial_cluster, config.initial_cluster_state) = (initial, "existing".into());
     let add = v1::MemberAddRequest { name: name.into(), peer_urls, client_urls: vec![], learner: false };
-    cluster.operator(&some).member_add(add).await.unwrap();
+    let members = cluster.operator(&some).member_add(add).await.unwrap().into_inner().members;
+    assert_eq!(members.len(), cluster.configs.len(), "the answer has the new member");
     cluster.launch(name).await;
     until("the new member has a vote", async || {
         let list = cluster.operator(&some).member_list(v1::MemberListRequest {}).await;
