@@ -2,6 +2,8 @@
 
 use std::rc::Rc;
 
+use kuorum_schema::names;
+
 use crate::eval::Outcome;
 use crate::functions::Call;
 use crate::program::Error;
@@ -57,6 +59,12 @@ fn narrow(mut question: Question, call: &Call<'_, '_>) -> Result<Question, Error
     let text = |at: usize| call.arguments.get(at).ok_or_else(Error::no_overload)?.as_text().map(str::to_owned);
     let first = text(0)?;
     let slot = match call.function {
+        "serviceAccount" if !names::dns1123_subdomain(&text(1)?).is_empty() => {
+            return Err(Error::new("Invalid service account name"));
+        }
+        "serviceAccount" if !names::dns1123_label(&first).is_empty() => {
+            return Err(Error::new("Invalid service account namespace"));
+        }
         "serviceAccount" => return Ok(Question { service_account: Some((first, text(1)?)), ..question }),
         name @ ("path" | "resource") if first.trim().is_empty() => {
             return Err(Error::new(format!("{name} must not be empty")));

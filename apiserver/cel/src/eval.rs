@@ -77,9 +77,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
                 for entry in entries {
                     let key = self.eval(&entry.key)?;
                     let Some(value) = present(self.eval(&entry.value)?, entry.optional) else { continue };
-                    if made.iter().any(|(known, _)| known.equals(&key)) {
-                        return Err(Error::new("Failed with repeated key"));
-                    }
+                    made.retain(|(known, _)| !known.equals(&key));
                     made.push((key, value));
                 }
                 Ok(Value::Map(Map::Made(made.into())))
@@ -211,8 +209,8 @@ impl<'a, 'e> Evaluator<'a, 'e> {
                 return match self.eval(target)? {
                     Value::Optional(None) => self.eval(other),
                     Value::Optional(Some(value)) if call.function == "orValue" => Ok((*value).clone()),
-                    value @ Value::Optional(_) => Ok(value),
-                    _ => Err(Error::no_overload()),
+                    // Also what is no optional: published policies rely on it.
+                    value => Ok(value),
                 };
             }
             // Looking something up among what is known beforehand is a step of the whole.
@@ -306,6 +304,7 @@ fn field<'a>(value: &Value<'a>, name: &str) -> Result<Option<Value<'a>>, Error> 
     match value {
         Value::Map(map) | Value::Struct(_, map) => Ok(map.field(name)),
         Value::Optional(Some(inner)) => field(inner, name),
+        Value::List(_) => Err(operators::unsupported_index("string")),
         // What has no fields lacks this one: `oldObject` of a create is null.
         _ => Ok(None),
     }

@@ -29,10 +29,13 @@ impl Value<'_> {
             Value::Bool(value) => (*value).into(),
             Value::Int(value) => (*value).into(),
             Value::Uint(value) => (*value).into(),
+            // Go prints no fraction, so it can stand for an integer.
+            Value::Double(value) if value.fract() == 0.0 && value.abs() < i64::MAX as f64 => (*value as i64).into(),
             Value::Double(value) => serde_json::Number::from_f64(*value).ok_or_else(no_json)?.into(),
             Value::Text(text) => (**text).into(),
             Value::Bytes(bytes) => STANDARD.encode(bytes).into(),
             Value::Time(_) | Value::Duration(_) => crate::functions::shown(self).into(),
+            Value::Optional(Some(value)) => value.json_at(place, bytes, depth + 1)?,
             Value::List(items) => {
                 items.iter().map(|item| item.json_at(place, bytes, depth + 1)).collect::<Result<_, _>>()?
             }

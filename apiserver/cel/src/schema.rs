@@ -225,6 +225,11 @@ const RESERVED: [&str; 21] = [
     "while",
 ];
 
+/// The field that an expression names. A reserved word may be spelled as it is: `self.namespace`.
+pub(crate) fn spelled<'a>(fields: &'a BTreeMap<String, Field>, name: &str) -> Option<&'a Field> {
+    fields.get(name).or_else(|| RESERVED.contains(&name).then(|| fields.get(&escape(name)?))?)
+}
+
 /// How an expression spells the name of a property; `None`: it cannot.
 pub fn escape(name: &str) -> Option<String> {
     if RESERVED.contains(&name) {

@@ -18,6 +18,9 @@ use crate::functions::semver::Version;
 use crate::program::Error;
 use crate::schema::{DYNAMIC, Kind, ListKind, Schema};
 
+/// Seconds since 1970 of the years 1 to 9999.
+pub(crate) const TIMES: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
+
 /// A value of any type.
 #[derive(Clone, Debug)]
 pub enum Value<'a> {
@@ -353,7 +356,7 @@ impl<'a> Map<'a> {
         match self {
             Map::Json { members, schema } => match &schema.kind {
                 Kind::Object(fields) => {
-                    let field = fields.get(name)?;
+                    let field = crate::schema::spelled(fields, name)?;
                     members.get(&field.name).map(|value| Value::of(value, &field.schema))
                 }
                 Kind::Map(values) => members.get(name).map(|value| Value::of(value, values)),

@@ -20,6 +20,7 @@ pub mod quantity;
 pub mod selector;
 pub mod text;
 pub mod time;
+pub mod time_zones;
 pub mod url;
 mod verb;
 pub mod yaml;

@@ -1,7 +1,7 @@
 //! Regular expressions as Go reads them (RE2), for patterns that clients bring.
 //!
 //! The syntax of the `regex` crate is nearly the same. What differs is put in its words: `\d`, `\w`, `\s` and `\b` are
-//! about ASCII in Go, and a class has no operators within.
+//! about ASCII in Go, a class has no operators within, and a brace that begins no count is a letter.
 
 use regex::Regex;
 
@@ -42,40 +42,11 @@ pub fn check(pattern: &str) -> Result<(), String> {
 fn translate(pattern: &str) -> String {
     let mut out = String::with_capacity(pattern.len() + 16);
     let mut rest = pattern;
-    let mut in_class = false;
     while let Some(c) = rest.chars().next() {
-        let taken = match (c, in_class) {
-            ('\\', _) => escape(rest, in_class, &mut out),
-            ('[', false) => {
-                in_class = true;
-                // A bracket that closes at once is one of the class.
-                let open = ["[^]", "[]", "[^", "["].into_iter().find(|open| rest.starts_with(open)).unwrap_or("[");
-                out.push_str(&open.replace(']', r"\]"));
-                open.len()
-            }
-            ('[', true) => match rest.find(":]").filter(|_| rest.starts_with("[:")) {
-                Some(end) => {
-                    out.push_str(&rest[..end + 2]);
-                    end + 2
-                }
-                None => {
-                    out.push_str(r"\[");
-                    1
-                }
-            },
-            (']', true) => {
-                in_class = false;
-                out.push(']');
-                1
-            }
-            ('&' | '~', true) => {
-                out.extend(['\\', c]);
-                1
-            }
-            ('-', true) if rest.starts_with("--") => {
-                out.push_str(r"-\-");
-                2
-            }
+        let taken = match c {
+            '\\' => escape(rest, false, &mut out),
+            '[' => class(rest, &mut out),
+            '{' if !is_count(&rest[1..]) => literal(c, &mut out),
             _ => {
                 out.push(c);
                 c.len_utf8()
@@ -84,6 +55,56 @@ fn translate(pattern: &str) -> String {
         rest = &rest[taken..];
     }
     out
+}
+
+/// Whether `2}`, `2,}` or `2,3}` follows.
+fn is_count(rest: &str) -> bool {
+    let end = rest.find(|c: char| !c.is_ascii_digit() && c != ',').unwrap_or(rest.len());
+    let (least, most) = rest[..end].split_once(',').unwrap_or((&rest[..end], ""));
+    rest[end..].starts_with('}') && !least.is_empty() && !most.contains(',')
+}
+
+fn literal(c: char, out: &mut String) -> usize {
+    out.push_str(&regex::escape(c.encode_utf8(&mut [0; 4])));
+    c.len_utf8()
+}
+
+/// Appends the class at the beginning of `text`; how long it is.
+fn class(text: &str, out: &mut String) -> usize {
+    let open = if text.starts_with("[^") { 2 } else { 1 };
+    out.push_str(&text[..open]);
+    let mut at = open;
+    while let Some(rest) = text.get(at..).filter(|rest| !rest.is_empty()) {
+        // A bracket that closes at once is one of the class.
+        if rest.starts_with(']') && at > open {
+            out.push(']');
+            return at + 1;
+        }
+        at += class_item(rest, out);
+    }
+    at
+}
+
+/// A character, a range, or a class within a class. Anywhere but in a range, a dash is a character.
+fn class_item(text: &str, out: &mut String) -> usize {
+    let after_name =
+        text.strip_prefix("[:").map(|name| name.trim_start_matches(|c: char| c.is_ascii_lowercase() || c == '^'));
+    if let Some(rest) = after_name.and_then(|rest| rest.strip_prefix(":]")) {
+        let length = text.len() - rest.len();
+        out.push_str(&text[..length]);
+        return length;
+    }
+    let one = |text: &str, out: &mut String| match text.chars().next() {
+        Some('\\') => escape(text, true, out),
+        other => other.map_or(0, |c| literal(c, out)),
+    };
+    let is_class = text.strip_prefix('\\').is_some_and(|rest| rest.starts_with(|c| "dDsSwWpP".contains(c)));
+    let low = one(text, out);
+    let Some(high) = text[low..].strip_prefix('-').filter(|high| !is_class && !high.starts_with(']')) else {
+        return low;
+    };
+    out.push('-');
+    low + 1 + one(high, out)
 }
 
 /// Appends what an escape at the beginning of `rest` means; how long it is.
@@ -100,6 +121,25 @@ fn escape(rest: &str, in_class: bool, out: &mut String) -> usize {
         's' => r"[\t\n\x0C\r ]",
         'S' => r"[^\t\n\x0C\r ]",
         'b' if !in_class => r"(?-u:\b)",
+        'B' if !in_class => r"(?-u:\B)",
+        '<' => "<",
+        '>' => ">",
+        'p' | 'P' | 'x' | 'u' | 'U' => {
+            let length = match letter {
+                _ if rest[2..].starts_with('{') => rest.find('}').map_or(rest.len(), |end| end + 1),
+                'x' => 4,
+                _ => 3,
+            };
+            let whole = rest.get(..length).unwrap_or(rest);
+            out.push_str(&whole.replace("p{^", "P{"));
+            return whole.len();
+        }
+        // Octal; `\1` alone would refer back.
+        '0'..='7' if letter == '0' || rest[2..].starts_with(|c: char| c.is_digit(8)) => {
+            let digits = rest[1..].chars().take(3).map_while(|c| c.to_digit(8));
+            out.push_str(&format!(r"\x{{{:x}}}", digits.clone().fold(0, |code, digit| 8 * code + digit)));
+            return 1 + digits.count();
+        }
         'Q' => {
             let quoted = &rest[2..];
             let end = quoted.find(r"\E").unwrap_or(quoted.len());
@@ -136,6 +176,14 @@ mod tests {
             (r"\bfoo\b", "a foo b", true),
             (r"^\p{L}+$", "äx", true),
             (r"^.$", "ä", true),
+            (r"^\${.*}$", "${a}", true),
+            (r"^{{a{2}}}b{,1}$", "{{aa}}b{,1}", true),
+            (r"^\<a\>$", "<a>", true),
+            (r"^[--0]$", ".", true),
+            (r"^[\pL-_]+$", "a-_", true),
+            (r"^[\000-\037]\101\x{42}$", "\tAB", true),
+            (r"^\p{^L}$", "1", true),
+            (r"(?i)^ä\w\B.$", "ÄAB", true),
         ] {
             let compiled = compile(pattern).unwrap_or_else(|why| panic!("{pattern}: {why}"));
             assert_eq!(compiled.is_match(text), matches, "{pattern} {text}");

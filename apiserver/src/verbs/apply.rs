@@ -91,10 +91,7 @@ fn object_of(document: Value) -> Result<Value, String> {
     let kind = match document {
         Value::Null => return Ok(Value::Object(Map::new())),
         Value::Object(_) => return Ok(document),
-        Value::Bool(_) => "bool",
-        Value::Number(_) => "number",
-        Value::String(_) => "string",
-        Value::Array(_) => "array",
+        _ => kuorum_schema::patch::gofmt::json_kind(&document),
     };
     Err(format!("json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}"))
 }

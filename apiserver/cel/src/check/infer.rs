@@ -7,7 +7,7 @@ use crate::ast::{Call, Expr, Literal, Loop, Node, Select, operators};
 use crate::declarations::{self, Overload};
 use crate::functions;
 use crate::parse::Extras;
-use crate::schema::Kind;
+use crate::schema::{Kind, spelled};
 
 /// What is known of an expression, by the numbers of its parts.
 #[derive(Debug)]
@@ -79,7 +79,7 @@ impl<'a> Checker<'a> {
                     if part.optional {
                         kind = self.unwrap(&part.value, kind);
                     }
-                    item = Some(self.join(&part.value, item, kind));
+                    item = Some(self.join(item, kind));
                 }
                 Ty::list(item.unwrap_or_else(|| self.unifier.param()))
             }
@@ -87,12 +87,12 @@ impl<'a> Checker<'a> {
                 let (mut key, mut value) = (None, None);
                 for entry in entries {
                     let kind = self.part(&entry.key);
-                    key = Some(self.join(&entry.key, key, kind));
+                    key = Some(self.join(key, kind));
                     let mut kind = self.part(&entry.value);
                     if entry.optional {
                         kind = self.unwrap(&entry.value, kind);
                     }
-                    value = Some(self.join(&entry.value, value, kind));
+                    value = Some(self.join(value, kind));
                 }
                 let key = key.unwrap_or_else(|| self.unifier.param());
                 Ty::map(key, value.unwrap_or_else(|| self.unifier.param()))
@@ -139,12 +139,13 @@ impl<'a> Checker<'a> {
     }
 
     /// The type of items of which some are of one type and the next one is of another.
-    fn join(&mut self, node: &Node, before: Option<Ty>, kind: Ty) -> Ty {
+    fn join(&mut self, before: Option<Ty>, kind: Ty) -> Ty {
         let Some(before) = before else { return kind };
         if self.unifier.accept(&[(&before, &kind)]) {
             return if before.is_as_general(&kind) { before } else { kind };
         }
-        self.mismatch(node.at, &before, &kind)
+        // Refused with the other literals, unless it is for `format`.
+        Ty::Dyn
     }
 
     fn select(&mut self, node: &Node, select: &'a Select) -> Ty {
@@ -164,7 +165,7 @@ impl<'a> Checker<'a> {
             Ty::Map(types) => types.1.clone(),
             Ty::Object(schema, place) => {
                 let known = match &schema.kind {
-                    Kind::Object(fields) => fields.get(field),
+                    Kind::Object(fields) => spelled(fields, field),
                     _ => None,
                 };
                 match known {

@@ -7,7 +7,7 @@ use super::infer::{Checked, Complaint};
 use super::types::Ty;
 use crate::ast::{Call, Expr, Literal, Node};
 use crate::functions::format::{self, Clause};
-use crate::value::nanoseconds;
+use crate::value::{TIMES, nanoseconds};
 
 /// All complaints about the literals of an expression whose types are right.
 pub fn complaints(root: &Node, checked: &Checked) -> Vec<Complaint> {
@@ -24,9 +24,6 @@ pub fn complaints(root: &Node, checked: &Checked) -> Vec<Complaint> {
     mixed(root, checked, &mut found);
     found
 }
-
-/// Seconds since 1970 of the years 1 to 9999.
-const TIMES: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
 
 fn is_valid(function: &str, argument: &Node) -> bool {
     let text = match &argument.expr {

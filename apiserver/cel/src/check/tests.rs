@@ -16,6 +16,7 @@ fn expressions_have_types() {
         ("object.items.all(i, i.name.startsWith('a'))", ""),
         ("[1, 2].exists(x, x == 1)", ""),
         ("has(object.spec)", ""),
+        ("'%s has %d'.format(['a', 1]) != ''", ""),
         ("variables.a == 1", ""),
         ("string(variables.a) == 'x'", ""),
         ("1", "must evaluate to bool but got int"),
@@ -47,6 +48,7 @@ fn mistakes_are_pointed_at() {
         ("object.x.nope()", "ERROR: <input>:1:14: undeclared reference to 'nope' (in container '')"),
         ("variables.zz == 1", "ERROR: <input>:1:10: undefined field 'zz'\n | variables.zz == 1\n | .........^"),
         ("variables.a == 'x'", "ERROR: <input>:1:13: found no matching overload for '_==_' applied to '(int, string)'"),
+        ("1 in [1, 'a']", "ERROR: <input>:1:10: expected type 'int' but found 'string'"),
         ("has(object)", "ERROR: <input>:1:5: invalid argument to has() macro\n | has(object)\n | ....^"),
     ] {
         let problem = problem(source, &[Type::Bool]);

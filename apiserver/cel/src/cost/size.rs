@@ -107,7 +107,7 @@ impl<'a> Path<'a> {
                 (Kind::Map(values), "@items" | "@values") => values,
                 // Of keys, no limit is known; cel-go's Kubernetes takes them for empty.
                 (Kind::Map(_), "@keys") => return Some(Size { min: 0, max: 0 }),
-                (Kind::Object(fields), name) => &fields.get(name)?.schema,
+                (Kind::Object(fields), name) => &crate::schema::spelled(fields, name)?.schema,
                 _ => return None,
             };
         }

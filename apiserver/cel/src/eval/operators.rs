@@ -9,13 +9,14 @@ use super::{Outcome, field};
 use crate::ast::operators;
 use crate::functions;
 use crate::program::Error;
-use crate::value::{List, Value};
+use crate::value::{List, TIMES, Value};
 
 pub(super) fn binary<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>) -> Outcome<'a> {
     let ordered = |test: fn(Ordering) -> bool| match a.order(b) {
         Some(order) => Ok(Value::Bool(test(order))),
-        // Not a number is neither less nor more.
-        None if matches!((a, b), (Value::Double(_), _) | (_, Value::Double(_))) => Ok(Value::Bool(false)),
+        None if [a, b].iter().any(|value| matches!(value, Value::Double(number) if number.is_nan())) => {
+            Err(Error::new("NaN values cannot be ordered"))
+        }
         None => Err(Error::no_overload()),
     };
     match operator {
@@ -67,11 +68,16 @@ pub(super) fn index<'a>(value: &Value<'a>, key: &Value<'a>) -> Outcome<'a> {
             let found = at.and_then(|at| list.get(at));
             found.ok_or_else(|| Error::new(format!("index out of bounds: {}", functions::shown(key))))
         }
+        (Value::List(_), key) => Err(unsupported_index(key.type_name())),
         (Value::Map(map), key) => {
             map.get(key).ok_or_else(|| Error::new(format!("no such key: {}", functions::shown(key))))
         }
         _ => Err(Error::no_overload()),
     }
+}
+
+pub(super) fn unsupported_index(type_name: &str) -> Error {
+    Error::new(format!("unsupported index type '{type_name}' in list"))
 }
 
 fn arithmetic<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>) -> Outcome<'a> {
@@ -121,17 +127,19 @@ fn arithmetic<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>) -> Outcome<'a> {
                 operators::SUBTRACT => a.checked_sub(*b),
                 _ => return Err(Error::no_overload()),
             };
-            result.map(Value::Duration).ok_or_else(|| overflow("duration"))
+            result.map(Value::Duration).ok_or_else(|| overflow("integer"))
         }
         (Value::Time(time), Value::Duration(by)) | (Value::Duration(by), Value::Time(time))
             if operator == operators::ADD =>
         {
             shift(*time, *by)
         }
-        (Value::Time(time), Value::Duration(by)) if operator == operators::SUBTRACT => shift(*time, -*by),
+        (Value::Time(time), Value::Duration(by)) if operator == operators::SUBTRACT => {
+            shift(*time, by.saturating_neg())
+        }
         (Value::Time(a), Value::Time(b)) if operator == operators::SUBTRACT => {
             let nanos = |time: &Timestamp| i128::from(time.seconds) * 1_000_000_000 + i128::from(time.nanos);
-            i64::try_from(nanos(a) - nanos(b)).map(Value::Duration).map_err(|_| overflow("duration"))
+            i64::try_from(nanos(a) - nanos(b)).map(Value::Duration).map_err(|_| overflow("integer"))
         }
         _ => Err(Error::no_overload()),
     }
@@ -140,6 +148,6 @@ fn arithmetic<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>) -> Outcome<'a> {
 fn shift<'a>(time: Timestamp, by: i64) -> Outcome<'a> {
     let nanos = i64::from(time.nanos) + by % 1_000_000_000;
     let seconds = time.seconds.checked_add(by / 1_000_000_000 + nanos.div_euclid(1_000_000_000));
-    let seconds = seconds.ok_or_else(|| Error::new("timestamp overflow"))?;
+    let seconds = seconds.filter(|seconds| TIMES.contains(seconds)).ok_or_else(|| Error::new("timestamp overflow"))?;
     Ok(Value::Time(Timestamp { seconds, nanos: nanos.rem_euclid(1_000_000_000) as u32 }))
 }

@@ -26,7 +26,7 @@ pub(super) fn call<'a>(call: &Call<'_, 'a>) -> Option<Outcome<'a>> {
                 .or_else(|_| base64::engine::general_purpose::STANDARD_NO_PAD.decode(text.as_bytes()));
             return Some(decoded.map(|b| Value::Bytes(b.into())).map_err(|e| Error::new(e.to_string())));
         }
-        ("strings.quote", [Value::Text(text)]) => return Some(Ok(Value::text(format!("{:?}", &**text)))),
+        ("strings.quote", [Value::Text(text)]) => return Some(Ok(Value::text(quote(text)))),
         _ => {}
     }
     let Some(Value::Text(text)) = call.target else { return None };
@@ -80,6 +80,18 @@ fn method<'a>(call: &Call<'_, 'a>, text: &str) -> Option<Outcome<'a>> {
     })
 }
 
+/// Only what has an escape of one letter is escaped.
+fn quote(text: &str) -> String {
+    let mut quoted = String::from('"');
+    for c in text.chars() {
+        match "\x07\x08\x0c\n\r\t\x0b\\\"".find(c) {
+            Some(at) => quoted.extend(['\\', b"abfnrtv\\\""[at].into()]),
+            None => quoted.push(c),
+        }
+    }
+    quoted + "\""
+}
+
 /// `string(value)`
 fn convert<'a>(value: &Value<'a>) -> Outcome<'a> {
     match value {
@@ -112,9 +124,11 @@ fn regex<'c>(call: &Call<'c, '_>, source: &Value<'_>) -> Result<Cow<'c, Regex>, 
 fn position<'a>(function: &str, text: &str, part: &str, from: &[Value<'a>]) -> Outcome<'a> {
     let (text, part): (Vec<char>, Vec<char>) = (text.chars().collect(), part.chars().collect());
     let offset = from.first().map(Value::as_int).transpose()?;
-    let out_of_range = |at: i64| Error::new(format!("index out of range: {at}"));
-    if let Some(offset) = offset.filter(|at| usize::try_from(*at).map_or(true, |at| at >= text.len().max(1))) {
-        return Err(out_of_range(offset));
+    match offset {
+        Some(at) if part.is_empty() => return Ok(Value::Int(at)),
+        Some(at @ ..0) => return Err(Error::new(format!("index out of range: {at}"))),
+        Some(at) if at >= text.len() as i64 => return Ok(Value::Int(-1)),
+        _ => {}
     }
     let offset = offset.and_then(|at| usize::try_from(at).ok());
     let matches = |at: &usize| text[*at..].starts_with(&part);

@@ -1,6 +1,7 @@
 //! Times and durations.
 
 use kuorum_schema::time::Timestamp;
+use kuorum_schema::time_zones;
 
 use super::numbers::unconvertible;
 use super::{Call, double};
@@ -23,13 +24,13 @@ pub(super) fn call<'a>(call: &Call<'_, 'a>) -> Option<Outcome<'a>> {
         }
         (None, "duration", [Value::Text(text)]) => {
             let parsed = nanoseconds(text).map(Value::Duration);
-            Some(parsed.ok_or_else(|| Error::new(format!("time: invalid duration {:?}", &**text))))
+            Some(parsed.ok_or_else(|| unconvertible("google.protobuf.Duration")))
         }
         (Some(Value::Duration(nanos)), function, []) => Some(Ok(Value::Int(match function {
             "getHours" => nanos / (3600 * SECOND),
             "getMinutes" => nanos / (60 * SECOND),
             "getSeconds" => nanos / SECOND,
-            "getMilliseconds" => nanos / 1_000_000 % 1000,
+            "getMilliseconds" => nanos / 1_000_000,
             _ => return None,
         }))),
         (Some(Value::Time(time)), function, zone) => part(*time, function, zone),
@@ -37,14 +38,11 @@ pub(super) fn call<'a>(call: &Call<'_, 'a>) -> Option<Outcome<'a>> {
     }
 }
 
-/// A part of a time, in UTC or at a fixed distance from it.
+/// A part of a time, in UTC or in a zone.
 fn part<'a>(time: Timestamp, function: &str, zone: &[Value<'a>]) -> Option<Outcome<'a>> {
-    let offset = match zone.first() {
-        None => 0,
-        Some(zone) => match zone.as_str().and_then(offset) {
-            Some(offset) => offset,
-            None => return Some(Err(Error::new("unknown time zone"))),
-        },
+    let zone = zone.first().map_or(Some(""), Value::as_str)?;
+    let Some(offset) = offset(zone).or_else(|| time_zones::offset(zone, time.seconds)) else {
+        return Some(Err(Error::new(format!("unknown time zone {zone}"))));
     };
     let seconds = time.seconds.saturating_add(offset);
     let (days, of_day) = (seconds.div_euclid(DAY_SECONDS), seconds.rem_euclid(DAY_SECONDS));
@@ -82,7 +80,7 @@ fn offset(zone: &str) -> Option<i64> {
     };
     let (hours, minutes) = rest.split_once(':')?;
     let (hours, minutes): (i64, i64) = (hours.parse().ok()?, minutes.parse().ok()?);
-    (hours < 24 && minutes < 60).then_some(sign * (hours * 3600 + minutes * 60))
+    ((0..24).contains(&hours) && (0..60).contains(&minutes)).then(|| sign * (hours * 3600 + minutes * 60))
 }
 
 /// RFC 3339, with as many digits behind the second as there are.

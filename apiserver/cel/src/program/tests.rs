@@ -49,6 +49,11 @@ fn the_language() {
         ("self.l.all(i, v, i < 2 && v != '')", "true"),
         ("[1, 2, 3].transformList(i, v, v > 1, i * v)", "[2, 6]"),
         ("1u + 2u", "3"),
+        ("self.l.orValue([])", "[x, yy]"),
+        ("{'a': 1, 'a': 2}.a", "2"),
+        ("self.l[0] > 1.5", "error: no such overload"),
+        ("0.0 / 0.0 < 1.0", "error: NaN values cannot be ordered"),
+        ("has(self.l.name)", "error: unsupported index type 'string' in list"),
         ("1 == 1.0 && 1u == 1", "true"),
         ("b'ab' == b'ab'", "true"),
     ] {
@@ -91,6 +96,13 @@ fn the_libraries() {
         ("base64.encode(b'hello')", "aGVsbG8="),
         ("string(1.5) + string(true)", "1.5true"),
         ("int('5') + int(2.9)", "7"),
+        ("timestamp('2024-01-01T10:00:00Z').getHours('Europe/Berlin')", "11"),
+        ("timestamp('2024-07-01T10:00:00Z').getHours('Europe/Berlin')", "12"),
+        ("timestamp(0).getHours('europe/berlin')", "error: unknown time zone europe/berlin"),
+        ("timestamp('9999-12-31T23:59:59Z') + duration('1s')", "error: timestamp overflow"),
+        ("duration('1.5s').getMilliseconds()", "1500"),
+        ("'abc'.indexOf('a', 3)", "-1"),
+        (r"strings.quote('\a\\é')", r#""\a\\é""#),
     ] {
         assert_eq!(shown(source, &none, None), value, "{source}");
     }
@@ -117,6 +129,16 @@ fn schemas_give_types() {
     ] {
         assert_eq!(shown(source, &object, Some(&schema)), value, "{source}");
     }
+}
+
+#[test]
+fn a_reserved_word_names_a_field_with_or_without_its_escape() {
+    let schema =
+        Schema::of(&json!({"type": "object", "properties": {"namespace": {"type": "string"}}}), false).unwrap();
+    let source = "has(self.namespace) && self.namespace == self.__namespace__";
+    let scope = crate::check::Scope { kinds: &[("self", "Thing", schema.clone())], ..Default::default() };
+    crate::check::check(source, &scope).unwrap();
+    assert_eq!(shown(source, &json!({"namespace": "a"}), Some(&schema)), "true");
 }
 
 #[test]

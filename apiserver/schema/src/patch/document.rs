@@ -48,18 +48,6 @@ fn parse_leniently(json: &[u8]) -> Result<Document, String> {
     }
 }
 
-/// Go's name of a JSON value in "cannot unmarshal … into".
-pub(super) fn json_kind(value: &Value) -> &'static str {
-    match value {
-        Value::Null => "null",
-        Value::Bool(_) => "bool",
-        Value::Number(_) => "number",
-        Value::String(_) => "string",
-        Value::Array(_) => "array",
-        Value::Object(_) => "object",
-    }
-}
-
 /// How many levels of objects and lists a value has; 0 for a scalar. Gives up counting past the bound.
 pub(super) fn depth(value: &Value) -> usize {
     fn below(value: &Value, limit: usize) -> usize {

@@ -86,6 +86,18 @@ pub fn type_name(json: &Value) -> &'static str {
     }
 }
 
+/// Go's name of a JSON value in "cannot unmarshal … into".
+pub fn json_kind(value: &Value) -> &'static str {
+    match value {
+        Value::Null => "null",
+        Value::Bool(_) => "bool",
+        Value::Number(_) => "number",
+        Value::String(_) => "string",
+        Value::Array(_) => "array",
+        Value::Object(_) => "object",
+    }
+}
+
 /// Rust's `Debug` of a string knows which characters have a glyph; one that stands behind a letter is not escaped
 /// for being a combining mark.
 fn is_printable(c: char) -> bool {

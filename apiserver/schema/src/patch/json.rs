@@ -5,7 +5,8 @@
 
 use serde_json::{Map, Value};
 
-use super::document::{self, depth, json_kind};
+use super::document::{self, depth};
+use super::gofmt::json_kind;
 use super::numbers::Numbers;
 use super::{Opened, PATCH_DEPTH_MAX, PatchError};
 
@@ -221,7 +222,7 @@ impl Operation {
                 let actual = if path.is_empty() { &*doc } else { get(doc, path)? };
                 if *actual == self.value { Ok(()) } else { Err(format!("testing value {path} failed: test failed")) }
             }
-            Kind::Unknown(kind) => Err(format!("unexpected kind: {kind}")),
+            Kind::Unknown(kind) => Err(format!("Unexpected kind: {kind}")),
         }
     }
 

@@ -4,7 +4,8 @@
 
 use serde_json::{Map, Value};
 
-use super::document::{self, json_kind};
+use super::document;
+use super::gofmt::json_kind;
 use super::numbers::Numbers;
 use super::{Opened, PATCH_DEPTH_MAX, PatchError};
 

@@ -13,7 +13,8 @@ use std::collections::HashSet;
 
 use serde_json::{Map, Value};
 
-use super::document::{self, json_kind};
+use super::document;
+use super::gofmt::json_kind;
 use super::{PatchError, gofmt};
 use crate::model::Schema;
 use lookup::ListField;

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{job, schedule, time_zones, validate};
+use super::{job, schedule, validate};
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
 use crate::path::Path;
@@ -162,7 +162,7 @@ fn time_zone(spec: &Value, path: &Path, errors: &mut Errors) {
     if name.eq_ignore_ascii_case("local") {
         invalid("timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones");
     }
-    if !time_zones::is_known(name) {
+    if !kuorum_schema::time_zones::is_known(name) {
         invalid(&format!("unknown time zone {name}"));
     }
 }

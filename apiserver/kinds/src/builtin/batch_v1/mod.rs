@@ -7,7 +7,6 @@ mod job_status;
 mod job_update;
 mod policies;
 mod schedule;
-mod time_zones;
 mod validate;
 
 use crate::row::{DefaultDelete, KindRow, Subresource};

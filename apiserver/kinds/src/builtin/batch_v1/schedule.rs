@@ -59,7 +59,7 @@ fn without_zone(schedule: &str) -> Result<&str, String> {
     let Some((zone, rest)) = rest.split_once(' ') else {
         return Err("invalid schedule format: runtime error: slice bounds out of range [:-1]".to_owned());
     };
-    if !super::time_zones::is_known(zone) {
+    if !kuorum_schema::time_zones::is_known(zone) {
         return Err(format!("provided bad location {zone}: unknown time zone {zone}"));
     }
     Ok(rest.trim())
