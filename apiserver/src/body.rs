@@ -6,6 +6,7 @@ pub mod part;
 mod payload;
 
 use std::collections::VecDeque;
+use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -30,7 +31,7 @@ enum Inner {
     /// The same, in parts of many pieces that are not copied.
     Parts(Box<dyn Iterator<Item = Part> + Send>),
     /// Parts that arrive over time (a watch).
-    Stream(Pin<Box<dyn Stream<Item = Result<Bytes, hyper::Error>> + Send>>),
+    Stream(Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>),
 }
 
 impl Body {
@@ -64,7 +65,7 @@ impl Body {
     }
 
     /// From another server. If it breaks off there, the client sees it break off.
-    pub fn relayed(parts: impl Stream<Item = Result<Bytes, hyper::Error>> + Send + 'static) -> Self {
+    pub fn relayed(parts: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> Self {
         Body(Inner::Stream(Box::pin(parts)))
     }
 
@@ -149,9 +150,9 @@ impl<F: FnOnce(u64)> Drop for Made<F> {
 
 impl http_body::Body for Body {
     type Data = Part;
-    type Error = hyper::Error;
+    type Error = io::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Part>, hyper::Error>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Part>>>> {
         if let Inner::Stream(stream) = &mut self.0 {
             return stream.as_mut().poll_next(cx).map_ok(|bytes| Frame::data(bytes.into()));
         }

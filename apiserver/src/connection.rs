@@ -192,7 +192,9 @@ async fn speak_http1(
     drop((connection, flusher));
     // After a 101 the connection belongs to the body of that answer.
     let Some(session) = upgraded.lock().take() else { return Ok(()) };
-    session.collect().await.map(drop)
+    // It has no bytes, and cannot fail.
+    let _ = session.collect().await;
+    Ok(())
 }
 
 fn header_bytes(headers: &HeaderMap) -> usize {

@@ -128,7 +128,7 @@ class Request(http.server.BaseHTTPRequestHandler):
         if (answer := self.server.answer(self)) is not None:
             self.send(200, json.dumps(answer).encode())
 
-    do_GET = do_POST
+    do_GET = do_DELETE = do_POST
 
     def send(self, code, body, headers={}):
         self.send_response(code)

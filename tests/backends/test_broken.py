@@ -117,6 +117,15 @@ class Broken(unittest.TestCase):
         self.assertFalse([call for call in backend.seen if  TOKEN in str(call["headers"])])
         self.assertLess(cluster.memory_mb("VmHWM"), 200)
 
+    def test_a_busy_webhook_is_asked_again_if_it_says_when(self):
+        for code, headers, calls in (429, {"Retry-After": 0}, 11), (503, {}, 1), (400, {"Retry-After": 0}, 1):
+            backend.answer = lambda request: request.send(code, b"", headers)
+            self.assertEqual(create(f"busy-{code}")[0], 500)
+            self.assertEqual(sum(f"busy-{code}" in str(call["asked"]) for call in backend.seen), calls)
+        answers = [lambda request: request.send(503, b"", {"Retry-After": 1}), lambda request: request.response(allowed=True)]
+        backend.answer = lambda request: answers.pop(0)(request)
+        self.assertEqual(create("patient")[0], 201)
+
     def test_a_patch_cannot_change_what_an_object_is(self):
         create("kept", hook="no")
         for path in "/metadata/name", "/metadata/namespace", "/metadata/uid":

@@ -94,7 +94,8 @@ class Installs(unittest.TestCase):
         cluster.ok("POST", "/api/v1/nodes", {"metadata": {"name": "one"}, "status": {"capacity": {"cpu": "1", "memory": "1Gi"}}})
         kubectl("wait", "--for=condition=Available", "apiservice/v1beta1.metrics.k8s.io")
         aggregated = {"Accept": "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"}
-        until("discovery", lambda: "NodeMetrics" in str(cluster.ok("GET", "/apis", headers=aggregated)))
+        for front_end in 1, 2:
+            until("discovery", lambda: "NodeMetrics" in str(cluster.ok("GET", "/apis", headers=aggregated, front_end=front_end)))
         self.assertEqual(kubectl("top", "nodes", "--no-headers").split(), ["one", "250m", "25%", "512Mi", "50%"])
         self.assertIn("NodeMetricsList", kubectl("get", "--raw", METRICS + "/nodes"))
 
@@ -112,6 +113,7 @@ class Installs(unittest.TestCase):
         self.assertEqual(cluster.call("GET", METRICS + "/nodes")[0], 503)
         for path in "/readyz", "/apis", "/openapi/v3", "/api/v1/nodes":
             cluster.ok("GET", path)
+        kubectl("delete", "namespace", "metrics")
 
     def test_a_policy_is_in_force_at_every_front_end_once_it_is_acknowledged(self):
         rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["secrets"]}

@@ -10,6 +10,11 @@ fn installed_extensions() -> Result<()> {
 }
 
 #[test]
+fn extension_servers() -> Result<()> {
+    isolated::python("backends/test_aggregation.py")
+}
+
+#[test]
 fn broken_backends() -> Result<()> {
     isolated::python("backends/test_broken.py")
 }

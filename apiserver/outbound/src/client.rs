@@ -14,7 +14,7 @@ use kuorum_certificates::Roots;
 use kuorum_schema::text::plain;
 use rustls_pki_types::ServerName;
 use serde_json::Value;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::connector::Proxies;
 use super::exec::{self, Plugin};
@@ -33,6 +33,8 @@ const CALLS_MAX: usize = 128;
 /// Calls in flight or waiting; further ones fail at once, so that a dead server costs a bounded amount of memory.
 const PENDING_MAX: usize = 1024;
 const REDIRECTS_MAX: usize = 10;
+/// How often a call is repeated because its server asks for that.
+const RETRIES_MAX: usize = 10;
 
 /// Where one call goes, and what it may cost.
 #[derive(Clone, Debug)]
@@ -59,6 +61,14 @@ struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Limits { pending: Semaphore::new(PENDING_MAX), calls: Semaphore::new(CALLS_MAX) }
+    }
+}
+
+impl Limits {
+    fn enter(&self) -> Result<SemaphorePermit<'_>, CallError> {
+        let crowded =
+            |_| CallError::Transport(format!("{PENDING_MAX} earlier calls are still waiting for this server"));
+        self.pending.try_acquire().map_err(crowded)
     }
 }
 
@@ -151,8 +161,8 @@ impl Client {
 
     /// As [`Client::post`], to any endpoint.
     pub async fn post_to(&self, endpoint: &Endpoint, body: Bytes) -> Result<Value, CallError> {
-        let answer = tokio::time::timeout(endpoint.timeout, self.post_within_host(endpoint, body)).await;
-        let answer = success(answer.map_err(|_| CallError::Timeout(endpoint.timeout))??)?;
+        let answer = tokio::time::timeout(endpoint.timeout, self.post_while_busy(endpoint, body)).await;
+        let answer = answer.map_err(|_| CallError::Timeout(endpoint.timeout))??;
         if answer.body().is_empty() {
             let code = answer.status().as_u16();
             let kind =
@@ -163,6 +173,17 @@ impl Client {
         }
         let unreadable = |why| CallError::BadAnswer(format!("couldn't get version/kind; json parse error: {why}"));
         serde_json::from_slice(answer.body()).map(Value::Object).map_err(unreadable)
+    }
+
+    /// Posts again after the pause that a busy server asks for. The call counts as pending meanwhile.
+    async fn post_while_busy(&self, endpoint: &Endpoint, body: Bytes) -> Result<Response<Bytes>, CallError> {
+        for _ in 0..RETRIES_MAX {
+            let answer = success(self.post_within_host(endpoint, body.clone()).await?);
+            let Some(pause) = answer.as_ref().err().and_then(CallError::requested_pause) else { return answer };
+            let _pending = self.limits.enter()?;
+            tokio::time::sleep(pause).await;
+        }
+        success(self.post_within_host(endpoint, body).await?)
     }
 
     /// Follows redirects, but not to another host: a review is for the server that was configured.
@@ -240,9 +261,7 @@ impl Client {
         headers.insert(USER_AGENT, HeaderValue::from_static(concat!("kuorum/", env!("CARGO_PKG_VERSION"))));
         let mut request = Request::new(Full::new(body).map_err(Into::into).boxed_unsync());
         (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (method, endpoint.url.clone(), headers);
-        let crowded =
-            |_| CallError::Transport(format!("{PENDING_MAX} earlier calls are still waiting for this server"));
-        let _pending = self.limits.pending.try_acquire().map_err(crowded)?;
+        let _pending = self.limits.enter()?;
         let exchange = async {
             let _turn = self.limits.calls.acquire().await;
             let (parts, body) = self.stream(request).await?.into_parts();
@@ -281,6 +300,11 @@ impl Client {
             plugin.refused(given).await;
         }
         Ok(response)
+    }
+
+    /// Later calls get new connections; those in flight keep theirs.
+    pub fn reconnect(&self) {
+        self.transport.forget_connections();
     }
 
     /// Under the configured host, not the dialed one: pods and nodes come and go.

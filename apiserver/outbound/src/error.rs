@@ -40,6 +40,16 @@ impl CallError {
         }
     }
 
+    /// The `Retry-After` of a server that is busy or failing.
+    pub(crate) fn requested_pause(&self) -> Option<Duration> {
+        match self {
+            CallError::Status { code, retry_after, .. } if matches!(code.as_u16(), 429 | 500..) => {
+                retry_after.map(Duration::from_secs)
+            }
+            _ => None,
+        }
+    }
+
     /// With the request that got no answer: `Post "https://…": EOF`.
     pub fn of_request(&self, method: &str, url: &str) -> String {
         match self {

@@ -111,6 +111,10 @@ impl Transport {
         Ok(connections)
     }
 
+    pub fn forget_connections(&self) {
+        self.current.store(None);
+    }
+
     fn pool(&self, trust: &Trust, given: Option<&Identity>, protocols: Protocols) -> Result<Pool, TrustError> {
         let connector = Connector::new(client_config(trust.roots.clone(), None)?, self.proxies.clone(), self.route);
         let tls = client_config(trust.roots.clone(), trust.identity.as_ref().or(given).cloned())?;

@@ -27,6 +27,7 @@ pub struct Extensions {
 pub struct Extension {
     pub name: String,
     pub spec: Value,
+    /// What its condition says, which any front-end may have written.
     available: AtomicBool,
     pub waiting: Semaphore,
     pub client: OnceLock<Result<kuorum_outbound::Client, String>>,
@@ -40,8 +41,9 @@ impl Extension {
         (group, version)
     }
 
+    /// A front-end that has lost its way to the server does not stop those that reach it.
     pub fn is_available(&self) -> bool {
-        self.available.load(Ordering::Relaxed)
+        self.available.load(Ordering::Relaxed) || self.described.load().current
     }
 }
 

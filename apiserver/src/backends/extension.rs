@@ -1,9 +1,13 @@
 //! Requests to an extension server, which trusts the front proxy's certificate and believes its headers.
 
-use http::header::{HOST, LOCATION};
-use http::{HeaderMap, HeaderName, StatusCode};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{ACCEPT, HOST, LOCATION};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use kuorum_kinds::value as json;
-use kuorum_outbound::{Client, Kubeconfig, Route};
+use kuorum_outbound::{Client, Endpoint, Kubeconfig, Route};
+use kuorum_request::user::MASTERS;
 
 use super::proxy;
 use super::service::ServiceRef;
@@ -19,11 +23,38 @@ use crate::request::query::{encode_path, escape};
 use crate::request::upgrade::is_upgrade;
 use crate::status::ApiError;
 
+/// Limits of the front-end's own requests.
+const TIMEOUT: Duration = Duration::from_secs(5);
+const ANSWER_BYTES_MAX: usize = 32 << 20;
+
+pub const JSON: &str = "application/json";
+
 /// Where an extension server is now.
 pub struct Reach<'a> {
     pub client: &'a Client,
     /// `host:port`
     pub address: String,
+}
+
+impl Reach<'_> {
+    /// A request of the front-end's own. Any answer but a success is an error.
+    pub async fn ask(&self, method: Method, path: &str, accept: &'static str) -> Result<Bytes, String> {
+        let url = format!("https://{}{path}", self.address);
+        let mut headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(accept))]);
+        identify(&mut headers, &User::new("system:kube-aggregator", &[MASTERS.to_owned()]))
+            .map_err(|why| why.to_string())?;
+        let endpoint = Endpoint {
+            answer_bytes_max: ANSWER_BYTES_MAX,
+            ..Endpoint::new(url.parse().map_err(|why| format!("{url}: {why}"))?, TIMEOUT)
+        };
+        let verb = if method == Method::GET { "Get" } else { method.as_str() };
+        let why = match self.client.call(method.clone(), &endpoint, headers, Bytes::new()).await {
+            Ok(answer) if answer.status().is_success() => return Ok(answer.into_body()),
+            Ok(answer) => format!("bad status from {url}: {}", answer.status().as_u16()),
+            Err(why) => why.of_request(verb, &url),
+        };
+        Err(format!("failing or missing response from {url}: {why}"))
+    }
 }
 
 pub fn reach<'a>(app: &App, extension: &'a Extension) -> Result<Reach<'a>, String> {
@@ -43,7 +74,7 @@ pub fn reach<'a>(app: &App, extension: &'a Extension) -> Result<Reach<'a>, Strin
 }
 
 /// Says who asks. A user that headers cannot hold is refused: without one of its groups it would be somebody else.
-pub fn identify(headers: &mut HeaderMap, user: &User) -> Result<(), http::Error> {
+fn identify(headers: &mut HeaderMap, user: &User) -> Result<(), http::Error> {
     headers.try_insert("x-remote-user", user.name.parse()?)?;
     if !user.uid.is_empty() {
         headers.try_insert("x-remote-uid", user.uid.parse()?)?;

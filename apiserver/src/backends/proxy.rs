@@ -1,6 +1,9 @@
 //! Passes a request on to another server, and its answer back: plain, streamed, or upgraded to another protocol.
 
-use futures_util::StreamExt;
+use std::io;
+
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use http::header::{CONNECTION, HOST, TE, UPGRADE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::BodyExt;
@@ -8,6 +11,7 @@ use hyper::body::Incoming;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use kuorum_outbound::{CallError, Client};
+use tokio::time::Instant;
 
 use super::pipe;
 use crate::answer::RefusedUpgrade;
@@ -115,14 +119,14 @@ pub async fn send(
         .unwrap_or_else(|| Err(CallError::Transport("this front-end is shutting down".to_owned())))
 }
 
-/// Another server's answer as ours. A stream ends when the front-end drains, anything else at its deadline.
+/// Another server's answer as ours. A stream ends when the front-end drains, anything else fails at its deadline.
 pub fn relayed(request: &Request, answer: http::Response<Incoming>) -> Response {
     let (parts, body) = answer.into_parts();
-    let body = body.into_data_stream();
+    let body = TryStreamExt::map_err(body.into_data_stream(), io::Error::other);
     let mut response = Response::new(if request.info().is_long_running() {
         Body::relayed(body.take_until(request.app.drain.clone().cancelled_owned()))
     } else {
-        Body::relayed(body.take_until(tokio::time::sleep_until(request.deadline)))
+        Body::relayed(failing_at(request.deadline, body))
     });
     (*response.status_mut(), *response.headers_mut()) = (parts.status, parts.headers);
     strip_hop_by_hop(response.headers_mut());
@@ -130,6 +134,18 @@ pub fn relayed(request: &Request, answer: http::Response<Incoming>) -> Response 
         response.headers_mut().remove(name);
     }
     response
+}
+
+/// With a clean end, the client would take a part of the answer for the whole.
+fn failing_at(
+    deadline: Instant,
+    body: impl Stream<Item = io::Result<Bytes>> + Unpin,
+) -> impl Stream<Item = io::Result<Bytes>> {
+    let mut body = body.take_until(Box::pin(tokio::time::sleep_until(deadline)));
+    futures_util::stream::poll_fn(move |context| {
+        body.poll_next_unpin(context)
+            .map(|next| next.or_else(|| body.take_result().map(|()| Err(io::ErrorKind::TimedOut.into()))))
+    })
 }
 
 /// Asks for an upgrade. The answer is a 101, or a refusal.

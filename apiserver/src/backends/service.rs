@@ -1,13 +1,13 @@
 //! From a reference to a Service to an address.
 
 use kuorum_kinds::value as json;
-use rand::seq::IndexedRandom;
+use rand::seq::SliceRandom;
 use serde_json::Value;
 
 use crate::app::App;
 
 /// Names the Service of an EndpointSlice.
-const SERVICE_NAME: &str = "kubernetes.io/service-name";
+pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 #[derive(Clone, Debug)]
 pub struct ServiceRef {
@@ -50,10 +50,15 @@ impl ServiceRef {
 
     /// `host:port` to dial now.
     pub fn resolve(&self, app: &App) -> Result<String, String> {
+        self.addresses(app)?.pop().ok_or_else(|| format!("no endpoints available for service {:?}", self.name))
+    }
+
+    /// Every `host:port` that could be dialed, in random order.
+    pub fn addresses(&self, app: &App) -> Result<Vec<String>, String> {
         let ServiceRef { name, port, .. } = self;
         let service = self.service(app).ok_or_else(|| format!("service {name:?} not found"))?;
         if json::text(&service, "spec.type") == "ExternalName" {
-            return Ok(host_port(json::text(&service, "spec.externalName"), port));
+            return Ok(vec![host_port(json::text(&service, "spec.externalName"), port)]);
         }
         let (to_endpoints, cluster_ip) =
             (app.config.backends.enable_aggregator_routing, json::text(&service, "spec.clusterIP"));
@@ -63,12 +68,11 @@ impl ServiceRef {
         let port_name =
             self.port_name(&service).ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
         if !to_endpoints {
-            return Ok(host_port(cluster_ip, port));
+            return Ok(vec![host_port(cluster_ip, port)]);
         }
-        ready_endpoints(&self.slices(app), port_name)
-            .choose(&mut rand::rng())
-            .cloned()
-            .ok_or_else(|| format!("no endpoints available for service {name:?}"))
+        let mut ready = ready_endpoints(&self.slices(app), port_name);
+        ready.shuffle(&mut rand::rng());
+        Ok(ready)
     }
 }
 

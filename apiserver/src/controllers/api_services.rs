@@ -173,6 +173,7 @@ pub async fn report(client: &Client, mut service: Value, availability: Availabil
 }
 
 /// What the condition `Available` says.
+#[derive(Clone)]
 pub struct Availability {
     status: &'static str,
     pub reason: &'static str,

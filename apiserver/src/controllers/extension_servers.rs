@@ -7,11 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method};
-use kuorum_cache::Resource;
+use futures_util::future::join_all;
+use http::Method;
+use kuorum_cache::{Object, Resource};
 use kuorum_kinds::value as json;
-use kuorum_outbound::Endpoint;
-use kuorum_request::user::MASTERS;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -19,18 +18,17 @@ use super::api_services::{Availability, report};
 use super::queue::Queue;
 use crate::app::App;
 use crate::app::extensions::Extension;
-use crate::auth::User;
-use crate::backends::extension::{Reach, identify, reach};
-use crate::backends::service::{ServiceRef, ready_endpoints};
+use crate::backends::extension::{JSON, Reach, reach};
+use crate::backends::service::{SERVICE_NAME, ServiceRef, ready_endpoints};
 use crate::loopback::Client;
 use crate::tasks::supervise;
 
-const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// Of one check: a single replica that fails does not make a server unavailable.
+const ATTEMPTS: usize = 5;
 const INTERVAL: Duration = Duration::from_secs(30);
 /// After a failure; doubles up to [`INTERVAL`].
 const RETRY_MIN: Duration = Duration::from_millis(250);
-const DOCUMENT_BYTES_MAX: usize = 32 << 20;
-/// In the queue, beside the namespaces whose Services have changed.
+/// In the queue, beside the Services that have changed.
 const API_SERVICES: &str = "/";
 
 pub async fn run(app: Arc<App>) {
@@ -41,7 +39,7 @@ pub async fn run(app: Arc<App>) {
     queue.add(API_SERVICES);
     for (group, plural) in [("", "services"), ("discovery.k8s.io", "endpointslices")] {
         if let Ok((_, resource)) = app.resource_named(group, "v1", plural) {
-            queue.follow(&resource, |before, after| after.or(before).map(|object| object.namespace().to_owned()));
+            queue.follow(&resource, |before, after| after.or(before).map(service_key));
         }
     }
     let mut checkers: Vec<(Arc<Checker>, AbortOnDropHandle<()>)> = Vec::new();
@@ -51,7 +49,9 @@ pub async fn run(app: Arc<App>) {
         checkers.retain(|(checker, _)| all.iter().any(|extension| Arc::ptr_eq(extension, &checker.extension)));
         for extension in all.iter() {
             match checkers.iter().find(|(checker, _)| Arc::ptr_eq(extension, &checker.extension)) {
-                Some((checker, _)) if json::text(&extension.spec, "service.namespace") == changed => {
+                Some((checker, _))
+                    if changed.split_once('/') == Some((&checker.service.namespace, &checker.service.name)) =>
+                {
                     checker.wake.notify_one()
                 }
                 Some(_) => {}
@@ -60,6 +60,7 @@ pub async fn run(app: Arc<App>) {
                         app: app.clone(),
                         api_services: api_services.clone(),
                         extension: extension.clone(),
+                        service: ServiceRef::read(&extension.spec["service"]),
                         wake: Notify::new(),
                     });
                     checkers.push((
@@ -74,10 +75,22 @@ pub async fn run(app: Arc<App>) {
     }
 }
 
+/// `namespace/name` of a Service, or of that which an EndpointSlice belongs to.
+fn service_key(object: &Object) -> String {
+    format!("{}/{}", object.namespace(), object.labels().get(SERVICE_NAME).unwrap_or(object.name()))
+}
+
+/// A replica that has passed the check, and its APIResourceList.
+struct Answering<'a> {
+    server: Reach<'a>,
+    listed: Bytes,
+}
+
 struct Checker {
     app: Arc<App>,
     api_services: Resource,
     extension: Arc<Extension>,
+    service: ServiceRef,
     wake: Notify,
 }
 
@@ -95,9 +108,10 @@ impl Checker {
                 let labels = [("name", self.extension.name.clone()), ("reason", no.reason.to_owned())];
                 metrics::counter!("aggregator_unavailable_apiservice_total", &labels).increment(1);
             }
-            let reported = self.report(checked.map_or_else(|no| no, |_| Availability::passed())).await;
-            if available {
-                self.fetch_openapi().await;
+            let reported =
+                self.report(checked.as_ref().map_or_else(Availability::clone, |_| Availability::passed())).await;
+            if let Ok(answering) = checked {
+                self.fetch_openapi(&answering.server).await;
             }
             let pause;
             (pause, retry) =
@@ -118,31 +132,29 @@ impl Checker {
         written.inspect_err(|error| tracing::debug!(%error, "APIService status could not be written; retrying")).is_ok()
     }
 
-    /// What the server answers at its group version, or why it is not available.
-    async fn check(&self) -> Result<Bytes, Availability> {
-        check_service(&self.app, &ServiceRef::read(&self.extension.spec["service"]))?;
-        let (group, version) = self.extension.group_version();
-        self.get(&format!("/apis/{group}/{version}"), "application/json")
-            .await
-            .map_err(|why| Availability::no("FailedDiscoveryCheck", why))
+    async fn check(&self) -> Result<Answering<'_>, Availability> {
+        check_service(&self.app, &self.service)?;
+        self.find_answering().await.map_err(|why| Availability::no("FailedDiscoveryCheck", why))
     }
 
-    async fn get(&self, path: &str, accept: &'static str) -> Result<Bytes, String> {
-        let Reach { client, address } = reach(&self.app, &self.extension)?;
-        let url = format!("https://{address}{path}");
-        let mut headers = HeaderMap::from_iter([(http::header::ACCEPT, HeaderValue::from_static(accept))]);
-        identify(&mut headers, &User::new("system:kube-aggregator", &[MASTERS.to_owned()]))
-            .map_err(|why| why.to_string())?;
-        let endpoint = Endpoint {
-            answer_bytes_max: DOCUMENT_BYTES_MAX,
-            ..Endpoint::new(url.parse().map_err(|why| format!("{url}: {why}"))?, CHECK_TIMEOUT)
-        };
-        let why = match client.call(Method::GET, &endpoint, headers, Bytes::new()).await {
-            Ok(answer) if answer.status().is_success() => return Ok(answer.into_body()),
-            Ok(answer) => format!("bad status from {url}: {}", answer.status().as_u16()),
-            Err(why) => why.of_request("Get", &url),
-        };
-        Err(format!("failing or missing response from {url}: {why}"))
+    async fn find_answering(&self) -> Result<Answering<'_>, String> {
+        let server = reach(&self.app, &self.extension)?;
+        let client = server.client;
+        let first = self.attempt(server).await;
+        if first.is_ok() {
+            return first;
+        }
+        // A connection to a cluster IP stays with one pod, which may be gone.
+        client.reconnect();
+        let addresses = self.service.addresses(&self.app)?.into_iter().cycle().take(ATTEMPTS - 1);
+        let others = join_all(addresses.map(|address| self.attempt(Reach { client, address }))).await;
+        others.into_iter().find(Result::is_ok).unwrap_or(first)
+    }
+
+    async fn attempt<'a>(&self, server: Reach<'a>) -> Result<Answering<'a>, String> {
+        let (group, version) = self.extension.group_version();
+        let listed = server.ask(Method::GET, &format!("/apis/{group}/{version}"), JSON).await?;
+        Ok(Answering { server, listed })
     }
 }
 

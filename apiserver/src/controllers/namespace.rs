@@ -1,6 +1,9 @@
 //! Namespace controller: empties namespaces that are being deleted, then lets them go.
 
-use std::collections::{BTreeMap, HashSet};
+mod extensions;
+mod left;
+
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,15 +13,15 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::row::Scope;
 use kuorum_kinds::value as json;
 use kuorum_schema::Verb;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::queue::Queue;
 use super::{Controller, collection_path};
 use crate::app::App;
-use crate::clock::now;
-use crate::loopback::{Client, Refused};
+use crate::loopback::Client;
 use crate::request::query::segment;
 use crate::status::ApiError;
+use left::Left;
 
 /// After a failure, how long until the next try.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -98,9 +101,11 @@ impl Namespaces {
         {
             return Ok(true);
         }
-        let left = self.delete_content(name).await?;
+        let mut left = self.delete_content(name).await?;
+        extensions::delete_content(&self.app, name, &mut left).await;
         if !left.is_empty() {
-            report(&self.client, &path, &namespace, &left).await.map_err(|refused| refused.to_string())?;
+            left.describe(&mut namespace);
+            self.client.put(&format!("{path}/status"), &namespace).await.map_err(|refused| refused.to_string())?;
             return Ok(false);
         }
         let others: Vec<Value> =
@@ -133,15 +138,12 @@ impl Namespaces {
         }
         super::catch_up(&self.app).await?;
         for kind in kinds {
-            let Some(mut walk) = content(&kind).filter(|walk| walk.remaining() > 0) else { continue };
-            let (plural, group, count) = (kind.row.plural, kind.row.group, walk.remaining());
-            left.resources.push(format!("{plural}.{group} has {count} resource instances"));
-            while let Some(object) = walk.next_object() {
-                let object = object.value();
-                for finalizer in json::items(&object, "metadata.finalizers").iter().filter_map(Value::as_str) {
-                    *left.finalizers.entry(finalizer.to_owned()).or_default() += 1;
-                }
-            }
+            let Some(mut walk) = content(&kind) else { continue };
+            left.add(
+                kind.row.plural,
+                kind.row.group,
+                std::iter::from_fn(|| walk.next_object().map(|object| object.value())),
+            );
         }
         Ok(left)
     }
@@ -162,84 +164,4 @@ impl Namespaces {
         kinds.sort_by_key(|kind| kind.row.plural != "pods");
         kinds
     }
-}
-
-/// What is still in a namespace that is to go.
-#[derive(Default)]
-struct Left {
-    /// Counts by kind, as texts.
-    resources: Vec<String>,
-    /// How many objects wait for each finalizer.
-    finalizers: BTreeMap<String, usize>,
-    failures: Vec<String>,
-}
-
-impl Left {
-    fn is_empty(&self) -> bool {
-        self.resources.is_empty() && self.failures.is_empty()
-    }
-}
-
-/// Says in the namespace's conditions what it still waits for.
-async fn report(client: &Client, path: &str, namespace: &Value, left: &Left) -> Result<(), Refused> {
-    let condition = |kind: &str, reason: &str, message: String| {
-        let status = if matches!(reason, "ContentDeletionFailed" | "SomeResourcesRemain" | "SomeFinalizersRemain") {
-            "True"
-        } else {
-            "False"
-        };
-        json!({"type": kind, "status": status, "reason": reason, "message": message})
-    };
-    let (failures, resources) = (&left.failures, left.resources.join(", "));
-    let finalizers: Vec<String> =
-        left.finalizers.iter().map(|(name, count)| format!("{name} in {count} resource instances")).collect();
-    let mut conditions = vec![
-        condition(
-            "NamespaceDeletionDiscoveryFailure",
-            "ResourcesDiscovered",
-            "All resources successfully discovered".to_owned(),
-        ),
-        condition(
-            "NamespaceDeletionGroupVersionParsingFailure",
-            "ParsedGroupVersions",
-            "All legacy kube types successfully parsed".to_owned(),
-        ),
-        if failures.is_empty() {
-            let text = "All content successfully deleted, may be waiting on finalization";
-            condition("NamespaceDeletionContentFailure", "ContentDeleted", text.to_owned())
-        } else {
-            let (count, all) = (failures.len(), failures.join(", "));
-            let text = format!("Failed to delete all resource types, {count} remaining: {all}");
-            condition("NamespaceDeletionContentFailure", "ContentDeletionFailed", text)
-        },
-        if resources.is_empty() {
-            condition("NamespaceContentRemaining", "ContentRemoved", "All content successfully removed".to_owned())
-        } else {
-            let text = format!("Some resources are remaining: {resources}");
-            condition("NamespaceContentRemaining", "SomeResourcesRemain", text)
-        },
-        if finalizers.is_empty() {
-            let text = "All content-preserving finalizers finished".to_owned();
-            condition("NamespaceFinalizersRemaining", "ContentHasNoFinalizers", text)
-        } else {
-            let text = format!("Some content in the namespace has finalizers remaining: {}", finalizers.join(", "));
-            condition("NamespaceFinalizersRemaining", "SomeFinalizersRemain", text)
-        },
-    ];
-    let before = json::items(namespace, "status.conditions");
-    for condition in &mut conditions {
-        let same = before.iter().find(|b| json::text(b, "type") == json::text(condition, "type"));
-        let since = match same {
-            Some(b) if json::text(b, "status") == json::text(condition, "status") => {
-                json::text(b, "lastTransitionTime").to_owned()
-            }
-            _ => now(),
-        };
-        json::set(condition, "lastTransitionTime", since);
-    }
-    let mut reported = namespace.clone();
-    if let Some(status) = json::child(&mut reported, "status") {
-        json::set(status, "conditions", conditions);
-    }
-    client.put(&format!("{path}/status"), &reported).await.map(drop)
 }

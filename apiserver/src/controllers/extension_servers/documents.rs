@@ -4,22 +4,25 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use http::Method;
 use kuorum_kinds::value as json;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::Checker;
+use super::{Answering, Checker};
+use crate::backends::extension::{JSON, Reach};
 use crate::documents::merged::Described;
 use crate::request::query::encode_path;
 
 const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
 impl Checker {
-    /// `listed`: the server's APIResourceList, if it is available. Else what is known stays, marked stale.
-    pub async fn fetch_discovery(&self, listed: Option<&Bytes>) {
-        let resources = match listed {
-            Some(listed) => self.aggregated().await.or_else(|| from_list(&serde_json::from_slice(listed).ok()?)),
+    /// Without a replica that answers, what is known stays, marked stale.
+    pub async fn fetch_discovery(&self, answering: Option<&Answering<'_>>) {
+        let resources = match answering {
+            Some(Answering { server, listed }) => {
+                self.aggregated(server).await.or_else(|| from_list(&serde_json::from_slice(listed).ok()?))
+            }
             None => None,
         };
         self.describe(|described| {
@@ -30,9 +33,10 @@ impl Checker {
         });
     }
 
-    async fn aggregated(&self) -> Option<Vec<Resource>> {
-        let document =
-            self.document("/apis", AGGREGATED).await.filter(|document| document["kind"] == "APIGroupDiscoveryList")?;
+    async fn aggregated(&self, server: &Reach<'_>) -> Option<Vec<Resource>> {
+        let document = document(server, "/apis", AGGREGATED)
+            .await
+            .filter(|document| document["kind"] == "APIGroupDiscoveryList")?;
         let (group, version) = self.extension.group_version();
         let groups = json::items(&document, "items").iter().filter(|item| item["metadata"]["name"] == group);
         let found = groups.flat_map(|group| json::items(group, "versions")).find(|item| item["version"] == version);
@@ -43,11 +47,8 @@ impl Checker {
             .collect()
     }
 
-    pub async fn fetch_openapi(&self) {
-        let (v2, v3) = (
-            self.document("/openapi/v2", "application/json").await,
-            self.document("/openapi/v3", "application/json").await,
-        );
+    pub async fn fetch_openapi(&self, server: &Reach<'_>) {
+        let (v2, v3) = (document(server, "/openapi/v2", JSON).await, document(server, "/openapi/v3", JSON).await);
         self.describe(|described| {
             if let Some(v2) = v2 {
                 described.v2 = Arc::new(v2);
@@ -61,10 +62,6 @@ impl Checker {
         });
     }
 
-    async fn document(&self, path: &str, accept: &'static str) -> Option<Value> {
-        serde_json::from_slice(&self.get(path, accept).await.ok()?).ok()
-    }
-
     /// Merged documents are made anew only after a change.
     fn describe(&self, change: impl FnOnce(&mut Described)) {
         let before = self.extension.described.load_full();
@@ -74,6 +71,10 @@ impl Checker {
             self.extension.described.store(Arc::new(after));
         }
     }
+}
+
+async fn document(server: &Reach<'_>, path: &str, accept: &'static str) -> Option<Value> {
+    serde_json::from_slice(&server.ask(Method::GET, path, accept).await.ok()?).ok()
 }
 
 #[derive(Default, Deserialize, Serialize)]
