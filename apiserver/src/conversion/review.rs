@@ -66,7 +66,7 @@ pub async fn convert(
     objects: Vec<Value>,
     deadline: Instant,
 ) -> Result<Vec<Value>, Failed> {
-    let Some(from) = objects.first().map(type_text) else { return Ok(objects) };
+    let Some(first) = objects.first() else { return Ok(objects) };
     request.give_up_seats();
     let started = Instant::now();
     let outcome = match converter(to)
@@ -81,7 +81,15 @@ pub async fn convert(
     let labels = [("result", result), ("failure_type", failure)];
     metrics::counter!("apiserver_conversion_webhook_request_total", &labels).increment(1);
     metrics::histogram!("apiserver_conversion_webhook_duration_seconds", &labels).record(started.elapsed());
-    outcome.map_err(|(_, why)| Failed { from, why })
+    metrics::histogram!(
+        "apiserver_crd_conversion_webhook_duration_seconds",
+        "crd_name" => format!("{}.{}", to.row.plural, to.row.group),
+        "from_version" => json::text(first, "apiVersion").rsplit('/').next().unwrap_or_default().to_owned(),
+        "to_version" => to.row.version,
+        "succeeded" => outcome.is_ok().to_string(),
+    )
+    .record(started.elapsed());
+    outcome.map_err(|(_, why)| Failed { from: type_text(first), why })
 }
 
 impl Converter {

@@ -66,7 +66,9 @@ pub async fn remove(
         check_preconditions(call.kind, name, current, options)?;
         let decision = decide(call.kind, &current.value, options, unix_now());
         let grace_period_seconds = decision.grace_period(call.kind).or(options.grace_period_seconds);
-        admit(call, admission, current, &DeleteOptions { grace_period_seconds, ..options.clone() }).await?;
+        if decision != Decision::Pending {
+            admit(call, admission, current, &DeleteOptions { grace_period_seconds, ..options.clone() }).await?;
+        }
         let transaction = seen.transaction(objects.resource.key(namespace, name));
         Removal { objects, seen: &seen, current, dry_run: options.dry_run }.carry_out(decision, transaction).await
     })

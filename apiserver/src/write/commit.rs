@@ -47,8 +47,10 @@ impl<'a> Draft<'a> {
     /// Makes the write depend on its namespace and its definition.
     pub async fn guard(&mut self, transaction: &mut Transaction) -> Result<(), ApiError> {
         if self.old.is_none() {
-            // kube-apiserver ignores a version that is no number.
-            if json::text(&self.object, "metadata.resourceVersion").parse::<u64>().is_ok_and(|version| version != 0) {
+            // kube-apiserver ignores a version that is no number, and any in a dry run.
+            if !self.write.options.dry_run
+                && json::text(&self.object, "metadata.resourceVersion").parse::<u64>().is_ok_and(|version| version != 0)
+            {
                 return Err(ApiError::plain_500("resourceVersion should not be set on objects to be created"));
             }
             set_resource_version(&mut self.object, 0);

@@ -40,7 +40,7 @@ impl<'a> Draft<'a> {
     pub fn own(&mut self) {
         let Some(manager) = self.write.manager else { return };
         if self.old.is_none() {
-            self.drop_deletion_marks();
+            self.drop_server_fields();
         }
         Owners::of(self.write.call, self.write.subresource).update(self.old_value(), &mut self.object, manager);
     }
@@ -143,7 +143,12 @@ impl<'a> Draft<'a> {
             return Ok(());
         }
         let (group, ..) = call.kind.row.storage_kind();
-        Err(ApiError::invalid(group, call.kind.name_in_complaints(object), self.name(), &errors))
+        Err(ApiError::invalid(
+            group,
+            call.kind.name_in_complaints(object),
+            json::text(object, "metadata.name"),
+            &errors,
+        ))
     }
 
     /// A PUT or an apply that creates needs the right to create, too.
@@ -190,9 +195,9 @@ impl<'a> Draft<'a> {
         review
     }
 
-    fn drop_deletion_marks(&mut self) {
+    fn drop_server_fields(&mut self) {
         if let Some(meta) = json::existing(&mut self.object, "metadata") {
-            for key in ["deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"] {
+            for key in ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"] {
                 json::remove(meta, key);
             }
         }

@@ -8,6 +8,7 @@ pub mod mutating_webhooks;
 pub mod params;
 pub mod policy;
 pub mod reinvocation;
+pub mod reply;
 pub mod subject;
 pub mod validating_policies;
 pub mod validating_webhooks;

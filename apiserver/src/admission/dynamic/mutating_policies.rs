@@ -157,7 +157,10 @@ fn json_patch(subject: &Subject, operations: Value) -> Result<Value, String> {
     }
 }
 
-fn apply_configuration(subject: &Subject, configuration: Value) -> Result<Value, String> {
+fn apply_configuration(subject: &Subject, mut configuration: Value) -> Result<Value, String> {
+    for key in ["apiVersion", "kind"] {
+        json::remove(&mut configuration, key);
+    }
     let schema = subject.schema.as_ref().ok_or("error applying patch: the object has no schema")?;
     fields::validate(schema, &configuration)
         .map_err(|why| format!("error applying patch: failed to convert patch object to typed object: {why}"))?;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::row::KindRow;
+use kuorum_schema::fields::{Managed, managed_of, put_managed, take_managed};
 use kuorum_schema::{Schema, Verb, codec};
 use serde_json::{Value, json};
 
@@ -55,6 +56,7 @@ impl Subjects {
         if subject.printed(&mutated) == subject.object {
             return Ok(false);
         }
+        keep_owners_readable(review, &mut mutated, object);
         if is_of_own_kind(review) {
             subject.version.default(&mut mutated);
             if !Arc::ptr_eq(&subject.version, review.call.kind) {
@@ -124,6 +126,21 @@ impl Subject {
         // From text: the decoder limits depth there.
         let decoded = codec::decode_json(patched.to_string().as_bytes(), schema).map_err(ApiError::internal)?;
         Ok((decoded.value, if self.version.is_unstructured() { Vec::new() } else { decoded.strict_errors }))
+    }
+}
+
+/// Webhooks that were built on old types drop parts of `managedFields`. That change is undone, with a warning.
+fn keep_owners_readable(review: &Review<'_>, mutated: &mut Value, before: &Value) {
+    let owners = managed_of(before);
+    if managed_of(mutated) != owners
+        && let Err(why) = Managed::decode(managed_of(mutated).clone())
+    {
+        take_managed(mutated);
+        put_managed(mutated, (!owners.is_null()).then(|| owners.clone()));
+        review.call.warnings.add(format!(
+            ".metadata.managedFields was in an invalid state after admission; this could be caused by an outdated \
+             mutating admission controller; please fix your requests: {why}"
+        ));
     }
 }
 

@@ -1,11 +1,8 @@
 //! What mutating and validating webhooks share: their settings, the AdmissionReview, the failure policy, metrics.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
@@ -18,10 +15,11 @@ use tokio::time::Instant;
 use super::configured::{Configured, Index, Matched};
 use super::expressions::{Expression, Inputs};
 use super::matching::Criteria;
+use super::reply::Reply;
 use super::subject::{Subject, Subjects};
 use crate::admission::figures::Side;
 use crate::admission::{Review, settings};
-use crate::backends::webhook::{Unanswered, Webhook, review_version, type_text};
+use crate::backends::webhook::{Unanswered, Webhook, review_version};
 use crate::objects::identity::new_uid;
 use crate::status::{ApiError, Details};
 
@@ -29,8 +27,6 @@ const SETTINGS_VERSIONS: [(&str, &str); 2] = [
     ("apiserver.config.k8s.io/v1", "WebhookAdmissionConfiguration"),
     ("apiserver.config.k8s.io/v1alpha1", "WebhookAdmission"),
 ];
-/// Of one answer; a client could not be shown more.
-const NOTES_MAX: usize = 1024;
 
 /// The webhooks of one side.
 pub struct Webhooks {
@@ -117,19 +113,6 @@ pub enum Passed {
     FailedOpen,
 }
 
-/// The `response` of an AdmissionReview.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Reply {
-    uid: Option<String>,
-    allowed: Option<bool>,
-    status: Option<Value>,
-    patch: Option<String>,
-    patch_type: Option<String>,
-    audit_annotations: Option<BTreeMap<String, String>>,
-    warnings: Option<Vec<String>>,
-}
-
 impl Hook {
     /// What the webhook is to see, if its selectors and conditions match.
     pub async fn subject(
@@ -144,12 +127,19 @@ impl Hook {
             return Ok(None);
         }
         let subject = subjects.get(review, version, object, old).await?;
-        let (counter, error) = match Inputs::new(review, &subject).satisfy(&self.conditions).await {
+        if self.conditions.is_empty() {
+            return Ok(Some(subject));
+        }
+        let (started, labels) = (Instant::now(), self.labels(review, [("kind", "webhook".to_owned())]));
+        let satisfied = Inputs::new(review, &subject).satisfy(&self.conditions).await;
+        metrics::histogram!("apiserver_admission_match_condition_evaluation_seconds", &labels)
+            .record(started.elapsed());
+        let (counter, error) = match satisfied {
             Ok(true) => return Ok(Some(subject)),
             Ok(false) => ("apiserver_admission_match_condition_exclusions_total", None),
             Err(why) => ("apiserver_admission_match_condition_evaluation_errors_total", Some(why)),
         };
-        metrics::counter!(counter, &self.labels(review, [("kind", "webhook".to_owned())])).increment(1);
+        metrics::counter!(counter, &labels).increment(1);
         error.filter(|_| !self.fails_open).map_or(Ok(None), |why| Err(review.forbidden(why)))
     }
 
@@ -207,22 +197,23 @@ impl Hook {
         let answer = server.post(call.app, admission_review(version, &uid, subject), timeout).await;
         let answer =
             answer.map_err(|failed| Unanswered { why: format!("failed to call webhook: {}", failed.why), ..failed })?;
-        let reply = Option::<Reply>::deserialize(&answer["response"])
-            .map_err(|why| format!("failed to call webhook: {why}"))?;
+        let reply = Reply::read(&answer).map_err(|why| format!("failed to call webhook: {why}"))?;
         let invalid = |why: String| format!("received invalid webhook response: {why}");
         let reply = reply.ok_or_else(|| invalid("webhook response was absent".to_owned()))?;
         if version == "v1" {
             reply.check(&answer, &uid, self.side).map_err(invalid)?;
         }
-        for (key, value) in reply.audit_annotations.iter().flatten().take(NOTES_MAX) {
-            review.annotate(format!("{}/{key}", self.name), value);
+        for (key, value) in &reply.audit_annotations {
+            review.annotate(format!("{}/{key}", self.name), *value);
         }
-        reply.warnings.iter().flatten().take(NOTES_MAX).for_each(|warning| call.warnings.add(warning));
-        if reply.allowed != Some(true) {
-            return Ok(Err(self.denial(&reply.status.unwrap_or_default())));
+        reply.warnings.iter().for_each(|warning| call.warnings.add(*warning));
+        if !reply.allowed {
+            return Ok(Err(self.denial(reply.status)));
         }
         Ok(Ok(match self.side {
-            Side::Admit => reply.patch(version)?,
+            Side::Admit => {
+                reply.json_patch(version)?.map_or(Passed::Allowed, |patch| Passed::Patched(patch, reply.patch))
+            }
             Side::Validate => Passed::Allowed,
         }))
     }
@@ -261,53 +252,6 @@ impl Hook {
         ];
         common.into_iter().chain(more).collect()
     }
-}
-
-impl Reply {
-    /// What version v1 demands of an answer.
-    fn check(&self, answer: &Value, uid: &str, side: Side) -> Result<(), String> {
-        const TYPE: &str = "admission.k8s.io/v1, Kind=AdmissionReview";
-        let answered = self.uid.as_deref().unwrap_or_default();
-        if answered != uid {
-            return Err(format!("expected response.uid={uid:?}, got {answered:?}"));
-        }
-        if type_text(answer) != TYPE {
-            return Err(format!("expected webhook response of {TYPE}, got {}", type_text(answer)));
-        }
-        let complaint =
-            match (side, self.patch.as_deref().filter(|patch| !patch.is_empty()), self.patch_type.as_deref()) {
-                (Side::Validate, Some(_), _) => "validating webhook may not return response.patch",
-                (Side::Validate, _, Some(_)) => "validating webhook may not return response.patchType",
-                (Side::Admit, Some(_), None) => "webhook returned response.patch but not response.patchType",
-                (Side::Admit, None, Some(_)) => "webhook returned response.patchType but not response.patch",
-                (Side::Admit, _, Some("")) => "webhook returned invalid response.patchType of \"\"",
-                _ => return Ok(()),
-            };
-        Err(complaint.to_owned())
-    }
-
-    fn patch(self, version: &str) -> Result<Passed, String> {
-        let text = STANDARD.decode(self.patch.unwrap_or_default()).map_err(illegal_base64)?;
-        if text.is_empty() {
-            return Ok(Passed::Allowed);
-        }
-        let patch = JsonPatch::decode(&text).map_err(|why| {
-            format!(
-                "received undecodable patch in webhook response: {}",
-                why.to_string().trim_start_matches("error decoding patch: ")
-            )
-        })?;
-        match self.patch_type {
-            _ if patch.is_empty() => Ok(Passed::Allowed),
-            Some(other) if version == "v1" && other != "JSONPatch" => Err(format!("unsupported patch type {other:?}")),
-            _ => Ok(Passed::Patched(patch, text)),
-        }
-    }
-}
-
-fn illegal_base64(error: base64::DecodeError) -> String {
-    let at = if let base64::DecodeError::InvalidByte(at, _) = error { at } else { 0 };
-    format!("failed to call webhook: illegal base64 data at input byte {at}")
 }
 
 fn admission_review(version: &str, uid: &str, subject: &Subject) -> Vec<u8> {
