@@ -159,6 +159,12 @@ impl Quantity {
         }
     }
 
+    /// The nearest floating-point number.
+    pub fn as_f64(&self) -> f64 {
+        // Through text, it is rounded only once.
+        format!("{}e{}", self.mantissa, self.scale).parse().unwrap_or(f64::NAN)
+    }
+
     /// Rounds away from zero to a multiple of 10^`scale`; the server rounds resources of Pods to millis (-3).
     pub fn round_up(self, scale: i32) -> Self {
         if self.scale >= scale {

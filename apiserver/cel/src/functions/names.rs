@@ -66,7 +66,7 @@ fn validate<'a>(format: &str, value: &Value<'a>) -> Outcome<'a> {
         "dns1035LabelPrefix" => names::dns1035_label(&masked),
         "qualifiedName" => names::qualified_name(text),
         "labelValue" => names::label_value(text),
-        "uri" => of_schema("uri", "does not match uri format"),
+        "uri" => kuorum_schema::url::Url::parse(text).err().into_iter().collect(),
         "uuid" => of_schema("uuid", "does not match the UUID format"),
         "byte" => of_schema("byte", "invalid base64"),
         "date" => of_schema("date", "invalid date"),

@@ -23,9 +23,11 @@ pub(super) fn call<'a>(call: &Call<'_, 'a>) -> Option<Outcome<'a>> {
             .map(Value::Cidr)
             .map_err(|why| Error::new(format!("network address parse error during conversion from string: {why}"))),
         (None, "isCIDR", [Value::Text(text)]) => Ok(Value::Bool(Cidr::parse(text).is_ok())),
-        (None, "url", [Value::Text(text)]) => Url::parse(text)
-            .map(|url| Value::Url(Rc::new(url)))
-            .map_err(|why| Error::new(format!("URL parse error during conversion from string: {why}"))),
+        (None, "url", [Value::Text(text)]) => {
+            Url::parse(text.split_once('#').map_or(&**text, |(before_fragment, _)| before_fragment))
+                .map(|url| Value::Url(Rc::new(url)))
+                .map_err(|why| Error::new(format!("URL parse error during conversion from string: {why}")))
+        }
         (None, "isURL", [Value::Text(text)]) => Ok(Value::Bool(Url::parse(text).is_ok())),
         (Some(Value::Ip(address)), function, []) => of_address(*address, function)?,
         (Some(Value::Cidr(network)), function, arguments) => of_network(network, function, arguments)?,

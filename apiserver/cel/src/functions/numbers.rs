@@ -150,10 +150,7 @@ fn of_quantity<'a>(quantity: &Quantity, function: &str, arguments: &[Value<'a>])
             Some(whole) => Value::Int(whole),
             None => return Some(Err(Error::new("cannot convert value to integer"))),
         },
-        ("asApproximateFloat", []) => Value::Double(match quantity.as_i64() {
-            Some(whole) => whole as f64,
-            None => quantity.scaled_value(-9) as f64 / 1e9,
-        }),
+        ("asApproximateFloat", []) => Value::Double(quantity.as_f64()),
         ("add", [other]) => Value::Quantity(*quantity + operand(other)?),
         ("sub", [other]) => Value::Quantity(*quantity - operand(other)?),
         ("isLessThan", [Value::Quantity(other)]) => Value::Bool(quantity < other),

@@ -3,8 +3,8 @@
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::time_zones;
 
+use super::Call;
 use super::numbers::unconvertible;
-use super::{Call, double};
 use crate::eval::Outcome;
 use crate::program::Error;
 use crate::value::{Value, nanoseconds};
@@ -95,5 +95,5 @@ pub(super) fn text(time: Timestamp) -> String {
 
 /// `90s`, `1.5s`
 pub(super) fn seconds(nanos: i64) -> String {
-    format!("{}s", double(nanos as f64 / SECOND as f64))
+    format!("{}s", nanos as f64 / SECOND as f64)
 }

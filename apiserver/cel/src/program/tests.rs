@@ -74,6 +74,9 @@ fn the_libraries() {
         ("quantity('1Gi').isGreaterThan(quantity('900Mi'))", "true"),
         ("quantity('50k').add(20)", "50020"),
         ("isQuantity('x')", "false"),
+        ("quantity('10.1Gi').asApproximateFloat() == 10844792422.4", "true"),
+        ("url('https://h/p?a=1#f').getQuery()", "{a: [1]}"),
+        ("string(duration('1us'))", "0.000001s"),
         ("url('https://h:80/p?a=1&a=2').getPort()", "80"),
         ("ip('10.0.0.1').family()", "4"),
         (
