@@ -1,5 +1,5 @@
 """A webhook that is wrong or slow fails the requests that need it, and no others. It is reached at its endpoint."""
-import contextlib, gzip, json, os, select, socket, socketserver, threading, unittest
+import base64, contextlib, gzip, json, os, select, socket, socketserver, threading, unittest
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import ADMISSION, TOKEN, Backend, Cluster, until
@@ -54,7 +54,7 @@ def setUpModule():
     cluster.ok("POST", HOOK, {"metadata": {"name": "broken"}, "webhooks": [{
         "name": "hook.broken.test", "admissionReviewVersions": ["v1"], "sideEffects": "None", "timeoutSeconds": 30,
         "clientConfig": {"caBundle": cluster.ca_bundle, "service": {"namespace": "broken", "name": "broken"}},
-        "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["*"], "resources": ["configmaps"]}],
+        "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["*"], "resources": ["configmaps", "pods"]}],
         "objectSelector": {"matchLabels": {"hook": "yes"}}}]})
 
 
@@ -103,6 +103,7 @@ class Broken(unittest.TestCase):
             ("compressed", lambda r: r.send(200, packed, {"Content-Encoding": "gzip"}), "failed calling webhook"),
             ("empty", lambda r: r.send(200, b""), "failed calling webhook"),
             ("deep", lambda r: r.send(200, b"[" * 100000), "failed calling webhook"),
+            ("text", lambda r: r.response(allowed="true"), "AdmissionResponse.response.allowed of type bool"),
             ("uid", lambda r: r.response(allowed=True, uid="other"), "expected response.uid"),
             ("redirect", lambda r: r.send(307, b"", {"Location": "https://127.0.0.1:1/elsewhere"}), "another host"),
             ("circle", lambda r: r.send(307, b"", {"Location": "/again"}), "stopped after 10 redirects"),
@@ -125,6 +126,32 @@ class Broken(unittest.TestCase):
         answers = [lambda request: request.send(503, b"", {"Retry-After": 1}), lambda request: request.response(allowed=True)]
         backend.answer = lambda request: answers.pop(0)(request)
         self.assertEqual(create("patient")[0], 201)
+
+    def test_a_patch_may_be_a_list_of_bytes_or_wrapped_base64(self):
+        data = {"a": "b" * 100}
+        patch = json.dumps([{"op": "add", "path": "/data", "value": data}]).encode()
+        for name, encoded in ("bytes", list(patch)), ("wrapped", base64.encodebytes(patch).decode()):
+            backend.answer = lambda request: request.response(allowed=True, patchType="JSONPatch", patch=encoded, warnings=[None])
+            self.assertEqual(create(name)[1].get("data"), data)
+
+    def test_owners_that_a_webhook_has_damaged_are_restored(self):
+        backend.answer = lambda request: request.patch({"op": "remove", "path": "/metadata/managedFields/0/fieldsType"})
+        manifest = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "owned", "labels": {"hook": "yes"}}}
+        self.assertIn("Warning: .metadata.managedFields was in an invalid state", cluster.kubectl("create", "-f-", input=json.dumps(manifest)))
+        self.assertEqual(cluster.ok("GET", CONFIG_MAPS + "/owned")["metadata"]["managedFields"][0]["fieldsType"], "FieldsV1")
+
+    def test_an_exported_object_can_be_tried_and_its_uid_is_not_shown(self):
+        backend.answer = lambda request: request.response(allowed="uid" not in request.asked["object"]["metadata"])
+        exported = {"metadata": {"name": "exported", "labels": {"hook": "yes"}, "uid": "old", "resourceVersion": "5"}}
+        self.assertEqual(cluster.call("POST", CONFIG_MAPS + "?dryRun=All", exported)[0], 201)
+
+    def test_a_deletion_that_is_under_way_is_not_asked_about_again(self):
+        pods, spec = "/api/v1/namespaces/default/pods", {"nodeName": "n", "containers": [{"name": "c", "image": "i"}]}
+        backend.answer = lambda request: request.response(allowed=True)
+        cluster.ok("POST", pods, {"metadata": {"name": "p", "labels": {"hook": "yes"}}, "spec": spec})
+        cluster.ok("DELETE", pods + "/p")
+        backend.answer = lambda request: request.response(allowed=False)
+        self.assertEqual([cluster.call("DELETE", pods + "/p" + query)[0] for query in ("", "?gracePeriodSeconds=0")], [200, 400])
 
     def test_a_patch_cannot_change_what_an_object_is(self):
         create("kept", hook="no")

@@ -85,6 +85,7 @@ class Installs(unittest.TestCase):
         for _ in range(3):
             self.assertEqual(specs("v2"), [{"replicas": 1}, {"replicas": 2}])
         self.assertEqual([len(call["asked"]["objects"]) for call in operator.seen], [2], "one batch, for all readers")
+        self.assertIn('crd_name="databases.operator.test",from_version="v1",to_version="v2"', cluster.ok("GET", "/metrics", front_end=2))
         operator.stop()
         cluster.ok("PATCH", path % "v1" + "/a", {"spec": {"size": 5}})
         self.assertIn("conversion webhook for operator.test/v1, Kind=Database failed", cluster.call("GET", path % "v2")[1]["message"])
