@@ -67,6 +67,10 @@ class Cluster:
         assert code < 300, answer
         return answer
 
+    def discovery(self, front_end=1):
+        accept = {"Accept": "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"}
+        return str(self.ok("GET", "/apis", headers=accept, front_end=front_end))
+
     def command(self, *arguments, program=None):
         return [program or os.environ["KUBECTL"], f"--kubeconfig={self.dir}/kubeconfig-1", f"--cache-dir={self.dir}/cache", *arguments]
 

@@ -78,7 +78,7 @@ class Aggregation(unittest.TestCase):
     def setUp(self):
         objects.clear()
         pass_checks(ALIVE)
-        until("the server", lambda: cluster.call("GET", API)[0] == 200)
+        until("the server", lambda: "Stale" not in cluster.discovery())
 
     def open(self, query, headers=""):
         connection = cluster.tls.wrap_socket(socket.create_connection(("127.0.0.1", BALANCER + 1), timeout=60))

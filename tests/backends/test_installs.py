@@ -94,9 +94,7 @@ class Installs(unittest.TestCase):
         server = self.install("metrics", metrics)
         cluster.ok("POST", "/api/v1/nodes", {"metadata": {"name": "one"}, "status": {"capacity": {"cpu": "1", "memory": "1Gi"}}})
         kubectl("wait", "--for=condition=Available", "apiservice/v1beta1.metrics.k8s.io")
-        aggregated = {"Accept": "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"}
-        for front_end in 1, 2:
-            until("discovery", lambda: "NodeMetrics" in str(cluster.ok("GET", "/apis", headers=aggregated, front_end=front_end)))
+        until("discovery", lambda: all("NodeMetrics" in cluster.discovery(front_end) for front_end in (1, 2)))
         self.assertEqual(kubectl("top", "nodes", "--no-headers").split(), ["one", "250m", "25%", "512Mi", "50%"])
         self.assertIn("NodeMetricsList", kubectl("get", "--raw", METRICS + "/nodes"))
 
