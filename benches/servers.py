@@ -122,10 +122,10 @@ class Cluster(Server):
     def __exit__(self, *_: object) -> None:
         run(ROOT / "deploy/local/down", "--dir", self.directory, "--purge")
 
-    def request(self, path: str, body: Any = None) -> bytes:
-        """A POST if there is a body."""
+    def request(self, path: str, body: Any = None, method: str | None = None) -> bytes:
+        """By default a POST if there is a body."""
         headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json"}
-        request = urllib.request.Request(self.url + path, body and json.dumps(body).encode(), headers)
+        request = urllib.request.Request(self.url + path, body and json.dumps(body).encode(), headers, method=method)
         with urllib.request.urlopen(request, context=self.tls) as answer:
             return answer.read()
 

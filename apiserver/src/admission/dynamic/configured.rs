@@ -93,10 +93,12 @@ pub type Matched<T> = (Arc<T>, Arc<Kind>);
 
 impl<T: AsRef<Criteria>> Index<T> {
     /// In the order of `all`, which is asked if there have been `changes` since the last time. `None` for no match.
+    /// Those for which `skip` holds are left out without a look at their rules, which costs more.
     pub fn matching(
         &self,
         review: &Review<'_>,
         changes: u64,
+        skip: impl Fn(&Criteria) -> bool,
         all: impl FnOnce() -> Vec<Arc<T>>,
     ) -> Option<Vec<Matched<T>>> {
         // Whatever is configured, the configuration can be repaired.
@@ -114,7 +116,8 @@ impl<T: AsRef<Criteria>> Index<T> {
         }
         let candidates = built.candidates(review);
         let version = |hook: &Arc<T>| (**hook).as_ref().version_for(review).map(|version| (hook.clone(), version));
-        Some(candidates.iter().filter_map(version).collect::<Vec<_>>()).filter(|matched| !matched.is_empty())
+        let kept = candidates.iter().filter(|hook| !skip(T::as_ref(hook)));
+        Some(kept.filter_map(version).collect::<Vec<_>>()).filter(|matched| !matched.is_empty())
     }
 }
 

@@ -79,6 +79,13 @@ impl Criteria {
         rules.find_map(|rule| self.equivalent.then(|| rule.equivalent(review))?)
     }
 
+    /// Whether the object selector matches none of `labels`.
+    pub fn passes_over(&self, labels: &[Option<&Value>]) -> bool {
+        self.objects.as_ref().is_ok_and(|objects| {
+            !objects.is_everything() && !labels.iter().flatten().any(|labels| objects.matches(*labels))
+        })
+    }
+
     /// Whether the selectors match.
     pub async fn selects(
         &self,
@@ -86,9 +93,8 @@ impl Criteria {
         object: Option<&Value>,
         old: Option<&Value>,
     ) -> Result<bool, ApiError> {
-        let objects = self.objects.as_ref().map_err(ApiError::internal)?;
-        let mut labelled = object.into_iter().chain(old).filter(|_| review.operation != Operation::Connect);
-        if !objects.is_everything() && !labelled.any(|object| objects.matches(json::get(object, "metadata.labels"))) {
+        self.objects.as_ref().map_err(ApiError::internal)?;
+        if self.passes_over(&labels_of(review, object, old)) {
             return Ok(false);
         }
         let namespaces = self.namespaces.as_ref().map_err(ApiError::internal)?;
@@ -101,6 +107,12 @@ impl Criteria {
         }
         Ok(namespace_of(review).await?.is_none_or(|namespace| namespaces.matches(&LabelView(namespace.labels()))))
     }
+}
+
+/// Of the new and the old object. The options of a connection have none.
+pub fn labels_of<'a>(review: &Review<'_>, object: Option<&'a Value>, old: Option<&'a Value>) -> [Option<&'a Value>; 2] {
+    [object, old]
+        .map(|object| Some(json::get(object.filter(|_| review.operation != Operation::Connect)?, "metadata.labels")))
 }
 
 /// An absent selector selects everything.

@@ -34,7 +34,7 @@ impl Plugin for MutatingPolicies {
         object: Option<&'a mut Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        Some(Box::pin(mutate(self.0.matching(review)?, review, object?, old)))
+        Some(Box::pin(mutate(self.0.matching(review, object.as_deref(), old)?, review, object?, old)))
     }
 }
 

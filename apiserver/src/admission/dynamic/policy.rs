@@ -1,5 +1,6 @@
 //! What validating and mutating policies share: bindings, and which of them apply to a request with which parameters.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use serde_json::Value;
 
 use super::configured::{Configured, Index, Matched};
 use super::expressions::{Expression, Inputs};
-use super::matching::{Criteria, namespace_of};
+use super::matching::{Criteria, labels_of, namespace_of};
 use super::params::{ParamRef, param_kind};
 use super::subject::Subject;
 use crate::admission::Review;
@@ -87,12 +88,19 @@ impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
         self.bindings.observe(app, &format!("{side}admissionpolicybindings"));
     }
 
-    pub fn matching(&self, review: &Review<'_>) -> Option<Vec<Matched<Bound<R>>>> {
+    pub fn matching(
+        &self,
+        review: &Review<'_>,
+        object: Option<&Value>,
+        old: Option<&Value>,
+    ) -> Option<Vec<Matched<Bound<R>>>> {
         // A policy on reviews could lock everybody out.
         if review.kind.row.backend == Backend::Review {
             return None;
         }
-        self.index.matching(review, self.policies.changes() + self.bindings.changes(), || {
+        let labels = LazyCell::new(|| labels_of(review, object, old));
+        let skip = |criteria: &Criteria| criteria.passes_over(&*labels);
+        self.index.matching(review, self.policies.changes() + self.bindings.changes(), skip, || {
             let all = self.bindings.compiled(Binding::read);
             let bound = self.policies.compiled(Policy::read).into_iter().map(|policy| Bound {
                 bindings: all.iter().filter(|binding| binding.policy == policy.name).cloned().collect(),

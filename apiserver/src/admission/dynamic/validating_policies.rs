@@ -36,7 +36,7 @@ impl Plugin for ValidatingPolicies {
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<Verdict<'a>> {
-        Some(Box::pin(validate(self.0.matching(review)?, review, object, old)))
+        Some(Box::pin(validate(self.0.matching(review, object, old)?, review, object, old)))
     }
 }
 

@@ -54,7 +54,8 @@ impl Webhooks {
     }
 
     pub fn matching(&self, review: &Review<'_>) -> Option<Vec<Matched<Hook>>> {
-        self.index.matching(review, self.configurations.changes(), || self.all())
+        // Labels are looked at later: one webhook may add what the next selects.
+        self.index.matching(review, self.configurations.changes(), |_| false, || self.all())
     }
 
     /// The place of a webhook among all, for audit annotations.
