@@ -51,6 +51,39 @@ async fn grant_in(server: &Server, namespace: &str, user: &str, rules: &[Value])
     server.post(&format!("{base}/rolebindings"), &binding(user, "Role", user, user)).await.is(201);
 }
 
+#[tokio::test]
+async fn a_subresource_without_a_name_is_not_the_collection() {
+    let server = Server::start().await;
+    let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    server.post("/api/v1/namespaces/default/pods", &pod).await.is(201);
+    grant(&server, "eve", &[rule(&["*"], "*", &["pods/log", "pods/exec", "deployments/scale", "*/status"])]).await;
+    for (method, path, code) in [
+        ("DELETE", "/api/v1/namespaces/default/pods//log", 405),
+        ("DELETE", "/api/v1/namespaces/default/pods//exec", 405),
+        ("DELETE", "/apis/apps/v1/namespaces/default/deployments//scale", 405),
+        ("DELETE", "/api/v1/namespaces/default/secrets//status?dryRun=All", 404),
+        ("POST", "/apis/authorization.k8s.io/v1/namespaces/default/localsubjectaccessreviews//status", 404),
+    ] {
+        assert_eq!(as_user(&server, "eve", method, path, None).await.code, code, "{method} {path}");
+    }
+    server.get("/api/v1/namespaces/default/pods/p").await.is(200);
+}
+
+#[tokio::test]
+async fn watch_paths_serve_no_subresource() {
+    let server = Server::start().await;
+    let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    server.post("/api/v1/namespaces/default/pods", &pod).await.is(201);
+    server.post("/api/v1/nodes", &json!({"metadata": {"name": "n"}})).await.is(201);
+    grant(&server, "eve", &[rule(&["list", "watch"], "*", &["*"])]).await;
+    let paths = ["namespaces/default/pods/p/log", "namespaces/default/pods/p/status", "nodes/n/proxy/pods"];
+    for path in paths {
+        as_user(&server, "eve", "GET", &format!("/api/v1/{path}"), None).await.is(403);
+        as_user(&server, "eve", "GET", &format!("/api/v1/watch/{path}"), None).await.is(404);
+    }
+    server.get("/api/v1/namespaces/default/pods/p/log/x").await.is(404);
+}
+
 /// One cell of the matrix.
 struct Cell {
     group: String,

@@ -29,13 +29,15 @@ impl Target {
         }
         let lacks_namespace = namespaced && info.namespace.is_empty();
         let target = match (info.name, info.subresource) {
-            ("", _) if lacks_namespace => Target::AllNamespaces,
-            ("", _) => Target::Collection,
+            ("", "") if lacks_namespace => Target::AllNamespaces,
+            ("", "") => Target::Collection,
             _ if lacks_namespace => return None,
             (_, "") => Target::Object,
+            // The request was authorized as a `watch`, which no subresource serves.
+            _ if info.legacy_watch => return None,
             (_, name) => Target::Subresource(row.subresource(name)?),
         };
-        let too_deep = matches!(target, Target::Subresource(_)) && !info.rest.is_empty() && !target.connects();
+        let too_deep = !info.rest.is_empty() && info.subresource != "proxy";
         (!too_deep && Verb::ALL.iter().any(|verb| target.allows(row, *verb))).then_some(target)
     }
 
@@ -46,6 +48,9 @@ impl Target {
 
     /// The verb of a request, if it is served here.
     pub fn verb(self, row: &KindRow, method: &Method, info: &RequestInfo<'_>) -> Option<Verb> {
+        if info.name.is_empty() && !info.subresource.is_empty() {
+            return None;
+        }
         let verb = match *method {
             // A proxy passes every method on.
             Method::HEAD | Method::OPTIONS if self.connects() && info.subresource == "proxy" => Verb::Get,
