@@ -21,10 +21,11 @@ help: ## Show what there is to make
 run: build ## Build and start `kuorum dev`: an API server with a one-member store
 	@exec $(BIN) dev $(ARGS)
 
+# `--workspace` resolves features as the tests do, so that `make test` reuses every crate that this compiles.
 .PHONY: build
 build: setup-build ## Build the binary
 	@[ -x $(BIN) ] || echo "The first build takes about nine minutes on two cores."
-	@KUORUM_PROGRESS=$$(tty <&2 || true) cargo build --release -p kuorum
+	@KUORUM_PROGRESS=$$(tty <&2 || true) cargo build --release --workspace --bin kuorum
 	@echo "built $(BIN)"
 
 .PHONY: dist

@@ -15,8 +15,6 @@ mod transport;
 mod trust;
 pub mod unix;
 
-#[cfg(any(test, feature = "test-server"))]
-pub mod test_server;
 #[cfg(test)]
 mod tests;
 

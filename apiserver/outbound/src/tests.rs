@@ -7,9 +7,9 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::test_server::{Answers as Script, TestServer};
 use super::trust::Pem;
 use super::*;
+use kuorum_https_server::{Answers as Script, TestServer};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -125,7 +125,7 @@ fn read(status: &Value, wanted: &[String], own: &[String]) -> Answer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kuorum_outbound::test_server::{Answers as Script, TestServer};
+    use kuorum_https_server::{Answers as Script, TestServer};
 
     async fn hook(ttl: Duration) -> (WebhookTokens, TestServer) {
         let server = TestServer::start(Script::default()).await;

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use kuorum_outbound::test_server::{Answers, TestServer};
+use kuorum_https_server::{Answers, TestServer};
 use serde_json::{Value, json};
 
 use super::*;
