@@ -60,15 +60,15 @@ fix: setup-build ## Formatting, and the lints that can be repaired without a per
 .PHONY: oracle
 oracle: build setup-test ## Replay the recorded answers; ONLY=kind-pods for a part, V=1 for every difference
 	$(if $(ONLY),KUORUM_ORACLE_ONLY=$(ONLY)) $(if $(V),KUORUM_ORACLE_VERBOSE=1) \
-	  cargo test --release -p kuorum-tests --test oracle -- --nocapture
+	  cargo test --release -p kuorum-tests --test e2e oracle:: -- --nocapture
 
 .PHONY: oracle-update
 oracle-update: build setup-test ## Take steps that are now the same off tests/oracle/differs.txt; adds none
-	KUORUM_ORACLE=update cargo test --release -p kuorum-tests --test oracle -- --nocapture
+	KUORUM_ORACLE=update cargo test --release -p kuorum-tests --test e2e oracle:: -- --nocapture
 
 .PHONY: soak
 soak: build setup-test ## Crash loop under load for SOAK_SECONDS (600)
-	KUORUM_SOAK_SECONDS=$${SOAK_SECONDS:-600} cargo test --release -p kuorum-tests --test cluster crash -- --nocapture
+	KUORUM_SOAK_SECONDS=$${SOAK_SECONDS:-600} cargo test --release -p kuorum-tests --test e2e cluster::crash_loop -- --nocapture
 
 .PHONY: torture
 torture: setup-build setup-test ## Hurt a cluster under load for DURATION seconds (300), as SEED chooses; docs/testing.md

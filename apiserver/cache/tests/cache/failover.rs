@@ -1,15 +1,13 @@
 //! A front-end through lost connections, changes of the leader, outages and compaction: nothing is written twice,
 //! nothing acknowledged is missing, no watch loses or repeats an event.
 
-mod fake;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::fake::Cluster;
 use bytes::Bytes;
-use fake::Cluster;
 use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchStart, Watcher};
 use kuorum_cache::{CommitOutcome, Config, Resource, ResourceSpec, Store, StoreError, Txn, value};
 use tokio::time::Instant;

@@ -1,0 +1,6 @@
+//! The cache through its public interface.
+
+mod failover;
+mod fake;
+mod sealed;
+mod watch_model;
