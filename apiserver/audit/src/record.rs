@@ -211,8 +211,9 @@ impl Drop for Record {
         if self.complete.load(Ordering::SeqCst) {
             return;
         }
-        let early = || ResponseStatus::of("Success", "", "Connection closed early", 200);
-        self.event.lock().response_status.get_or_insert_with(early);
+        // The client has gone before a response. As after a timeout, a write may or may not have been committed.
+        let message = "Timeout: request did not complete within requested timeout - context canceled";
+        self.event.lock().response_status.get_or_insert_with(|| ResponseStatus::of("Failure", "Timeout", message, 504));
         self.finish_later(Stage::ResponseComplete);
     }
 }

@@ -27,9 +27,22 @@ pub struct Audit<N>(pub N);
 impl<N: Stage<Request>> Stage<Request> for Audit<N> {
     async fn run(&self, request: &Request, payload: Payload) -> Outcome {
         let Some(record) = open(request, &request.user) else { return self.0.run(request, payload).await };
-        let annotate = || request.annotations.take().iter().for_each(|(key, value)| record.annotate(key, value));
-        annotate();
-        Box::pin(recorded(record.clone(), request.info(), self.0.run(request, payload).inspect(|_| annotate()))).await
+        // The first event has the annotations of authentication.
+        drop(Annotate(request, &record));
+        let work = async {
+            let _annotate = Annotate(request, &record);
+            self.0.run(request, payload).await
+        };
+        Box::pin(recorded(record.clone(), request.info(), work)).await
+    }
+}
+
+/// Moves a request's annotations to its record when dropped, which also happens when the client disconnects.
+struct Annotate<'a>(&'a Request, &'a Record);
+
+impl Drop for Annotate<'_> {
+    fn drop(&mut self) {
+        self.0.annotations.take().iter().for_each(|(key, value)| self.1.annotate(key, value));
     }
 }
 

@@ -155,7 +155,7 @@ async fn what_ends_otherwise_is_recorded_too() {
     assert_eq!(
         seen,
         [
-            "gone ResponseComplete 200",
+            "gone ResponseComplete 504",
             "panic Panic 500",
             "nobody ResponseStarted 401",
             "watch ResponseStarted 200",
