@@ -52,11 +52,12 @@ impl Extensions {
         self.all.load_full()
     }
 
-    /// The one that serves `/apis/<group>/<version>` and what is below it.
-    pub fn serving(&self, path: &str) -> Option<Arc<Extension>> {
-        let mut segments = path.strip_prefix("/apis/")?.split('/');
-        let wanted = (segments.next()?, segments.next()?);
-        self.all.load().iter().find(|extension| extension.group_version() == wanted).cloned()
+    /// The one that serves `/apis/<group>/<version>` and what is below it. The core group is never proxied.
+    pub fn serving(&self, group: &str, version: &str) -> Option<Arc<Extension>> {
+        if group.is_empty() {
+            return None;
+        }
+        self.all.load().iter().find(|extension| extension.group_version() == (group, version)).cloned()
     }
 
     /// The documents of `served` with those of all extension servers; `None` where there is no such server.

@@ -97,7 +97,7 @@ pub async fn forward(request: &Request, extension: &Extension, payload: Payload)
     let (Some(Reach { client, address }), Ok(_waiting)) = (reached, extension.waiting.try_acquire()) else {
         return Ok(respond::extension_unavailable());
     };
-    let path = encode_path(request.info().path);
+    let path = format!("/{}", encode_path(request.info().path.trim_start_matches('/')));
     let mut outgoing =
         proxy::handed_on(request, &format!("https://{address}{path}{}", request.query().encode()), payload)?;
     let headers = outgoing.headers_mut();

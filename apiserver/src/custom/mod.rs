@@ -22,6 +22,7 @@ use crate::call::{Call, Request, Response};
 use crate::objects::fence;
 use crate::objects::transaction::{Reason, Transaction};
 use crate::request::info::RequestInfo;
+use crate::request::target::Target;
 use crate::status::ApiError;
 
 pub use serving::is_built_in;
@@ -159,11 +160,12 @@ pub fn unrouted(kind: &Kind, info: &RequestInfo<'_>) -> Result<Response, ApiErro
     let row = &kind.row;
     let elsewhere = (row.scope == Scope::Namespaced) == info.namespace.is_empty();
     let everywhere = row.scope == Scope::Namespaced && matches!(info.verb, Verb::List | Verb::Watch);
-    if elsewhere && !everywhere {
+    let has_gap = matches!(info.target, Target::Malformed { subresource: "", .. });
+    if has_gap || (elsewhere && !everywhere) {
         return Ok(respond::page_not_found());
     }
-    if !info.subresource.is_empty() && row.subresource(info.subresource).is_none() {
-        return Err(ApiError::not_found(row.group, row.plural, info.name));
+    if !info.subresource().is_empty() && row.subresource(info.subresource()).is_none() {
+        return Err(ApiError::not_found(row.group, row.plural, info.name()));
     }
     let why = format!("{} is not supported on resources of kind {:?}", info.verb, kind.qualified_resource());
     Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed", why).about(row.group, row.plural, ""))

@@ -1,13 +1,13 @@
 //! Requests about objects: finds the kind and the verb, or the 404, 405 and 406 of a request that has none.
 
-mod target;
+mod route;
 
 use std::sync::Arc;
 
 use axum::extract::State;
 use http::{Method, StatusCode};
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::row::Backend;
+use kuorum_kinds::row::{Backend, Subresource};
 use kuorum_schema::Verb;
 
 use crate::admission::Chain;
@@ -16,11 +16,12 @@ use crate::app::App;
 use crate::body::Payload;
 use crate::call::{Call, Request, Response};
 use crate::custom::{self, Freshness};
-use crate::request::info::RequestInfo;
+use crate::request::info::{RequestInfo, verb_on_object};
 use crate::request::negotiate::{Accept, Offer, Views};
+use crate::request::target::Target;
 use crate::status::ApiError;
 use crate::verbs;
-use target::Target;
+use route::Route;
 
 /// How often a write begins again because its custom kind was defined anew.
 const ATTEMPTS_MAX: usize = 8;
@@ -30,7 +31,7 @@ pub async fn serve(
     request: Request,
     payload: Payload,
 ) -> Result<Answer, ApiError> {
-    if !request.info().is_resource {
+    if !request.info().is_resource() {
         return Ok(Answer(respond::page_not_found()));
     }
     let found = custom::find(&request, Freshness::AsNeeded).await?;
@@ -75,30 +76,33 @@ async fn of_kind(
 ) -> Result<Response, ApiError> {
     let (app, info) = (&request.app, request.info());
     let Some(kind) = &found.kind else { return unknown_kind(app, info) };
-    if (info.prefix == "api") != info.group.is_empty() || info.verb == Verb::Proxy {
+    if info.verb == Verb::Proxy {
         return Err(ApiError::no_such_path());
     }
-    let target = Target::of(&kind.row, info);
-    let verb = target.and_then(|target| target.verb(&kind.row, &request.parts().method, info));
-    let (Some(target), Some(verb)) = (target, verb) else { return unserved(request, kind, target) };
+    let route = match Route::of(&kind.row, info) {
+        Some(route) if route.serves(&kind.row, &request.parts().method, info) => route,
+        route => return unserved(request, kind, route),
+    };
     warn_of_deprecation(request, kind);
-    if target.connects() {
+    if route.connects() {
         return Box::pin(verbs::connect::respond(request, admission, kind, payload)).await;
     }
-    let offer = Offer { views: target.views(kind), cbor: app.features.cbor };
-    let accept = negotiate(request, offer)?;
+    let offer = Offer { views: route.views(kind), cbor: app.features.cbor };
+    let accept = negotiate(request, route, offer)?;
     // Until the first load is complete, the caches would answer as if there were no objects.
     if !app.store.ready() && tokio::time::timeout_at(request.deadline, app.store.wait_ready()).await.is_err() {
         return Err(ApiError::unavailable("the store's objects are not loaded yet".to_owned(), 1));
     }
-    check_name(info.name)?;
+    check_name(info.name())?;
     let call = &Call { offer, accept, fenced: found.fenced, definition: found.definition, ..Call::new(request, kind) };
     // Boxed, all but the smallest: a future is as large as its largest branch.
-    match (target, verb) {
-        (Target::Subresource(subresource), _) => {
+    match (route, info.verb) {
+        (Route::Subresource(subresource), verb) => {
             Box::pin(verbs::subresource::handle(call, admission, subresource, verb, payload)).await
         }
-        _ if kind.row.backend == Backend::Probes => Box::pin(verbs::component_status::respond(call, verb)).await,
+        (_, verb) if kind.row.backend == Backend::Probes => {
+            Box::pin(verbs::component_status::respond(call, verb)).await
+        }
         (_, Verb::Get) => verbs::get::get(call).await,
         (_, Verb::List) => Box::pin(verbs::list::list(call)).await,
         (_, Verb::Watch) => {
@@ -116,10 +120,10 @@ async fn of_kind(
     }
 }
 
-fn negotiate(request: &Request, offer: Offer) -> Result<Accept, ApiError> {
+fn negotiate(request: &Request, route: Route, offer: Offer) -> Result<Accept, ApiError> {
     let parts = request.parts();
     if offer.views != Views::Custom {
-        let reads_collection = request.info().name.is_empty() && parts.method == Method::GET;
+        let reads_collection = route.is_collection() && parts.method == Method::GET;
         let streams = offer.stream_types().filter(|_| reads_collection);
         Accept::routable(&parts.headers, offer.media_types().chain(streams))?;
     }
@@ -137,22 +141,23 @@ fn check_name(name: &str) -> Result<(), ApiError> {
 fn warn_of_deprecation(request: &Request, kind: &Kind) {
     if let Some(text) = kind.row.deprecation {
         request.warnings.add(text);
+        request.annotations.add("k8s.io/deprecated", "true");
     }
 }
 
 /// A built-in group refuses with a Status, any other in plain text.
 fn unknown_kind(app: &App, info: &RequestInfo<'_>) -> Result<Response, ApiError> {
     let built_in = app.kinds.load().registry.group(info.group).is_some_and(|group| !group.custom);
-    if built_in && !(info.group.is_empty() && info.prefix == "apis") {
+    if built_in {
         return Err(ApiError::no_such_path());
     }
     Ok(respond::page_not_found())
 }
 
-/// The answer to a path (`target` is `None`) or a method that a kind does not have.
-fn unserved(request: &Request, kind: &Kind, target: Option<Target>) -> Result<Response, ApiError> {
+/// The answer to a path (`route` is `None`) or a method that a kind does not have.
+fn unserved(request: &Request, kind: &Kind, route: Option<Route>) -> Result<Response, ApiError> {
     let (row, info) = (&kind.row, request.info());
-    let watches = target.is_some() && info.verb == Verb::Watch;
+    let watches = route.is_some() && info.verb == Verb::Watch;
     if watches || kind.is_unstructured() {
         warn_of_deprecation(request, kind);
     }
@@ -165,5 +170,22 @@ fn unserved(request: &Request, kind: &Kind, target: Option<Target>) -> Result<Re
     if kind.is_unstructured() {
         return custom::unrouted(kind, info);
     }
-    Err(if target.is_some() { ApiError::method_not_allowed() } else { ApiError::no_such_path() })
+    Err(match (route, &info.target) {
+        (Some(_), _) => ApiError::method_not_allowed(),
+        (None, Target::Malformed { name: "", subresource }) if !info.legacy_watch => {
+            missing_name(row.subresource(subresource), &request.parts().method)
+        }
+        (None, _) => ApiError::no_such_path(),
+    })
+}
+
+/// The error for `pods//log`. Upstream's router takes the empty segment for a name, which only its handler misses.
+fn missing_name(subresource: Option<&Subresource>, method: &Method) -> ApiError {
+    match subresource {
+        Some(known) if method != Method::HEAD && known.verbs.contains(&verb_on_object(method)) => {
+            ApiError::bad_request("name must be provided")
+        }
+        Some(_) => ApiError::method_not_allowed(),
+        None => ApiError::no_such_path(),
+    }
 }

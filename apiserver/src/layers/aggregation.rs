@@ -1,17 +1,36 @@
 //! Aggregation stage: a request for the group version of an extension server goes there, not to the router.
 
+use http::Method;
+
 use super::{Outcome, Stage};
 use crate::backends::extension::forward;
 use crate::body::Payload;
 use crate::call::Request;
+use crate::request::target::Target;
+use crate::status::ApiError;
 
 pub struct Aggregation<N>(pub N);
 
 impl<N: Stage<Request>> Stage<Request> for Aggregation<N> {
     async fn run(&self, request: &Request, payload: Payload) -> Outcome {
-        match request.app.extensions.serving(request.info().path) {
-            Some(extension) => Box::pin(forward(request, &extension, payload)).await,
-            None => self.0.run(request, payload).await,
-        }
+        let info = request.info();
+        let Some(extension) = request.app.extensions.serving(info.group, info.version) else {
+            return self.0.run(request, payload).await;
+        };
+        check_unambiguous(request)?;
+        Box::pin(forward(request, &extension, payload)).await
     }
+}
+
+/// An extension server parses the path again, and may trust the authorization that was done here. A request that it
+/// could take for another than the authorized one is not forwarded.
+fn check_unambiguous(request: &Request) -> Result<(), ApiError> {
+    let info = request.info();
+    if matches!(info.target, Target::Malformed { .. }) || info.path.split('/').any(|part| matches!(part, "." | "..")) {
+        return Err(ApiError::no_such_path());
+    }
+    if info.legacy_watch && request.parts().method != Method::GET {
+        return Err(ApiError::method_not_allowed());
+    }
+    Ok(())
 }

@@ -66,7 +66,7 @@ impl<N: Stage<Arc<Received>, Response>> Stage<Arc<Received>, Response> for Measu
         let kind = served
             .registry
             .resource(info.group, info.version, info.resource)
-            .filter(|_| info.is_resource)
+            .filter(|_| info.is_resource())
             .map(|kind| &**kind);
         let (code, terminated) = (response.status(), request.is_terminated());
         self.record(&Answered { parts, query, info, kind, code, started, terminated }, response.body_mut());
@@ -158,7 +158,7 @@ impl<'a> Labels<'a> {
         let Some(kind) = kind else {
             // A scan of invented paths is one series.
             let health = health::PATHS.iter().chain(&["/metrics"]).find(|path| info.path.starts_with(**path));
-            let verb = if info.is_resource { "other" } else { plain_verb(&parts.method) };
+            let verb = if info.is_resource() { "other" } else { plain_verb(&parts.method) };
             return Labels { verb, subresource: health.copied().unwrap_or(""), client, code, ..Labels::default() };
         };
         let known = |name: &&str| kind.row.subresource(name).is_some();
@@ -167,7 +167,7 @@ impl<'a> Labels<'a> {
             group: info.group,
             version: info.version,
             resource: info.resource,
-            subresource: Some(info.subresource).filter(known).unwrap_or(""),
+            subresource: Some(info.subresource()).filter(known).unwrap_or(""),
             scope: scope(&parts.method, info),
             dry_run: dry_run(query),
             client,
@@ -209,7 +209,7 @@ impl<'a> Labels<'a> {
 /// The verb that dashboards know: the method, but for reads of many, watches, connections and server-side apply.
 fn verb(parts: &http::request::Parts, info: &RequestInfo<'_>) -> &'static str {
     let applies = || parts.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(APPLY.as_bytes()));
-    match (info.verb, info.subresource) {
+    match (info.verb, info.subresource()) {
         (Verb::Watch, _) => "WATCH",
         (Verb::List, _) => "LIST",
         (_, "attach" | "exec" | "portforward" | "proxy") | (Verb::Proxy, _) => "CONNECT",
@@ -232,7 +232,7 @@ fn plain_verb(method: &Method) -> &'static str {
 /// How much a request is about: one object (also one that is made), a namespace, or the cluster.
 fn scope(method: &Method, info: &RequestInfo<'_>) -> &'static str {
     match info {
-        _ if method == Method::POST || !info.name.is_empty() => "resource",
+        _ if method == Method::POST || !info.name().is_empty() => "resource",
         _ if !info.namespace.is_empty() => "namespace",
         _ => "cluster",
     }

@@ -32,7 +32,7 @@ pub fn match_namespace(call: &Call<'_>, object: &mut Value) -> Result<(), ApiErr
 
 /// The object's name is the one on the URL.
 pub fn check_name(call: &Call<'_>, object: &Value) -> Result<(), ApiError> {
-    let (name, wanted) = (json::text(object, "metadata.name"), call.info.name);
+    let (name, wanted) = (json::text(object, "metadata.name"), call.info.name());
     if name.is_empty() {
         return Err(ApiError::bad_request(format!(
             "the name of the object ({wanted} based on URL) was undeterminable: name must be provided"

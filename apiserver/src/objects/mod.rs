@@ -183,7 +183,7 @@ impl<'a> Objects<'a> {
     /// 409: the object is not the one that a client means, or not in the version. In the words of the real server's
     /// storage, with the key that the object has there.
     pub fn other_than(&self, what: &str, wanted: &str, actual: &str) -> ApiError {
-        let (row, name) = (&self.call.kind.row, self.call.info.name);
+        let (row, name) = (&self.call.kind.row, self.call.info.name());
         let key = self.etcd_key();
         let why = format!(
             "StorageError: invalid object, Code: 4, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: {what} in precondition: {wanted}, {what} in object meta: {actual}"
@@ -193,7 +193,7 @@ impl<'a> Objects<'a> {
 
     /// The key at which kube-apiserver keeps the object of the call in etcd.
     pub fn etcd_key(&self) -> String {
-        etcd_key(self.call.kind, self.namespace(), self.call.info.name)
+        etcd_key(self.call.kind, self.namespace(), self.call.info.name())
     }
 
     /// 404; 500 where there is something under this name that cannot be read.

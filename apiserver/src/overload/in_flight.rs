@@ -85,7 +85,7 @@ mod tests {
         assert!(limits.enter(&User::loopback(), &info).is_some());
         drop(first);
         assert!(limits.enter(&user, &info).is_some());
-        let watch = RequestInfo { verb: Verb::Watch, is_resource: true, ..Default::default() };
+        let watch = RequestInfo { verb: Verb::Watch, ..Default::default() };
         let _watch = limits.enter(&user, &watch).unwrap();
         assert_eq!(limits.counts(), (0, 0));
     }

@@ -1,118 +1,105 @@
-//! Request info: from method and path to verb, group, version, resource, subresource, namespace and name.
+//! The one interpretation of a request: from method, path and query to verb, resource, namespace and target.
 //!
-//! The rules are those of apiserver's `RequestInfoFactory`, because authorization and audit name requests by them.
+//! The rules are those of upstream's `RequestInfoFactory`, because authorization and audit name requests by them.
 
 use http::Method;
-use kuorum_request::{Attributes, User};
+use kuorum_request::{Attributes, Selector, User};
 use kuorum_schema::Verb;
+
+use super::query::Query;
+use super::target::{Selectors, Target};
 
 /// What a request is about. Borrows from the decoded path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestInfo<'a> {
-    /// Whether the path names a resource of the API; else only `path` and `verb` count.
-    pub is_resource: bool,
     pub path: &'a str,
     pub verb: Verb,
-    /// `api` or `apis`
-    pub prefix: &'a str,
+    /// Also set for the discovery document of a group version, like `version`.
     pub group: &'a str,
     pub version: &'a str,
+    /// Empty for cluster-scoped resources and for all namespaces.
     pub namespace: &'a str,
     /// Plural.
     pub resource: &'a str,
-    pub subresource: &'a str,
-    pub name: &'a str,
-    /// What follows the subresource (`proxy/<this>`).
-    pub rest: &'a str,
-    /// Segments after group and version, without the namespace pair.
-    pub parts: usize,
+    pub target: Target<'a>,
     /// Whether the path has the deprecated `/watch/` prefix.
     pub legacy_watch: bool,
-    /// Whether the path ends with that prefix: of what, nobody knows.
+    /// Whether the path ends with `/watch` or `/proxy` where a resource must follow.
     pub cut_off: bool,
 }
 
 /// Resources under `namespaces/<name>/` that are parts of the namespace itself.
 const NAMESPACE_SUBRESOURCES: [&str; 2] = ["status", "finalize"];
 
-/// The info of `method` on the percent-decoded `path`. `query` decides between list and watch, and names the object
-/// of a `metadata.name=` field selector.
-pub fn request_info<'a>(method: &Method, path: &'a str, query: &super::query::Query<'_>) -> RequestInfo<'a> {
-    let mut info = RequestInfo { path, verb: verb_on_path(method), ..Default::default() };
-    let trimmed = path.trim_matches('/');
-    let mut rest = trimmed;
-    let mut next = || -> Option<&'a str> {
-        if rest.is_empty() {
-            return None;
-        }
-        let (head, tail) = rest.split_once('/').unwrap_or((rest, ""));
-        rest = tail;
-        Some(head)
+/// Interprets `method` on the percent-decoded `path`. `query` decides between list and watch, and has the selectors.
+pub fn request_info<'a>(method: &Method, path: &'a str, query: &Query<'a>) -> RequestInfo<'a> {
+    let non_resource = RequestInfo { path, verb: verb_on_path(method), ..Default::default() };
+    let (prefix, rest) = split_segment(path.trim_matches('/'));
+    let (group, rest) = match prefix {
+        "api" => ("", rest),
+        "apis" => split_segment(rest),
+        _ => return non_resource,
     };
-    let Some(prefix @ ("api" | "apis")) = next() else { return info };
-    info.prefix = prefix;
-    if prefix == "apis" {
-        let Some(group) = next() else { return RequestInfo { prefix: "", ..info } };
-        info.group = group;
-    }
-    let Some(version) = next() else { return RequestInfo { group: "", prefix: "", ..info } };
-    info.version = version;
-    let Some(mut head) = next() else {
-        return RequestInfo { path, verb: info.verb, ..Default::default() };
+    let (version, rest) = split_segment(rest);
+    let (verb, rest) = match split_segment(rest) {
+        ("", "") => return RequestInfo { group, version, ..non_resource },
+        ("watch" | "proxy", "") => return RequestInfo { cut_off: true, ..non_resource },
+        ("watch", rest) => (Verb::Watch, rest),
+        ("proxy", rest) => (Verb::Proxy, rest),
+        _ => (verb_on_object(method), rest),
     };
-    info.is_resource = true;
-    info.verb = match *method {
+    let legacy_watch = verb == Verb::Watch;
+    let (namespace, rest) = split_namespace(rest);
+    let (resource, rest) = split_segment(rest);
+    let (name, rest) = split_segment(rest);
+    let (subresource, rest) = split_segment(rest);
+    let verb = if name.is_empty() { verb_on_collection(verb, query) } else { verb };
+    let lacks_segment = resource.is_empty() || (prefix == "apis" && group.is_empty());
+    // No subresource can be watched.
+    let target = if lacks_segment || (legacy_watch && !subresource.is_empty()) {
+        Target::Malformed { name, subresource }
+    } else {
+        Target::new(name, subresource, rest, || match verb {
+            // As upstream, authorizers do not get the selectors of a `/watch/` path.
+            Verb::List | Verb::Watch if !legacy_watch => Selectors::of_read(query),
+            Verb::DeleteCollection => Selectors::of_delete(query),
+            _ => Selectors::default(),
+        })
+    };
+    RequestInfo { path, verb, group, version, namespace, resource, target, legacy_watch, cut_off: false }
+}
+
+/// The first segment, and the path after it.
+fn split_segment(path: &str) -> (&str, &str) {
+    path.split_once('/').unwrap_or((path, ""))
+}
+
+/// The namespace, and the path from the resource on. A Namespace object counts as being in itself.
+fn split_namespace(path: &str) -> (&str, &str) {
+    let Some((namespace, rest)) = path.strip_prefix("namespaces/").map(split_segment) else { return ("", path) };
+    let names_the_namespace = rest.is_empty() || NAMESPACE_SUBRESOURCES.contains(&split_segment(rest).0);
+    (namespace, if names_the_namespace { path } else { rest })
+}
+
+/// The verb of a method on a path with a name.
+pub fn verb_on_object(method: &Method) -> Verb {
+    match *method {
         Method::POST => Verb::Create,
         Method::GET | Method::HEAD => Verb::Get,
         Method::PUT => Verb::Update,
         Method::PATCH => Verb::Patch,
         Method::DELETE => Verb::Delete,
         _ => Verb::Method(""),
-    };
-    if head == "watch" || head == "proxy" {
-        match next() {
-            Some(following) => {
-                info.legacy_watch = head == "watch";
-                info.verb = if info.legacy_watch { Verb::Watch } else { Verb::Proxy };
-                head = following;
-            }
-            None => return RequestInfo { path, verb: verb_on_path(method), cut_off: true, ..Default::default() },
-        }
     }
-    let mut parts: smallvec::SmallVec<[&'a str; 4]> = smallvec::SmallVec::new();
-    if head == "namespaces" {
-        match next() {
-            Some(namespace) => {
-                info.namespace = namespace;
-                match next() {
-                    Some(resource) if !NAMESPACE_SUBRESOURCES.contains(&resource) => parts.push(resource),
-                    Some(subresource) => parts.extend([head, namespace, subresource]),
-                    None => parts.extend([head, namespace]),
-                }
-            }
-            None => parts.push(head),
-        }
-    } else {
-        parts.push(head);
+}
+
+fn verb_on_collection(verb_on_object: Verb, query: &Query<'_>) -> Verb {
+    match verb_on_object {
+        Verb::Get if query.flag("watch") => Verb::Watch,
+        Verb::Get => Verb::List,
+        Verb::Delete => Verb::DeleteCollection,
+        verb => verb,
     }
-    while parts.len() < 3 {
-        match next() {
-            Some(part) => parts.push(part),
-            None => break,
-        }
-    }
-    info.rest = rest;
-    info.parts = parts.len() + usize::from(!rest.is_empty());
-    info.resource = parts[0];
-    info.name = parts.get(1).copied().unwrap_or("");
-    info.subresource = parts.get(2).copied().unwrap_or("");
-    if info.name.is_empty() && info.verb == Verb::Get {
-        info.verb = if query.flag("watch") { Verb::Watch } else { Verb::List };
-    }
-    if info.name.is_empty() && info.verb == Verb::Delete {
-        info.verb = Verb::DeleteCollection;
-    }
-    info
 }
 
 fn verb_on_path(method: &Method) -> Verb {
@@ -131,19 +118,44 @@ fn verb_on_path(method: &Method) -> Verb {
 }
 
 impl<'a> RequestInfo<'a> {
+    /// Whether the path names a resource of the API; otherwise rules match only `path` and `verb`.
+    pub fn is_resource(&self) -> bool {
+        self.target != Target::NonResource
+    }
+
+    /// The name in the path, or in the field selector of a list or watch; empty without one.
+    pub fn name(&self) -> &str {
+        self.target.name()
+    }
+
+    /// Empty without a subresource.
+    pub fn subresource(&self) -> &'a str {
+        self.target.subresource()
+    }
+
+    /// What follows the subresource, as in `proxy/<rest>`.
+    pub fn rest(&self) -> &'a str {
+        if let Target::Subresource { rest, .. } = self.target { rest } else { "" }
+    }
+
     /// The request as authorization, audit, fairness and admission see it.
-    pub fn attributes(&self, user: &'a User) -> Attributes<'a> {
-        let RequestInfo { is_resource, version, subresource, namespace, name, path, .. } = *self;
+    pub fn attributes<'s>(&'s self, user: &'s User) -> Attributes<'s> {
+        let RequestInfo { version, namespace, path, .. } = *self;
+        let raw = |text: &'s str| if text.is_empty() { Selector::None } else { Selector::Raw(text) };
+        let (fields, labels) = match &self.target {
+            Target::NonResource => return Attributes::of_path(user, self.verb.as_str(), path),
+            Target::Collection(selectors) => (raw(&selectors.fields), raw(&selectors.labels)),
+            _ => (Selector::None, Selector::None),
+        };
+        let (name, subresource) = (self.name(), self.subresource());
         let of_resource = Attributes::of_resource(user, self.verb.as_str(), self.group, self.resource);
-        Attributes { is_resource, version, subresource, namespace, name, path, ..of_resource }
+        Attributes { version, subresource, namespace, name, path, fields, labels, ..of_resource }
     }
 
     /// Watches, and subresources that carry a stream: no deadline, a limit of their own.
     pub fn is_long_running(&self) -> bool {
-        self.is_resource
-            && (self.verb == Verb::Watch
-                || self.verb == Verb::Proxy
-                || matches!(self.subresource, "attach" | "exec" | "proxy" | "log" | "portforward"))
+        matches!(self.verb, Verb::Watch | Verb::Proxy)
+            || matches!(self.subresource(), "attach" | "exec" | "proxy" | "log" | "portforward")
     }
 
     /// Whether it changes nothing (the two in-flight limits tell these apart).
@@ -164,9 +176,8 @@ pub fn group_version(api_version: &str) -> Option<(&str, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request::query::Query;
 
-    fn info<'a>(method: Method, path: &'a str, query: &str) -> RequestInfo<'a> {
+    fn info<'a>(method: Method, path: &'a str, query: &'a str) -> RequestInfo<'a> {
         request_info(&method, path, &Query::parse(query))
     }
 
@@ -204,13 +215,47 @@ mod tests {
         ];
         for (method, path, query, want) in table {
             let i = info(method.clone(), path, query);
-            assert!(i.is_resource, "{path}");
+            assert!(i.is_resource(), "{path}");
             assert_eq!(
-                [i.verb.as_str(), i.group, i.version, i.namespace, i.resource, i.subresource, i.name],
+                [i.verb.as_str(), i.group, i.version, i.namespace, i.resource, i.subresource(), i.name()],
                 *want,
                 "{path}"
             );
         }
+    }
+
+    #[test]
+    fn paths_that_name_nothing_are_malformed() {
+        for path in [
+            "/api/v1/namespaces/a/pods//log",
+            "/api/v1/namespaces/a/pods///log",
+            "/api/v1/namespaces/a/pods/p//log",
+            "/api/v1/namespaces/a//p",
+            "/api/v1/namespaces//status",
+            "/api/v1/watch/namespaces/a/pods/p/log",
+            "/api/v1/watch/nodes/n/proxy/pods",
+            "/api/v1//pods",
+            "/apis//v1/pods",
+        ] {
+            assert!(matches!(info(Method::GET, path, "").target, Target::Malformed { .. }), "{path}");
+        }
+    }
+
+    #[test]
+    fn a_selector_of_one_name_names_it() {
+        for (path, query, name) in [
+            ("/api/v1/pods", "fieldSelector=metadata.name%3Dx", "x"),
+            ("/api/v1/pods", "watch=1&fieldSelector=metadata.name%3D%3Dx,spec.nodeName%3Dn", "x"),
+            ("/api/v1/pods", "fieldSelector=metadata.name!%3Dx", ""),
+            ("/api/v1/pods", "fieldSelector=metadata.name%3D", ""),
+            ("/api/v1/pods", "fieldSelector=metadata.name%3D..", ""),
+            ("/api/v1/pods", "fieldSelector=metadata.namespace%3Dx", ""),
+            ("/api/v1/watch/pods", "fieldSelector=metadata.name%3Dx", ""),
+            ("/api/v1/namespaces/a/pods/y", "fieldSelector=metadata.name%3Dx", "y"),
+        ] {
+            assert_eq!(info(Method::GET, path, query).name(), name, "{path}?{query}");
+        }
+        assert_eq!(info(Method::DELETE, "/api/v1/namespaces/a/pods", "fieldSelector=metadata.name%3Dx").name(), "");
     }
 
     #[test]
@@ -219,7 +264,7 @@ mod tests {
             ["/", "/api", "/apis", "/apis/apps", "/apis/apps/v1", "/api/v1", "/healthz", "/version", "/api/v1/watch"]
         {
             let i = info(Method::GET, path, "");
-            assert!(!i.is_resource, "{path}");
+            assert!(!i.is_resource(), "{path}");
             assert_eq!((i.verb.as_str(), i.resource, i.cut_off), ("get", "", path.ends_with("watch")), "{path}");
         }
     }

@@ -6,4 +6,5 @@ pub mod info;
 pub mod negotiate;
 pub mod options;
 pub mod query;
+pub mod target;
 pub mod upgrade;

@@ -41,6 +41,11 @@ impl<'a> Query<'a> {
         self.pairs.iter().find(|(k, _)| k == key).map(|(_, v)| v.as_ref())
     }
 
+    /// The first value, empty where absent, for a caller that outlives this borrow.
+    pub fn value(&self, key: &str) -> Cow<'a, str> {
+        self.pairs.iter().find(|(k, _)| k == key).map(|(_, v)| v.clone()).unwrap_or_default()
+    }
+
     /// All values of a parameter, in order.
     pub fn all<'q>(&'q self, key: &'q str) -> impl Iterator<Item = &'q str> {
         self.pairs.iter().filter(move |(k, _)| k == key).map(|(_, v)| v.as_ref())

@@ -29,7 +29,7 @@ pub async fn choose(
     dry_run: bool,
     transaction: &mut Transaction,
 ) -> Result<(), ApiError> {
-    if !call.kind.row.allocates || !call.info.subresource.is_empty() {
+    if !call.kind.row.allocates || !call.info.subresource().is_empty() {
         return Ok(());
     }
     let families: Vec<&str> = call.app.service_ranges.addresses.iter().map(IpRange::family).collect();

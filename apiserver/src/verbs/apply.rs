@@ -80,7 +80,7 @@ impl Configuration {
             let row = &call.kind.row;
             let why =
                 format!("uid mismatch: the provided object specified uid {uid}, and no existing object was found");
-            return Err(ApiError::conflict(row.group, row.plural, call.info.name, why));
+            return Err(ApiError::conflict(row.group, row.plural, call.info.name(), why));
         }
         Ok(object)
     }

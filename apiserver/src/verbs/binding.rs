@@ -14,13 +14,14 @@ use crate::objects::identity::match_namespace;
 use crate::objects::{Current, Objects, fence};
 use crate::request::info::RequestInfo;
 use crate::request::options::{WriteOptions, Writing};
+use crate::request::target::{Segment, Target};
 use crate::status::ApiError;
 use crate::write::{Intent, Write};
 
 /// POST pods/binding.
 pub async fn bind(call: &Call<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
     let (object, options) = action::body(call, payload, ("", "v1", "Binding"), |_| ()).await?;
-    if json::text(&object, "metadata.name") != call.info.name {
+    if json::text(&object, "metadata.name") != call.info.name() {
         return Err(ApiError::bad_request("name in URL does not match name in Binding object"));
     }
     let review = Review::new(call, Operation::Create, options.dry_run).of_kind("", "v1", "Binding");
@@ -37,13 +38,13 @@ pub async fn bind_object(call: &Call<'_>, admission: &Chain, mut object: Value) 
     fence(call.app, call.deadline).await?;
     let served = call.app.kinds.load_full();
     let pods = served.registry.resource("", "v1", "pods").ok_or_else(ApiError::no_such_path)?;
-    let info = RequestInfo {
-        name: json::text(&object, "metadata.name"),
-        resource: "pods",
-        subresource: "binding",
-        ..call.info.clone()
+    let name = Segment::new(json::text(&object, "metadata.name"));
+    let (Some(name), Some(subresource)) = (name, Segment::new("binding")) else {
+        return Err(ApiError::bad_request("Name parameter required."));
     };
-    let review = Review::new(call, Operation::Create, options.dry_run).named(info.name);
+    let target = Target::Subresource { name, subresource, rest: "" };
+    let info = RequestInfo { resource: "pods", target, ..call.info.clone() };
+    let review = Review::new(call, Operation::Create, options.dry_run).named(info.name());
     assign(&Call { info: &info, kind: pods, ..*call }, admission, review, &object, &options).await
 }
 
@@ -96,7 +97,7 @@ async fn assign(
 
 /// The pod, assigned to its node.
 fn bound(call: &Call<'_>, pod: &Value, binding: &Value, node: &str) -> Result<Value, ApiError> {
-    let name = call.info.name;
+    let name = call.info.name();
     let conflict = |why: String| Err(ApiError::conflict("", "pods/binding", name, why));
     if json::is_set(pod, "metadata.deletionTimestamp") {
         return conflict(format!("pod {name} is being deleted, cannot be assigned to a host"));

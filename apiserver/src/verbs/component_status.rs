@@ -28,7 +28,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Answers `get` and `list`.
 pub async fn respond(call: &Call<'_>, verb: Verb) -> Result<Response, ApiError> {
     if verb == Verb::Get {
-        let name = call.info.name;
+        let name = call.info.name();
         // The real server names the kind, not the resource, here.
         let status = status(call, name).await.ok_or_else(|| ApiError::not_found("", "componentstatus", name))?;
         return reply::object(call, StatusCode::OK, encode(call, &status));

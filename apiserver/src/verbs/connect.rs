@@ -31,7 +31,7 @@ pub async fn respond(
     payload: Payload,
 ) -> Result<Response, ApiError> {
     let (call, info) = (&Call::new(request, kind), request.info());
-    let Some(options_kind) = kind.row.subresource(info.subresource).and_then(|subresource| subresource.kind) else {
+    let Some(options_kind) = kind.row.subresource(info.subresource()).and_then(|subresource| subresource.kind) else {
         return logs::follow(call).await;
     };
     if call.query.get("dryRun").is_some() {
@@ -42,7 +42,7 @@ pub async fn respond(
     let mut review = Review::new(call, Operation::Connect, false).of_kind("", "v1", options_kind.2);
     admission.admit(&mut review, Some(&mut options), None).await?;
     admission.validate(&review, Some(&options), None).await?;
-    if info.subresource == "proxy" {
+    if info.subresource() == "proxy" {
         return proxies::pass_on(call, json::text(&options, "path"), payload).await;
     }
     if info.verb != Verb::Create {
@@ -56,9 +56,9 @@ pub async fn respond(
 fn options(call: &Call<'_>, kind: &str) -> Result<Value, ApiError> {
     let (query, info) = (call.query, call.info);
     let mut options = json!({"apiVersion": "v1", "kind": kind});
-    match info.subresource {
+    match info.subresource() {
         "proxy" => {
-            let rest = if info.rest.is_empty() { String::new() } else { format!("/{}", info.rest) };
+            let rest = if info.rest().is_empty() { String::new() } else { format!("/{}", info.rest()) };
             options["path"] = (rest + if info.path.ends_with('/') { "/" } else { "" }).into();
         }
         "portforward" => options["ports"] = ports(query)?.into(),
@@ -70,7 +70,7 @@ fn options(call: &Call<'_>, kind: &str) -> Result<Value, ApiError> {
         }
     }
     let mut options = without_empties(options);
-    if info.subresource == "exec" {
+    if info.subresource() == "exec" {
         options["command"] = query.get("command").map(|_| query.all("command").collect::<Value>()).into();
     }
     Ok(options)

@@ -30,13 +30,13 @@ pub async fn delete(call: &Call<'_>, admission: &Chain, payload: Payload) -> Res
         return super::delete_unreadable::delete(call).await;
     }
     let objects = Objects::of(call)?;
-    let removed = remove(&objects, admission, objects.namespace(), call.info.name, &options).await?;
+    let removed = remove(&objects, admission, objects.namespace(), call.info.name(), &options).await?;
     // As the real server tells clients of the old option that dependents are still there.
     let accepted = removed.still_exists && options.orphan_dependents == Some(false);
     let code = if accepted { StatusCode::ACCEPTED } else { StatusCode::OK };
     match removed.object {
         Some(json) => reply::object(call, code, json),
-        None => Ok(reply::deleted(call, call.info.name, &removed.uid)),
+        None => Ok(reply::deleted(call, call.info.name(), &removed.uid)),
     }
 }
 

@@ -16,7 +16,7 @@ use crate::status::ApiError;
 const VERB: &str = "unsafe-delete-ignore-read-errors";
 
 pub async fn delete(call: &Call<'_>) -> Result<Response, ApiError> {
-    let (row, name) = (&call.kind.row, call.info.name);
+    let (row, name) = (&call.kind.row, call.info.name());
     call.annotations.add("apiserver.k8s.io/unsafe-delete-ignore-read-error", "");
     permission::check_verb(&call.app.authorization, call.user, call.info, VERB).await.map_err(|refused| {
         ApiError::forbidden(row.group, row.plural, name, format!("not permitted to do {VERB:?}, reason: {refused}"))

@@ -30,7 +30,7 @@ pub async fn evict(call: &Call<'_>, admission: &Chain, payload: Payload) -> Resu
     let (mut object, options) = action::body(call, payload, ("policy", "v1", "Eviction"), |_| ()).await?;
     let mut review = Review::new(call, Operation::Create, options.dry_run).of_kind("policy", "v1", "Eviction");
     admission.admit(&mut review, Some(&mut object), None).await?;
-    if json::text(&object, "metadata.name") != call.info.name {
+    if json::text(&object, "metadata.name") != call.info.name() {
         return Err(ApiError::bad_request("name in URL does not match name in Eviction object"));
     }
     let wanted = json::get(&object, "deleteOptions");
@@ -44,11 +44,11 @@ pub async fn evict(call: &Call<'_>, admission: &Chain, payload: Payload) -> Resu
     if json::flag(wanted, IGNORE_READ_ERRORS) {
         let why = "can not be set for pod eviction, try after removing the option";
         let error = FieldError::invalid(format!("deleteOptions.{IGNORE_READ_ERRORS}"), &true.into(), why);
-        return Err(ApiError::invalid("policy", "Eviction", call.info.name, &[error]));
+        return Err(ApiError::invalid("policy", "Eviction", call.info.name(), &[error]));
     }
     admission.validate(&review, Some(&object), None).await?;
     let objects = Objects::of(call)?;
-    let seen = Seen::cached(&objects, objects.namespace(), call.info.name);
+    let seen = Seen::cached(&objects, objects.namespace(), call.info.name());
     retry(seen, |seen| attempt(&objects, seen, wanted, &options)).await?;
     Ok(reply::success(call, StatusCode::CREATED))
 }
@@ -61,14 +61,14 @@ async fn attempt(
     options: &WriteOptions,
 ) -> Result<(), Failure> {
     let (call, mut pod) = (objects.call, seen.existing().await?);
-    let mut transaction = seen.transaction(objects.key(call.info.name));
+    let mut transaction = seen.transaction(objects.key(call.info.name()));
     if needs_budget(&pod.value) {
         transaction.join(Reason::Budget, budget_charge(call, &pod)?);
     }
     // kube-apiserver validates the options after the budget.
     let mut delete_options = DeleteOptions::from_value(delete_options)?;
     delete_options.dry_run |= options.dry_run;
-    delete::check_preconditions(call.kind, call.info.name, &pod, &delete_options)?;
+    delete::check_preconditions(call.kind, call.info.name(), &pod, &delete_options)?;
     mark_disrupted(&mut pod.value);
     let decision = match decide(call.kind, &pod.value, &delete_options, unix_now()) {
         // A pod that is terminating already still gets the condition.

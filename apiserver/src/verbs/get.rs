@@ -22,7 +22,7 @@ pub async fn find(objects: &Objects<'_>) -> Result<Arc<Object>, ApiError> {
         "0" => {}
         text => version::not_older_than(call, version::parse(text)?).await?,
     }
-    let name = call.info.name;
+    let name = call.info.name();
     let object = objects.resource.get(objects.namespace(), name).ok_or_else(|| objects.not_found(name))?;
     conversion::refresh(call, &object).await?;
     Ok(object)

@@ -130,7 +130,7 @@ async fn change(
         // That of a custom resource is for its schema to judge.
         if replicas < 0 && call.kind.scale_paths().is_none() {
             let error = FieldError::invalid("spec.replicas", &replicas.into(), "must be greater than or equal to 0");
-            return Err(ApiError::invalid("autoscaling", "Scale", call.info.name, &[error]));
+            return Err(ApiError::invalid("autoscaling", "Scale", call.info.name(), &[error]));
         }
         check_uid(call, &scale, &current.value)?;
         let owners = scaled.from_scale(managed_of(&scale));
@@ -158,7 +158,7 @@ fn check_uid(call: &Call<'_>, scale: &Value, object: &Value) -> Result<(), ApiEr
     }
     let why = format!("Precondition failed: UID in precondition: {wanted}, UID in object meta: {uid}");
     let row = &call.kind.row;
-    Err(ApiError::conflict(row.group, &format!("{}/{SUBRESOURCE}", row.plural), call.info.name, why))
+    Err(ApiError::conflict(row.group, &format!("{}/{SUBRESOURCE}", row.plural), call.info.name(), why))
 }
 
 /// The Scale of an object.

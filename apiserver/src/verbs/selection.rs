@@ -36,7 +36,7 @@ impl Selection {
         for term in fields.terms() {
             call.kind.check_selectable(&term.field).map_err(ApiError::bad_request)?;
         }
-        let name = call.info.name;
+        let name = call.info.name();
         if !name.is_empty() && !fields.is_everything() && fields.requires_exact_match("metadata.name") != Some(name) {
             return Err(ApiError::bad_request("fieldSelector metadata.name doesn't match requested name"));
         }

@@ -37,7 +37,7 @@ pub async fn create(call: &Call<'_>, admission: &Chain, payload: Payload) -> Res
         .ok_or_else(|| ApiError::internal(format!("the catalog has no {KIND}")))?;
 
     admit(call, admission, &mut request, &options).await?;
-    let name = call.info.name;
+    let name = call.info.name();
     let given = json::get(&request, "metadata.name");
     if given.as_str().is_some_and(|given| !given.is_empty() && given != name) {
         let error = FieldError::invalid("metadata.name", given, "must match the service account name if specified");
@@ -127,7 +127,7 @@ fn fill_in(call: &Call<'_>, request: &mut Value, uid: &str, now: i64) {
     }
     let created = Timestamp { seconds: now, nanos: 0 }.to_rfc3339();
     for (key, value) in
-        [("name", call.info.name), ("namespace", call.info.namespace), ("uid", uid), ("creationTimestamp", &created)]
+        [("name", call.info.name()), ("namespace", call.info.namespace), ("uid", uid), ("creationTimestamp", &created)]
     {
         set(request, "metadata", key, value);
     }
@@ -154,13 +154,13 @@ async fn admit(
     options: &WriteOptions,
 ) -> Result<(), ApiError> {
     let review = Review::new(call, Operation::Create, options.dry_run);
-    let mut review = review.named(call.info.name).of_kind(GROUP, "v1", KIND);
+    let mut review = review.named(call.info.name()).of_kind(GROUP, "v1", KIND);
     admission.admit(&mut review, Some(request), None).await
 }
 
 async fn validate(call: &Call<'_>, admission: &Chain, request: &Value, options: &WriteOptions) -> Result<(), ApiError> {
     let review = Review::new(call, Operation::Create, options.dry_run);
-    let review = review.named(call.info.name).of_kind(GROUP, "v1", KIND);
+    let review = review.named(call.info.name()).of_kind(GROUP, "v1", KIND);
     admission.validate(&review, Some(request), None).await
 }
 
@@ -192,10 +192,10 @@ fn bound_to(call: &Call<'_>, request: &Value) -> Result<BoundTo, ApiError> {
     let bound_to = match (group, kind) {
         ("", "Pod") => {
             let pod = find(call, "pods", namespace, name)?;
-            if json::text(&pod, "spec.serviceAccountName") != call.info.name {
+            if json::text(&pod, "spec.serviceAccountName") != call.info.name() {
                 let text = format!(
                     "cannot bind token for serviceaccount {:?} to pod running with different serviceaccount name.",
-                    call.info.name
+                    call.info.name()
                 );
                 return Err(ApiError::bad_request(text));
             }

@@ -41,7 +41,7 @@ async fn role(call: &Call<'_>, role: &Value, old: Option<&Value>) -> Result<(), 
     let info = call.info;
     let escalate = Attributes {
         version: "*",
-        name: info.name,
+        name: info.name(),
         namespace: info.namespace,
         ..Attributes::of_resource(call.user, "escalate", info.group, info.resource)
     };

@@ -85,7 +85,7 @@ impl<'a> Write<'a> {
             admission: Some(admission),
             options,
             intent,
-            subresource: call.info.subresource,
+            subresource: call.info.subresource(),
             uid: None,
             manager: None,
             facet: None,
@@ -96,7 +96,9 @@ impl<'a> Write<'a> {
         let objects = Objects::of(self.call)?;
         let seen = match self.intent {
             Intent::Create => Seen::nothing(&objects),
-            Intent::Change | Intent::ChangeOrCreate => Seen::cached(&objects, objects.namespace(), self.call.info.name),
+            Intent::Change | Intent::ChangeOrCreate => {
+                Seen::cached(&objects, objects.namespace(), self.call.info.name())
+            }
         };
         retry(seen, |seen| self.attempt(&objects, seen, decode)).await
     }

@@ -16,7 +16,7 @@ pub async fn check(call: &Call<'_>, object: &Value, old: Option<&Value>) -> Resu
     let spec = &object["spec"];
     let unchanged =
         old.is_some_and(|old| ["paramKind", "paramRef", "policyName"].iter().all(|key| old["spec"][key] == spec[key]));
-    if unchanged || !call.info.subresource.is_empty() {
+    if unchanged || !call.info.subresource().is_empty() {
         return Ok(());
     }
     let user = &call.user.name;

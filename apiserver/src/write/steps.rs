@@ -177,7 +177,7 @@ impl<'a> Draft<'a> {
     }
 
     pub fn name(&self) -> &str {
-        if self.old.is_some() { self.write.call.info.name } else { json::text(&self.object, "metadata.name") }
+        if self.old.is_some() { self.write.call.info.name() } else { json::text(&self.object, "metadata.name") }
     }
 
     pub fn key(&self) -> String {

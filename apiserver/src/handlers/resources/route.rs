@@ -1,4 +1,4 @@
-//! What a path of a kind names, and which verb a method is there. A path exists if its row has any verb for it.
+//! Which of a kind's routes a request's target is. A route exists if the kind has any verb for it.
 
 use http::Method;
 use kuorum_kinds::kind::Kind;
@@ -7,10 +7,13 @@ use kuorum_schema::Verb;
 
 use crate::request::info::RequestInfo;
 use crate::request::negotiate::Views;
+use crate::request::target::Target;
 
-/// What a path names.
+/// The only subresource that takes a path, and every method.
+const PROXY: &str = "proxy";
+
 #[derive(Clone, Copy)]
-pub enum Target {
+pub enum Route {
     /// The objects of one namespace, or those of a cluster-scoped kind.
     Collection,
     /// The objects of all namespaces.
@@ -19,48 +22,44 @@ pub enum Target {
     Subresource(&'static Subresource),
 }
 
-impl Target {
+impl Route {
     /// `None` where no method would be served.
     pub fn of(row: &KindRow, info: &RequestInfo<'_>) -> Option<Self> {
-        let namespaced = row.scope == Scope::Namespaced;
-        let names_itself = row.is_namespace && info.namespace == info.name;
-        if !namespaced && !info.namespace.is_empty() && !names_itself {
-            return None;
-        }
-        let lacks_namespace = namespaced && info.namespace.is_empty();
-        let target = match (info.name, info.subresource) {
-            ("", "") if lacks_namespace => Target::AllNamespaces,
-            ("", "") => Target::Collection,
+        let lacks_namespace = row.scope == Scope::Namespaced && info.namespace.is_empty();
+        let route = match info.target {
+            Target::NonResource | Target::Malformed { .. } => return None,
+            Target::Collection(_) if lacks_namespace => Route::AllNamespaces,
             _ if lacks_namespace => return None,
-            (_, "") => Target::Object,
-            // The request was authorized as a `watch`, which no subresource serves.
-            _ if info.legacy_watch => return None,
-            (_, name) => Target::Subresource(row.subresource(name)?),
+            Target::Collection(_) => Route::Collection,
+            Target::Object(_) => Route::Object,
+            Target::Subresource { subresource, rest, .. } => {
+                let subresource = row.subresource(subresource.as_str())?;
+                (rest.is_empty() || subresource.name == PROXY).then_some(Route::Subresource(subresource))?
+            }
         };
-        let too_deep = !info.rest.is_empty() && info.subresource != "proxy";
-        (!too_deep && Verb::ALL.iter().any(|verb| target.allows(row, *verb))).then_some(target)
+        let names_itself = row.is_namespace && !route.is_collection() && info.namespace == info.name();
+        let in_scope = row.scope == Scope::Namespaced || info.namespace.is_empty() || names_itself;
+        (in_scope && Verb::ALL.iter().any(|verb| route.has_verb(row, *verb))).then_some(route)
+    }
+
+    pub fn is_collection(self) -> bool {
+        matches!(self, Route::Collection | Route::AllNamespaces)
     }
 
     /// Whether it leads to a kubelet, a pod or a service.
     pub fn connects(self) -> bool {
-        matches!(self, Target::Subresource(subresource) if subresource.role == SubresourceRole::Connect)
+        matches!(self, Route::Subresource(subresource) if subresource.role == SubresourceRole::Connect)
     }
 
-    /// The verb of a request, if it is served here.
-    pub fn verb(self, row: &KindRow, method: &Method, info: &RequestInfo<'_>) -> Option<Verb> {
-        if info.name.is_empty() && !info.subresource.is_empty() {
-            return None;
-        }
-        let verb = match *method {
-            // A proxy passes every method on.
-            Method::HEAD | Method::OPTIONS if self.connects() && info.subresource == "proxy" => Verb::Get,
-            Method::GET if !info.subresource.is_empty() => Verb::Get,
-            Method::GET => info.verb,
+    /// Whether the route serves the verb that the request was authorized for, by this method.
+    pub fn serves(self, row: &KindRow, method: &Method, info: &RequestInfo<'_>) -> bool {
+        match *method {
+            // A proxy passes these on.
+            Method::HEAD | Method::OPTIONS => info.subresource() == PROXY && self.connects(),
+            Method::GET => self.has_verb(row, info.verb),
             // On a `/watch/` path there is nothing to write.
-            Method::POST | Method::PUT | Method::PATCH | Method::DELETE if !info.legacy_watch => info.verb,
-            _ => return None,
-        };
-        self.allows(row, verb).then_some(verb)
+            _ => !info.legacy_watch && self.has_verb(row, info.verb),
+        }
     }
 
     /// The shapes in which it can be shown.
@@ -68,7 +67,7 @@ impl Target {
         match self {
             _ if kind.is_unstructured() => Views::Custom,
             // What writes a part of an object has no columns for it.
-            Target::Subresource(s) if matches!(s.role, SubresourceRole::Part | SubresourceRole::Action) => {
+            Route::Subresource(s) if matches!(s.role, SubresourceRole::Part | SubresourceRole::Action) => {
                 Views::NoTable
             }
             _ if !kind.row.verbs.contains(&Verb::Get) => Views::NoTable,
@@ -76,12 +75,12 @@ impl Target {
         }
     }
 
-    fn allows(self, row: &KindRow, verb: Verb) -> bool {
+    fn has_verb(self, row: &KindRow, verb: Verb) -> bool {
         let fits = match self {
-            Target::Subresource(subresource) => return subresource.verbs.contains(&verb),
-            Target::AllNamespaces => matches!(verb, Verb::List | Verb::Watch),
-            Target::Collection => matches!(verb, Verb::List | Verb::Watch | Verb::Create | Verb::DeleteCollection),
-            Target::Object => matches!(verb, Verb::Get | Verb::Watch | Verb::Update | Verb::Patch | Verb::Delete),
+            Route::Subresource(subresource) => return subresource.verbs.contains(&verb),
+            Route::AllNamespaces => matches!(verb, Verb::List | Verb::Watch),
+            Route::Collection => matches!(verb, Verb::List | Verb::Watch | Verb::Create | Verb::DeleteCollection),
+            Route::Object => matches!(verb, Verb::Get | Verb::Watch | Verb::Update | Verb::Patch | Verb::Delete),
         };
         fits && row.verbs.contains(&verb)
     }

@@ -12,17 +12,17 @@ use crate::request::options::ListOptions;
 /// The estimate. `level_seats_max`: most seats of one request in its level, 0 for no such limit.
 pub fn estimate(request: &Request, level_seats_max: u32, figures: &FlowFigures) -> Work {
     let info = request.info();
-    if !info.is_resource {
+    if !info.is_resource() {
         return Work::ONE;
     }
     match info.verb {
         Verb::List | Verb::Watch => list_work(request, level_seats_max),
         // A token is made, and no watcher of its ServiceAccount learns of it.
-        Verb::Create if info.subresource == "token" && info.resource == "serviceaccounts" => Work::ONE,
+        Verb::Create if info.subresource() == "token" && info.resource == "serviceaccounts" => Work::ONE,
         Verb::Create | Verb::Update | Verb::Patch | Verb::Delete => {
             let Some(resource) = resource(request) else { return Work::ONE };
             let namespace = if resource.spec().namespaced { info.namespace } else { "" };
-            let watchers = resource.watchers(namespace, info.name) as u64;
+            let watchers = resource.watchers(namespace, info.name()) as u64;
             figures.watchers.observe(watchers);
             write_work(watchers, level_seats_max)
         }
@@ -44,7 +44,7 @@ fn list_work(request: &Request, level_seats_max: u32) -> Work {
         objects,
         bytes,
         limit: options.limit.try_into().unwrap_or(0),
-        single: !request.info().name.is_empty() || options.field_selector.contains("metadata.name="),
+        single: !request.info().name().is_empty(),
         selects,
         from_store: request.info().verb == Verb::List && reads_store(&options),
     };

@@ -147,7 +147,7 @@ pub fn of_action(call: &Call<'_>, body: &mut Value, schema: &Schema, manager: &s
         schema,
         api_version: &api_version,
         kind: &kind,
-        subresource: call.info.subresource,
+        subresource: call.info.subresource(),
         reset: Reset::NONE,
         versions: &OneVersion,
         now: &now(),

@@ -37,7 +37,8 @@ impl Describe for Detail {
         let path = unescape(self.uri.path(), false).unwrap_or_default();
         let query = Query::parse(self.uri.query().unwrap_or(""));
         let info = request_info(&self.method, &path, &query);
-        let api_version = match (info.group, info.version) {
+        let attributes = info.attributes(&self.user);
+        let api_version = match (attributes.group, attributes.version) {
             ("", version) => version.to_owned(),
             (group, version) => format!("{group}/{version}"),
         };
@@ -46,10 +47,10 @@ impl Describe for Detail {
             verb: info.verb.to_string(),
             path: path.to_string(),
             namespace: info.namespace.to_owned(),
-            name: info.name.to_owned(),
+            name: info.name().to_owned(),
             api_version,
             resource: info.resource.to_owned(),
-            subresource: info.subresource.to_owned(),
+            subresource: info.subresource().to_owned(),
         }
     }
 }

@@ -24,7 +24,7 @@ impl Kubelet {
     pub fn of_pod(request: &Request, pod: &Value) -> Result<Self, ApiError> {
         let name = json::text(pod, "spec.nodeName");
         if name.is_empty() {
-            return Err(ApiError::bad_request(format!("pod {} does not have a host assigned", request.info().name)));
+            return Err(ApiError::bad_request(format!("pod {} does not have a host assigned", request.info().name())));
         }
         let (_, nodes) = request.app.resource_named("", "v1", "nodes")?;
         // kube-apiserver names the node as a pod here.
@@ -60,7 +60,7 @@ impl Kubelet {
 
     /// `https://host:port/<action>/<namespace>/<pod>`
     pub fn url(&self, action: &str, pod: &RequestInfo<'_>) -> String {
-        format!("https://{}/{action}/{}/{}", host_port(&self.host, self.port), pod.namespace, pod.name)
+        format!("https://{}/{action}/{}/{}", host_port(&self.host, self.port), pod.namespace, pod.name())
     }
 }
 

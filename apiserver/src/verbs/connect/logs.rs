@@ -27,10 +27,10 @@ pub async fn follow(call: &Call<'_>) -> Result<Response, ApiError> {
     Accept::negotiate(call.headers, None, offer)?;
     let errors = log_option_errors(query)?;
     if !errors.is_empty() {
-        return Err(ApiError::invalid("", "PodLogOptions", call.info.name, &errors));
+        return Err(ApiError::invalid("", "PodLogOptions", call.info.name(), &errors));
     }
     fence(call.app, call.deadline).await?;
-    let pod = find(call, call.info.name)?;
+    let pod = find(call, call.info.name())?;
     let container = container(&pod, query.text("container"))?;
     if !json::is_set(&pod, "spec.nodeName") {
         return Ok(respond::empty(StatusCode::NO_CONTENT));
@@ -87,7 +87,7 @@ fn refusal(call: &Call<'_>, code: StatusCode, text: String) -> ApiError {
         501.. => "InternalError",
         _ => "",
     };
-    let name = call.info.name;
+    let name = call.info.name();
     let message = format!("{} ( pods/log {name})", kuorum_outbound::status_text(code, &text));
     ApiError::new(if code.is_informational() { StatusCode::BAD_GATEWAY } else { code }, reason, message)
         .about("", "pods/log", name)

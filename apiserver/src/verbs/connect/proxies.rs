@@ -41,7 +41,7 @@ pub async fn pass_on(call: &Call<'_>, path: &str, payload: Payload) -> Result<Re
     let Target { client, scheme, address } = target(call)?;
     let query = parts.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     let prefix = encode_path(
-        call.info.path.trim_end_matches('/').strip_suffix(call.info.rest).unwrap_or_default().trim_end_matches('/'),
+        call.info.path.trim_end_matches('/').strip_suffix(call.info.rest()).unwrap_or_default().trim_end_matches('/'),
     );
     let upgrades = is_upgrade(&parts.headers);
     if path.is_empty() && !upgrades && matches!(parts.method, Method::GET | Method::HEAD) {
@@ -72,8 +72,8 @@ pub async fn pass_on(call: &Call<'_>, path: &str, payload: Payload) -> Result<Re
 
 fn target<'a>(call: &Call<'a>) -> Result<Target<'a>, ApiError> {
     let (clients, row) = (&call.app.node_clients, &call.kind.row);
-    let invalid = || ApiError::bad_request(format!("invalid {} request {:?}", row.singular, call.info.name));
-    let named = Named::parse(call.info.name).ok_or_else(invalid)?;
+    let invalid = || ApiError::bad_request(format!("invalid {} request {:?}", row.singular, call.info.name()));
+    let named = Named::parse(call.info.name()).ok_or_else(invalid)?;
     let port = || {
         (!named.port.is_empty()).then(|| named.port.parse::<u16>().map(i64::from)).transpose().map_err(|_| invalid())
     };
@@ -146,7 +146,7 @@ fn endpoint(call: &Call<'_>, Named { name, port, .. }: &Named<'_>) -> Result<(St
     behind
         .choose(&mut rand::rng())
         .cloned()
-        .ok_or_else(|| nobody(if subsets.is_empty() { name } else { call.info.name }))
+        .ok_or_else(|| nobody(if subsets.is_empty() { name } else { call.info.name() }))
 }
 
 fn unavailable(why: String) -> ApiError {

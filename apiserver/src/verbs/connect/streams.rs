@@ -17,13 +17,13 @@ use crate::status::ApiError;
 pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
 pub async fn open(call: &Call<'_>, options: &Value) -> Result<Response, ApiError> {
-    let (request, pod) = (call.request, find(call, call.info.name)?);
-    let forwards = call.info.subresource == "portforward";
+    let (request, pod) = (call.request, find(call, call.info.name())?);
+    let forwards = call.info.subresource() == "portforward";
     let container = if forwards { None } else { Some(container(&pod, json::text(options, "container"))?) };
     let kubelet = Kubelet::of_pod(request, &pod)?;
     let url = match container {
         Some(container) => {
-            format!("{}/{container}{}", kubelet.url(call.info.subresource, call.info), kubelet_query(options))
+            format!("{}/{container}{}", kubelet.url(call.info.subresource(), call.info), kubelet_query(options))
         }
         None => kubelet.url("portForward", call.info) + &kubelet_query(options),
     };
