@@ -22,7 +22,7 @@ async fn typed(server: &Server, user: &str, method: &str, path: &str, kind: &str
     server.call_with(method, path, &headers, body.map(|b| b.to_string())).await
 }
 
-fn rule(verbs: &[&str], group: &str, resources: &[&str]) -> Value {
+pub fn rule(verbs: &[&str], group: &str, resources: &[&str]) -> Value {
     json!({"verbs": verbs, "apiGroups": [group], "resources": resources})
 }
 
@@ -39,13 +39,13 @@ fn binding(name: &str, kind: &str, role: &str, user: &str) -> Value {
 }
 
 /// Gives a user rules in all namespaces.
-async fn grant(server: &Server, user: &str, rules: &[Value]) {
+pub async fn grant(server: &Server, user: &str, rules: &[Value]) {
     server.post(&format!("{RBAC}/clusterroles"), &role(user, rules)).await.is(201);
     server.post(&format!("{RBAC}/clusterrolebindings"), &binding(user, "ClusterRole", user, user)).await.is(201);
 }
 
 /// Gives a user rules in one namespace.
-async fn grant_in(server: &Server, namespace: &str, user: &str, rules: &[Value]) {
+pub async fn grant_in(server: &Server, namespace: &str, user: &str, rules: &[Value]) {
     let base = format!("{RBAC}/namespaces/{namespace}");
     server.post(&format!("{base}/roles"), &role(user, rules)).await.is(201);
     server.post(&format!("{base}/rolebindings"), &binding(user, "Role", user, user)).await.is(201);

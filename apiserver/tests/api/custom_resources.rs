@@ -13,7 +13,7 @@ const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitio
 const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
 
 /// A definition of widgets with a schema of `spec`.
-fn definition(spec: Value) -> Value {
+pub fn definition(spec: Value) -> Value {
     json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {"name": "widgets.example.com"},
@@ -29,7 +29,7 @@ fn definition(spec: Value) -> Value {
     })
 }
 
-fn widget(name: &str, spec: Value) -> Value {
+pub fn widget(name: &str, spec: Value) -> Value {
     json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": name}, "spec": spec})
 }
 
@@ -46,7 +46,7 @@ async fn until(server: &Server, path: &str, is_so: impl Fn(u16, &Value) -> bool)
     panic!("{path} has not become as it should");
 }
 
-async fn define(server: &Server, definition: &Value) -> Value {
+pub async fn define(server: &Server, definition: &Value) -> Value {
     let name = definition["metadata"]["name"].as_str().unwrap();
     server.post(DEFINITIONS, definition).await.is(201);
     until(server, &format!("{DEFINITIONS}/{name}"), |_, crd| {

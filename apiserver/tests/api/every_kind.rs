@@ -10,16 +10,11 @@ use kuorum_apiserver::body::Payload;
 use kuorum_apiserver::body::part::Part;
 use kuorum_apiserver::options::Config;
 use kuorum_apiserver::request::negotiate::Format;
-use kuorum_schema::{Schema, Verb, catalog, cbor, codec, protobuf, yaml};
+use kuorum_schema::{Schema, Verb, catalog, cbor, codec, protobuf};
 use serde_json::{Value, json};
 
 use crate::harness::{Answer, MERGE, Server, without_accounts};
-
-/// The recorded life of a kind starts with an object to create.
-const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/oracle/scenarios");
-
-/// Objects of the kinds that have no recorded life.
-const MORE_SAMPLES: &str = include_str!("samples.yaml");
+use crate::samples::{Sample, samples};
 
 /// The bytes of formats, made and read without the server.
 trait Coding {
@@ -104,46 +99,6 @@ fn forget_types(value: &mut Value) {
 fn schema(api_version: &str, kind: &str) -> Arc<Schema> {
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     catalog().kind(group, version, kind).unwrap_or_else(|| panic!("no type {api_version} {kind}"))
-}
-
-/// An object to create, and where.
-struct Sample {
-    collection: String,
-    object: Value,
-}
-
-impl Sample {
-    fn text(&self, key: &str) -> &str {
-        self.object[key].as_str().unwrap()
-    }
-
-    fn path(&self) -> String {
-        format!("{}/{}", self.collection, self.object["metadata"]["name"].as_str().unwrap())
-    }
-}
-
-fn samples() -> Vec<Sample> {
-    let mut steps = Vec::new();
-    for entry in std::fs::read_dir(SCENARIOS).unwrap() {
-        let path = entry.unwrap().path();
-        let name = path.file_name().unwrap().to_str().unwrap();
-        if name.starts_with("kind-") && name.ends_with(".yaml") {
-            // To Kubernetes, as in YAML 1.1, a bare `n` is false; to the recorder it was a text.
-            let text = std::fs::read_to_string(&path).unwrap().replace(": n,", ": 'n',");
-            let scenario = yaml::to_json(text.as_bytes()).unwrap().value;
-            let created =
-                |step: &&Value| step["do"].as_str().is_some_and(|d| d.starts_with("POST") && !d.contains('?'));
-            steps.push(scenario["steps"].as_array().unwrap().iter().find(created).unwrap().clone());
-        }
-    }
-    steps.extend(yaml::to_json(MORE_SAMPLES.as_bytes()).unwrap().value.as_array().unwrap().iter().cloned());
-    let concrete =
-        |step: Value| -> Value { serde_json::from_str(&step.to_string().replace("{ns}", "default")).unwrap() };
-    let sample = |step: Value| Sample {
-        collection: step["do"].as_str().unwrap().strip_prefix("POST ").unwrap().to_owned(),
-        object: step["body"].clone(),
-    };
-    steps.into_iter().map(concrete).map(sample).collect()
 }
 
 /// A server, and the format in which it is spoken to.

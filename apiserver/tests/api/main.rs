@@ -2,6 +2,7 @@
 //! without a socket (but for the TLS tests).
 
 mod harness;
+mod samples;
 
 mod admission;
 mod audit;
@@ -20,6 +21,7 @@ mod formats;
 mod garbage;
 mod monitoring;
 mod nodes;
+mod paths;
 mod pods;
 mod policies;
 mod presence;

@@ -1,0 +1,147 @@
+//! A role of one verb on one resource or subresource reads nothing else, and changes nothing else in the store.
+
+use std::collections::BTreeSet;
+
+use kuorum_kinds::row::SubresourceRole;
+use kuorum_schema::Verb;
+use serde_json::json;
+
+use super::subject::Subject;
+use super::{METHODS, Outcome, for_every_resource, outcomes};
+use crate::authorization::{grant, grant_in, rule};
+
+/// Deletions come last: they may take the roles along.
+const VERBS: [Verb; 8] =
+    [Verb::Get, Verb::List, Verb::Watch, Verb::Create, Verb::Update, Verb::Patch, Verb::Delete, Verb::DeleteCollection];
+
+/// The only permission of a user: in the default namespace, and for the subject's name where the verb has a name.
+struct Permission {
+    verb: Verb,
+    /// Empty for the resource itself.
+    subresource: &'static str,
+}
+
+/// An object in the store.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Stored {
+    prefix: String,
+    namespace: String,
+    name: String,
+    revision: u64,
+}
+
+impl Permission {
+    fn user(&self) -> String {
+        format!("only-{}-{}", self.verb, self.subresource)
+    }
+
+    fn has_name(&self) -> bool {
+        match self.verb {
+            Verb::List | Verb::Watch | Verb::DeleteCollection => false,
+            Verb::Create => !self.subresource.is_empty(),
+            _ => true,
+        }
+    }
+
+    async fn grant(&self, subject: &Subject) {
+        let row = &subject.kind.row;
+        let resource = format!("{}/{}", row.plural, self.subresource);
+        let mut rule = rule(&[self.verb.as_str()], row.group, &[resource.trim_end_matches('/')]);
+        if self.has_name() {
+            rule["resourceNames"] = json!([subject.name()]);
+        }
+        match subject.is_namespaced() {
+            true => grant_in(&subject.server, "default", &self.user(), &[rule]).await,
+            false => grant(&subject.server, &self.user(), &[rule]).await,
+        }
+    }
+
+    /// Whether the resource has the verb that the permission names.
+    fn is_served(&self, subject: &Subject) -> bool {
+        let row = &subject.kind.row;
+        row.subresource(self.subresource).map_or(row.verbs, |subresource| subresource.verbs).contains(&self.verb)
+    }
+
+    fn covers(&self, subject: &Subject, namespace: &str, name: &str) -> bool {
+        self.is_served(subject) && ["", "default"].contains(&namespace) && (!self.has_name() || name == subject.name())
+    }
+
+    fn check_response(&self, subject: &Subject, outcome: &Outcome, context: &str) {
+        let row = &subject.kind.row;
+        let kind = match row.subresource(self.subresource) {
+            Some(subresource) if subresource.role == SubresourceRole::Connect => None,
+            Some(subresource) => Some(subresource.kind.map_or(row.kind, |(_, _, kind)| kind)),
+            None => Some(row.kind),
+        };
+        let form = match self.verb {
+            Verb::List | Verb::DeleteCollection => "list",
+            Verb::Watch => "watch",
+            _ => "object",
+        };
+        let is_rejected = outcome.is_unrouted() || matches!(outcome.code, 403 | 404);
+        assert!(is_rejected || self.is_served(subject), "{context}: {outcome:?}");
+        for object in &outcome.objects {
+            let covered = self.covers(subject, &object.namespace, &object.name);
+            assert!(covered && Some(object.kind.as_str()) == kind && outcome.form == form, "{context}: {outcome:?}");
+        }
+    }
+
+    fn may_change(&self, subject: &Subject, object: &Stored) -> bool {
+        // A Service's cluster IP is written with it.
+        let is_address = subject.kind.row.kind == "Service" && object.prefix.ends_with("/ipaddresses/");
+        let is_own =
+            object.prefix == subject.kind.storage_prefix && self.covers(subject, &object.namespace, &object.name);
+        !self.verb.is_read() && (is_own || (is_address && self.subresource.is_empty()))
+    }
+}
+
+fn stored(subject: &Subject) -> BTreeSet<Stored> {
+    let mut all = BTreeSet::new();
+    for kind in subject.server.app.kinds.load().registry.iter() {
+        let Some(resource) = subject.server.store.resource(&kind.storage_prefix) else { continue };
+        all.extend(resource.snapshot().iter().map(|object| Stored {
+            prefix: kind.storage_prefix.to_string(),
+            namespace: object.namespace().to_owned(),
+            name: object.name().to_owned(),
+            // The server itself writes the status of a CRD, at a time of its own.
+            revision: if kind.row.kind == "CustomResourceDefinition" { 0 } else { object.revision() },
+        }));
+    }
+    all
+}
+
+/// Returns how many permissions let their user read or change something.
+async fn try_each_permission(subject: Subject) -> usize {
+    let row = &subject.kind.row;
+    let subresources = row.subresources.iter().map(|subresource| subresource.name).chain([""]);
+    let permissions: Vec<Permission> =
+        subresources.flat_map(|subresource| VERBS.map(|verb| Permission { verb, subresource })).collect();
+    // Otherwise the permissions that every authenticated user has would count, too.
+    for binding in ["system:basic-user", "system:cluster-trust-bundle-discovery"] {
+        subject.server.delete(&format!("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/{binding}")).await;
+    }
+    for permission in &permissions {
+        permission.grant(&subject).await;
+    }
+    let mut used = 0;
+    for permission in &permissions {
+        subject.create_objects().await;
+        let (user, before) = (permission.user(), stored(&subject));
+        let probes = subject.probes(permission.subresource, &METHODS[..5]);
+        let outcomes = outcomes(&subject, Some(&user), &probes).await;
+        for (probe, outcome) in probes.iter().zip(&outcomes) {
+            permission.check_response(&subject, outcome, &format!("{user}: {probe:?}"));
+        }
+        for changed in before.symmetric_difference(&stored(&subject)) {
+            assert!(permission.may_change(&subject, changed), "{user} on {} changed {changed:?}", row.plural);
+        }
+        used += usize::from(outcomes.iter().any(|outcome| outcome.code < 300));
+    }
+    used
+}
+
+#[tokio::test]
+async fn one_permission_reads_and_changes_nothing_else() {
+    let used = for_every_resource(try_each_permission).await;
+    assert!(used > 450, "only {used} permissions had a successful request");
+}

@@ -1,0 +1,245 @@
+//! A request has one interpretation: every method on every shape of path, for every resource.
+
+mod aggregated;
+mod least_privilege;
+mod shapes;
+mod subject;
+
+use std::collections::{BTreeSet, HashMap};
+
+use futures_util::{StreamExt, future, stream};
+use http::Method;
+use http_body_util::BodyExt;
+use kuorum_apiserver::auth::Peer;
+use kuorum_apiserver::body::Payload;
+use kuorum_apiserver::call::Response;
+use regex::Regex;
+use serde_json::Value;
+
+use crate::harness::{MERGE, Server};
+use subject::Subject;
+
+const METHODS: [Method; 7] =
+    [Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE, Method::HEAD, Method::OPTIONS];
+/// How many resources are tested at once. Each has a server, and waits a second for its watches to end.
+const SERVERS_MAX: usize = 24;
+
+/// A request without its user.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Probe {
+    method: Method,
+    uri: String,
+    upgrades: bool,
+}
+
+impl Probe {
+    fn with_query(&self, query: &str) -> Probe {
+        let separator = if self.uri.contains('?') { '&' } else { '?' };
+        Probe { uri: format!("{}{separator}{query}", self.uri), ..self.clone() }
+    }
+
+    /// Returns when the response has begun. A watch ends after a second.
+    async fn send(&self, server: &Server, user: Option<&str>, body: String) -> Response {
+        let mut request = http::Request::builder()
+            .method(self.method.clone())
+            .uri(self.with_query("timeoutSeconds=1").uri)
+            .header("authorization", "Bearer admin-token")
+            .header("content-type", if self.method == Method::PATCH { MERGE } else { "application/json" });
+        if let Some(user) = user {
+            request = request.header("impersonate-user", user);
+        }
+        if self.upgrades {
+            request = request.header("connection", "Upgrade").header("upgrade", "SPDY/3.1");
+        }
+        let request = request.body(Payload::from(bytes::Bytes::from(body))).unwrap();
+        server.app.handle(Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new()).into(), request).await
+    }
+
+    /// What the authorizer sees of the request, which it says when it denies it.
+    async fn authorized_as(&self, server: &Server) -> Authorized {
+        static DENIED: std::sync::LazyLock<Regex> = std::sync::LazyLock::new(|| {
+            let request = r#"cannot (\w*) resource "([^"/]*)/?([^"]*)" in API group "([^"]*)""#;
+            Regex::new(&format!(r#"{request} (?:in the namespace "([^"]*)"|at the cluster scope)$"#)).unwrap()
+        });
+        // The response to a HEAD has no body to read it from.
+        let method = if self.method == Method::HEAD { Method::GET } else { self.method.clone() };
+        let denial =
+            Outcome::read(Probe { method, ..self.clone() }.send(server, Some("system:anonymous"), String::new()).await)
+                .await;
+        let found = DENIED.captures(&denial.message).unwrap_or_else(|| panic!("{self:?}: {denial:?}"));
+        let part = |at| found.get(at).map_or("", |part| part.as_str()).to_owned();
+        let (verb, resource, subresource, group, namespace) = (part(1), part(2), part(3), part(4), part(5));
+        Authorized { verb, group, resource, subresource, namespace, name: denial.about }
+    }
+}
+
+#[derive(Debug)]
+struct Authorized {
+    verb: String,
+    group: String,
+    resource: String,
+    subresource: String,
+    namespace: String,
+    name: String,
+}
+
+impl Authorized {
+    /// The request that client-go sends for these attributes; `None` where there is none.
+    fn canonical(&self, version: &str, sent: &Probe) -> Option<Probe> {
+        let Authorized { verb, group, resource, subresource, namespace, name } = self;
+        let base = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
+        let in_itself = resource == "namespaces" && namespace == name;
+        let scope = if namespace.is_empty() || in_itself { String::new() } else { format!("/namespaces/{namespace}") };
+        let collection = format!("{base}{scope}/{resource}");
+        let selector = match name.as_str() {
+            // A selector that names no object only narrows the request, and stays as it was sent.
+            "" => sent.uri.split(['?', '&']).find(|pair| pair.starts_with("fieldSelector=")).unwrap_or("").to_owned(),
+            name => format!("fieldSelector=metadata.name%3D{name}"),
+        };
+        let object = format!("{collection}/{name}/{subresource}").trim_end_matches('/').to_owned();
+        let (method, uri) = match (verb.as_str(), name.as_str(), subresource.as_str()) {
+            ("list", _, "") => (Method::GET, format!("{collection}?{selector}")),
+            ("watch", _, "") => (Method::GET, format!("{collection}?watch=1&{selector}")),
+            ("create", "", "") => (Method::POST, collection),
+            ("deletecollection", "", "") => (Method::DELETE, format!("{collection}?{selector}")),
+            (_, "", _) => return None,
+            // A proxy passes every method on.
+            ("get" | "", _, "proxy") => (sent.method.clone(), object),
+            ("get", ..) => (Method::GET, object),
+            ("create", ..) => (Method::POST, object),
+            ("update", ..) => (Method::PUT, object),
+            ("patch", ..) => (Method::PATCH, object),
+            ("delete", ..) => (Method::DELETE, object),
+            _ => return None,
+        };
+        Some(Probe { method, uri, upgrades: sent.upgrades })
+    }
+}
+
+/// An object in a response.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Returned {
+    kind: String,
+    namespace: String,
+    name: String,
+}
+
+/// What a response tells of the request that was executed.
+#[derive(Debug)]
+struct Outcome {
+    code: u16,
+    /// Of a Status, or a plain text.
+    message: String,
+    /// The name in the details of a Status.
+    about: String,
+    /// Whether the body is a list, watch events or one object.
+    form: &'static str,
+    objects: BTreeSet<Returned>,
+}
+
+impl Outcome {
+    async fn read(response: Response) -> Outcome {
+        let (code, streams) = (response.status().as_u16(), response.body().is_open_ended());
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        let documents: Result<Vec<Value>, _> = serde_json::Deserializer::from_slice(&body).into_iter().collect();
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let returned = |kind: &str, object: &Value| Returned {
+            kind: kind.to_owned(),
+            namespace: text(&object["metadata"]["namespace"]),
+            name: text(&object["metadata"]["name"]),
+        };
+        let whole = |object: &Value| returned(&text(&object["kind"]), object);
+        let empty = Outcome { code, message: String::new(), about: String::new(), form: "", objects: BTreeSet::new() };
+        match documents.as_deref() {
+            Ok(events) if streams => {
+                let changes = events.iter().filter(|event| event["type"] != "BOOKMARK");
+                Outcome { form: "watch", objects: changes.map(|event| whole(&event["object"])).collect(), ..empty }
+            }
+            Ok([status]) if status["kind"] == "Status" => {
+                Outcome { message: text(&status["message"]), about: text(&status["details"]["name"]), ..empty }
+            }
+            Ok([list]) if list["items"].is_array() => {
+                let kind = text(&list["kind"]);
+                let items = list["items"].as_array().into_iter().flatten();
+                let objects = items.map(|item| returned(kind.trim_end_matches("List"), item)).collect();
+                Outcome { form: "list", objects, ..empty }
+            }
+            Ok([object]) => Outcome { form: "object", objects: [whole(object)].into(), ..empty },
+            _ => Outcome { message: String::from_utf8_lossy(&body).into_owned(), ..empty },
+        }
+    }
+
+    /// Whether the request was rejected for its path or method, before any verb ran.
+    fn is_unrouted(&self) -> bool {
+        match self.code {
+            400 => self.message == "name must be provided" || self.message.starts_with("Name parameter invalid"),
+            404 => self.about.is_empty(),
+            code => code == 405,
+        }
+    }
+}
+
+/// Begins the requests one after the other, and reads their responses together.
+async fn outcomes(subject: &Subject, user: Option<&str>, probes: &[Probe]) -> Vec<Outcome> {
+    let mut responses = Vec::new();
+    for probe in probes {
+        responses.push(probe.send(&subject.server, user, subject.body(probe)).await);
+    }
+    future::join_all(responses.into_iter().map(Outcome::read)).await
+}
+
+/// Compares each request that is served with the canonical request for the attributes that were authorized. Returns
+/// how many were served.
+async fn compare_with_canonical(subject: Subject) -> usize {
+    let row = &subject.kind.row;
+    let subresources = row.subresources.iter().map(|subresource| subresource.name).chain(["", "unknown"]);
+    let dry_run =
+        |probe: &Probe| if probe.method == Method::GET { probe.clone() } else { probe.with_query("dryRun=All") };
+    let probes: Vec<Probe> =
+        subresources.flat_map(|name| subject.probes(name, &METHODS)).map(|p| dry_run(&p)).collect();
+    let mut served = Vec::new();
+    for (probe, outcome) in probes.iter().zip(outcomes(&subject, None, &probes).await) {
+        if outcome.is_unrouted() {
+            continue;
+        }
+        let authorized = probe.authorized_as(&subject.server).await;
+        // A custom resource reports an unknown subresource as a missing object.
+        if outcome.code == 404
+            && !authorized.subresource.is_empty()
+            && row.subresource(&authorized.subresource).is_none()
+        {
+            continue;
+        }
+        let canonical = authorized.canonical(row.version, probe);
+        let canonical = canonical.unwrap_or_else(|| panic!("{probe:?} is authorized as {authorized:?}: {outcome:?}"));
+        served.push((probe, outcome, authorized, dry_run(&canonical)));
+    }
+    let mut canonical: Vec<Probe> = served.iter().map(|(.., canonical)| canonical.clone()).collect();
+    canonical.sort_by_key(|probe| format!("{probe:?}"));
+    canonical.dedup();
+    let expected: HashMap<_, _> = canonical.iter().zip(outcomes(&subject, None, &canonical).await).collect();
+    for (probe, got, authorized, canonical) in &served {
+        let (want, context) = (&expected[canonical], format!("{probe:?} is authorized as {authorized:?}"));
+        assert_eq!((got.code, got.form, &got.message), (want.code, want.form, &want.message), "{context}");
+        // Selectors that the authorizer does not see may narrow the result further.
+        assert!(got.objects.is_subset(&want.objects), "{context}: {got:?}");
+        for object in &got.objects {
+            let in_namespace = ["", &object.namespace].contains(&authorized.namespace.as_str());
+            assert!(in_namespace || object.namespace.is_empty(), "{context}: {object:?}");
+            assert!(["", &object.name].contains(&authorized.name.as_str()), "{context}: {object:?}");
+        }
+    }
+    served.len()
+}
+
+/// Runs `test` on every resource, and sums up what it returns.
+async fn for_every_resource(test: impl AsyncFn(Subject) -> usize) -> usize {
+    let runs = stream::iter(Subject::all().await).map(|subject| async { test(subject.await).await });
+    runs.buffer_unordered(SERVERS_MAX).fold(0, |sum, count| async move { sum + count }).await
+}
+
+#[tokio::test]
+async fn what_is_executed_is_what_was_authorized() {
+    let served = for_every_resource(compare_with_canonical).await;
+    assert!(served > 3000, "only {served} requests were served");
+}
