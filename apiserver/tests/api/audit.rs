@@ -241,3 +241,52 @@ async fn a_webhook_gets_batches() {
     names.sort();
     assert_eq!(names, ["c0", "c1", "c2", "c3", "c4"]);
 }
+
+#[tokio::test]
+async fn a_list_of_one_name_has_it_and_a_deprecated_api_is_annotated() {
+    let a = audited(&format!("{COMPLETE}rules: [{{level: Metadata}}]")).await;
+    a.server.get(&format!("{CONFIG_MAPS}?fieldSelector=metadata.name%3Ds1")).await.is(200);
+    let event = a.one();
+    assert_eq!((&event["verb"], &event["objectRef"]["name"]), (&json!("list"), &json!("s1")));
+    assert!(event["annotations"]["k8s.io/deprecated"].is_null());
+    a.server.get("/api/v1/endpoints").await.is(200);
+    assert_eq!(a.one()["annotations"]["k8s.io/deprecated"], "true");
+}
+
+#[tokio::test]
+async fn a_request_that_its_client_abandons_is_a_timeout_with_its_annotations() {
+    let a = audited(&format!("{COMPLETE}rules: [{{level: Metadata, verbs: [create]}}]")).await;
+    let rules =
+        json!([{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}]);
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}", silent.local_addr().unwrap());
+    let policy = json!({"metadata": {"name": "p"}, "spec": {
+        "matchConstraints": {"resourceRules": rules}, "auditAnnotations": [{"key": "seen", "valueExpression": "'yes'"}],
+    }});
+    let binding = json!({"metadata": {"name": "p"}, "spec": {"policyName": "p", "validationActions": ["Audit"]}});
+    let webhook = json!({"metadata": {"name": "w"}, "webhooks": [{
+        "name": "w.example.com", "rules": rules, "clientConfig": {"url": url},
+        "sideEffects": "None", "admissionReviewVersions": ["v1"],
+    }]});
+    for (resource, object) in [
+        ("validatingadmissionpolicies", policy),
+        ("validatingadmissionpolicybindings", binding),
+        ("validatingwebhookconfigurations", webhook),
+    ] {
+        a.server.post(&format!("/apis/admissionregistration.k8s.io/v1/{resource}"), &object).await.is(201);
+    }
+    a.take();
+    let object = config_map("c");
+    // The request is dropped while the webhook's connection is still open.
+    let _connection = tokio::select! {
+        response = a.server.post(CONFIG_MAPS, &object) => panic!("{response:?}"),
+        connection = silent.accept() => connection,
+    };
+    let event = a.one();
+    assert_eq!(
+        (&event["responseStatus"]["code"], &event["responseStatus"]["reason"]),
+        (&json!(504), &json!("Timeout"))
+    );
+    assert_eq!(event["annotations"]["p/seen"], "yes");
+    a.server.get(&format!("{CONFIG_MAPS}/c")).await.is(404);
+}

@@ -84,6 +84,20 @@ async fn watch_paths_serve_no_subresource() {
     server.get("/api/v1/namespaces/default/pods/p/log/x").await.is(404);
 }
 
+#[tokio::test]
+async fn constrained_impersonation_knows_the_name_of_a_field_selector() {
+    let server = Server::start().await;
+    let mut one_secret = rule(&["impersonate-on:user-info:list"], "", &["secrets"]);
+    one_secret["resourceNames"] = json!(["s1"]);
+    grant(&server, "alice", &[rule(&["impersonate:user-info"], "authentication.k8s.io", &["users"]), one_secret]).await;
+    grant(&server, "bob", &[rule(&["list"], "", &["secrets"])]).await;
+    let headers = [("authorization", "Bearer alice-token"), ("impersonate-user", "bob")];
+    for (name, code) in [("s1", 200), ("s2", 403)] {
+        let path = format!("/api/v1/namespaces/default/secrets?fieldSelector=metadata.name%3D{name}");
+        server.call_with("GET", &path, &headers, None::<&str>).await.is(code);
+    }
+}
+
 /// One cell of the matrix.
 struct Cell {
     group: String,
