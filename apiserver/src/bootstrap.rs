@@ -23,6 +23,8 @@ use crate::loopback::{Client, Refused};
 
 /// How long to wait before trying again, while the store is away.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a restart waits for its writes, a webhook that does not respond for example, before it is ready without them.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a front-end says that it is there, as kube-apiserver's.
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(10);
@@ -31,24 +33,45 @@ const NAMESPACES_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a front-end that stops takes at most to say so.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(3);
 
+const TOKEN_TRACKING: &str = "kube-apiserver-legacy-service-account-token-tracking";
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
 
-/// Makes the objects, however long the store takes to come, and marks the server as bootstrapped.
-pub async fn run(app: Arc<App>, port: u16) {
-    let client = Client::new(app.clone());
-    loop {
-        match ensure_all(&app, &client, port).await {
-            Ok(()) => break,
-            Err(error) => {
-                tracing::warn!(%error, "bootstrap objects could not be created; retrying, not ready until then")
-            }
-        }
-        tokio::select! {
-            () = tokio::time::sleep(RETRY_INTERVAL) => {}
-            () = app.drain.cancelled() => return,
+/// Creates the objects, and marks the server as bootstrapped. Returns whether all of them are in place.
+///
+/// In a cluster that has been bootstrapped before, readiness does not depend on a write: a full store or a broken
+/// webhook rejects every write, and a ready front-end is needed to delete what causes that.
+pub async fn run(app: Arc<App>, port: u16) -> bool {
+    let is_complete = if was_bootstrapped(&app) {
+        let client = Client::new(app.clone());
+        matches!(tokio::time::timeout(RESTART_TIMEOUT, ensure_all(&app, &client, port)).await, Ok(Ok(())))
+    } else if app.drain.run_until_cancelled(complete(app.clone(), port)).await.is_some() {
+        true
+    } else {
+        return false;
+    };
+    app.bootstrapped.store(true, Ordering::Release);
+    is_complete
+}
+
+/// Creates the objects that are missing, however long that takes.
+pub async fn complete(app: Arc<App>, port: u16) {
+    let (client, mut pause) = (Client::new(app.clone()), RETRY_INTERVAL);
+    while let Err(error) = ensure_all(&app, &client, port).await {
+        tracing::warn!(%error, "bootstrap objects could not be written; retrying");
+        tokio::time::sleep(pause).await;
+        // Until then the front-end is not ready, and every moment counts.
+        if app.bootstrapped.load(Ordering::Acquire) {
+            pause = (pause * 2).min(PRESENCE_INTERVAL);
         }
     }
-    app.bootstrapped.store(true, Ordering::Release);
+}
+
+/// Whether one of the objects exists that a first start creates after the namespaces and the RBAC policy.
+fn was_bootstrapped(app: &App) -> bool {
+    let exists = |plural, namespace, name| {
+        app.resource_named("", "v1", plural).is_ok_and(|(_, objects)| objects.get(namespace, name).is_some())
+    };
+    exists("services", "default", "kubernetes") || exists("configmaps", "kube-system", TOKEN_TRACKING)
 }
 
 /// Keeps the objects that name this front-end true until it stops; then takes it out of the endpoints. System namespaces
@@ -158,7 +181,7 @@ async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), Refused> 
 /// What extension servers and the token tracker look for.
 async fn ensure_config_maps(app: &App, client: &Client) -> Result<(), Refused> {
     let path = "/api/v1/namespaces/kube-system/configmaps";
-    let name = "kube-apiserver-legacy-service-account-token-tracking";
+    let name = TOKEN_TRACKING;
     let today = crate::clock::now();
     let object = json!({
         "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "kube-system"},

@@ -98,7 +98,7 @@ async fn start_and_serve(
     let client_cas = [client_ca.clone()].into_iter().chain(proxy_ca).collect();
     let suites = &config.serving.tls_cipher_suites;
     let tls = Handshakes::new(certificates.clone(), client_cas, &config.tls_min_version, suites)?;
-    auth::setup::connect_signer(&config, &mut authentication.authenticator).await?;
+    auth::setup::use_signer(&config, &mut authentication.authenticator);
 
     let external = external_address(&config, address);
     let auditor = audit::setup::open(&config.audit)?;
@@ -111,13 +111,20 @@ async fn start_and_serve(
     background.follow_files(certificates);
     background.run_controllers(address.port(), selection, authentication.legacy_uses);
     started(address);
-    serve(&app, listener, &tls, shutdown).await;
+    let outcome = tokio::select! {
+        () = serve(&app, listener, &tls, shutdown) => Ok(()),
+        Err(error) = auth::setup::connect_signer(&app.config, &app.authenticator) => {
+            app.shutdown.cancel();
+            app.drain.cancel();
+            Err(error.into())
+        }
+    };
 
     background.wait().await;
     if let Some(auditor) = auditor {
         auditor.close().await;
     }
-    Ok(())
+    outcome
 }
 
 /// Puts state, admission, routes and stages together. Call before [`Store::start`].

@@ -115,24 +115,26 @@ pub fn authenticators(config: &Config, store: &Store, client_ca: Arc<ClientCa>) 
     Ok(Parts { authenticator, legacy_uses })
 }
 
-/// Connects to the signer of `--service-account-signing-endpoint`, if there is one, and waits for its keys.
-pub async fn connect_signer(config: &Config, authenticator: &mut Authenticator) -> Result<(), SetupError> {
-    let flags = &config.authentication;
-    let (Some(socket), Some(name)) = (&flags.service_account_signing_endpoint, config.service_account_issuer.first())
-    else {
-        return Ok(());
-    };
+/// Has tokens signed by the signer of `--service-account-signing-endpoint`, if there is one. It need not run yet.
+pub fn use_signer(config: &Config, authenticator: &mut Authenticator) {
+    let socket = &config.authentication.service_account_signing_endpoint;
+    let (Some(socket), Some(name)) = (socket, config.service_account_issuer.first()) else { return };
     let channel = kuorum_outbound::unix::channel(socket);
-    let signer = ExternalSigner::connect(channel, authenticator.service_account_keys.clone()).await?;
-    let (wanted, longest) = (flags.service_account_max_token_expiration.as_secs(), signer.expiration_seconds_max);
-    if i64::try_from(wanted).is_ok_and(|wanted| wanted > longest) {
-        return Err(SetupError::Expiration { wanted, longest });
-    }
-    let signer = Arc::new(signer);
+    let signer = Arc::new(ExternalSigner::new(channel, authenticator.service_account_keys.clone()));
     if let Some(verifier) = &mut authenticator.tokens.service_accounts {
         verifier.signer = Some(signer.clone());
     }
     authenticator.issuer = Some(Issuer::external(name.clone(), signer));
+}
+
+/// Waits for the external signer, if there is one. Fails if its responses are invalid or contradict the flags.
+pub async fn connect_signer(config: &Config, authenticator: &Authenticator) -> Result<(), SetupError> {
+    let Some(signer) = authenticator.issuer.as_ref().and_then(Issuer::external_signer) else { return Ok(()) };
+    let (wanted, longest) =
+        (config.authentication.service_account_max_token_expiration.as_secs(), signer.connect().await?);
+    if i64::try_from(wanted).is_ok_and(|wanted| wanted > longest) {
+        return Err(SetupError::Expiration { wanted, longest });
+    }
     Ok(())
 }
 

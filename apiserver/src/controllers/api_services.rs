@@ -40,10 +40,12 @@ enum SyncError {
 /// Makes those of the built-in groups, where they are absent.
 pub async fn ensure_built_in(app: &App, client: &Client) -> Result<(), Refused> {
     let served = app.kinds.load_full();
+    let Ok((_, existing)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return Ok(()) };
     let built_in = served.registry.groups().iter().filter(|group| !group.custom);
     // The aggregator's own group needs no word of itself.
     for group in built_in.filter(|group| group.name != "apiregistration.k8s.io") {
-        for version in &group.versions {
+        let is_missing = |version: &str| existing.get("", &format!("{version}.{}", group.name)).is_none();
+        for version in group.versions.iter().filter(|version| is_missing(&version.version)) {
             create(client, "onstart", (&group.name, &version.version), (group.priority, version.priority)).await?;
         }
     }

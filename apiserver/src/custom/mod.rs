@@ -19,8 +19,8 @@ use tokio::time::Instant;
 use crate::answer::respond;
 use crate::app::App;
 use crate::call::{Call, Request, Response};
-use crate::objects::fence;
 use crate::objects::transaction::{Reason, Transaction};
+use crate::objects::{fence, wait_loaded};
 use crate::request::info::RequestInfo;
 use crate::request::target::Target;
 use crate::status::ApiError;
@@ -45,6 +45,13 @@ pub async fn settle(app: &App, deadline: Instant) {
     {
         tracing::debug!(%error, "what is served is described as it was known last");
     }
+}
+
+/// Waits until discovery and OpenAPI can describe what is served. Before the first load they would omit every CRD.
+pub async fn describable(request: &Request) -> Result<(), ApiError> {
+    wait_loaded(&request.app, request.deadline).await?;
+    settle(&request.app, request.deadline).await;
+    Ok(())
 }
 
 /// Waits until the definitions are served as they were after so many changes.

@@ -18,7 +18,7 @@ const OTHER_PATHS: &[&str] =
 
 /// `/`: the paths that are served.
 pub async fn index(request: Request) -> Result<Answer, ApiError> {
-    custom::settle(&request.app, request.deadline).await;
+    custom::describable(&request).await?;
     let served = request.app.kinds.load_full();
     let mut paths: Vec<String> = OTHER_PATHS.iter().map(|&path| path.to_owned()).collect();
     paths.extend(health::paths(&request.app));
@@ -72,7 +72,7 @@ pub async fn root(request: Request) -> Result<Answer, ApiError> {
     let path = request.info().path.trim_end_matches('/');
     let headers = &request.parts().headers;
     let pretty = request.query().get("pretty");
-    custom::settle(&request.app, request.deadline).await;
+    custom::describable(&request).await?;
     let served = request.app.kinds.load_full();
     let documents = &served.documents;
     let merged = request.app.extensions.merged(&served).filter(|_| path == "/apis");
@@ -95,7 +95,7 @@ pub async fn root(request: Request) -> Result<Answer, ApiError> {
 /// `/apis/<group>`, `/apis/<group>/<version>` and `/api/<version>`.
 pub async fn group(request: Request) -> Result<Answer, ApiError> {
     let path = request.info().path.trim_end_matches('/');
-    custom::settle(&request.app, request.deadline).await;
+    custom::describable(&request).await?;
     let served = request.app.kinds.load_full();
     let merged = request.app.extensions.merged(&served);
     let extended = merged.as_ref().and_then(|merged| merged.discovery(&served.documents).groups.get(path));

@@ -1,9 +1,11 @@
 //! Health: `/healthz`, `/livez`, `/readyz` with their checks.
 
 use std::fmt::Write;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use http::StatusCode;
+use kuorum_auth::authn::service_account::external::ExternalSigner;
 
 use crate::answer::{Answer, respond};
 use crate::app::App;
@@ -22,18 +24,29 @@ pub const PATHS: [&str; 3] = ["/healthz", "/livez", "/readyz"];
 const EVERYWHERE: &[&str] = &["healthz", "livez", "readyz"];
 /// There only where keys are, or may come to be, in a KMS.
 const KMS_PROVIDERS: &str = "kms-providers";
+/// There only with `--service-account-signing-endpoint`.
+const TOKEN_SIGNER: &str = "token-signer";
 /// The store, by the name that probes and scripts for kube-apiserver ask for. Not a part of `/livez`: to start a
 /// front-end again does not bring a lost store back. `/livez/etcd` answers all the same.
 const STORE: &str = "etcd";
 
 impl Check {
     fn exists(&self, app: &App) -> bool {
-        self.name != KMS_PROVIDERS || app.encryption.get().is_some_and(|e| e.health().is_some())
+        match self.name {
+            KMS_PROVIDERS => app.encryption.get().is_some_and(|e| e.health().is_some()),
+            TOKEN_SIGNER => signer(app).is_some(),
+            _ => true,
+        }
+    }
+
+    /// A front-end that waits for something else is live, because a restart would not help it.
+    fn passes_on(&self, app: &App, endpoint: &str) -> bool {
+        (endpoint == "livez" && self.name != STORE) || (self.passes)(app)
     }
 
     /// Whether it passes; counted.
     fn ask(&self, app: &App, endpoint: &str) -> bool {
-        let passes = (self.passes)(app);
+        let passes = self.passes_on(app, endpoint);
         let status = if passes { "success" } else { "error" };
         let labels = [("name", self.name.to_owned()), ("type", endpoint.to_owned()), ("status", status.to_owned())];
         metrics::counter!("kubernetes_healthchecks_total", &labels).increment(1);
@@ -51,6 +64,7 @@ const CHECKS: &[Check] = &[
         on: EVERYWHERE,
         passes: |app| app.encryption.get().and_then(|e| e.health()).is_none_or(|health| health.is_ok()),
     },
+    Check { name: TOKEN_SIGNER, on: &["healthz", "readyz"], passes: |app| signer(app).is_none_or(|s| s.has_keys()) },
     Check { name: "informer-sync", on: &["readyz"], passes: |app| app.store.ready() },
     Check {
         name: "poststarthook/rbac/bootstrap-roles",
@@ -64,6 +78,10 @@ const CHECKS: &[Check] = &[
     },
     Check { name: "shutdown", on: &["readyz"], passes: |app| !app.stopping.load(Ordering::Acquire) },
 ];
+
+fn signer(app: &App) -> Option<&Arc<ExternalSigner>> {
+    app.authenticator.issuer.as_ref()?.external_signer()
+}
 
 /// Every path that is answered here.
 pub fn paths(app: &App) -> impl Iterator<Item = String> {
@@ -129,8 +147,8 @@ fn run_all(app: &App, endpoint: &str, checks: Vec<&Check>, query: &Query<'_>) ->
 pub fn write_metrics(app: &App, out: &mut String) {
     gauge(out, "kubernetes_healthcheck", "Whether a check holds (1) or not (0)");
     for check in CHECKS.iter().filter(|check| check.exists(app)) {
-        let passes = u8::from((check.passes)(app));
         for endpoint in check.on {
+            let passes = u8::from(check.passes_on(app, endpoint));
             let _ = writeln!(out, "kubernetes_healthcheck{{name=\"{}\",type=\"{endpoint}\"}} {passes}", check.name);
         }
     }

@@ -19,7 +19,7 @@ pub async fn document(request: Request) -> Result<Answer, ApiError> {
     let headers = &request.parts().headers;
     let encoding = if path == "/openapi/v3" { Some(Encoding::Json) } else { accepted(headers, path) };
     let Some(encoding) = encoding else { return Ok(Answer(empty(StatusCode::NOT_ACCEPTABLE))) };
-    custom::settle(&request.app, request.deadline).await;
+    custom::describable(&request).await?;
     let served = request.app.kinds.load_full();
     let (documents, merged) = (served.documents.openapi.clone(), request.app.extensions.merged(&served));
     if let Some(wanted) = path.strip_prefix("/openapi/v3/")

@@ -16,6 +16,7 @@ use crate::app::App;
 use crate::body::Payload;
 use crate::call::{Call, Request, Response};
 use crate::custom::{self, Freshness};
+use crate::objects::wait_loaded;
 use crate::request::info::{RequestInfo, verb_on_object};
 use crate::request::negotiate::{Accept, Offer, Views};
 use crate::request::target::Target;
@@ -34,6 +35,7 @@ pub async fn serve(
     if !request.info().is_resource() {
         return Ok(Answer(respond::page_not_found()));
     }
+    wait_loaded(&request.app, request.deadline).await?;
     let found = custom::find(&request, Freshness::AsNeeded).await?;
     let response = match found.definition {
         None => of_kind(&request, &admission, &found, payload).await?,
@@ -89,10 +91,6 @@ async fn of_kind(
     }
     let offer = Offer { views: route.views(kind), cbor: app.features.cbor };
     let accept = negotiate(request, route, offer)?;
-    // Until the first load is complete, the caches would answer as if there were no objects.
-    if !app.store.ready() && tokio::time::timeout_at(request.deadline, app.store.wait_ready()).await.is_err() {
-        return Err(ApiError::unavailable("the store's objects are not loaded yet".to_owned(), 1));
-    }
     check_name(info.name())?;
     let call = &Call { offer, accept, fenced: found.fenced, definition: found.definition, ..Call::new(request, kind) };
     // Boxed, all but the smallest: a future is as large as its largest branch.

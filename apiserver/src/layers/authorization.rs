@@ -1,16 +1,33 @@
 //! Authorization stage: what the authorizers do not allow gets 403.
 
+use std::sync::atomic::Ordering;
+
+use kuorum_schema::Verb;
+
 use super::{Outcome, Stage};
 use crate::auth::permission;
 use crate::body::Payload;
 use crate::call::Request;
+use crate::handlers::health;
+use crate::objects::not_loaded;
 
 pub struct Authorization<N>(pub N);
 
 impl<N: Stage<Request>> Stage<Request> for Authorization<N> {
     async fn run(&self, request: &Request, payload: Payload) -> Outcome {
-        let permitted = permission::check(&request.app.authorization, &request.user, request.info()).await;
-        permitted.inspect_err(|_| request.forbid_sniffing())?;
+        if !is_early_probe(request) {
+            let is_loaded = request.app.store.ready();
+            let permitted = permission::check(&request.app.authorization, &request.user, request.info()).await;
+            // Without the RBAC objects a denial means nothing yet, and clients do not retry a 403.
+            let permitted = permitted.map_err(|denied| if is_loaded { denied } else { not_loaded() });
+            permitted.inspect_err(|_| request.forbid_sniffing())?;
+        }
         self.0.run(request, payload).await
     }
+}
+
+/// The default policy opens the health endpoints to everybody. Probes must pass before that policy can be read.
+fn is_early_probe(request: &Request) -> bool {
+    let info = request.info();
+    !request.app.bootstrapped.load(Ordering::Acquire) && info.verb == Verb::Get && health::PATHS.contains(&info.path)
 }

@@ -227,6 +227,22 @@ pub async fn fence(app: &App, deadline: tokio::time::Instant) -> Result<u64, Api
     app.store.fence(deadline).await.map_err(store_error)
 }
 
+/// Waits for the first load, before which the caches would look empty. 503 after a second without a store.
+pub async fn wait_loaded(app: &App, deadline: tokio::time::Instant) -> Result<(), ApiError> {
+    while !app.store.ready() {
+        let next_look = deadline.min(tokio::time::Instant::now() + std::time::Duration::from_secs(1));
+        let timed_out = tokio::time::timeout_at(next_look, app.store.wait_ready()).await.is_err();
+        if timed_out && (next_look == deadline || !app.store.available()) {
+            return Err(not_loaded());
+        }
+    }
+    Ok(())
+}
+
+pub fn not_loaded() -> ApiError {
+    ApiError::unavailable("the store's objects are not loaded yet".to_owned(), 1)
+}
+
 /// Sets (0: removes) `metadata.resourceVersion`.
 pub fn set_resource_version(object: &mut Value, revision: u64) {
     if let Some(meta) = json::child(object, "metadata") {

@@ -64,7 +64,9 @@ impl Background {
             this.keep("flow-control", app, flow_control::run);
             this.keep("api-services", app, api_services::run);
             this.keep("extension-servers", app, controllers::extension_servers::run);
-            bootstrap::run(app.clone(), port).await;
+            if !bootstrap::run(app.clone(), port).await {
+                this.until_drain(bootstrap::complete(app.clone(), port));
+            }
             this.keep("extension-trust", app, extension_trust::keep);
             this.keep("address-repair", app, address_repair::run);
             // These two end by themselves, after giving up their leases.

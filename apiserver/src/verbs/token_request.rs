@@ -54,7 +54,10 @@ pub async fn create(call: &Call<'_>, admission: &Chain, payload: Payload) -> Res
     let bound_to = bound_to(call, &request)?;
     let mut seconds = json::int(&request, "spec.expirationSeconds").unwrap_or(EXPIRATION_SECONDS);
     let own_longest = call.app.config.authentication.service_account_max_token_expiration.as_secs();
-    let signer_longest = issuer.external_signer().map(|signer| signer.expiration_seconds_max);
+    let signer_longest = match issuer.external_signer() {
+        Some(signer) => Some(signer.expiration_seconds_max().await.map_err(ApiError::internal)?),
+        None => None,
+    };
     let longest = i64::try_from(own_longest).ok().filter(|longest| *longest > 0).or(signer_longest);
     if let Some(longest) = longest.filter(|longest| seconds > *longest) {
         call.warnings.add(format!("requested expiration of {seconds} seconds shortened to {longest} seconds"));

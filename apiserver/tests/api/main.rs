@@ -29,6 +29,7 @@ mod reads;
 mod reports;
 mod services;
 mod serving;
+mod startup;
 mod structure;
 mod tls;
 mod webhook;

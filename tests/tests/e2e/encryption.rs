@@ -50,7 +50,7 @@ fn found(dir: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-fn configuration(dir: &Path, providers: &str) -> Result<PathBuf> {
+pub fn configuration(dir: &Path, providers: &str) -> Result<PathBuf> {
     let path = dir.join("encryption.yaml");
     let text = format!(
         "apiVersion: apiserver.config.k8s.io/v1

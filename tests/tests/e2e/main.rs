@@ -17,4 +17,5 @@ mod informers;
 mod kubectl;
 mod membership;
 mod oracle;
+mod startup;
 mod torture;

@@ -30,6 +30,7 @@ pub mod proto {
 pub const PREFIX: &str = "k8s:enc:kms:v2:";
 /// Between two questions for the plugin's status, after a good answer and after a bad one. Kubernetes' own.
 const POLL_HEALTHY: Duration = Duration::from_secs(60);
+const POLL_FIRST_RETRY: Duration = Duration::from_millis(250);
 const POLL_UNHEALTHY: Duration = Duration::from_secs(10);
 /// How long writes go on without a good status.
 const SEED_LIFE_WITHOUT_STATUS: Duration = Duration::from_secs(180);
@@ -115,9 +116,12 @@ impl Kms {
     /// and more seldom, because a key may be gone for good.
     pub async fn watch(&self, recovered: impl Fn()) {
         let mut rounds_with_refusals = 0u64;
+        // A plugin that starts just after the front-end is found soon.
+        let mut retry = POLL_FIRST_RETRY;
         loop {
             let was_healthy = self.health().is_ok();
-            tokio::time::sleep(if was_healthy { POLL_HEALTHY } else { POLL_UNHEALTHY }).await;
+            tokio::time::sleep(if was_healthy { POLL_HEALTHY } else { retry }).await;
+            retry = if was_healthy { POLL_FIRST_RETRY } else { (retry * 2).min(POLL_UNHEALTHY) };
             if self.poll().await.is_err() {
                 continue;
             }

@@ -24,11 +24,7 @@ pub const KUBE_APISERVER: &[Flags] = &[
         takes: Anything,
         why: "a front-end is not ready until it has loaded everything",
     },
-    Flags {
-        names: &["livez-grace-period"],
-        takes: Anything,
-        why: "/livez passes as soon as the bootstrap objects exist",
-    },
+    Flags { names: &["livez-grace-period"], takes: Anything, why: "/livez passes as soon as the front-end listens" },
     Flags { names: &["storage-media-type"], takes: Anything, why: "objects are stored as JSON" },
     Flags { names: &["lease-reuse-duration-seconds"], takes: Anything, why: "each key has its own time to live" },
     Flags {

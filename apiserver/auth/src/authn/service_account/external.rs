@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Deserialize;
 use serde_json::Value;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
@@ -28,8 +28,6 @@ const ALGORITHMS: [&str; 4] = ["RS256", "ES256", "ES384", "ES512"];
 const KEY_ID_BYTES_MAX: usize = 1024;
 /// Of one call.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// How long the first keys are waited for.
-const FIRST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two attempts to reach a signer that may be starting.
 const START_INTERVAL: Duration = Duration::from_millis(100);
 /// Between two attempts to fetch keys when the first one failed, or when a token names a key that does not exist.
@@ -50,6 +48,16 @@ pub enum SignerError {
     Answer(String),
 }
 
+impl SignerError {
+    fn is_transient(&self) -> bool {
+        match self {
+            SignerError::Call(status) => status.code() == tonic::Code::Unavailable,
+            SignerError::Timeout(_) => true,
+            SignerError::Answer(_) => false,
+        }
+    }
+}
+
 impl From<tonic::Status> for SignerError {
     fn from(status: tonic::Status) -> Self {
         SignerError::Call(Box::new(status))
@@ -66,37 +74,48 @@ pub struct ExternalSigner {
     keys: Arc<Keys>,
     /// When the keys were fetched last, and when they should be fetched again.
     fetched: Mutex<(Instant, Instant)>,
-    /// The longest life of a token, in seconds.
-    pub expiration_seconds_max: i64,
+    /// Set once the signer has been reached.
+    expiration_seconds_max: OnceCell<i64>,
 }
 
 impl ExternalSigner {
-    /// Asks for the first `keys` and for the signer's limits.
-    pub async fn connect(channel: Channel, keys: Arc<Keys>) -> Result<Self, SignerError> {
-        let client = ExternalJwtSignerClient::new(channel);
-        let first = async {
-            // It may start together with this server.
-            loop {
-                match client.clone().metadata(proto::MetadataRequest {}).await {
-                    Err(status) if status.code() == tonic::Code::Unavailable => {
-                        tokio::time::sleep(START_INTERVAL).await;
-                    }
-                    answered => return answered,
-                }
+    /// A signer that need not run yet. It fills `keys`.
+    pub fn new(channel: Channel, keys: Arc<Keys>) -> Self {
+        let (client, now) = (ExternalJwtSignerClient::new(channel), Instant::now());
+        ExternalSigner { client, keys, fetched: Mutex::new((now, now)), expiration_seconds_max: OnceCell::new() }
+    }
+
+    /// Waits for the signer to start, and fetches its keys. Returns the longest lifetime of a token, in seconds.
+    pub async fn connect(&self) -> Result<i64, SignerError> {
+        loop {
+            match self.expiration_seconds_max().await {
+                Err(error) if error.is_transient() => tokio::time::sleep(START_INTERVAL).await,
+                outcome => return outcome,
             }
-        };
-        let answered = tokio::time::timeout(FIRST_TIMEOUT, first).await;
-        let metadata = answered.map_err(|_| SignerError::Timeout(FIRST_TIMEOUT))??.into_inner();
+        }
+    }
+
+    /// The longest lifetime of a token, in seconds. Fails while the signer has never been reached.
+    pub async fn expiration_seconds_max(&self) -> Result<i64, SignerError> {
+        self.expiration_seconds_max.get_or_try_init(|| self.try_connect()).await.copied()
+    }
+
+    async fn try_connect(&self) -> Result<i64, SignerError> {
+        let answered = tokio::time::timeout(TIMEOUT, self.client.clone().metadata(proto::MetadataRequest {})).await;
+        let metadata = answered.map_err(|_| SignerError::Timeout(TIMEOUT))??.into_inner();
         let expiration_seconds_max = metadata.max_token_expiration_seconds;
         if expiration_seconds_max < EXPIRATION_SECONDS_MIN {
             return wrong(format!(
                 "max token life supported by external-jwt-signer ({expiration_seconds_max}s) is less than acceptable (min {EXPIRATION_SECONDS_MIN}s)"
             ));
         }
-        let now = Instant::now();
-        let signer = ExternalSigner { client, keys, fetched: Mutex::new((now, now)), expiration_seconds_max };
-        signer.fetch(&mut *signer.fetched.lock().await).await?;
-        Ok(signer)
+        self.fetch(&mut *self.fetched.lock().await).await?;
+        Ok(expiration_seconds_max)
+    }
+
+    /// Whether tokens can be verified.
+    pub fn has_keys(&self) -> bool {
+        !self.keys.all().is_empty()
     }
 
     /// A token of these claims.

@@ -88,13 +88,13 @@ async fn tokens_are_signed_elsewhere_and_verified_here() {
 
     let keys = Arc::new(Keys::fixed(Vec::new()));
     // The signer starts when it has been looked for.
-    let (external, ()) = tokio::join!(ExternalSigner::connect(channel, keys.clone()), async {
+    let external = ExternalSigner::new(channel, keys.clone());
+    let (expiration_seconds_max, ()) = tokio::join!(external.connect(), async {
         let incoming = UnixListenerStream::new(UnixListener::bind(&socket).unwrap());
         let service = ExternalJwtSignerServer::new(signer.clone());
         tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
     });
-    let external = external.unwrap();
-    assert_eq!(external.expiration_seconds_max, 7200);
+    assert_eq!(expiration_seconds_max.unwrap(), 7200);
     let verifies = |token: &str| {
         let jwt = Jwt::parse(token).unwrap();
         keys.all().iter().any(|key| jwt.may_be_of(key.key.id()) && jwt.verify(&key.key).is_ok())

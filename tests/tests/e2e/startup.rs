@@ -1,0 +1,82 @@
+//! A front-end starts while the store is full or down, and before its KMS plugin.
+
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use kuorum_tests::cluster::Cluster;
+use kuorum_tests::kms::Kms;
+use kuorum_tests::kubectl::Kubectl;
+use kuorum_tests::{machine, wait};
+
+use crate::encryption::configuration;
+
+/// Waits until an anonymous GET of the first front-end, as a kubelet's probe is, has this status code.
+fn wait_for(cluster: &Cluster, path: &str, code: &str) -> Result<()> {
+    let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
+    let server = kubectl.run(&["config", "view", "-o", "jsonpath={.clusters[0].cluster.server}"])?;
+    let url = format!("{}{path}", server.trim());
+    wait::until(format!("{code} from {path}"), || {
+        let curl =
+            Command::new("curl").args(["-sk", "-m", "10", "-o", "/dev/null", "-w", "%{http_code}", &url]).output()?;
+        Ok((curl.stdout == code.as_bytes()).then_some(()))
+    })
+}
+
+#[test]
+fn with_a_full_store_a_restarted_front_end_is_ready_and_deletes() -> Result<()> {
+    let _machine = machine();
+    let cluster = Cluster::start_in(1, 1, &[("KUORUM_QUOTA_BACKEND_BYTES", "5000000")])?;
+    let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
+    let file = cluster.dir().join("large");
+    std::fs::write(&file, "x".repeat(900_000))?;
+    let (from_file, mut count) = (format!("--from-file={}", file.display()), 0);
+    wait::until("NOSPACE", || {
+        count += 1;
+        let (_, _, error) = kubectl.try_run(&["create", "configmap", &format!("large-{count}"), &from_file])?;
+        Ok(error.contains("database space exceeded").then_some(()))
+    })?;
+    cluster.crash("apiserver-1")?.start()?;
+    wait_for(&cluster, "/readyz", "200")?;
+    wait_for(&cluster, "/livez", "200")?;
+    ensure!(kubectl.fails(&["create", "configmap", "small"])?.contains("database space exceeded"));
+    kubectl.run(&["delete", "configmap", "large-1"]).map(drop)
+}
+
+#[test]
+fn without_a_store_a_front_end_is_live_and_responds_503_until_the_store_starts() -> Result<()> {
+    let _machine = machine();
+    let cluster = Cluster::start(1, 1)?;
+    let (front_end, member) = (cluster.crash("apiserver-1")?, cluster.crash("storage-1")?);
+    front_end.start()?;
+    wait_for(&cluster, "/livez", "200")?;
+    wait_for(&cluster, "/readyz", "500")?;
+    wait_for(&cluster, "/api/v1/pods", "503")?;
+    let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
+    // An administrator needs no RBAC objects, and must not hear that a CRD does not exist.
+    ensure!(kubectl.fails(&["delete", "--raw", "/apis/example.com/v1/things/a"])?.contains("not loaded yet"));
+    member.start()?;
+    wait_for(&cluster, "/readyz", "200")?;
+    wait_for(&cluster, "/api/v1/pods", "403")
+}
+
+#[test]
+fn a_front_end_waits_for_a_kms_plugin_that_starts_later() -> Result<()> {
+    let _machine = machine();
+    let directory = tempfile::tempdir()?;
+    let socket = directory.path().join("kms.sock");
+    let kms = Kms::start(&socket)?;
+    let provider = format!("[{{kms: {{apiVersion: v2, name: late, endpoint: '{}'}}}}]", kms.endpoint());
+    let flag = format!("--encryption-provider-config={}", configuration(directory.path(), &provider)?.display());
+    let cluster = Cluster::start_with(1, 1, &[flag])?;
+    let front_end = cluster.crash("apiserver-1")?;
+    drop(kms);
+    std::fs::remove_file(&socket)?;
+    front_end.start()?;
+    wait_for(&cluster, "/livez", "200")?;
+    wait_for(&cluster, "/readyz", "500")?;
+    let _kms = Kms::start(&socket)?;
+    wait_for(&cluster, "/readyz", "200")?;
+    Kubectl::newest(&cluster.kubeconfig_of(1))?
+        .run(&["create", "secret", "generic", "s", "--from-literal=a=b"])
+        .map(drop)
+}
