@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::auth::authorizer::Authorization;
 use crate::auth::{Authenticator, Peer};
+use crate::body::delivery::Deliveries;
 use crate::body::{Body, Payload};
 use crate::documents::Documents;
 use crate::options::ranges::ServiceRanges;
@@ -54,6 +55,8 @@ pub struct App {
     pub definitions: Arc<Definitions>,
     pub extensions: Arc<Extensions>,
     pub node_clients: NodeClients,
+    /// The responses that wait for their clients.
+    pub deliveries: Deliveries,
     pub authenticator: Authenticator,
 
     pub authorization: Authorization,
@@ -133,6 +136,7 @@ impl App {
             features: config.features()?,
             extensions,
             node_clients: NodeClients::new(&config.backends)?,
+            deliveries: Deliveries::default(),
             auditor: OnceLock::new(),
             encryption: OnceLock::new(),
             authenticator,

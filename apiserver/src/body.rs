@@ -2,6 +2,7 @@
 //!
 //! No variant copies: `Bytes` that many readers share are handed on as they are.
 
+pub mod delivery;
 pub mod part;
 mod payload;
 

@@ -4,6 +4,7 @@
 //! size, named below or in [`patience`].
 
 mod coalesce;
+mod outgoing;
 mod patience;
 
 use std::convert::Infallible;
@@ -18,7 +19,7 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 use tokio::io::AsyncWriteExt;
@@ -77,9 +78,10 @@ pub async fn serve(app: Arc<App>, socket: TcpStream, address: SocketAddr, tls: T
     let chain: Vec<CertificateDer<'static>> = chain.iter().map(|c| c.clone().into_owned()).collect();
     let http2 = session.alpn_protocol() == Some(b"h2");
     let peer = Arc::new(Peer::new(address, chain));
-    let outcome =
-        if http2 { speak_http2(app, stream, peer, close).await } else { speak_http1(app, stream, peer, close).await };
-    if let Err(error) = outcome {
+    let outcome = outgoing::closable(async {
+        if http2 { speak_http2(app, stream, peer, close).await } else { speak_http1(app, stream, peer, close).await }
+    });
+    if let Some(Err(error)) = outcome.await {
         tracing::debug!(%address, %error, "connection ended");
     }
 }
@@ -113,7 +115,7 @@ async fn speak_http2(
     // Ends this connection alone.
     let close = close.child_token();
     let going_away = close.clone();
-    let mut builder = http2::Builder::new(TokioExecutor::new());
+    let mut builder = http2::Builder::new(outgoing::StreamExecutor);
     builder
         .timer(TokioTimer::new())
         .max_concurrent_streams(streams)
@@ -132,7 +134,7 @@ async fn speak_http2(
             going_away.cancel();
         }
         let (app, peer) = (app.clone(), peer.clone());
-        async move { Ok::<_, Infallible>(app.handle(peer, request.map(Payload::of_http2)).await) }
+        async move { Ok::<_, Infallible>(outgoing::track(&app, app.handle(peer, request.map(Payload::of_http2)).await)) }
     });
     let (stream, flusher) = coalesce(stream);
     let connection = builder.serve_connection(TokioIo::new(stream), service);
@@ -169,7 +171,7 @@ async fn speak_http1(
         async move {
             // hyper's own limit is that of a buffer, which may be read beyond. HTTP/2 counts exactly.
             if header_bytes(request.headers()) > HEADER_BYTES_MAX as usize {
-                return Ok::<_, Infallible>(too_long());
+                return Ok::<_, Infallible>(outgoing::track(&app, too_long()));
             }
             let mut response = app.handle(peer, request.map(Payload::of_http1)).await;
             if response.status() == StatusCode::SWITCHING_PROTOCOLS {
@@ -178,7 +180,7 @@ async fn speak_http1(
                 // HTTP/1.1 has no GOAWAY: a connection that is closed unannounced loses the request that is just being sent.
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
-            Ok(response)
+            Ok(outgoing::track(&app, response))
         }
     });
     let mut connection = Box::pin(builder.serve_connection(TokioIo::new(stream), service).with_upgrades());

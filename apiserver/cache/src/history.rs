@@ -1,6 +1,5 @@
 //! Begins watches: from the present state, from the ring, or from the store's history where the ring is too short.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use kuorum_proto::v1;
@@ -31,7 +30,7 @@ impl Resource {
             WatchStart::State => u64::MAX,
             WatchStart::After(revision) => revision,
         };
-        let (subscription, snapshot) = self.shared.hub.subscribe(&scope, namespaced, after, || self.snapshot());
+        let (mut subscription, snapshot) = self.shared.hub.subscribe(&scope, namespaced, after, || self.snapshot());
         let horizon = subscription.horizon;
         let initial = matches!(start, WatchStart::State).then(|| self.walk_scope(&snapshot, &scope));
         // Up to where the watcher knows: from its initial objects, or because it says so.
@@ -40,11 +39,15 @@ impl Resource {
         let mut selection = watch_selection(scope, filter, namespaced);
         // A watch from a future revision skips events that others get.
         selection.shareable &= skip <= known;
+        let recent = std::mem::take(&mut subscription.backlog);
         let mut watcher = Watcher::new(self.clone(), subscription, selection, initial, skip);
         if let WatchStart::After(revision) = start
             && revision < horizon
         {
-            watcher.prepend(self.history(revision, horizon, deadline).await?);
+            let history = self.history(revision, horizon, deadline).await?;
+            watcher.replay_history(history.into_iter().chain(recent));
+        } else {
+            watcher.replay_ring(&recent);
         }
         Ok(watcher)
     }
@@ -61,7 +64,7 @@ impl Resource {
     }
 
     /// Events behind `after`, up to and including `up_to`, from the store.
-    async fn history(&self, after: u64, up_to: u64, deadline: Instant) -> Result<VecDeque<Arc<Event>>, WatchError> {
+    async fn history(&self, after: u64, up_to: u64, deadline: Instant) -> Result<Vec<Arc<Event>>, WatchError> {
         let expired = |oldest| WatchError::Expired { wanted: after, oldest };
         let Some(store) = self.shared.store.upgrade() else {
             return Err(expired(up_to));

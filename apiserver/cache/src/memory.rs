@@ -29,6 +29,8 @@ struct Data {
     current: BTreeMap<Bytes, v1::KeyValue>,
     /// Every event since the beginning, with what was before it.
     history: Vec<v1::Event>,
+    transactions: u64,
+    interleaves: bool,
 }
 
 impl Memory {
@@ -43,6 +45,23 @@ impl Memory {
         if let Some(store) = self.store.upgrade() {
             store.progress.compact(data.compacted);
         }
+    }
+
+    /// Replaces the budget for pinned versions, so that a test need not write megabytes to exceed it.
+    pub fn set_pinned_budget(&self, bytes: usize) {
+        if let Some(store) = self.store.upgrade() {
+            store.pins.fix(bytes);
+        }
+    }
+
+    /// Lets other tasks run before each transaction is applied, as a network would: concurrent writers then race.
+    pub fn interleave_transactions(&self) {
+        self.data.lock().interleaves = true;
+    }
+
+    /// How many transactions were submitted, including those that lost a race.
+    pub fn transactions(&self) -> u64 {
+        self.data.lock().transactions
     }
 
     /// Brings a resource that was just registered up to date.
@@ -63,10 +82,18 @@ impl Memory {
         Ok(data.revision)
     }
 
-    pub(crate) fn commit(&self, txn: Txn) -> Result<CommitOutcome, StoreError> {
+    pub(crate) async fn submit(&self, txn: Txn) -> Result<CommitOutcome, StoreError> {
+        let interleaves = self.data.lock().interleaves;
+        if interleaves {
+            tokio::task::yield_now().await;
+        }
+        self.commit(txn)
+    }
+
+    fn commit(&self, txn: Txn) -> Result<CommitOutcome, StoreError> {
         // The lock is held while the caches are brought forward: events reach them in revision order.
         let mut data = self.data.lock();
-
+        data.transactions += 1;
         let store = self.store.upgrade().ok_or(StoreError::Deadline)?;
         for (index, compare) in txn.compares.iter().enumerate() {
             let current = data.current.get(&compare.key);

@@ -109,6 +109,25 @@ impl Ordered {
         (0..count).filter_map(move |nth| self.at(nth * self.len / count))
     }
 
+    /// The memory of the object versions that `other` does not hold. Leaves that both share are skipped.
+    pub fn bytes_not_in(&self, other: &Ordered) -> usize {
+        if Arc::ptr_eq(&self.node, &other.node) {
+            return 0;
+        }
+        match &*self.node {
+            Node::Branch(children) => children.iter().map(|child| child.bytes_not_in(other)).sum(),
+            Node::Leaf(objects) => {
+                let counterpart = objects.first().map(|first| other.leaf(other.rank(first.key())).0);
+                if counterpart.is_some_and(|leaf| Arc::ptr_eq(&leaf.node, &self.node)) {
+                    return 0;
+                }
+                let is_shared =
+                    |object: &Arc<Object>| other.get(object.key()).is_some_and(|held| Arc::ptr_eq(held, object));
+                objects.iter().filter(|object| !is_shared(object)).map(|object| object.memory_bytes()).sum()
+            }
+        }
+    }
+
     /// Adds or replaces; returns the version before.
     pub fn insert(&mut self, object: Arc<Object>) -> Option<Arc<Object>> {
         let before = self.insert_below(object);

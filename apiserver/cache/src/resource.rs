@@ -1,16 +1,16 @@
 //! One resource: every current object of a key prefix, in memory. Readers never wait for the applier.
 
 use std::borrow::{Borrow, Cow};
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use serde_json::Value;
 use tokio::sync::watch;
-use tokio::time::{Duration, Instant};
+use tokio::time::Instant;
 
 use crate::apply::Change;
 use crate::error::StoreError;
@@ -18,16 +18,11 @@ use crate::figures::Figures;
 use crate::object::Object;
 use crate::observer::Observer;
 use crate::ordered::Ordered;
+use crate::pinned::{Account, Pinned};
 use crate::snapshot::{Snapshot, SnapshotError, State};
 use crate::store::Inner;
 use crate::transform::{Unreadable, UnreadableSet};
 use crate::watch::Hub;
-
-/// Old snapshots kept per resource for the later pages of lists. They share what did not change, so they are cheap,
-/// but a client that never finishes its list must not pin old versions for ever.
-const RETAINED_SNAPSHOTS_MAX: usize = 16;
-/// How long they are kept: as long as the store keeps history by default.
-const RETAINED_SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(300);
 
 /// A field that selectors may name, besides `metadata.name` and `metadata.namespace`.
 #[derive(Clone)]
@@ -75,7 +70,7 @@ pub(crate) struct Shared {
     index: RwLock<HashSet<ByKey>>,
     observers: Observers,
     followers: Observers,
-    retained: Mutex<VecDeque<Retained>>,
+    pins: Account,
     pub unreadable: UnreadableSet,
     /// Whether the state is the store's, and not still empty.
     loaded: watch::Sender<bool>,
@@ -85,13 +80,8 @@ pub(crate) struct Shared {
 
 type Observers = RwLock<Vec<Arc<dyn Observer>>>;
 
-struct Retained {
-    snapshot: Snapshot,
-    since: Instant,
-}
-
 impl Resource {
-    pub(crate) fn new(spec: ResourceSpec, store: Weak<Inner>) -> Self {
+    pub(crate) fn new(spec: ResourceSpec, store: Weak<Inner>, pins: Account) -> Self {
         let shared = Shared {
             hub: Hub::new(spec.fields.len()),
             figures: Figures::new(&spec.prefix),
@@ -101,7 +91,7 @@ impl Resource {
             index: RwLock::default(),
             observers: RwLock::default(),
             followers: RwLock::default(),
-            retained: Mutex::default(),
+            pins,
             unreadable: UnreadableSet::default(),
             loaded: watch::Sender::new(false),
             loading: tokio::sync::Mutex::default(),
@@ -207,8 +197,14 @@ impl Resource {
         }
         let kvs = store.range_at(&self.shared.spec.prefix, revision, deadline).await?;
         let mut objects = Vec::with_capacity(kvs.len());
+        let current = self.snapshot();
         for kv in &kvs {
-            objects.extend(self.read_past(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)?);
+            // Versions that are still current are shared with the cache.
+            let cached = self.name_of(&kv.key).and_then(|name| current.get(name));
+            objects.extend(match cached.filter(|object| object.revision() == kv.mod_revision) {
+                Some(object) => Some(object.clone()),
+                None => self.read_past(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)?,
+            });
         }
         // The objects' own revisions do not tell since when this state holds: the last change may have been a deletion.
         let state = Arc::new(State { objects: Ordered::from_sorted(objects), changed: revision });
@@ -217,23 +213,18 @@ impl Resource {
         Ok(snapshot)
     }
 
-    /// Holds on to a snapshot so that later pages of a list find it.
+    /// Keeps a snapshot for the later pages of a list, as long as the budget for pinned versions allows.
     pub fn retain(&self, snapshot: &Snapshot) {
-        let mut retained = self.shared.retained.lock();
-        retained.retain(|old| old.since.elapsed() < RETAINED_SNAPSHOT_AGE_MAX);
-        if let Some(same) = retained.iter_mut().find(|old| Arc::ptr_eq(&old.snapshot.state, &snapshot.state)) {
-            same.snapshot.revision = same.snapshot.revision.max(snapshot.revision);
-            same.since = Instant::now();
-            return;
-        }
-        if retained.len() >= RETAINED_SNAPSHOTS_MAX {
-            retained.pop_front();
-        }
-        retained.push_back(Retained { snapshot: snapshot.clone(), since: Instant::now() });
+        self.shared.pins.retain(snapshot, &self.shared.state.load_full());
+    }
+
+    /// Charges a snapshot to that budget, for a response that holds it until its client has read everything.
+    pub fn pin(&self, snapshot: &Snapshot) -> Pinned {
+        self.shared.pins.pin(snapshot, &self.shared.state.load_full())
     }
 
     pub(crate) fn forget_old_snapshots(&self) {
-        self.shared.retained.lock().retain(|old| old.since.elapsed() < RETAINED_SNAPSHOT_AGE_MAX);
+        self.shared.pins.forget_expired();
     }
 
     fn held_snapshot(&self, revision: u64) -> Result<Option<Snapshot>, SnapshotError> {
@@ -245,9 +236,7 @@ impl Resource {
             current.revision = revision;
             return Ok(Some(current));
         }
-        let retained = self.shared.retained.lock();
-        let fits = |s: &&Retained| s.snapshot.state.changed <= revision && revision <= s.snapshot.revision;
-        Ok(retained.iter().find(fits).map(|held| Snapshot { state: held.snapshot.state.clone(), revision }))
+        Ok(self.shared.pins.retained(revision))
     }
 
     /// Everything up to it has been applied.
@@ -304,7 +293,8 @@ impl Resource {
     pub(crate) fn replace(&self, objects: Vec<Arc<Object>>, revision: u64) {
         let index: HashSet<ByKey> = objects.iter().cloned().map(ByKey).collect();
         let state = Arc::new(State { objects: Ordered::from_sorted(objects), changed: revision });
-        self.shared.retained.lock().clear();
+        let replaced = self.shared.state.load_full();
+        self.shared.pins.forget_all();
         self.shared.hub.reset(revision, || {
             let tell = |list: &Observers| {
                 let observers = list.read();
@@ -322,6 +312,7 @@ impl Resource {
             }
             tell(&self.shared.followers);
         });
+        self.shared.pins.record(replaced.objects.iter(), state.objects.iter());
         self.shared.loaded.send_replace(true);
     }
 
@@ -363,6 +354,8 @@ impl Resource {
             // Inside the lock: no reader finds a newer object by name than it then finds in a list.
             self.shared.state.store(state);
         }
+        let removed = changes.iter().filter_map(|change| change.before.as_ref());
+        self.shared.pins.record(removed, changes.iter().filter_map(|change| change.after.as_ref()));
         tell(&self.shared.followers);
     }
 }

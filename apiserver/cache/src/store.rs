@@ -13,6 +13,7 @@ use crate::error::StoreError;
 use crate::figures::Request;
 use crate::memory::Memory;
 use crate::observer::Observer;
+use crate::pinned::{Budget, Pinned, PinnedStats};
 use crate::remote::Remote;
 use crate::remote::connect::Config;
 use crate::remote::survey::MemberState;
@@ -29,6 +30,7 @@ pub struct Store {
 
 pub(crate) struct Inner {
     pub progress: Progress,
+    pub pins: Budget,
     resources: RwLock<HashMap<String, Resource>>,
     /// Make the observers that every resource has. Held while a resource is added, so that each gets them once.
     followers: Mutex<Vec<Follower>>,
@@ -60,6 +62,7 @@ impl Store {
     fn with_backend(backend: impl FnOnce(Weak<Inner>) -> Backend) -> Self {
         let inner = Arc::new_cyclic(|inner: &Weak<Inner>| Inner {
             progress: Progress::default(),
+            pins: Budget::default(),
             resources: RwLock::default(),
             followers: Mutex::default(),
             registered: Arc::default(),
@@ -75,7 +78,7 @@ impl Store {
         let followers = self.inner.followers.lock();
         let known = self.resource(&spec.prefix);
         let resource = known.unwrap_or_else(|| {
-            let resource = Resource::new(spec, Arc::downgrade(&self.inner));
+            let resource = Resource::new(spec, Arc::downgrade(&self.inner), self.inner.pins.open_account());
             followers.iter().filter_map(|follower| follower(&resource)).for_each(|observer| resource.follow(observer));
             self.inner.resources.write().insert(resource.spec().prefix.clone(), resource.clone());
             resource
@@ -194,11 +197,20 @@ impl Store {
         let absent = self.inner.absent_keys(&txn);
         let request = Request::of(&txn, &self.inner);
         let outcome = match &self.inner.backend {
-            Backend::Memory(memory) => memory.commit(txn),
+            Backend::Memory(memory) => memory.submit(txn).await,
             Backend::Remote(remote) => remote.commit(txn, deadline).await,
         };
         request.answered(&outcome);
         self.inner.unreadable_exists(outcome, &absent)
+    }
+
+    /// Charges memory that a response holds outside any snapshot to the budget for pinned versions.
+    pub fn pin_bytes(&self, bytes: usize) -> Pinned {
+        self.inner.pins.pin_bytes(bytes)
+    }
+
+    pub fn pinned(&self) -> PinnedStats {
+        self.inner.pins.stats()
     }
 
     /// The in-process store's controls, where this is one.

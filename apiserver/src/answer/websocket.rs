@@ -1,11 +1,14 @@
 //! Answers over WebSocket: the handshake, and watches and logs for browsers.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use futures_util::{SinkExt, StreamExt};
+use futures_util::future::{AbortHandle, Abortable};
+use futures_util::{FutureExt, SinkExt, StreamExt};
 use http::header::{
     CONNECTION, ORIGIN, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE,
 };
@@ -15,6 +18,7 @@ use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use kuorum_schema::cbor;
 use kuorum_schema::url::Url;
+use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
@@ -23,23 +27,26 @@ use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
 use super::RefusedUpgrade;
 use crate::answer::respond;
 use crate::body::Body;
+use crate::body::delivery::{Abort, Delivery};
 use crate::body::part::Part;
-use crate::call::Response;
+use crate::call::{Received, Response};
 use crate::request::negotiate::Format;
 use crate::request::upgrade::is_websocket;
 
 /// A client has nothing to say; more than this in one message ends the connection.
 const RECEIVED_BYTES_MAX: usize = 4096;
+/// How long the closing frame may wait for a client that does not read.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The watch as it is, or over the WebSocket that the request asks for.
-pub fn or_plain(request: &http::request::Parts, response: Response, format: Format) -> Response {
+pub fn or_plain(request: &Received, response: Response, format: Format) -> Response {
     over_websocket(request, response, handshake, move |events| messages(events, format))
 }
 
 /// A log as it is, or over the WebSocket that the request asks for: in binary messages, or in base64.
-pub fn text_or_plain(request: &http::request::Parts, response: Response) -> Response {
+pub fn text_or_plain(request: &Received, response: Response) -> Response {
     const BASE64: &str = "base64.binary.k8s.io";
-    let protocol = offered(&request.headers).find(|protocol| ["binary.k8s.io", BASE64].contains(protocol));
+    let protocol = offered(&request.parts().headers).find(|protocol| ["binary.k8s.io", BASE64].contains(protocol));
     let in_base64 = protocol == Some(BASE64);
     let handshake = |headers: &HeaderMap| match protocol {
         None if offered(headers).next().is_some() => Err(StatusCode::FORBIDDEN),
@@ -52,18 +59,19 @@ pub fn text_or_plain(request: &http::request::Parts, response: Response) -> Resp
                 .chain(body.into_data_stream().map(|part| part.map(Part::into_bytes))),
         )
     };
-    let response = if is_websocket(&request.headers) { response.map(greeted) } else { response };
+    let response = if is_websocket(&request.parts().headers) { response.map(greeted) } else { response };
     over_websocket(request, response, handshake, move |text| {
         vec![if in_base64 { Message::text(STANDARD.encode(text)) } else { Message::Binary(text) }]
     })
 }
 
 fn over_websocket(
-    request: &http::request::Parts,
-    response: Response,
+    request: &Received,
+    mut response: Response,
     handshake: impl FnOnce(&HeaderMap) -> Result<Response, StatusCode>,
     messages: impl Fn(Bytes) -> Vec<Message> + Send + 'static,
 ) -> Response {
+    let (deliveries, request) = (&request.app.deliveries, request.parts());
     // Over HTTP/2 nothing is upgraded.
     let upgrade = request.extensions.get::<OnUpgrade>().filter(|_| is_websocket(&request.headers));
     let Some(upgrade) = upgrade.cloned() else { return response };
@@ -71,16 +79,20 @@ fn over_websocket(
         Ok(switching) => switching,
         Err(code) => return refused(code),
     };
+    let (connection, registration) = AbortHandle::new_pair();
+    let limits = response.extensions_mut().remove().unwrap_or_default();
+    let delivery = deliveries.begin(limits, Abort { stream: None, connection });
     let body = response.into_body();
-    *switching.body_mut() = Body::session(async move {
+    let session = async move {
         let ended = match upgrade.await {
-            Ok(upgraded) => send(upgraded, body, messages).await.map_err(|error| error.to_string()),
+            Ok(upgraded) => send(upgraded, body, &delivery, messages).await.map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         };
         if let Err(error) = ended {
             tracing::debug!(%error, "WebSocket of a watch or log ended");
         }
-    });
+    };
+    *switching.body_mut() = Body::session(Abortable::new(session, registration).map(drop));
     switching
 }
 
@@ -143,7 +155,12 @@ pub async fn accept(connection: Upgraded, message_bytes_max: usize) -> Socket {
 }
 
 /// Sends events until either side ends.
-async fn send(connection: Upgraded, mut events: Body, messages: impl Fn(Bytes) -> Vec<Message>) -> Result<(), Error> {
+async fn send(
+    connection: Upgraded,
+    mut events: Body,
+    delivery: &Arc<Delivery>,
+    messages: impl Fn(Bytes) -> Vec<Message>,
+) -> Result<(), Error> {
     let mut socket = accept(connection, RECEIVED_BYTES_MAX).await;
     loop {
         let next = tokio::select! {
@@ -159,13 +176,16 @@ async fn send(connection: Upgraded, mut events: Body, messages: impl Fn(Bytes) -
         };
         match next {
             ControlFlow::Continue(Some(part)) => {
-                for message in messages(part.into_bytes()) {
+                let ticket = delivery.enqueue(&part);
+                let part = part.into_bytes();
+                for message in messages(part.clone()) {
                     socket.feed(message).await?;
                 }
                 socket.flush().await?;
+                ticket.record_sent(part.len());
             }
             ControlFlow::Continue(None) => {}
-            ControlFlow::Break(()) => return socket.close(None).await,
+            ControlFlow::Break(()) => return timeout(CLOSE_TIMEOUT, socket.close(None)).await.unwrap_or(Ok(())),
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::app::App;
 use crate::call::Request;
 use crate::documents::VERSION;
 use crate::monitoring;
-use crate::outcomes::gauge;
+use crate::outcomes::{gauge, head};
 
 /// The metrics in the Prometheus text format.
 pub async fn scrape(State(admission): State<Arc<Chain>>, request: Request) -> Answer {
@@ -24,10 +24,25 @@ pub async fn scrape(State(admission): State<Arc<Chain>>, request: Request) -> An
     app.authorization.figures.write(&mut text);
     admission.figures.write(&mut text);
     write_objects(app, &mut text);
+    write_pinned(app, &mut text);
+    app.deliveries.write_metrics(&mut text);
     health::write_metrics(app, &mut text);
     gauge(&mut text, "kubernetes_build_info", "What this server is");
     let _ = writeln!(text, "kubernetes_build_info{{major=\"1\",minor=\"36\",git_version=\"{VERSION}\"}} 1");
     Answer(respond::bytes_of(StatusCode::OK, text, "text/plain; version=0.0.4; charset=utf-8; escaping=underscores"))
+}
+
+/// The memory that lists and watches keep alive beyond the current objects.
+fn write_pinned(app: &App, out: &mut String) {
+    let pinned = app.store.pinned();
+    for (name, kind, help, value) in [
+        ("kuorum_pinned_bytes", "gauge", "Old object versions held by lists and watches", pinned.bytes as u64),
+        ("kuorum_pinned_budget_bytes", "gauge", "The budget for these versions", pinned.budget_bytes as u64),
+        ("kuorum_pinned_evictions_total", "counter", "Snapshots evicted to meet the budget", pinned.evictions),
+    ] {
+        head(out, name, kind, help);
+        let _ = writeln!(out, "{name} {value}");
+    }
 }
 
 /// How many objects there are of each kind.

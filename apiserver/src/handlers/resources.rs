@@ -105,7 +105,7 @@ async fn of_kind(
         (_, Verb::List) => Box::pin(verbs::list::list(call)).await,
         (_, Verb::Watch) => {
             let events = Box::pin(verbs::watch::watch(call)).await?;
-            Ok(websocket::or_plain(request.parts(), events, accept.format))
+            Ok(websocket::or_plain(request, events, accept.format))
         }
         (_, Verb::Create) => Box::pin(verbs::create::create(call, admission, payload)).await,
         (_, Verb::Update) => Box::pin(verbs::update::update(call, admission, payload)).await,

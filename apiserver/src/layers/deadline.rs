@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use super::{Outcome, Stage};
 use crate::body::Payload;
+use crate::body::delivery::SendLimits;
 use crate::call::Request;
 use crate::options::duration;
 use crate::request::info::RequestInfo;
@@ -31,14 +32,16 @@ pub fn deadline(info: &RequestInfo<'_>, query: &Query<'_>, limit: Duration) -> R
     Ok(Instant::now() + wanted)
 }
 
-/// Answers 504 beyond the deadline. Requests that last for as long as the client wants are not cut.
+/// Responds with 504 at the deadline, which also limits the sending of the body. Long-running requests are exempt.
 pub struct Deadline<N>(pub N);
 
 impl<N: Stage<Request>> Stage<Request> for Deadline<N> {
     async fn run(&self, request: &Request, payload: Payload) -> Outcome {
         let work = std::pin::pin!(self.0.run(request, payload));
         if request.info().is_long_running() {
-            return work.await;
+            let mut response = work.await?;
+            response.extensions_mut().get_or_insert_default::<SendLimits>();
+            return Ok(response);
         }
         let outcome = tokio::time::timeout_at(request.deadline, work).await.unwrap_or_else(|_| {
             Err(ApiError::timeout("request did not complete within the allotted timeout")
@@ -47,7 +50,9 @@ impl<N: Stage<Request>> Stage<Request> for Deadline<N> {
         if outcome.is_err() && request.deadline <= Instant::now() {
             request.mark_terminated();
         }
-        outcome
+        let mut response = outcome?;
+        response.extensions_mut().get_or_insert_default::<SendLimits>().deadline = Some(request.deadline);
+        Ok(response)
     }
 }
 

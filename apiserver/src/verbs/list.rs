@@ -7,13 +7,14 @@ pub mod token;
 use std::sync::Arc;
 
 use http::StatusCode;
-use kuorum_cache::{Object, Resource, Snapshot, SnapshotError, Walk};
+use kuorum_cache::{Object, Pinned, Resource, Snapshot, SnapshotError, Walk};
 
 use self::body::{Items, ListEncoder, ListMeta};
 use self::token::Token;
 use super::selection::Selection;
 use crate::answer::render::Renderer;
 use crate::answer::respond;
+use crate::body::delivery::SendLimits;
 use crate::call::{Call, Response};
 use crate::conversion;
 use crate::objects::{fence, store_error, version};
@@ -29,15 +30,24 @@ pub async fn list(call: &Call<'_>) -> Result<Response, ApiError> {
     let renderer = Renderer::of(call)?;
     let page = find(call, &resource, &selection, &options).await?;
     let meta = page.meta();
+    let pinned = resource.pin(page.walk.snapshot());
     let selection = if page.scoped { selection.within_walk() } else { selection };
-    Ok(answer(call, ListEncoder::new(renderer, Items::Walk(page.walk, selection), meta)))
+    Ok(holding(pinned, answer(call, ListEncoder::new(renderer, Items::Walk(page.walk, selection), meta))))
 }
 
 /// A list of the objects that were chosen from a page (what a collection delete answers).
 pub fn chosen(call: &Call<'_>, objects: Vec<Arc<Object>>, meta: ListMeta) -> Result<Response, ApiError> {
     check_view(call)?;
     let renderer = Renderer::of(call)?;
-    Ok(answer(call, ListEncoder::new(renderer, Items::Chosen(objects.into_iter()), meta)))
+    let pinned = call.app.store.pin_bytes(objects.iter().map(|object| object.memory_bytes()).sum());
+    Ok(holding(pinned, answer(call, ListEncoder::new(renderer, Items::Chosen(objects.into_iter()), meta))))
+}
+
+/// Keeps the objects of a list charged to the budget until its body is encoded. An eviction aborts the response.
+fn holding(pinned: Pinned, mut response: Response) -> Response {
+    response.extensions_mut().insert(SendLimits { deadline: None, eviction: pinned.eviction() });
+    response.body_mut().when_made(move |_| drop(pinned));
+    response
 }
 
 /// A list has no single object's metadata.

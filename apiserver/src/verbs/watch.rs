@@ -24,6 +24,7 @@ use super::selection::Selection;
 use crate::answer::protobuf;
 use crate::answer::render::Renderer;
 use crate::body::Body;
+use crate::body::delivery::SendLimits;
 use crate::call::{Call, Response};
 use crate::custom;
 use crate::objects::{fence, store_error, version};
@@ -38,6 +39,8 @@ const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 /// The last bookmark comes this long before the end: a client resumes from it.
 const LAST_BOOKMARK_BEFORE_END: Duration = Duration::from_secs(2);
+/// How long after its timeout a watch still delivers events that are pending.
+const OVERTIME: Duration = Duration::from_secs(1);
 /// How long the beginning of a watch may wait for the store.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -66,10 +69,12 @@ pub async fn watch(call: &Call<'_>) -> Result<Response, ApiError> {
         },
         Err(error) => Err(error),
     };
+    let mut limits = SendLimits::until(deadline);
     let body = match begun {
         Ok(watcher) => {
             let lines = Lines::new(renderer);
             let end = Instant::now() + duration(&options, call.app.config.min_request_timeout);
+            limits = SendLimits { deadline: Some(end + 2 * OVERTIME), eviction: watcher.eviction() };
             Body::stream(Events {
                 watcher,
                 converting,
@@ -77,6 +82,7 @@ pub async fn watch(call: &Call<'_>) -> Result<Response, ApiError> {
                 initial_bookmark,
                 bookmarks: options.allow_watch_bookmarks.then(|| Box::pin(sleep_until(next_bookmark(end)))),
                 ends: end,
+                overtime_since: None,
                 end: Box::pin(sleep_until(end)),
                 drain: Box::pin(call.app.drain.clone().cancelled_owned()),
                 schema: Box::pin(custom::changed_schema(call.app.clone(), call.kind.clone())),
@@ -87,6 +93,7 @@ pub async fn watch(call: &Call<'_>) -> Result<Response, ApiError> {
         Err(error) => Body::full(error_line(&error, format)),
     };
     let mut response = Response::new(body);
+    response.extensions_mut().insert(limits);
     *response.status_mut() = StatusCode::OK;
     response.headers_mut().insert(CONTENT_TYPE, http::HeaderValue::from_static(content_type));
     Ok(response)
@@ -141,6 +148,8 @@ struct Events {
     /// `None`: the client wants no bookmarks.
     bookmarks: Option<Pin<Box<Sleep>>>,
     ends: Instant,
+    /// When a poll first found the timeout to have passed.
+    overtime_since: Option<Instant>,
     end: Pin<Box<Sleep>>,
     drain: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Ready when objects would be shown by a schema that is none any more: the client comes back.
@@ -153,7 +162,7 @@ impl Stream for Events {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let this = &mut *self;
-        if this.ended {
+        if this.ended || this.is_overdue() {
             return Poll::Ready(None);
         }
         loop {
@@ -196,6 +205,12 @@ impl Stream for Events {
 }
 
 impl Events {
+    /// Whether the watch has to end although there are events: a client that stays behind never makes it wait.
+    fn is_overdue(&mut self) -> bool {
+        let now = Instant::now();
+        self.ends <= now && *self.overtime_since.get_or_insert(now) + OVERTIME <= now
+    }
+
     /// The chunk's bytes, behind the initial objects with the bookmark that ends them; `None` if that is nothing.
     fn with_bookmark(&mut self, chunk: Chunk) -> Option<Bytes> {
         self.lines.first &= chunk.bytes.is_empty();

@@ -29,6 +29,7 @@ mod reads;
 mod reports;
 mod services;
 mod serving;
+mod stalled_clients;
 mod startup;
 mod structure;
 mod tls;

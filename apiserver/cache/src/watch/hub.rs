@@ -49,7 +49,7 @@ pub(crate) struct Subscription {
     pub(super) slot: usize,
     pub(super) position: u64,
     /// Events of the ring that concern the bucket, behind the wanted revision.
-    pub(super) backlog: Vec<Arc<Event>>,
+    pub backlog: Vec<Arc<Event>>,
     /// Events up to this revision are not in `backlog`.
     pub horizon: u64,
 }

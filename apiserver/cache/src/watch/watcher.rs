@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use super::event::{Event, EventType};
 use super::hub::Subscription;
 use super::{Filter, Scope};
 use crate::object::Object;
+use crate::pinned::{Eviction, Pinned};
 use crate::resource::Resource;
 use crate::snapshot::Walk;
 
@@ -86,6 +87,10 @@ pub struct Watcher {
     selection: Selection,
     initial: Option<Walk>,
     backlog: VecDeque<Arc<Event>>,
+    /// Charges `initial`, or a `backlog` from the store's history, until it has been delivered.
+    pinned: Option<Pinned>,
+    /// Events of the ring that come after `backlog`. A watcher that stalls does not keep them alive.
+    recent: VecDeque<Weak<Event>>,
     /// Events up to this revision are not for this watcher.
     after: u64,
     /// The revision of the last event that was delivered.
@@ -120,19 +125,64 @@ impl Selection {
 impl Watcher {
     pub(crate) fn new(
         resource: Resource,
-        mut subscription: Subscription,
+        subscription: Subscription,
         selection: Selection,
         initial: Option<Walk>,
         after: u64,
     ) -> Self {
-        let backlog = std::mem::take(&mut subscription.backlog).into();
-        Watcher { resource, subscription, selection, initial, backlog, after, delivered: 0, staging: false }
+        let pinned = initial.as_ref().filter(|walk| walk.remaining() > 0).map(|walk| resource.pin(walk.snapshot()));
+        let (backlog, recent) = Default::default();
+        Watcher {
+            resource,
+            subscription,
+            selection,
+            initial,
+            backlog,
+            pinned,
+            recent,
+            after,
+            delivered: 0,
+            staging: false,
+        }
     }
 
-    /// Puts older events before those that are known.
-    pub(crate) fn prepend(&mut self, mut older: VecDeque<Arc<Event>>) {
-        older.append(&mut self.backlog);
-        self.backlog = older;
+    /// Begins with events that the ring holds.
+    pub(crate) fn replay_ring(&mut self, events: &[Arc<Event>]) {
+        self.recent = events.iter().map(Arc::downgrade).collect();
+    }
+
+    /// Begins with events of which this watcher may be the only holder.
+    pub(crate) fn replay_history(&mut self, events: impl Iterator<Item = Arc<Event>>) {
+        self.backlog = events.filter(|event| self.subscription.key.matches(event)).collect();
+        let versions = self.backlog.iter().flat_map(|event| event.before().into_iter().chain(event.after()));
+        let bytes = versions.map(|object| object.memory_bytes()).sum();
+        self.pinned = self.resource.shared.store.upgrade().map(|store| store.pins.pin_bytes(bytes));
+    }
+
+    /// Tells when the watch has to end because its initial events or its history pin too much memory.
+    pub fn eviction(&self) -> Eviction {
+        self.pinned.as_ref().map(Pinned::eviction).unwrap_or_default()
+    }
+
+    /// Moves the next chunk of `recent` to `backlog`.
+    fn fill_backlog(&mut self) -> Result<(), WatchEnd> {
+        let (limits, mut bytes) = (ChunkLimits::default(), 0);
+        while self.backlog.len() < limits.events
+            && bytes < limits.bytes
+            && let Some(event) = self.recent.front()
+        {
+            let Some(event) = event.upgrade() else {
+                self.resource.shared.figures.watcher_terminated();
+                return Err(WatchEnd::Expired);
+            };
+            bytes += event.after().or(event.before()).map_or(0, |object| object.json().len());
+            self.backlog.push_back(event);
+            self.recent.pop_front();
+        }
+        if self.recent.is_empty() {
+            self.recent.shrink_to_fit();
+        }
+        Ok(())
     }
 
     /// The next lines. At most one task polls a watcher.
@@ -142,7 +192,11 @@ impl Watcher {
         format: &dyn Format,
         limits: ChunkLimits,
     ) -> Poll<Result<Chunk, WatchEnd>> {
-        let chunk = std::task::ready!(self.poll_lines(cx, format, limits))?;
+        let chunk = self.poll_lines(cx, format, limits);
+        if self.initial.is_none() && self.backlog.is_empty() {
+            self.pinned = None;
+        }
+        let chunk = std::task::ready!(chunk)?;
         self.delivered = self.delivered.max(chunk.revision);
         Poll::Ready(Ok(chunk))
     }
@@ -156,7 +210,13 @@ impl Watcher {
         if self.initial.is_some() {
             return Poll::Ready(Ok(self.initial_chunk(format, limits)));
         }
-        while !self.backlog.is_empty() {
+        loop {
+            if self.backlog.is_empty() && !self.staging {
+                self.fill_backlog()?;
+            }
+            if self.backlog.is_empty() {
+                break;
+            }
             let chunk = self.backlog_chunk(format, limits);
             if !chunk.bytes.is_empty() {
                 return Poll::Ready(Ok(chunk));
@@ -202,7 +262,10 @@ impl Watcher {
     /// For a reader that must prepare objects before it can select or show them: those that the next chunks are made of.
     /// Call it first, and again whenever [`Watcher::poll_chunk`] is pending.
     pub fn poll_stage(&mut self, cx: &mut Context<'_>) -> Poll<Result<Vec<Arc<Object>>, WatchEnd>> {
-        if std::mem::replace(&mut self.staging, true) {
+        let is_first = !std::mem::replace(&mut self.staging, true);
+        if !self.recent.is_empty() {
+            self.fill_backlog()?;
+        } else if !is_first {
             let (Subscription { bucket, slot, position, .. }, limits) =
                 (&mut self.subscription, ChunkLimits::default());
             let mut events = Vec::new();
@@ -231,6 +294,7 @@ impl Watcher {
         let revision = self.resource.current_revision().max(self.delivered);
         let synced = self.initial.is_none()
             && self.backlog.is_empty()
+            && self.recent.is_empty()
             && self.subscription.bucket.is_end(self.subscription.position);
         (synced && revision >= self.after).then_some(revision)
     }

@@ -2,5 +2,6 @@
 
 mod failover;
 mod fake;
+mod pinned;
 mod sealed;
 mod watch_model;

@@ -56,7 +56,7 @@ pub async fn follow(call: &Call<'_>) -> Result<Response, ApiError> {
     let lines = answer.into_body().into_data_stream().scan((), |(), part| std::future::ready(part.ok()));
     let response = respond::bytes_of(StatusCode::OK, "", "text/plain")
         .map(|_| Body::stream(lines.take_until(call.app.drain.clone().cancelled_owned())));
-    Ok(websocket::text_or_plain(request.parts(), response))
+    Ok(websocket::text_or_plain(request, response))
 }
 
 fn kubelet_query(query: &Query<'_>) -> Result<String, ApiError> {

@@ -1,0 +1,279 @@
+//! The budget for object versions that are no longer current, but that a paged list or a response still refers to.
+//!
+//! A snapshot shares its objects with the cache and costs nothing until they change. A version that is replaced is charged
+//! to the newest snapshot that contains it, and passes to the next older one when that is released, so every version is
+//! counted once (the dead lists of ZFS). Beyond the budget snapshots are evicted: first those that only wait for a
+//! continue token, which the store's history can serve as well, then those of responses that are still being sent.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use tokio::time::{Duration, Instant};
+
+use crate::object::Object;
+use crate::snapshot::{Snapshot, State};
+
+/// The budget is half the size of the current objects, and at least this.
+const BUDGET_BYTES_MIN: usize = 32 << 20;
+/// Snapshots that are retained for continue tokens, per resource.
+const RETAINED_MAX: usize = 16;
+/// How long they are retained: as long as the store keeps history by default.
+const RETAINED_AGE_MAX: Duration = Duration::from_secs(300);
+
+/// What is pinned, for metrics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PinnedStats {
+    pub bytes: usize,
+    /// Applies to `bytes` without the largest pin, so that a single list always completes.
+    pub budget_bytes: usize,
+    pub evictions: u64,
+}
+
+/// Charges a reader's memory to the budget until it is dropped.
+pub struct Pinned(Arc<Reader>);
+
+/// Tells whoever can end a response whether its [`Pinned`] memory has to be released.
+#[derive(Clone, Default)]
+pub struct Eviction(Weak<Reader>);
+
+impl Pinned {
+    pub fn eviction(&self) -> Eviction {
+        Eviction(Arc::downgrade(&self.0))
+    }
+}
+
+impl Eviction {
+    /// Whether the pin was evicted and is still held.
+    pub fn is_pending(&self) -> bool {
+        self.0.upgrade().is_some_and(|reader| reader.evicted.load(Ordering::Relaxed))
+    }
+}
+
+struct Reader {
+    budget: Budget,
+    key: Key,
+    evicted: Arc<AtomicBool>,
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        let mut ledger = self.budget.0.lock();
+        // After an eviction, the key may belong to a new entry.
+        if !self.evicted.load(Ordering::Relaxed) {
+            let released = ledger.release(self.key, |entry| entry.readers -= 1);
+            // Freeing the objects takes too long to do it under the lock.
+            drop((ledger, released));
+        }
+    }
+}
+
+/// The budget of one store.
+#[derive(Clone, Default)]
+pub(crate) struct Budget(Arc<Mutex<Ledger>>);
+
+/// One resource's access to the budget.
+pub(crate) struct Account {
+    budget: Budget,
+    id: u64,
+}
+
+#[derive(Default)]
+struct Ledger {
+    entries: BTreeMap<Key, Entry>,
+    /// The sum of the entries' bytes.
+    pinned_bytes: usize,
+    current_bytes: usize,
+    fixed_budget_bytes: Option<usize>,
+    evictions: u64,
+    last_account: u64,
+}
+
+/// Orders the snapshots of a resource from old to new.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    account: u64,
+    /// The snapshot contains the versions that were current at this revision.
+    changed: u64,
+    /// The address of its state, since a revision may be loaded from the store more than once.
+    address: usize,
+}
+
+#[derive(Default)]
+struct Entry {
+    /// `None` for memory that is not a snapshot.
+    snapshot: Option<Snapshot>,
+    readers: usize,
+    retained_since: Option<Instant>,
+    evicted: Arc<AtomicBool>,
+    /// Revision and size of the replaced versions that no newer snapshot contains.
+    replaced: Vec<(u64, usize)>,
+    /// Their sum, and what the entry did not share with the cache to begin with.
+    bytes: usize,
+}
+
+impl Budget {
+    pub fn open_account(&self) -> Account {
+        let mut ledger = self.0.lock();
+        ledger.last_account += 1;
+        Account { budget: self.clone(), id: ledger.last_account }
+    }
+
+    /// Charges memory that one reader holds outside any snapshot.
+    pub fn pin_bytes(&self, bytes: usize) -> Pinned {
+        let key = Key { account: self.open_account().id, ..Key::default() };
+        let mut ledger = self.0.lock();
+        let pinned = self.add_reader(key, ledger.insert(key, None, bytes));
+        ledger.enforce();
+        pinned
+    }
+
+    fn add_reader(&self, key: Key, entry: &mut Entry) -> Pinned {
+        entry.readers += 1;
+        Pinned(Arc::new(Reader { budget: self.clone(), key, evicted: entry.evicted.clone() }))
+    }
+
+    pub fn stats(&self) -> PinnedStats {
+        let ledger = self.0.lock();
+        PinnedStats { bytes: ledger.pinned_bytes, budget_bytes: ledger.budget_bytes(), evictions: ledger.evictions }
+    }
+
+    pub fn fix(&self, budget_bytes: usize) {
+        self.0.lock().fixed_budget_bytes = Some(budget_bytes);
+    }
+}
+
+impl Account {
+    /// Charges what `snapshot` keeps alive beyond `current`, now and after later changes.
+    pub fn pin(&self, snapshot: &Snapshot, current: &State) -> Pinned {
+        self.enter(snapshot, current, |key, entry| self.budget.add_reader(key, entry))
+    }
+
+    /// Keeps `snapshot` for [`Account::retained`].
+    pub fn retain(&self, snapshot: &Snapshot, current: &State) {
+        self.enter(snapshot, current, |_, entry| {
+            entry.retained_since = Some(Instant::now());
+            entry.snapshot.iter_mut().for_each(|held| held.revision = held.revision.max(snapshot.revision));
+        });
+        self.forget_expired();
+    }
+
+    fn enter<T>(&self, snapshot: &Snapshot, current: &State, hold: impl FnOnce(Key, &mut Entry) -> T) -> T {
+        let state = &snapshot.state;
+        let key = Key { account: self.id, changed: state.changed, address: Arc::as_ptr(state).addr() };
+        let is_known = self.budget.0.lock().entries.contains_key(&key);
+        let bytes = if is_known { 0 } else { state.objects.bytes_not_in(&current.objects) };
+        let mut ledger = self.budget.0.lock();
+        let held = hold(key, ledger.insert(key, Some(snapshot), bytes));
+        ledger.enforce();
+        held
+    }
+
+    /// A retained snapshot that shows the state at `revision`.
+    pub fn retained(&self, revision: u64) -> Option<Snapshot> {
+        let ledger = self.budget.0.lock();
+        let entries = ledger.entries.range(keys_of(self.id)).map(|(_, entry)| entry);
+        let mut snapshots = entries.filter_map(|entry| entry.retained_since.and(entry.snapshot.as_ref()));
+        let found = snapshots.find(|held| (held.state.changed..=held.revision).contains(&revision))?;
+        Some(Snapshot { state: found.state.clone(), revision })
+    }
+
+    /// Stops retaining snapshots that are too old, or too many.
+    pub fn forget_expired(&self) {
+        self.retain_newest(RETAINED_MAX);
+    }
+
+    pub fn forget_all(&self) {
+        self.retain_newest(0);
+    }
+
+    fn retain_newest(&self, count: usize) {
+        let mut ledger = self.budget.0.lock();
+        let entries = ledger.entries.range(keys_of(self.id));
+        let mut retained: Vec<_> = entries.filter_map(|(key, entry)| Some((entry.retained_since?, *key))).collect();
+        retained.sort_unstable();
+        let expired = retained.partition_point(|(since, _)| since.elapsed() >= RETAINED_AGE_MAX);
+        retained.truncate(expired.max(retained.len().saturating_sub(count)));
+        let release = |(_, key)| ledger.release(key, |entry| entry.retained_since = None);
+        let released: Vec<Entry> = retained.into_iter().filter_map(release).collect();
+        drop((ledger, released));
+    }
+
+    /// Records that the `added` versions have taken the place of the `removed` ones in the cache.
+    pub fn record<'a>(
+        &self,
+        removed: impl Iterator<Item = &'a Arc<Object>>,
+        added: impl Iterator<Item = &'a Arc<Object>>,
+    ) {
+        let added_bytes: usize = added.map(|object| object.json().len()).sum();
+        let mut removed_bytes = 0;
+        let removed = removed.inspect(|object| removed_bytes += object.json().len());
+        let mut ledger = self.budget.0.lock();
+        ledger.charge_newest(keys_of(self.id), removed.map(|object| (object.revision(), object.memory_bytes())));
+        ledger.current_bytes = (ledger.current_bytes + added_bytes).saturating_sub(removed_bytes);
+        ledger.enforce();
+    }
+}
+
+fn keys_of(account: u64) -> RangeInclusive<Key> {
+    Key { account, ..Key::default() }..=Key { account, changed: u64::MAX, address: usize::MAX }
+}
+
+impl Ledger {
+    fn budget_bytes(&self) -> usize {
+        self.fixed_budget_bytes.unwrap_or(BUDGET_BYTES_MIN.max(self.current_bytes / 2))
+    }
+
+    /// The entry at `key`; a new one is charged `bytes`.
+    fn insert(&mut self, key: Key, snapshot: Option<&Snapshot>, bytes: usize) -> &mut Entry {
+        self.entries.entry(key).or_insert_with(|| {
+            self.pinned_bytes += bytes;
+            Entry { snapshot: snapshot.cloned(), bytes, ..Entry::default() }
+        })
+    }
+
+    /// Charges the newest entry among `keys` with those of `versions` that its snapshot contains.
+    fn charge_newest(&mut self, keys: RangeInclusive<Key>, versions: impl Iterator<Item = (u64, usize)>) {
+        let mut newest = self.entries.range_mut(keys).next_back();
+        for (revision, bytes) in versions {
+            if let Some((_, entry)) = newest.as_mut().filter(|(key, _)| revision <= key.changed) {
+                entry.replaced.push((revision, bytes));
+                entry.bytes += bytes;
+                self.pinned_bytes += bytes;
+            }
+        }
+    }
+
+    /// Lets one holder go; returns the entry if that was the last.
+    fn release(&mut self, key: Key, let_go: impl FnOnce(&mut Entry)) -> Option<Entry> {
+        let entry = self.entries.get_mut(&key)?;
+        let_go(entry);
+        if entry.readers > 0 || entry.retained_since.is_some() { None } else { self.remove(key) }
+    }
+
+    fn remove(&mut self, key: Key) -> Option<Entry> {
+        let entry = self.entries.remove(&key)?;
+        self.pinned_bytes -= entry.bytes;
+        self.charge_newest(*keys_of(key.account).start()..=key, entry.replaced.iter().copied());
+        Some(entry)
+    }
+
+    fn enforce(&mut self) {
+        while let Some(entry) = self.next_to_evict().and_then(|key| self.remove(key)) {
+            entry.evicted.store(true, Ordering::Relaxed);
+            self.evictions += 1;
+        }
+    }
+
+    fn next_to_evict(&self) -> Option<Key> {
+        let excess = self.pinned_bytes.checked_sub(self.budget_bytes())?;
+        if self.entries.values().any(|entry| entry.bytes >= excess) {
+            return None;
+        }
+        // Of equal entries, `max_by_key` returns the last, which is the oldest here.
+        let charged = self.entries.iter().rev().filter(|(_, entry)| entry.bytes > 0);
+        charged.max_by_key(|(_, entry)| (entry.readers == 0, entry.bytes)).map(|(key, _)| *key)
+    }
+}

@@ -1,0 +1,168 @@
+//! What lists and watches keep alive is counted, and stays within its budget.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchEnd, WatchStart, Watcher};
+use kuorum_cache::{Object, Pinned, Resource, ResourceSpec, Snapshot, Store, Txn, value};
+use proptest::prelude::*;
+use tokio::time::Instant;
+
+const KIB: usize = 1024;
+
+struct Cache {
+    store: Store,
+    resource: Resource,
+}
+
+fn deadline() -> Instant {
+    Instant::now() + Duration::from_secs(60)
+}
+
+impl Cache {
+    fn with_budget(bytes: usize) -> Self {
+        let store = Store::memory();
+        store.memory_backend().unwrap().set_pinned_budget(bytes);
+        let spec = ResourceSpec { prefix: "/registry/g/things/".into(), namespaced: false, fields: Vec::new() };
+        let resource = store.register(spec);
+        store.start();
+        Cache { store, resource }
+    }
+
+    async fn put(&self, index: usize, bytes: usize) {
+        let json = format!(r#"{{"metadata":{{"name":"{index}"}},"data":"{}"}}"#, "x".repeat(bytes));
+        let txn = Txn::new().put(self.resource.key("", &index.to_string()), value::pack(json.as_bytes(), 13));
+        self.store.commit(txn, deadline()).await.unwrap();
+    }
+
+    /// Writes a new generation of 100 KiB.
+    async fn rewrite(&self) {
+        for index in 0..10 {
+            self.put(index, 10 * KIB).await;
+        }
+    }
+
+    async fn watch(&self, start: WatchStart) -> Watcher {
+        self.resource.watch(start, Scope::default(), None, deadline()).await.unwrap()
+    }
+}
+
+fn revisions(snapshot: &Snapshot) -> Vec<u64> {
+    snapshot.iter().map(|object| object.revision()).collect()
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Put(usize, usize),
+    Pin,
+    Release(prop::sample::Index),
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, rng_seed: prop::test_runner::RngSeed::Fixed(1), ..Default::default() })]
+
+    #[test]
+    fn every_old_version_is_counted_once(steps in prop::collection::vec(prop_oneof![
+        3 => (0..6usize, 0..100usize).prop_map(|(index, bytes)| Step::Put(index, bytes)),
+        1 => Just(Step::Pin),
+        1 => any::<prop::sample::Index>().prop_map(Step::Release),
+    ], 0..80)) {
+        tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(compare_with_snapshots(steps));
+    }
+}
+
+async fn compare_with_snapshots(steps: Vec<Step>) {
+    let cache = Cache::with_budget(usize::MAX);
+    let mut held: Vec<(Pinned, Snapshot)> = Vec::new();
+    for step in steps {
+        match step {
+            Step::Put(index, bytes) => cache.put(index, bytes).await,
+            Step::Pin => held.push((cache.resource.pin(&cache.resource.snapshot()), cache.resource.snapshot())),
+            Step::Release(which) if !held.is_empty() => drop(held.remove(which.index(held.len()))),
+            Step::Release(_) => {}
+        }
+        let current = revisions(&cache.resource.snapshot());
+        let versions = held.iter().flat_map(|(_, snapshot)| snapshot.iter());
+        let old = versions.filter(|object| !current.contains(&object.revision()));
+        let old: std::collections::BTreeMap<_, _> =
+            old.map(|object| (object.revision(), object.memory_bytes())).collect();
+        assert_eq!(cache.store.pinned().bytes, old.values().sum::<usize>());
+    }
+}
+
+#[tokio::test]
+async fn an_evicted_snapshot_is_read_from_the_history() {
+    let cache = Cache::with_budget(150 * KIB);
+    let mut lists = Vec::new();
+    for _ in 0..10 {
+        cache.rewrite().await;
+        let snapshot = cache.resource.snapshot();
+        cache.resource.retain(&snapshot);
+        lists.push((snapshot.revision(), revisions(&snapshot)));
+    }
+    assert_eq!(cache.store.pinned().evictions, 7);
+    for (revision, expected) in lists {
+        assert_eq!(revisions(&cache.resource.snapshot_at(revision, deadline()).await.unwrap()), expected);
+        assert!(cache.store.pinned().bytes < 250 * KIB);
+    }
+}
+
+#[tokio::test]
+async fn a_snapshot_from_the_history_shares_what_is_still_current() {
+    let cache = Cache::with_budget(usize::MAX);
+    cache.rewrite().await;
+    let revision = cache.store.revision();
+    cache.put(0, 10).await;
+    let past = cache.resource.snapshot_at(revision, deadline()).await.unwrap();
+    assert!(Arc::ptr_eq(past.get("1").unwrap(), &cache.resource.get_key("1").unwrap()));
+    assert_eq!(cache.store.pinned().bytes, past.get("0").unwrap().memory_bytes());
+}
+
+#[tokio::test]
+async fn readers_are_evicted_last_and_a_single_one_never() {
+    let cache = Cache::with_budget(KIB);
+    cache.rewrite().await;
+    let first = cache.resource.pin(&cache.resource.snapshot());
+    cache.rewrite().await;
+    cache.resource.retain(&cache.resource.snapshot());
+    cache.rewrite().await;
+    assert_eq!((cache.store.pinned().evictions, first.eviction().is_pending()), (1, false));
+
+    let second = cache.resource.pin(&cache.resource.snapshot());
+    cache.rewrite().await;
+    let eviction = first.eviction();
+    assert!(eviction.is_pending() && !second.eviction().is_pending());
+    drop((first, second));
+    assert!(!eviction.is_pending());
+    assert_eq!(cache.store.pinned().bytes, 0);
+}
+
+#[tokio::test]
+async fn initial_events_are_charged_until_they_are_delivered() {
+    let cache = Cache::with_budget(usize::MAX);
+    cache.rewrite().await;
+    let mut watcher = cache.watch(WatchStart::State).await;
+    cache.rewrite().await;
+    assert!(cache.store.pinned().bytes > 100 * KIB);
+    while watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap().initial_end.is_none() {}
+    assert_eq!(cache.store.pinned().bytes, 0);
+}
+
+#[tokio::test]
+async fn a_stalled_watcher_does_not_hold_the_ring_and_is_charged_for_history() {
+    let cache = Cache::with_budget(usize::MAX);
+    let start = cache.store.revision();
+    cache.put(0, 1024 * KIB).await;
+    let version: Weak<Object> = Arc::downgrade(&cache.resource.get_key("0").unwrap());
+    let mut stalled = cache.watch(WatchStart::After(start)).await;
+    for _ in 0..10 {
+        cache.put(0, 1024 * KIB).await;
+    }
+    assert_eq!(version.strong_count(), 0);
+    assert_eq!(stalled.chunk(&JsonLines, ChunkLimits::default()).await, Err(WatchEnd::Expired));
+
+    let mut resumed = cache.watch(WatchStart::After(start)).await;
+    assert!(cache.store.pinned().bytes > 11 * 1024 * KIB);
+    while resumed.chunk(&JsonLines, ChunkLimits::default()).await.unwrap().revision < cache.store.revision() {}
+    assert_eq!(cache.store.pinned().bytes, 0);
+}

@@ -1,0 +1,306 @@
+//! Ends responses whose clients do not read them: at their timeout, or earlier when they hold too much memory.
+//!
+//! hyper does not poll a body while the client's window is closed or the socket is full, so a body cannot enforce its own
+//! timeout. But a response is blocked exactly when a part of it is queued and not yet written. Queued parts are
+//! registered here, and one task inspects those that stay.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Buf;
+use futures_util::future::AbortHandle;
+use futures_util::task::AtomicWaker;
+use kuorum_cache::Eviction;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::outcomes::{gauge, head};
+
+const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
+/// Every response gets this long, even one that reports a timeout or whose snapshot is evicted at once.
+const GRACE: Duration = Duration::from_secs(1);
+/// If resetting an HTTP/2 stream has not released its parts after this long, the connection is closed.
+const RESET_TIMEOUT: Duration = Duration::from_secs(2);
+/// The budget for the parts of stalled responses. The largest is not counted, so that any one response can complete.
+const STALLED_BYTES_MAX: usize = 64 << 20;
+/// A part is stalled while its response advances by less than this in a `GRACE`, or by less than a `PROGRESS_SHARE_MIN`th
+/// of the part's size.
+const PROGRESS_BYTES_MIN: usize = 32 << 10;
+const PROGRESS_SHARE_MIN: usize = 16;
+
+/// A response extension: how long the body may wait for its client.
+#[derive(Clone, Default)]
+pub struct SendLimits {
+    /// `None` for streams without a timeout, such as logs.
+    pub deadline: Option<Instant>,
+    /// Of the old object versions that the body holds.
+    pub eviction: Eviction,
+}
+
+impl SendLimits {
+    pub fn until(deadline: Instant) -> Self {
+        SendLimits { deadline: Some(deadline), eviction: Eviction::default() }
+    }
+}
+
+/// The ways to end a response from outside.
+#[derive(Clone)]
+pub struct Abort {
+    /// Resets its HTTP/2 stream.
+    pub stream: Option<AbortHandle>,
+    pub connection: AbortHandle,
+}
+
+/// Why a response was ended.
+#[derive(Clone, Copy, Debug)]
+enum Cause {
+    Timeout,
+    PinnedBudget,
+    StalledBudget,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Stats {
+    stalled_bytes: usize,
+    /// By cause.
+    aborted: [u64; 3],
+}
+
+/// The queued parts of all responses of a front-end.
+#[derive(Clone, Default)]
+pub struct Deliveries(Arc<Mutex<Queue>>);
+
+#[derive(Default)]
+struct Queue {
+    /// By the order of their arrival.
+    parts: BTreeMap<u64, Waiting>,
+    next_id: u64,
+    is_swept: bool,
+    stats: Stats,
+}
+
+struct Waiting {
+    delivery: Arc<Delivery>,
+    /// Identifies bytes that many responses share, such as a watch event.
+    buffer: (usize, usize),
+    /// When the response last made enough progress, and how much of it had been sent then.
+    progress: Option<(Instant, usize)>,
+}
+
+/// One response on its way to its client.
+pub struct Delivery {
+    deliveries: Deliveries,
+    limits: SendLimits,
+    abort: Abort,
+    started: Instant,
+    aborted: Mutex<Option<Instant>>,
+    sent_bytes: AtomicUsize,
+    queued_parts: AtomicUsize,
+    drained: AtomicWaker,
+}
+
+/// Registers one part as queued until it is dropped.
+pub struct Ticket {
+    delivery: Arc<Delivery>,
+    id: u64,
+}
+
+impl Deliveries {
+    pub fn begin(&self, limits: SendLimits, abort: Abort) -> Arc<Delivery> {
+        Arc::new(Delivery {
+            deliveries: self.clone(),
+            limits,
+            abort,
+            started: Instant::now(),
+            aborted: Mutex::default(),
+            sent_bytes: AtomicUsize::new(0),
+            queued_parts: AtomicUsize::new(0),
+            drained: AtomicWaker::new(),
+        })
+    }
+
+    /// Appends metrics in the Prometheus text format.
+    pub fn write_metrics(&self, out: &mut String) {
+        let Stats { stalled_bytes, aborted } = self.0.lock().stats;
+        gauge(out, "kuorum_stalled_response_bytes", "Bytes queued for clients that have stopped reading");
+        let _ = writeln!(out, "kuorum_stalled_response_bytes {stalled_bytes}");
+        head(
+            out,
+            "kuorum_aborted_responses_total",
+            "counter",
+            "Responses that were ended before their client had read them",
+        );
+        for (cause, count) in ["timeout", "pinned_budget", "stalled_budget"].into_iter().zip(aborted) {
+            let _ = writeln!(out, "kuorum_aborted_responses_total{{cause=\"{cause}\"}} {count}");
+        }
+    }
+
+    async fn sweep_until_empty(self) {
+        loop {
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+            let mut queue = self.0.lock();
+            queue.sweep(Instant::now(), STALLED_BYTES_MAX);
+            if queue.parts.is_empty() {
+                queue.is_swept = false;
+                return;
+            }
+        }
+    }
+}
+
+impl Delivery {
+    pub fn enqueue(self: &Arc<Self>, part: &impl Buf) -> Ticket {
+        self.queued_parts.fetch_add(1, Ordering::Relaxed);
+        let buffer = (part.chunk().as_ptr().addr(), part.remaining());
+        let mut queue = self.deliveries.0.lock();
+        let id = queue.next_id;
+        queue.next_id += 1;
+        queue.parts.insert(id, Waiting { delivery: self.clone(), buffer, progress: None });
+        if !std::mem::replace(&mut queue.is_swept, true) {
+            tokio::spawn(self.deliveries.clone().sweep_until_empty());
+        }
+        Ticket { delivery: self.clone(), id }
+    }
+
+    /// Ready when no part is queued.
+    pub fn poll_drained(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.drained.register(cx.waker());
+        if self.queued_parts.load(Ordering::Acquire) == 0 { Poll::Ready(()) } else { Poll::Pending }
+    }
+
+    fn exceeded_limit(&self, now: Instant) -> Option<Cause> {
+        if now < self.started + GRACE {
+            None
+        } else if self.limits.deadline.is_some_and(|deadline| deadline <= now) {
+            Some(Cause::Timeout)
+        } else {
+            self.limits.eviction.is_pending().then_some(Cause::PinnedBudget)
+        }
+    }
+
+    fn abort(&self, cause: Cause, now: Instant, stats: &mut Stats) {
+        self.aborted.lock().get_or_insert_with(|| {
+            tracing::debug!(?cause, "aborting a response that its client does not read");
+            stats.aborted[cause as usize] += 1;
+            self.abort.stream.as_ref().unwrap_or(&self.abort.connection).abort();
+            now
+        });
+    }
+}
+
+impl Ticket {
+    pub fn record_sent(&self, bytes: usize) {
+        self.delivery.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.delivery.deliveries.0.lock().parts.remove(&self.id);
+        if self.delivery.queued_parts.fetch_sub(1, Ordering::Release) == 1 {
+            self.delivery.drained.wake();
+        }
+    }
+}
+
+impl Waiting {
+    fn is_stalled(&mut self, now: Instant) -> bool {
+        let sent = self.delivery.sent_bytes.load(Ordering::Relaxed);
+        let enough = PROGRESS_BYTES_MIN.max(self.buffer.1 / PROGRESS_SHARE_MIN);
+        let progress = self.progress.take().filter(|(_, sent_before)| sent - sent_before < enough);
+        let (since, _) = *self.progress.insert(progress.unwrap_or((now, sent)));
+        since + GRACE <= now
+    }
+}
+
+impl Queue {
+    fn sweep(&mut self, now: Instant, budget_bytes: usize) {
+        let mut stalled = Vec::new();
+        for part in self.parts.values_mut() {
+            let aborted = *part.delivery.aborted.lock();
+            if let Some(aborted) = aborted {
+                if aborted + RESET_TIMEOUT <= now {
+                    part.delivery.abort.connection.abort();
+                }
+            } else if let Some(cause) = part.delivery.exceeded_limit(now) {
+                part.delivery.abort(cause, now, &mut self.stats);
+            } else if part.is_stalled(now) {
+                stalled.push(&*part);
+            }
+        }
+        // The newest parts are kept; the responses that have been stalled for longest go.
+        let mut kept = HashMap::new();
+        let (mut bytes, mut largest) = (0, 0);
+        for part in stalled.into_iter().rev() {
+            let size = part.buffer.1;
+            let keep = *kept.entry(part.buffer).or_insert_with(|| {
+                let fits = bytes + size - largest.max(size) <= budget_bytes;
+                if fits {
+                    (bytes, largest) = (bytes + size, largest.max(size));
+                }
+                fits
+            });
+            if !keep {
+                part.delivery.abort(Cause::StalledBudget, now, &mut self.stats);
+            }
+        }
+        self.stats.stalled_bytes = bytes;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn queue(deliveries: &Deliveries, deadline: Option<Instant>, part: &Bytes) -> (Abort, Ticket) {
+        let abort = Abort { stream: Some(AbortHandle::new_pair().0), connection: AbortHandle::new_pair().0 };
+        let limits = SendLimits { deadline, ..SendLimits::default() };
+        (abort.clone(), deliveries.begin(limits, abort).enqueue(part))
+    }
+
+    fn is_reset(abort: &Abort) -> bool {
+        abort.stream.as_ref().is_some_and(AbortHandle::is_aborted)
+    }
+
+    #[tokio::test]
+    async fn a_timeout_resets_the_stream_and_then_closes_the_connection() {
+        let (deliveries, part) = (Deliveries::default(), Bytes::from_static(b"part"));
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let (stuck, _ticket) = queue(&deliveries, Some(deadline), &part);
+        let (released, ticket) = queue(&deliveries, Some(deadline), &part);
+        let (endless, _endless) = queue(&deliveries, None, &part);
+        deliveries.0.lock().sweep(deadline - SWEEP_INTERVAL, MIB);
+        assert!(!is_reset(&stuck));
+        deliveries.0.lock().sweep(deadline, MIB);
+        assert!(is_reset(&stuck) && is_reset(&released) && !stuck.connection.is_aborted());
+        drop(ticket);
+        deliveries.0.lock().sweep(deadline + RESET_TIMEOUT, MIB);
+        assert!(stuck.connection.is_aborted() && !released.connection.is_aborted() && !is_reset(&endless));
+        assert_eq!(deliveries.0.lock().stats.aborted, [2, 0, 0]);
+    }
+
+    #[tokio::test]
+    async fn beyond_the_budget_the_longest_stalled_responses_are_aborted() {
+        let deliveries = Deliveries::default();
+        let parts = [(); 7].map(|()| Bytes::from(vec![0; MIB]));
+        // The last four share one buffer.
+        let queued = [0, 1, 2, 3, 4, 5, 6, 6, 6, 6].map(|index| queue(&deliveries, None, &parts[index]));
+        let now = Instant::now();
+        deliveries.0.lock().sweep(now, 2 * MIB);
+        // The first client reads on; the second reads a little, which is not enough.
+        queued[0].1.record_sent(MIB / 2);
+        queued[1].1.record_sent(100);
+        deliveries.0.lock().sweep(now + GRACE, 2 * MIB);
+        let reset: Vec<usize> = (0..queued.len()).filter(|index| is_reset(&queued[*index].0)).collect();
+        assert_eq!(reset, [1, 2, 3]);
+        assert_eq!(deliveries.0.lock().stats.stalled_bytes, 3 * MIB);
+    }
+}

@@ -1,0 +1,199 @@
+//! Clients that stop reading or sending, over TLS on loopback: their requests end, and their memory is released.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use http_body_util::{BodyExt, Empty};
+use hyper::body::Incoming;
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use kuorum_apiserver::options::Config;
+use kuorum_apiserver::server::run_embedded;
+use kuorum_cache::{Store, Txn, value};
+use serde_json::Value;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::Instant;
+use tokio_rustls::client::TlsStream;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::serving::BOTH;
+use crate::tls::{Pki, config};
+
+const LIST: &str = "/api/v1/namespaces/big/configmaps";
+const OBJECT_BYTES: usize = 900_000;
+/// More than the sockets of a connection buffer.
+const OBJECTS: usize = 12;
+const WAIT_MAX: Duration = Duration::from_secs(50);
+
+struct Running {
+    pki: Pki,
+    store: Store,
+    address: SocketAddr,
+    _shutdown: DropGuard,
+}
+
+impl Running {
+    async fn start() -> Self {
+        let (pki, store, shutdown) = (Pki::new(), Store::memory(), CancellationToken::new());
+        std::fs::write(pki.path("tokens.csv"), "admin-token,admin,admin,system:masters\n").unwrap();
+        let config = Config { token_auth_file: Some(pki.path("tokens.csv")), ..config(&pki) };
+        let (tell, told) = tokio::sync::oneshot::channel();
+        let started = Box::new(move |address| tell.send(address).unwrap());
+        tokio::spawn(run_embedded(config, store.clone(), shutdown.clone(), started));
+        let running = Running { pki, store, address: told.await.unwrap(), _shutdown: shutdown.drop_guard() };
+        running.rewrite().await;
+        running
+    }
+
+    /// Replaces all objects, directly in the store.
+    async fn rewrite(&self) {
+        let head = r#"{"kind":"ConfigMap","apiVersion":"v1","metadata":{"#;
+        let data = "x".repeat(OBJECT_BYTES);
+        for index in 0..OBJECTS {
+            let json = format!(r#"{head}"name":"c{index}","namespace":"big"}},"data":{{"k":"{data}"}}}}"#);
+            let stored = value::pack(json.as_bytes(), head.len() as u32);
+            let txn = Txn::new().put(format!("/registry/core/configmaps/big/c{index}"), stored);
+            self.store.commit(txn, Instant::now() + WAIT_MAX).await.unwrap();
+        }
+    }
+
+    async fn connect(&self, protocol: &[u8]) -> TlsStream<TcpStream> {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_recv_buffer_size(256 << 10).unwrap();
+        let mut tls = self.pki.trusting(BOTH);
+        tls.alpn_protocols = vec![protocol.to_vec()];
+        let socket = socket.connect(self.address).await.unwrap();
+        tokio_rustls::TlsConnector::from(Arc::new(tls)).connect("localhost".try_into().unwrap(), socket).await.unwrap()
+    }
+
+    /// Sends an HTTP/1.1 request, and reads no more than the status code.
+    async fn http1(&self, request_line: &str, headers: &str, code: &str) -> TlsStream<TcpStream> {
+        let mut stream = self.connect(b"http/1.1").await;
+        let head = format!("{request_line} HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer admin-token\r\n{headers}\r\n");
+        stream.write_all(head.as_bytes()).await.unwrap();
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).await.unwrap();
+        assert_eq!(String::from_utf8_lossy(&status), format!("HTTP/1.1 {code}"));
+        stream
+    }
+
+    /// A connection whose streams stall independently.
+    async fn http2(&self) -> Http2 {
+        let mut builder = http2::Builder::new(TokioExecutor::new());
+        builder.initial_stream_window_size(64 << 10).initial_connection_window_size(64 << 20);
+        let (sender, connection) = builder.handshake(TokioIo::new(self.connect(b"h2").await)).await.unwrap();
+        tokio::spawn(connection);
+        Http2(sender)
+    }
+
+    async fn until_aborted(&self, cause: &str, count: usize) {
+        let (client, sample) =
+            (self.http2().await, format!("kuorum_aborted_responses_total{{cause=\"{cause}\"}} {count}\n"));
+        let deadline = Instant::now() + WAIT_MAX;
+        while !String::from_utf8_lossy(&client.get("/metrics").await).contains(&sample) {
+            assert!(Instant::now() < deadline, "never saw {sample}");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+}
+
+struct Http2(http2::SendRequest<Empty<Bytes>>);
+
+impl Http2 {
+    async fn open(&self, path: &str) -> Incoming {
+        let request =
+            http::Request::get(format!("https://localhost{path}")).header("authorization", "Bearer admin-token");
+        let response = self.0.clone().send_request(request.body(Empty::new()).unwrap()).await.unwrap();
+        assert_eq!(response.status(), 200, "{path}");
+        response.into_body()
+    }
+
+    async fn get(&self, path: &str) -> Bytes {
+        self.open(path).await.collect().await.unwrap().to_bytes()
+    }
+}
+
+/// Reads until the server closes the connection, which it must do before it has sent all objects.
+async fn assert_closed_early(mut stream: TlsStream<TcpStream>) {
+    let mut rest = Vec::new();
+    let _ = tokio::time::timeout(WAIT_MAX, stream.read_to_end(&mut rest)).await.unwrap();
+    assert!(rest.len() < OBJECTS * OBJECT_BYTES, "{} bytes", rest.len());
+}
+
+#[tokio::test]
+async fn timeouts_end_responses_that_are_not_read() {
+    let server = Running::start().await;
+    let (list, watch) = (format!("{LIST}?timeout=2s"), format!("{LIST}?watch=1&timeoutSeconds=1"));
+    let websocket = "Connection: Upgrade\r\nUpgrade: websocket\r\nOrigin: https://a\r\nSec-WebSocket-Version: 13\r\n\
+                     Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
+    let connections = [
+        server.http1(&format!("GET {list}"), "", "200").await,
+        server.http1(&format!("GET {watch}"), "", "200").await,
+        server.http1(&format!("GET {watch}"), websocket, "101").await,
+    ];
+    let client = server.http2().await;
+    let streams =
+        [client.open(&list).await, client.open(&watch).await, client.open(&format!("{LIST}/c0?timeout=2s")).await];
+    let mut patient = client.open(&format!("{LIST}?watch=1&timeoutSeconds=600")).await;
+
+    server.until_aborted("timeout", connections.len() + streams.len()).await;
+    join_all(connections.map(assert_closed_early)).await;
+    for stream in streams {
+        assert!(stream.collect().await.is_err(), "a partial body must not look complete");
+    }
+    // The other streams of the HTTP/2 connection go on.
+    assert!(patient.frame().await.unwrap().is_ok());
+    assert!(client.get(&format!("{LIST}/c0")).await.len() > OBJECT_BYTES);
+}
+
+#[tokio::test]
+async fn a_request_body_that_never_ends_times_out() {
+    let server = Running::start().await;
+    let headers = "Content-Type: application/json\r\nContent-Length: 100\r\n";
+    assert_closed_early(server.http1(&format!("POST {LIST}?timeout=100ms"), headers, "504").await).await;
+}
+
+#[tokio::test]
+async fn stalled_lists_and_initial_events_lose_their_snapshots_beyond_the_budget() {
+    let server = Running::start().await;
+    server.store.memory_backend().unwrap().set_pinned_budget(OBJECT_BYTES / 2);
+    let client = server.http2().await;
+    let list = server.http1(&format!("GET {LIST}"), "", "200").await;
+    server.rewrite().await;
+    let watch_list = "watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
+    let initial_events = client.open(&format!("{LIST}?{watch_list}")).await;
+    server.rewrite().await;
+    let newest = client.open(LIST).await;
+    server.rewrite().await;
+
+    server.until_aborted("pinned_budget", 2).await;
+    assert_closed_early(list).await;
+    assert!(initial_events.collect().await.is_err());
+    assert!(server.store.pinned().bytes > OBJECTS * OBJECT_BYTES);
+    assert!(newest.collect().await.unwrap().to_bytes().len() > OBJECTS * OBJECT_BYTES);
+    assert_eq!(server.store.pinned().bytes, 0);
+}
+
+#[tokio::test]
+async fn a_continue_token_outlives_its_snapshot() {
+    let server = Running::start().await;
+    server.store.memory_backend().unwrap().set_pinned_budget(OBJECT_BYTES / 2);
+    let client = server.http2().await;
+    let page = async |query: &str| {
+        serde_json::from_slice::<Value>(&client.get(&format!("{LIST}?limit=1{query}")).await).unwrap()
+    };
+    let first = page("").await;
+    for _ in 0..2 {
+        server.rewrite().await;
+        page("").await;
+    }
+    assert_eq!(server.store.pinned().evictions, 1);
+    let second = page(&format!("&continue={}", first["metadata"]["continue"].as_str().unwrap())).await;
+    let revision = |object: &Value| object["metadata"]["resourceVersion"].as_str().unwrap().parse::<u64>().unwrap();
+    assert_eq!(second["items"][0]["metadata"]["name"], "c1");
+    assert!(revision(&second) == revision(&first) && revision(&second["items"][0]) <= revision(&first));
+}
