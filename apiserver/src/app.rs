@@ -26,6 +26,7 @@ use crate::options::ranges::ServiceRanges;
 use crate::options::{Config, ConfigError, Features};
 use crate::overload::Overload;
 use crate::status::ApiError;
+use crate::turns::Turns;
 use definitions::Definitions;
 use extensions::Extensions;
 use node_clients::NodeClients;
@@ -57,6 +58,8 @@ pub struct App {
     pub node_clients: NodeClients,
     /// The responses that wait for their clients.
     pub deliveries: Deliveries,
+    /// The writers that wait for others of the same object.
+    pub turns: Turns,
     pub authenticator: Authenticator,
 
     pub authorization: Authorization,
@@ -137,6 +140,7 @@ impl App {
             extensions,
             node_clients: NodeClients::new(&config.backends)?,
             deliveries: Deliveries::default(),
+            turns: Turns::default(),
             auditor: OnceLock::new(),
             encryption: OnceLock::new(),
             authenticator,

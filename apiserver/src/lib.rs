@@ -10,6 +10,7 @@ pub mod options;
 pub mod outcomes;
 pub mod status;
 pub mod tasks;
+pub mod turns;
 
 // HTTP and TLS
 pub mod body;

@@ -2,6 +2,9 @@
 //!
 //! Writes are optimistic: an attempt works on the cached object and commits with a compare on its revision. The cache may
 //! be a moment behind, so a refusal counts only once a fence has shown that the object is still the same.
+//!
+//! If all losers of a race retried at once, n writers would need n²/2 attempts. So a writer that has lost queues for its
+//! [`Turn`], and while there is a queue new writers join it. A write without contention takes no turn.
 
 use std::sync::Arc;
 
@@ -12,8 +15,10 @@ use super::transaction::{Failure, Reason, Transaction};
 use super::{Current, Objects};
 use crate::conversion;
 use crate::status::ApiError;
+use crate::turns::{TURN_DURATION_MAX, Turn};
 
-/// How many races a write may lose before the client is asked to come back.
+/// How many races a write may lose before the client is asked to come back. Those against other writers of the same
+/// object do not count: as in upstream's `GuaranteedUpdate`, only the deadline limits them.
 const ATTEMPTS_MAX: usize = 256;
 
 /// The object that an attempt works on.
@@ -27,6 +32,7 @@ pub struct Seen<'a> {
     confirmed: bool,
     /// Set when an attempt begins.
     epoch: Epoch,
+    turn: Option<Turn>,
 }
 
 impl<'a> Seen<'a> {
@@ -38,19 +44,20 @@ impl<'a> Seen<'a> {
             object: objects.resource.get(namespace, name),
             confirmed: objects.call.fenced,
             epoch: Epoch::default(),
+            turn: None,
         }
     }
 
     /// For a write that makes a new object, whatever exists.
     pub fn nothing(objects: &'a Objects<'a>) -> Self {
-        Seen { objects, place: None, object: None, confirmed: true, epoch: Epoch::default() }
+        Seen { objects, place: None, object: None, confirmed: true, epoch: Epoch::default(), turn: None }
     }
 
     /// What is there behind a fence.
     pub async fn refreshed(&self) -> Result<Self, ApiError> {
         self.objects.fence().await?;
         let object = self.place.and_then(|(namespace, name)| self.objects.resource.get(namespace, name));
-        Ok(Seen { object, confirmed: true, ..*self })
+        Ok(Seen { object, confirmed: true, ..self.clone() })
     }
 
     /// For an answer that no commit backs: a conflict, unless the object is the newest.
@@ -79,6 +86,10 @@ impl<'a> Seen<'a> {
     pub fn transaction(&self, key: String) -> Transaction {
         let mut transaction = Transaction::about(key, self.revision());
         self.epoch.guard(self.objects.call.kind, &mut transaction);
+        if let Some(turn) = &self.turn {
+            // The next writer starts from the cache, which has to show this write by then.
+            transaction.hold(turn.clone());
+        }
         transaction
     }
 
@@ -91,6 +102,53 @@ impl<'a> Seen<'a> {
 
     pub fn revision(&self) -> Option<u64> {
         self.object.as_ref().map(|object| object.revision())
+    }
+
+    fn key(&self) -> Option<String> {
+        self.place.map(|(namespace, name)| self.objects.resource.key(namespace, name))
+    }
+
+    /// Lets queued writers go first, so that new ones cannot starve them. The wait is limited because all of them may be
+    /// slow; a writer that then loses joins the queue for good.
+    async fn yield_to_queue(&mut self) {
+        if self.objects.call.app.turns.is_contended(|| self.key().unwrap_or_default()) {
+            let _ = tokio::time::timeout(TURN_DURATION_MAX, self.take_turn(self.key())).await;
+            self.catch_up();
+        }
+    }
+
+    async fn take_turn(&mut self, key: Option<String>) {
+        self.turn.take_if(|turn| turn.has_expired());
+        if let Some(key) = key.filter(|_| self.turn.is_none()) {
+            self.turn = Some(Box::pin(self.objects.call.app.turns.take(key)).await);
+        }
+    }
+
+    /// Takes the cached object if it is newer: the writers ahead in the queue have changed it.
+    fn catch_up(&mut self) {
+        let cached = self.place.and_then(|(namespace, name)| self.objects.resource.get(namespace, name));
+        if let Some(cached) = cached.filter(|cached| Some(cached.revision()) > self.revision()) {
+            // If the object was seen to be absent, the cache may show it as it was before its deletion.
+            self.confirmed &= self.object.is_some();
+            self.object = Some(cached);
+        }
+    }
+
+    /// Prepares the next attempt after a precondition has failed on a key that now holds `current`.
+    async fn recover(mut self, reason: Reason, current: Option<Arc<Object>>) -> Result<Self, ApiError> {
+        match reason {
+            Reason::Object => {
+                (self.object, self.confirmed) = (current, true);
+                self.take_turn(self.key()).await;
+                self.catch_up();
+                Ok(self)
+            }
+            Reason::Budget => {
+                self.take_turn(current.map(|budget| format!("poddisruptionbudgets/{}", budget.key()))).await;
+                self.refreshed().await
+            }
+            _ => self.refreshed().await,
+        }
     }
 
     fn is_late(&self) -> bool {
@@ -108,7 +166,9 @@ where
     F: Future<Output = Result<T, Failure>>,
 {
     let mut contended = Reason::Object;
-    for _ in 0..ATTEMPTS_MAX {
+    let mut attempts = 0;
+    seen.yield_to_queue().await;
+    while attempts < ATTEMPTS_MAX {
         seen.epoch = Epoch::current(seen.objects.call).await?;
         let failure = match attempt(seen.clone()).await {
             Ok(done) => return Ok(done),
@@ -117,13 +177,14 @@ where
             Err(refused @ Failure::Refused(_)) => seen.confirm().await.err().unwrap_or(refused),
             Err(failure) => failure,
         };
-        (contended, seen) = match failure {
+        let (reason, current) = match failure {
             Failure::Refused(error) | Failure::Final(error) => return Err(error),
-            Failure::Conflict { reason: Reason::Object, current } => {
-                (Reason::Object, Seen { object: current, confirmed: true, ..seen })
-            }
-            Failure::Conflict { reason, .. } => (reason, seen.refreshed().await?),
+            Failure::Conflict { reason, current } => (reason, current),
         };
+        let is_overtaken =
+            reason == Reason::Object && current.as_ref().map(|object| object.revision()) > seen.revision();
+        attempts += usize::from(!is_overtaken || seen.is_late());
+        (contended, seen) = (reason, seen.recover(reason, current).await?);
     }
     let row = &seen.objects.call.kind.row;
     Err(match contended {

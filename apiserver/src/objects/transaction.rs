@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use kuorum_cache::{CommitOutcome, Expect, Object, Store, Txn};
 use smallvec::SmallVec;
-use tokio::sync::OwnedMutexGuard;
 
 use super::store_error;
 use crate::status::ApiError;
@@ -51,7 +50,7 @@ pub struct Transaction {
     txn: Txn,
     /// Of each precondition in `txn`.
     reasons: SmallVec<[Reason; 8]>,
-    turns: Vec<OwnedMutexGuard<()>>,
+    turns: Vec<Box<dyn Send + Sync>>,
     waits_for_caches: bool,
 }
 
@@ -75,8 +74,8 @@ impl Transaction {
     }
 
     /// Keeps other writers of this front-end waiting until the caches show the outcome.
-    pub fn hold(&mut self, turn: OwnedMutexGuard<()>) {
-        self.turns.push(turn);
+    pub fn hold(&mut self, turn: impl Send + Sync + 'static) {
+        self.turns.push(Box::new(turn));
     }
 
     /// Makes the commit return only when the caches of this front-end show it.

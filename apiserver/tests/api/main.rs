@@ -12,6 +12,7 @@ mod bad_input;
 mod basics;
 mod concurrency;
 mod connections;
+mod contention;
 mod custom_resources;
 mod deletion;
 mod encryption;
