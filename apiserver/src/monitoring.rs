@@ -1,9 +1,14 @@
 //! The recorder of metrics. Names, labels and buckets are kube-apiserver's, so that its alerts and dashboards work.
 
-use std::sync::OnceLock;
+mod recorders;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
+
+use recorders::Recorders;
 
 /// Seconds that requests take.
 const DURATIONS: &[f64] = &[
@@ -17,25 +22,50 @@ const SIZES: &[f64] = &[1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9];
 /// How often observations are folded into their histograms. They wait in memory until then, scraped or not.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
+static RECORDERS: OnceLock<Arc<Recorders>> = OnceLock::new();
+static GENERATION: AtomicU64 = AtomicU64::new(0);
 
 /// Begins to collect metrics. The first call in a process counts. Call it in a runtime.
 pub fn start() {
-    if RECORDER.get().is_some() {
-        return;
+    if RECORDERS.get().is_none()
+        && let Err(error) = install()
+    {
+        tracing::warn!(%error, "metrics recorder could not be installed; /metrics lacks request metrics");
     }
-    match builder().and_then(PrometheusBuilder::install_recorder) {
-        Ok(handle) => {
-            drop(RECORDER.set(handle.clone()));
-            tokio::spawn(async move {
-                loop {
-                    tokio::time::sleep(UPKEEP_INTERVAL).await;
-                    handle.run_upkeep();
-                }
-            });
+}
+
+fn install() -> Result<(), Box<dyn std::error::Error>> {
+    let recorders = Arc::new(Recorders::new(builder()?.build_recorder()));
+    metrics::set_global_recorder(recorders.clone())?;
+    drop(RECORDERS.set(recorders.clone()));
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(UPKEEP_INTERVAL).await;
+            recorders.handles().iter().for_each(PrometheusHandle::run_upkeep);
         }
-        Err(error) => tracing::warn!(%error, "metrics recorder could not be installed; /metrics lacks request metrics"),
+    });
+    Ok(())
+}
+
+/// Prepares for the series of a custom resource. Call it before the first one is registered.
+pub fn add_crd(name: String) {
+    if let Some(recorders) = RECORDERS.get() {
+        recorders.add(name, || builder().ok().map(PrometheusBuilder::build_recorder));
+        GENERATION.fetch_add(1, Ordering::Release);
     }
+}
+
+/// Drops the series of a custom resource.
+pub fn remove_crd(name: &str) {
+    if let Some(recorders) = RECORDERS.get() {
+        recorders.remove(name);
+        GENERATION.fetch_add(1, Ordering::Release);
+    }
+}
+
+/// Changes whenever cached handles of series may have become invalid.
+pub fn generation() -> u64 {
+    GENERATION.load(Ordering::Acquire)
 }
 
 fn builder() -> Result<PrometheusBuilder, BuildError> {
@@ -54,5 +84,5 @@ fn builder() -> Result<PrometheusBuilder, BuildError> {
 /// All that is recorded, in the Prometheus text format.
 pub fn render() -> String {
     metrics_process::Collector::default().collect();
-    RECORDER.get().map(PrometheusHandle::render).unwrap_or_default()
+    RECORDERS.get().map(|recorders| recorders.render()).unwrap_or_default()
 }

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use crate::app::definitions::Changed;
 use crate::app::{App, Served, resource_spec};
 use crate::documents::Documents;
+use crate::monitoring;
 
 /// How long the objects of new kinds may take to load.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -118,6 +119,7 @@ impl Serving<'_> {
             self.app.definitions.end_schema(&name);
             if !self.defined.contains_key(&name) {
                 before.kinds.iter().for_each(|kind| self.app.store.unregister(&kind.storage_prefix));
+                monitoring::remove_crd(&name);
             }
         }
         Ok(())
@@ -146,6 +148,7 @@ impl Serving<'_> {
         let store = &self.app.store;
         let mut resources = Vec::new();
         for kind in kinds.filter(|kind| kind.row.storage.is_none()) {
+            monitoring::add_crd(format!("{}.{}", kind.row.plural, kind.row.group));
             let spec = resource_spec(kind);
             if store.resource(&spec.prefix).is_some_and(|known| !is_same(known.spec(), &spec)) {
                 store.unregister(&spec.prefix);

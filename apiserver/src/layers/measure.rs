@@ -17,6 +17,7 @@ use super::Stage;
 use crate::body::{Body, Payload};
 use crate::call::{Received, Response};
 use crate::handlers::health;
+use crate::monitoring;
 use crate::request::info::RequestInfo;
 use crate::request::options::dry_run_errors;
 use crate::request::query::Query;
@@ -43,7 +44,14 @@ pub struct Answered<'a> {
 /// All request series.
 pub struct Measure<N> {
     next: N,
-    series: RwLock<HashMap<u64, Arc<Series>>>,
+    series: RwLock<Handles>,
+}
+
+#[derive(Default)]
+struct Handles {
+    /// See [`monitoring::generation`].
+    generation: u64,
+    by_labels: HashMap<u64, Arc<Series>>,
 }
 
 struct Series {
@@ -107,14 +115,20 @@ impl<N> Measure<N> {
         let mut hasher = DefaultHasher::new();
         labels.hash(&mut hasher);
         let id = hasher.finish();
-        if let Some(series) = self.series.read().get(&id) {
+        let generation = monitoring::generation();
+        let handles = self.series.read();
+        if let Some(series) = handles.by_labels.get(&id).filter(|_| handles.generation == generation) {
             return Some(series.clone());
         }
-        let mut all = self.series.write();
-        if all.len() >= SERIES_MAX {
+        drop(handles);
+        let mut handles = self.series.write();
+        if handles.generation != generation {
+            *handles = Handles { generation, by_labels: HashMap::new() };
+        }
+        if handles.by_labels.len() >= SERIES_MAX {
             return None;
         }
-        Some(all.entry(id).or_insert_with(|| Arc::new(Series::new(labels, info))).clone())
+        Some(handles.by_labels.entry(id).or_insert_with(|| Arc::new(Series::new(labels, info))).clone())
     }
 }
 

@@ -109,6 +109,42 @@ async fn metrics_have_what_people_alert_on() {
     assert_eq!(sum(&text, "apiserver_request_total", &watches), Some(1.0));
 }
 
+#[tokio::test]
+async fn the_series_of_a_custom_resource_go_with_its_crd() {
+    const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    const GADGETS: &str = "/apis/example.com/v1/gadgets";
+    if ran_in_a_process_of_its_own() {
+        return;
+    }
+    monitoring::start();
+    let server = Server::start().await;
+    let version =
+        json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}});
+    let crd = json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "gadgets.example.com"},
+        "spec": {"group": "example.com", "scope": "Cluster", "names": {"plural": "gadgets", "kind": "Gadget"}, "versions": [version]},
+    });
+    let scrape = async || String::from_utf8(server.get("/metrics").await.is(200).body).unwrap();
+    // The second CRD of the same name counts from zero.
+    for _ in 0..2 {
+        server.post(CRDS, &crd).await.is(201);
+        server.until(GADGETS, |list| list["kind"] == "GadgetList").await;
+        let gadget = json!({"apiVersion": "example.com/v1", "kind": "Gadget", "metadata": {"name": "a"}});
+        server.post(GADGETS, &gadget).await.is(201);
+        let text = scrape().await;
+        assert_eq!(sum(&text, "apiserver_request_total", r#"resource="gadgets",verb="POST""#), Some(1.0));
+        assert_eq!(sum(&text, "etcd_requests_total", r#"resource="gadgets",operation="create""#), Some(1.0));
+        assert_eq!(text.matches("# TYPE apiserver_request_total ").count(), 1);
+
+        server.delete(&format!("{CRDS}/gadgets.example.com")).await.is(200);
+        server.gone(&format!("{CRDS}/gadgets.example.com")).await;
+        while server.store.resource("/registry/example.com/gadgets/").is_some() {
+            tokio::task::yield_now().await;
+        }
+        assert!(!scrape().await.contains("gadgets"));
+    }
+}
+
 /// Metrics belong to the process, and other tests touch every kind.
 fn ran_in_a_process_of_its_own() -> bool {
     if std::env::args().any(|argument| argument == "--exact") {
