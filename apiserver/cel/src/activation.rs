@@ -6,12 +6,15 @@
 use std::cell::{Cell, OnceCell};
 
 use crate::authorizer::{Decision, Question};
+use crate::budget::Budget;
 use crate::eval::{Evaluator, Outcome};
-use crate::program::{Budget, Error, Program};
+use crate::program::{Error, Program};
 use crate::value::Value;
 
 /// A variable is not computed further down than this: a long chain of them would overflow the stack.
 const DEPTH_MAX: usize = 200;
+/// Names of variables that are compared for one step of work.
+const NAMES_PER_STEP: u64 = 8;
 
 pub struct Activation<'a> {
     inputs: Vec<(&'a str, Value<'a>)>,
@@ -21,6 +24,8 @@ pub struct Activation<'a> {
     open_question: OnceCell<Question>,
     /// `None`: overspent.
     units_left: Cell<Option<u64>>,
+    /// Spent by the expressions that wait for a variable, and not yet subtracted.
+    units_pending: Cell<u64>,
 }
 
 impl<'a> Activation<'a> {
@@ -38,6 +43,7 @@ impl<'a> Activation<'a> {
             answers,
             open_question: OnceCell::new(),
             units_left: Cell::new(Some(units)),
+            units_pending: Cell::new(0),
         }
     }
 
@@ -56,6 +62,7 @@ impl<'a> Activation<'a> {
     }
 
     fn evaluate_at(&self, program: &'a Program, depth: usize) -> Outcome<'a> {
+        self.units_left.update(|left| left.filter(|left| *left >= self.units_pending.get()));
         if self.is_overspent() || self.open_question.get().is_some() {
             return Err(Error::OverBudget);
         }
@@ -65,13 +72,18 @@ impl<'a> Activation<'a> {
         outcome
     }
 
-    pub(crate) fn variable(&self, name: &str, depth: usize) -> Result<Option<Value<'a>>, Error> {
-        let Some(at) = self.variables.iter().position(|(known, _)| known == name) else { return Ok(None) };
+    /// `depth` and `budget` are those of the expression that reads the variable.
+    pub(crate) fn variable(&self, name: &str, depth: usize, budget: &Budget) -> Result<Option<Value<'a>>, Error> {
+        let at = self.variables.iter().position(|(known, _)| known == name);
+        budget.work(at.unwrap_or(self.variables.len()) as u64 / NAMES_PER_STEP)?;
+        let Some(at) = at else { return Ok(None) };
         if depth > DEPTH_MAX {
             return Err(Error::new("variables are nested too deeply"));
         }
         let outcome = self.computed[at].get().cloned().unwrap_or_else(|| {
+            let pending = self.units_pending.replace(self.units_pending.get() + budget.used());
             let outcome = self.evaluate_at(&self.variables[at].1, depth);
+            self.units_pending.set(pending);
             self.computed[at].get_or_init(|| outcome).clone()
         });
         outcome.map(Some).map_err(|why| Error::new(format!("composited variable {name:?} fails to evaluate: {why}")))
@@ -118,5 +130,28 @@ mod tests {
         let activation = Activation::new(&[], &variables, &[], 10_000);
         assert_eq!(activation.evaluate(&near).unwrap().as_bool(), Some(true));
         assert!(activation.evaluate(&far).unwrap_err().to_string().ends_with("nested too deeply"));
+    }
+
+    #[test]
+    fn a_chain_of_variables_stops_when_their_sum_exceeds_the_budget() {
+        // Each spends 1,000 units before it reads the next, and the last would ask the authorizer.
+        let link = |i: usize| match i {
+            20 => "authorizer.path('/').check('get').allowed()".to_owned(),
+            i => format!("lists.range(1000).size() > 0 && variables.v{}", i + 1),
+        };
+        let variables: Vec<_> = (0..=20).map(|i| (format!("v{i}"), program(&link(i)))).collect();
+        let activation = Activation::new(&[], &variables, &[], 5_000);
+        assert!(activation.evaluate(&variables[0].1).is_err() && activation.is_overspent());
+        assert_eq!(activation.open_question(), None);
+    }
+
+    #[test]
+    fn every_form_of_access_finds_a_variable() {
+        let variables = [("a".to_owned(), program("true"))];
+        for source in ["variables.a", "has(variables.a)", "variables.?a.orValue(false)", "dyn(variables)['a']"] {
+            let program = program(source);
+            let activation = Activation::new(&[], &variables, &[], 100);
+            assert_eq!(activation.evaluate(&program).unwrap().as_bool(), Some(true), "{source}");
+        }
     }
 }

@@ -36,6 +36,13 @@ pub struct Decision {
 }
 
 impl Question {
+    /// The size of what an expression has set.
+    pub(crate) fn bytes(&self) -> usize {
+        let Question { path, group, resource, subresource, namespace, name, field_selector, label_selector, .. } = self;
+        let texts = [path, group, resource, subresource, namespace, name, field_selector, label_selector];
+        texts.into_iter().flatten().map(String::len).sum()
+    }
+
     pub(crate) fn about_request<'a>(&self) -> Value<'a> {
         Value::Question(Rc::new(Question { about_request: true, ..self.clone() }))
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use self::infer::{Checked, Checker, Complaint};
 use self::types::Ty;
+use crate::budget::Budget;
 use crate::parse::{self, Extras, Parsed};
 use crate::schema::Schema;
 
@@ -144,10 +145,14 @@ pub(crate) fn compile(source: &str, variables: Vec<(&str, Ty)>, extras: Extras) 
     let parsed = parse::parse(source, extras).map_err(failed)?;
     let (checked, mut complaints) = Checker::new(parsed.parts, variables, extras).run(&parsed.root);
     if complaints.is_empty() {
-        complaints = literals::complaints(&parsed.root, &checked);
+        let units = if extras == Extras::Bindings { DEVICE_PATTERNS_COST_MAX } else { Budget::PER_CALL };
+        complaints = literals::complaints(&parsed.root, &checked, &Budget::new(units));
     }
     if complaints.is_empty() { Ok((parsed, checked)) } else { Err(failed(shown(source, complaints))) }
 }
+
+/// For the patterns of a device selector. Any user may write these, and a thousand fit into one request.
+const DEVICE_PATTERNS_COST_MAX: u64 = 20_000;
 
 /// Of more complaints than these, only the number is told.
 const COMPLAINTS_MAX: usize = 100;

@@ -6,19 +6,31 @@
 mod cost;
 mod loops;
 mod operators;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
 
 use crate::activation::Activation;
-use crate::ast::{Call, Expr, Item, Literal, Node, operators as names};
+use crate::ast::{Call, Entry, Expr, Item, Literal, Node, Struct, operators as names};
+use crate::budget::{Budget, ITEM_STEPS};
 use crate::declarations::Cost;
-use crate::functions;
-use crate::program::{Budget, Error, Program};
-use crate::value::{Map, Text, Value};
+use crate::functions::{self, shown};
+use crate::patterns::Patterns;
+use crate::program::{Error, Program};
+use crate::value::{Entries, Map, Text, Value};
 
 pub(crate) type Outcome<'a> = Result<Value<'a>, Error>;
 
 const LIST_COST: u64 = 10;
 const STRUCT_COST: u64 = 40;
 const MAP_COST: u64 = 30;
+/// The work of evaluating one node.
+const NODE_STEPS: u64 = 4;
+/// Deeper values are not built: comparing, printing and dropping them takes stack for each level.
+const VALUE_DEPTH_MAX: usize = 256;
+/// Constant lists and maps of more items are built once in an evaluation, not in each iteration of a loop.
+const REBUILT_ITEMS_MAX: u64 = 4;
 
 /// One evaluation.
 pub(crate) struct Evaluator<'a, 'e> {
@@ -32,12 +44,16 @@ pub(crate) struct Evaluator<'a, 'e> {
     depth: usize,
     /// Within what costs nothing.
     free: bool,
+    /// By the numbers of their nodes.
+    constants: HashMap<usize, Value<'a>>,
+    patterns: Patterns<'a>,
 }
 
 impl<'a, 'e> Evaluator<'a, 'e> {
     pub fn new(program: &'a Program, variables: &[(&'a str, Value<'a>)], budget: &'e Budget) -> Self {
         let variables = variables.iter().map(|(name, value)| (*name, Ok(value.clone()))).collect();
-        Evaluator { program, variables, budget, activation: None, depth: 0, free: false }
+        let (constants, patterns) = (HashMap::new(), Patterns::new(&program.patterns));
+        Evaluator { program, variables, budget, activation: None, depth: 0, free: false, constants, patterns }
     }
 
     pub fn within(self, activation: &'e Activation<'a>, depth: usize) -> Self {
@@ -49,59 +65,52 @@ impl<'a, 'e> Evaluator<'a, 'e> {
     }
 
     pub fn eval(&mut self, node: &'a Node) -> Outcome<'a> {
+        self.budget.work(NODE_STEPS)?;
         self.depth += 1;
-        let outcome = self.step(node);
+        let outcome = if self.program.constant[node.id] && !self.free { self.constant(node) } else { self.step(node) };
         self.depth -= 1;
+        match &outcome {
+            Ok(value) if value.depth() > VALUE_DEPTH_MAX => return Err(too_deep()),
+            // Bytes are decoded or copied when they are read, and errors are copied in each iteration of a loop.
+            Ok(bytes @ Value::Bytes(_)) => self.budget.work(bytes.bytes() / 8)?,
+            Err(Error::Evaluation(why)) => self.budget.work(why.len() as u64 / 8)?,
+            _ => {}
+        }
+        outcome
+    }
+
+    fn constant(&mut self, node: &'a Node) -> Outcome<'a> {
+        if let Some(value) = self.constants.get(&node.id) {
+            return Ok(value.clone());
+        }
+        self.free = true;
+        let outcome = self.step(node);
+        self.free = false;
+        if let Ok(value @ (Value::List(_) | Value::Map(_))) = &outcome
+            && value.size() > REBUILT_ITEMS_MAX
+        {
+            self.constants.insert(node.id, value.clone());
+        }
         outcome
     }
 
     fn step(&mut self, node: &'a Node) -> Outcome<'a> {
-        if self.program.constant[node.id] && !self.free {
-            self.free = true;
-            let outcome = self.eval(node);
-            self.free = false;
-            return outcome;
-        }
         match &node.expr {
             Expr::Literal(literal) => Ok(self::literal(literal)),
-            Expr::Ident(_) => self.place(node, true),
-            Expr::Select(select) if !select.test => self.place(node, true),
-            Expr::Select(select) => {
+            Expr::Select(select) if select.test => {
                 let operand = self.operand(&select.operand, true)?;
-                Ok(Value::Bool(self.field(&operand, &select.field)?.is_some()))
+                Ok(Value::Bool(self.lookup(&operand, &text(&select.field))?.is_some()))
             }
             Expr::List(items) => self.list(items),
-            Expr::Map(entries) => {
-                self.spend(MAP_COST)?;
-                let mut made: Vec<(Value<'a>, Value<'a>)> = Vec::with_capacity(entries.len());
-                for entry in entries {
-                    let key = self.eval(&entry.key)?;
-                    let Some(value) = present(self.eval(&entry.value)?, entry.optional) else { continue };
-                    made.retain(|(known, _)| !known.equals(&key));
-                    made.push((key, value));
-                }
-                Ok(Value::Map(Map::Made(made.into())))
-            }
-            Expr::Struct(message) => {
-                self.spend(STRUCT_COST)?;
-                let mut made = Vec::with_capacity(message.fields.len());
-                for ((label, optional), field) in message.labels.iter().zip(&message.fields) {
-                    made.extend(
-                        present(self.eval(field)?, *optional).map(|value| (Value::Text(Text::Borrowed(label)), value)),
-                    );
-                }
-                Ok(Value::Struct(&message.name, Map::Made(made.into())))
-            }
+            Expr::Map(entries) => self.map(entries),
+            Expr::Struct(message) => self.message(message),
             Expr::Loop(each) => self.each(each),
-            Expr::Call(call) if is_place(node) => match call.function.as_str() {
-                names::CONDITIONAL => self.conditional(&call.args),
-                _ => self.place(node, true),
-            },
-            Expr::Call(call) => self.call(node, call),
+            Expr::Call(call) if !is_place(node) => self.call(node, call),
+            _ => self.place(node, true),
         }
     }
 
-    /// The value of a variable, or of what is in it. `charged`: the variable costs something.
+    /// The value of a node for which [`is_place`] holds. `charged`: the variable costs something.
     fn place(&mut self, node: &'a Node, charged: bool) -> Outcome<'a> {
         match &node.expr {
             Expr::Ident(name) => {
@@ -110,60 +119,61 @@ impl<'a, 'e> Evaluator<'a, 'e> {
             }
             Expr::Select(select) => {
                 let operand = self.operand(&select.operand, charged)?;
-                let value = match operand {
-                    Value::Optional(_) => return self.found(operators::optional_field(&operand, &select.field)?, 1),
-                    operand => self.field(&operand, &select.field)?,
-                };
-                self.spend(1)?;
-                value.ok_or_else(|| Error::new(format!("no such key: {}", select.field)))
+                self.select(&operand, &text(&select.field), false, 1)
             }
             Expr::Call(Call { function, args, .. }) => match (function.as_str(), args.as_slice()) {
-                (names::OPTIONAL_SELECT, [operand, name]) => {
-                    let operand = self.operand(operand, charged)?;
-                    let Expr::Literal(Literal::Text(name)) = &name.expr else { return Err(Error::no_overload()) };
-                    self.found(operators::optional_field(&operand, name)?, 1)
-                }
-                (names::INDEX | names::OPTIONAL_INDEX, [operand, index]) => {
+                (names::CONDITIONAL, [condition, yes, no]) => self.conditional(condition, yes, no),
+                (_, [operand, index]) => {
                     let operand = self.operand(operand, charged)?;
                     // An index that is known beforehand is a step like a field, others cost what they cost.
                     let step = u64::from(self.program.constant[index.id] || !is_place(index));
                     let key = self.eval(index)?;
-                    if function == names::OPTIONAL_INDEX || matches!(operand, Value::Optional(_)) {
-                        return self.found(operators::optional_index(&operand, &key)?, step);
-                    }
-                    self.spend(step)?;
-                    operators::index(&operand, &key)
+                    self.select(&operand, &key, function != names::INDEX, step)
                 }
-                _ => self.eval(node),
+                _ => Err(Error::no_overload()),
             },
-            _ => self.eval(node),
+            _ => Err(Error::no_overload()),
         }
+    }
+
+    /// Whether a node is evaluated by [`Self::place`], which can leave out the cost of its variable.
+    fn is_variable_place(&self, node: &Node) -> bool {
+        is_place(node) && !self.program.constant[node.id]
+    }
+
+    fn nested_place(&mut self, node: &'a Node, charged: bool) -> Outcome<'a> {
+        self.depth += 1;
+        let outcome = self.place(node, charged);
+        self.depth -= 1;
+        outcome
     }
 
     /// What a field or an index is looked up in.
     fn operand(&mut self, node: &'a Node, charged: bool) -> Outcome<'a> {
-        if is_place(node) && !self.program.constant[node.id] {
-            self.depth += 1;
-            let outcome = self.place(node, charged);
-            self.depth -= 1;
-            return outcome;
+        if self.is_variable_place(node) {
+            return self.nested_place(node, charged);
         }
         let value = self.eval(node)?;
         self.spend(u64::from(charged))?;
         Ok(value)
     }
 
-    /// An optional that was looked up: a step, if there is something.
-    fn found(&self, value: Value<'a>, step: u64) -> Outcome<'a> {
-        self.spend(if matches!(value, Value::Optional(Some(_))) { step } else { 0 })?;
-        Ok(value)
+    /// `operand[key]`, or `operand[?key]` if it is `optional`. What is missing from an optional costs no `step`.
+    fn select(&self, operand: &Value<'a>, key: &Value<'a>, optional: bool, step: u64) -> Outcome<'a> {
+        let optional = optional || matches!(operand, Value::Optional(_));
+        let found = self.lookup(operand, key)?;
+        self.spend(if optional && found.is_none() { 0 } else { step })?;
+        if optional { Ok(Value::optional(found)) } else { found.ok_or_else(|| operators::missing(operand, key)) }
     }
 
-    fn field(&self, value: &Value<'a>, name: &str) -> Result<Option<Value<'a>>, Error> {
-        match (value, self.activation) {
-            (Value::Variables, Some(activation)) => activation.variable(name, self.depth),
-            (Value::Question(question), _) if name == "requestResource" => Ok(Some(question.about_request())),
-            _ => field(value, name),
+    fn lookup(&self, value: &Value<'a>, key: &Value<'a>) -> Result<Option<Value<'a>>, Error> {
+        match (value, key.as_str(), self.activation) {
+            (Value::Variables, Some(name), Some(activation)) => activation.variable(name, self.depth, self.budget),
+            (Value::Question(question), Some("requestResource"), _) => {
+                self.budget.work(value.bytes())?;
+                Ok(Some(question.about_request()))
+            }
+            _ => operators::lookup(value, key, self.budget),
         }
     }
 
@@ -175,22 +185,45 @@ impl<'a, 'e> Evaluator<'a, 'e> {
 
     fn list(&mut self, items: &'a [Item]) -> Outcome<'a> {
         self.spend(LIST_COST)?;
+        self.budget.work(items.len() as u64 * ITEM_STEPS)?;
         let mut made = Vec::with_capacity(items.len());
         for item in items {
-            made.extend(present(self.eval(&item.value)?, item.optional));
+            made.extend(present(self.eval(&item.value)?, item.optional, None)?);
         }
         Ok(Value::list(made))
     }
 
-    fn conditional(&mut self, args: &'a [Node]) -> Outcome<'a> {
-        let [condition, yes, no] = args else { return Err(Error::no_overload()) };
-        let chosen = match self.eval(condition)? {
-            Value::Bool(true) => yes,
-            Value::Bool(false) => no,
-            _ => return Err(Error::no_overload()),
-        };
+    fn map(&mut self, entries: &'a [Entry]) -> Outcome<'a> {
+        self.spend(MAP_COST)?;
+        let mut made = Entries::default();
+        for entry in entries {
+            let key = self.eval(&entry.key)?;
+            self.entry(&mut made, key, &entry.value, entry.optional)?;
+        }
+        Ok(Value::Map(Map::Made(made.into())))
+    }
+
+    fn message(&mut self, message: &'a Struct) -> Outcome<'a> {
+        self.spend(STRUCT_COST)?;
+        let mut made = Entries::default();
+        for ((label, optional), field) in message.labels.iter().zip(&message.fields) {
+            self.entry(&mut made, text(label), field, *optional)?;
+        }
+        Ok(Value::Struct(&message.name, Map::Made(made.into())))
+    }
+
+    /// Of entries with the same key the last counts, also if it is an empty optional.
+    fn entry(&mut self, made: &mut Entries<'a>, key: Value<'a>, value: &'a Node, optional: bool) -> Result<(), Error> {
+        match present(self.eval(value)?, optional, Some(&key))? {
+            Some(value) => made.insert(key, value, self.budget).map(drop),
+            None => made.remove(&key, self.budget),
+        }
+    }
+
+    fn conditional(&mut self, condition: &'a Node, yes: &'a Node, no: &'a Node) -> Outcome<'a> {
+        let chosen = if self.eval(condition)?.as_bool().ok_or_else(Error::no_overload)? { yes } else { no };
         // The choice is the variable.
-        if self.program.constant[chosen.id] { self.eval(chosen) } else { self.place(chosen, false) }
+        if self.is_variable_place(chosen) { self.nested_place(chosen, false) } else { self.eval(chosen) }
     }
 
     fn call(&mut self, node: &'a Node, call: &'a Call) -> Outcome<'a> {
@@ -217,7 +250,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
             (names::IN, _, [item, list]) if self.program.constant[list.id] => {
                 let item = self.eval(item)?;
                 let list = self.eval(list)?;
-                return operators::binary(names::IN, &item, &list);
+                return operators::binary(names::IN, &item, &list, self.budget);
             }
             _ => {}
         }
@@ -226,27 +259,35 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         for arg in &call.args {
             args.push(self.eval(arg)?);
         }
-        let cost = self.program.costs[node.id];
-        if let (Cost::Range, [Value::Int(count)]) = (cost, args.as_slice())
-            && u64::try_from(*count).is_ok_and(|count| count > self.budget.left())
-        {
-            // Before the memory is taken.
-            return Err(Error::OverBudget);
-        }
-        let outcome = match (&target, args.as_slice()) {
-            (None, [a, b]) if call.function.starts_with(['_', '@']) => operators::binary(&call.function, a, b),
-            (None, [a]) if call.function == names::NOT => match a {
-                Value::Bool(value) => Ok(Value::Bool(!value)),
-                _ => Err(Error::no_overload()),
-            },
-            (None, [a]) if call.function == names::NEGATE => operators::negate(a),
-            (Some(Value::Question(question)), [Value::Text(verb)]) if call.function == "check" => {
+        self.apply(&call.function, self.program.costs[node.id], target.as_ref(), &args)
+    }
+
+    /// Calls a function or an operator on values. Not inlined, to keep its locals out of the recursive frames.
+    #[inline(never)]
+    fn apply(&self, function: &str, cost: Cost, target: Option<&Value<'a>>, args: &[Value<'a>]) -> Outcome<'a> {
+        let all: Vec<&Value<'a>> = target.into_iter().chain(args).collect();
+        self.budget.work(all.iter().map(|value| value.read_steps()).sum())?;
+        // Paid in advance where that is possible, so that a call that is too expensive is not made.
+        let before = cost::of_arguments(cost, &all, self.budget)?;
+        self.spend(before)?;
+        let outcome = match (target, args) {
+            (None, [a, b]) if function.starts_with(['_', '@']) => operators::binary(function, a, b, self.budget),
+            (None, [a]) if function == names::NOT => {
+                a.as_bool().map(|a| Value::Bool(!a)).ok_or_else(Error::no_overload)
+            }
+            (None, [a]) if function == names::NEGATE => operators::negate(a),
+            (Some(Value::Question(question)), [Value::Text(verb)]) if function == "check" => {
                 self.activation.ok_or_else(Error::no_overload)?.check(question, verb)
             }
-            _ => functions::call(&call.function, target.as_ref(), &args, &self.program.patterns),
+            _ => functions::call(&functions::Call {
+                function,
+                target,
+                arguments: args,
+                patterns: &self.patterns,
+                budget: self.budget,
+            }),
         };
-        let all: Vec<&Value<'a>> = target.iter().chain(&args).collect();
-        self.spend(cost::of_call(cost, &all, outcome.as_ref().ok()))?;
+        self.spend(outcome.as_ref().map_or(0, |result| cost::of_result(cost, result)))?;
         outcome
     }
 
@@ -279,12 +320,24 @@ fn is_place(node: &Node) -> bool {
     }
 }
 
-/// An item or entry that is written with `?` is there if it has a value.
-fn present(value: Value<'_>, optional: bool) -> Option<Value<'_>> {
+/// An item, or the entry of a `key`, that is written with `?` is there if it has a value.
+fn present<'a>(value: Value<'a>, optional: bool, key: Option<&Value<'a>>) -> Result<Option<Value<'a>>, Error> {
     match value {
-        Value::Optional(value) if optional => value.map(|value| (*value).clone()),
-        value => Some(value),
+        _ if !optional => Ok(Some(value)),
+        Value::Optional(value) => Ok(value.map(|value| (*value).clone())),
+        _ => {
+            let what = key.map_or_else(|| "list element".to_owned(), |key| format!("entry '{}'", shown(key)));
+            Err(Error::new(format!("cannot initialize optional {what} from non-optional value {}", shown(&value))))
+        }
     }
+}
+
+fn too_deep() -> Error {
+    Error::new(format!("value exceeds the nesting limit: {VALUE_DEPTH_MAX}"))
+}
+
+fn text(text: &str) -> Value<'_> {
+    Value::Text(Text::Borrowed(text))
 }
 
 fn literal(literal: &Literal) -> Value<'_> {
@@ -294,18 +347,7 @@ fn literal(literal: &Literal) -> Value<'_> {
         Literal::Int(value) => Value::Int(*value),
         Literal::Uint(value) => Value::Uint(*value),
         Literal::Double(value) => Value::Double(*value),
-        Literal::Text(value) => Value::Text(Text::Borrowed(value)),
+        Literal::Text(value) => text(value),
         Literal::Bytes(value) => Value::Bytes(value.as_slice().into()),
-    }
-}
-
-/// A field of a map; `None`: it is not there.
-fn field<'a>(value: &Value<'a>, name: &str) -> Result<Option<Value<'a>>, Error> {
-    match value {
-        Value::Map(map) | Value::Struct(_, map) => Ok(map.field(name)),
-        Value::Optional(Some(inner)) => field(inner, name),
-        Value::List(_) => Err(operators::unsupported_index("string")),
-        // What has no fields lacks this one: `oldObject` of a create is null.
-        _ => Ok(None),
     }
 }

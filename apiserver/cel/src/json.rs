@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value as Json;
 
-use crate::program::Budget;
+use crate::budget::Budget;
 use crate::value::Value;
 
 /// Values share their parts, so a cheap expression can describe an enormous or a very deep document.

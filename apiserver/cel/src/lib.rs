@@ -8,6 +8,7 @@
 mod activation;
 mod ast;
 pub mod authorizer;
+mod budget;
 pub mod check;
 mod cost;
 mod declarations;
@@ -16,13 +17,15 @@ mod functions;
 pub mod identity;
 mod json;
 mod parse;
+mod patterns;
 mod program;
 mod rule;
 mod schema;
 mod value;
 
 pub use activation::Activation;
-pub use program::{Budget, Error, Program};
+pub use budget::Budget;
+pub use program::{Error, Program};
 pub use rule::Rule;
 pub use schema::{Kind, ListKind, Schema};
 pub use value::Value;

@@ -1,19 +1,17 @@
 //! Expressions that are ready to be evaluated.
 
-use std::cell::Cell;
-use std::collections::HashMap;
-use std::sync::{Arc, OnceLock};
+use std::collections::HashSet;
+use std::sync::Arc;
 
-use kuorum_schema::pattern;
-use regex::Regex;
-
-use crate::ast::{Expr, Literal, Node};
+use crate::ast::{Expr, Node};
+use crate::budget::Budget;
 use crate::check::infer::{Checked, Checker};
 use crate::check::types::Ty;
 use crate::declarations::Cost;
 use crate::eval::Evaluator;
 use crate::functions;
 use crate::parse::{self, Extras, Parsed};
+use crate::patterns::Literals;
 use crate::rule;
 use crate::schema::Schema;
 use crate::value::Value;
@@ -38,33 +36,6 @@ impl Error {
     }
 }
 
-/// What evaluations may still cost, in units of cel-go's cost model (roughly: one for each step).
-#[derive(Debug)]
-pub struct Budget(Cell<u64>);
-
-impl Budget {
-    /// What one evaluation may cost in kube-apiserver.
-    pub const PER_CALL: u64 = 1_000_000;
-
-    pub fn new(units: u64) -> Self {
-        Budget(Cell::new(units))
-    }
-
-    pub fn left(&self) -> u64 {
-        self.0.get()
-    }
-
-    /// Takes something off.
-    ///
-    /// # Errors
-    /// There was not so much left; then nothing is.
-    pub fn spend(&self, units: u64) -> Result<(), Error> {
-        let left = self.0.get().checked_sub(units);
-        self.0.set(left.unwrap_or(0));
-        left.map(drop).ok_or(Error::OverBudget)
-    }
-}
-
 /// A parsed expression.
 pub struct Program {
     source: String,
@@ -74,27 +45,7 @@ pub struct Program {
     /// Which parts are the same in every evaluation, and cost nothing.
     pub(crate) constant: Vec<bool>,
     /// The patterns that stand in the expression as literals.
-    pub(crate) patterns: Patterns,
-}
-
-/// Regular expressions by their sources. Each is compiled when it is first needed: it takes a hundred times as long as the
-/// expression that it stands in, and many are never used.
-#[derive(Default)]
-pub(crate) struct Patterns(HashMap<String, OnceLock<Result<Regex, String>>>);
-
-impl Patterns {
-    /// `None`: it does not stand in the expression.
-    pub fn get(&self, source: &str) -> Option<&Result<Regex, String>> {
-        self.0.get(source).map(|regex| regex.get_or_init(|| compile(source)))
-    }
-}
-
-/// Compiles a regular expression.
-///
-/// # Errors
-/// What Go says of it.
-pub(crate) fn compile(source: &str) -> Result<Regex, String> {
-    pattern::compile(source).map_err(|why| pattern::check(source).err().unwrap_or_else(|| why.to_string()))
+    pub(crate) patterns: Literals,
 }
 
 impl std::fmt::Debug for Program {
@@ -128,10 +79,9 @@ impl Program {
     }
 
     pub(crate) fn assemble(source: &str, parsed: Parsed, checked: &Checked) -> Self {
-        let mut patterns = Patterns::default();
         let mut constant = vec![false; parsed.parts];
-        collect_patterns(&parsed.root, &mut patterns);
-        mark_constants(&parsed.root, checked, &mut constant);
+        mark_constants(&parsed.root, checked, &loop_variables(&parsed.root), &mut constant);
+        let patterns = Literals::of(&parsed.root);
         let costs = checked.calls.iter().map(|overloads| Cost::at_runtime(overloads)).collect();
         Program { source: source.to_owned(), root: parsed.root, costs, constant, patterns }
     }
@@ -142,15 +92,14 @@ impl Program {
 
     /// Why a part fails in every evaluation, if one does: the sooner this is known, the better.
     pub(crate) fn failing_constant(&self) -> Option<Error> {
-        let budget = Budget::new(u64::MAX);
+        let budget = Budget::new(Budget::PER_CALL);
         let mut failed = None;
         self.root.visit(&mut |node| {
             if failed.is_none() && matches!(node.expr, Expr::Call(_)) && self.constant[node.id] {
                 failed = Evaluator::new(self, &[], &budget).eval(node).err();
             }
         });
-        let broken = self.patterns.0.keys().filter_map(|source| self.patterns.get(source)?.as_ref().err());
-        failed.or_else(|| broken.map(Error::new).next())
+        failed.or_else(|| self.patterns.first_error())
     }
 
     /// Whether the expression names a variable.
@@ -169,30 +118,31 @@ impl Program {
     }
 }
 
-fn collect_patterns(root: &Node, patterns: &mut Patterns) {
+/// The names that macros bind anywhere in an expression.
+fn loop_variables(root: &Node) -> HashSet<&String> {
+    let mut names = HashSet::new();
     root.visit(&mut |node| {
-        let Expr::Call(call) = &node.expr else { return };
-        if !matches!(call.function.as_str(), "matches" | "find" | "findAll") {
-            return;
-        }
-        // Behind the text, if that is an argument, too.
-        let pattern = call.args.get(usize::from(call.target.is_none()));
-        if let Some(Expr::Literal(Literal::Text(text))) = pattern.map(|pattern| &pattern.expr) {
-            patterns.0.insert(text.clone(), OnceLock::new());
+        if let Expr::Loop(each) = &node.expr {
+            names.extend([&each.variable, &each.accumulator].into_iter().chain(&each.second));
         }
     });
+    names
 }
 
 /// Functions of one constant that have a constant result.
 const CONVERSIONS: [&str; 10] =
     ["bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "type", "uint"];
 
-fn mark_constants(node: &Node, checked: &Checked, constant: &mut [bool]) {
-    node.children(&mut |child| mark_constants(child, checked, constant));
+fn mark_constants(node: &Node, checked: &Checked, bound: &HashSet<&String>, constant: &mut [bool]) {
+    node.children(&mut |child| mark_constants(child, checked, bound, constant));
     constant[node.id] = match &node.expr {
         Expr::Literal(_) => true,
         // A variable may have the name of a type.
-        Expr::Ident(name) => functions::type_named(name).is_some() && matches!(checked.types[node.id], Ty::Of(_)),
+        Expr::Ident(name) => {
+            functions::type_named(name).is_some()
+                && matches!(checked.types[node.id], Ty::Of(_))
+                && !bound.contains(name)
+        }
         Expr::List(items) => items.iter().all(|item| constant[item.value.id]),
         Expr::Map(entries) => entries.iter().all(|entry| constant[entry.key.id] && constant[entry.value.id]),
         Expr::Call(call) => {

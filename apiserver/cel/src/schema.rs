@@ -230,6 +230,12 @@ pub(crate) fn spelled<'a>(fields: &'a BTreeMap<String, Field>, name: &str) -> Op
     fields.get(name).or_else(|| RESERVED.contains(&name).then(|| fields.get(&escape(name)?))?)
 }
 
+/// The field of a member in JSON, with the name that expressions use for it.
+pub(crate) fn field_of<'a>(fields: &'a BTreeMap<String, Field>, member: &str) -> Option<(&'a String, &'a Field)> {
+    let unescaped = fields.get_key_value(member).filter(|(_, field)| field.name == member);
+    unescaped.or_else(|| fields.get_key_value(&escape(member)?))
+}
+
 /// How an expression spells the name of a property; `None`: it cannot.
 pub fn escape(name: &str) -> Option<String> {
     if RESERVED.contains(&name) {

@@ -1,5 +1,8 @@
 //! Values of expressions. What comes from an object stays where it is: lists and maps are looked into when asked.
 
+mod entries;
+pub(crate) mod equality;
+
 use std::cmp::Ordering;
 use std::net::IpAddr;
 use std::ops::Deref;
@@ -12,14 +15,18 @@ use kuorum_schema::time::{Timestamp, duration};
 use kuorum_schema::url::Url;
 use serde_json::{Map as JsonMap, Value as Json};
 
+pub(crate) use self::entries::Entries;
 use crate::authorizer::{Decision, Question};
+use crate::budget::Budget;
 use crate::functions::cidr::Cidr;
 use crate::functions::semver::Version;
 use crate::program::Error;
-use crate::schema::{DYNAMIC, Kind, ListKind, Schema};
+use crate::schema::{DYNAMIC, Kind, ListKind, Schema, field_of, spelled};
 
 /// Seconds since 1970 of the years 1 to 9999.
 pub(crate) const TIMES: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
+
+const BYTES_PER_STEP: u64 = 64;
 
 /// A value of any type.
 #[derive(Clone, Debug)]
@@ -75,13 +82,13 @@ impl Deref for Text<'_> {
 #[derive(Clone, Debug)]
 pub enum List<'a> {
     Json { items: &'a [Json], schema: &'a Schema, kind: &'a ListKind },
-    Made(Rc<[Value<'a>]>),
+    Made { items: Rc<[Value<'a>]>, kind: &'a ListKind, depth: usize },
 }
 
 #[derive(Clone, Debug)]
 pub enum Map<'a> {
     Json { members: &'a JsonMap<String, Json>, schema: &'a Schema },
-    Made(Rc<[(Value<'a>, Value<'a>)]>),
+    Made(Rc<Entries<'a>>),
 }
 
 impl<'a> Value<'a> {
@@ -120,7 +127,7 @@ impl<'a> Value<'a> {
     }
 
     pub fn list(items: impl IntoIterator<Item = Value<'a>>) -> Value<'a> {
-        Value::List(List::Made(items.into_iter().collect()))
+        Value::List(List::made(items.into_iter().collect(), &ListKind::Atomic))
     }
 
     /// An optional with this value, or `optional.none()`.
@@ -169,28 +176,32 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Whether two values are the same, as `==` sees it: numbers by their value, sets in any order.
-    pub fn equals(&self, other: &Value<'a>) -> bool {
-        match (self, other) {
-            (Value::Null, Value::Null) => true,
-            (Value::Bool(a), Value::Bool(b)) => a == b,
-            (Value::Text(a), Value::Text(b)) => **a == **b,
-            (Value::Bytes(a), Value::Bytes(b)) => a == b,
-            (Value::List(a), Value::List(b)) => a.equals(b),
-            (Value::Map(a), Value::Map(b)) | (Value::Struct(_, a), Value::Struct(_, b)) => {
-                a.len() == b.len()
-                    && a.entries().all(|(key, value)| b.get(&key).is_some_and(|other| value.equals(&other)))
-            }
-            (Value::Type(a), Value::Type(b)) | (Value::Format(a), Value::Format(b)) => a == b,
-            (Value::Optional(a), Value::Optional(b)) => match (a, b) {
-                (Some(a), Some(b)) => a.equals(b),
-                (None, None) => true,
-                _ => false,
-            },
-            (Value::Url(a), Value::Url(b)) => a == b,
-            (Value::Cidr(a), Value::Cidr(b)) => a == b,
-            _ => self.order(other) == Some(Ordering::Equal),
+    /// How deeply the lists, maps and optionals that an expression has built are nested in it.
+    pub(crate) fn depth(&self) -> usize {
+        match self {
+            Value::List(List::Made { depth, .. }) => depth + 1,
+            Value::Map(Map::Made(entries)) | Value::Struct(_, Map::Made(entries)) => entries.depth + 1,
+            Value::Optional(Some(value)) => value.depth() + 1,
+            _ => 0,
         }
+    }
+
+    /// The bytes of a value that has no items.
+    pub(crate) fn bytes(&self) -> u64 {
+        let bytes = match self {
+            Value::Text(text) => text.len(),
+            Value::Bytes(bytes) => bytes.len(),
+            Value::Url(url) => url.scheme.len() + url.host.len() + url.raw_path.len() + url.query.len(),
+            Value::Semver(version) => version.bytes(),
+            Value::Question(question) => question.bytes(),
+            _ => 0,
+        };
+        bytes as u64
+    }
+
+    /// The work of comparing, counting or copying those bytes.
+    pub(crate) fn read_steps(&self) -> u64 {
+        1 + self.bytes() / BYTES_PER_STEP
     }
 
     /// How two values compare; `None`: they do not.
@@ -267,106 +278,53 @@ pub(crate) fn nanoseconds(text: &str) -> Option<i64> {
 }
 
 impl<'a> List<'a> {
+    fn made(items: Rc<[Value<'a>]>, kind: &'a ListKind) -> Self {
+        List::Made { depth: items.iter().map(Value::depth).max().unwrap_or(0), items, kind }
+    }
+
     pub fn len(&self) -> usize {
         match self {
             List::Json { items, .. } => items.len(),
-            List::Made(items) => items.len(),
+            List::Made { items, .. } => items.len(),
         }
     }
 
     pub fn get(&self, index: usize) -> Option<Value<'a>> {
         match self {
             List::Json { items, schema, .. } => items.get(index).map(|item| Value::of(item, schema)),
-            List::Made(items) => items.get(index).cloned(),
+            List::Made { items, .. } => items.get(index).cloned(),
         }
     }
 
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = Value<'a>> + '_ {
         (0..self.len()).filter_map(|index| self.get(index))
     }
-
-    pub fn contains(&self, value: &Value<'a>) -> bool {
-        self.iter().any(|item| item.equals(value))
-    }
-
-    fn kind(&self) -> &ListKind {
-        match self {
-            List::Json { kind, .. } => kind,
-            List::Made(_) => &ListKind::Atomic,
-        }
-    }
-
-    fn equals(&self, other: &List<'a>) -> bool {
-        self.len() == other.len()
-            && match self.kind() {
-                ListKind::Atomic => self.iter().zip(other.iter()).all(|(a, b)| a.equals(&b)),
-                ListKind::Set => self.iter().all(|item| other.contains(&item)),
-                ListKind::Map(keys) => {
-                    self.iter().all(|item| other.iter().any(|b| same_key(&item, &b, keys) && item.equals(&b)))
-                }
-            }
-    }
-
-    /// `self + other`: behind each other; sets and maps have each item once, where it was first.
-    pub fn join(&self, other: &List<'a>) -> Value<'a> {
-        let mut items: Vec<Value<'a>> = self.iter().collect();
-        for item in other.iter() {
-            let known = match self.kind() {
-                ListKind::Atomic => None,
-                ListKind::Set => items.iter().position(|known| known.equals(&item)),
-                ListKind::Map(keys) => items.iter().position(|known| same_key(known, &item, keys)),
-            };
-            match known {
-                Some(at) => items[at] = item,
-                None => items.push(item),
-            }
-        }
-        Value::list(items)
-    }
-}
-
-fn same_key<'a>(a: &Value<'a>, b: &Value<'a>, keys: &[String]) -> bool {
-    let (Value::Map(a), Value::Map(b)) = (a, b) else { return false };
-    keys.iter().all(|key| match (a.field(key), b.field(key)) {
-        (Some(a), Some(b)) => a.equals(&b),
-        (None, None) => true,
-        _ => false,
-    })
 }
 
 impl<'a> Map<'a> {
     pub fn len(&self) -> usize {
         match self {
             Map::Json { members, .. } => members.len(),
-            Map::Made(entries) => entries.len(),
+            Map::Made(entries) => entries.as_slice().len(),
         }
     }
 
-    /// The value of a key.
-    pub fn get(&self, key: &Value<'a>) -> Option<Value<'a>> {
-        match (self, key) {
-            (Map::Json { .. }, Value::Text(name)) => self.field(name),
-            (Map::Json { .. }, _) => None,
-            (Map::Made(entries), key) => entries.iter().find(|(known, _)| known.equals(key)).map(|(_, v)| v.clone()),
-        }
-    }
-
-    /// A field by the name that expressions have for it.
-    pub fn field(&self, name: &str) -> Option<Value<'a>> {
-        match self {
-            Map::Json { members, schema } => match &schema.kind {
-                Kind::Object(fields) => {
-                    let field = crate::schema::spelled(fields, name)?;
-                    members.get(&field.name).map(|value| Value::of(value, &field.schema))
-                }
-                Kind::Map(values) => members.get(name).map(|value| Value::of(value, values)),
-                _ => members.get(name).map(Value::dynamic),
-            },
-            Map::Made(entries) => {
-                let found = entries.iter().find(|(key, _)| key.as_str() == Some(name));
-                found.map(|(_, value)| value.clone())
-            }
-        }
+    /// The value of a key, or of a field by the name that expressions have for it.
+    pub(crate) fn get(&self, key: &Value<'a>, budget: &Budget) -> Result<Option<Value<'a>>, Error> {
+        let (members, schema, name) = match (self, key) {
+            (Map::Made(entries), key) => return Ok(entries.get(key, budget)?.cloned()),
+            (Map::Json { members, schema }, Value::Text(name)) => (*members, *schema, &**name),
+            (Map::Json { .. }, _) => return Ok(None),
+        };
+        budget.work(key.read_steps())?;
+        Ok(match &schema.kind {
+            // A field that is null is not set (upstream's `unstructuredMap.Find`).
+            Kind::Object(fields) => spelled(fields, name).and_then(|field| {
+                members.get(&field.name).filter(|value| !value.is_null()).map(|value| Value::of(value, &field.schema))
+            }),
+            Kind::Map(values) => members.get(name).map(|value| Value::of(value, values)),
+            _ => members.get(name).map(Value::dynamic),
+        })
     }
 
     pub fn entries(&self) -> Box<dyn Iterator<Item = (Value<'a>, Value<'a>)> + '_> {
@@ -376,14 +334,14 @@ impl<'a> Map<'a> {
                 match &schema.kind {
                     // What the schema does not name is not there.
                     Kind::Object(fields) => {
-                        let (escaped, field) = fields.iter().find(|(_, field)| field.name == *name)?;
-                        Some((Value::text(escaped.as_str()), Value::of(value, &field.schema)))
+                        let (escaped, field) = field_of(fields, name)?;
+                        Some((Value::Text(Text::Borrowed(escaped)), Value::of(value, &field.schema)))
                     }
                     Kind::Map(values) => Some((key, Value::of(value, values))),
                     _ => Some((key, Value::dynamic(value))),
                 }
             })),
-            Map::Made(entries) => Box::new(entries.iter().cloned()),
+            Map::Made(entries) => Box::new(entries.as_slice().iter().cloned()),
         }
     }
 }

@@ -3,7 +3,7 @@
 //! The syntax of the `regex` crate is nearly the same. What differs is put in its words: `\d`, `\w`, `\s` and `\b` are
 //! about ASCII in Go, a class has no operators within, and a brace that begins no count is a letter.
 
-use regex::Regex;
+use regex::{Regex, RegexBuilder};
 
 /// Compiles a pattern.
 ///
@@ -11,6 +11,14 @@ use regex::Regex;
 /// What is wrong with it, or that it would take too much memory.
 pub fn compile(pattern: &str) -> Result<Regex, regex::Error> {
     Regex::new(&translate(pattern))
+}
+
+/// As [`compile`], with a limit on the size of the result.
+///
+/// # Errors
+/// What is wrong with it, or that it would take more than `bytes`.
+pub fn compile_within(pattern: &str, bytes: usize) -> Result<Regex, regex::Error> {
+    RegexBuilder::new(&translate(pattern)).size_limit(bytes).build()
 }
 
 /// Whether Go takes a pattern.

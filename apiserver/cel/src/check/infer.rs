@@ -49,6 +49,9 @@ impl<'a> Checker<'a> {
         for kind in &mut self.checked.types {
             *kind = self.unifier.resolve(kind, true);
         }
+        if self.unifier.is_exhausted() {
+            self.complaints = vec![(root.at, "the types of the expression are too complex to check".to_owned())];
+        }
         (self.checked, self.complaints)
     }
 
@@ -111,6 +114,7 @@ impl<'a> Checker<'a> {
             }
             Expr::Loop(each) => self.each(each),
         };
+        let kind = if self.unifier.is_bounded(&kind) { kind } else { Ty::Error };
         self.checked.types[node.id] = kind.clone();
         kind
     }

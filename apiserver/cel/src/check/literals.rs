@@ -1,21 +1,22 @@
 //! Literals that are of the right type, but will fail: found when an expression is written, not when it is used.
 
-use kuorum_schema::pattern;
 use kuorum_schema::time::Timestamp;
 
 use super::infer::{Checked, Complaint};
 use super::types::Ty;
 use crate::ast::{Call, Expr, Literal, Node};
+use crate::budget::Budget;
 use crate::functions::format::{self, Clause};
+use crate::patterns;
 use crate::value::{TIMES, nanoseconds};
 
-/// All complaints about the literals of an expression whose types are right.
-pub fn complaints(root: &Node, checked: &Checked) -> Vec<Complaint> {
+/// All complaints about the literals of an expression whose types are right. `budget`: for its patterns.
+pub fn complaints(root: &Node, checked: &Checked, budget: &Budget) -> Vec<Complaint> {
     let mut found = Vec::new();
     root.visit(&mut |node| {
         let Expr::Call(call) = &node.expr else { return };
         if let Some(argument) = call.args.first()
-            && !is_valid(&call.function, argument)
+            && !is_valid(&call.function, argument, budget)
         {
             found.push((argument.at, format!("invalid {} argument", call.function)));
         }
@@ -25,7 +26,7 @@ pub fn complaints(root: &Node, checked: &Checked) -> Vec<Complaint> {
     found
 }
 
-fn is_valid(function: &str, argument: &Node) -> bool {
+fn is_valid(function: &str, argument: &Node, budget: &Budget) -> bool {
     let text = match &argument.expr {
         Expr::Literal(Literal::Text(text)) => text,
         Expr::Literal(Literal::Int(seconds)) => return function != "timestamp" || TIMES.contains(seconds),
@@ -33,8 +34,8 @@ fn is_valid(function: &str, argument: &Node) -> bool {
     };
     match function {
         "duration" => nanoseconds(text).is_some(),
-        "timestamp" => Timestamp::parse(text).is_ok(),
-        "matches" => pattern::compile(text).is_ok(),
+        "timestamp" => Timestamp::parse(text).is_ok_and(|time| TIMES.contains(&time.seconds)),
+        "matches" => patterns::compile(text, budget).is_ok(),
         _ => true,
     }
 }

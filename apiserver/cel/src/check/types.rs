@@ -1,5 +1,6 @@
 //! Types of the parts of expressions, and whether one can stand for another.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -244,6 +245,11 @@ impl fmt::Display for Ty {
     }
 }
 
+/// Parts of types that one question may visit, and all questions about an expression. Each `.map(x, {x: x})` doubles a
+/// type, and the first limit also bounds the recursion.
+const VISITS_MAX: usize = 2048;
+const TOTAL_VISITS_MAX: usize = 2_000_000;
+
 /// What is known of types that uses tell.
 #[derive(Default)]
 pub struct Unifier {
@@ -251,6 +257,8 @@ pub struct Unifier {
     known: Vec<Option<Ty>>,
     /// What parameters were before, to take back what a failed attempt found out.
     changes: Vec<(usize, Option<Ty>)>,
+    visits: Cell<usize>,
+    total_visits: Cell<usize>,
 }
 
 /// Whether a type fits what is known of a parameter.
@@ -275,6 +283,7 @@ impl Unifier {
     /// Whether values of the second types can be had where the first ones are wanted. Learns from it, if so.
     pub fn accept(&mut self, pairs: &[(&Ty, &Ty)]) -> bool {
         self.changes.clear();
+        self.visits.set(0);
         let fits = pairs.iter().all(|(a, b)| self.fits(a, b));
         if !fits {
             while let Some((param, before)) = self.changes.pop() {
@@ -284,12 +293,27 @@ impl Unifier {
         fits
     }
 
+    /// Whether a limit was exceeded. From then on, every answer is immediate and meaningless.
+    pub fn is_exhausted(&self) -> bool {
+        self.total_visits.get() > TOTAL_VISITS_MAX
+    }
+
+    /// Counts the visit of a part of a type; false if it is one too many.
+    fn visit(&self) -> bool {
+        self.visits.update(|visits| visits + 1);
+        self.total_visits.update(|total| if self.visits.get() > VISITS_MAX { TOTAL_VISITS_MAX + 1 } else { total + 1 });
+        !self.is_exhausted()
+    }
+
     fn learn(&mut self, param: usize, kind: Ty) {
         let before = self.known[param].replace(kind);
         self.changes.push((param, before));
     }
 
     fn fits(&mut self, a: &Ty, b: &Ty) -> bool {
+        if !self.visit() {
+            return true;
+        }
         if let Ty::Param(param) = b {
             match self.stands_for(a, *param) {
                 Fit::Yes => return true,
@@ -340,6 +364,7 @@ impl Unifier {
     /// Whether a parameter is within a type.
     fn refers(&self, kind: &Ty, param: usize) -> bool {
         match kind {
+            _ if !self.visit() => true,
             Ty::Param(same) if *same == param => true,
             Ty::Param(other) => self.known[*other].as_ref().is_some_and(|known| self.refers(known, param)),
             Ty::List(part) | Ty::Optional(part) | Ty::Of(part) => self.refers(part, param),
@@ -348,13 +373,24 @@ impl Unifier {
         }
     }
 
+    /// Whether a type is within the limits, with all that is known of its parameters.
+    pub fn is_bounded(&self, kind: &Ty) -> bool {
+        self.visits.set(0);
+        // No parameter has this number, so the search visits every part.
+        !self.refers(kind, usize::MAX)
+    }
+
     /// A type with all that is known. `open`: what is not known is any type.
     pub fn resolve(&self, kind: &Ty, open: bool) -> Ty {
+        if self.is_bounded(kind) { self.substitute(kind, open) } else { Ty::Error }
+    }
+
+    fn substitute(&self, kind: &Ty, open: bool) -> Ty {
         if !kind.has_params() {
             return kind.clone();
         }
         kind.replace(&mut |param| match &self.known[param] {
-            Some(known) => self.resolve(known, open),
+            Some(known) => self.substitute(known, open),
             None if open => Ty::Dyn,
             None => Ty::Param(param),
         })

@@ -1,6 +1,8 @@
 //! What calls cost once their arguments are known.
 
+use crate::budget::Budget;
 use crate::declarations::{Cost, Overload};
+use crate::program::Error;
 use crate::value::Value;
 
 const TRAVERSAL: f64 = 0.1;
@@ -34,29 +36,41 @@ impl Cost {
     }
 }
 
-/// `args`: the target, if there is one, and the arguments.
-pub(super) fn of_call<'a>(cost: Cost, args: &[&Value<'a>], result: Option<&Value<'a>>) -> u64 {
+fn scan(size: u64, factor: f64) -> u64 {
+    (size as f64 * factor).ceil() as u64
+}
+
+/// The part of a call's cost that depends on its result.
+pub(super) fn of_result(cost: Cost, result: &Value<'_>) -> u64 {
+    match cost {
+        Cost::Join => scan(length(result), 2.0 * TRAVERSAL),
+        Cost::Slice | Cost::Reverse => length(result),
+        _ => 0,
+    }
+}
+
+/// The part that is known before the call. `args`: the target, if there is one, and the arguments.
+pub(super) fn of_arguments(cost: Cost, args: &[&Value<'_>], budget: &Budget) -> Result<u64, Error> {
     let length = |at: usize| args.get(at).map_or(0, |arg| length(arg));
-    let scan = |size: u64, factor: f64| (size as f64 * factor).ceil() as u64;
     let search = |text: u64, pattern: u64| scan(text + 1, TRAVERSAL).saturating_mul(scan(pattern, PATTERN));
-    let list = |factor: f64, size: u64| (size as f64 * factor) as u64 + 1 + LIST;
+    let list = |factor: f64, size: u64| ((size as f64 * factor) as u64).saturating_add(1 + LIST);
     // Items are compared with each other.
     let compared = |at: usize| {
         let texts = matches!(args.get(at).and_then(|list| first(list)), Some(Value::Text(_) | Value::Bytes(_)));
         list(if texts { 2.0 + TRAVERSAL } else { 2.0 }, length(at).saturating_mul(length(at)))
     };
-    match cost {
+    Ok(match cost {
         Cost::Fixed(cost) => cost,
         Cost::Copy | Cost::Format | Cost::ToBytes | Cost::ToText | Cost::Quote | Cost::Affix => {
             scan(length(0), TRAVERSAL)
         }
         Cost::Read(times) => scan(length(0), f64::from(times) * TRAVERSAL),
-        Cost::Elements => args.first().map_or(0, |value| traversal(value)),
+        Cost::Elements => args.first().map_or(Ok(0), |value| traversal(value, budget))?,
         Cost::InList => length(1),
         Cost::Contains => scan(length(0), TRAVERSAL).saturating_mul(scan(length(1), TRAVERSAL)),
         Cost::Matches | Cost::Find => search(length(0), length(1)),
         Cost::Replace | Cost::Split => scan(length(0), 2.0 * TRAVERSAL),
-        Cost::Join => scan(result.map_or(0, self::length), 2.0 * TRAVERSAL),
+        Cost::Join => 0,
         Cost::Concat => scan(length(0) + length(1), TRAVERSAL),
         Cost::Equal => match args.first() {
             Some(
@@ -70,7 +84,8 @@ pub(super) fn of_call<'a>(cost: Cost, args: &[&Value<'a>], result: Option<&Value
             _ => scan(length(0).min(length(1)), TRAVERSAL),
         },
         Cost::Compare => scan(length(0).min(length(1)), TRAVERSAL),
-        Cost::Slice | Cost::Range | Cost::Reverse => list(1.0, result.map_or(0, self::length)),
+        Cost::Slice | Cost::Reverse => list(1.0, 0),
+        Cost::Range => list(1.0, args.first().and_then(|count| count.as_int().ok()?.try_into().ok()).unwrap_or(0)),
         Cost::Flatten => match args.get(1) {
             Some(Value::Int(depth)) => list(*depth as f64, length(0)),
             _ => list(1.0, length(0)),
@@ -95,7 +110,7 @@ pub(super) fn of_call<'a>(cost: Cost, args: &[&Value<'a>], result: Option<&Value
         }
         // Logic has no cost of its own, and is not called.
         Cost::ConcatLists | Cost::Logic | Cost::Conditional | Cost::IndexList | Cost::IndexMap => 1,
-    }
+    })
 }
 
 /// Number of characters, bytes, items or entries; 1 for what has no size.
@@ -119,14 +134,13 @@ fn length(value: &Value<'_>) -> u64 {
 }
 
 /// What it costs to look at all that is in a value.
-fn traversal(value: &Value<'_>) -> u64 {
-    let scan = |bytes: usize| (bytes as f64 * TRAVERSAL) as u64;
+fn traversal(value: &Value<'_>, budget: &Budget) -> Result<u64, Error> {
+    budget.work(value.read_steps())?;
     match value {
-        Value::Text(text) => scan(text.len()),
-        Value::Bytes(bytes) => scan(bytes.len()),
-        Value::List(list) => list.iter().map(|item| traversal(&item)).sum(),
-        Value::Map(map) => map.entries().map(|(key, value)| traversal(&key) + traversal(&value)).sum(),
-        _ => 1,
+        Value::Text(_) | Value::Bytes(_) => Ok((value.bytes() as f64 * TRAVERSAL) as u64),
+        Value::List(list) => list.iter().map(|item| traversal(&item, budget)).sum(),
+        Value::Map(map) => map.entries().flat_map(<[_; 2]>::from).map(|part| traversal(&part, budget)).sum(),
+        _ => Ok(1),
     }
 }
 

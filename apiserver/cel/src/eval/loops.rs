@@ -2,8 +2,9 @@
 
 use super::{Evaluator, LIST_COST, Outcome};
 use crate::ast::{Expr, Loop, Node, operators};
+use crate::budget::ITEM_STEPS;
 use crate::program::Error;
-use crate::value::{Map, Value};
+use crate::value::{Entries, Map, Value};
 
 /// What a step adds to a list or map, where the filter holds.
 struct Gathered<'a> {
@@ -33,6 +34,7 @@ impl<'a> Evaluator<'a, '_> {
         }
         let mut result = self.eval(&each.start);
         for (first, second) in items(each, &range)? {
+            self.budget.work(read_steps(&first, second.as_ref()))?;
             let depth = self.variables.len();
             self.variables.push((&each.accumulator, result));
             self.variables.push((&each.variable, Ok(first)));
@@ -68,8 +70,9 @@ impl<'a> Evaluator<'a, '_> {
 
     /// A loop that makes a list or map, in one go instead of a new one for each item.
     fn gather(&mut self, each: &'a Loop, range: &Value<'a>, gathered: &Gathered<'a>) -> Outcome<'a> {
-        let (mut list, mut entries) = (Vec::new(), Vec::new());
+        let (mut list, mut entries) = (Vec::new(), Entries::default());
         for (first, second) in items(each, range)? {
+            self.budget.work(read_steps(&first, second.as_ref()))?;
             let depth = self.variables.len();
             self.variables.push((&each.variable, Ok(first)));
             self.variables.extend(each.second.as_deref().zip(second.map(Ok)));
@@ -86,7 +89,7 @@ impl<'a> Evaluator<'a, '_> {
         &mut self,
         gathered: &Gathered<'a>,
         list: &mut Vec<Value<'a>>,
-        entries: &mut Vec<(Value<'a>, Value<'a>)>,
+        entries: &mut Entries<'a>,
     ) -> Result<(), Error> {
         if let Some(filter) = gathered.filter {
             match self.eval(filter)? {
@@ -97,19 +100,17 @@ impl<'a> Evaluator<'a, '_> {
         }
         // A look at what there is, and the call that adds to it.
         self.spend(2)?;
-        let mut insert = |key: Value<'a>, value: Value<'a>| {
-            if entries.iter().any(|(known, _)| known.equals(&key)) {
-                let shown = crate::functions::shown(&key);
-                return Err(Error::new(format!("insert failed: key {shown} already exists")));
-            }
-            entries.push((key, value));
-            Ok(())
+        let budget = self.budget;
+        let mut insert = |key: Value<'a>, value: Value<'a>| match entries.insert(key.clone(), value, budget)? {
+            true => Ok(()),
+            false => Err(Error::new(format!("insert failed: key {} already exists", crate::functions::shown(&key)))),
         };
         match gathered.added {
             Added::Item(item) => {
                 if !self.program.constant[item.id] {
                     self.spend(LIST_COST)?;
                 }
+                budget.work(ITEM_STEPS)?;
                 list.push(self.eval(item)?);
             }
             Added::Entry(key, value) => {
@@ -127,16 +128,24 @@ impl<'a> Evaluator<'a, '_> {
     }
 }
 
+/// The values of a loop's one or two variables.
+type Bound<'a> = (Value<'a>, Option<Value<'a>>);
+
 /// What the variables of a loop are, one after the other: items of a list or keys of a map, or both with what tells them
 /// apart.
-fn items<'a>(each: &Loop, range: &Value<'a>) -> Result<Vec<(Value<'a>, Option<Value<'a>>)>, Error> {
+fn items<'a, 'r>(each: &Loop, range: &'r Value<'a>) -> Result<Box<dyn Iterator<Item = Bound<'a>> + 'r>, Error> {
     let both = each.second.is_some();
     match range {
-        Value::List(list) if both => Ok((0..).map(Value::Int).zip(list.iter().map(Some)).collect()),
-        Value::List(list) => Ok(list.iter().map(|item| (item, None)).collect()),
-        Value::Map(map) => Ok(map.entries().map(|(key, value)| (key, both.then_some(value))).collect()),
+        Value::List(list) if both => Ok(Box::new((0..).map(Value::Int).zip(list.iter().map(Some)))),
+        Value::List(list) => Ok(Box::new(list.iter().map(|item| (item, None)))),
+        Value::Map(map) => Ok(Box::new(map.entries().map(move |(key, value)| (key, both.then_some(value))))),
         _ => Err(Error::no_overload()),
     }
+}
+
+/// Bytes are decoded for each iteration, whether it reads them or not.
+fn read_steps(first: &Value<'_>, second: Option<&Value<'_>>) -> u64 {
+    first.read_steps() + second.map_or(0, Value::read_steps)
 }
 
 /// What a loop adds to in each step, if that is all that it does.

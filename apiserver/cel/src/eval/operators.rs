@@ -5,13 +5,14 @@ use std::rc::Rc;
 
 use kuorum_schema::time::Timestamp;
 
-use super::{Outcome, field};
+use super::Outcome;
 use crate::ast::operators;
+use crate::budget::Budget;
 use crate::functions;
 use crate::program::Error;
-use crate::value::{List, TIMES, Value};
+use crate::value::{TIMES, Value};
 
-pub(super) fn binary<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>) -> Outcome<'a> {
+pub(super) fn binary<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>, budget: &Budget) -> Outcome<'a> {
     let ordered = |test: fn(Ordering) -> bool| match a.order(b) {
         Some(order) => Ok(Value::Bool(test(order))),
         None if [a, b].iter().any(|value| matches!(value, Value::Double(number) if number.is_nan())) => {
@@ -20,18 +21,18 @@ pub(super) fn binary<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>) -> Outcom
         None => Err(Error::no_overload()),
     };
     match operator {
-        operators::EQUALS => Ok(Value::Bool(a.equals(b))),
-        operators::NOT_EQUALS => Ok(Value::Bool(!a.equals(b))),
+        operators::EQUALS => Ok(Value::Bool(a.equals(b, budget)?)),
+        operators::NOT_EQUALS => Ok(Value::Bool(!a.equals(b, budget)?)),
         operators::LESS => ordered(Ordering::is_lt),
         operators::LESS_EQUALS => ordered(Ordering::is_le),
         operators::GREATER => ordered(Ordering::is_gt),
         operators::GREATER_EQUALS => ordered(Ordering::is_ge),
         operators::IN => match b {
-            Value::List(list) => Ok(Value::Bool(list.contains(a))),
-            Value::Map(map) => Ok(Value::Bool(map.get(a).is_some())),
+            Value::List(list) => Ok(Value::Bool(list.contains(a, budget)?)),
+            Value::Map(map) => Ok(Value::Bool(map.get(a, budget)?.is_some())),
             _ => Err(Error::no_overload()),
         },
-        _ => arithmetic(operator, a, b),
+        _ => arithmetic(operator, a, b, budget),
     }
 }
 
@@ -43,45 +44,36 @@ pub(super) fn negate<'a>(value: &Value<'a>) -> Outcome<'a> {
     }
 }
 
-/// A field that may be missing, or of something that may be.
-pub(super) fn optional_field<'a>(value: &Value<'a>, name: &str) -> Outcome<'a> {
-    field(value, name).map(Value::optional)
-}
-
-pub(super) fn optional_index<'a>(value: &Value<'a>, key: &Value<'a>) -> Outcome<'a> {
-    Ok(match value {
-        Value::Optional(None) => Value::Optional(None),
-        Value::Optional(Some(inner)) => Value::optional(index(inner, key).ok()),
-        value => Value::optional(index(value, key).ok()),
-    })
-}
-
-pub(super) fn index<'a>(value: &Value<'a>, key: &Value<'a>) -> Outcome<'a> {
-    match (value, key) {
-        (Value::List(list), Value::Int(_) | Value::Uint(_) | Value::Double(_)) => {
-            let at = match key {
-                Value::Int(at) => usize::try_from(*at).ok(),
-                Value::Uint(at) => usize::try_from(*at).ok(),
-                Value::Double(at) if at.fract() == 0.0 && *at >= 0.0 => Some(*at as usize),
-                _ => None,
-            };
-            let found = at.and_then(|at| list.get(at));
-            found.ok_or_else(|| Error::new(format!("index out of bounds: {}", functions::shown(key))))
-        }
-        (Value::List(_), key) => Err(unsupported_index(key.type_name())),
-        (Value::Map(map), key) => {
-            map.get(key).ok_or_else(|| Error::new(format!("no such key: {}", functions::shown(key))))
-        }
-        _ => Err(Error::no_overload()),
+/// A field, an entry or an item; `None`: it is not there. As cel-go's `refQualify`.
+pub(super) fn lookup<'a>(value: &Value<'a>, key: &Value<'a>, budget: &Budget) -> Result<Option<Value<'a>>, Error> {
+    match value {
+        Value::Map(map) | Value::Struct(_, map) => map.get(key, budget),
+        Value::List(list) => Ok(usize::try_from(list_index(key)?).ok().and_then(|at| list.get(at))),
+        Value::Optional(Some(inner)) => lookup(inner, key, budget),
+        // What has no fields lacks this one: `oldObject` of a create is null.
+        _ => Ok(None),
     }
 }
 
-pub(super) fn unsupported_index(type_name: &str) -> Error {
-    Error::new(format!("unsupported index type '{type_name}' in list"))
+fn list_index(key: &Value<'_>) -> Result<i64, Error> {
+    let index = match key {
+        Value::Int(at) => Some(*at),
+        Value::Uint(at) => i64::try_from(*at).ok(),
+        Value::Double(at) => (at.fract() == 0.0 && at.abs() < i64::MAX as f64).then_some(*at as i64),
+        _ => return Err(Error::new(format!("unsupported index type '{}' in list", key.type_name()))),
+    };
+    index.ok_or_else(|| Error::new(format!("unsupported index value {} in list", functions::shown(key))))
 }
 
-fn arithmetic<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>) -> Outcome<'a> {
+/// The error for a key that [`lookup`] has not found.
+pub(super) fn missing(value: &Value<'_>, key: &Value<'_>) -> Error {
+    let what = if matches!(value, Value::List(_)) { "index out of bounds" } else { "no such key" };
+    Error::new(format!("{what}: {}", functions::shown(key)))
+}
+
+fn arithmetic<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>, budget: &Budget) -> Outcome<'a> {
     let overflow = |kind: &str| Error::new(format!("{kind} overflow"));
+    budget.work(a.bytes() + b.bytes())?;
     match (a, b) {
         (Value::Int(a), Value::Int(b)) => {
             let result = match operator {
@@ -120,7 +112,7 @@ fn arithmetic<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>) -> Outcome<'a> {
         (Value::Bytes(a), Value::Bytes(b)) if operator == operators::ADD => {
             Ok(Value::Bytes(a.iter().chain(b.iter()).copied().collect::<Rc<[u8]>>()))
         }
-        (Value::List(a), Value::List(b)) if operator == operators::ADD => Ok(List::join(a, b)),
+        (Value::List(a), Value::List(b)) if operator == operators::ADD => a.join(b, budget),
         (Value::Duration(a), Value::Duration(b)) => {
             let result = match operator {
                 operators::ADD => a.checked_add(*b),

@@ -3,8 +3,9 @@
 use kuorum_schema::patch::gofmt;
 
 use super::shown;
+use crate::budget::{Budget, ITEM_STEPS};
 use crate::program::Error;
-use crate::value::Value;
+use crate::value::{List, Value};
 
 /// A part of a format.
 pub enum Clause<'t> {
@@ -88,7 +89,7 @@ pub fn misfit(verb: char, kind: &str) -> String {
 }
 
 /// A text with values in it.
-pub fn text(format: &str, values: &[Value<'_>]) -> Result<String, Error> {
+pub fn text(format: &str, values: &List<'_>, budget: &Budget) -> Result<String, Error> {
     let mut out = String::with_capacity(format.len() + 16);
     let mut count = 0;
     for clause in clauses(format) {
@@ -99,11 +100,24 @@ pub fn text(format: &str, values: &[Value<'_>]) -> Result<String, Error> {
         let value = values.get(count).ok_or_else(|| Error::new(format!("index {count} out of range")))?;
         count += 1;
         if let Clause::Value(style) = clause.map_err(Error::new)? {
-            let written = written(style, value);
+            budget.work(style.precision.unwrap_or(0) as u64)?;
+            charge(&value, budget)?;
+            let written = written(style, &value);
             out.push_str(&written.map_err(|why| Error::new(format!("error during formatting: {why}")))?);
         }
     }
     Ok(out)
+}
+
+/// Pays for the text of a value before it is written.
+fn charge(value: &Value<'_>, budget: &Budget) -> Result<(), Error> {
+    budget.work(ITEM_STEPS + value.bytes())?;
+    match value {
+        Value::List(list) => list.iter().try_for_each(|item| charge(&item, budget)),
+        Value::Map(map) => map.entries().flat_map(<[_; 2]>::from).try_for_each(|part| charge(&part, budget)),
+        Value::Double(number) => budget.work(number.abs().log10().clamp(0.0, 310.0) as u64),
+        _ => Ok(()),
+    }
 }
 
 fn written(style: Style, value: &Value<'_>) -> Result<String, String> {

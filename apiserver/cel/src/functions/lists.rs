@@ -4,40 +4,43 @@ use std::cmp::Ordering;
 
 use super::{Call, numbers};
 use crate::ast::operators;
+use crate::budget::{Budget, ITEM_STEPS};
 use crate::eval::Outcome;
 use crate::program::Error;
-use crate::value::{List, Value};
-
-/// The most items that `lists.range` makes.
-const RANGE_MAX: i64 = 100_000;
+use crate::value::equality::{all, position};
+use crate::value::{Entries, List, Value};
 
 pub(super) fn call<'a>(call: &Call<'_, 'a>) -> Option<Outcome<'a>> {
+    let budget = call.budget;
     match (call.target, call.function, call.arguments) {
         (None, "size", [value]) | (Some(value), "size", []) => Some(size(value)),
         (Some(Value::Optional(value)), function, arguments) => optional(value.as_deref(), function, arguments),
-        (Some(Value::List(list)), function, arguments) => method(list, function, arguments),
+        (Some(Value::List(list)), "first", []) => Some(Ok(Value::optional(list.get(0)))),
+        (Some(Value::List(list)), "last", []) => Some(Ok(Value::optional(list.iter().next_back()))),
+        (Some(Value::List(list)), function, arguments) => Some(method(list, function, arguments, budget)),
         (None, "optional.none", []) => Some(Ok(Value::Optional(None))),
         (None, "optional.of", [value]) => Some(Ok(Value::optional(Some(value.clone())))),
         (None, "optional.ofNonZeroValue", [value]) => {
             Some(Ok(Value::optional(Some(value.clone()).filter(|value| !is_zero(value)))))
         }
-        (None, "optional.unwrap", [Value::List(list)]) => Some(unwrap(list)),
-        (None, "lists.range", [Value::Int(count)]) if *count <= RANGE_MAX => {
-            Some(Ok(Value::list((0..*count).map(Value::Int))))
+        (None, "optional.unwrap", [Value::List(list)]) => Some(method(list, "unwrapOpt", &[], budget)),
+        (None, "lists.range", [Value::Int(count)]) => {
+            Some(Ok(Value::list((0..*count).take(budget.too_many_items()).map(Value::Int))))
         }
-        (None, "sets.contains", [Value::List(a), Value::List(b)]) => Some(Ok(Value::Bool(covers(a, b)))),
+        (None, "sets.contains", [Value::List(a), Value::List(b)]) => Some(covers(a, b, budget).map(Value::Bool)),
         (None, "sets.equivalent", [Value::List(a), Value::List(b)]) => {
-            Some(Ok(Value::Bool(covers(a, b) && covers(b, a))))
+            Some(all([(a, b), (b, a)], |(a, b)| covers(a, b, budget)).map(Value::Bool))
         }
         (None, "sets.intersects", [Value::List(a), Value::List(b)]) => {
-            Some(Ok(Value::Bool(a.iter().any(|item| b.contains(&item)))))
+            let shared = position(a.iter(), |item| budget.work(1).and_then(|()| b.contains(&item, budget)));
+            Some(shared.map(|at| Value::Bool(at.is_some())))
         }
         _ => None,
     }
 }
 
-fn covers<'a>(a: &List<'a>, b: &List<'a>) -> bool {
-    b.iter().all(|item| a.contains(&item))
+fn covers<'a>(a: &List<'a>, b: &List<'a>, budget: &Budget) -> Result<bool, Error> {
+    all(b.iter(), |item| a.contains(&item, budget))
 }
 
 fn size<'a>(value: &Value<'a>) -> Outcome<'a> {
@@ -77,45 +80,48 @@ fn optional<'a>(value: Option<&Value<'a>>, function: &str, arguments: &[Value<'a
     })
 }
 
-fn method<'a>(list: &List<'a>, function: &str, arguments: &[Value<'a>]) -> Option<Outcome<'a>> {
-    let position = |index: Option<usize>| Ok(Value::Int(index.map_or(-1, |index| index as i64)));
-    Some(match (function, arguments) {
-        ("join", rest) => join(list, rest.first()),
+/// The methods that may read every item.
+fn method<'a>(list: &List<'a>, function: &str, arguments: &[Value<'a>], budget: &Budget) -> Outcome<'a> {
+    let index = |index: Option<usize>| Ok(Value::Int(index.map_or(-1, |index| index as i64)));
+    if function != "slice" {
+        list.iter().try_for_each(|item| budget.work(item.read_steps()))?;
+    }
+    match (function, arguments) {
+        ("join", rest) => join(list, rest.first(), budget),
         ("isSorted", []) => sorted(list).map(Value::Bool),
         ("sum", []) => numbers::sum(list),
         ("min" | "max", []) => {
             let wanted = if function == "min" { Ordering::Less } else { Ordering::Greater };
-            extreme(list, wanted)
-                .and_then(|found| found.ok_or_else(|| Error::new(format!("{function} called on empty list"))))
+            extreme(list, wanted)?.ok_or_else(|| Error::new(format!("{function} called on empty list")))
         }
-        ("indexOf", [value]) => position(list.iter().position(|item| item.equals(value))),
+        ("indexOf", [value]) => index(position(list.iter(), |item| item.equals(value, budget))?),
         ("lastIndexOf", [value]) => {
-            position((0..list.len()).rev().find(|at| list.get(*at).is_some_and(|item| item.equals(value))))
+            index(position(list.iter().rev(), |item| item.equals(value, budget))?.map(|at| list.len() - 1 - at))
         }
-        ("first", []) => Ok(Value::optional(list.get(0))),
-        ("last", []) => Ok(Value::optional(list.len().checked_sub(1).and_then(|at| list.get(at)))),
         ("reverse", []) => Ok(Value::list(list.iter().rev())),
-        ("distinct", []) => {
-            let mut seen: Vec<Value<'a>> = Vec::new();
-            for item in list.iter() {
-                if !seen.iter().any(|known| known.equals(&item)) {
-                    seen.push(item);
-                }
-            }
-            Ok(Value::list(seen))
-        }
+        ("distinct", []) => distinct(list, budget),
         ("unwrapOpt", []) => unwrap(list),
-        (operators::SORT_BY_KEYS, [Value::List(keys)]) => sort_by(list, keys),
+        (operators::SORT_BY_KEYS, [Value::List(keys)]) => sort_by(list, keys, budget),
         ("flatten", [Value::Int(depth)]) if *depth < 0 => Err(Error::new("level must be non-negative")),
-        ("flatten", depth) => depth.first().map_or(Ok(1), Value::as_int).map(|depth| {
+        ("flatten", depth) => {
             let mut out = Vec::new();
-            flatten(list, depth, &mut out);
-            Value::list(out)
-        }),
+            flatten(list, depth.first().map_or(Ok(1), Value::as_int)?, &mut out, budget)?;
+            Ok(Value::list(out))
+        }
         ("slice", [Value::Int(start), Value::Int(end)]) => slice(list, *start, *end),
-        ("sort", []) => sort_by(list, list),
-        _ => return None,
-    })
+        ("sort", []) => sort_by(list, list, budget),
+        _ => Err(Error::no_overload()),
+    }
+}
+
+fn distinct<'a>(list: &List<'a>, budget: &Budget) -> Outcome<'a> {
+    let (mut seen, mut kept) = (Entries::default(), Vec::new());
+    for item in list.iter() {
+        if seen.insert(item.clone(), Value::Null, budget)? {
+            kept.push(item);
+        }
+    }
+    Ok(Value::list(kept))
 }
 
 fn slice<'a>(list: &List<'a>, start: i64, end: i64) -> Outcome<'a> {
@@ -133,7 +139,9 @@ fn slice<'a>(list: &List<'a>, start: i64, end: i64) -> Outcome<'a> {
 }
 
 /// The items in the order in which their keys are, which all must be of one type.
-fn sort_by<'a>(list: &List<'a>, keys: &List<'a>) -> Outcome<'a> {
+fn sort_by<'a>(list: &List<'a>, keys: &List<'a>, budget: &Budget) -> Outcome<'a> {
+    let rounds = u64::from(keys.len().max(1).ilog2());
+    keys.iter().try_for_each(|key| budget.work(rounds * key.read_steps()))?;
     let mut pairs: Vec<(Value<'a>, Value<'a>)> = keys.iter().zip(list.iter()).collect();
     if pairs.windows(2).any(|pair| pair[0].0.type_name() != pair[1].0.type_name()) {
         return Err(Error::new("list elements must have the same type"));
@@ -141,7 +149,9 @@ fn sort_by<'a>(list: &List<'a>, keys: &List<'a>) -> Outcome<'a> {
     if pairs.first().is_some_and(|(key, _)| key.order(key).is_none()) {
         return Err(Error::new("list elements must be comparable"));
     }
-    pairs.sort_by(|(a, _), (b, _)| a.order(b).unwrap_or(Ordering::Equal));
+    // NaN comes last: sorting panics without a total order.
+    let is_nan = |key: &Value<'a>| key.order(key).is_none();
+    pairs.sort_by(|(a, _), (b, _)| a.order(b).unwrap_or_else(|| is_nan(a).cmp(&is_nan(b))));
     Ok(Value::list(pairs.into_iter().map(|(_, item)| item)))
 }
 
@@ -157,10 +167,11 @@ fn unwrap<'a>(list: &List<'a>) -> Outcome<'a> {
     Ok(Value::list(made))
 }
 
-fn join<'a>(list: &List<'a>, separator: Option<&Value<'a>>) -> Outcome<'a> {
+fn join<'a>(list: &List<'a>, separator: Option<&Value<'a>>, budget: &Budget) -> Outcome<'a> {
     let separator = separator.map_or(Ok(""), Value::as_text)?;
     let mut out = String::new();
     for (index, item) in list.iter().enumerate() {
+        budget.work(separator.len() as u64 + item.bytes())?;
         if index > 0 {
             out.push_str(separator);
         }
@@ -195,11 +206,13 @@ fn extreme<'a>(list: &List<'a>, wanted: Ordering) -> Result<Option<Value<'a>>, E
     Ok(best)
 }
 
-fn flatten<'a>(list: &List<'a>, depth: i64, out: &mut Vec<Value<'a>>) {
+fn flatten<'a>(list: &List<'a>, depth: i64, out: &mut Vec<Value<'a>>, budget: &Budget) -> Result<(), Error> {
+    budget.work(list.len() as u64 * ITEM_STEPS / 2)?;
     for item in list.iter() {
         match &item {
-            Value::List(inner) if depth > 0 => flatten(inner, depth - 1, out),
+            Value::List(inner) if depth > 0 => flatten(inner, depth - 1, out, budget)?,
             _ => out.push(item),
         }
     }
+    Ok(())
 }

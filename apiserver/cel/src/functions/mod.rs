@@ -15,9 +15,11 @@ use std::sync::Arc;
 
 use kuorum_schema::patch::gofmt;
 
+use crate::budget::{Budget, ITEM_STEPS};
 use crate::check::types::Ty;
 use crate::eval::Outcome;
-use crate::program::{Error, Patterns};
+use crate::patterns::Patterns;
+use crate::program::Error;
 use crate::value::Value;
 
 /// Types that expressions can name.
@@ -76,18 +78,32 @@ pub(crate) struct Call<'c, 'a> {
     pub function: &'c str,
     pub target: Option<&'c Value<'a>>,
     pub arguments: &'c [Value<'a>],
-    /// Patterns that are compiled already.
-    pub patterns: &'c Patterns,
+    pub patterns: &'c Patterns<'a>,
+    pub budget: &'c Budget,
 }
 
+/// Functions that neither parse nor copy their arguments.
+const CONSTANT_TIME: [&str; 7] = ["size", "dyn", "type", "value", "hasValue", "optional.of", "optional.ofNonZeroValue"];
+const PARSED_BYTES_PER_STEP: u64 = 4;
+/// Lists and maps in an error message are cut behind so many bytes.
+const SHOWN_BYTES_MAX: usize = 1024;
+
 /// Calls a function; `no such overload` where there is none for these values.
-pub(crate) fn call<'a>(
-    function: &str,
-    target: Option<&Value<'a>>,
-    arguments: &[Value<'a>],
-    patterns: &Patterns,
-) -> Outcome<'a> {
-    let call = Call { function, target, arguments, patterns };
+///
+/// Reading the arguments and allocating the result are charged here. A function charges only what exceeds that.
+pub(crate) fn call<'a>(call: &Call<'_, 'a>) -> Outcome<'a> {
+    if CONSTANT_TIME.contains(&call.function) {
+        return dispatch(call);
+    }
+    let bytes: u64 = call.target.into_iter().chain(call.arguments).map(Value::bytes).sum();
+    call.budget.work(bytes / PARSED_BYTES_PER_STEP)?;
+    let result = dispatch(call)?;
+    let items = if matches!(result, Value::List(_) | Value::Map(_)) { result.size() } else { 0 };
+    call.budget.work(result.bytes() + items * ITEM_STEPS)?;
+    Ok(result)
+}
+
+fn dispatch<'a>(call: &Call<'_, 'a>) -> Outcome<'a> {
     for library in [
         strings::call,
         numbers::call,
@@ -99,7 +115,7 @@ pub(crate) fn call<'a>(
         crate::authorizer::call,
         escape_key,
     ] {
-        if let Some(outcome) = library(&call) {
+        if let Some(outcome) = library(call) {
             return outcome;
         }
     }
@@ -108,6 +124,26 @@ pub(crate) fn call<'a>(
 
 /// A value as Go's `%v` prints it.
 pub(crate) fn shown(value: &Value<'_>) -> String {
+    shown_within(value, SHOWN_BYTES_MAX)
+}
+
+/// The parts of a list or map, until they have taken `room` bytes.
+fn listed<T>(parts: impl Iterator<Item = T>, room: usize, show: impl Fn(T, usize) -> String) -> String {
+    let mut out = String::new();
+    for (at, part) in parts.enumerate() {
+        if at > 0 {
+            out.push_str(", ");
+        }
+        // The brackets take room, too.
+        match room.checked_sub(out.len() + 2) {
+            Some(room) => out.push_str(&show(part, room)),
+            None => return out + "...",
+        }
+    }
+    out
+}
+
+fn shown_within(value: &Value<'_>, room: usize) -> String {
     match value {
         Value::Null => "null".to_owned(),
         Value::Bool(value) => value.to_string(),
@@ -116,20 +152,19 @@ pub(crate) fn shown(value: &Value<'_>) -> String {
         Value::Double(value) => double(*value),
         Value::Text(text) => text.to_string(),
         Value::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
-        Value::List(list) => {
-            let items: Vec<String> = list.iter().map(|item| shown(&item)).collect();
-            format!("[{}]", items.join(", "))
-        }
+        Value::List(list) => format!("[{}]", listed(list.iter(), room, |item, room| shown_within(&item, room))),
         Value::Map(map) => {
-            let entries: Vec<String> =
-                map.entries().map(|(key, value)| format!("{}: {}", shown(&key), shown(&value))).collect();
-            format!("{{{}}}", entries.join(", "))
+            let entry = |(key, value): (Value<'_>, Value<'_>), room: usize| {
+                let key = shown_within(&key, room);
+                format!("{key}: {}", shown_within(&value, room.saturating_sub(key.len())))
+            };
+            format!("{{{}}}", listed(map.entries(), room, entry))
         }
         Value::Time(time) => time::text(*time),
         Value::Duration(nanos) => time::seconds(*nanos),
         Value::Type(name) => (*name).to_owned(),
         Value::Optional(None) => "optional.none()".to_owned(),
-        Value::Optional(Some(value)) => format!("optional.of({})", shown(value)),
+        Value::Optional(Some(value)) => format!("optional.of({})", shown_within(value, room)),
         Value::Quantity(quantity) => quantity.canonical(),
         Value::Url(url) => net::url_text(url),
         Value::Ip(address) => address.to_string(),

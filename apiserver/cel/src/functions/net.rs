@@ -1,5 +1,6 @@
 //! Addresses, networks and URLs.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
 
@@ -8,9 +9,10 @@ use kuorum_schema::url::Url;
 
 use super::cidr::Cidr;
 use super::{Call, address};
+use crate::budget::{Budget, ITEM_STEPS};
 use crate::eval::Outcome;
 use crate::program::Error;
-use crate::value::{Map, Value};
+use crate::value::{Entries, Map, Value};
 
 pub(super) fn call<'a>(call: &Call<'_, 'a>) -> Option<Outcome<'a>> {
     Some(match (call.target, call.function, call.arguments) {
@@ -31,6 +33,7 @@ pub(super) fn call<'a>(call: &Call<'_, 'a>) -> Option<Outcome<'a>> {
         (None, "isURL", [Value::Text(text)]) => Ok(Value::Bool(Url::parse(text).is_ok())),
         (Some(Value::Ip(address)), function, []) => of_address(*address, function)?,
         (Some(Value::Cidr(network)), function, arguments) => of_network(network, function, arguments)?,
+        (Some(Value::Url(url)), "getQuery", []) => query(url, call.budget),
         (Some(Value::Url(url)), function, []) => Ok(of_url(url, function)?),
         _ => return None,
     })
@@ -88,19 +91,21 @@ fn of_url<'a>(url: &Url, function: &str) -> Option<Value<'a>> {
         "getHostname" => Value::text(url.hostname()),
         "getPort" => Value::text(url.port()),
         "getEscapedPath" => Value::text(url.raw_path.as_str()),
-        "getQuery" => {
-            let mut entries: Vec<(String, Vec<Value<'a>>)> = Vec::new();
-            for (name, value) in url.parameters() {
-                match entries.iter_mut().find(|(known, _)| *known == name) {
-                    Some((_, values)) => values.push(Value::text(value)),
-                    None => entries.push((name, vec![Value::text(value)])),
-                }
-            }
-            let entries = entries.into_iter().map(|(name, values)| (Value::text(name), Value::list(values)));
-            Value::Map(Map::Made(entries.collect::<Rc<[_]>>()))
-        }
         _ => return None,
     })
+}
+
+fn query<'a>(url: &Url, budget: &Budget) -> Outcome<'a> {
+    let mut parameters: BTreeMap<String, Vec<Value<'a>>> = BTreeMap::new();
+    for (name, value) in url.parameters() {
+        budget.work(ITEM_STEPS + (name.len() + value.len()) as u64)?;
+        parameters.entry(name).or_default().push(Value::text(value));
+    }
+    let mut entries = Entries::default();
+    for (name, values) in parameters {
+        entries.insert(Value::text(name), Value::list(values), budget)?;
+    }
+    Ok(Value::Map(Map::Made(entries.into())))
 }
 
 pub(super) fn url_text(url: &Url) -> String {

@@ -3,6 +3,7 @@
 use kuorum_schema::quantity::{Format, Quantity};
 
 use super::Call;
+use crate::budget::Budget;
 use crate::eval::Outcome;
 use crate::program::Error;
 use crate::value::{List, Value};
@@ -33,7 +34,7 @@ pub(super) fn call<'a>(call: &Call<'_, 'a>) -> Option<Outcome<'a>> {
         (None, "quantity", [Value::Text(text)]) => {
             Quantity::parse(text).map(Value::Quantity).map_err(|why| Error::new(why.to_string()))
         }
-        (None, function, arguments) => math(function.strip_prefix("math.")?, arguments)?,
+        (None, function, arguments) => math(function.strip_prefix("math.")?, arguments, call.budget)?,
         _ => return None,
     })
 }
@@ -80,12 +81,13 @@ fn double<'a>(value: &Value<'a>) -> Outcome<'a> {
     }
 }
 
-fn math<'a>(function: &str, arguments: &[Value<'a>]) -> Option<Outcome<'a>> {
+fn math<'a>(function: &str, arguments: &[Value<'a>], budget: &Budget) -> Option<Outcome<'a>> {
     let extreme = |wanted: std::cmp::Ordering| -> Outcome<'a> {
         let items: Vec<Value<'a>> = match arguments {
             [Value::List(list)] => list.iter().collect(),
             given => given.to_vec(),
         };
+        budget.work(items.iter().map(Value::read_steps).sum())?;
         let mut items = items.into_iter();
         let first = items.next().ok_or_else(|| Error::new("math function needs at least one argument"))?;
         items.try_fold(first, |best, item| match item.order(&best) {

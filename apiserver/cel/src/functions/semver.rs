@@ -18,6 +18,11 @@ pub struct Version {
 }
 
 impl Version {
+    /// The size of the parts that are no numbers.
+    pub fn bytes(&self) -> usize {
+        self.pre_release.iter().map(|part| part.len() + size_of::<String>()).sum::<usize>() + self.build.len()
+    }
+
     /// `lenient`: `v1.02` is 1.2.0, too.
     pub fn parse(text: &str, lenient: bool) -> Result<Version, String> {
         if lenient {

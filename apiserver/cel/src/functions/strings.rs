@@ -1,22 +1,20 @@
 //! Texts: the standard functions, the string extensions, and Kubernetes' regular expressions.
 
-use std::borrow::Cow;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use regex::Regex;
 
 use super::{Call, format, shown};
 use crate::eval::Outcome;
-use crate::program::{self, Error};
+use crate::program::Error;
 use crate::value::Value;
 
 pub(super) fn call<'a>(call: &Call<'_, 'a>) -> Option<Outcome<'a>> {
     if let (None, "string", [value]) = (call.target, call.function, call.arguments) {
         return Some(convert(value));
     }
-    if let (None, "matches", [text, pattern]) = (call.target, call.function, call.arguments) {
-        return Some(regex(call, pattern).and_then(|regex| Ok(Value::Bool(regex.is_match(text.as_text()?)))));
+    if let (None, "matches", [Value::Text(text), pattern]) = (call.target, call.function, call.arguments) {
+        return Some(search(call, text, pattern, |regex| Value::Bool(regex.is_match(text))));
     }
     match (call.function, call.arguments) {
         ("base64.encode", [Value::Bytes(bytes)]) => return Some(Ok(Value::text(STANDARD.encode(bytes)))),
@@ -41,14 +39,15 @@ fn method<'a>(call: &Call<'_, 'a>, text: &str) -> Option<Outcome<'a>> {
         ("startsWith", [Value::Text(part)]) => return boolean(text.starts_with(&**part)),
         ("endsWith", [Value::Text(part)]) => return boolean(text.ends_with(&**part)),
         ("contains", [Value::Text(part)]) => return boolean(text.contains(&**part)),
-        ("matches", [pattern]) => regex(call, pattern).map(|regex| Value::Bool(regex.is_match(text))),
+        ("matches", [pattern]) => search(call, text, pattern, |regex| Value::Bool(regex.is_match(text))),
         ("find", [pattern]) => {
-            regex(call, pattern).map(|regex| Value::text(regex.find(text).map_or("", |found| found.as_str())))
+            search(call, text, pattern, |regex| Value::text(regex.find(text).map_or("", |found| found.as_str())))
         }
-        ("findAll", [pattern, limit @ ..]) => regex(call, pattern).and_then(|regex| {
-            let limit = limit.first().map_or(Ok(-1), Value::as_int)?;
-            let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-            Ok(Value::list(regex.find_iter(text).take(limit).map(|found| Value::text(found.as_str()))))
+        ("findAll", [pattern, rest @ ..]) => limit(rest).and_then(|limit| {
+            let limit = limit.min(call.budget.too_many_items());
+            search(call, text, pattern, |regex| {
+                Value::list(regex.find_iter(text).take(limit).map(|found| Value::text(found.as_str())))
+            })
         }),
         ("lowerAscii", []) => return made(text.to_ascii_lowercase()),
         ("upperAscii", []) => return made(text.to_ascii_uppercase()),
@@ -63,19 +62,15 @@ fn method<'a>(call: &Call<'_, 'a>, text: &str) -> Option<Outcome<'a>> {
         }
         ("indexOf" | "lastIndexOf", [Value::Text(part), from @ ..]) => position(call.function, text, part, from),
         ("substring", [Value::Int(start), end @ ..]) => substring(text, *start, end),
-        ("replace", [Value::Text(old), Value::Text(new), limit @ ..]) => {
-            let limit = limit.first().map_or(Ok(-1), Value::as_int);
-            limit.map(|limit| match usize::try_from(limit) {
-                Ok(limit) => Value::text(text.replacen(&**old, new, limit)),
-                Err(_) => Value::text(text.replace(&**old, new)),
-            })
+        ("replace", [Value::Text(old), Value::Text(new), rest @ ..]) => limit(rest).and_then(|limit| {
+            let count = text.matches(&**old).take(limit).count();
+            call.budget.work((count as u64).saturating_mul(new.len() as u64))?;
+            Ok(Value::text(text.replacen(&**old, new, count)))
+        }),
+        ("split", [Value::Text(separator), rest @ ..]) => {
+            limit(rest).map(|limit| split(text, separator, limit.min(call.budget.too_many_items())))
         }
-        ("split", [Value::Text(separator), limit @ ..]) => {
-            limit.first().map_or(Ok(-1), Value::as_int).map(|limit| split(text, separator, limit))
-        }
-        ("format", [Value::List(arguments)]) => {
-            format::text(text, &arguments.iter().collect::<Vec<Value<'a>>>()).map(Value::text)
-        }
+        ("format", [Value::List(arguments)]) => format::text(text, arguments, call.budget).map(Value::text),
         _ => return None,
     })
 }
@@ -113,31 +108,42 @@ fn convert<'a>(value: &Value<'a>) -> Outcome<'a> {
     }
 }
 
-fn regex<'c>(call: &Call<'c, '_>, source: &Value<'_>) -> Result<Cow<'c, Regex>, Error> {
-    let source = source.as_text()?;
-    match call.patterns.get(source) {
-        Some(known) => known.as_ref().map(Cow::Borrowed).map_err(Error::new),
-        None => program::compile(source).map(Cow::Owned).map_err(Error::new),
-    }
+/// An optional last argument that limits a count, unless it is negative.
+fn limit(rest: &[Value<'_>]) -> Result<usize, Error> {
+    Ok(usize::try_from(rest.first().map_or(Ok(-1), Value::as_int)?).unwrap_or(usize::MAX))
 }
 
+fn search<'a>(
+    call: &Call<'_, 'a>,
+    text: &str,
+    pattern: &Value<'a>,
+    find: impl FnOnce(&Regex) -> Value<'a>,
+) -> Outcome<'a> {
+    let source = pattern.as_text()?;
+    // A little less than cel-go charges for the method; it charges the function `matches` nothing.
+    call.budget.work((text.len() as u64).saturating_mul(source.len() as u64) / 2)?;
+    call.patterns.with(source, call.budget, find)
+}
+
+/// `indexOf` and `lastIndexOf`, in characters.
 fn position<'a>(function: &str, text: &str, part: &str, from: &[Value<'a>]) -> Outcome<'a> {
-    let (text, part): (Vec<char>, Vec<char>) = (text.chars().collect(), part.chars().collect());
-    let offset = from.first().map(Value::as_int).transpose()?;
-    match offset {
+    let start = match from.first().map(Value::as_int).transpose()? {
+        None => None,
         Some(at) if part.is_empty() => return Ok(Value::Int(at)),
         Some(at @ ..0) => return Err(Error::new(format!("index out of range: {at}"))),
-        Some(at) if at >= text.len() as i64 => return Ok(Value::Int(-1)),
-        _ => {}
-    }
-    let offset = offset.and_then(|at| usize::try_from(at).ok());
-    let matches = |at: &usize| text[*at..].starts_with(&part);
-    let found = if function == "indexOf" {
-        (offset.unwrap_or(0)..=text.len()).find(matches)
-    } else {
-        (0..=offset.unwrap_or(text.len())).rev().find(matches)
+        Some(at) => match text.char_indices().nth(at as usize) {
+            None => return Ok(Value::Int(-1)),
+            Some((start, _)) => Some(start),
+        },
     };
-    Ok(Value::Int(found.and_then(|at| i64::try_from(at).ok()).unwrap_or(-1)))
+    let found = if function == "indexOf" {
+        let start = start.unwrap_or(0);
+        text[start..].find(part).map(|at| start + at)
+    } else {
+        let end = start.and_then(|start| (0..=start + part.len()).rfind(|end| text.is_char_boundary(*end)));
+        text[..end.unwrap_or(text.len())].rfind(part)
+    };
+    Ok(Value::Int(found.map_or(-1, |at| text[..at].chars().count() as i64)))
 }
 
 fn substring<'a>(text: &str, start: i64, end: &[Value<'a>]) -> Outcome<'a> {
@@ -154,23 +160,11 @@ fn substring<'a>(text: &str, start: i64, end: &[Value<'a>]) -> Outcome<'a> {
     Ok(Value::text(text.chars().skip(start as usize).take((end - start) as usize).collect::<String>()))
 }
 
-fn split<'a>(text: &str, separator: &str, limit: i64) -> Value<'a> {
-    let parts: Vec<&str> = match (separator, usize::try_from(limit)) {
-        (_, Ok(0)) => Vec::new(),
-        // Go splits into characters, without empty ends.
-        ("", limit) => {
-            let mut parts: Vec<&str> = text.split("").filter(|part| !part.is_empty()).collect();
-            if let Ok(limit) = limit
-                && parts.len() > limit
-            {
-                let rest: usize = parts[..limit - 1].iter().map(|part| part.len()).sum();
-                parts.truncate(limit - 1);
-                parts.push(&text[rest..]);
-            }
-            parts
-        }
-        (separator, Ok(limit)) => text.splitn(limit, separator).collect(),
-        (separator, Err(_)) => text.split(separator).collect(),
-    };
-    Value::list(parts.into_iter().map(Value::text))
+fn split<'a>(text: &str, separator: &str, limit: usize) -> Value<'a> {
+    if !separator.is_empty() {
+        return Value::list(text.splitn(limit, separator).map(Value::text));
+    }
+    // Go splits into characters, without empty ends. The last part is the rest.
+    let starts: Vec<usize> = text.char_indices().map(|(at, _)| at).take(limit).chain([text.len()]).collect();
+    Value::list(starts.windows(2).map(|part| Value::text(&text[part[0]..part[1]])))
 }

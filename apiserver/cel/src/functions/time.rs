@@ -7,7 +7,7 @@ use super::Call;
 use super::numbers::unconvertible;
 use crate::eval::Outcome;
 use crate::program::Error;
-use crate::value::{Value, nanoseconds};
+use crate::value::{TIMES, Value, nanoseconds};
 
 const SECOND: i64 = 1_000_000_000;
 const DAY_SECONDS: i64 = 86_400;
@@ -15,10 +15,9 @@ const DAY_SECONDS: i64 = 86_400;
 pub(super) fn call<'a>(call: &Call<'_, 'a>) -> Option<Outcome<'a>> {
     match (call.target, call.function, call.arguments) {
         (None, "timestamp", [Value::Text(text)]) => {
-            let parsed = Timestamp::parse(text).map(Value::Time);
-            Some(parsed.map_err(|_| unconvertible("google.protobuf.Timestamp")))
+            Some(Timestamp::parse(text).map_err(|_| unconvertible("google.protobuf.Timestamp")).and_then(within_range))
         }
-        (None, "timestamp", [Value::Int(seconds)]) => Some(Ok(Value::Time(Timestamp { seconds: *seconds, nanos: 0 }))),
+        (None, "timestamp", [Value::Int(seconds)]) => Some(within_range(Timestamp { seconds: *seconds, nanos: 0 })),
         (None, "timestamp", [Value::Time(_)]) | (None, "duration", [Value::Duration(_)]) => {
             call.arguments.first().cloned().map(Ok)
         }
@@ -36,6 +35,10 @@ pub(super) fn call<'a>(call: &Call<'_, 'a>) -> Option<Outcome<'a>> {
         (Some(Value::Time(time)), function, zone) => part(*time, function, zone),
         _ => None,
     }
+}
+
+fn within_range<'a>(time: Timestamp) -> Outcome<'a> {
+    if TIMES.contains(&time.seconds) { Ok(Value::Time(time)) } else { Err(Error::new("timestamp overflow")) }
 }
 
 /// A part of a time, in UTC or in a zone.

@@ -283,7 +283,8 @@ fn if_present(
 ) -> Outcome {
     let Expr::Ident(variable) = &args[0].expr else { return Err(SyntaxError::at(args[0].at, complaint)) };
     let variable = variable.clone();
-    if make.parser.parts() > PARTS_MAX {
+    target.visit(&mut |node| make.parser.copied += 1 + text_bytes(node) / size_of::<Node>());
+    if make.parser.copied > PARTS_MAX {
         return Err(SyntaxError::at(make.at, format!("expression has more than {PARTS_MAX} parts")));
     }
     let again = make.copy(&target);
@@ -292,6 +293,19 @@ fn if_present(
     let bound = make.bound(variable, value, args.remove(1));
     let (some, none) = (wrap(make, bound), make.call("optional.none", Vec::new()));
     Ok(make.call(operators::CONDITIONAL, vec![present, some, none]))
+}
+
+/// What a copy of the node allocates for names and literals.
+fn text_bytes(node: &Node) -> usize {
+    match &node.expr {
+        Expr::Literal(Literal::Text(text)) | Expr::Ident(text) => text.len(),
+        Expr::Literal(Literal::Bytes(bytes)) => bytes.len(),
+        Expr::Select(select) => select.field.len(),
+        Expr::Call(call) => call.function.len(),
+        Expr::Struct(message) => message.name.len() + message.labels.iter().map(|(name, _)| name.len()).sum::<usize>(),
+        Expr::Loop(each) => each.variable.len() + each.accumulator.len() + each.second.as_ref().map_or(0, String::len),
+        Expr::Literal(_) | Expr::List(_) | Expr::Map(_) => 0,
+    }
 }
 
 fn sort_by(make: &mut Maker<'_>, target: Node, args: Vec<Node>) -> Outcome {

@@ -14,8 +14,15 @@ const LENGTH_MAX: usize = 100_000;
 /// Expressions within expressions, more than this many times, are refused: each level takes stack.
 const DEPTH_MAX: usize = 250;
 
-/// What is wrong with a text of more marks is not explained.
+/// The depth of the tree, in which macros and `&&` take several levels for each one that [`DEPTH_MAX`] counts.
+const TREE_DEPTH_MAX: usize = 2 * DEPTH_MAX + 12;
+
+/// A syntax error in a text of more marks or bytes is located, but not explained.
 const MARKS_MAX: usize = 1000;
+const EXPLAINED_BYTES_MAX: usize = 8192;
+const EXPLAINED_ERRORS_MAX: usize = 100;
+/// A longer line is not repeated in an error, as in cel-go.
+const SNIPPET_BYTES_MAX: usize = 16_384;
 /// A macro that copies what it is called on can double an expression each time. Larger ones are refused.
 const PARTS_MAX: usize = 200_000;
 
@@ -76,10 +83,12 @@ fn explained(source: &str) -> Option<String> {
     // That parser goes down the stack with each bracket and each link of a chain.
     let count = |is: fn(&u8) -> bool| source.bytes().filter(is).count();
     let brackets = count(|b| matches!(b, b'(' | b'[' | b'{' | b'?' | b'!' | b'-'));
-    if brackets > DEPTH_MAX || count(|b| b.is_ascii_punctuation()) > MARKS_MAX {
+    let marks = count(|b| b.is_ascii_punctuation()) + source.matches("in").count();
+    if source.len() > EXPLAINED_BYTES_MAX || brackets > DEPTH_MAX || marks > MARKS_MAX {
         return None;
     }
-    let errors = cel::parser::Parser::default().enable_optional_syntax(true).parse(source).err()?;
+    let mut errors = cel::parser::Parser::default().enable_optional_syntax(true).parse(source).err()?;
+    errors.errors.truncate(EXPLAINED_ERRORS_MAX);
     Some(errors.to_string().replace("\n| ", "\n | "))
 }
 
@@ -90,10 +99,14 @@ pub fn located(source: &str, at: usize, message: &str) -> String {
     let start = before.rfind('\n').map_or(0, |newline| newline + 1);
     let column = before[start..].chars().count();
     let shown = source[start..].split('\n').next().unwrap_or_default().replace('\t', " ");
+    let head = format!("ERROR: <input>:{}:{}: {message}", line + 1, column + 1);
+    if shown.len() > SNIPPET_BYTES_MAX {
+        return head;
+    }
     let wide = |c: Option<char>| c.is_some_and(|c| !c.is_ascii());
     let dots: String = shown.chars().take(column).map(|c| if wide(Some(c)) { '\u{ff0e}' } else { '.' }).collect();
     let mark = if wide(shown.chars().nth(column)) { '\u{ff3e}' } else { '^' };
-    format!("ERROR: <input>:{}:{}: {message}\n | {shown}\n | {dots}{mark}", line + 1, column + 1)
+    format!("{head}\n | {shown}\n | {dots}{mark}")
 }
 
 #[cfg(test)]

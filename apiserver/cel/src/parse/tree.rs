@@ -1,7 +1,7 @@
 //! The grammar of expressions, by precedence.
 
 use super::lexer::Token;
-use super::{DEPTH_MAX, Extras, Parsed, SyntaxError, macros};
+use super::{DEPTH_MAX, Extras, Parsed, SyntaxError, TREE_DEPTH_MAX, macros};
 use crate::ast::{Call, Entry, Expr, Item, Literal, Node, Select, Struct, operators};
 use crate::{declarations, functions};
 
@@ -32,15 +32,25 @@ pub struct Parser {
     tokens: Vec<(usize, Token)>,
     next: usize,
     pub extras: Extras,
+    /// How many parts macros have copied; a long text counts as several.
+    pub copied: usize,
     /// How many expressions are within each other, at the next word.
     depth: usize,
-    /// By the number of a part: how many operations are within each other there.
-    heights: Vec<usize>,
+    /// By the number of a part.
+    heights: Vec<Height>,
+}
+
+/// How many levels a part has.
+#[derive(Clone, Copy, Default)]
+struct Height {
+    /// Those that cel-go counts.
+    operations: usize,
+    nodes: usize,
 }
 
 impl Parser {
     pub fn new(tokens: Vec<(usize, Token)>, extras: Extras) -> Self {
-        Parser { tokens, next: 0, extras, depth: 0, heights: Vec::new() }
+        Parser { tokens, next: 0, extras, copied: 0, depth: 0, heights: Vec::new() }
     }
 
     pub fn run(mut self) -> Outcome<Parsed> {
@@ -54,25 +64,24 @@ impl Parser {
     /// A new part of the expression.
     pub fn node(&mut self, at: usize, expr: Expr) -> Node {
         let node = Node { id: self.heights.len(), at, expr };
-        let mut below = 0;
-        node.children(&mut |child| below = below.max(self.heights[child.id]));
+        let mut below = Height::default();
+        node.children(&mut |child| {
+            let Height { operations, nodes } = self.heights[child.id];
+            below = Height { operations: below.operations.max(operations), nodes: below.nodes.max(nodes) };
+        });
         let is_operation = match &node.expr {
             Expr::Select(_) | Expr::Loop(_) => true,
             Expr::Call(call) => call.target.is_some() || is_deepening(&call.function),
             _ => false,
         };
-        self.heights.push(below + usize::from(is_operation));
+        self.heights.push(Height { operations: below.operations + usize::from(is_operation), nodes: below.nodes + 1 });
         node
-    }
-
-    /// How many parts there are.
-    pub fn parts(&self) -> usize {
-        self.heights.len()
     }
 
     /// Refuses what is too deep for the stack.
     fn bounded(&self, node: Node) -> Outcome {
-        if self.heights[node.id] > DEPTH_MAX {
+        let height = self.heights[node.id];
+        if height.operations > DEPTH_MAX || height.nodes > TREE_DEPTH_MAX {
             return Err(SyntaxError::at(node.at, format!("expression recursion limit exceeded: {DEPTH_MAX}")));
         }
         Ok(node)
@@ -121,7 +130,7 @@ impl Parser {
         }
         let outcome = parse(self);
         self.depth -= 1;
-        outcome
+        self.bounded(outcome?)
     }
 
     /// `condition ? yes : no`

@@ -5,6 +5,7 @@ use serde_json::json;
 use super::*;
 use crate::schema::Schema;
 
+mod limits;
 mod steps;
 
 use steps::STEPS;
@@ -56,6 +57,16 @@ fn the_language() {
         ("has(self.l.name)", "error: unsupported index type 'string' in list"),
         ("1 == 1.0 && 1u == 1", "true"),
         ("b'ab' == b'ab'", "true"),
+        ("self.a == 1 ? has(self.m) : !has(self.m)", "true"),
+        ("self.a == 2 ? true : has(self.zz)", "false"),
+        ("[?dyn(1)]", "error: cannot initialize optional list element from non-optional value 1"),
+        ("{?'a': dyn(1)}", "error: cannot initialize optional entry 'a' from non-optional value 1"),
+        ("{'a': 1, ?'a': optional.none()}", "{}"),
+        ("self.l[?'a']", "error: unsupported index type 'string' in list"),
+        ("self.l[0.5]", "error: unsupported index value 0.5 in list"),
+        ("self.l[?-1]", "optional.none()"),
+        ("self.n['a']", "error: no such key: a"),
+        ("lists.range(20).transformMap(i, v, v)[dyn(17.0)]", "17"),
     ] {
         assert_eq!(shown(source, &object, None), value, "{source}");
     }
@@ -105,6 +116,11 @@ fn the_libraries() {
         ("timestamp('9999-12-31T23:59:59Z') + duration('1s')", "error: timestamp overflow"),
         ("duration('1.5s').getMilliseconds()", "1500"),
         ("'abc'.indexOf('a', 3)", "-1"),
+        ("['äbäb'.indexOf('b', 2), 'äbäb'.lastIndexOf('äb', 1), 'äbäb'.lastIndexOf('b', 3)]", "[3, 0, 3]"),
+        ("['äbc'.split('', 2), 'äbc'.split(''), ''.split(''), 'a'.split('', 0)]", "[[ä, bc], [ä, b, c], [], []]"),
+        ("lists.range(100001).size()", "100001"),
+        ("timestamp(253402300800)", "error: timestamp overflow"),
+        ("lists.range(50).map(i, i % 3 == 1 ? 0.0 / 0.0 : double(i * 7 % 11)).sort()[0]", "0"),
         (r"strings.quote('\a\\é')", r#""\a\\é""#),
     ] {
         assert_eq!(shown(source, &none, None), value, "{source}");
@@ -129,6 +145,31 @@ fn schemas_give_types() {
         ("self.set == ['b', 'a']", "true"),
         ("self.set + ['b', 'c']", "[a, b, c]"),
         ("has(self.unknown)", "false"),
+    ] {
+        assert_eq!(shown(source, &object, Some(&schema)), value, "{source}");
+    }
+}
+
+#[test]
+fn objects_of_a_schema_compare_as_upstream() {
+    let text = json!({"type": "string", "nullable": true});
+    let open = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true, "properties": {"s": text}});
+    let keyed = json!({"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["a-b"],
+        "items": {"type": "object", "properties": {"a-b": text}}});
+    let schema = json!({"type": "object", "properties": {"open": {"type": "array", "items": open}, "keyed": keyed,
+        "map": {"type": "object", "additionalProperties": text},
+        "set": {"type": "array", "x-kubernetes-list-type": "set", "items": text}}});
+    let schema = Schema::of(&schema, false).unwrap();
+    let object = json!({"open": [{"x": [1]}, {"x": [1]}, {"x": [2]}, {"y": [1]}, {"s": null}], "map": {"k": null},
+        "keyed": [{"a-b": "1"}, {"a-b": "2"}], "set": ["a", "b"]});
+    for (source, value) in [
+        // Undeclared members count.
+        ("self.open.map(o, o == self.open[0])", "[true, true, false, false, false]"),
+        // A field that is null is not set, but an entry of a map is.
+        ("[has(self.open[4].s), self.open[4].?s.hasValue(), has(self.map.k)]", "[false, false, true]"),
+        ("self.open[4].s", "error: no such key: s"),
+        ("self.set + ['c'] == ['c', 'b', 'a']", "true"),
+        ("size(self.keyed + self.keyed)", "2"),
     ] {
         assert_eq!(shown(source, &object, Some(&schema)), value, "{source}");
     }

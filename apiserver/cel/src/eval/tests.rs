@@ -1,0 +1,204 @@
+//! The evaluator's shortcuts (places, constants, gathering loops) against a plain evaluation of the same tree.
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+use serde_json::json;
+
+use super::*;
+use crate::ast::Loop;
+
+/// Every form of expression, by the type of its value: `B`ool, `I`nt, `L`ist of ints, `M`ap of ints, `O`ptional int.
+/// `$B` is a hole for a form of that type, and `x` an int, which macros shadow.
+#[rustfmt::skip]
+const FORMS: [(char, &[&str]); 5] = [
+    ('B', &["true", "false", "self.yes", "self.no", "self.missing", "has(self.m)", "has(self.missing)", "has(self.m.a)",
+        "has($M.a)", "has($M.z)", "has(self.?m.z)", "!$B", "$B && $B", "$B || $B", "$B ? $B : $B", "$I == $I", "$L != $L",
+        "$M == $M", "$O == $O", "$I < $I", "$I in $L", "$I in [0, 1, 2, 3, 4, 5]", "'a' in $M", "$O.hasValue()",
+        "$L.all(x, $B)", "$L.exists(x, $B)", "$L.exists_one(x, $B)", "$L.all(i, x, $B)", "$M.exists(k, x, $B)",
+        "$M.existsOne(k, x, $B)", "[$B][0]", "{'b': $B}.b", "dyn($B)", "type($I) == int", "cel.bind(b, $B, b || $B)",
+        "[bool, string].exists(int, [int, int, int, int, int][0] == string)"]),
+    ('I', &["0", "1", "x", "self.n", "self.m.a", "self.m.z", "int('2')", "int('z')", "-$I", "$I + $I", "1 / $I",
+        "$B ? $I : $I", "$L[$I]", "$M.a", "$M['b']", "$M[$B ? 'a' : 'z']", "size($L)", "$O.value()", "$O.orValue($I)",
+        "cel.bind(x, $I, $I)"]),
+    ('L', &["[]", "[1, 0]", "[0, 1, 2, 1, 0]", "self.l", "[$I, $I]", "[?$O, $I]", "$L + $L", "$B ? $L : $L",
+        "$L.map(x, $I)", "$L.map(x, $B, $I)", "$L.filter(x, $B)", "$L.transformList(i, x, $I + i)",
+        "$M.transformList(k, x, $B, $I)", "dyn($L).sortBy(x, $I)", "self.?l.orValue($L)"]),
+    ('M', &["{}", "{'a': 1, 'b': 0}", "self.m", "{'a': $I, ?'b': $O}", "{'a': 1, ?'a': $O}", "$B ? $M : $M", "[$M][0]",
+        "$M.transformMap(k, x, $I)", "$M.transformMap(k, x, $B, $I)", "$L.transformMapEntry(i, x, $M)"]),
+    ('O', &["optional.none()", "self.?n", "self.?missing", "self.?m.a", "optional.of($I)", "$M.?a", "$M[?'z']",
+        "$L[?$I]", "optional.of($L)[$I]", "$B ? $O : $O", "$O.or($O)", "$O.optMap(x, $I)", "$O.optFlatMap(x, $O)"]),
+];
+
+type Scope<'a> = Vec<(&'a str, Outcome<'a>)>;
+
+/// Evaluates each node from the values of its children, as the language definition describes it.
+struct Plain<'a> {
+    budget: Budget,
+    patterns: Patterns<'a>,
+}
+
+impl<'a> Plain<'a> {
+    fn eval(&self, node: &'a Node, scope: &Scope<'a>) -> Outcome<'a> {
+        let eval = |node| self.eval(node, scope);
+        match &node.expr {
+            Expr::Literal(value) => Ok(literal(value)),
+            Expr::Ident(name) => match scope.iter().rfind(|(known, _)| known == name) {
+                Some((_, value)) => value.clone(),
+                None => functions::type_value(name).ok_or_else(Error::no_overload),
+            },
+            Expr::Select(select) if select.test => Ok(Value::Bool(
+                operators::lookup(&eval(&select.operand)?, &text(&select.field), &self.budget)?.is_some(),
+            )),
+            Expr::Select(select) => self.index(&eval(&select.operand)?, &text(&select.field), false),
+            Expr::List(items) => {
+                let items = items.iter().map(|item| present(eval(&item.value)?, item.optional, None));
+                Ok(Value::list(items.collect::<Result<Vec<_>, _>>()?.into_iter().flatten()))
+            }
+            Expr::Map(entries) => {
+                let mut made: Vec<(Value<'a>, Value<'a>)> = Vec::new();
+                for entry in entries {
+                    let key = eval(&entry.key)?;
+                    made.retain(|(known, _)| shown(known) != shown(&key));
+                    made.extend(present(eval(&entry.value)?, entry.optional, None)?.map(|value| (key, value)));
+                }
+                self.map(made)
+            }
+            Expr::Struct(_) => unreachable!("no form has a struct"),
+            Expr::Loop(each) => self.fold(each, scope),
+            Expr::Call(call) => {
+                let operands: Vec<_> = call.target.as_deref().into_iter().chain(&call.args).map(eval).collect();
+                self.call(call, operands)
+            }
+        }
+    }
+
+    fn index(&self, operand: &Value<'a>, key: &Value<'a>, optional: bool) -> Outcome<'a> {
+        match operators::lookup(operand, key, &self.budget)? {
+            found if optional || matches!(operand, Value::Optional(_)) => Ok(Value::optional(found)),
+            found => found.ok_or_else(Error::no_overload),
+        }
+    }
+
+    /// A repeated key is an error.
+    fn map(&self, entries: impl IntoIterator<Item = (Value<'a>, Value<'a>)>) -> Outcome<'a> {
+        let mut made = Entries::default();
+        for (key, value) in entries {
+            made.insert(key, value, &self.budget)?.then_some(()).ok_or_else(Error::no_overload)?;
+        }
+        Ok(Value::Map(Map::Made(made.into())))
+    }
+
+    /// All operands are evaluated; those that a function does not need may be errors.
+    fn call(&self, call: &'a Call, operands: Vec<Outcome<'a>>) -> Outcome<'a> {
+        let function = call.function.as_str();
+        let is = |operand: &Outcome<'a>, wanted: bool| matches!(operand, Ok(Value::Bool(value)) if *value == wanted);
+        let decisive = function == names::OR;
+        match (function, operands.as_slice()) {
+            (names::CONDITIONAL, [condition, yes, _]) if is(condition, true) => return yes.clone(),
+            (names::CONDITIONAL, [condition, _, no]) if is(condition, false) => return no.clone(),
+            (names::AND | names::OR, [a, b]) if is(a, decisive) || is(b, decisive) => return Ok(Value::Bool(decisive)),
+            (names::AND | names::OR, [a, b]) if is(a, !decisive) && is(b, !decisive) => return a.clone(),
+            (names::NOT_STRICTLY_FALSE, [a]) => return Ok(Value::Bool(!is(a, false))),
+            ("or" | "orValue", [Ok(Value::Optional(None)), other]) => return other.clone(),
+            ("orValue", [Ok(Value::Optional(Some(value))), _]) => return Ok((**value).clone()),
+            ("or" | "orValue", [target, _]) => return target.clone(),
+            _ => {}
+        }
+        let values = operands.into_iter().collect::<Result<Vec<_>, _>>()?;
+        match (function, values.as_slice()) {
+            (names::INDEX, [operand, key]) => self.index(operand, key, false),
+            (names::OPTIONAL_INDEX | names::OPTIONAL_SELECT, [operand, key]) => self.index(operand, key, true),
+            (names::NOT, [Value::Bool(value)]) => Ok(Value::Bool(!value)),
+            (names::NEGATE, [value]) => operators::negate(value),
+            (names::INSERT, [Value::Map(map), key, value]) => {
+                self.map(map.entries().chain([(key.clone(), value.clone())]))
+            }
+            (names::INSERT, [Value::Map(map), Value::Map(more)]) => self.map(map.entries().chain(more.entries())),
+            (_, [a, b]) if call.target.is_none() => operators::binary(function, a, b, &self.budget),
+            _ => {
+                let (target, arguments) = values.split_at(usize::from(call.target.is_some()));
+                let (patterns, budget) = (&self.patterns, &self.budget);
+                functions::call(&functions::Call { function, target: target.first(), arguments, patterns, budget })
+            }
+        }
+    }
+
+    fn fold(&self, each: &'a Loop, scope: &Scope<'a>) -> Outcome<'a> {
+        let items: Vec<(Value<'a>, Value<'a>)> = match self.eval(&each.range, scope)? {
+            Value::List(list) if each.second.is_some() => (0..).map(Value::Int).zip(list.iter()).collect(),
+            Value::List(list) => list.iter().map(|item| (item, Value::Null)).collect(),
+            Value::Map(map) => map.entries().collect(),
+            _ => return Err(Error::no_overload()),
+        };
+        let with = |result: &Outcome<'a>| [scope.clone(), vec![(each.accumulator.as_str(), result.clone())]].concat();
+        let mut result = self.eval(&each.start, scope);
+        for (first, second) in items {
+            let mut scope = with(&result);
+            scope.push((&each.variable, Ok(first)));
+            scope.extend(each.second.as_deref().map(|name| (name, Ok(second))));
+            if self.eval(&each.condition, &scope)?.as_bool() == Some(false) {
+                break;
+            }
+            result = self.eval(&each.step, &scope);
+        }
+        self.eval(&each.result, &with(&result))
+    }
+}
+
+/// Fills the holes of a form with random forms of their types, `depth` levels deep; `fixed` goes into the hole of that number.
+fn fill(form: &str, fixed: Option<(usize, &str)>, depth: usize, rng: &mut StdRng) -> String {
+    let mut parts = form.split('$');
+    let mut source = parts.next().unwrap().to_owned();
+    for (hole, part) in parts.enumerate() {
+        let (_, forms) = FORMS.iter().find(|(kind, _)| part.starts_with(*kind)).unwrap();
+        let forms: Vec<&str> = forms.iter().copied().filter(|form| depth > 0 || !form.contains('$')).collect();
+        let inner = fixed.filter(|(at, _)| *at == hole).map_or_else(|| *forms.choose(rng).unwrap(), |(_, form)| form);
+        source += &format!("({}){}", fill(inner, None, depth.saturating_sub(1), rng), &part[1..]);
+    }
+    source
+}
+
+/// Asserts that both evaluations have the same value or both fail, and returns whether there is a value.
+fn agree(source: &str) -> bool {
+    let object = json!({"yes": true, "no": false, "n": 1, "l": [2, 0, 1], "m": {"a": 0, "b": 1}});
+    let program = Program::parse(source).unwrap_or_else(|why| panic!("{source}: {why}"));
+    let variables = [("self", Value::dynamic(&object)), ("x", Value::Int(2))];
+    let plain = Plain { budget: Budget::new(u64::MAX), patterns: Patterns::new(&program.patterns) };
+    let expected =
+        plain.eval(&program.root, &variables.iter().map(|(name, value)| (*name, Ok(value.clone()))).collect());
+    let found = program.evaluate(&variables, &Budget::new(Budget::PER_CALL));
+    let printed = |outcome: &Outcome<'_>| outcome.as_ref().ok().map(|value| (value.type_name(), shown(value)));
+    assert_eq!(printed(&found), printed(&expected), "{source}");
+    found.is_ok()
+}
+
+fn all_forms() -> impl Iterator<Item = &'static str> {
+    FORMS.iter().flat_map(|(_, forms)| forms.iter().copied())
+}
+
+#[test]
+fn every_form_in_every_hole_of_every_other_has_its_plain_value() {
+    let mut rng = StdRng::seed_from_u64(1);
+    for outer in all_forms() {
+        for (hole, part) in outer.split('$').skip(1).enumerate() {
+            let mut values = 0;
+            for (kind, forms) in FORMS {
+                // Most forms of another type are errors, whatever the other holes hold.
+                let samples = if part.starts_with(kind) { 6 } else { 1 };
+                for inner in forms.iter().flat_map(|inner| std::iter::repeat_n(*inner, samples)) {
+                    values += usize::from(agree(&fill(outer, Some((hole, inner)), 0, &mut rng)));
+                }
+            }
+            assert!(values >= 5, "hole {hole} of {outer} is hardly tested: {values} values");
+        }
+    }
+}
+
+#[test]
+fn deeper_random_expressions_have_their_plain_value() {
+    let mut rng = StdRng::seed_from_u64(2);
+    let sources = all_forms().filter(|form| form.contains('$')).flat_map(|form| std::iter::repeat_n(form, 40));
+    let values = sources.filter(|form| agree(&fill(form, None, rng.random_range(1..4), &mut rng))).count();
+    assert!(values > 500, "{values} values");
+}

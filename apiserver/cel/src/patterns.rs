@@ -1,0 +1,96 @@
+//! The regular expressions of an expression, compiled within a budget.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+use kuorum_schema::pattern;
+use regex::Regex;
+
+use crate::ast::{Expr, Literal, Node};
+use crate::budget::Budget;
+use crate::program::Error;
+
+/// Sizes of compiled patterns, in bytes. A short pattern can be huge, so each size is paid for before it is tried.
+const SIZES: [usize; 3] = [16 << 10, 256 << 10, 10 << 20];
+/// Steps to parse a byte of a pattern, and to expand a Unicode class.
+const BYTE_STEPS: usize = 32;
+const CLASS_STEPS: usize = 16_384;
+
+/// Compiles a regular expression; a syntax error has Go's text.
+pub(crate) fn compile(source: &str, budget: &Budget) -> Result<Regex, Error> {
+    let classes = source.matches("\\p").chain(source.matches("\\P")).count();
+    for size in SIZES {
+        budget.work((size / 4 + source.len() * BYTE_STEPS + classes * CLASS_STEPS) as u64)?;
+        match pattern::compile_within(source, size) {
+            Ok(regex) => return Ok(regex),
+            Err(regex::Error::CompiledTooBig(_)) => {}
+            Err(_) => break,
+        }
+    }
+    Err(Error::new(pattern::check(source).err().unwrap_or_default()))
+}
+
+/// The patterns that are literals. Each is compiled when it is first needed: that takes a hundred times as long as
+/// parsing the expression, and many are never used.
+pub(crate) struct Literals {
+    by_source: HashMap<String, OnceLock<Result<Regex, Error>>>,
+    /// For all of them together. No evaluation is charged, or its cost would depend on whether it is the first.
+    budget: Mutex<Budget>,
+}
+
+impl Literals {
+    pub fn of(root: &Node) -> Self {
+        let mut by_source = HashMap::new();
+        root.visit(&mut |node| {
+            let Expr::Call(call) = &node.expr else { return };
+            // Behind the text, if that is an argument, too.
+            let pattern = call.args.get(usize::from(call.target.is_none()));
+            if matches!(call.function.as_str(), "matches" | "find" | "findAll")
+                && let Some(Expr::Literal(Literal::Text(text))) = pattern.map(|pattern| &pattern.expr)
+            {
+                by_source.insert(text.clone(), OnceLock::new());
+            }
+        });
+        Literals { by_source, budget: Mutex::new(Budget::new(Budget::PER_CALL)) }
+    }
+
+    /// Compiles all of them.
+    pub fn first_error(&self) -> Option<Error> {
+        self.by_source.keys().find_map(|source| self.get(source)?.clone().err())
+    }
+
+    fn get(&self, source: &str) -> Option<&Result<Regex, Error>> {
+        Some(self.by_source.get(source)?.get_or_init(|| {
+            let budget = self.budget.lock().unwrap_or_else(PoisonError::into_inner);
+            compile(source, &budget).map_err(|error| match error {
+                Error::OverBudget => Error::new("the regular expressions of this expression are too large"),
+                error => error,
+            })
+        }))
+    }
+}
+
+/// The patterns of one evaluation: the literals, and those that it has computed.
+pub(crate) struct Patterns<'p> {
+    literals: &'p Literals,
+    computed: RefCell<HashMap<String, Regex>>,
+}
+
+impl<'p> Patterns<'p> {
+    pub fn new(literals: &'p Literals) -> Self {
+        Patterns { literals, computed: RefCell::default() }
+    }
+
+    /// Calls `search` with the compiled pattern.
+    pub fn with<T>(&self, source: &str, budget: &Budget, search: impl FnOnce(&Regex) -> T) -> Result<T, Error> {
+        if let Some(literal) = self.literals.get(source) {
+            return literal.as_ref().map(search).map_err(Error::clone);
+        }
+        let mut computed = self.computed.borrow_mut();
+        if !computed.contains_key(source) {
+            computed.insert(source.to_owned(), compile(source, budget)?);
+        }
+        Ok(search(&computed[source]))
+    }
+}
