@@ -47,6 +47,13 @@ pub fn default(value: &mut Value, schema: &Schema) {
                     default(value, field.schema());
                 }
             }
+            if let (Some(schema), Some(metadata)) = (&object.metadata_defaults, members.get_mut("metadata")) {
+                let mut defaulted = metadata.clone();
+                default(&mut defaulted, schema);
+                if let Some(defaulted) = as_metadata(&defaulted) {
+                    *metadata = defaulted;
+                }
+            }
         }
         (Value::Object(members), Node::Map(map)) => {
             members.values_mut().for_each(|value| default_value(value, &map.null_value, map.values.resolve()));
@@ -56,6 +63,11 @@ pub fn default(value: &mut Value, schema: &Schema) {
         }
         _ => {}
     }
+}
+
+/// A default reduced to the fields of `ObjectMeta`; `None` if their types are wrong.
+fn as_metadata(value: &Value) -> Option<Value> {
+    prune(value, &*catalog().definition(OBJECT_META)?).ok()
 }
 
 fn default_value(value: &mut Value, null: &Option<Value>, schema: &Schema) {
@@ -114,10 +126,14 @@ fn object(json: &Value, resource: bool) -> Object {
         .map(|(name, schema)| field(name, TypeRef::Inline(compile_value(schema)), schema, required.contains(&&**name)))
         .collect();
     if resource {
-        let own = |name: &str, schema: Arc<Schema>| field(name, TypeRef::Inline(schema), &Value::Null, false);
-        let text = || scalar(ScalarKind::String);
-        fields.extend([own("apiVersion", text()), own("kind", text())]);
-        fields.extend(catalog().definition(OBJECT_META).map(|metadata| own("metadata", metadata)));
+        // The types of these fields are fixed; only their defaults are the CRD's.
+        let own = |name: &str, schema: Arc<Schema>, typed: fn(&Value) -> Option<Value>| Field {
+            default: default_of(&json["properties"][name]).as_ref().and_then(typed),
+            ..field(name, TypeRef::Inline(schema), &Value::Null, false)
+        };
+        let text = |name| own(name, scalar(ScalarKind::String), |value| value.as_str().map(Value::from));
+        fields.extend([text("apiVersion"), text("kind")]);
+        fields.extend(catalog().definition(OBJECT_META).map(|metadata| own("metadata", metadata, as_metadata)));
         fields.sort_by(|a, b| a.name.cmp(&b.name));
     }
     let mut object = Object::new(Text::Borrowed(""), fields.into());
@@ -125,7 +141,16 @@ fn object(json: &Value, resource: bool) -> Object {
     object.map_type = map_type(json);
     object.preserve_unknown_fields = json["x-kubernetes-preserve-unknown-fields"] == true;
     object.embedded_resource = resource;
+    let metadata = &json["properties"]["metadata"];
+    object.metadata_defaults = (resource && has_inner_default(metadata)).then(|| compile_value(metadata));
     object
+}
+
+/// Whether a schema has a default for something within its value.
+fn has_inner_default(json: &Value) -> bool {
+    let properties = json["properties"].as_object().into_iter().flat_map(|properties| properties.values());
+    let mut inner = properties.chain(json.get("items")).chain(json.get("additionalProperties"));
+    inner.any(|schema| default_of(schema).is_some() || has_inner_default(schema))
 }
 
 fn is_object_field(name: &str) -> bool {

@@ -84,6 +84,8 @@ pub struct Object {
     pub(crate) custom: bool,
     pub(crate) preserve_unknown_fields: bool,
     pub(crate) embedded_resource: bool,
+    /// The CRD's own schema of an embedded resource's `metadata`, for the defaults within it.
+    pub(crate) metadata_defaults: Option<Arc<Schema>>,
     /// Empty for a part of other types.
     pub(crate) kinds: Box<[GroupVersionKind]>,
 }
@@ -336,6 +338,7 @@ impl Object {
             custom: false,
             preserve_unknown_fields: false,
             embedded_resource: false,
+            metadata_defaults: None,
             kinds: Box::default(),
         }
     }
