@@ -10,6 +10,7 @@ mod authentication;
 mod authorization;
 mod bad_input;
 mod basics;
+mod cel_rules;
 mod concurrency;
 mod connections;
 mod contention;

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kuorum_cel::{Budget, Error, Program, Schema, Value as Cel};
+use kuorum_schema::patch::gofmt::quote;
 use serde_json::Value;
 
-use super::rules::{At, NOWHERE};
+use super::rules::{At, NOWHERE, Node};
 use crate::field::{ErrorKind, Errors, FieldError};
 use crate::path::Path;
 use crate::value::{flag, items, text};
@@ -28,8 +29,6 @@ pub struct Expressions {
     /// Of values whose names are not among the properties.
     additional: Option<Box<Expressions>>,
     items: Option<Box<Expressions>>,
-    /// What tells the items of a list apart; empty: they have no past.
-    keys: Vec<String>,
 }
 
 struct Rule {
@@ -85,7 +84,6 @@ impl Expressions {
         };
         let properties = schema["properties"].as_object().into_iter().flatten().filter_map(property).collect();
         let (additional, items) = (below("additionalProperties"), below("items"));
-        let keys = self::items(schema, "x-kubernetes-list-map-keys");
         let types = types.filter(|_| !rules.is_empty()).unwrap_or_else(Schema::dynamic);
         Some(Expressions {
             rules: rules.into_iter().filter_map(|rule| Rule::compile(rule, &types)).collect(),
@@ -94,28 +92,29 @@ impl Expressions {
             properties,
             additional,
             items,
-            keys: keys.iter().filter_map(Value::as_str).map(str::to_owned).collect(),
         })
     }
 
     /// Complaints about an object; not about parts that are as in `old`, but for what is forbidden to become.
-    pub fn validate(&self, new: &Value, old: Option<&Value>) -> Errors {
-        Walk::run(self, new, old, false)
+    pub fn validate(&self, node: &Node, new: &Value, old: Option<&Value>) -> Errors {
+        Walk::run(self, Pair { node, new, old, in_unchanged: false }, None, false)
     }
 
     /// Complaints about the default that a schema has, which is at `path`.
     pub fn validate_default(schema: &Value, default: &Value, path: &Path) -> Errors {
-        let mut walk = Walk { left: OBJECT_COST_MAX, unchanged: false, errors: Errors::new() };
-        if let Some(level) = Self::level(schema, None, false) {
-            // Out of budget: what was found stands.
-            let _ = walk.level(&level, default, None, Some(path));
-        }
-        walk.errors
+        let Some(level) = Self::level(schema, None, false) else { return Errors::new() };
+        // Without an old value, nothing is asked of the node.
+        Walk::run(
+            &level,
+            Pair { node: &Node::default(), new: default, old: None, in_unchanged: false },
+            Some(path),
+            false,
+        )
     }
 
     /// Complaints about the parts that are as they were.
-    pub fn validate_unchanged(&self, new: &Value, old: &Value) -> Errors {
-        Walk::run(self, new, Some(old), true)
+    pub fn validate_unchanged(&self, node: &Node, new: &Value, old: &Value) -> Errors {
+        Walk::run(self, Pair { node, new, old: Some(old), in_unchanged: false }, None, true)
     }
 }
 
@@ -160,6 +159,17 @@ impl Rule {
     }
 }
 
+/// A value with its schema and the old value that corresponds to it.
+#[derive(Clone, Copy)]
+struct Pair<'a> {
+    node: &'a Node,
+    new: &'a Value,
+    old: Option<&'a Value>,
+    /// The value is part of an unchanged one. Nothing else tells that an item of a list without keys is unchanged
+    /// (upstream's `shouldRatchetError`).
+    in_unchanged: bool,
+}
+
 /// One pass over an object.
 struct Walk {
     left: u64,
@@ -169,21 +179,22 @@ struct Walk {
 }
 
 impl Walk {
-    fn run(expressions: &Expressions, new: &Value, old: Option<&Value>, unchanged: bool) -> Errors {
+    fn run(expressions: &Expressions, pair: Pair<'_>, at: At<'_>, unchanged: bool) -> Errors {
         let mut walk = Walk { left: OBJECT_COST_MAX, unchanged, errors: Errors::new() };
         // Out of budget: what was found stands.
-        let _ = walk.level(expressions, new, old, None);
+        let _ = walk.level(expressions, pair, at);
         walk.errors
     }
 
-    fn level(&mut self, level: &Expressions, new: &Value, old: Option<&Value>, at: At<'_>) -> Result<(), Error> {
+    fn level(&mut self, level: &Expressions, pair: Pair<'_>, at: At<'_>) -> Result<(), Error> {
+        let Pair { node, new, old, in_unchanged } = pair;
         if new.is_null() {
             return Ok(());
         }
-        let same = old == Some(new);
+        let in_unchanged = in_unchanged || old.is_some_and(|old| node.is_unchanged(new, old));
         for rule in &level.rules {
-            // What was allowed before may stay; a rule about changes has a word in every one.
-            if (same && !rule.is_transition) == self.unchanged {
+            // Transition rules are never ratcheted.
+            if (in_unchanged && !rule.is_transition) == self.unchanged {
                 self.rule(level, rule, new, old, at)?;
             }
         }
@@ -192,25 +203,36 @@ impl Walk {
         match new {
             Value::Array(values) => {
                 let Some(items) = &level.items else { return Ok(()) };
-                for (i, item) in values.iter().enumerate() {
-                    let before = old.and_then(|old| correlated(&level.keys, item, old));
-                    self.level(items, item, before, Some(&path.index(i)))?;
+                let before = node.old_items(old);
+                for (i, new) in values.iter().enumerate() {
+                    let pair = Pair { node: node.item(), new, old: before.get(new), in_unchanged };
+                    self.level(items, pair, Some(&path.index(i)))?;
                 }
             }
             Value::Object(members) => {
-                for (name, value) in members {
-                    let before = old.and_then(|old| old.get(name));
+                for (name, new) in members {
+                    let pair =
+                        Pair { node: node.member(name), new, old: old.and_then(|old| old.get(name)), in_unchanged };
                     if let Some(property) = level.properties.get(name) {
                         let path = at.map_or_else(|| Path::new(name), |at| at.child(name));
-                        self.level(property, value, before, Some(&path))?;
+                        self.level(property, pair, Some(&path))?;
                     } else if let Some(additional) = &level.additional {
-                        self.level(additional, value, before, Some(&path.key(name)))?;
+                        self.level(additional, pair, Some(&path.key(name)))?;
                     }
                 }
             }
             _ => {}
         }
         Ok(())
+    }
+
+    /// Evaluates a rule or its message, and charges the object's budget.
+    fn evaluate<'a>(&mut self, program: &'a Program, variables: &[(&'a str, Cel<'a>)]) -> Result<Cel<'a>, Error> {
+        let limit = self.left.min(RULE_COST_MAX);
+        let budget = Budget::new(limit);
+        let outcome = program.evaluate(variables, &budget);
+        self.left -= limit - budget.left();
+        outcome
     }
 
     fn rule(
@@ -230,56 +252,56 @@ impl Walk {
             // There is nothing that it could be compared with.
             (true, false, None) => return Ok(()),
         }
-        let budget = Budget::new(self.left.min(RULE_COST_MAX));
-        let limit = budget.left();
-        let outcome = rule.program.evaluate(&variables, &budget).map(|value| value.as_bool() == Some(true));
-        self.left -= limit - budget.left();
-        let place = at.map_or_else(|| NOWHERE.to_owned(), Path::to_string);
-        match outcome {
-            Ok(true) => {}
-            Ok(false) => {
-                let message = message(rule, &variables);
-                self.errors.push(complaint(rule, new, &place, at.is_none(), message));
-            }
-            Err(error @ Error::OverBudget) => {
-                let why = if limit < RULE_COST_MAX {
-                    "validation failed due to running out of cost budget, no further validation rules will be run"
-                        .to_owned()
-                } else {
-                    format!(
-                        "'{error}': no further validation rules will be run due to call cost exceeds limit for rule: {}",
-                        rule.name()
-                    )
-                };
-                self.errors.push(FieldError::invalid(place, &level.kind.as_str().into(), &why));
-                return Err(error);
-            }
-            Err(Error::Evaluation(why)) => {
-                let why = if why.starts_with("no such overload") {
-                    let what = "call arguments did not match a supported operator, function or macro signature";
-                    format!("'{why}': {what} for rule: {}", rule.name())
-                } else {
-                    format!("{why} evaluating rule: {}", rule.name())
-                };
-                self.errors.push(FieldError::invalid(place, &level.kind.as_str().into(), &why));
-            }
+        let outcome = self.evaluate(&rule.program, &variables);
+        if outcome.as_ref().is_ok_and(|value| value.as_bool() == Some(true)) {
+            return Ok(());
         }
-        Ok(())
+        let place = at.map_or_else(|| NOWHERE.to_owned(), Path::to_string);
+        let invalid = |why: String| FieldError::invalid(&place, &level.kind.as_str().into(), &why);
+        let why = match outcome {
+            Ok(_) => match self.message(rule, &variables) {
+                Ok(message) => {
+                    self.errors.push(complaint(rule, new, &place, at.is_none(), message));
+                    return Ok(());
+                }
+                Err(_) if self.left == 0 => format!("messageExpression evaluation {OUT_OF_BUDGET}"),
+                Err(source) => format!("{OVER_CALL_LIMIT} messageExpression: {}", quote(source)),
+            },
+            Err(Error::Evaluation(why)) => {
+                self.errors.push(invalid(evaluation_failure(rule, &why)));
+                return Ok(());
+            }
+            Err(Error::OverBudget) if self.left == 0 => format!("validation {OUT_OF_BUDGET}"),
+            Err(error) => format!("'{error}': {OVER_CALL_LIMIT} rule: {}", rule.name()),
+        };
+        self.errors.push(invalid(why));
+        Err(Error::OverBudget)
+    }
+
+    /// The message of a failed rule. The error is the source of a `messageExpression` that exceeded the budget.
+    fn message<'a>(&mut self, rule: &'a Rule, variables: &[(&'a str, Cel<'a>)]) -> Result<String, &'a str> {
+        let made = match rule.message_program.as_ref().map(|program| (program, self.evaluate(program, variables))) {
+            Some((program, Err(Error::OverBudget))) => return Err(program.source()),
+            evaluated => evaluated.and_then(|(_, made)| made.ok()),
+        };
+        let made = made.as_ref().and_then(Cel::as_str).map(str::trim);
+        let made = made.filter(|text| !text.is_empty() && text.len() <= MESSAGE_BYTES_MAX && !text.contains('\n'));
+        Ok(match made.unwrap_or(&rule.message) {
+            "" => format!("failed rule: {}", rule.source),
+            message => message.to_owned(),
+        })
     }
 }
 
-/// What a broken rule says: its expression's text, its own, or what it is.
-fn message(rule: &Rule, variables: &[(&str, Cel<'_>)]) -> String {
-    let budget = Budget::new(RULE_COST_MAX);
-    let made = rule.message_program.as_ref().and_then(|program| {
-        let made = program.evaluate(variables, &budget).ok()?;
-        let text = made.as_str()?.trim().to_owned();
-        (!text.is_empty() && !text.contains('\n') && text.len() <= MESSAGE_BYTES_MAX).then_some(text)
-    });
-    made.unwrap_or_else(|| match rule.message.as_str() {
-        "" => format!("failed rule: {}", rule.source),
-        message => message.to_owned(),
-    })
+const OUT_OF_BUDGET: &str = "failed due to running out of cost budget, no further validation rules will be run";
+const OVER_CALL_LIMIT: &str = "no further validation rules will be run due to call cost exceeds limit for";
+
+fn evaluation_failure(rule: &Rule, why: &str) -> String {
+    if why.starts_with("no such overload") {
+        let what = "call arguments did not match a supported operator, function or macro signature";
+        return format!("'{why}': {what} for rule: {}", rule.name());
+    }
+    format!("{why} evaluating rule: {}", rule.name())
 }
 
 fn complaint(rule: &Rule, value: &Value, place: &str, root: bool, message: String) -> FieldError {
@@ -300,26 +322,21 @@ fn complaint(rule: &Rule, value: &Value, place: &str, root: bool, message: Strin
     }
 }
 
-/// The item of the old list that has the same keys.
-fn correlated<'v>(keys: &[String], item: &Value, old: &'v Value) -> Option<&'v Value> {
-    let same = |candidate: &&Value| keys.iter().all(|key| candidate.get(key) == item.get(key));
-    if keys.is_empty() { None } else { old.as_array()?.iter().find(same) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
 
-    fn rules(of_a: Value) -> Expressions {
-        Expressions::compile(&json!({"type": "object", "properties": {"spec": {"type": "object", "properties": {
-            "a": of_a, "b": {"type": "integer"}}}}}))
-        .unwrap()
+    fn rules(of_a: Value) -> (Expressions, Node) {
+        let schema = json!({"type": "object", "properties": {"spec": {"type": "object", "properties": {
+            "a": of_a, "b": {"type": "integer"}}}}});
+        (Expressions::compile(&schema).unwrap(), Node::compile(&schema))
     }
 
     fn check(of_a: &Value, new: Value, old: Option<Value>) -> Vec<String> {
         let object = |a: Value| json!({"spec": {"a": a}});
-        let errors = rules(of_a.clone()).validate(&object(new), old.map(object).as_ref());
+        let (rules, node) = rules(of_a.clone());
+        let errors = rules.validate(&node, &object(new), old.map(object).as_ref());
         errors.iter().map(FieldError::full).collect()
     }
 
@@ -364,9 +381,23 @@ mod tests {
     #[test]
     fn what_was_there_before_is_only_warned_of() {
         let schema = json!({"type": "integer", "x-kubernetes-validations": [{"rule": "self < 5", "message": "much"}]});
-        let rules = rules(schema);
+        let (rules, node) = rules(schema);
         let (old, new) = (json!({"spec": {"a": 7, "b": 1}}), json!({"spec": {"a": 7, "b": 2}}));
-        assert!(rules.validate(&new, Some(&old)).is_empty());
-        assert_eq!(rules.validate_unchanged(&new, &old)[0].full(), "spec.a: Invalid value: 7: much");
+        assert!(rules.validate(&node, &new, Some(&old)).is_empty());
+        assert_eq!(rules.validate_unchanged(&node, &new, &old)[0].full(), "spec.a: Invalid value: 7: much");
+    }
+
+    #[test]
+    fn messages_are_charged_to_the_budget_of_the_object() {
+        // Each message costs 900,000 or 1,100,000, of 1,000,000 for a call and 10,000,000 for the object.
+        let errors = |length: usize| {
+            let rule = json!({"rule": "false", "messageExpression": format!("string(self.contains('{}'))", "b".repeat(length))});
+            let list = json!({"type": "array", "items": {"type": "string", "x-kubernetes-validations": [rule]}});
+            check(&list, json!(vec!["a".repeat(10_000); 20]), None)
+        };
+        let (within, above) = (errors(9_000), errors(11_000));
+        assert_eq!((within.len(), above.len()), (12, 1));
+        assert!(within[11].ends_with(&format!("messageExpression evaluation {OUT_OF_BUDGET}")), "{}", within[11]);
+        assert!(above[0].contains("call cost exceeds limit for messageExpression: \"string("));
     }
 }

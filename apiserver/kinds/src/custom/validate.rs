@@ -67,7 +67,7 @@ impl Version {
         if errors.iter().any(expressions::is_blocking) {
             errors.push(expressions::not_checked());
         } else {
-            errors.append(&mut expressions.validate(new, old));
+            errors.append(&mut expressions.validate(&self.compiled().rules, new, old));
         }
     }
 
@@ -76,7 +76,7 @@ impl Version {
     pub fn warnings(&self, new: &Value, old: Option<&Value>, complaints: &[FieldError]) -> Vec<String> {
         let mut warnings = match (&self.compiled().expressions, old) {
             (Some(expressions), Some(old)) if !complaints.contains(&expressions::not_checked()) => {
-                expressions.validate_unchanged(new, old).iter().map(FieldError::full).collect()
+                expressions.validate_unchanged(&self.compiled().rules, new, old).iter().map(FieldError::full).collect()
             }
             _ => Vec::new(),
         };

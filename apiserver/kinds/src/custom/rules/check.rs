@@ -1,15 +1,21 @@
 //! The walk through a value beside its schema.
 
+use std::collections::HashSet;
+
 use kuorum_schema::formats;
 use serde_json::{Map, Value};
 
-use super::{ListKind, Node, Pattern};
+use super::{Node, Pattern};
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 
 /// Complaints about a value; those about parts that are as in `old` are left out.
 pub fn run(node: &Node, value: &Value, old: Option<&Value>, base: &str) -> Errors {
-    Walk { base }.ratcheted(node, value, old, None).errors
+    let mut errors = Walk { base }.ratcheted(node, value, old, None).errors;
+    // Several schemas of an `allOf` can report the same error.
+    let mut seen = HashSet::new();
+    errors.retain(|error| seen.insert(error.full()));
+    errors
 }
 
 /// What came of a check.
@@ -21,20 +27,14 @@ pub struct Found {
 }
 
 impl Found {
-    /// Adds what another check found, each complaint once.
-    pub fn merge(&mut self, other: Found) {
+    /// Adds what another check found.
+    pub fn merge(&mut self, mut other: Found) {
         self.checks += other.checks;
-        if self.errors.is_empty() {
-            self.errors = other.errors;
-            return;
-        }
-        other.errors.into_iter().for_each(|error| self.push(error));
+        self.errors.append(&mut other.errors);
     }
 
     pub fn push(&mut self, error: FieldError) {
-        if !self.errors.contains(&error) {
-            self.errors.push(error);
-        }
+        self.errors.push(error);
     }
 }
 
@@ -82,7 +82,7 @@ impl Walk<'_> {
     /// As [`Walk::node`]; what has not changed is not complained of.
     fn ratcheted(&self, node: &Node, value: &Value, old: Option<&Value>, at: At<'_>) -> Found {
         let mut found = self.node(node, value, old, at);
-        if !found.errors.is_empty() && old == Some(value) {
+        if !found.errors.is_empty() && old.is_some_and(|old| node.is_unchanged(value, old)) {
             found.errors.clear();
         }
         found
@@ -276,9 +276,9 @@ impl Walk<'_> {
         let root = Path::new("");
         let path = at.unwrap_or(&root);
         if let Some(schema) = &node.items {
+            let before = node.old_items(old);
             for (i, item) in items.iter().enumerate() {
-                let before = old.and_then(|old| correlated(&node.list, item, old));
-                found.merge(self.ratcheted(schema, item, before, Some(&path.index(i))));
+                found.merge(self.ratcheted(schema, item, before.get(item), Some(&path.index(i))));
             }
         }
         let count = items.len() as u64;
@@ -296,11 +296,9 @@ impl Walk<'_> {
         let count = members.len() as u64;
         if let Some(min) = node.properties_count.min.filter(|min| count < *min) {
             found.push(self.invalid(at, &count.into(), &format!("should have at least {min} properties")));
-            return found;
         }
         if let Some(max) = node.properties_count.max.filter(|max| count > *max) {
             found.push(too_many(self.field(at), count, max));
-            return found;
         }
         let mut member = |schema: &Node, name: &str, value: &Value| {
             let before = old.and_then(|old| old.get(name));
@@ -332,10 +330,4 @@ pub const NOWHERE: &str = "<nil>";
 fn too_many(field: String, count: u64, max: u64) -> FieldError {
     let number = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
     FieldError::too_many(field, number(count), number(max))
-}
-
-/// The item of the old list that has the same keys; only lists of type map know.
-fn correlated<'v>(list: &ListKind, item: &Value, old: &'v Value) -> Option<&'v Value> {
-    let ListKind::Map(keys) = list else { return None };
-    old.as_array()?.iter().find(|candidate| keys.iter().all(|key| candidate.get(key) == item.get(key)))
 }

@@ -8,6 +8,7 @@ mod check;
 mod embedded;
 mod lists;
 mod numbers;
+mod ratcheting;
 
 use std::collections::BTreeMap;
 

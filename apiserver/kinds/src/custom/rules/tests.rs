@@ -172,3 +172,45 @@ fn objects_within_objects_have_a_type_and_legal_metadata() {
         ["template.apiVersion", "template.kind", "template.metadata.labels",]
     );
 }
+
+#[test]
+fn only_lists_of_type_map_are_unchanged_in_another_order() {
+    let list = |kind: &str| {
+        json!({"type": "array", "maxItems": 1, "x-kubernetes-list-type": kind, "x-kubernetes-list-map-keys": ["k"],
+            "items": {"type": "object"}})
+    };
+    let (a, b, changed) = (json!({"k": "a"}), json!({"k": "b"}), json!({"k": "b", "v": 1}));
+    for (kind, new, valid) in [
+        ("map", json!([b, a]), true),
+        ("map", json!([changed, a]), false),
+        ("map", json!([b, {"k": "c"}]), false),
+        ("map", json!([b, a, {"k": "c"}]), false),
+        ("set", json!([a, b]), true),
+        ("set", json!([b, a]), false),
+        ("atomic", json!([b, a]), false),
+    ] {
+        // The error of the enclosing object is ratcheted with that of the list.
+        let schema = Node::compile(&json!({"type": "object", "required": ["x"], "properties": {"l": list(kind)}}));
+        let errors = schema.validate(&json!({"l": new}), Some(&json!({"l": [a, b]})), "");
+        assert_eq!(errors.len(), if valid { 0 } else { 2 }, "{kind} {new}");
+    }
+}
+
+#[test]
+fn a_wrong_number_of_properties_hides_no_other_error() {
+    assert_eq!(
+        check(json!({"type": "object", "minProperties": 1, "required": ["x"]}), json!({})),
+        ["a: Invalid value: 0: a in body should have at least 1 properties", "a.x: Required value"]
+    );
+    let schema = json!({"type": "object", "maxProperties": 1, "additionalProperties": {"maxLength": 2}});
+    assert_eq!(
+        check(schema, json!({"x": "long", "y": ""})),
+        ["a: Too many: 2: must have at most 1 item", "a.x: Too long: may not be more than 2 bytes"]
+    );
+}
+
+#[test]
+fn each_error_of_a_long_list_is_reported_once() {
+    let schema = json!({"type": "array", "items": {"minimum": 1, "allOf": [{"minimum": 1}]}});
+    assert_eq!(check(schema, json!(vec![0; 20_000])).len(), 40_000);
+}

@@ -1,0 +1,64 @@
+//! Validation ratcheting: which old value a new one corresponds to, and whether it has changed.
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use serde_json::Value;
+
+use super::{ListKind, Node};
+
+/// The schema of values that have none.
+static UNTYPED: LazyLock<Node> = LazyLock::new(Node::default);
+
+/// The items of an old list by their keys. Empty unless the list is of type map: other items have no identity.
+#[derive(Default)]
+pub struct OldItems<'a> {
+    keys: &'a [String],
+    items: HashMap<Vec<Option<&'a Value>>, &'a Value>,
+}
+
+impl<'a> OldItems<'a> {
+    /// The old item that has the same keys as `item`.
+    pub fn get(&self, item: &'a Value) -> Option<&'a Value> {
+        self.items.get(&key(self.keys, item)).copied()
+    }
+}
+
+fn key<'a>(keys: &[String], item: &'a Value) -> Vec<Option<&'a Value>> {
+    keys.iter().map(|key| item.get(key)).collect()
+}
+
+impl Node {
+    /// The schema of an object's member.
+    pub fn member(&self, name: &str) -> &Node {
+        self.properties.get(name).or(self.additional.as_deref()).unwrap_or(&UNTYPED)
+    }
+
+    /// The schema of a list's items.
+    pub fn item(&self) -> &Node {
+        self.items.as_deref().unwrap_or(&UNTYPED)
+    }
+
+    /// Indexes the old value of this list. Of items with the same keys, the first counts.
+    pub fn old_items<'a>(&'a self, old: Option<&'a Value>) -> OldItems<'a> {
+        let (ListKind::Map(keys), Some(Value::Array(items))) = (&self.list, old) else { return OldItems::default() };
+        OldItems { keys, items: items.iter().rev().map(|item| (key(keys, item), item)).collect() }
+    }
+
+    /// Whether two values are equal but for the order within lists of type map, as `CorrelatedObject.CachedDeepEqual`.
+    pub fn is_unchanged(&self, new: &Value, old: &Value) -> bool {
+        match (new, old) {
+            (Value::Object(new), Value::Object(old)) => {
+                let unchanged = |(name, new): (&String, &Value)| {
+                    old.get(name).is_some_and(|old| self.member(name).is_unchanged(new, old))
+                };
+                new.len() == old.len() && new.iter().all(unchanged)
+            }
+            (Value::Array(items), Value::Array(before)) if items.len() == before.len() && items != before => {
+                let before = self.old_items(Some(old));
+                items.iter().all(|item| before.get(item).is_some_and(|old| self.item().is_unchanged(item, old)))
+            }
+            _ => new == old,
+        }
+    }
+}
