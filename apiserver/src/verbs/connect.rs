@@ -4,7 +4,7 @@ mod kubelet;
 mod links;
 mod logs;
 mod proxies;
-mod spdy;
+pub mod spdy;
 mod streams;
 mod translate;
 mod tunnel;

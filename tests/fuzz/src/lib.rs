@@ -12,7 +12,15 @@ use kuorum_schema::codec::{self, DecodeError};
 use kuorum_schema::{Schema, catalog};
 use serde_json::Value;
 
-pub use seeds::{Step, plant};
+pub use seeds::{Step, plant, plant_own};
+
+/// The test keys of `kuorum-auth` in PKCS #8: P-256, P-384, RSA and P-521. Fixed keys keep a corpus valid between runs.
+pub const KEYS: [&str; 4] = [
+    include_str!("../../../apiserver/auth/src/jwt/testdata/p256.pem"),
+    include_str!("../../../apiserver/auth/src/jwt/testdata/p384.pem"),
+    include_str!("../../../apiserver/auth/src/jwt/testdata/rsa.pem"),
+    include_str!("../../../apiserver/auth/src/jwt/testdata/p521.pem"),
+];
 
 /// Every `group/version/kind`, sorted: a number means the same kind in every run.
 static KINDS: LazyLock<Vec<&'static str>> = LazyLock::new(|| {

@@ -34,14 +34,23 @@ impl Step {
 
 /// Fills the corpus of a target with what `input` makes of the recorded steps.
 pub fn plant(target: &str, mut input: impl FnMut(&Step) -> Option<Vec<u8>>) {
+    let steps = scenarios().into_iter().flat_map(|scenario| steps(&scenario));
+    write(target, steps.filter_map(|(name, step)| Some((name, input(&step)?))));
+}
+
+/// Adds seeds that a target has generated itself to its corpus.
+pub fn plant_own(target: &str, seeds: impl IntoIterator<Item = Vec<u8>>) {
+    write(target, seeds.into_iter().enumerate().map(|(at, seed)| (format!("own-{at}"), seed)));
+}
+
+fn write(target: &str, seeds: impl Iterator<Item = (String, Vec<u8>)>) {
     let corpus = Path::new(HERE).join("corpus").join(target);
     fs::create_dir_all(&corpus).expect("the corpus can be written");
     let mut known = HashSet::new();
-    for (name, step) in scenarios().iter().flat_map(|scenario| steps(scenario)) {
-        let fits = |seed: &Vec<u8>| seed.len() <= SEED_BYTES_MAX && !known.contains(seed);
-        let Some(seed) = input(&step).filter(fits) else { continue };
-        fs::write(corpus.join(name), &seed).expect("the corpus can be written");
-        known.insert(seed);
+    for (name, seed) in seeds {
+        if seed.len() <= SEED_BYTES_MAX && known.insert(seed.clone()) {
+            fs::write(corpus.join(name), seed).expect("the corpus can be written");
+        }
     }
 }
 
