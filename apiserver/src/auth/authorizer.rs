@@ -135,8 +135,9 @@ struct RbacObserver {
 
 impl Observer for RbacObserver {
     fn replaced(&self, objects: &[Arc<Object>]) {
-        self.rbac.clear(self.kind);
-        objects.iter().for_each(|object| self.changed(None, Some(object)));
+        let fresh = RbacObserver { rbac: Arc::default(), kind: self.kind };
+        objects.iter().for_each(|object| fresh.changed(None, Some(object)));
+        self.rbac.replace(self.kind, &fresh.rbac);
     }
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
@@ -165,8 +166,8 @@ struct GraphObserver {
     node_field: Option<usize>,
 }
 
-/// Fields of a pod that are set, or grow, after it was bound, and lead to more objects.
-const GROWING_FIELDS: [&[u8]; 3] =
+/// Fields of a pod that refer to other objects and can be set, changed or cleared after it was bound.
+const MUTABLE_REFERENCES: [&[u8]; 3] =
     [b"\"ephemeralContainers\"", b"\"resourceClaimStatuses\"", b"\"extendedResourceClaimStatus\""];
 
 impl GraphObserver {
@@ -178,9 +179,12 @@ impl GraphObserver {
     /// not read.
     fn leads_elsewhere(&self, before: Option<&Arc<Object>>, after: &Object) -> bool {
         let Some(before) = before else { return true };
+        let has_mutable_references =
+            |pod: &Object| MUTABLE_REFERENCES.iter().any(|field| memchr::memmem::find(pod.json(), field).is_some());
         before.create_revision() != after.create_revision()
             || self.node_of(before) != self.node_of(after)
-            || GROWING_FIELDS.iter().any(|field| memchr::memmem::find(after.json(), field).is_some())
+            || has_mutable_references(after)
+            || has_mutable_references(before)
     }
 
     fn put(&self, object: &Object) {
@@ -205,13 +209,15 @@ impl GraphObserver {
 
 impl Observer for GraphObserver {
     fn replaced(&self, objects: &[Arc<Object>]) {
-        self.graph.clear(match self.source {
+        let fresh = GraphObserver { graph: Arc::default(), ..*self };
+        objects.iter().for_each(|object| fresh.changed(None, Some(object)));
+        let kind = match self.source {
             Source::Pods => Referenced::Pod,
             Source::Volumes => Referenced::Volume,
             Source::Attachments => Referenced::Attachment,
             Source::Slices => Referenced::Slice,
-        });
-        objects.iter().for_each(|object| self.changed(None, Some(object)));
+        };
+        self.graph.replace(kind, &fresh.graph);
     }
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {

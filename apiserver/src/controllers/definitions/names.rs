@@ -139,8 +139,13 @@ impl Names {
 
 impl Observer for Names {
     fn replaced(&self, objects: &[Arc<Object>]) {
-        self.groups.lock().clear();
-        objects.iter().for_each(|object| self.learn(object.name(), Entry::read(object)));
+        // A worker that saw a half-filled index could accept a name that another CRD already has.
+        let mut groups = Groups::new();
+        for (name, entry) in objects.iter().filter_map(|object| Some((object.name(), Entry::read(object)?))) {
+            groups.entry(group_of(name).to_owned()).or_default().insert(name.to_owned(), entry);
+        }
+        *self.groups.lock() = groups;
+        objects.iter().for_each(|object| self.queue.add(object.name()));
     }
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {

@@ -1,7 +1,7 @@
 //! Who owns whom: an index of every object that has owners, kept by the caches themselves, so that it is never behind
 //! them. A fence that has brought them up to date has brought the index.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use kuorum_cache::{Object, Observer, Resource};
@@ -158,14 +158,15 @@ impl Follower {
 
 impl Observer for Follower {
     fn replaced(&self, objects: &[Arc<Object>]) {
-        let gone: Vec<Arc<str>> = {
-            let links = self.owners.links.lock();
-            links.owners.keys().filter(|key| key.starts_with(&self.prefix)).cloned().collect()
-        };
-        gone.iter().for_each(|key| self.link(key, None));
+        // Links that still hold are never removed, not even briefly: an owner that appeared to have no dependents would
+        // lose its `orphan` finalizer, and the dependents would then be deleted.
         for object in objects.iter().filter(|object| object.owned() || object.deleting()) {
             self.changed(None, Some(object));
         }
+        let owned: HashSet<&str> = objects.iter().filter(|object| object.owned()).map(|object| object.key()).collect();
+        let is_gone = |key: &&Arc<str>| key.strip_prefix(&self.prefix).is_some_and(|key| !owned.contains(key));
+        let gone: Vec<Arc<str>> = self.owners.links.lock().owners.keys().filter(is_gone).cloned().collect();
+        gone.iter().for_each(|key| self.link(key, None));
         // Owners may have gone unseen. A kind that has just been defined has no objects that could wait for the collector.
         self.owners.queue.add(if objects.is_empty() { DEPENDENTS } else { ALL });
     }

@@ -1,6 +1,7 @@
 //! What leads from an object to nodes: pods, and the volumes that claims are bound to.
 
 use std::collections::{BTreeSet, HashMap};
+use std::mem::swap;
 
 use parking_lot::RwLock;
 
@@ -56,7 +57,7 @@ pub(super) fn key(namespace: &str, name: &str) -> Key {
 }
 
 impl Graph {
-    /// A pod that is bound to a node. What a pod refers to never shrinks, so it is told only when that may have grown.
+    /// Adds a pod that is bound to a node, or replaces its references.
     pub fn put_pod(&self, namespace: &str, name: &str, node: &str, references: &PodReferences) {
         let references: Vec<(Referenced, Key)> =
             references.names().map(|(kind, referred)| (kind, key(namespace, referred))).collect();
@@ -95,19 +96,25 @@ impl Graph {
         }
     }
 
-    /// Forgets all pods (or volumes, attachments, slices), before they are told anew.
-    pub fn clear(&self, kind: Referenced) {
+    /// Replaces all pods (or volumes, attachments, slices) with those in `fresh`, which holds no other kind. Concurrent
+    /// requests see either the old objects or the new ones.
+    pub fn replace(&self, kind: Referenced, fresh: &Graph) {
+        // The old entries are swapped into `fresh`, so that they are freed after the lock is released.
+        let mut fresh = std::mem::take(&mut *fresh.state.write());
         let mut state = self.state.write();
         match kind {
             Referenced::Pod => {
-                state.pods.clear();
-                state.used_on.clear();
+                swap(&mut state.pods, &mut fresh.pods);
+                swap(&mut state.used_on, &mut fresh.used_on);
             }
             Referenced::Volume => {
-                state.volumes.clear();
-                state.volumes_of_secret.clear();
+                swap(&mut state.volumes, &mut fresh.volumes);
+                swap(&mut state.volumes_of_secret, &mut fresh.volumes_of_secret);
             }
-            kind => state.direct.retain(|(of, _), _| *of != kind),
+            kind => {
+                state.direct.retain(|(of, _), _| *of != kind);
+                state.direct.extend(fresh.direct);
+            }
         }
     }
 

@@ -199,15 +199,15 @@ impl Index {
         }
     }
 
-    /// Forgets the roles of the cluster, or of all namespaces.
-    pub fn clear_roles(&mut self, cluster: bool) {
-        self.roles.retain(|namespace, _| namespace.is_empty() != cluster);
+    /// Replaces the ClusterRoles (`cluster`), or the Roles of all namespaces, with the roles in `fresh`.
+    pub fn replace_roles(&mut self, cluster: bool, fresh: Index) {
+        replace_scopes(&mut self.roles, cluster, fresh.roles);
     }
 
-    /// Forgets the bindings of the cluster, or of all namespaces.
-    pub fn clear_bindings(&mut self, cluster: bool) {
-        self.bindings.retain(|namespace, _| namespace.is_empty() != cluster);
-        self.scopes.retain(|namespace, _| namespace.is_empty() != cluster);
+    /// Replaces the ClusterRoleBindings (`cluster`), or the RoleBindings of all namespaces, with the bindings in `fresh`.
+    pub fn replace_bindings(&mut self, cluster: bool, fresh: Index) {
+        replace_scopes(&mut self.bindings, cluster, fresh.bindings);
+        replace_scopes(&mut self.scopes, cluster, fresh.scopes);
     }
 
     /// The rules of a ClusterRole, or of a Role in a namespace.
@@ -233,4 +233,9 @@ impl Index {
             }
         }
     }
+}
+
+fn replace_scopes<T>(by_namespace: &mut HashMap<Box<str>, T>, cluster: bool, fresh: HashMap<Box<str>, T>) {
+    by_namespace.retain(|namespace, _| namespace.is_empty() != cluster);
+    by_namespace.extend(fresh);
 }

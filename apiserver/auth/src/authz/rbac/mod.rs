@@ -77,13 +77,15 @@ impl Rbac {
         }
     }
 
-    /// Forgets all objects of a kind, before they are told anew.
-    pub fn clear(&self, kind: Kind) {
-        let mut index = self.index.write();
+    /// Replaces all objects of a kind with those in `fresh`, which holds no other kind. Concurrent requests see either
+    /// the old objects or the new ones.
+    pub fn replace(&self, kind: Kind, fresh: &Rbac) {
+        let fresh = std::mem::take(&mut *fresh.index.write());
         let cluster = matches!(kind, Kind::ClusterRole | Kind::ClusterRoleBinding);
+        let mut index = self.index.write();
         match kind {
-            Kind::Role | Kind::ClusterRole => index.clear_roles(cluster),
-            Kind::RoleBinding | Kind::ClusterRoleBinding => index.clear_bindings(cluster),
+            Kind::Role | Kind::ClusterRole => index.replace_roles(cluster, fresh),
+            Kind::RoleBinding | Kind::ClusterRoleBinding => index.replace_bindings(cluster, fresh),
         }
     }
 

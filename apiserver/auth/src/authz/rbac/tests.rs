@@ -156,9 +156,9 @@ fn changes_are_followed() {
     rbac.put(Kind::RoleBinding, "a", "b", &binding("Role", "r", to("v")));
     rbac.put(Kind::ClusterRole, "", "c", &role(read(&["nodes"])));
     rbac.put(Kind::ClusterRoleBinding, "", "c", &binding("ClusterRole", "c", to("v")));
-    rbac.clear(Kind::RoleBinding);
+    rbac.replace(Kind::RoleBinding, &Rbac::default());
     assert!(!allowed(&rbac, &v, "a", "secrets") && allowed(&rbac, &v, "", "nodes"));
-    rbac.clear(Kind::ClusterRole);
+    rbac.replace(Kind::ClusterRole, &Rbac::default());
     assert!(!allowed(&rbac, &v, "", "nodes"));
 }
 
