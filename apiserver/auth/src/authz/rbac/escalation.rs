@@ -9,18 +9,19 @@ use super::aggregate;
 use super::rule::PolicyRule;
 use crate::authz::message::{quoted, quoted_list};
 
-/// A rule with more parts than this is not taken apart: only a rule that covers it as a whole does.
+/// How many parts the rules of one role are split into at most. A rule beyond that must be covered by a single rule.
 const PARTS_MAX: usize = 100_000;
 
 /// The parts of `wanted` that no rule of `own` covers.
 pub fn missing(own: &[Arc<PolicyRule>], wanted: &[Arc<PolicyRule>]) -> Vec<PolicyRule> {
     let covered = |part: &PolicyRule| own.iter().any(|rule| rule.covers(part));
-    let mut missing = Vec::new();
+    let (mut missing, mut budget) = (Vec::new(), PARTS_MAX);
     // One rule that covers the whole covers every part: most roles are done with here.
     for rule in wanted.iter().filter(|rule| !covered(rule)) {
-        if rule.parts_count() > PARTS_MAX {
+        if rule.parts_count() > budget {
             missing.push(PolicyRule::clone(rule));
         } else {
+            budget -= rule.parts_count();
             missing.extend(rule.parts().filter(|part| !covered(part)));
         }
     }
@@ -115,6 +116,8 @@ mod tests {
         let large = json!({"verbs": numbered(1000), "apiGroups": numbered(1000), "resources": numbered(1000)});
         assert_eq!(missing(&own, &rules(std::slice::from_ref(&large))).len(), 1);
         assert_eq!(missing(&everything(), &rules(&[large])).len(), 0);
+        let many = vec![json!({"verbs": numbered(40), "apiGroups": numbered(40), "resources": numbered(40)}); 100];
+        assert_eq!(missing(&own, &rules(&many)).len(), 40 * 40 * 40 + 99, "the limit is for all rules together");
         // A rule with no resources has no parts: there is nothing to give.
         assert_eq!(confirm(&user, &own, &[], &rules(&[json!({"verbs": ["get"], "apiGroups": ["x"]})])), Ok(()));
         let all = everything();

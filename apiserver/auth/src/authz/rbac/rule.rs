@@ -125,18 +125,16 @@ impl PolicyRule {
     /// The rule in parts with one group, resource, verb and name (or one URL and verb) each.
     pub fn parts(&self) -> impl Iterator<Item = PolicyRule> + '_ {
         let one = |text: &String| vec![text.clone()];
-        let names: Vec<Vec<String>> =
-            if self.names.is_empty() { vec![Vec::new()] } else { self.names.iter().map(one).collect() };
-        let resources = self.groups.iter().flat_map(move |group| {
-            let names = names.clone();
+        // Without verbs there are no parts, however many groups and resources there are to pair.
+        let groups = if self.verbs.is_empty() { &[][..] } else { &self.groups };
+        let resources = groups.iter().flat_map(move |group| {
             self.resources.iter().flat_map(move |resource| {
-                let names = names.clone();
                 self.verbs.iter().flat_map(move |verb| {
-                    names.clone().into_iter().map(move |names| PolicyRule {
+                    (0..self.names.len().max(1)).map(move |index| PolicyRule {
                         groups: one(group),
                         resources: one(resource),
                         verbs: one(verb),
-                        names,
+                        names: self.names.get(index).map(one).unwrap_or_default(),
                         urls: Vec::new(),
                     })
                 })
