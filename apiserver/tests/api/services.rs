@@ -12,6 +12,18 @@ fn service(name: &str, kind: &str) -> Value {
 }
 
 #[tokio::test]
+async fn an_external_name_has_no_internal_traffic_policy() {
+    let server = Server::start().await;
+    let spec =
+        |policy: &str| json!({"type": "ExternalName", "externalName": "a.example", "internalTrafficPolicy": policy});
+    let service = |policy: &str| json!({"metadata": {"name": "a"}, "spec": spec(policy)});
+    server.post(SERVICES, &service("Other")).await.is(422);
+    let created = server.post(SERVICES, &service("Cluster")).await.is(201).json();
+    let patched = server.patch(&format!("{SERVICES}/a"), MERGE, &service("Local")).await.is(200).json();
+    assert_eq!([&created, &patched].map(|service| service["spec"].get("internalTrafficPolicy")), [None, None]);
+}
+
+#[tokio::test]
 async fn an_address_comes_and_goes_with_its_service() {
     let server = Server::start().await;
     let made = server.post(SERVICES, &service("a", "ClusterIP")).await.is(201).json();

@@ -16,6 +16,7 @@ use crate::value::{
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
+    prepare_create: Some(|service, _| drop_unused_traffic_policy(service)),
     prepare_update: Some(prepare_update),
     validate_create: Some(validate::create),
     validate_update: Some(validate::update),
@@ -108,6 +109,18 @@ fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
         remove(status, "loadBalancer");
     }
     drop_what_the_old_type_had(new, old);
+    drop_unused_traffic_policy(new);
+}
+
+/// Upstream accepts `internalTrafficPolicy` in an ExternalName Service, but drops it from every response
+/// (`defaultOnReadInternalTrafficPolicy`). An unsupported value stays, so that validation reports it.
+fn drop_unused_traffic_policy(service: &mut Value) {
+    if !needs_cluster_ip(service)
+        && matches!(text(service, "spec.internalTrafficPolicy"), "Cluster" | "Local")
+        && let Some(spec) = existing(service, "spec")
+    {
+        remove(spec, "internalTrafficPolicy");
+    }
 }
 
 /// When the type changes, what the old type needed and the update left untouched goes.
