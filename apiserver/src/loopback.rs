@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{Method, Request};
+use http::{Extensions, Method, Request};
 use http_body_util::BodyExt;
+use kuorum_auth::authn::service_account::{group_names, user_name};
 use serde_json::Value;
 
 use crate::app::App;
-use crate::auth::Peer;
+use crate::auth::{MASTERS, Peer, User};
 use crate::body::Payload;
 
 /// An answer other than success.
@@ -21,16 +22,47 @@ pub struct Refused {
     pub message: String,
 }
 
+/// Marks a request that admission does not see. It is a request extension, which no client on the network can set.
+#[derive(Clone, Copy)]
+pub struct SkipAdmission;
+
+/// The user of a built-in controller: its service account in `kube-system`, as under kube-controller-manager's
+/// `--use-service-account-credentials`. The user is also in system:masters, so that the controller works with every
+/// authorizer configuration.
+pub fn controller_user(service_account: &str) -> User {
+    const NAMESPACE: &str = "kube-system";
+    let mut groups = group_names(NAMESPACE);
+    groups.push(MASTERS.to_owned());
+    User::new(&user_name(NAMESPACE, service_account), &groups).authenticated()
+}
+
 /// A client inside the process, with the rights of system:masters.
 #[derive(Clone)]
 pub struct Client {
     app: Arc<App>,
     peer: Arc<Peer>,
+    extensions: Extensions,
 }
 
 impl Client {
+    /// Acts as `system:apiserver`.
     pub fn new(app: Arc<App>) -> Self {
-        Client { app, peer: Arc::new(Peer::internal()) }
+        Client::acting_as(app, User::loopback())
+    }
+
+    /// Acts as the [`controller_user`] of a service account.
+    pub fn of_controller(app: Arc<App>, service_account: &str) -> Self {
+        Client::acting_as(app, controller_user(service_account))
+    }
+
+    pub fn acting_as(app: Arc<App>, user: User) -> Self {
+        Client { app, peer: Arc::new(Peer::internal_as(user)), extensions: Extensions::new() }
+    }
+
+    /// For work that kube-apiserver does directly on its storage, where no plugin, policy or webhook can block it.
+    pub fn without_admission(mut self) -> Self {
+        self.extensions.insert(SkipAdmission);
+        self
     }
 
     pub async fn get(&self, path: &str) -> Result<Value, Refused> {
@@ -73,13 +105,14 @@ impl Client {
         let refused =
             |code: u16, message: String| Refused { method: method.clone(), path: path.to_owned(), code, message };
         let payload = body.map_or_else(Bytes::new, |b| Bytes::from(b.to_string()));
-        let request = Request::builder()
+        let mut request = Request::builder()
             .method(method.clone())
             .uri(path)
             .header(http::header::CONTENT_TYPE, content_type)
             .header(http::header::USER_AGENT, "kube-apiserver/v1.36.0")
             .body(Payload::from(payload))
             .map_err(|e| refused(400, e.to_string()))?;
+        request.extensions_mut().clone_from(&self.extensions);
         let response = self.app.handle(self.peer.clone(), request).await;
         let status = response.status();
         let bytes = response.into_body().collect().await.map(|b| b.to_bytes()).unwrap_or_default();

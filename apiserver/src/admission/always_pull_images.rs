@@ -1,6 +1,8 @@
 //! AlwaysPullImages: every image is pulled before its container starts, so that a node does not give one tenant's
 //! private images to another.
 
+use std::collections::HashSet;
+
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::value as json;
 use serde_json::Value;
@@ -58,7 +60,9 @@ fn brings_images(pod: &Value, old: Option<&Value>) -> bool {
         let spec = json::get(pod, "spec");
         LISTS.into_iter().flat_map(move |list| json::items(spec, list)).map(|c| json::text(c, "image"))
     }
-    old.is_none_or(|old| images(pod).any(|image| images(old).all(|known| known != image)))
+    let Some(old) = old else { return true };
+    let known: HashSet<&str> = images(old).collect();
+    images(pod).any(|image| !known.contains(image))
 }
 
 fn pull(spec: &mut Value) {

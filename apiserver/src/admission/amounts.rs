@@ -1,6 +1,6 @@
 //! Amounts by the name of their resource, as `resources`, quotas and limits have them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use kuorum_kinds::pod_template::resources::{aggregate, is_pod_level, quantity};
 use kuorum_kinds::value as json;
@@ -47,17 +47,18 @@ pub fn only(amounts: &Amounts, keep: impl Fn(&str) -> bool) -> Amounts {
     amounts.iter().filter(|(name, _)| keep(name)).map(|(name, amount)| (name.clone(), *amount)).collect()
 }
 
-/// What a pod asks for (`requests`) or may take (`limits`): its containers together, or what it says for itself as a
-/// whole, and what its runtime adds. While a pod is resized, the larger of what it has and what it is to have counts.
-pub fn of_pod(pod: &Value, which: &str) -> Amounts {
-    let resized = with_status(pod, which);
-    let spec = resized.as_ref().unwrap_or(json::get(pod, "spec"));
+/// The `requests` or `limits` of a pod's spec: the sum of its containers, or the pod-level value where there is one.
+pub fn of_spec(spec: &Value, which: &str) -> Amounts {
     let mut total = aggregate(spec, which);
-    for (name, amount) in read(json::get(json::get(spec, "resources"), which)) {
-        if is_pod_level(&name) {
-            total.insert(name, amount);
-        }
-    }
+    total.extend(
+        read(json::get(json::get(spec, "resources"), which)).into_iter().filter(|(name, _)| is_pod_level(name)),
+    );
+    total
+}
+
+/// As [`of_spec`], plus the overhead of the pod's runtime.
+pub fn with_overhead(spec: &Value, which: &str) -> Amounts {
+    let mut total = of_spec(spec, which);
     for (name, amount) in read(json::get(spec, "overhead")) {
         let have = total.get(&name).copied();
         // A limit that is not there does not appear because the runtime takes something.
@@ -68,33 +69,38 @@ pub fn of_pod(pod: &Value, which: &str) -> Amounts {
     total
 }
 
-/// The spec in which each container has the larger of its own amounts and those that its node reports; `None`: none
-/// are reported.
+/// What a pod occupies on its node (upstream's `PodRequests` and `PodLimits` with `UseStatusResources`). During a resize
+/// each container counts with the larger of its spec and its status; the spec of an infeasible resize does not count.
+pub fn of_pod(pod: &Value, which: &str) -> Amounts {
+    with_overhead(with_status(pod, which).as_ref().unwrap_or(json::get(pod, "spec")), which)
+}
+
+/// The spec with the effective resources of each container; `None`: the node has reported none.
 fn with_status(pod: &Value, which: &str) -> Option<Value> {
-    const LISTS: [(&str, &str); 2] =
-        [("containers", "status.containerStatuses"), ("initContainers", "status.initContainerStatuses")];
-    let reported = |statuses: &[Value], name: &str| {
-        let status = statuses.iter().find(|status| json::text(status, "name") == name)?;
-        let mut amounts = read(json::get(json::get(status, "resources"), which));
-        if which == "requests" {
-            raise(&mut amounts, &read(json::get(status, "allocatedResources")));
-        }
-        (!amounts.is_empty()).then_some(amounts)
-    };
-    let any = LISTS.iter().any(|(_, statuses)| {
-        let has = |s: &Value| json::is_set(s, "resources") || json::is_set(s, "allocatedResources");
-        json::items(pod, statuses).iter().any(has)
-    });
-    if !any {
+    let statuses: HashMap<&str, &Value> = ["status.containerStatuses", "status.initContainerStatuses"]
+        .into_iter()
+        .flat_map(|list| json::items(pod, list))
+        .filter(|status| json::get(status, "resources").is_object())
+        .map(|status| (json::text(status, "name"), status))
+        .collect();
+    if statuses.is_empty() {
         return None;
     }
+    let infeasible = json::items(pod, "status.conditions")
+        .iter()
+        .any(|condition| condition["type"] == "PodResizePending" && condition["reason"] == "Infeasible");
     let mut spec = json::get(pod, "spec").clone();
-    for (list, statuses) in LISTS {
-        let statuses = json::items(pod, statuses);
-        for container in json::items_mut(&mut spec, list) {
-            let Some(floor) = reported(statuses, json::text(container, "name")) else { continue };
-            let mut amounts = read(json::get(json::get(container, "resources"), which));
-            raise(&mut amounts, &floor);
+    for list in ["containers", "initContainers"] {
+        let keeps_running = |container: &&mut Value| list == "containers" || container["restartPolicy"] == "Always";
+        for container in json::items_mut(&mut spec, list).iter_mut().filter(keeps_running) {
+            let Some(status) = statuses.get(json::text(container, "name")) else { continue };
+            let mut amounts = read(&status["resources"][which]);
+            if which == "requests" {
+                raise(&mut amounts, &read(&status["allocatedResources"]));
+            }
+            if !infeasible {
+                raise(&mut amounts, &read(json::get(json::get(container, "resources"), which)));
+            }
             if let Some(resources) = json::child(container, "resources") {
                 json::set(resources, which, write(&amounts));
             }
@@ -176,6 +182,17 @@ mod tests {
                 (show(&of_pod(&pod, "requests")), show(&of_pod(&pod, "limits"))),
                 (requests.into(), limits.into())
             );
+        }
+    }
+
+    #[test]
+    fn the_spec_of_an_infeasible_resize_does_not_count() {
+        let cpu = |cpu: &str| json!([{"name": "c", "resources": {"requests": {"cpu": cpu}}}]);
+        for (reason, expected) in [("Infeasible", "cpu=1"), ("Deferred", "cpu=100")] {
+            let conditions = json!([{"type": "PodResizePending", "reason": reason}]);
+            let status = json!({"containerStatuses": cpu("1"), "conditions": conditions});
+            let pod = json!({"spec": {"containers": cpu("100")}, "status": status});
+            assert_eq!(show(&of_pod(&pod, "requests")), expected);
         }
     }
 

@@ -1,7 +1,9 @@
 //! The plugins of this process, asked in order and timed.
 
+use std::sync::OnceLock;
 use std::time::Instant;
 
+use kuorum_cache::Resource;
 use serde_json::Value;
 
 use super::figures::{Figures, Side};
@@ -9,6 +11,8 @@ use super::review::Pass;
 use super::settings::Settings;
 use super::{Operation, Plugin, Review, registry};
 use crate::app::App;
+use crate::loopback::SkipAdmission;
+use crate::objects::store_error;
 use crate::objects::transaction::Transaction;
 use crate::options::{Config, ConfigError};
 use crate::status::ApiError;
@@ -16,6 +20,8 @@ use crate::status::ApiError;
 /// The plugins of this process.
 pub struct Chain {
     plugins: Vec<Box<dyn Plugin>>,
+    /// The resources of webhook configurations, policies and bindings.
+    configuration: OnceLock<Vec<Resource>>,
     pub figures: Figures,
 }
 
@@ -33,11 +39,21 @@ impl Chain {
             tracing::warn!(plugin, "admission plugin is disabled; its settings have no effect");
         }
         let figures = Figures::of(plugins.iter().map(|plugin| plugin.name()));
-        Ok(Chain { plugins, figures })
+        Ok(Chain { plugins, configuration: OnceLock::new(), figures })
     }
 
     pub fn observe(&self, app: &App) {
-        self.plugins.iter().for_each(|plugin| plugin.observe(app));
+        self.configuration.get_or_init(|| self.plugins.iter().flat_map(|plugin| plugin.observe(app)).collect());
+    }
+
+    /// A webhook configuration or policy that cannot be decrypted might match any request. The configuration itself
+    /// stays writable, so that it can be repaired.
+    fn check_configuration_readable(&self, review: &Review<'_>) -> Result<(), ApiError> {
+        if review.kind.row.configures_admission {
+            return Ok(());
+        }
+        let mut resources = self.configuration.get().into_iter().flatten();
+        resources.try_for_each(|resource| resource.check_all_readable("")).map_err(store_error)
     }
 
     /// Tells whoever writes a webhook configuration, a policy or a binding that its plugin is off.
@@ -59,6 +75,10 @@ impl Chain {
         mut object: Option<&mut Value>,
         old: Option<&Value>,
     ) -> Result<(), ApiError> {
+        if is_exempt(review) {
+            return Ok(());
+        }
+        self.check_configuration_readable(review)?;
         let mut clock = self.clock(Side::Admit, review.operation);
         loop {
             for (position, plugin) in self.plugins.iter().enumerate() {
@@ -83,6 +103,9 @@ impl Chain {
         object: Option<&Value>,
         old: Option<&Value>,
     ) -> Result<(), ApiError> {
+        if is_exempt(review) {
+            return Ok(());
+        }
         if review.kind.row.configures_admission && object.is_some() {
             self.warn_if_unenforced(review);
         }
@@ -118,6 +141,10 @@ impl Chain {
         }
         Ok(())
     }
+}
+
+fn is_exempt(review: &Review<'_>) -> bool {
+    review.call.request.parts().extensions.get::<SkipAdmission>().is_some()
 }
 
 /// Measures one side of admission, one plugin after the other.

@@ -3,7 +3,7 @@
 use kuorum_kinds::value as json;
 use serde_json::Value;
 
-use super::{Operation, Plugin, Review, Verdict, permission};
+use super::{Operation, Plugin, Review, Verdict, changes_only_gc_fields, permission};
 
 pub struct ClusterTrustBundleAttest;
 
@@ -24,7 +24,7 @@ impl Plugin for ClusterTrustBundleAttest {
         }
         let bundle = object?;
         let signer = json::text(bundle, "spec.signerName");
-        if signer.is_empty() || old.is_some_and(|old| only_collected(bundle, old)) {
+        if signer.is_empty() || old.is_some_and(|old| changes_only_gc_fields(bundle, old)) {
             return None;
         }
         Some(Box::pin(async move {
@@ -33,37 +33,5 @@ impl Plugin for ClusterTrustBundleAttest {
             }
             Err(review.forbidden(format!("user not permitted to attest for signerName {signer:?}")))
         }))
-    }
-}
-
-/// Whether a change only says who owns the object and what its deletion waits for: what garbage collection writes.
-fn only_collected(new: &Value, old: &Value) -> bool {
-    let rest = |object: &Value| {
-        let mut object = object.clone();
-        if let Some(meta) = json::existing(&mut object, "metadata") {
-            for key in ["ownerReferences", "finalizers", "managedFields", "resourceVersion"] {
-                json::remove(meta, key);
-            }
-        }
-        object
-    };
-    json::equal(&rest(new), &rest(old))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn garbage_collection_attests_nothing() {
-        let old =
-            json!({"metadata": {"name": "b", "finalizers": ["x"]}, "spec": {"signerName": "s", "trustBundle": "t"}});
-        let mut new = old.clone();
-        new["metadata"]["finalizers"] = json!([]);
-        assert!(only_collected(&new, &old));
-        new["spec"]["trustBundle"] = json!("u");
-        assert!(!only_collected(&new, &old));
     }
 }

@@ -1,5 +1,7 @@
 //! DenyServiceExternalIPs: nobody takes over an address by naming it in a Service; what was named before may stay.
 
+use std::collections::HashSet;
+
 use kuorum_kinds::value as json;
 use serde_json::Value;
 
@@ -26,7 +28,8 @@ impl Plugin for DenyServiceExternalIps {
 
 fn adds_addresses(new: &Value, old: Option<&Value>) -> bool {
     let known = old.map_or(&[][..], |old| json::items(old, "spec.externalIPs"));
-    json::items(new, "spec.externalIPs").iter().any(|address| !known.contains(address))
+    let known: HashSet<Option<&str>> = known.iter().map(Value::as_str).collect();
+    json::items(new, "spec.externalIPs").iter().any(|address| !known.contains(&address.as_str()))
 }
 
 #[cfg(test)]

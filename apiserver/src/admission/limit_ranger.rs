@@ -142,7 +142,7 @@ fn check_pod(pod: &Value, range: &Value) -> Vec<String> {
                 }
             }
             kind @ "Pod" => {
-                let amounts = |which| amounts::of_pod(pod, which);
+                let amounts = |which| amounts::of_spec(json::get(pod, "spec"), which);
                 check(limit, kind, &amounts("requests"), &amounts("limits"), &mut complaints);
             }
             _ => {}

@@ -18,7 +18,7 @@ mod event_rate_limit;
 mod extended_resource_toleration;
 pub mod figures;
 mod image_policy_webhook;
-pub mod lifecycle;
+mod lifecycle;
 mod limit_pod_hard_anti_affinity_topology;
 mod limit_ranger;
 mod namespace_existence;
@@ -44,9 +44,11 @@ mod storage_object_in_use_protection;
 mod taint_nodes_by_condition;
 mod tolerations;
 
+use std::collections::HashSet;
 use std::future::Future;
 use std::pin::Pin;
 
+use kuorum_cache::Resource;
 use kuorum_kinds::value as json;
 use serde_json::Value;
 
@@ -71,7 +73,10 @@ pub trait Plugin: Send + Sync {
     fn name(&self) -> &'static str;
 
     /// Begins to follow the objects that configure the plugin. Called once, before the caches fill.
-    fn observe(&self, _app: &App) {}
+    /// Returns their resources: requests are denied while one of these objects is unreadable.
+    fn observe(&self, _app: &App) -> Vec<Resource> {
+        Vec::new()
+    }
 
     /// May change the object. `None` means that the plugin changes nothing and has nothing against this.
     fn admit<'a>(
@@ -108,16 +113,26 @@ pub trait Plugin: Send + Sync {
 
 /// Complaints as one text: several are bracketed and listed, equal ones once.
 fn aggregate(complaints: &[String]) -> String {
-    let mut once: Vec<&str> = Vec::with_capacity(complaints.len());
-    for complaint in complaints {
-        if !once.contains(&complaint.as_str()) {
-            once.push(complaint);
-        }
-    }
+    let mut seen = HashSet::new();
+    let once: Vec<&str> = complaints.iter().map(String::as_str).filter(|complaint| seen.insert(*complaint)).collect();
     match once.as_slice() {
         [one] => (*one).to_owned(),
         many => format!("[{}]", many.join(", ")),
     }
+}
+
+/// Whether an update changes nothing but the fields that garbage collection writes (upstream's `IsOnlyMutatingGCFields`).
+pub fn changes_only_gc_fields(new: &Value, old: &Value) -> bool {
+    let rest = |object: &Value| {
+        let mut object = object.clone();
+        if let Some(meta) = json::existing(&mut object, "metadata") {
+            for field in ["ownerReferences", "finalizers", "managedFields", "resourceVersion"] {
+                json::remove(meta, field);
+            }
+        }
+        object
+    };
+    json::equal(&rest(new), &rest(old))
 }
 
 /// Adds to the list in field `key`, which is made where it is absent or `null`.

@@ -73,5 +73,5 @@ fn is_missing(review: &Review<'_>) -> bool {
         return false;
     }
     let namespaces = review.call.app.resource_named("", "v1", "namespaces");
-    namespaces.is_ok_and(|(_, namespaces)| namespaces.get("", review.namespace).is_none())
+    !namespaces.is_ok_and(|(_, namespaces)| namespaces.get("", review.namespace).is_some())
 }

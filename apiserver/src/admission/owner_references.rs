@@ -1,5 +1,7 @@
-//! OwnerReferencesPermissionEnforcement: who makes an object go with its owner could also have deleted it; who makes an
-//! owner wait for it may also change the owner's finalizers.
+//! OwnerReferencesPermissionEnforcement: changing the owners of an object needs permission to delete it, and
+//! `blockOwnerDeletion` needs permission to update the owner's finalizers.
+
+use std::collections::HashSet;
 
 use kuorum_kinds::row::Scope;
 use kuorum_kinds::value as json;
@@ -46,19 +48,25 @@ fn changes(new: &Value, old: Option<&Value>) -> bool {
 }
 
 async fn check(review: &Review<'_>, new: &Value, old: Option<&Value>) -> Result<(), String> {
-    let row = &review.kind.row;
     let user = review.call.user;
-    let deletion = Attributes {
-        version: row.version,
-        namespace: review.namespace,
-        subresource: review.subresource,
-        name: review.name,
-        ..Attributes::of_resource(user, Verb::Delete.as_str(), row.group, row.plural)
+    // The creator of an object can only make its own object disappear, which needs no permission to delete.
+    if review.operation == Operation::Update {
+        permission::may(review.call, &Attributes { verb: Verb::Delete.as_str(), ..**review })
+            .await
+            .map_err(|why| format!("cannot set an ownerRef on a resource you can't delete: {why}, <nil>"))?;
+    }
+    let blocking = newly_blocking(new, old);
+    // A user who may set finalizers on everything may also name an owner whose kind is not served yet.
+    let any_finalizers = Attributes {
+        version: "*",
+        subresource: "finalizers",
+        name: "*",
+        ..Attributes::of_resource(user, Verb::Update.as_str(), "*", "*")
     };
-    permission::may(review.call, &deletion)
-        .await
-        .map_err(|why| format!("cannot set an ownerRef on a resource you can't delete: {why}, <nil>"))?;
-    for owner in newly_blocking(new, old) {
+    if blocking.is_empty() || permission::may(review.call, &any_finalizers).await.is_ok() {
+        return Ok(());
+    }
+    for owner in blocking {
         let (api_version, kind) = (json::text(owner, "apiVersion"), json::text(owner, "kind"));
         let served = review.call.app.kinds.load_full();
         let (group, version) = group_version(api_version).unwrap_or_default();
@@ -88,11 +96,9 @@ async fn check(review: &Review<'_>, new: &Value, old: Option<&Value>) -> Result<
 fn newly_blocking<'a>(new: &'a Value, old: Option<&Value>) -> Vec<&'a Value> {
     let before = old.map_or(&[][..], |old| json::items(old, OWNERS));
     let blocks = |owner: &&Value| json::flag(owner, "blockOwnerDeletion");
-    let blocked_before = |owner: &Value| {
-        let uid = json::text(owner, "uid");
-        before.iter().filter(blocks).any(|old| json::text(old, "uid") == uid)
-    };
-    json::items(new, OWNERS).iter().filter(blocks).filter(|owner| !blocked_before(owner)).collect()
+    let blocked_before: HashSet<&str> = before.iter().filter(blocks).map(|owner| json::text(owner, "uid")).collect();
+    let is_new = |owner: &&Value| !blocked_before.contains(json::text(owner, "uid"));
+    json::items(new, OWNERS).iter().filter(blocks).filter(is_new).collect()
 }
 
 #[cfg(test)]

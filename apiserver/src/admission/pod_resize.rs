@@ -35,8 +35,8 @@ impl Plugin for PodResizeValidator {
         }
         decide(review.call, move || {
             let node = node_of(review, pod)?;
-            check_size(pod, &node).map_err(|why| review.forbidden(why).cause("NodeCapacity", "", ""))?;
-            check_platform(&node).map_err(|why| review.forbidden(why).cause("UnsupportedPlatform", "", ""))
+            check_platform(&node).map_err(|why| review.forbidden(why).cause("UnsupportedPlatform", "", ""))?;
+            check_size(pod, &node).map_err(|why| review.forbidden(why).cause("NodeCapacity", "", ""))
         })
     }
 }
@@ -91,7 +91,7 @@ fn node_of(review: &Review<'_>, pod: &Value) -> Result<Value, ApiError> {
 }
 
 fn check_size(pod: &Value, node: &Value) -> Result<(), String> {
-    let requests = amounts::of_pod(pod, "requests");
+    let requests = amounts::with_overhead(json::get(pod, "spec"), "requests");
     let allocatable = |name| quantity(json::get(json::get(node, "status.allocatable"), name));
     let mut complaints = Vec::new();
     for (name, scale) in [("cpu", -3), ("memory", 0)] {
@@ -104,11 +104,12 @@ fn check_size(pod: &Value, node: &Value) -> Result<(), String> {
     if complaints.is_empty() {
         return Ok(());
     }
-    Err(format!("Node didn't have enough allocatable resources: {}", complaints.join("; ")))
+    Err(format!("node didn't have enough allocatable resources: {}", complaints.join("; ")))
 }
 
+/// A node without the label is taken for a Linux node, as in upstream's `validateLinuxNode`.
 fn check_platform(node: &Value) -> Result<(), String> {
-    let system = json::get(node, "metadata.labels").get("kubernetes.io/os").and_then(Value::as_str).unwrap_or_default();
+    let system = json::get(node, "metadata.labels")["kubernetes.io/os"].as_str().unwrap_or("linux");
     if system == "linux" {
         return Ok(());
     }
@@ -154,7 +155,7 @@ mod tests {
         assert_eq!(check_size(&pod("2", "1Gi"), &node), Ok(()));
         assert_eq!(
             check_size(&pod("2500m", "2Gi"), &node).unwrap_err(),
-            "Node didn't have enough allocatable resources: cpu, requested: 2500, allocatable: 2000; memory, requested: 2147483648, allocatable: 1073741824"
+            "node didn't have enough allocatable resources: cpu, requested: 2500, allocatable: 2000; memory, requested: 2147483648, allocatable: 1073741824"
         );
     }
 
@@ -162,9 +163,10 @@ mod tests {
     fn resizing_is_for_linux() {
         let node = |labels: Value| json!({"metadata": {"name": "n", "labels": labels}});
         assert!(check_platform(&node(json!({"kubernetes.io/os": "linux"}))).is_ok());
+        assert!(check_platform(&node(json!({}))).is_ok());
         assert_eq!(
-            check_platform(&node(json!({}))).unwrap_err(),
-            "pod resize is only supported on linux nodes, node \"n\" is \"\""
+            check_platform(&node(json!({"kubernetes.io/os": "windows"}))).unwrap_err(),
+            "pod resize is only supported on linux nodes, node \"n\" is \"windows\""
         );
     }
 

@@ -34,8 +34,15 @@ impl PodTolerationRestriction {
 fn of_namespace(review: &Review<'_>, annotation: &str) -> Result<Option<Vec<Value>>, ApiError> {
     let namespace = NAMESPACES.get::<Class>(review.call, review.namespace)?;
     let namespace = namespace.ok_or_else(|| ApiError::not_found("", "namespaces", review.namespace))?;
-    let text = namespace.metadata.annotations.get(annotation).filter(|text| !text.is_empty());
-    text.map(|text| serde_json::from_str(text).map_err(|e| ApiError::plain_500(e.to_string()))).transpose()
+    namespace.metadata.annotations.get(annotation).map(|text| parse(text)).transpose()
+}
+
+/// An empty annotation is an empty list, which overrides the cluster's list like any other.
+fn parse(annotation: &str) -> Result<Vec<Value>, ApiError> {
+    if annotation.is_empty() {
+        return Ok(Vec::new());
+    }
+    serde_json::from_str(annotation).map(Option::unwrap_or_default).map_err(|e| ApiError::plain_500(e.to_string()))
 }
 
 impl Plugin for PodTolerationRestriction {
@@ -90,14 +97,12 @@ impl Plugin for PodTolerationRestriction {
 }
 
 /// Adds tolerations; a pod that has resources of its own also stays on a node that runs out of memory.
-fn tolerate(pod: &mut Value, added: Vec<Value>) {
-    let mut tolerations = merge(&added, json::items(pod, "spec.tolerations"));
+fn tolerate(pod: &mut Value, mut added: Vec<Value>) {
     if qos_class(pod) != "BestEffort" {
-        let pressure =
-            json!({"key": "node.kubernetes.io/memory-pressure", "operator": "Exists", "effect": "NoSchedule"});
-        tolerations = merge(&tolerations, &[pressure]);
+        added.push(json!({"key": "node.kubernetes.io/memory-pressure", "operator": "Exists", "effect": "NoSchedule"}));
     }
-    if let Some(spec) = json::child(pod, "spec").filter(|_| !tolerations.is_empty()) {
+    if let Some(spec) = json::child(pod, "spec").filter(|_| !added.is_empty()) {
+        let tolerations = merge(json::items(spec, "tolerations"), &added);
         json::set(spec, "tolerations", tolerations);
     }
 }
@@ -116,10 +121,18 @@ mod tests {
         let exists = |key: &str| json!({"key": key, "operator": "Exists", "effect": "NoSchedule"});
         let mut pod = json!({"spec": {"containers": [{"name": "c"}], "tolerations": [exists("own")]}});
         tolerate(&mut pod, vec![exists("added"), exists("own")]);
-        assert_eq!(pod["spec"]["tolerations"], json!([exists("added"), exists("own")]));
+        assert_eq!(pod["spec"]["tolerations"], json!([exists("own"), exists("added")]));
         let mut pod = json!({"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": "1"}}}]}});
         tolerate(&mut pod, Vec::new());
         assert_eq!(pod["spec"]["tolerations"], json!([exists("node.kubernetes.io/memory-pressure")]));
+    }
+
+    #[test]
+    fn an_empty_annotation_is_an_empty_list() {
+        for annotation in ["", "null", "[]"] {
+            assert!(parse(annotation).unwrap().is_empty(), "{annotation:?}");
+        }
+        assert!(parse("{").is_err());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! PodTopologyLabels: a pod on a node carries the node's zone and region, so that the pod's own containers can read
 //! them.
 //!
-//! A pod that is created on a node keeps labels it has; a binding overrides them, unless it brings its own.
+//! The node's values overwrite those of the pod or its binding, so that a pod cannot claim to be in another zone.
 
 use kuorum_kinds::value as json;
 use serde_json::Value;
@@ -32,7 +32,7 @@ impl Plugin for PodTopologyLabels {
         // What a binding is labelled with, its pod will be.
         let node = match review.subresource {
             "" => json::text(object, "spec.nodeName"),
-            "binding" => json::text(object, "target.name"),
+            "binding" if json::text(object, "target.kind") == "Node" => json::text(object, "target.name"),
             _ => return None,
         };
         if node.is_empty() {
@@ -48,12 +48,12 @@ impl Plugin for PodTopologyLabels {
     }
 }
 
-/// Gives a pod, or the binding of one, the node's topology labels, except where it has its own.
+/// Gives a pod, or the binding of one, the node's topology labels.
 fn label(object: &mut Value, node: &Metadata) {
     for key in TOPOLOGY {
         let Some(value) = node.labels.get(key) else { continue };
         if let Some(labels) = json::child(object, "metadata").and_then(|m| json::child(m, "labels")) {
-            json::set_default(labels, key, value.as_str());
+            json::set(labels, key, value.as_str());
         }
     }
 }
@@ -72,7 +72,7 @@ mod tests {
             "metadata": {"labels": {"topology.kubernetes.io/zone": "z", "other": "x"}}
         }))
         .unwrap();
-        let rows = [(none, zone("z")), (zone("mine"), zone("mine"))];
+        let rows = [(none, zone("z")), (zone("mine"), zone("z"))];
         for (mut object, expected) in rows {
             label(&mut object, &node.metadata);
             assert_eq!(object, expected);

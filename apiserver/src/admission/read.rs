@@ -1,7 +1,7 @@
 //! What plugins read of other objects: from the cache, and of each object only the fields that count.
 //!
 //! Reads do not wait for the store. [`decide`] makes up for that: what is refused for the cache's sake is decided
-//! again when the cache is known to be up to date.
+//! again when the cache is known to be up to date. An object that cannot be decrypted is an error, not an absent object.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::Verdict;
 use crate::call::Call;
-use crate::objects::fence;
+use crate::objects::{fence, store_error};
 use crate::status::ApiError;
 
 /// A built-in resource, as the registry names it: group, version, plural.
@@ -26,8 +26,7 @@ impl Name {
 
     /// The cluster-scoped object of this name, if the cache has it.
     pub fn get<T: DeserializeOwned>(self, call: &Call<'_>, name: &str) -> Result<Option<T>, ApiError> {
-        let found = self.resource(call)?.get("", name);
-        found.map(|object| parse(object.json(), name)).transpose()
+        self.get_in(call, "", name)
     }
 
     /// The object of this name in a namespace, if the cache has it.
@@ -37,13 +36,16 @@ impl Name {
         namespace: &str,
         name: &str,
     ) -> Result<Option<T>, ApiError> {
-        let found = self.resource(call)?.get(namespace, name);
-        found.map(|object| parse(object.json(), name)).transpose()
+        let resource = self.resource(call)?;
+        resource.check_readable(namespace, name).map_err(store_error)?;
+        resource.get(namespace, name).map(|object| parse(object.json(), name)).transpose()
     }
 
     /// The cached objects of a namespace.
     pub fn in_namespace<T: DeserializeOwned>(self, call: &Call<'_>, namespace: &str) -> Result<Vec<T>, ApiError> {
-        let mut walk = self.resource(call)?.snapshot().walk(namespace, "");
+        let resource = self.resource(call)?;
+        resource.check_all_readable(namespace).map_err(store_error)?;
+        let mut walk = resource.snapshot().walk(namespace, "");
         let mut found = Vec::with_capacity(walk.remaining());
         while let Some(object) = walk.next_object() {
             found.push(parse(object.json(), object.name())?);
@@ -54,7 +56,9 @@ impl Name {
     /// The cached objects whose JSON contains `mark`: few are read in full, however many there are.
     pub fn marked<T: DeserializeOwned>(self, call: &Call<'_>, mark: &str) -> Result<Vec<T>, ApiError> {
         let finder = memchr::memmem::Finder::new(mark);
-        let snapshot = self.resource(call)?.snapshot();
+        let resource = self.resource(call)?;
+        resource.check_all_readable("").map_err(store_error)?;
+        let snapshot = resource.snapshot();
         let marked = snapshot.iter().filter(|object| finder.find(object.json()).is_some());
         marked.map(|object| parse(object.json(), object.name())).collect()
     }

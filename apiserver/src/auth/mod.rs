@@ -78,9 +78,14 @@ impl Peer {
 
     /// The server calling itself.
     pub fn internal() -> Self {
+        Peer::internal_as(User::loopback())
+    }
+
+    /// A client inside the process that acts as `user`.
+    pub fn internal_as(user: User) -> Self {
         Peer {
             address: SocketAddr::from(([127, 0, 0, 1], 0)),
-            credentials: PeerCredentials::Internal(Arc::new(Authenticated::new(User::loopback()))),
+            credentials: PeerCredentials::Internal(Arc::new(Authenticated::new(user))),
         }
     }
 }

@@ -39,10 +39,20 @@ pub struct Reach<'a> {
 impl Reach<'_> {
     /// A request of the front-end's own. Any answer but a success is an error.
     pub async fn ask(&self, method: Method, path: &str, accept: &'static str) -> Result<Bytes, String> {
+        self.send_as(&User::new("system:kube-aggregator", &[MASTERS.to_owned()]), method, path, accept).await
+    }
+
+    /// As [`Reach::ask`], on behalf of a built-in controller.
+    pub async fn send_as(
+        &self,
+        user: &User,
+        method: Method,
+        path: &str,
+        accept: &'static str,
+    ) -> Result<Bytes, String> {
         let url = format!("https://{}{path}", self.address);
         let mut headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(accept))]);
-        identify(&mut headers, &User::new("system:kube-aggregator", &[MASTERS.to_owned()]))
-            .map_err(|why| why.to_string())?;
+        identify(&mut headers, user).map_err(|why| why.to_string())?;
         let endpoint = Endpoint {
             answer_bytes_max: ANSWER_BYTES_MAX,
             ..Endpoint::new(url.parse().map_err(|why| format!("{url}: {why}"))?, TIMEOUT)

@@ -46,7 +46,7 @@ impl ClusterRoles {
         let (_, roles) = app.resource_named(GROUP, "v1", "clusterroles")?;
         let queue = Arc::new(Queue::default());
         queue.follow(&roles, |_: Option<&Object>, _: Option<&Object>| Some(ALL.to_owned()));
-        Ok(ClusterRoles { client: Client::new(app), roles, queue })
+        Ok(ClusterRoles { client: Client::of_controller(app, "clusterrole-aggregation-controller"), roles, queue })
     }
 
     async fn work(&self) {

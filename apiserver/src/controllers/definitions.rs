@@ -116,10 +116,11 @@ impl Lifecycle<'_> {
         let served = app.kinds.load_full();
         let (group, plural) = (text(&crd, "spec.group"), text(&crd, "spec.names.plural"));
         let is_defined = |kind: &&Arc<Kind>| kind.custom.is_some() && kind.row.plural == plural;
-        let kind = served
-            .registry
-            .group(group)
-            .and_then(|group| group.kinds().iter().chain(group.unserved()).find(is_defined));
+        // The storage version is preferred, because its objects can be deleted without a conversion webhook.
+        let kind = served.registry.group(group).and_then(|group| {
+            let versions = group.kinds().iter().chain(group.unserved()).filter(is_defined);
+            versions.min_by_key(|kind| (!kind.is_served(), kind.row.storage.is_some()))
+        });
         if let Some(kind) = kind
             && !is_built_in(&served.registry, &crd)
         {
@@ -127,7 +128,13 @@ impl Lifecycle<'_> {
                 set(&mut crd, "status", status);
                 crd = client.put(&path, &crd).await?;
             }
-            self.delete_objects(kind).await?;
+            if let Err(error) = self.delete_objects(kind).await {
+                if let Some(status) = conditions::deletion_failed(&crd, &error.to_string(), &now()) {
+                    set(&mut crd, "status", status);
+                    client.put(&path, &crd).await?;
+                }
+                return Err(error);
+            }
             // Nothing that was acknowledged is overlooked; what comes later finds the definition marked.
             crate::objects::fence(app, Instant::now() + DELETE_TIMEOUT).await?;
             if app.resource(kind)?.snapshot().iter().next().is_some() {
@@ -146,8 +153,10 @@ impl Lifecycle<'_> {
         Ok(true)
     }
 
+    /// Like upstream's `CRDFinalizer`, this bypasses admission: the webhook of an operator is often uninstalled before its
+    /// CRDs are.
     async fn delete_objects(&self, kind: &Arc<Kind>) -> Result<(), StepError> {
-        let (app, client) = (self.app, &self.client);
+        let (app, client) = (self.app, self.client.clone().without_admission());
         let objects = app.resource(kind)?;
         let base = format!("/apis/{}", kind.api_version);
         if !kind.is_served() {

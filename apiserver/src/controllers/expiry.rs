@@ -49,12 +49,18 @@ pub struct Expiry {
 /// CertificateSigningRequests go an hour after they were answered, or when the certificate has expired; those that
 /// nobody answers, after a day.
 pub fn signing_requests(app: Arc<App>) -> Result<Expiry, ApiError> {
-    Expiry::new(app, ("certificates.k8s.io", "certificatesigningrequests"), request_due, "Background")
+    Expiry::new(
+        app,
+        "certificate-controller",
+        ("certificates.k8s.io", "certificatesigningrequests"),
+        request_due,
+        "Background",
+    )
 }
 
 /// Jobs go `ttlSecondsAfterFinished` after they have finished.
 pub fn finished_jobs(app: Arc<App>) -> Result<Expiry, ApiError> {
-    Expiry::new(app, ("batch", "jobs"), job_due, "Foreground")
+    Expiry::new(app, "ttl-after-finished-controller", ("batch", "jobs"), job_due, "Foreground")
 }
 
 impl Controller for Expiry {
@@ -66,6 +72,7 @@ impl Controller for Expiry {
 impl Expiry {
     fn new(
         app: Arc<App>,
+        service_account: &str,
         (group, plural): (&str, &str),
         due: Due,
         propagation: &'static str,
@@ -74,7 +81,7 @@ impl Expiry {
         let queue = Arc::new(Queue::default());
         queue
             .follow(&objects, |_: Option<&Object>, after: Option<&Object>| after.map(|object| object.key().to_owned()));
-        Ok(Expiry { client: Client::new(app), kind, objects, due, propagation, queue })
+        Ok(Expiry { client: Client::of_controller(app, service_account), kind, objects, due, propagation, queue })
     }
 
     async fn work(&self) {

@@ -14,15 +14,18 @@ use kuorum_kinds::row::Scope;
 use kuorum_kinds::value as json;
 use kuorum_schema::Verb;
 use serde_json::Value;
+use tokio::time::Instant;
 
 use super::queue::Queue;
 use super::{Controller, collection_path};
 use crate::app::App;
+use crate::custom;
 use crate::loopback::Client;
 use crate::request::query::segment;
 use crate::status::ApiError;
 use left::Left;
 
+const SERVICE_ACCOUNT: &str = "namespace-controller";
 /// After a failure, how long until the next try.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long until a namespace is looked at again whose content waits for others: for finalizers, or a kubelet.
@@ -63,7 +66,7 @@ impl Namespaces {
                 })
             })
         });
-        Ok(Namespaces { client: Client::new(app.clone()), app, queue })
+        Ok(Namespaces { client: Client::of_controller(app.clone(), SERVICE_ACCOUNT), app, queue })
     }
 
     async fn work(&self) {
@@ -101,8 +104,7 @@ impl Namespaces {
         {
             return Ok(true);
         }
-        let mut left = self.delete_content(name).await?;
-        extensions::delete_content(&self.app, name, &mut left).await;
+        let left = self.delete_content(name).await?;
         if !left.is_empty() {
             left.describe(&mut namespace);
             self.client.put(&format!("{path}/status"), &namespace).await.map_err(|refused| refused.to_string())?;
@@ -118,13 +120,31 @@ impl Namespaces {
         Ok(true)
     }
 
+    /// Deletes the pods, and everything else only after the last pod is gone, so that no pod outlives a NetworkPolicy or
+    /// another object that confines it (upstream's `OrderedNamespaceDeletion`).
     async fn delete_content(&self, name: &str) -> Result<Left, String> {
+        // The caches may be behind the one that has shown the mark, and a front-end that has just started does not serve
+        // custom resources yet. Behind the mark, nothing new comes in.
+        custom::catch_up(&self.app, Instant::now() + super::CATCH_UP_MAX).await.map_err(|error| error.to_string())?;
+        let is_pod = |kind: &Arc<Kind>| kind.row.group.is_empty() && kind.row.plural == "pods";
+        let (pods, others) = self.deletable().into_iter().partition(is_pod);
+        let left = self.delete_kinds(name, pods).await?;
+        if !left.is_empty() {
+            return Ok(left);
+        }
+        let mut left = self.delete_kinds(name, others).await?;
+        extensions::delete_content(&self.app, name, &mut left).await;
+        Ok(left)
+    }
+
+    async fn delete_kinds(&self, name: &str, mut kinds: Vec<Arc<Kind>>) -> Result<Left, String> {
         let mut left = Left::default();
-        // The caches may be behind the one that has shown the mark. Behind the mark, nothing new comes in.
-        super::catch_up(&self.app).await?;
-        let content = |kind: &Kind| Some(self.app.store.resource(&kind.storage_prefix)?.snapshot().walk(name, ""));
-        let has_content = |kind: &Arc<Kind>| content(kind).is_some_and(|walk| walk.remaining() > 0);
-        let kinds: Vec<Arc<Kind>> = self.deletable().into_iter().filter(has_content).collect();
+        let resource = |kind: &Kind| self.app.store.resource(&kind.storage_prefix);
+        // An object that cannot be decrypted is still there, and would belong to the next namespace of this name.
+        let unreadable = kinds.iter().filter_map(|kind| resource(kind)?.check_all_readable(name).err());
+        left.failures.extend(unreadable.map(|error| error.to_string()));
+        let content = |kind: &Kind| Some(resource(kind)?.snapshot().walk(name, ""));
+        kinds.retain(|kind| content(kind).is_some_and(|walk| walk.remaining() > 0));
         if kinds.is_empty() {
             return Ok(left);
         }
@@ -148,8 +168,7 @@ impl Namespaces {
         Ok(left)
     }
 
-    /// Every namespaced kind whose collections can be deleted. Pods come first: they need time to stop, in which the
-    /// rest goes.
+    /// Every namespaced kind whose collections can be deleted.
     fn deletable(&self) -> Vec<Arc<Kind>> {
         let served = self.app.kinds.load();
         // One version of each will do, if it is served.
@@ -160,8 +179,6 @@ impl Namespaces {
                 && kind.row.verbs.contains(&Verb::DeleteCollection)
                 && seen.insert(kind.storage_prefix.as_str())
         });
-        let mut kinds: Vec<Arc<Kind>> = deletable.cloned().collect();
-        kinds.sort_by_key(|kind| kind.row.plural != "pods");
-        kinds
+        deletable.cloned().collect()
     }
 }

@@ -49,7 +49,8 @@ impl PolicyStatus {
         policy["status"]["typeChecking"] =
             json!({"expressionWarnings": warnings(&self.app.kinds.load().registry, &policy["spec"])});
         policy["status"]["observedGeneration"] = policy["metadata"]["generation"].clone();
-        Client::new(self.app.clone()).put(&format!("{PATH}/{}/status", segment(name)), &policy).await.map(drop)
+        let client = Client::of_controller(self.app.clone(), "validatingadmissionpolicy-status-controller");
+        client.put(&format!("{PATH}/{}/status", segment(name)), &policy).await.map(drop)
     }
 }
 

@@ -21,7 +21,6 @@ use crate::admission::amounts::{self, Amounts};
 use crate::admission::resource_quota::evaluators::{Evaluator, count_name};
 use crate::admission::resource_quota::quota;
 use crate::app::App;
-use crate::clock::unix_now;
 use crate::loopback::Client;
 use crate::request::query::segment;
 use crate::status::ApiError;
@@ -79,7 +78,7 @@ impl ResourceQuotas {
 
     async fn work(&self) {
         let _open = self.queue.open();
-        let client = Client::new(self.app.clone());
+        let client = Client::of_controller(self.app.clone(), "resourcequota-controller");
         let mut resync = tokio::time::interval(RESYNC_INTERVAL);
         loop {
             tokio::select! {
@@ -136,7 +135,8 @@ impl ResourceQuotas {
         for kind in served.registry.stored().filter(|kind| kind.row.scope == Scope::Namespaced) {
             let row = &kind.row;
             let Some(evaluator) = Evaluator::of(row) else { continue };
-            let tracked: Vec<&String> = hard.keys().filter(|name| evaluator.tracks(row, name)).collect();
+            let context = evaluator.context(&self.app).map_err(|e| e.to_string())?;
+            let tracked: Vec<&String> = hard.keys().filter(|name| evaluator.tracks(row, name, &context)).collect();
             if tracked.is_empty() {
                 continue;
             }
@@ -153,11 +153,11 @@ impl ResourceQuotas {
                 }
                 continue;
             }
-            let now = unix_now();
             while let Some(object) = walk.next_object() {
                 let object: Value = serde_json::from_slice(object.json()).map_err(|e| e.to_string())?;
                 if scopes.iter().all(|scope| evaluator.covers(scope, &object)) {
-                    let own = amounts::only(&evaluator.usage(row, &object, now), |name| hard.contains_key(name));
+                    let usage = evaluator.usage(row, &object, &context);
+                    let own = amounts::only(&usage, |name| tracked.iter().any(|tracked| *tracked == name));
                     amounts::add(&mut used, &own);
                 }
             }

@@ -53,7 +53,7 @@ impl RootCa {
     }
 
     async fn work(&self) {
-        let client = &Client::new(self.app.clone());
+        let client = &Client::of_controller(self.app.clone(), "root-ca-cert-publisher");
         let work = |namespace: String| async move { self.publish(client, &namespace).await };
         super::for_namespaces(&self.app, &self.queue, "the root CA is not published yet", work).await;
     }

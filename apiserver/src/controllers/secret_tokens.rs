@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::Controller;
 use super::queue::Queue;
 use crate::app::App;
+use crate::auth::User;
 use crate::loopback::Client;
 use crate::request::query::segment;
 use crate::status::ApiError;
@@ -55,7 +56,9 @@ impl SecretTokens {
     }
 
     async fn work(&self) {
-        let client = &Client::new(self.app.clone());
+        // Upstream's token controller has no service account: it uses kube-controller-manager's own credentials.
+        let user = User { name: "system:kube-controller-manager".to_owned(), ..User::loopback() };
+        let client = &Client::acting_as(self.app.clone(), user);
         let work = |namespace: String| async move { self.fill(client, &namespace).await };
         super::for_namespaces(&self.app, &self.queue, "Secrets are not yet as their service accounts are", work).await;
     }
@@ -113,6 +116,7 @@ impl SecretTokens {
     /// The account as it is, unless it is absent or another one that has taken the name.
     fn account(&self, namespace: &str, wanted: &Reference) -> Result<Option<Reference>, String> {
         let (_, accounts) = self.app.resource_named("", "v1", "serviceaccounts").map_err(|e| e.to_string())?;
+        accounts.check_readable(namespace, &wanted.name).map_err(|e| e.to_string())?;
         let Some(found) = accounts.get(namespace, &wanted.name) else { return Ok(None) };
         let found: Value = serde_json::from_slice(found.json()).map_err(|e| e.to_string())?;
         let uid = found["metadata"]["uid"].as_str().unwrap_or_default().to_owned();

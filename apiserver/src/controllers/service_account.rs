@@ -44,7 +44,7 @@ impl ServiceAccounts {
     }
 
     async fn work(&self) {
-        let client = &Client::new(self.app.clone());
+        let client = &Client::of_controller(self.app.clone(), "service-account-controller");
         let work = |namespace: String| async move { self.ensure(client, &namespace).await };
         super::for_namespaces(&self.app, &self.queue, "there is no default service account yet", work).await;
     }

@@ -58,7 +58,13 @@ impl ServiceCidrs {
             let waited_for = after.is_none() && ranges.snapshot().iter().any(|range| range.deleting());
             waited_for.then(|| ALL.to_owned())
         });
-        Ok(ServiceCidrs { client: Client::new(app.clone()), app, cidrs, addresses, queue })
+        Ok(ServiceCidrs {
+            client: Client::of_controller(app.clone(), "service-cidrs-controller"),
+            app,
+            cidrs,
+            addresses,
+            queue,
+        })
     }
 
     async fn work(&self) {

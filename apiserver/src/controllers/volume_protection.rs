@@ -45,18 +45,26 @@ pub struct Protection {
 
 pub fn claims(app: Arc<App>) -> Result<Protection, ApiError> {
     let claims = ("", "persistentvolumeclaims");
-    Protection::new(app, claims, "kubernetes.io/pvc-protection", &["pods"], claims_of_pod)
+    Protection::new(app, "pvc-protection-controller", claims, "kubernetes.io/pvc-protection", &["pods"], claims_of_pod)
 }
 
 pub fn volumes(app: Arc<App>) -> Result<Protection, ApiError> {
     let volumes = ("", "persistentvolumes");
-    Protection::new(app, volumes, "kubernetes.io/pv-protection", &["persistentvolumes"], itself_if_bound)
+    Protection::new(
+        app,
+        "pv-protection-controller",
+        volumes,
+        "kubernetes.io/pv-protection",
+        &["persistentvolumes"],
+        itself_if_bound,
+    )
 }
 
 pub fn classes(app: Arc<App>) -> Result<Protection, ApiError> {
     let classes = ("storage.k8s.io", "volumeattributesclasses");
     let users = ["persistentvolumeclaims", "persistentvolumes"];
-    Protection::new(app, classes, "kubernetes.io/vac-protection", &users, classes_of)
+    let service_account = "volumeattributesclass-protection-controller";
+    Protection::new(app, service_account, classes, "kubernetes.io/vac-protection", &users, classes_of)
 }
 
 impl Controller for Protection {
@@ -69,6 +77,7 @@ impl Protection {
     /// Begins to follow the objects, and what uses them: core resources, by their plural names.
     fn new(
         app: Arc<App>,
+        service_account: &str,
         (group, plural): (&str, &str),
         finalizer: &'static str,
         users: &[&str],
@@ -96,7 +105,7 @@ impl Protection {
             });
             followed.push(resource);
         }
-        let client = Client::new(app.clone());
+        let client = Client::of_controller(app.clone(), service_account);
         Ok(Protection { app, client, kind, objects, finalizer, users: followed, uses, is_waited, queue })
     }
 
@@ -121,6 +130,8 @@ impl Protection {
         if waiting.is_empty() {
             return Ok(());
         }
+        // A user that cannot be decrypted might use any of them.
+        self.users.iter().try_for_each(|users| users.check_all_readable(namespace)).map_err(|e| e.to_string())?;
         let used = self.used(namespace);
         for object in waiting {
             if !used.contains(object.name()) {

@@ -3,7 +3,7 @@
 use kuorum_kinds::row::Backend;
 
 use super::{binding, reviews};
-use crate::admission::{Chain, Operation, Review};
+use crate::admission::Chain;
 use crate::answer::reply;
 use crate::body::Payload;
 use crate::call::{Call, Response};
@@ -24,12 +24,7 @@ pub async fn create(call: &Call<'_>, admission: &Chain, payload: Payload) -> Res
         Owners::of(call, "").update(None, &mut object, &manager);
         return match call.kind.row.backend {
             Backend::Binding => Box::pin(binding::bind_object(call, admission, object)).await,
-            _ => {
-                let mut review = Review::new(call, Operation::Create, options.dry_run);
-                admission.admit(&mut review, Some(&mut object), None).await?;
-                admission.validate(&review, Some(&object), None).await?;
-                Box::pin(reviews::answer(call, object)).await
-            }
+            _ => Box::pin(reviews::create(call, admission, object, options.dry_run)).await,
         };
     }
     let decode = |_: Option<&Current>| {

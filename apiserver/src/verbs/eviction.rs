@@ -18,12 +18,14 @@ use crate::call::{Call, Response};
 use crate::clock::{now, unix_now};
 use crate::objects::retry::{Seen, retry};
 use crate::objects::transaction::{Failure, Reason};
-use crate::objects::{Current, Objects, ownership, packed};
+use crate::objects::{Current, Objects, ownership, packed, store_error};
 use crate::request::options::WriteOptions;
 use crate::status::ApiError;
 
 /// Seconds after which a client may ask again for an eviction that a budget cannot judge yet.
 const RETRY_AFTER_SECONDS: u32 = 10;
+/// Evictions that a budget's controller has not confirmed yet (upstream's `MaxDisruptedPodSize`).
+const DISRUPTED_PODS_MAX: usize = 2000;
 
 /// POST pods/eviction: a deletion that disruption budgets must allow.
 pub async fn evict(call: &Call<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
@@ -101,6 +103,8 @@ fn needs_budget(pod: &Value) -> bool {
 /// What takes one disruption from the budget that covers the pod; nothing where none does.
 fn budget_charge(call: &Call<'_>, pod: &Current) -> Result<Txn, ApiError> {
     let (kind, budgets) = call.app.resource_named("policy", "v1", "poddisruptionbudgets")?;
+    // A budget that cannot be decrypted might cover the pod.
+    budgets.check_all_readable(call.info.namespace).map_err(store_error)?;
     let mut covering = Vec::new();
     let mut walk = budgets.snapshot().walk(call.info.namespace, "");
     while let Some(object) = walk.next_object() {
@@ -162,6 +166,10 @@ fn charged(budget: &Value, pod: &str) -> Result<Value, ApiError> {
     let observed = json::int(budget, "status.observedGeneration").unwrap_or(0);
     if observed < json::int(budget, "metadata.generation").unwrap_or(0) {
         return refuse(format!("The disruption budget {name} is still being processed by the server."), true);
+    }
+    if json::entries(budget, "status.disruptedPods").count() > DISRUPTED_PODS_MAX {
+        let why = "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
+        return Err(ApiError::forbidden("policy", "poddisruptionbudget", name, why));
     }
     let allowed = json::int(budget, "status.disruptionsAllowed").unwrap_or(0);
     if allowed <= 0 {

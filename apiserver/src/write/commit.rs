@@ -8,7 +8,6 @@ use kuorum_schema::fields::{put_managed, take_managed};
 use serde_json::Value;
 
 use super::{Draft, Intent, Written};
-use crate::admission::lifecycle;
 use crate::call::Call;
 use crate::objects::retry::Seen;
 use crate::objects::transaction::{Failure, Reason, Transaction};
@@ -44,8 +43,8 @@ impl<'a> Draft<'a> {
         self.written(&encoded, old.object.revision()).await
     }
 
-    /// Makes the write depend on its namespace and its definition.
-    pub async fn guard(&mut self, transaction: &mut Transaction) -> Result<(), ApiError> {
+    /// Makes the write depend on its definition.
+    pub fn guard(&mut self, transaction: &mut Transaction) -> Result<(), ApiError> {
         if self.old.is_none() {
             // kube-apiserver ignores a version that is no number, and any in a dry run.
             if !self.write.options.dry_run
@@ -54,7 +53,6 @@ impl<'a> Draft<'a> {
                 return Err(ApiError::plain_500("resourceVersion should not be set on objects to be created"));
             }
             set_resource_version(&mut self.object, 0);
-            lifecycle::guard(self.write.call, self.name(), transaction).await?;
         }
         custom::guard(self.write.call, transaction)
     }

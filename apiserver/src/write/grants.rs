@@ -10,16 +10,14 @@ use kuorum_auth::authz::rbac::{GROUP, escalation};
 use kuorum_kinds::value as json;
 use serde_json::Value;
 
+use crate::admission::changes_only_gc_fields;
 use crate::auth::MASTERS;
 use crate::auth::authorizer::Attributes;
 use crate::call::Call;
 use crate::objects::fence;
 use crate::status::ApiError;
 
-/// What garbage collection writes; nobody grants anything with it.
-const COLLECTED_FIELDS: [&str; 4] = ["ownerReferences", "finalizers", "managedFields", "resourceVersion"];
-
-/// Refuses roles and bindings that would give the user, or others, more than the user has. `old` is the stored object.
+/// Checks the permissions that a write needs because of its content. `old` is the stored object.
 pub async fn check(call: &Call<'_>, object: &Value, old: Option<&Value>) -> Result<(), ApiError> {
     if call.user.is_in(MASTERS) {
         return Ok(());
@@ -27,12 +25,12 @@ pub async fn check(call: &Call<'_>, object: &Value, old: Option<&Value>) -> Resu
     if call.kind.row.configures_admission {
         return Box::pin(super::param_access::check(call, object, old)).await;
     }
-    if call.kind.row.group != GROUP {
-        return Ok(());
-    }
-    match call.kind.row.kind {
-        "Role" | "ClusterRole" => Box::pin(role(call, object, old)).await,
-        "RoleBinding" | "ClusterRoleBinding" => Box::pin(binding(call, object, old)).await,
+    match (call.kind.row.group, call.kind.row.kind, old) {
+        (GROUP, "Role" | "ClusterRole", _) => Box::pin(role(call, object, old)).await,
+        (GROUP, "RoleBinding" | "ClusterRoleBinding", _) => Box::pin(binding(call, object, old)).await,
+        ("resource.k8s.io", "ResourceClaim", Some(old)) if call.info.subresource() == "status" => {
+            Box::pin(super::claim_status::check(call, object, old)).await
+        }
         _ => Ok(()),
     }
 }
@@ -48,7 +46,7 @@ async fn role(call: &Call<'_>, role: &Value, old: Option<&Value>) -> Result<(), 
     if call.app.authorization.authorize(&escalate).await.is_allowed() {
         return Ok(());
     }
-    if old.is_some_and(|old| only_collected(role, old)) {
+    if old.is_some_and(|old| changes_only_gc_fields(role, old)) {
         return Ok(());
     }
     let wanted: Vec<Arc<PolicyRule>> = PolicyRule::all_of(role).into_iter().map(Arc::new).collect();
@@ -64,7 +62,7 @@ async fn role(call: &Call<'_>, role: &Value, old: Option<&Value>) -> Result<(), 
 }
 
 async fn binding(call: &Call<'_>, binding: &Value, old: Option<&Value>) -> Result<(), ApiError> {
-    if old.is_some_and(|old| only_collected(binding, old)) {
+    if old.is_some_and(|old| changes_only_gc_fields(binding, old)) {
         return Ok(());
     }
     let reference = json::get(binding, "roleRef");
@@ -76,6 +74,7 @@ async fn binding(call: &Call<'_>, binding: &Value, old: Option<&Value>) -> Resul
         _ => return Err(ApiError::plain_500(format!("unsupported role reference kind: {kind:?}"))),
     };
     let bind = Attributes {
+        version: "*",
         namespace,
         name,
         ..Attributes::of_resource(call.user, "bind", json::text(reference, "apiGroup"), resource)
@@ -106,18 +105,6 @@ fn forbidden(call: &Call<'_>, object: &Value, why: impl std::fmt::Display) -> Ap
     ApiError::forbidden(GROUP, call.kind.row.plural, json::text(object, "metadata.name"), why)
 }
 
-/// Whether a change only says who owns the object and what its deletion waits for.
-fn only_collected(new: &Value, old: &Value) -> bool {
-    let rest = |object: &Value| {
-        let mut object = object.clone();
-        if let Some(meta) = json::existing(&mut object, "metadata") {
-            COLLECTED_FIELDS.iter().for_each(|field| drop(json::remove(meta, field)));
-        }
-        object
-    };
-    json::equal(&rest(new), &rest(old))
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -129,11 +116,11 @@ mod tests {
         let old = json!({"metadata": {"name": "r", "finalizers": ["x"], "resourceVersion": "1"}, "rules": [{"verbs": ["get"]}]});
         let mut new =
             json!({"metadata": {"name": "r", "ownerReferences": [{"name": "o"}]}, "rules": [{"verbs": ["get"]}]});
-        assert!(only_collected(&new, &old));
+        assert!(changes_only_gc_fields(&new, &old));
         new["metadata"]["labels"] = json!({"rbac.authorization.k8s.io/aggregate-to-edit": "true"});
-        assert!(!only_collected(&new, &old), "a label can put rules into other roles");
+        assert!(!changes_only_gc_fields(&new, &old), "a label can put rules into other roles");
         let mut rules = old.clone();
         rules["rules"] = json!([]);
-        assert!(!only_collected(&rules, &old));
+        assert!(!changes_only_gc_fields(&rules, &old));
     }
 }

@@ -1,6 +1,7 @@
 //! The way of every create, update, patch and apply. [`Write::attempt`] lists the steps; `steps.rs` and `commit.rs` have
 //! their bodies; [`retry`] is the loop around them.
 
+mod claim_status;
 mod commit;
 mod grants;
 mod param_access;
@@ -126,7 +127,7 @@ impl<'a> Write<'a> {
         if let Some(old) = draft.finalized() {
             return draft.remove(old, transaction).await;
         }
-        draft.guard(&mut transaction).await?;
+        draft.guard(&mut transaction)?;
         draft.charge(&mut transaction).await?;
         draft.commit(&seen, transaction).await
     }

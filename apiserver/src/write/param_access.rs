@@ -21,7 +21,7 @@ pub async fn check(call: &Call<'_>, object: &Value, old: Option<&Value>) -> Resu
     }
     let user = &call.user.name;
     let error = if let Some(kind) = spec.get("paramKind") {
-        if may_get(call, kind, &Value::Null).await {
+        if may_read(call, Verb::Get, kind, "*", "*").await {
             return Ok(());
         }
         let (name, version) = (json::text(kind, "kind"), json::text(kind, "apiVersion"));
@@ -30,13 +30,16 @@ pub async fn check(call: &Call<'_>, object: &Value, old: Option<&Value>) -> Resu
         );
         FieldError::forbidden("spec.paramKind", &why)
     } else if let Some(reference) = spec.get("paramRef") {
-        if may_get(call, &param_kind_of_policy(call, json::text(spec, "policyName")).await?, reference).await {
+        let kind = param_kind_of_policy(call, json::text(spec, "policyName")).await?;
+        let (namespace, name) = (json::text(reference, "namespace"), json::text(reference, "name"));
+        // A selector reveals objects whose names the user does not know.
+        let verb = if name.is_empty() { Verb::List } else { Verb::Get };
+        if may_read(call, verb, &kind, namespace, name).await {
             return Ok(());
         }
-        FieldError::forbidden(
-            "spec.paramRef",
-            &format!("user {user} does not have \"get\" permission on the object referenced by paramRef"),
-        )
+        let why =
+            format!("user {user} does not have {:?} permission on the object referenced by paramRef", verb.as_str());
+        FieldError::forbidden("spec.paramRef", &why)
     } else {
         return Ok(());
     };
@@ -53,7 +56,7 @@ async fn param_kind_of_policy(call: &Call<'_>, name: &str) -> Result<Value, ApiE
 }
 
 /// What is not known is asked for as `*`.
-async fn may_get(call: &Call<'_>, kind: &Value, reference: &Value) -> bool {
+async fn may_read(call: &Call<'_>, verb: Verb, kind: &Value, namespace: &str, name: &str) -> bool {
     let (group, version) = kind["apiVersion"].as_str().and_then(group_version).unwrap_or(("*", "*"));
     let resource = call
         .app
@@ -62,12 +65,7 @@ async fn may_get(call: &Call<'_>, kind: &Value, reference: &Value) -> bool {
         .registry
         .kind(group, version, json::text(kind, "kind"))
         .map_or("*", |kind| kind.row.plural);
-    let named = |key: &str| reference[key].as_str().filter(|text| !text.is_empty()).unwrap_or("*");
-    let attributes = Attributes {
-        version,
-        namespace: named("namespace"),
-        name: named("name"),
-        ..Attributes::of_resource(call.user, Verb::Get.as_str(), group, resource)
-    };
+    let attributes =
+        Attributes { version, namespace, name, ..Attributes::of_resource(call.user, verb.as_str(), group, resource) };
     call.app.authorization.authorize(&attributes).await.is_allowed()
 }

@@ -13,11 +13,11 @@ use crate::harness::{Answer, MERGE, Server};
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 
 /// A request of somebody, in a group of everybody.
-async fn as_user(server: &Server, user: &str, method: &str, path: &str, body: Option<&Value>) -> Answer {
+pub async fn as_user(server: &Server, user: &str, method: &str, path: &str, body: Option<&Value>) -> Answer {
     typed(server, user, method, path, "application/json", body).await
 }
 
-async fn typed(server: &Server, user: &str, method: &str, path: &str, kind: &str, body: Option<&Value>) -> Answer {
+pub async fn typed(server: &Server, user: &str, method: &str, path: &str, kind: &str, body: Option<&Value>) -> Answer {
     let headers = [("impersonate-user", user), ("content-type", kind)];
     server.call_with(method, path, &headers, body.map(|b| b.to_string())).await
 }

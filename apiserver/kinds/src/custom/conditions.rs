@@ -14,6 +14,7 @@ pub const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
 const NAMES_ACCEPTED: &str = "NamesAccepted";
 const ESTABLISHED: &str = "Established";
 const TERMINATING: &str = "Terminating";
+const DELETION_FAILED: &str = "InstanceDeletionFailed";
 const APPROVED: &str = "KubernetesAPIApprovalPolicyConformant";
 
 /// A condition of the definition, `Null` where it has none of that type.
@@ -167,8 +168,26 @@ pub fn mark_deleted(crd: &mut Value, now: &str) {
     }
 }
 
+/// The status of a CRD whose objects could not be deleted. The first error stays until the objects are gone, so that
+/// retries cause no writes.
+pub fn deletion_failed(crd: &Value, error: &str, now: &str) -> Option<Value> {
+    if has_deletion_failed(crd) {
+        return None;
+    }
+    let mut status = get(crd, "status").clone();
+    put(&mut status, TERMINATING, true, DELETION_FAILED, &format!("could not issue all deletes: {error}"), now);
+    Some(status)
+}
+
+fn has_deletion_failed(crd: &Value) -> bool {
+    text(condition(crd, TERMINATING), "reason") == DELETION_FAILED
+}
+
 /// The status of a definition whose objects are being deleted.
 pub fn deleting_objects(crd: &Value, now: &str) -> Option<Value> {
+    if has_deletion_failed(crd) {
+        return None;
+    }
     let mut status = get(crd, "status").clone();
     put(&mut status, TERMINATING, true, "InstanceDeletionInProgress", "CustomResource deletion is in progress", now);
     (status != *get(crd, "status")).then_some(status)

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
-use kuorum_cache::{Object, Observer};
+use kuorum_cache::{Object, Observer, Resource};
 use kuorum_kinds::kind::Kind;
 use parking_lot::{Mutex, RwLock};
 use serde_json::Value;
@@ -33,10 +33,10 @@ impl<T> Default for Configured<T> {
 }
 
 impl<T: Clone + Send + Sync + 'static> Configured<T> {
-    pub fn observe(self: &Arc<Self>, app: &App, plural: &str) {
-        if let Ok((_, resource)) = app.resource_named("admissionregistration.k8s.io", "v1", plural) {
-            resource.observe(self.clone());
-        }
+    /// Returns the observed resource.
+    pub fn observe(self: &Arc<Self>, app: &App, plural: &str) -> Vec<Resource> {
+        let found = app.resource_named("admissionregistration.k8s.io", "v1", plural);
+        found.into_iter().map(|(_, resource)| resource).inspect(|resource| resource.observe(self.clone())).collect()
     }
 
     pub fn changes(&self) -> u64 {

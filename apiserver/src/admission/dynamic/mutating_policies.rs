@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use http::StatusCode;
+use kuorum_cache::Resource;
 use kuorum_kinds::value as json;
 use kuorum_schema::fields;
 use kuorum_schema::patch::JsonPatch;
@@ -24,8 +25,8 @@ impl Plugin for MutatingPolicies {
         "MutatingAdmissionPolicy"
     }
 
-    fn observe(&self, app: &App) {
-        self.0.observe(app, "mutating");
+    fn observe(&self, app: &App) -> Vec<Resource> {
+        self.0.observe(app, "mutating")
     }
 
     fn admit<'a>(

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kuorum_audit::Record;
+use kuorum_cache::Resource;
 use serde_json::{Value, json};
 
 use super::configured::Matched;
@@ -21,8 +22,8 @@ impl Plugin for MutatingWebhooks {
         "MutatingAdmissionWebhook"
     }
 
-    fn observe(&self, app: &App) {
-        self.0.configurations.observe(app, "mutatingwebhookconfigurations");
+    fn observe(&self, app: &App) -> Vec<Resource> {
+        self.0.configurations.observe(app, "mutatingwebhookconfigurations")
     }
 
     fn admit<'a>(

@@ -75,8 +75,10 @@ impl ParamRef {
             }
         };
         if !self.name.is_empty() {
+            resource.check_readable(namespace, &self.name).map_err(|error| error.to_string())?;
             return Ok(resource.get(namespace, &self.name).into_iter().collect());
         }
+        resource.check_all_readable(namespace).map_err(|error| error.to_string())?;
         let (selector, mut walk) = (self.selector.as_ref()?, resource.snapshot().walk(namespace, ""));
         Ok(std::iter::from_fn(|| walk.next_object().cloned())
             .filter(|object| selector.matches(&LabelView(object.labels())))

@@ -4,6 +4,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_cache::Resource;
 use kuorum_cel::Program;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::row::Backend;
@@ -83,9 +84,9 @@ impl<R> AsRef<Criteria> for Bound<R> {
 
 impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
     /// `side`: `validating` or `mutating`.
-    pub fn observe(&self, app: &App, side: &str) {
-        self.policies.observe(app, &format!("{side}admissionpolicies"));
-        self.bindings.observe(app, &format!("{side}admissionpolicybindings"));
+    pub fn observe(&self, app: &App, side: &str) -> Vec<Resource> {
+        let policies = self.policies.observe(app, &format!("{side}admissionpolicies"));
+        [policies, self.bindings.observe(app, &format!("{side}admissionpolicybindings"))].concat()
     }
 
     pub fn matching(

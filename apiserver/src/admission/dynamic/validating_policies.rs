@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use http::StatusCode;
+use kuorum_cache::Resource;
 use kuorum_kinds::value as json;
 use serde_json::{Value, json};
 
@@ -26,8 +27,8 @@ impl Plugin for ValidatingPolicies {
         "ValidatingAdmissionPolicy"
     }
 
-    fn observe(&self, app: &App) {
-        self.0.observe(app, "validating");
+    fn observe(&self, app: &App) -> Vec<Resource> {
+        self.0.observe(app, "validating")
     }
 
     fn validate<'a>(

@@ -1,6 +1,7 @@
 //! ValidatingAdmissionWebhook: all that match are asked at the same time; the first refusal to arrive counts.
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use kuorum_cache::Resource;
 use serde_json::Value;
 
 use super::configured::Matched;
@@ -18,8 +19,8 @@ impl Plugin for ValidatingWebhooks {
         "ValidatingAdmissionWebhook"
     }
 
-    fn observe(&self, app: &App) {
-        self.0.configurations.observe(app, "validatingwebhookconfigurations");
+    fn observe(&self, app: &App) -> Vec<Resource> {
+        self.0.configurations.observe(app, "validatingwebhookconfigurations")
     }
 
     fn validate<'a>(

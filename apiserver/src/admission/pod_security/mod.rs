@@ -24,6 +24,8 @@ use crate::status::ApiError;
 const NAMESPACE_PODS_MAX: usize = 3000;
 const NAMESPACE_CHECK_MAX: Duration = Duration::from_secs(1);
 
+const EXEMPTIONS: &str = "pod_security_exemptions_total";
+
 /// Subresources of pods whose body is no pod, or that change nothing that checks look at. All others are judged.
 const IGNORED_SUBRESOURCES: [&str; 8] =
     ["exec", "attach", "binding", "eviction", "log", "portforward", "proxy", "status"];
@@ -48,6 +50,13 @@ pub struct PodSecurity {
 impl PodSecurity {
     pub fn new(settings: Option<&Value>) -> Result<Self, String> {
         let (defaults, exemptions) = config::read(settings)?;
+        // As upstream, the common series exist from the start, so that the first exemption shows as an increase.
+        for (operation, resource) in
+            [("create", "pod"), ("update", "pod"), ("create", "controller"), ("update", "controller")]
+        {
+            let labels = [("request_operation", operation), ("resource", resource), ("subresource", "")];
+            metrics::counter!(EXEMPTIONS, &labels).increment(0);
+        }
         Ok(PodSecurity { defaults, exemptions })
     }
 }
@@ -174,7 +183,9 @@ impl PodSecurity {
         if !template.is_object() || self.is_exempt(review) {
             return Ok(());
         }
-        let (policy, errors) = self.policy_in_force(review)?;
+        // A template is never denied: enforcement happens when its pods are created.
+        let in_force = self.policy_in_force(review).inspect_err(|error| annotate(review, "error", error));
+        let Ok((policy, errors)) = in_force else { return Ok(()) };
         if errors.is_empty() && policy.is_silent() {
             return Ok(());
         }
@@ -204,8 +215,7 @@ impl PodSecurity {
         } else {
             return false;
         };
-        annotate(review, "exempt", why);
-        metrics::counter!("pod_security_exemptions_total", labels(review)).increment(1);
+        record_exemption(review, why);
         true
     }
 
@@ -218,7 +228,7 @@ impl PodSecurity {
         enforce: bool,
     ) -> Result<(), ApiError> {
         if self.exemptions.runtime_classes.iter().any(|c| c == json::text(pod.spec, "runtimeClassName")) {
-            annotate(review, "exempt", "runtimeClass");
+            record_exemption(review, "runtimeClass");
             return Ok(());
         }
         if !errors.is_empty() {
@@ -259,6 +269,11 @@ impl PodSecurity {
 
 fn annotate(review: &Review<'_>, key: &str, value: impl ToString) {
     review.annotate(format!("{PREFIX}{key}"), value.to_string());
+}
+
+fn record_exemption(review: &Review<'_>, why: &str) {
+    annotate(review, "exempt", why);
+    metrics::counter!(EXEMPTIONS, labels(review)).increment(1);
 }
 
 /// What metrics say of a request.

@@ -6,7 +6,7 @@ use kuorum_kinds::row::KindRow;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::evaluators::Evaluator;
+use super::evaluators::{Context, Evaluator};
 use super::quota::{Quota, Scope};
 use crate::admission::amounts::{self, Amounts};
 
@@ -29,8 +29,7 @@ pub struct Request<'a> {
     pub object: &'a Value,
     /// What the object was, unless it is created.
     pub old: Option<&'a Value>,
-    /// Seconds since 1970.
-    pub now: i64,
+    pub context: &'a Context,
 }
 
 /// Why a request does not fit.
@@ -47,7 +46,7 @@ pub type Charged = Vec<(usize, Amounts)>;
 
 /// Checks in the order of kube-apiserver: what must be said, what must be known, what must be covered, how much.
 pub fn check(request: &Request<'_>, quotas: &[Quota], limited: &[Limited]) -> Result<Charged, Excess> {
-    let Request { row, evaluator, object, old, now, .. } = *request;
+    let Request { row, evaluator, object, old, context, .. } = *request;
     let mut covered_resources: BTreeSet<&str> = BTreeSet::new();
     let mut covering_scopes: BTreeSet<&str> = BTreeSet::new();
     let mut matching = Vec::new();
@@ -67,12 +66,12 @@ pub fn check(request: &Request<'_>, quotas: &[Quota], limited: &[Limited]) -> Re
         covered_resources.extend(tracked);
         matching.push(index);
     }
-    let usage = evaluator.usage(row, object, now);
+    let usage = evaluator.usage(row, object, context);
     let negative: Vec<&str> = usage.iter().filter(|(_, a)| a.sign() < 0).map(|(name, _)| name.as_str()).collect();
     if !negative.is_empty() {
         return Err(Excess::Forbidden(format!("quota usage is negative for resource(s): {}", negative.join(","))));
     }
-    let more = old.map_or_else(|| usage.clone(), |old| amounts::beyond(&usage, &evaluator.usage(row, old, now)));
+    let more = old.map_or_else(|| usage.clone(), |old| amounts::beyond(&usage, &evaluator.usage(row, old, context)));
     // A quota that did not count the object before counts all of it.
     let delta = |quota: &Quota| match old {
         Some(old) if applies(request, quota, old) => &more,
@@ -122,7 +121,7 @@ fn applies(request: &Request<'_>, quota: &Quota, object: &Value) -> bool {
 
 /// The resources in force that are about the kind.
 fn tracked<'a>(request: &'a Request<'_>, quota: &'a Quota) -> impl Iterator<Item = &'a str> {
-    quota.hard.keys().map(String::as_str).filter(|name| request.evaluator.tracks(request.row, name))
+    quota.hard.keys().map(String::as_str).filter(|name| request.evaluator.tracks(request.row, name, request.context))
 }
 
 /// What must be covered by a quota is.

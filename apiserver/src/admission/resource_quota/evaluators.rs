@@ -2,16 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use kuorum_kinds::pod_template::resources::{qos_class, quantity};
+use kuorum_kinds::pod_template::resources::{is_pod_level, qos_class, quantity};
 use kuorum_kinds::resource_names::{COMPUTE, OF_CLAIMS, OF_SERVICES, is_of_pods};
 use kuorum_kinds::row::KindRow;
 use kuorum_kinds::value as json;
 use kuorum_schema::quantity::{Format, Quantity};
 use serde_json::Value;
 
+use super::devices::{Devices, IMPLICIT_PREFIX, PER_CLASS};
 use super::quota::Scope;
 use crate::admission::Operation;
 use crate::admission::amounts::{self, Amounts, is_extended, is_native};
+use crate::app::App;
+use crate::clock::unix_now;
+use crate::status::ApiError;
 
 /// How the objects of a kind are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +28,14 @@ pub enum Evaluator {
     Objects,
 }
 
+/// What usage depends on besides the object itself.
+#[derive(Default)]
+pub struct Context {
+    /// Seconds since 1970.
+    pub now: i64,
+    pub devices: Devices,
+}
+
 /// Kinds that are also counted under the plain name of their resource.
 const OLD_NAMES: [&str; 4] = ["configmaps", "resourcequotas", "replicationcontrollers", "secrets"];
 
@@ -31,7 +43,6 @@ const OLD_NAMES: [&str; 4] = ["configmaps", "resourcequotas", "replicationcontro
 const IGNORED: [(&str, &str); 2] = [("", "events"), ("events.k8s.io", "events")];
 
 const STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
-const DEVICE_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
 /// What a request for all devices of a class counts as: an allocation cannot have more.
 const DEVICES_MAX: i64 = 32;
 
@@ -55,8 +66,16 @@ impl Evaluator {
         })
     }
 
-    /// Whether a request can change what is used.
-    pub fn handles(self, operation: Operation, subresource: &str) -> bool {
+    pub fn context(self, app: &App) -> Result<Context, ApiError> {
+        let devices = if self == Evaluator::ResourceClaims { Devices::cached(app)? } else { Devices::default() };
+        Ok(Context { now: unix_now(), devices })
+    }
+
+    /// Whether a request can change what is used, or which quotas count it.
+    pub fn handles(self, operation: Operation, subresource: &str, object: &Value, old: Option<&Value>) -> bool {
+        if let (Evaluator::Pods, Operation::Update, "", Some(old)) = (self, operation, subresource, old) {
+            return is_terminating(object) != is_terminating(old);
+        }
         matches!(
             (self, operation, subresource),
             (_, Operation::Create, "")
@@ -67,7 +86,7 @@ impl Evaluator {
     }
 
     /// Whether `resource` of a quota is about this kind.
-    pub fn tracks(self, row: &KindRow, resource: &str) -> bool {
+    pub fn tracks(self, row: &KindRow, resource: &str, context: &Context) -> bool {
         if resource == count_name(row) {
             return true;
         }
@@ -76,26 +95,26 @@ impl Evaluator {
                 is_of_pods(resource)
                     || resource.starts_with("hugepages-")
                     || resource.starts_with("requests.hugepages-")
-                    || (!is_native(resource) && resource.starts_with("requests."))
+                    || resource.strip_prefix("requests.").is_some_and(|name| !is_native(name) || is_device_class(name))
             }
             Evaluator::Services => OF_SERVICES.contains(&resource),
             Evaluator::Claims => {
                 let of_class = resource.split_once(STORAGE_CLASS).map(|(_, rest)| rest);
                 OF_CLAIMS.contains(&of_class.unwrap_or(resource))
             }
-            Evaluator::ResourceClaims => resource.ends_with(DEVICE_CLASS),
+            Evaluator::ResourceClaims => resource.ends_with(PER_CLASS) || context.devices.is_extended_request(resource),
             Evaluator::Objects => row.group.is_empty() && OLD_NAMES.contains(&row.plural) && resource == row.plural,
         }
     }
 
-    /// What an object uses. `now`: seconds since 1970.
-    pub fn usage(self, row: &KindRow, object: &Value, now: i64) -> Amounts {
+    /// What an object uses.
+    pub fn usage(self, row: &KindRow, object: &Value, context: &Context) -> Amounts {
         let mut used = Amounts::from([(count_name(row), whole(1))]);
         match self {
-            Evaluator::Pods => pod(object, now, &mut used),
+            Evaluator::Pods => pod(object, context.now, &mut used),
             Evaluator::Services => service(object, &mut used),
             Evaluator::Claims => claim(object, &mut used),
-            Evaluator::ResourceClaims => resource_claim(object, &mut used),
+            Evaluator::ResourceClaims => resource_claim(object, context, &mut used),
             Evaluator::Objects if row.group.is_empty() && OLD_NAMES.contains(&row.plural) => {
                 used.insert(row.plural.to_owned(), whole(1));
             }
@@ -106,7 +125,7 @@ impl Evaluator {
 
     /// What an object has to say where a quota counts `resources`, and does not.
     pub fn unsaid(self, resources: &BTreeSet<&str>, object: &Value) -> Result<(), String> {
-        if self != Evaluator::Pods {
+        if self != Evaluator::Pods || has_pod_level_resources(object) {
             return Ok(());
         }
         let mut missing: Vec<String> = Vec::new();
@@ -146,6 +165,16 @@ fn whole(count: i64) -> Quantity {
     Quantity::from_i64(count, Format::DecimalSi)
 }
 
+fn is_device_class(name: &str) -> bool {
+    name.starts_with(IMPLICIT_PREFIX)
+}
+
+/// A pod with `spec.resources` is charged by these, so its containers need not have any.
+fn has_pod_level_resources(pod: &Value) -> bool {
+    let lists = ["spec.resources.requests", "spec.resources.limits"];
+    lists.into_iter().flat_map(|list| json::entries(pod, list)).any(|(name, _)| is_pod_level(name))
+}
+
 /// Whether a container's resources say `requests.cpu` (or `cpu`), `limits.cpu`, and so on.
 fn says(resources: &Value, resource: &str) -> bool {
     let (list, name) = match resource.split_once('.') {
@@ -177,7 +206,7 @@ fn pod(pod: &Value, now: i64, used: &mut Amounts) {
                 used.insert(format!("requests.{name}"), amount);
                 used.insert(name, amount);
             }
-            _ if is_extended(&name) => {
+            _ if is_extended(&name) || is_device_class(&name) => {
                 used.insert(format!("requests.{name}"), amount);
             }
             _ => {}
@@ -224,7 +253,7 @@ fn claim(claim: &Value, used: &mut Amounts) {
     }
 }
 
-fn resource_claim(claim: &Value, used: &mut Amounts) {
+fn resource_claim(claim: &Value, context: &Context, used: &mut Amounts) {
     let devices = |request: &Value| match json::text(request, "allocationMode") {
         "All" => DEVICES_MAX,
         "ExactCount" | "" => json::int(request, "count").unwrap_or(1),
@@ -236,13 +265,19 @@ fn resource_claim(claim: &Value, used: &mut Amounts) {
         let choices = json::items(request, "firstAvailable");
         // Of several choices the largest of each class counts.
         for choice in choices.iter().chain(exactly.is_object().then_some(exactly)) {
-            let name = format!("{}{DEVICE_CLASS}", json::text(choice, "deviceClassName"));
+            let name = format!("{}{PER_CLASS}", json::text(choice, "deviceClassName"));
             let count = whole(devices(choice));
             let most = wanted.get(&name).copied().filter(|have| *have > count).unwrap_or(count);
             wanted.insert(name, most);
         }
         amounts::add(used, &wanted);
     }
+    let mut paid = Amounts::new();
+    if let Some(owner) = context.devices.paying_pod(claim) {
+        pod(&owner, context.now, &mut paid);
+    }
+    let extended = context.devices.as_extended_requests(used);
+    used.extend(amounts::beyond(&extended, &paid));
 }
 
 fn is_terminating(pod: &Value) -> bool {

@@ -6,6 +6,7 @@
 //! `resourcequota-controller` (`docs/decisions/0012-quota-charges.md`).
 
 pub mod check;
+mod devices;
 pub mod evaluators;
 pub mod quota;
 #[cfg(test)]
@@ -25,11 +26,10 @@ use tokio::sync::{Mutex as Turn, OwnedMutexGuard};
 use self::check::{Charged, Excess, Limited, Request};
 use self::evaluators::Evaluator;
 use self::quota::Quota;
-use super::{Operation, Plugin, Review, Verdict, amounts, settings};
+use super::{Plugin, Review, Verdict, amounts, settings};
 use crate::call::Call;
-use crate::clock::unix_now;
 use crate::objects::transaction::{Reason, Transaction};
-use crate::objects::{fence, packed};
+use crate::objects::{fence, packed, store_error};
 use crate::status::ApiError;
 
 const VERSIONS: [(&str, &str); 3] = [
@@ -73,18 +73,21 @@ impl Plugin for ResourceQuota {
             return None;
         }
         let evaluator = Evaluator::of(row)?;
-        if !evaluator.handles(review.operation, review.subresource) {
+        if !evaluator.handles(review.operation, review.subresource, object, old) {
             return None;
         }
-        let quotas = review.call.app.resource_named("", "v1", "resourcequotas");
-        let any = quotas.is_ok_and(|(_, quotas)| quotas.snapshot().walk(review.namespace, "").remaining() > 0);
-        if !any && self.limited.is_empty() {
+        let has_none = review.call.app.resource_named("", "v1", "resourcequotas").is_ok_and(|(_, quotas)| {
+            quotas.snapshot().walk(review.namespace, "").remaining() == 0
+                && quotas.check_all_readable(review.namespace).is_ok()
+        });
+        if has_none && self.limited.is_empty() {
             return None;
         }
-        let old = old.filter(|_| review.operation == Operation::Update);
-        let subresource = review.subresource;
-        let request = Request { row, evaluator, subresource, object, old, now: unix_now() };
-        Some(Box::pin(self.charge_in_turn(review, request, transaction)))
+        Some(Box::pin(async move {
+            let context = &evaluator.context(review.call.app)?;
+            let request = Request { row, evaluator, subresource: review.subresource, object, old, context };
+            self.charge_in_turn(review, request, transaction).await
+        }))
     }
 }
 
@@ -140,6 +143,7 @@ impl ResourceQuota {
         request: &Request<'_>,
     ) -> Result<(Vec<Stored>, Result<Charged, Excess>), ApiError> {
         let (_, quotas) = call.app.resource_named("", "v1", "resourcequotas")?;
+        quotas.check_all_readable(namespace).map_err(store_error)?;
         let mut walk = quotas.snapshot().walk(namespace, "");
         let mut stored = Vec::with_capacity(walk.remaining());
         while let Some(object) = walk.next_object() {

@@ -5,7 +5,7 @@ use kuorum_kinds::row::KindRow;
 use serde_json::{Value, json};
 
 use super::check::{Excess, Limited, Request, check};
-use super::evaluators::Evaluator;
+use super::evaluators::{Context, Evaluator};
 use super::quota::{Quota, Scope};
 use crate::admission::Operation;
 use crate::admission::amounts::{self, show};
@@ -25,8 +25,12 @@ fn pod(requests: Value, limits: Value) -> Value {
     json!({"metadata": {}, "spec": {"containers": [{"name": "c", "resources": {"requests": requests, "limits": limits}}]}})
 }
 
+fn context() -> Context {
+    Context { now: 1_000, ..Context::default() }
+}
+
 fn usage(row: &KindRow, object: &Value) -> String {
-    show(&Evaluator::of(row).unwrap().usage(row, object, 1_000))
+    show(&Evaluator::of(row).unwrap().usage(row, object, &context()))
 }
 
 /// A quota called `q`, in force, with this much used.
@@ -42,7 +46,7 @@ fn ask(
     limited: &[Limited],
 ) -> Result<Vec<String>, Excess> {
     let evaluator = Evaluator::of(row).unwrap();
-    let request = Request { row, evaluator, subresource: "", object, old, now: 1_000 };
+    let request = Request { row, evaluator, subresource: "", object, old, context: &context() };
     Ok(check(&request, quotas, limited)?.into_iter().map(|(_, used)| show(&used)).collect())
 }
 
@@ -114,7 +118,7 @@ fn objects_use() {
                 {"exactly": {"deviceClassName": "nic", "allocationMode": "All"}},
                 {"firstAvailable": [{"deviceClassName": "gpu", "count": 1}, {"deviceClassName": "gpu", "count": 4}, {"deviceClassName": "tpu", "count": 1}]},
             ]}}}),
-            "count/resourceclaims.resource.k8s.io=1,gpu.deviceclass.resource.k8s.io/devices=6,nic.deviceclass.resource.k8s.io/devices=32,tpu.deviceclass.resource.k8s.io/devices=1",
+            "count/resourceclaims.resource.k8s.io=1,gpu.deviceclass.resource.k8s.io/devices=6,nic.deviceclass.resource.k8s.io/devices=32,requests.deviceclass.resource.kubernetes.io/gpu=6,requests.deviceclass.resource.kubernetes.io/nic=32,requests.deviceclass.resource.kubernetes.io/tpu=1,tpu.deviceclass.resource.k8s.io/devices=1",
         ),
         (row("", "v1", "configmaps"), json!({}), "configmaps=1,count/configmaps=1"),
         (row("", "v1", "secrets"), json!({}), "count/secrets=1,secrets=1"),
@@ -145,7 +149,7 @@ fn requests_that_can_change_what_is_used() {
         (row("", "v1", "serviceaccounts"), Create, "token", false),
     ];
     for (row, operation, subresource, expected) in rows {
-        let handles = Evaluator::of(row).unwrap().handles(operation, subresource);
+        let handles = Evaluator::of(row).unwrap().handles(operation, subresource, &Value::Null, Some(&Value::Null));
         assert_eq!(handles, expected, "{} {operation} {subresource}", row.plural);
     }
 }

@@ -111,7 +111,7 @@ impl GarbageCollector {
         let owners = Arc::new(Owners::new(queue.clone()));
         let index = owners.clone();
         app.store.follow_all(move |resource| Some(index.follow(resource)));
-        GarbageCollector { client: Client::new(app.clone()), app, queue, owners }
+        GarbageCollector { client: Client::of_controller(app.clone(), "generic-garbage-collector"), app, queue, owners }
     }
 
     fn enqueue_deleted(&self) {

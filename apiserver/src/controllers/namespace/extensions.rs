@@ -1,13 +1,16 @@
 //! Deletes what extension servers hold in a namespace. It would otherwise belong to the next namespace of that name.
 
+use bytes::Bytes;
 use http::Method;
 use kuorum_kinds::value as json;
 use serde_json::Value;
 
+use super::SERVICE_ACCOUNT;
 use super::left::Left;
 use crate::app::App;
 use crate::app::extensions::Extension;
 use crate::backends::extension::{JSON, Reach, reach};
+use crate::loopback::controller_user;
 use crate::request::query::segment;
 
 pub async fn delete_content(app: &App, namespace: &str, left: &mut Left) {
@@ -50,14 +53,18 @@ async fn delete_all(app: &App, extension: &Extension, resource: &Value, namespac
         first_page(&server, &collection).await?.iter().map(path).collect()
     };
     for path in paths {
-        server.ask(Method::DELETE, &format!("{path}?propagationPolicy=Background"), JSON).await?;
+        send(&server, Method::DELETE, &format!("{path}?propagationPolicy=Background")).await?;
     }
     first_page(&server, &collection).await
 }
 
+async fn send(server: &Reach<'_>, method: Method, path: &str) -> Result<Bytes, String> {
+    server.send_as(&controller_user(SERVICE_ACCOUNT), method, path, JSON).await
+}
+
 /// The rest is for the next look at the namespace.
 async fn first_page(server: &Reach<'_>, collection: &str) -> Result<Vec<Value>, String> {
-    let answer = server.ask(Method::GET, &format!("{collection}?limit=500"), JSON).await?;
+    let answer = send(server, Method::GET, &format!("{collection}?limit=500")).await?;
     let mut list: Value = serde_json::from_slice(&answer).map_err(|why| format!("{collection} is no list: {why}"))?;
     Ok(json::items_mut(&mut list, "items").iter_mut().map(Value::take).collect())
 }

@@ -12,14 +12,21 @@ use kuorum_schema::codec;
 use kuorum_schema::fields::{put_managed, take_managed};
 use serde_json::{Value, json};
 
+use crate::admission::{Chain, Operation, Review};
 use crate::answer::reply;
 use crate::call::{Call, Response};
 use crate::clock::now;
 use crate::objects::identity::match_namespace;
 use crate::status::ApiError;
 
-/// Fills in the status of a review and answers it.
-pub async fn answer(call: &Call<'_>, mut review: Value) -> Result<Response, ApiError> {
+/// Admits a review, fills in its status and responds with it.
+pub async fn create(
+    call: &Call<'_>,
+    admission: &Chain,
+    mut review: Value,
+    dry_run: bool,
+) -> Result<Response, ApiError> {
+    admit(call, admission, &mut review, dry_run).await?;
     prepare(call, &mut review)?;
     let status = match call.kind.row.kind {
         "SelfSubjectReview" => self_subject::status(call),
@@ -38,6 +45,15 @@ pub async fn answer(call: &Call<'_>, mut review: Value) -> Result<Response, ApiE
     let mut out = Vec::with_capacity(512);
     codec::encode(&review, &call.kind.schema, &mut out);
     reply::object(call, StatusCode::CREATED, Bytes::from(out))
+}
+
+/// Webhooks see a review like any other new object: with its name, and in the namespace of the request.
+async fn admit(call: &Call<'_>, admission: &Chain, object: &mut Value, dry_run: bool) -> Result<(), ApiError> {
+    match_namespace(call, object)?;
+    let name = json::text(object, "metadata.name").to_owned();
+    let mut request = Review::new(call, Operation::Create, dry_run).named(&name);
+    admission.admit(&mut request, Some(object), None).await?;
+    admission.validate(&request, Some(object), None).await
 }
 
 /// Metadata of a review, without what the system alone sets.

@@ -11,7 +11,8 @@ use crate::jwt::{LEEWAY_SECONDS, TimeError, check_times};
 
 const POD_NAME: &str = "authentication.kubernetes.io/pod-name";
 const POD_UID: &str = "authentication.kubernetes.io/pod-uid";
-const NODE_NAME: &str = "authentication.kubernetes.io/node-name";
+/// The key in a user's extra for the node that its token is bound to.
+pub const NODE_NAME: &str = "authentication.kubernetes.io/node-name";
 const NODE_UID: &str = "authentication.kubernetes.io/node-uid";
 
 fn invalidated() -> Refusal {

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use kuorum_cache::Object;
 
+pub use bound::NODE_NAME;
 pub use claims::{BoundTo, Claims, Reference, TokenSpec};
 pub use issuer::{EXTENDED_EXPIRATION_SECONDS, Issuer, WARN_AFTER_SECONDS};
 pub use names::{group_names, split_username, user_name};

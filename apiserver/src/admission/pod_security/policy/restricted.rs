@@ -48,8 +48,17 @@ pub fn capabilities_1_25(pod: &Pod<'_>) -> Option<Violation> {
 }
 
 /// Volume types that hold nothing of the host.
-const VOLUMES: [&str; 8] =
-    ["configMap", "csi", "downwardAPI", "emptyDir", "ephemeral", "persistentVolumeClaim", "projected", "secret"];
+const VOLUMES: [&str; 9] = [
+    "configMap",
+    "csi",
+    "downwardAPI",
+    "emptyDir",
+    "ephemeral",
+    "image",
+    "persistentVolumeClaim",
+    "projected",
+    "secret",
+];
 /// Volume types that the check knows by name.
 const OTHER_VOLUMES: [&str; 21] = [
     "hostPath",

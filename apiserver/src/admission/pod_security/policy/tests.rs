@@ -146,7 +146,7 @@ fn restricted_refuses_more() {
             "",
         ),
         (
-            json!({"volumes": [{"name": "a", "hostPath": {}}, {"name": "b", "nfs": {}}, {"name": "c", "secret": {}}, {"name": "d", "image": {}}]}),
+            json!({"volumes": [{"name": "a", "hostPath": {}}, {"name": "b", "nfs": {}}, {"name": "c", "secret": {}}, {"name": "d"}, {"name": "e", "image": {}}]}),
             r#"restricted volume types (volumes "a", "b", "d" use restricted volume types "hostPath", "nfs", "unknown")"#,
         ),
         (

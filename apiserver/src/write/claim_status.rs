@@ -1,0 +1,129 @@
+//! Permission to update `resourceclaims/status` covers neither the allocation, which is the scheduler's, nor the device
+//! status, which is each driver's. Both need a permission on a subresource that exists only for authorization.
+
+use std::collections::{BTreeSet, HashMap};
+
+use kuorum_auth::authn::service_account::{NODE_NAME, split_username};
+use kuorum_auth::authz::message::forbidden;
+use kuorum_kinds::field::FieldError;
+use kuorum_kinds::value as json;
+use serde_json::Value;
+
+use crate::auth::User;
+use crate::auth::authorizer::{Attributes, Decision};
+use crate::call::Call;
+use crate::status::ApiError;
+
+/// Checks an update of the status subresource, as upstream's `AuthorizedForBinding` and `AuthorizedForDeviceStatus` do.
+pub async fn check(call: &Call<'_>, claim: &Value, old: &Value) -> Result<(), ApiError> {
+    let (request, status, old) = (call.info.attributes(call.user), &claim["status"], &old["status"]);
+    let mut errors = Vec::new();
+    if ["allocation", "reservedFor"].iter().any(|field| !json::same(&status[field], &old[field])) {
+        let binding = Attributes { subresource: "binding", namespace: "", name: "", ..request };
+        if let Err(why) = authorize(call, &binding).await {
+            let (verb, changed) = (request.verb, "status.allocation or status.reservedFor");
+            let detail = format!(
+                r#"changing {changed} requires resource="resourceclaims/binding", verb="{verb}" permission: {why}"#
+            );
+            errors.push(FieldError::forbidden("status.allocation", &detail));
+        }
+    }
+    // Deallocation drops the status of every device, which needs no driver's permission.
+    if status["allocation"].is_object() {
+        let verbs = driver_verbs(&request, &status["allocation"]);
+        for driver in changed_drivers(status, old) {
+            errors.extend(check_driver(call, &request, &verbs, driver).await);
+        }
+    }
+    if errors.is_empty() {
+        return Ok(());
+    }
+    Err(ApiError::invalid(call.kind.row.group, call.kind.row.kind, request.name, &errors))
+}
+
+/// Any one of `verbs` is enough. The error is that of the first.
+async fn check_driver(call: &Call<'_>, request: &Attributes<'_>, verbs: &[String], driver: &str) -> Option<FieldError> {
+    let mut first_error = None;
+    for verb in verbs {
+        let why = authorize(call, &Attributes { verb, subresource: "driver", name: driver, ..*request }).await.err()?;
+        first_error.get_or_insert(why);
+    }
+    let (verbs, why) = (verbs.join(" "), first_error.unwrap_or_default());
+    let detail = format!(
+        r#"changing status.devices requires resource="resourceclaims/driver", verb="[{verbs}]" permission: {why}"#
+    );
+    Some(FieldError::forbidden("status.devices", &detail))
+}
+
+/// The error is the message of the 403 that such a request would get.
+async fn authorize(call: &Call<'_>, attributes: &Attributes<'_>) -> Result<(), String> {
+    match call.app.authorization.authorize(attributes).await {
+        Decision::Allow(_) => Ok(()),
+        Decision::Deny(refusal) | Decision::NoOpinion(refusal) => {
+            let why = forbidden(attributes, &refusal.error.unwrap_or(refusal.reason));
+            Err(ApiError::forbidden(attributes.group, attributes.resource, attributes.name, why).to_string())
+        }
+    }
+}
+
+fn driver_verbs(request: &Attributes<'_>, allocation: &Value) -> Vec<String> {
+    let is_associated = allocated_node(allocation).is_some_and(|node| runs_on(request.user, node));
+    let prefixes = is_associated.then_some("associated-node").into_iter().chain(["arbitrary-node"]);
+    prefixes.map(|prefix| format!("{prefix}:{}", request.verb)).collect()
+}
+
+/// The node of an allocation whose selector names exactly one.
+fn allocated_node(allocation: &Value) -> Option<&str> {
+    let [term] = json::items(allocation, "nodeSelector.nodeSelectorTerms") else { return None };
+    let ([], [field]) = (json::items(term, "matchExpressions"), json::items(term, "matchFields")) else { return None };
+    let [node] = json::items(field, "values") else { return None };
+    node.as_str().filter(|node| !node.is_empty() && field["key"] == "metadata.name" && field["operator"] == "In")
+}
+
+/// Whether the user is a service account whose token is bound to a pod on the node.
+fn runs_on(user: &User, node: &str) -> bool {
+    split_username(&user.name).is_some() && user.extra.get(NODE_NAME).is_some_and(|nodes| *nodes == [node])
+}
+
+/// The drivers that have an entry of `status.devices` added, changed or removed.
+fn changed_drivers<'a>(new: &'a Value, old: &'a Value) -> BTreeSet<&'a str> {
+    let id = |device: &'a Value| ["driver", "pool", "device", "shareID"].map(|field| json::text(device, field));
+    let mut unmatched: HashMap<_, _> = json::items(old, "devices").iter().map(|device| (id(device), device)).collect();
+    let mut changed: Vec<&Value> = json::items(new, "devices")
+        .iter()
+        .filter(|device| unmatched.remove(&id(device)).is_none_or(|before| !json::same(device, before)))
+        .collect();
+    changed.extend(unmatched.into_values());
+    changed.into_iter().map(|device| json::text(device, "driver")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn added_changed_and_removed_devices_name_their_driver() {
+        let device = |driver: &str| json!({"driver": driver, "pool": "p", "device": "d"});
+        let changed = json!({"driver": "changed", "pool": "p", "device": "d", "data": {"up": true}});
+        let old = json!({"devices": [device("kept"), device("changed"), device("removed")]});
+        let new = json!({"devices": [device("added"), changed, device("kept")]});
+        assert_eq!(changed_drivers(&new, &old), BTreeSet::from(["added", "changed", "removed"]));
+        assert!(changed_drivers(&old, &old).is_empty());
+    }
+
+    #[test]
+    fn only_a_selector_for_one_node_associates_a_driver() {
+        let term = |operator: &str, values: &[&str]| json!({"matchFields": [{"key": "metadata.name", "operator": operator, "values": values}]});
+        for (terms, expected) in [
+            (json!([term("In", &["a"])]), Some("a")),
+            (json!([term("In", &["a", "b"])]), None),
+            (json!([term("NotIn", &["a"])]), None),
+            (json!([term("In", &["a"]), term("In", &["b"])]), None),
+            (json!([]), None),
+        ] {
+            assert_eq!(allocated_node(&json!({"nodeSelector": {"nodeSelectorTerms": terms}})), expected, "{terms}");
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! The built-in controllers as admission sees them, and the order in which they delete.
+
+use kuorum_apiserver::options::Config;
+use serde_json::{Value, json};
+
+use crate::custom_resources::{define, definition, widget};
+use crate::harness::{MERGE, Server, config_map, without_accounts};
+use crate::plugin_rules::{ADMISSION, rule, store_unreadable, unreachable_webhook};
+
+const NAMESPACE: &str = "/api/v1/namespaces/going";
+const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.example.com";
+const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
+
+fn has_condition(object: &Value, reason: &str) -> bool {
+    object["status"]["conditions"].as_array().is_some_and(|all| all.iter().any(|c| c["reason"] == reason))
+}
+
+#[tokio::test]
+async fn nothing_else_is_deleted_while_a_pod_remains() {
+    let server = Server::start().await;
+    server.post("/api/v1/namespaces", &json!({"metadata": {"name": "going"}})).await.is(201);
+    let policies = "/apis/networking.k8s.io/v1/namespaces/going/networkpolicies";
+    server.post(policies, &json!({"metadata": {"name": "deny"}, "spec": {"podSelector": {}}})).await.is(201);
+    let spec =
+        json!({"nodeName": "n", "terminationGracePeriodSeconds": 600, "containers": [{"name": "c", "image": "i"}]});
+    server.post(&format!("{NAMESPACE}/pods"), &json!({"metadata": {"name": "p"}, "spec": spec})).await.is(201);
+    let controllers = server.run_controllers("namespace-controller");
+
+    server.delete(NAMESPACE).await.is(200);
+    server.until(NAMESPACE, |namespace| has_condition(namespace, "SomeResourcesRemain")).await;
+    server.get(&format!("{policies}/deny")).await.is(200);
+
+    server.delete(&format!("{NAMESPACE}/pods/p?gracePeriodSeconds=0")).await.is(200);
+    server.gone(NAMESPACE).await;
+    server.get(&format!("{policies}/deny")).await.is(404);
+    controllers.stop().await;
+}
+
+#[tokio::test]
+async fn a_policy_can_exempt_controllers_by_their_service_accounts() {
+    let server = Server::with(Config { authorization_mode: vec!["AlwaysDeny".to_owned()], ..without_accounts() }).await;
+    let expression = "request.userInfo.username == 'system:serviceaccount:kube-system:' + oldObject.metadata.name \
+                      && 'system:serviceaccounts:kube-system' in request.userInfo.groups";
+    let constraints = json!({"resourceRules": [rule("DELETE", "configmaps")]});
+    let spec = json!({"matchConstraints": constraints, "validations": [{"expression": expression}]});
+    let policy = json!({"metadata": {"name": "p"}, "spec": spec});
+    server.post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy).await.is(201);
+    let binding = json!({"metadata": {"name": "p"}, "spec": {"policyName": "p", "validationActions": ["Deny"]}});
+    server.post(&format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding).await.is(201);
+    server.post("/api/v1/namespaces", &json!({"metadata": {"name": "going"}})).await.is(201);
+    let config_maps = format!("{NAMESPACE}/configmaps");
+    server.post(&config_maps, &config_map("namespace-controller")).await.is(201);
+    server.delete(&format!("{config_maps}/namespace-controller")).await.is(422);
+    let mut orphan = config_map("generic-garbage-collector");
+    orphan["metadata"]["ownerReferences"] =
+        json!([{"apiVersion": "v1", "kind": "Secret", "name": "gone", "uid": "gone"}]);
+    server.post(&config_maps, &orphan).await.is(201);
+
+    let controllers = server.run_controllers("*");
+    server.gone(&format!("{config_maps}/generic-garbage-collector")).await;
+    server.delete(NAMESPACE).await.is(200);
+    server.gone(NAMESPACE).await;
+    controllers.stop().await;
+}
+
+#[tokio::test]
+async fn a_crd_is_deleted_without_its_webhooks() {
+    let server = Server::start().await;
+    let mut crd = definition(json!({"type": "object"}));
+    let mut other_version = crd["spec"]["versions"][0].clone();
+    (other_version["name"], other_version["storage"]) = (json!("v2"), json!(false));
+    crd["spec"]["versions"].as_array_mut().unwrap().insert(0, other_version);
+    let converter = json!({"service": {"namespace": "default", "name": "missing"}});
+    crd["spec"]["conversion"] =
+        json!({"strategy": "Webhook", "webhook": {"clientConfig": converter, "conversionReviewVersions": ["v1"]}});
+    define(&server, &crd).await;
+    let mut held = widget("held", json!({}));
+    held["metadata"]["finalizers"] = json!(["example.com/hold"]);
+    for object in [widget("plain", json!({})), held] {
+        server.post(WIDGETS, &object).await.is(201);
+    }
+    for side in ["mutating", "validating"] {
+        unreachable_webhook(&server, side, rule("DELETE", "widgets"), "true").await;
+    }
+    server.delete(&format!("{WIDGETS}/plain")).await.is(500);
+
+    server.delete(CRD).await.is(200);
+    server.gone(&format!("{WIDGETS}/plain")).await;
+    // Finalizers still count.
+    server.until(&format!("{WIDGETS}/held"), |held| held["metadata"]["deletionTimestamp"].is_string()).await;
+    server.patch(&format!("{WIDGETS}/held"), MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
+    server.gone(CRD).await;
+}
+
+#[tokio::test]
+async fn a_crd_says_why_its_objects_cannot_be_deleted() {
+    let server = Server::start().await;
+    define(&server, &definition(json!({"type": "object"}))).await;
+    server.post(WIDGETS, &widget("a", json!({}))).await.is(201);
+    store_unreadable(&server, "example.com/widgets/default/lost").await;
+    server.delete(CRD).await.is(200);
+    server.until(CRD, |crd| has_condition(crd, "InstanceDeletionFailed")).await;
+}
+
+#[tokio::test]
+async fn a_namespace_waits_for_objects_that_cannot_be_read() {
+    let server = Server::start().await;
+    server.post("/api/v1/namespaces", &json!({"metadata": {"name": "going"}})).await.is(201);
+    store_unreadable(&server, "core/secrets/going/lost").await;
+    let controllers = server.run_controllers("namespace-controller");
+    server.delete(NAMESPACE).await.is(200);
+    server.until(NAMESPACE, |namespace| has_condition(namespace, "ContentDeletionFailed")).await;
+    controllers.stop().await;
+}

@@ -1,0 +1,99 @@
+//! What quotas count: pod-level resources, scope changes, and devices under their extended resource names.
+
+use serde_json::{Value, json};
+
+use crate::harness::{Controllers, MERGE, Server};
+
+const PODS: &str = "/api/v1/namespaces/default/pods";
+const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
+const QUOTA: &str = "/api/v1/namespaces/default/resourcequotas/q";
+const CLAIMS: &str = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims";
+const EXPLICIT: &str = "example.com/gpu";
+const IMPLICIT: &str = "deviceclass.resource.kubernetes.io/gpu";
+
+/// A server with the DeviceClass `gpu` and a quota that is in force.
+async fn with_quota(spec: Value) -> (Server, Controllers) {
+    let server = Server::start().await;
+    let class = json!({"metadata": {"name": "gpu"}, "spec": {"extendedResourceName": EXPLICIT}});
+    server.post("/apis/resource.k8s.io/v1/deviceclasses", &class).await.is(201);
+    let controllers = server.run_controllers("resourcequota-controller");
+    server.post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": spec})).await.is(201);
+    server.until(QUOTA, |quota| quota["status"]["used"].is_object()).await;
+    (server, controllers)
+}
+
+async fn used(server: &Server, resource: &str) -> Value {
+    server.get(QUOTA).await.json()["status"]["used"][resource].clone()
+}
+
+fn pod(name: &str, limits: Value) -> Value {
+    json!({"metadata": {"name": name}, "spec": {"containers": [{"name": "c", "image": "i", "resources": {"limits": limits}}]}})
+}
+
+fn claim(name: &str, count: u32) -> Value {
+    let requests = json!([{"name": "r", "exactly": {"deviceClassName": "gpu", "count": count}}]);
+    json!({"metadata": {"name": name}, "spec": {"devices": {"requests": requests}}})
+}
+
+#[tokio::test]
+async fn pod_level_resources_stand_in_for_those_of_containers() {
+    let (server, _controllers) = with_quota(json!({"hard": {"requests.cpu": "1"}})).await;
+    let mut pod = pod("a", json!({}));
+    assert!(server.post(PODS, &pod).await.is(403).message().contains("must specify requests.cpu for: c"));
+    pod["spec"]["resources"] = json!({"requests": {"cpu": "2"}});
+    assert!(server.post(PODS, &pod).await.is(403).message().contains("exceeded quota"));
+    pod["spec"]["resources"] = json!({"requests": {"cpu": "300m"}});
+    server.post(PODS, &pod).await.is(201);
+    assert_eq!(used(&server, "requests.cpu").await, "300m");
+}
+
+#[tokio::test]
+async fn a_pod_that_enters_a_scope_is_charged() {
+    let (server, _controllers) = with_quota(json!({"hard": {"pods": "1"}, "scopes": ["Terminating"]})).await;
+    let deadline = |seconds: u32| json!({"spec": {"activeDeadlineSeconds": seconds}});
+    for name in ["a", "b"] {
+        server.post(PODS, &pod(name, json!({}))).await.is(201);
+    }
+    server.patch(&format!("{PODS}/a"), MERGE, &deadline(60)).await.is(200);
+    server.patch(&format!("{PODS}/a"), MERGE, &deadline(30)).await.is(200);
+    let denied = server.patch(&format!("{PODS}/b"), MERGE, &deadline(60)).await.is(403).message();
+    assert!(denied.ends_with("exceeded quota: q, requested: pods=1, used: pods=1, limited: pods=1"), "{denied}");
+}
+
+#[tokio::test]
+async fn claims_and_pods_share_the_quota_of_an_extended_resource() {
+    for name in [EXPLICIT, IMPLICIT] {
+        let resource = format!("requests.{name}");
+        let (server, _controllers) = with_quota(json!({"hard": {&resource: "3"}})).await;
+        server.post(CLAIMS, &claim("a", 4)).await.is(403);
+        server.post(PODS, &pod("a", json!({name: "4"}))).await.is(403);
+        server.post(CLAIMS, &claim("a", 2)).await.is(201);
+        server.post(PODS, &pod("a", json!({name: "1"}))).await.is(201);
+        server.post(CLAIMS, &claim("b", 1)).await.is(403);
+        // The controller counts both kinds, too.
+        server.delete(&format!("{PODS}/a")).await.is(200);
+        server.until(QUOTA, |quota| quota["status"]["used"][&resource] == "2").await;
+    }
+}
+
+#[tokio::test]
+async fn a_pod_pays_for_one_generated_claim() {
+    let resource = format!("requests.{EXPLICIT}");
+    let (server, _controllers) = with_quota(json!({"hard": {&resource: "2"}})).await;
+    let created = server.post(PODS, &pod("p", json!({EXPLICIT: "2"}))).await.is(201).json();
+    let generated = |name: &str, count: u32, uid: &Value| {
+        let mut claim = claim(name, count);
+        claim["metadata"]["annotations"] = json!({"resource.kubernetes.io/extended-resource-claim": "true"});
+        claim["metadata"]["ownerReferences"] =
+            json!([{"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": uid, "controller": true}]);
+        claim
+    };
+    let uid = &created["metadata"]["uid"];
+    server.post(CLAIMS, &generated("m", 2, &json!("another-pod"))).await.is(403);
+    server.post(CLAIMS, &generated("m", 3, uid)).await.is(403);
+    server.post(CLAIMS, &generated("m", 2, uid)).await.is(201);
+    for name in ["a", "z"] {
+        server.post(CLAIMS, &generated(name, 2, uid)).await.is(403);
+    }
+    assert_eq!(used(&server, &resource).await, "2");
+}
