@@ -154,7 +154,8 @@ async fn ensure_all(app: &App, client: &Client, port: u16) -> Result<(), endpoin
     Ok(identity::renew(app, client, port).await?)
 }
 
-/// The ranges that the flags name are there, and ready unless somebody says otherwise. Ranges that were changed stay so.
+/// The ranges that the flags name are there, and ready unless somebody says otherwise. The only change of the flags that
+/// reaches an existing ServiceCIDR is a second family.
 async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), Refused> {
     const PATH: &str = "/apis/networking.k8s.io/v1/servicecidrs";
     let cidrs: Value = app.service_ranges.addresses.iter().map(|range| range.to_string()).collect();
@@ -163,7 +164,13 @@ async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), Refused> 
         "metadata": {"name": "kubernetes"}, "spec": {"cidrs": cidrs},
     });
     ensure(client, PATH, "kubernetes", &object).await?;
-    let current = client.get(&format!("{PATH}/kubernetes")).await?;
+    let path = format!("{PATH}/kubernetes");
+    let mut current = client.get(&path).await?;
+    let (stored, wanted) = (json::items(&current, "spec.cidrs"), json::items(&object, "spec.cidrs"));
+    if matches!((stored, wanted), ([only], [first, _]) if only == first) {
+        current["spec"]["cidrs"] = cidrs.clone();
+        current = client.put(&path, &current).await?;
+    }
     let is_judged = json::items(&current, "status.conditions").iter().any(|c| json::text(c, "type") == "Ready");
     if is_judged || json::is_set(&current, "metadata.deletionTimestamp") || current["spec"]["cidrs"] != cidrs {
         return Ok(());
@@ -175,7 +182,7 @@ async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), Refused> 
     }]});
     // As the controller of the real server does it.
     let owner = "fieldManager=kubernetes-service-cidr-controller&force=true";
-    client.apply(&format!("{PATH}/kubernetes/status?{owner}"), &object).await.map(drop)
+    client.apply(&format!("{path}/status?{owner}"), &object).await.map(drop)
 }
 
 /// What extension servers and the token tracker look for.

@@ -12,6 +12,20 @@ fn service(name: &str, kind: &str) -> Value {
 }
 
 #[tokio::test]
+async fn a_second_family_is_added_at_a_restart() {
+    let with_ranges = |ranges: &str| Config {
+        service_cluster_ip_range: ranges.split(',').map(str::to_owned).collect(),
+        ..Config::default()
+    };
+    let first = Server::with(with_ranges("10.0.0.0/16")).await;
+    let restarted = Server::on(with_ranges("10.0.0.0/16,fd00::/112"), first.store.clone());
+    kuorum_apiserver::bootstrap::run(restarted.app.clone(), 6443).await;
+    let mut dual = service("a", "ClusterIP");
+    dual["spec"]["ipFamilyPolicy"] = json!("PreferDualStack");
+    assert_eq!(restarted.post(SERVICES, &dual).await.is(201).json()["spec"]["ipFamilies"], json!(["IPv4", "IPv6"]));
+}
+
+#[tokio::test]
 async fn an_external_name_has_no_internal_traffic_policy() {
     let server = Server::start().await;
     let spec =
