@@ -10,8 +10,10 @@
 //!
 //! Differs from kube-apiserver: a full queue always refuses (there, not while the head of another queue waits for
 //! seats, which lets queues grow without a bound), and a request that gives up lets the next one through at once.
+//! Requests of light flows may pass on the seats of the [`reserve`].
 
 mod queue;
+mod reserve;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -25,6 +27,7 @@ use crate::seat_seconds::SeatSeconds;
 use crate::spec::LimitResponse;
 use crate::work::{SERVICE_ESTIMATE, Work};
 use queue::{Queue, Queues};
+use reserve::Reserve;
 
 /// Tasks to wake, once no lock is held.
 pub type Woken = SmallVec<[Waker; 4]>;
@@ -65,6 +68,11 @@ pub enum Left {
 struct Entry<D> {
     state: State,
     queue: Option<u32>,
+    flow: u64,
+    /// The seats that it counts for in the demand of its flow.
+    demand: u32,
+    /// Whether its seats are reserved ones.
+    reserved: bool,
     work: Work,
     arrived: Nanos,
     started: Nanos,
@@ -96,6 +104,7 @@ pub struct QueueSet<D> {
     response: LimitResponse,
     seats_max: u32,
     queues: Queues,
+    reserve: Reserve,
     entries: Vec<Option<Entry<D>>>,
     free: Vec<u32>,
     lingering: BinaryHeap<Reverse<Lingering>>,
@@ -122,6 +131,7 @@ impl<D> QueueSet<D> {
             response,
             seats_max,
             queues: Queues::new(deck(&response)),
+            reserve: Reserve::default(),
             entries: Vec::new(),
             free: Vec::new(),
             lingering: BinaryHeap::new(),
@@ -166,6 +176,9 @@ impl<D> QueueSet<D> {
         let entry = Entry {
             state: State::Waiting,
             queue,
+            flow: hash,
+            demand: work.seats_max(),
+            reserved: false,
             work,
             arrived: now,
             started: now,
@@ -178,6 +191,7 @@ impl<D> QueueSet<D> {
             None => self.begin(now, key),
             Some(at) => {
                 self.queues.push(at, key, &work, self.r);
+                self.reserve.arrive(now, hash, work.seats_max());
                 self.waiting += 1;
                 self.seats_waiting += u64::from(work.seats_max());
                 self.dispatch(now, woken);
@@ -201,6 +215,12 @@ impl<D> QueueSet<D> {
         self.advance(now);
         let entry = self.entries.get_mut(key.0 as usize)?.take()?;
         self.free.push(key.0);
+        if entry.queue.is_some() {
+            self.reserve.leave(entry.flow, entry.demand);
+        }
+        if entry.reserved {
+            self.reserve.in_use -= u64::from(entry.demand);
+        }
         let left = match entry.state {
             State::Waiting => {
                 self.waiting -= 1;
@@ -343,14 +363,37 @@ impl<D> QueueSet<D> {
         }
     }
 
+    /// The request that can begin now, with its queue and whether it takes reserved seats.
+    fn next(&self, now: Nanos) -> Option<(u32, Key, bool)> {
+        let (at, key) = self.queues.next(|key| Some(self.entry(key)?.work.total()))?;
+        let seats = self.entry(key)?.demand;
+        let reserve = self.reserve.size(now, self.seats_max);
+        let unreserved = u64::from(self.seats_max) - reserve;
+        // A request that needs reserved seats as well would starve if others could pass it.
+        let is_wide = u64::from(seats) > unreserved;
+        let fits = self.seats_in_use.saturating_sub(self.reserve.in_use) + u64::from(seats) <= unreserved;
+        if (fits || is_wide) && self.accommodates(seats) {
+            return Some((at, key, false));
+        }
+        if is_wide || reserve == 0 {
+            return None;
+        }
+        let may_pass = |entry: &&Entry<D>| {
+            self.reserve.admits(reserve, entry.flow, entry.demand) && self.accommodates(entry.demand)
+        };
+        let (at, key) = self.queues.next(|key| Some(self.entry(key).filter(may_pass)?.work.total()))?;
+        Some((at, key, true))
+    }
+
     /// Begins as many waiting requests as there are seats for.
     fn dispatch(&mut self, now: Nanos, woken: &mut Woken) {
         while self.waiting > 0 && self.seats_in_use < u64::from(self.seats_max) {
-            let total = |key: Key| self.entry(key).map_or(SeatSeconds::ZERO, |entry| entry.work.total());
-            let Some((at, key)) = self.queues.next(total) else { return };
-            let Some(work) = self.entry(key).map(|entry| entry.work) else { return };
-            if !self.accommodates(work.seats_max()) {
-                return;
+            let Some((at, key, reserved)) = self.next(now) else { return };
+            let Some(entry) = self.entry_mut(key) else { return };
+            entry.reserved = reserved;
+            let work = entry.work;
+            if reserved {
+                self.reserve.in_use += u64::from(work.seats_max());
             }
             self.queues.served(at);
             self.queues.remove(at, key, &work);

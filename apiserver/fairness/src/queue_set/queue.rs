@@ -136,8 +136,8 @@ impl Queues {
         }
     }
 
-    /// The queue whose head finishes first in virtual time, and that head.
-    pub fn next(&self, total: impl Fn(Key) -> SeatSeconds) -> Option<(u32, Key)> {
+    /// The queue whose head finishes first in virtual time, and that head. Heads without a `total` are left out.
+    pub fn next(&self, total: impl Fn(Key) -> Option<SeatSeconds>) -> Option<(u32, Key)> {
         let count = self.queues.len() as u32;
         let mut best = None;
         for (word, bits) in self.waiting.iter().enumerate() {
@@ -146,7 +146,8 @@ impl Queues {
                 let at = word as u32 * 64 + left.trailing_zeros();
                 left &= left - 1;
                 let Some(key) = self.queues.get(at as usize).and_then(Queue::front) else { continue };
-                let finish = self[at].next_dispatch_r + total(key);
+                let Some(total) = total(key) else { continue };
+                let finish = self[at].next_dispatch_r + total;
                 let distance = (at + count - self.last_served.min(count - 1) - 1) % count;
                 if best.is_none_or(|(than, _, _)| (finish, distance) < than) {
                     best = Some(((finish, distance), at, key));

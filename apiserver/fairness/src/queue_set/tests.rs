@@ -117,6 +117,54 @@ fn a_level_without_seats_keeps_its_requests() {
     assert!(jail.is_executing(key), "until it gets some");
 }
 
+/// Sends `count` requests of a flow, and returns those that execute at once.
+fn burst(bench: &mut Bench, flow: &str, count: u32, seats: u32) -> Vec<Key> {
+    let arrived = (0..count).map(|number| bench.arrive(number, flow, Work::seats(seats)).unwrap());
+    arrived.filter(|(_, state)| *state == State::Executing).map(|(key, _)| key).collect()
+}
+
+#[test]
+fn a_flow_that_is_alone_gets_all_seats() {
+    let mut bench = Bench::new(queued(128, 6, 50), 50);
+    assert_eq!(burst(&mut bench, "flood", 100, 1).len(), 50);
+}
+
+#[test]
+fn a_light_flow_finds_a_seat_beside_floods() {
+    for (floods, seats) in [(1, 1), (1, 8), (8, 8)] {
+        let mut bench = Bench::new(queued(128, 6, 50), 50);
+        let earlier = burst(&mut bench, "light", 1, 1);
+        bench.leave(earlier[0]);
+        let mut first = Vec::new();
+        for flood in 0..floods {
+            first.extend(burst(&mut bench, &format!("flood-{flood}"), 100, seats));
+        }
+        // The first request of a flood looks like that of a light flow.
+        for key in first {
+            bench.leave(key);
+        }
+        assert_eq!(bench.set.seats_in_use(), 40);
+        assert_eq!(burst(&mut bench, "light", 1, 8).len() + burst(&mut bench, "light", 3, 1).len(), 3);
+        assert_eq!(bench.set.seats_in_use(), 50, "the limit holds");
+        bench.check();
+    }
+}
+
+#[test]
+fn light_flows_use_all_seats_and_do_not_starve_a_wide_request() {
+    let mut bench = Bench::new(queued(128, 6, 50), 50);
+    let mut light: VecDeque<Key> = (0..50).flat_map(|flow| burst(&mut bench, &flow.to_string(), 1, 1)).collect();
+    assert_eq!(light.len(), 50);
+    let (wide, _) = bench.arrive(0, "wide", Work::seats(15)).unwrap();
+    for flow in 50..100 {
+        bench.now += 10 * MILLISECOND;
+        bench.leave(light.pop_front().unwrap());
+        light.push_back(bench.arrive(0, &flow.to_string(), Work::ONE).unwrap().0);
+    }
+    assert!(bench.is_executing(wide));
+    bench.check();
+}
+
 #[test]
 fn a_wide_request_waits_for_its_seats_and_is_not_passed() {
     let mut bench = Bench::new(queued(8, 2, 50), 4);
@@ -340,7 +388,7 @@ proptest! {
             // Work conserving: if something waits, then the head that is next does not fit.
             let set = &bench.set;
             if set.waiting > 0 && set.seats_in_use < u64::from(set.seats_max) {
-                let total = |key: Key| set.entry(key).unwrap().work.total();
+                let total = |key: Key| Some(set.entry(key).unwrap().work.total());
                 let (_, key) = set.queues.next(total).unwrap();
                 prop_assert!(!set.accommodates(set.entry(key).unwrap().work.seats_max()));
             }
