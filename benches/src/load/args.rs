@@ -42,7 +42,7 @@ pub struct Args {
     /// Objects that must exist before `get`, `list`, `list-paged`, `fairness` and `mixed` begin; missing ones are created.
     #[arg(long, default_value_t = 1000)]
     pub objects: u64,
-    /// Page size of `list-paged`.
+    /// Page size of `list-paged` and of `--victim list`.
     #[arg(long, default_value_t = 500)]
     pub limit: u64,
     /// Watches of `watch-fan-out`.
@@ -51,6 +51,15 @@ pub struct Args {
     /// How many of them share a connection; each kubelet has its own.
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     pub watchers_per_connection: u32,
+    /// What the flood of `fairness` consists of.
+    #[arg(long, value_enum, default_value_t = FloodKind::Tables)]
+    pub flood: FloodKind,
+    /// How many impersonated users share the flood (0: the kubeconfig's own user sends it).
+    #[arg(long, default_value_t = 1)]
+    pub flood_users: u32,
+    /// What the other user of `fairness` sends.
+    #[arg(long, value_enum, default_value_t = VictimKind::Get)]
+    pub victim: VictimKind,
     /// Nodes of `kubelets`.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
     pub nodes: u32,
@@ -84,12 +93,48 @@ pub enum Scenario {
     WatchFanOut,
     /// Writers that read one object and PUT it with its resourceVersion; a conflict is retried.
     UpdateConflict,
-    /// One user floods the server with lists in all requests in flight, another one's GETs go on at --rate.
+    /// One user keeps --concurrency requests of --flood in flight, while another sends --victim at --rate.
     Fairness,
     /// Nodes that renew their Leases, report their status, and start the Pods that are created for them at --rate.
     Kubelets,
     /// 70% get, 15% create, 10% patch, 5% list of a page.
     Mixed,
+}
+
+#[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FloodKind {
+    /// LIST of the whole collection as a table, as `kubectl get` asks for it.
+    Tables,
+    /// The same in JSON.
+    Lists,
+    /// The same in protobuf.
+    Protobuf,
+    /// The same in YAML.
+    Yaml,
+    /// The same in compressed JSON.
+    Gzip,
+    /// LIST with a field selector of 2,500 terms.
+    Selectors,
+    /// WATCH with initial events and the same selector.
+    Watches,
+    /// DELETE of the whole collection, as a dry run.
+    DeleteCollection,
+    /// PATCH of one annotation of objects of --size.
+    Patches,
+    /// POST of a small custom resource whose CEL rules use most of their budget, as a dry run.
+    Cel,
+}
+
+#[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq)]
+pub enum VictimKind {
+    /// GET of one object.
+    Get,
+    /// LIST of one page.
+    List,
+    /// PATCH of one annotation.
+    Patch,
+    /// GET /livez.
+    Livez,
 }
 
 #[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq)]

@@ -24,7 +24,8 @@ pub struct Client {
     target: Target,
     /// Whom to impersonate.
     user: Option<HeaderValue>,
-    accept: &'static str,
+    /// Replaces or adds a header of every request.
+    header: Option<(&'static str, HeaderValue)>,
     sender: SendRequest<Full<Bytes>>,
 }
 
@@ -40,7 +41,7 @@ impl Client {
             .handshake(TokioIo::new(tls))
             .await?;
         tokio::spawn(connection);
-        Ok(Client { target: target.clone(), user: None, accept: "application/json", sender })
+        Ok(Client { target: target.clone(), user: None, header: None, sender })
     }
 
     /// The same connection with requests of another user, in whose name the kubeconfig's user may act.
@@ -49,9 +50,9 @@ impl Client {
         Ok(self)
     }
 
-    /// The same with answers as tables, as kubectl asks for them.
-    pub fn as_kubectl(self) -> Client {
-        Client { accept: "application/json;as=Table;v=v1;g=meta.k8s.io,application/json", ..self }
+    /// The same connection with this header in every request.
+    pub fn with_header(self, name: &'static str, value: &'static str) -> Client {
+        Client { header: Some((name, HeaderValue::from_static(value))), ..self }
     }
 
     /// Sends one request; the body of the answer is still to be read.
@@ -59,7 +60,7 @@ impl Client {
         let mut request = Request::builder()
             .method(method)
             .uri(format!("https://{}{path}", self.target.authority))
-            .header("accept", self.accept)
+            .header("accept", "application/json")
             .header("user-agent", "kuorum-load");
         if !body.is_empty() {
             request = request.header("content-type", kind);
@@ -69,6 +70,9 @@ impl Client {
         }
         if let Some(user) = &self.user {
             request = request.header("impersonate-user", user);
+        }
+        if let (Some((name, value)), Some(headers)) = (&self.header, request.headers_mut()) {
+            headers.insert(*name, value.clone());
         }
         self.sender.ready().await?;
         Ok(self.sender.send_request(request.body(Full::new(body))?).await?)

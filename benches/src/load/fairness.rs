@@ -1,24 +1,24 @@
-//! One user floods the server with lists, as `kubectl get` makes them, while another sends a GET now and then: what the second one notices.
+//! One user floods the server with expensive requests while another, the victim, sends a cheap one now and then.
 //!
 //! Both are impersonated, so the kubeconfig's user must be allowed to do that. The second user's latency is measured
 //! without the flood first, then with it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use anyhow::{Result, anyhow, ensure};
 use bytes::Bytes;
-use futures_util::future::try_join_all;
 use hdrhistogram::Histogram;
 use http::Method;
 use serde_json::json;
 
+use super::args::VictimKind;
 use super::client::Client;
+use super::flood::{self, Flood};
 use super::kubeconfig::Target;
 use super::pace::Pace;
-use super::scenario::{Run, Tally};
+use super::scenario::{Run, Tally, seeded};
 
-const FLOOD: &str = "kuorum-load-flood";
 const VICTIM: &str = "kuorum-load-victim";
 /// Requests per second of the victim, unless `--rate` says otherwise.
 const VICTIM_RATE: f64 = 50.0;
@@ -33,13 +33,15 @@ pub struct Outcome {
 /// Lets both users do what they do, in the namespace of the run.
 pub async fn prepare(run: &Run, client: &mut Client) -> Result<()> {
     let subject = |name: &str| json!({"kind": "User", "apiGroup": "rbac.authorization.k8s.io", "name": name});
+    let subjects: Vec<_> = flood::users(&run.args).iter().map(String::as_str).chain([VICTIM]).map(subject).collect();
     let binding = json!({
-        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding", "metadata": {"name": "kuorum-load"},
+        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding", "metadata": {"generateName": "kuorum-load-"},
         "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"},
-        "subjects": [subject(FLOOD), subject(VICTIM)],
+        "subjects": subjects,
     });
     let path = format!("/apis/rbac.authorization.k8s.io/v1/namespaces/{}/rolebindings", run.args.namespace);
-    client.expect(Method::POST, &path, Bytes::from(binding.to_string()), &[201, 409]).await.map(drop)
+    client.expect(Method::POST, &path, Bytes::from(binding.to_string()), &[201]).await?;
+    flood::prepare(&run.args, client).await
 }
 
 pub async fn run(run: &Arc<Run>, target: &Target) -> Result<Outcome> {
@@ -50,7 +52,7 @@ pub async fn run(run: &Arc<Run>, target: &Target) -> Result<Outcome> {
     let flood = Arc::new(Flood::default());
     let thread = std::thread::spawn({
         let (run, target, flood) = (run.clone(), target.clone(), flood.clone());
-        move || flood.rise(&run, &target)
+        move || flood.send(&run, &target)
     });
     let flooded = visit(run, victim).await;
     flood.over.store(true, Ordering::Relaxed);
@@ -60,9 +62,9 @@ pub async fn run(run: &Arc<Run>, target: &Target) -> Result<Outcome> {
         format!("victim, quiet:       {}", figures(&quiet.tally.latency_us)),
         format!("victim, in a flood:  {}, {} refused", figures(&flooded.tally.latency_us), flooded.refused),
         format!(
-            "flood: {} lists served, {} refused",
+            "flood: {} requests served, {} refused",
             flood.served.load(Ordering::Relaxed),
-            flood.refused.load(Ordering::Relaxed)
+            flood.rejected.load(Ordering::Relaxed)
         ),
     ];
     Ok(Outcome { tally: flooded.tally, notes })
@@ -84,9 +86,9 @@ async fn visit(run: &Arc<Run>, client: Client) -> Result<Visit> {
     let pace = Pace::new(run.args.requests, run.args.seconds, rate);
     let mut requests = Vec::new();
     while let Some(ticket) = pace.ticket().await {
-        let (mut client, path) = (client.clone(), run.objects.path(&super::scenario::seeded(0)));
+        let (mut client, (method, path, body)) = (client.clone(), request(run));
         requests.push(tokio::spawn(async move {
-            let answer = client.exchange(Method::GET, &path, "", Bytes::new()).await;
+            let answer = client.exchange(method, &path, flood::MERGE_PATCH, body).await;
             (ticket.due.elapsed(), answer)
         }));
     }
@@ -104,36 +106,13 @@ async fn visit(run: &Arc<Run>, client: Client) -> Result<Visit> {
     Ok(visit)
 }
 
-#[derive(Default)]
-struct Flood {
-    over: AtomicBool,
-    served: AtomicU64,
-    refused: AtomicU64,
-}
-
-impl Flood {
-    /// All its requests, on a thread and on connections of its own: the victim's latency is the server's, not this
-    /// process's.
-    fn rise(&self, run: &Run, target: &Target) -> Result<()> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(async {
-            let mut clients = Vec::new();
-            for _ in 0..run.args.connections.min(run.args.concurrency) {
-                clients.push(Client::connect(target).await?.as_user(FLOOD)?.as_kubectl());
-            }
-            let flows = (0..run.args.concurrency as usize).map(|i| self.flow(run, clients[i % clients.len()].clone()));
-            try_join_all(flows).await.map(drop)
-        })
-    }
-
-    /// Lists, as fast as it is answered; a refusal stops it no more than anything else.
-    async fn flow(&self, run: &Run, mut client: Client) -> Result<()> {
-        while !self.over.load(Ordering::Relaxed) {
-            let (status, _) = client.exchange(Method::GET, &run.objects.collection, "", Bytes::new()).await?;
-            let counter = if status.is_success() { &self.served } else { &self.refused };
-            counter.fetch_add(1, Ordering::Relaxed);
-            ensure!(status.is_success() || status.as_u16() == 429, "LIST: {status}");
-        }
-        Ok(())
+/// Method, path and body of one of the victim's requests.
+fn request(run: &Run) -> (Method, String, Bytes) {
+    let object = run.objects.path(&seeded(0));
+    match run.args.victim {
+        VictimKind::Get => (Method::GET, object, Bytes::new()),
+        VictimKind::List => (Method::GET, format!("{}?limit={}", run.objects.collection, run.args.limit), Bytes::new()),
+        VictimKind::Patch => (Method::PATCH, object, flood::annotation_patch()),
+        VictimKind::Livez => (Method::GET, "/livez".to_owned(), Bytes::new()),
     }
 }

@@ -5,6 +5,7 @@ pub mod args;
 pub mod client;
 pub mod fairness;
 pub mod fanout;
+pub mod flood;
 pub mod kubeconfig;
 pub mod kubelets;
 pub mod meter;
