@@ -25,6 +25,7 @@ use crate::documents::Documents;
 use crate::options::ranges::ServiceRanges;
 use crate::options::{Config, ConfigError, Features};
 use crate::overload::Overload;
+use crate::scheduler::Scheduler;
 use crate::status::ApiError;
 use crate::turns::Turns;
 use definitions::Definitions;
@@ -64,6 +65,7 @@ pub struct App {
 
     pub authorization: Authorization,
     pub overload: Overload,
+    pub scheduler: Arc<Scheduler>,
 
     pub service_ranges: ServiceRanges,
     door: Box<dyn Door>,
@@ -132,6 +134,7 @@ impl App {
 
             authorization,
             overload: Overload::from_config(&config),
+            scheduler: Arc::default(),
 
             kinds: ArcSwap::from_pointee(Served { registry, documents }),
             definitions: definitions.unwrap_or_default(),

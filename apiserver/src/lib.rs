@@ -8,6 +8,7 @@ pub mod clock;
 pub mod monitoring;
 pub mod options;
 pub mod outcomes;
+pub mod scheduler;
 pub mod status;
 pub mod tasks;
 pub mod turns;

@@ -21,6 +21,7 @@ use crate::layers::stack;
 use crate::objects::epoch;
 use crate::options::features::without_effect;
 use crate::options::{Config, ConfigError, sni};
+use crate::scheduler::watchdog::Watchdog;
 use crate::tls::{Certificates, ClientCa, Handshakes, TlsError};
 use crate::{audit, auth, connection, encryption, monitoring, routes, services};
 use background::Background;
@@ -42,6 +43,8 @@ pub enum ServeError {
     Audit(#[from] AuditError),
     #[error("encryption provider configuration: {0}")]
     Encryption(#[from] kuorum_encryption::ConfigError),
+    #[error("cannot start the watchdog thread: {0}")]
+    Watchdog(std::io::Error),
 }
 
 /// After the drain began, connections that still have requests get so long, beyond the longest request.
@@ -84,6 +87,7 @@ async fn start_and_serve(
         tracing::warn!(gate, "feature gate has no effect in kuorum");
     }
     monitoring::start();
+    let _watchdog = Watchdog::start(tokio::runtime::Handle::current()).map_err(ServeError::Watchdog)?;
     if let Some(path) = &config.backends.egress_selector_config_file {
         kuorum_outbound::egress::configure(path)
             .map_err(|why| ConfigError::Invalid { flag: "egress-selector-config-file", why })?;

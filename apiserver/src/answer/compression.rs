@@ -12,10 +12,11 @@ use http::{HeaderMap, HeaderValue};
 
 use crate::body::Body;
 use crate::call::Response;
+use crate::scheduler;
 
 /// Smaller bodies are not worth the CPU.
 const COMPRESS_BYTES_MIN: u64 = 128 * 1024;
-/// How much compressed data is collected before it is sent.
+/// How much is compressed at a time, and how much compressed data is collected before it is sent.
 const CHUNK_BYTES: usize = 32 * 1024;
 
 /// Compresses the response where that is wanted and worth it. Watches are left alone.
@@ -40,6 +41,7 @@ pub fn compress(request: &HeaderMap, response: &mut Response) {
         return;
     }
     *response.body_mut() = Body::pull(Gzip {
+        current: Bytes::new(),
         input: head.into_iter(),
         rest: Some(body),
         encoder: Some(GzEncoder::new(Vec::with_capacity(CHUNK_BYTES * 2), Compression::new(1))),
@@ -59,11 +61,22 @@ pub fn accepts_gzip(headers: &HeaderMap) -> bool {
     })
 }
 
-/// Compresses as it is pulled.
+/// Compresses as it is pulled. A part may be empty: the time slice ended before there was any output.
 struct Gzip {
+    /// What is left of the input part that is being compressed.
+    current: Bytes,
     input: std::vec::IntoIter<Bytes>,
     rest: Option<Body>,
     encoder: Option<GzEncoder<Vec<u8>>>,
+}
+
+impl Gzip {
+    fn next_input(&mut self) -> Option<Bytes> {
+        if self.current.is_empty() {
+            self.current = self.input.next().or_else(|| self.rest.as_mut()?.next_ready())?;
+        }
+        Some(self.current.split_to(self.current.len().min(CHUNK_BYTES)))
+    }
 }
 
 impl Iterator for Gzip {
@@ -71,7 +84,7 @@ impl Iterator for Gzip {
 
     fn next(&mut self) -> Option<Bytes> {
         loop {
-            let part = self.input.next().or_else(|| self.rest.as_mut()?.next_ready());
+            let part = self.next_input();
             let encoder = self.encoder.as_mut()?;
             // Writing to memory does not fail.
             let done = match part {
@@ -85,6 +98,9 @@ impl Iterator for Gzip {
             if encoder.get_ref().len() >= CHUNK_BYTES {
                 let chunk = std::mem::replace(encoder.get_mut(), Vec::with_capacity(CHUNK_BYTES * 2));
                 return Some(Bytes::from(chunk));
+            }
+            if scheduler::should_yield() {
+                return Some(Bytes::new());
             }
         }
     }

@@ -15,6 +15,7 @@ mod panic_guard;
 mod path;
 mod refusals;
 mod router;
+mod scheduling;
 pub mod stack;
 
 use crate::body::Payload;

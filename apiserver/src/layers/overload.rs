@@ -1,6 +1,6 @@
 //! Overload stage: a request waits for its seats, or gets 429.
 
-mod work;
+pub(super) mod work;
 
 use http::header::RETRY_AFTER;
 use http::{HeaderValue, StatusCode};

@@ -58,7 +58,8 @@ impl Background {
             if app.drain.run_until_cancelled(app.store.wait_ready()).await.is_none() {
                 return;
             }
-            this.until_drain(run_once("custom-resources", custom::run(app.clone())));
+            let custom_resources = run_once("custom-resources", custom::run(app.clone()));
+            this.until_drain(app.scheduler.background("custom-resources", custom_resources));
             this.until_drain(run_once("legacy-token-tracking", legacy_tokens::note(app.clone(), token_uses)));
             this.keep("definitions", app, definitions::run);
             this.keep("flow-control", app, flow_control::run);
@@ -72,7 +73,9 @@ impl Background {
             // These two end by themselves, after giving up their leases.
             let identity = format!("{}_{port}", bootstrap::advertised(app));
             let presence = supervise("presence", || bootstrap::keep(app.clone(), port));
-            tokio::join!(controllers::run(app.clone(), &selection, &identity), presence);
+            let shared = app.clone();
+            let controllers = async move { controllers::run(shared, &selection, &identity).await };
+            tokio::join!(app.scheduler.background("controllers", controllers), presence);
         });
     }
 
@@ -89,7 +92,7 @@ impl Background {
         F: Future<Output = ()> + Send + 'static,
     {
         let state = state.clone();
-        self.until_drain(supervise(name, move || task(state.clone())));
+        self.until_drain(self.app.scheduler.background(name, supervise(name, move || task(state.clone()))));
     }
 
     fn until_drain(&self, task: impl Future<Output = ()> + Send + 'static) {

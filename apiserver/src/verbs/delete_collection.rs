@@ -1,8 +1,5 @@
 //! DELETE of a collection: every object that the selectors match, each by the rules of a single deletion.
 
-use std::sync::Arc;
-
-use kuorum_cache::Object;
 use kuorum_kinds::field::FieldError;
 
 use super::delete_options::{DeleteOptions, IGNORE_READ_ERRORS};
@@ -13,6 +10,7 @@ use crate::body::Payload;
 use crate::call::{Call, Response};
 use crate::objects::Objects;
 use crate::request::options::ListOptions;
+use crate::scheduler;
 use crate::status::ApiError;
 
 /// Deletes the objects of a list; answers with the list as it was.
@@ -34,14 +32,10 @@ pub async fn delete_collection(call: &Call<'_>, admission: &Chain, payload: Payl
     }
     let page = list::find(call, &objects.resource, &selection, &list_options).await?;
     let meta = page.meta();
-    let mut walk = page.walk;
-    let mut chosen: Vec<Arc<Object>> = Vec::new();
-    while let Some(object) = walk.next_object() {
-        if selection.matches(object) {
-            chosen.push(object.clone());
-        }
-    }
+    let chosen: Vec<_> = page.into_items().collect();
     for object in &chosen {
+        // A dry run, or an object that is being deleted already, does not wait for the store.
+        scheduler::checkpoint().await;
         match delete::remove(&objects, admission, object.namespace(), object.name(), &options).await {
             Ok(_) => {}
             // Gone meanwhile: that is what was wanted.

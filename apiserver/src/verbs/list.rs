@@ -20,7 +20,13 @@ use crate::conversion;
 use crate::objects::{fence, store_error, version};
 use crate::request::negotiate::{Format, View};
 use crate::request::options::ListOptions;
+use crate::scheduler;
 use crate::status::{ApiError, package};
+
+/// A list of more bytes takes over a millisecond to encode in another format.
+const ENCODED_ON_WORKER_BYTES_MAX: usize = 64 << 10;
+/// Comparing an indexed field costs less than reading the clock, so it is done for many objects between checkpoints.
+const INDEXED_OBJECTS_PER_CHECKPOINT: usize = 256;
 
 pub async fn list(call: &Call<'_>) -> Result<Response, ApiError> {
     let options = ListOptions::parse(call.query)?;
@@ -30,9 +36,11 @@ pub async fn list(call: &Call<'_>) -> Result<Response, ApiError> {
     let renderer = Renderer::of(call)?;
     let page = find(call, &resource, &selection, &options).await?;
     let meta = page.meta();
-    let pinned = resource.pin(page.walk.snapshot());
-    let selection = if page.scoped { selection.within_walk() } else { selection };
-    Ok(holding(pinned, answer(call, ListEncoder::new(renderer, Items::Walk(page.walk, selection), meta))))
+    let pinned = resource.pin(&page.snapshot);
+    if !is_streamed(call) && page.is_larger_than(ENCODED_ON_WORKER_BYTES_MAX) {
+        scheduler::offload().await;
+    }
+    Ok(holding(pinned, answer(call, ListEncoder::new(renderer, page.items, meta))))
 }
 
 /// A list of the objects that were chosen from a page (what a collection delete answers).
@@ -63,6 +71,11 @@ pub fn check_view(call: &Call<'_>) -> Result<(), ApiError> {
     )))
 }
 
+/// Whether the list is encoded while it is sent. In the other formats it is encoded, or measured, as a whole.
+fn is_streamed(call: &Call<'_>) -> bool {
+    call.accept.format == Format::Json && !call.accept.pretty
+}
+
 fn answer(call: &Call<'_>, list: ListEncoder) -> Response {
     let accept = &call.accept;
     if accept.format == Format::Protobuf {
@@ -71,7 +84,7 @@ fn answer(call: &Call<'_>, list: ListEncoder) -> Response {
         response.headers_mut().insert(http::header::CONTENT_TYPE, content_type);
         return response;
     }
-    if accept.format != Format::Json || accept.pretty {
+    if !is_streamed(call) {
         return respond::json(StatusCode::OK, list.whole(), accept);
     }
     let mut response = Response::new(list.into_body());
@@ -82,22 +95,31 @@ fn answer(call: &Call<'_>, list: ListEncoder) -> Response {
 
 /// One page.
 pub struct Page {
-    /// Of the state that is shown.
-    pub revision: u64,
-    /// The objects, not yet filtered.
-    pub walk: Walk,
-    /// Whether the walk is limited to the selection's namespace and name.
-    pub scoped: bool,
+    /// The state that is shown.
+    snapshot: Snapshot,
+    items: Items,
     pub next: Option<Token>,
     /// How many objects follow; only where no selector was given.
     pub remaining: Option<usize>,
 }
 
 impl Page {
+    pub fn into_items(self) -> Items {
+        self.items
+    }
+
+    fn is_larger_than(&self, limit: usize) -> bool {
+        let mut bytes = 0;
+        self.items.clone().any(|object| {
+            bytes += object.json().len();
+            bytes > limit
+        })
+    }
+
     /// The metadata of a list that shows this page.
     pub fn meta(&self) -> ListMeta {
         ListMeta {
-            resource_version: self.revision.to_string(),
+            resource_version: self.snapshot.revision().to_string(),
             continue_token: self.next.as_ref().map(Token::encode),
             remaining_item_count: self.remaining,
         }
@@ -159,56 +181,54 @@ pub async fn find(
         _ => resource.check_all_readable(namespace),
     };
     readable.map_err(store_error)?;
-    let (walk, scoped) = match (&selection.scope.namespace, &selection.scope.name) {
+    let (mut walk, scoped) = match (&selection.scope.namespace, &selection.scope.name) {
         (Some(namespace), Some(name)) => (snapshot.walk_one(&format!("{namespace}/{name}")), true),
         (None, Some(name)) if !resource.spec().namespaced => (snapshot.walk_one(name), true),
         (namespace, name) => (snapshot.walk(namespace.as_deref().unwrap_or(""), &start), name.is_none()),
     };
     let converts = selection.needs_conversion(call);
-    let objects = |mut walk: Walk| std::iter::from_fn(move || walk.next_object().cloned());
     if converts && selection.reads_served_fields {
-        conversion::prepare(call, &objects(walk.clone()).collect::<Vec<_>>()).await?;
+        conversion::prepare(call, &Items::Walk(walk.clone()).collect::<Vec<_>>()).await?;
     }
-    let page = Page { scoped, ..cut(resource, selection, snapshot, walk, limit, &prefix) };
-    if converts {
-        let shown: Vec<_> = objects(page.walk.clone()).filter(|object| selection.matches(object)).collect();
-        conversion::prepare(call, &shown).await?;
-    }
-    Ok(page)
-}
-
-/// Ends the page behind `limit` matching objects (0: no limit).
-fn cut(
-    resource: &Resource,
-    selection: &Selection,
-    snapshot: Snapshot,
-    mut walk: Walk,
-    limit: usize,
-    prefix: &str,
-) -> Page {
-    let revision = snapshot.revision();
-    if limit == 0 || walk.remaining() <= limit {
-        return Page { revision, walk, scoped: false, next: None, remaining: None };
-    }
-    let mut ahead = walk.clone();
-    let (mut passed, mut matched) = (0, 0);
-    while matched < limit
-        && let Some(object) = ahead.next_object()
-    {
-        passed += 1;
-        matched += usize::from(selection.matches(object));
-    }
+    let limit = if limit == 0 { usize::MAX } else { limit };
+    let (selected, passed) = if scoped && selection.is_key_range() {
+        (None, limit)
+    } else {
+        let (selected, passed) = select(selection, walk.clone(), limit).await;
+        (Some(selected), passed)
+    };
     let remaining = walk.truncate(passed);
     let next = walk.last().filter(|_| remaining > 0).map(|last| {
-        let key = last.key().strip_prefix(prefix).unwrap_or(last.key());
-        Token::behind(key, Some(revision))
+        let key = last.key().strip_prefix(&prefix).unwrap_or(last.key());
+        Token::behind(key, Some(snapshot.revision()))
     });
     if next.is_some() {
         // The later pages show this state.
         resource.retain(&snapshot);
     }
     let remaining = next.as_ref().filter(|_| selection.everything).map(|_| remaining);
-    Page { revision, walk, scoped: false, next, remaining }
+    let items = selected.map_or(Items::Walk(walk), |objects| Items::Chosen(objects.into_iter()));
+    if converts {
+        conversion::prepare(call, &items.clone().collect::<Vec<_>>()).await?;
+    }
+    Ok(Page { snapshot, items, next, remaining })
+}
+
+/// The first `limit` objects that match, and how many objects were looked at to find them.
+async fn select(selection: &Selection, mut walk: Walk, limit: usize) -> (Vec<Arc<Object>>, usize) {
+    let (mut selected, mut passed) = (Vec::new(), 0_usize);
+    while selected.len() < limit
+        && let Some(object) = walk.next_object()
+    {
+        passed += 1;
+        if selection.matches(object) {
+            selected.push(object.clone());
+        }
+        if selection.filter.is_some() || passed.is_multiple_of(INDEXED_OBJECTS_PER_CHECKPOINT) {
+            scheduler::checkpoint().await;
+        }
+    }
+    (selected, passed)
 }
 
 async fn at(call: &Call<'_>, resource: &Resource, revision: u64) -> Result<Snapshot, SnapshotError> {

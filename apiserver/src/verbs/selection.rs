@@ -1,11 +1,13 @@
 //! Which objects a list, a watch or a collection delete means: namespace, name, label and field selectors.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 use kuorum_cache::watch::{Filter, Scope};
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::selector::{FieldSelector, Selector};
+use serde_json::Value;
 
 use crate::call::Call;
 use crate::conversion;
@@ -63,19 +65,19 @@ impl Selection {
         let reads_served_fields = rest.iter().any(|condition| matches!(condition.field, FieldOf::Served(_)));
         let filter = (!labels.is_everything() || !rest.is_empty()).then(|| -> Filter {
             let labels = (!labels.is_everything()).then_some(labels);
+            let kind = call.kind.clone();
             Arc::new(move |object: &Object| {
+                let served = LazyCell::new(|| conversion::shown(&kind, object).unwrap_or_default());
                 labels.as_ref().is_none_or(|labels| labels.matches(&LabelView(object.labels())))
-                    && rest.iter().all(|condition| condition.matches(object))
+                    && rest.iter().all(|condition| condition.matches(object, &served))
             })
         });
         Ok(Selection { scope, filter, everything, reads_served_fields })
     }
 
-    /// The selection of objects that are known to be in the scope's namespace and to have its name.
-    pub fn within_walk(mut self) -> Self {
-        self.scope.namespace = None;
-        self.scope.name = None;
-        self
+    /// Whether it selects by nothing but namespace and name.
+    pub fn is_key_range(&self) -> bool {
+        self.filter.is_none() && self.scope.field.is_none()
     }
 
     /// Whether objects must pass a conversion webhook. Metadata alone does not: garbage collectors go on when it is down.
@@ -117,12 +119,13 @@ struct Condition {
 }
 
 impl Condition {
-    fn matches(&self, object: &Object) -> bool {
+    /// `served` is the object in the served version, converted at most once for all conditions.
+    fn matches(&self, object: &Object, served: &LazyCell<Value, impl FnOnce() -> Value>) -> bool {
         let equal = match &self.field {
             FieldOf::Name => object.name() == self.value,
             FieldOf::Namespace => object.namespace() == self.value,
             FieldOf::Index(index) => object.field(*index) == self.value,
-            FieldOf::Served(read) => read(object) == self.value,
+            FieldOf::Served(read) => read(served) == self.value,
         };
         equal == self.equal
     }
@@ -135,23 +138,21 @@ enum FieldOf {
     /// Of the cache.
     Index(usize),
     /// Only the served version has it (`regarding.kind` of events.k8s.io): the object is converted.
-    Served(Box<dyn Fn(&Object) -> String + Send + Sync>),
+    Served(Box<dyn Fn(&Value) -> String + Send + Sync>),
 }
 
 impl FieldOf {
-    fn find(kind: &Arc<Kind>, resource: &Resource, field: &str) -> Self {
+    fn find(kind: &Kind, resource: &Resource, field: &str) -> Self {
         match (field, resource.field_index(field)) {
             ("metadata.name", _) => FieldOf::Name,
             ("metadata.namespace", _) => FieldOf::Namespace,
             (_, Some(index)) => FieldOf::Index(index),
             (_, None) => {
                 let read = kind.row.fields.iter().find(|known| known.name == field).map(|known| known.value);
-                let custom = kind.defined_fields().iter().find(|known| known.name == field);
-                let (kind, custom) = (kind.clone(), custom.cloned());
+                let custom = kind.defined_fields().iter().find(|known| known.name == field).cloned();
                 FieldOf::Served(Box::new(move |object| {
-                    let object = conversion::shown(&kind, object).unwrap_or_default();
-                    let custom = || custom.as_ref().map(|field| field.value(&object));
-                    read.map(|read| read(&object)).or_else(custom).unwrap_or_default()
+                    let custom = || custom.as_ref().map(|field| field.value(object));
+                    read.map(|read| read(object)).or_else(custom).unwrap_or_default()
                 }))
             }
         }

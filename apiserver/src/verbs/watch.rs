@@ -30,6 +30,7 @@ use crate::custom;
 use crate::objects::{fence, store_error, version};
 use crate::request::negotiate;
 use crate::request::options::ListOptions;
+use crate::scheduler;
 use crate::status::ApiError;
 use converting::Converting;
 
@@ -175,6 +176,10 @@ impl Stream for Events {
                 Poll::Ready(Ok(chunk)) => {
                     if let Some(bytes) = this.with_bookmark(chunk) {
                         return Poll::Ready(Some(bytes));
+                    }
+                    if scheduler::should_yield() {
+                        cx.waker().wake_by_ref();
+                        return Poll::Pending;
                     }
                     continue;
                 }

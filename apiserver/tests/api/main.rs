@@ -22,6 +22,7 @@ mod every_kind;
 mod fairness;
 mod formats;
 mod garbage;
+mod isolation;
 mod monitoring;
 mod nodes;
 mod paths;

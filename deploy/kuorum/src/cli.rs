@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use kuorum_apiserver::scheduler::watchdog::WORKERS_MIN;
 
 use crate::drop_in::{self, Program, assets, foreign, tables};
 use crate::{completion, ctl, dev, kubeconfig, manual, pki, probe, servers, settings};
@@ -104,8 +105,8 @@ pub fn parse(mut arguments: Vec<OsString>) -> Result<Invocation, ParseError> {
 /// Runs a subcommand to its end.
 pub fn run(Invocation { command, notes }: Invocation) -> Result<()> {
     match command {
-        Command::Dev(args) => serve(cores(), dev::run(*args, &notes)),
-        Command::Apiserver(args) => serve(cores(), servers::apiserver(*args, &notes)),
+        Command::Dev(args) => serve(cores().max(WORKERS_MIN), dev::run(*args, &notes)),
+        Command::Apiserver(args) => serve(cores().max(WORKERS_MIN), servers::apiserver(*args, &notes)),
         // A member's work is a chain: log, apply, publish. Handing it from core to core costs more than it brings.
         Command::Storage(args) => serve(cores().div_ceil(STORAGE_CORES_PER_WORKER), servers::storage(*args, &notes)),
         Command::Ctl(args) => {

@@ -16,6 +16,10 @@ use crate::pinned::{Eviction, Pinned};
 use crate::resource::Resource;
 use crate::snapshot::Walk;
 
+/// A chunk ends after about this many objects or events, even if none was selected: a filter may be slow, and the caller
+/// must get a chance to yield.
+const EXAMINED_MAX: usize = 256;
+
 /// How one event becomes bytes.
 pub trait Format: Send + Sync {
     /// Watchers with equal ids may be given each other's bytes: the lines depend on nothing but the event.
@@ -210,6 +214,7 @@ impl Watcher {
         if self.initial.is_some() {
             return Poll::Ready(Ok(self.initial_chunk(format, limits)));
         }
+        let mut examined = 0;
         loop {
             if self.backlog.is_empty() && !self.staging {
                 self.fill_backlog()?;
@@ -217,8 +222,10 @@ impl Watcher {
             if self.backlog.is_empty() {
                 break;
             }
+            let before = self.backlog.len();
             let chunk = self.backlog_chunk(format, limits);
-            if !chunk.bytes.is_empty() {
+            examined += before - self.backlog.len();
+            if !chunk.bytes.is_empty() || examined >= EXAMINED_MAX {
                 return Poll::Ready(Ok(chunk));
             }
         }
@@ -250,7 +257,8 @@ impl Watcher {
                     if let Some(format) = format_id {
                         bucket.share(SharedChunk { format, from, to: *position, bytes: bytes.clone(), revision });
                     }
-                    if !bytes.is_empty() {
+                    examined += events.len();
+                    if !bytes.is_empty() || examined >= EXAMINED_MAX {
                         return Poll::Ready(Ok(Chunk { bytes, revision, initial_end: None }));
                     }
                     events.clear();
@@ -304,7 +312,10 @@ impl Watcher {
         let mut left = limits.events;
         let mut initial_end = None;
         if let Some(walk) = &mut self.initial {
-            while left > 0 && out.len() < limits.bytes {
+            // Without a filter, passing over an object costs next to nothing.
+            let mut examinable = if self.selection.filter.is_some() { EXAMINED_MAX } else { usize::MAX };
+            while left > 0 && out.len() < limits.bytes && examinable > 0 {
+                examinable -= 1;
                 let Some(object) = walk.next_object() else {
                     initial_end = Some(walk.snapshot().revision());
                     break;

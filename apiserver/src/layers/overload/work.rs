@@ -61,7 +61,8 @@ fn reads_store(options: &ListOptions) -> bool {
     }
 }
 
-fn resource(request: &Request) -> Option<Resource> {
+/// The cached objects of the resource that a request names.
+pub fn resource(request: &Request) -> Option<Resource> {
     let (app, info) = (&request.app, request.info());
     let kinds = app.kinds.load();
     let kind = kinds.registry.resource(info.group, info.version, info.resource)?;

@@ -8,7 +8,6 @@ use kuorum_cache::{Object, Walk};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::super::selection::Selection;
 use super::message::ProtobufList;
 use crate::answer::render::Renderer;
 use crate::answer::table;
@@ -33,40 +32,37 @@ pub struct ListMeta {
 }
 
 /// The objects of a list.
+#[derive(Clone)]
 pub enum Items {
-    /// A part of a snapshot, to be filtered on the way.
-    Walk(Walk, Selection),
+    /// A range of a snapshot.
+    Walk(Walk),
     /// Chosen already.
     Chosen(std::vec::IntoIter<Arc<Object>>),
 }
 
-impl Items {
-    fn next(&mut self, visit: impl FnOnce(&Arc<Object>)) -> bool {
+impl Iterator for Items {
+    type Item = Arc<Object>;
+
+    fn next(&mut self) -> Option<Arc<Object>> {
         match self {
-            Items::Walk(walk, selection) => loop {
-                match walk.next_object() {
-                    Some(object) if selection.matches(object) => {
-                        visit(object);
-                        return true;
-                    }
-                    Some(_) => {}
-                    None => return false,
-                }
-            },
-            Items::Chosen(objects) => match objects.next() {
-                Some(object) => {
-                    visit(&object);
-                    true
-                }
-                None => false,
-            },
+            Items::Walk(walk) => walk.next_object().cloned(),
+            Items::Chosen(objects) => objects.next(),
+        }
+    }
+}
+
+impl Items {
+    /// Like `next`, without touching the reference count of an object that other lists read too. False at the end.
+    fn visit_next(&mut self, visit: impl FnOnce(&Arc<Object>)) -> bool {
+        match self {
+            Items::Walk(walk) => walk.next_object().map(visit).is_some(),
+            Items::Chosen(objects) => objects.next().as_ref().map(visit).is_some(),
         }
     }
 
     /// The same objects, lowest rank first; those of one rank stay in their order, which is that of their names.
-    fn ranked(mut self, rank: fn(&Value) -> i64) -> Items {
-        let mut objects = Vec::new();
-        while self.next(|object| objects.push(object.clone())) {}
+    fn ranked(self, rank: fn(&Value) -> i64) -> Items {
+        let mut objects: Vec<_> = self.collect();
         objects.sort_by_cached_key(|object| rank(&object.value()));
         Items::Chosen(objects.into_iter())
     }
@@ -103,10 +99,8 @@ impl ListEncoder {
     }
 
     /// The same list in protobuf.
-    pub fn into_protobuf(mut self) -> ProtobufList {
-        let mut items = Vec::new();
-        while self.items.next(|object| items.push(object.clone())) {}
-        ProtobufList::new(self.renderer, items, &self.meta)
+    pub fn into_protobuf(self) -> ProtobufList {
+        ProtobufList::new(self.renderer, self.items.collect(), &self.meta)
     }
 
     /// The whole list as compact JSON, without a final newline.
@@ -150,7 +144,7 @@ impl ListEncoder {
         while self.state != State::Done && out.bytes() < limit {
             let first = self.state == State::First;
             let (renderer, now_unix) = (&self.renderer, self.now_unix);
-            let found = self.items.next(|object| {
+            let found = self.items.visit_next(|object| {
                 if let Some(start) = renderer.verbatim_item(object) {
                     return out.object(if first { b"{" } else { b",{" }, object, start);
                 }

@@ -1,0 +1,46 @@
+//! Scheduling stage: charges the CPU time of a request to its user, and moves a request with a large input off the worker.
+
+use http_body::Body as _;
+
+use super::{Outcome, Stage};
+use crate::body::Payload;
+use crate::call::Request;
+use crate::handlers::health;
+use crate::scheduler;
+
+/// A body or stored object of this size takes about a millisecond to decode, validate and encode.
+const OBJECT_BYTES_MAX: usize = 32 << 10;
+/// A longer query holds selectors with hundreds of terms.
+const QUERY_BYTES_MAX: usize = 2 << 10;
+
+pub struct Scheduling<N>(pub N);
+
+impl<N: Stage<Request>> Stage<Request> for Scheduling<N> {
+    async fn run(&self, request: &Request, payload: Payload) -> Outcome {
+        // A probe must not wait behind other requests of the same user.
+        if !health::PATHS.iter().any(|path| request.parts().uri.path().starts_with(path)) {
+            request.app.scheduler.charge_to(&request.user.name).await;
+            if has_large_input(request, &payload) {
+                scheduler::offload().await;
+            }
+        }
+        self.0.run(request, payload).await
+    }
+}
+
+fn has_large_input(request: &Request, payload: &Payload) -> bool {
+    payload.0.size_hint().upper().is_none_or(|bytes| bytes > OBJECT_BYTES_MAX as u64)
+        || request.parts().uri.query().is_some_and(|query| query.len() > QUERY_BYTES_MAX)
+        || written_object_bytes(request).is_some_and(|bytes| bytes > OBJECT_BYTES_MAX)
+}
+
+/// The size of the stored object that a request changes or deletes.
+fn written_object_bytes(request: &Request) -> Option<usize> {
+    let info = request.info();
+    if info.is_read_only() || info.name().is_empty() {
+        return None;
+    }
+    let resource = super::overload::work::resource(request)?;
+    let namespace = if resource.spec().namespaced { info.namespace } else { "" };
+    Some(resource.get(namespace, info.name())?.json().len())
+}

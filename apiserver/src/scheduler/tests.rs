@@ -1,0 +1,122 @@
+//! The tests run on a runtime with one thread, which stands for the only worker.
+
+use std::sync::mpsc;
+use std::thread;
+
+use tokio::sync::oneshot;
+
+use super::*;
+
+fn scheduler() -> Arc<Scheduler> {
+    Arc::new(Scheduler::new(1))
+}
+
+/// A user who does not share the account of `other`.
+fn user_beside(scheduler: &Scheduler, other: &str) -> String {
+    let mut names = (0..).map(|number| format!("user-{number}"));
+    names.find(|name| scheduler.account_of(name).0 != scheduler.account_of(other).0).unwrap()
+}
+
+async fn request<F>(scheduler: Arc<Scheduler>, user: impl Into<String>, work: F) -> F::Output
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    let (inner, user) = (scheduler.clone(), user.into());
+    let charged = async move {
+        inner.charge_to(&user).await;
+        work.await
+    };
+    scheduler.run(charged).await.0
+}
+
+async fn runs_on_worker(scheduler: &Arc<Scheduler>, user: &str) -> bool {
+    request(scheduler.clone(), user, async { thread::current().id() }).await == thread::current().id()
+}
+
+#[tokio::test]
+async fn only_a_user_with_long_polls_leaves_the_worker_and_only_for_a_while() {
+    let scheduler = scheduler();
+    scheduler.accounts[scheduler.account_of("heavy").0].record_poll(Duration::from_secs(1));
+    assert!(!runs_on_worker(&scheduler, "heavy").await);
+    assert!(runs_on_worker(&scheduler, &user_beside(&scheduler, "heavy")).await);
+    while !runs_on_worker(&scheduler, "heavy").await {}
+}
+
+#[tokio::test]
+async fn a_response_body_of_a_heavy_user_is_made_in_the_pool() {
+    let scheduler = scheduler();
+    let account = scheduler.account_of("heavy");
+    scheduler.accounts[account.0].record_poll(Duration::from_secs(1));
+    let threads = futures_util::stream::repeat_with(|| thread::current().id()).take(3);
+    let threads: Vec<_> = scheduler.stream(account, threads).collect().await;
+    assert_eq!(threads.len(), 3);
+    assert!(!threads.contains(&thread::current().id()));
+}
+
+#[tokio::test]
+async fn a_loop_moves_to_the_pool_and_stops_when_its_client_leaves() {
+    let worker = thread::current().id();
+    let (moved, has_moved) = oneshot::channel();
+    let (alive, dropped) = oneshot::channel::<()>();
+    let client = tokio::spawn(request(scheduler(), "a", async move {
+        let _alive = alive;
+        while thread::current().id() == worker {
+            checkpoint().await;
+        }
+        moved.send(()).unwrap();
+        loop {
+            checkpoint().await;
+        }
+    }));
+    has_moved.await.unwrap();
+    client.abort();
+    assert!(dropped.await.is_err());
+}
+
+#[tokio::test]
+async fn a_loop_stops_at_its_deadline() {
+    let endless = async {
+        loop {
+            checkpoint().await;
+        }
+    };
+    let limited = tokio::time::timeout(5 * POOL_SLICE, endless);
+    assert!(request(scheduler(), "a", limited).await.is_err());
+}
+
+#[tokio::test]
+async fn one_user_cannot_take_all_threads_even_by_cancelling() {
+    let scheduler = scheduler();
+    let (started, mut starts) = tokio::sync::mpsc::unbounded_channel();
+    let mut releases = Vec::new();
+    for number in 0..8 {
+        let (started, (release, released)) = (started.clone(), mpsc::channel::<()>());
+        releases.push(release);
+        let client = tokio::spawn(request(scheduler.clone(), "flood", async move {
+            offload().await;
+            started.send(()).unwrap();
+            released.recv()
+        }));
+        if number < 2 {
+            starts.recv().await;
+            client.abort();
+        }
+    }
+    let other = tokio::spawn(request(scheduler.clone(), user_beside(&scheduler, "flood"), offload()));
+    other.await.unwrap();
+    assert!(starts.is_empty());
+    drop(releases);
+    for _ in 2..8 {
+        starts.recv().await;
+    }
+}
+
+#[tokio::test]
+async fn a_background_task_runs_in_the_pool_and_its_panic_reaches_the_caller() {
+    let worker = thread::current().id();
+    let task = scheduler().background("task", async move {
+        tokio::time::sleep(WORKER_SLICE).await;
+        assert_eq!(thread::current().id(), worker, "expected by the test");
+    });
+    assert!(tokio::spawn(task).await.unwrap_err().is_panic());
+}
