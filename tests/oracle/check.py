@@ -187,7 +187,7 @@ def main():
     print("listed: " + (", ".join("%d %s" % (n, r) for r, n in reasons.most_common()) or "nothing"))
     if new or gone:
         print("%d new differences, %d listed ones gone" % (len(new), len(gone)))
-        # A caller may replay these on fresh servers, to tell a difference from a moment's load.
+        # `make oracle ONLY=...` takes this list.
         print("scenarios: " + ",".join(sorted({entry[0] for entry in new + gone})))
     return 1 if new or gone else 0
 

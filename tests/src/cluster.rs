@@ -10,8 +10,9 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::ports::Ports;
 use crate::process::signal;
-use crate::{paths, ports, script, wait};
+use crate::{paths, script, wait};
 
 /// A running cluster; `down` when dropped.
 pub struct Cluster {
@@ -20,7 +21,7 @@ pub struct Cluster {
     pub stores: usize,
     /// Front-ends.
     pub apiservers: usize,
-    base: u16,
+    ports: Ports,
     flags: Vec<String>,
     variables: Vec<(String, String)>,
 }
@@ -44,8 +45,7 @@ impl Cluster {
     fn start_as((stores, apiservers): (usize, usize), flags: &[String], variables: &[(&str, &str)]) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("kuorum-cluster-").tempdir()?;
         let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        let base = ports::cluster_base();
-        let cluster = Self { dir, stores, apiservers, base, flags: flags.to_vec(), variables };
+        let cluster = Self { dir, stores, apiservers, ports: Ports::reserve()?, flags: flags.to_vec(), variables };
         cluster.up()?;
         Ok(cluster)
     }
@@ -55,7 +55,7 @@ impl Cluster {
         up.env("KUORUM_BIN", paths::kuorum());
         up.envs(self.variables.iter().map(|(name, value)| (name, value)));
         up.arg("--dir").arg(self.dir.path());
-        up.args(["--base-port", &self.base.to_string()]);
+        up.args(["--base-port", &self.ports.base.to_string()]);
         up.args(["--stores", &self.stores.to_string(), "--apiservers", &self.apiservers.to_string()]);
         up.arg("--").args(&self.flags);
         script::run("deploy/local/up", &mut up).map(drop)
@@ -110,7 +110,7 @@ impl Cluster {
 
     /// Client URLs of the members.
     pub fn endpoints(&self) -> Vec<String> {
-        (1..=self.stores).map(|i| format!("https://127.0.0.1:{}", usize::from(self.base) + 100 + i)).collect()
+        (1..=self.stores).map(|i| format!("https://127.0.0.1:{}", usize::from(self.ports.base) + 100 + i)).collect()
     }
 
     /// The leader's name (`storage-2`), once the members that answer agree on one that is among them.

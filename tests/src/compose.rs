@@ -6,12 +6,13 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
-use crate::{paths, ports, script, wait};
+use crate::ports::Ports;
+use crate::{paths, script, wait};
 
 /// A running compose project; removed with its volumes when dropped.
 pub struct Compose {
     project: String,
-    port: u16,
+    ports: Ports,
     out: TempDir,
     program: Vec<String>,
 }
@@ -52,9 +53,9 @@ impl Compose {
 
         let out = tempfile::Builder::new().prefix("kuorum-compose-").tempdir()?;
         let project = format!("kuorumtest{}", std::process::id());
-        let compose = Self { project, port: ports::cluster_base(), out, program: program().context("docker compose")? };
+        let compose = Self { project, ports: Ports::reserve()?, out, program: program().context("docker compose")? };
         compose.run(&["up", "-d"])?;
-        let url = format!("https://127.0.0.1:{}/readyz", compose.port);
+        let url = format!("https://127.0.0.1:{}/readyz", compose.ports.base);
         wait::until("a ready front-end behind the balancer", || {
             let answer = Command::new("curl").args(["-sfk", "-m", "2", &url]).output()?;
             Ok(answer.status.success().then_some(()))
@@ -73,7 +74,7 @@ impl Compose {
             .args(&self.program[1..])
             .args(["-p", &self.project, "-f"])
             .arg(paths::repository().join("deploy/compose.yaml"))
-            .env("KUORUM_PORT", self.port.to_string())
+            .env("KUORUM_PORT", self.ports.base.to_string())
             .env("KUORUM_OUT", self.out.path());
         command
     }

@@ -139,12 +139,11 @@ fn all() -> Vec<(PathBuf, (u32, u32))> {
     let mut found = Vec::new();
     for directory in directories {
         let Ok(entries) = std::fs::read_dir(&directory) else { continue };
-        for entry in entries.flatten() {
-            let name = entry.file_name();
-            let is_kubectl = name == "kubectl" || name.to_str().is_some_and(|name| name.starts_with("kubectl.1."));
-            if is_kubectl {
-                found.extend(version(&entry.path()).map(|version| (entry.path(), version)));
-            }
+        // Each start of kubectl costs a tenth of a second, so only the last of `kubectl.1.N` is asked for its version.
+        let minor = |path: &PathBuf| path.file_name()?.to_str()?.strip_prefix("kubectl.1.")?.parse::<u32>().ok();
+        let numbered = entries.flatten().map(|entry| entry.path()).filter(|path| minor(path).is_some());
+        for program in numbered.max_by_key(minor).into_iter().chain([directory.join("kubectl")]) {
+            found.extend(version(&program).map(|version| (program, version)));
         }
     }
     found

@@ -21,7 +21,8 @@ pub mod wait;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Held by a test that starts servers: side by side on few cores they would starve one another.
+/// Makes `cargo test` run the tests that start servers one at a time. cargo-nextest gives each test a process, and
+/// `.config/nextest.toml` says which of them run side by side.
 static MACHINE: Mutex<()> = Mutex::new(());
 
 /// Waits until no other test of this binary runs servers. A test that failed while it held the machine is over.

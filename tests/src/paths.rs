@@ -19,7 +19,7 @@ pub fn kuorum() -> PathBuf {
         let mut beside = tests.ancestors().skip(1).take(2).map(|directory| directory.join("kuorum"));
         beside.find(|path| path.is_file()).unwrap_or_else(|| "kuorum".into())
     });
-    assert!(path.is_file(), "{} is not there: cargo build --release -p kuorum", path.display());
+    assert!(path.is_file(), "{} is not there: make build", path.display());
     path
 }
 

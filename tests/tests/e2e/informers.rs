@@ -1,8 +1,9 @@
 //! What controllers stand on: informers in protobuf that survive lost versions, and one leader by a Lease.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use futures_util::future::try_join_all;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
@@ -14,7 +15,6 @@ use kuorum_tests::dev::{self, Dev};
 use kuorum_tests::informer::Informer;
 use kuorum_tests::{machine, wait};
 use serde_json::json;
-use tokio::sync::mpsc;
 
 /// Bounds every wait for something that comes within milliseconds.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -85,16 +85,17 @@ fn an_informer_in_protobuf() -> Result<()> {
 }
 
 /// A candidate in the style of client-go's leader election: whoever renews the Lease leads, and who sees it unchanged for
-/// longer than it lasts takes it.
+/// longer than it lasts takes it. Time is counted in rounds, so a busy machine cannot make a leader miss its renewal.
 struct Candidate {
     id: &'static str,
     leases: Api<Lease>,
-    /// The record that was last seen, and when it was first seen so.
-    seen: Option<(LeaseSpec, Instant)>,
+    /// The record that was last seen, and the round in which it was first seen so.
+    seen: Option<(LeaseSpec, i32)>,
 }
 
 const LEASE: &str = "elected";
-const LASTS: Duration = Duration::from_secs(1);
+/// The duration of the Lease, in rounds.
+const LASTS: i32 = 5;
 
 impl Candidate {
     fn new(id: &'static str, client: Client) -> Self {
@@ -102,7 +103,7 @@ impl Candidate {
     }
 
     /// Tries to become or to stay the leader.
-    async fn lead(&mut self) -> Result<bool> {
+    async fn lead(&mut self, round: i32) -> Result<bool> {
         let now = MicroTime(Timestamp::now());
         let mut lease = match self.leases.get_opt(LEASE).await? {
             Some(lease) => lease,
@@ -110,17 +111,17 @@ impl Candidate {
         };
         let spec = lease.spec.clone().unwrap_or_default();
         if self.seen.as_ref().is_none_or(|(seen, _)| *seen != spec) {
-            self.seen = Some((spec.clone(), Instant::now()));
+            self.seen = Some((spec.clone(), round));
         }
         let holder = spec.holder_identity.as_deref().unwrap_or_default();
-        let fresh = self.seen.as_ref().is_some_and(|(_, since)| since.elapsed() < LASTS);
+        let fresh = self.seen.as_ref().is_some_and(|(_, since)| round - since < LASTS);
         if !holder.is_empty() && holder != self.id && fresh {
             return Ok(false);
         }
         let changes = holder != self.id;
         lease.spec = Some(LeaseSpec {
             holder_identity: Some(self.id.to_owned()),
-            lease_duration_seconds: Some(LASTS.as_secs() as i32),
+            lease_duration_seconds: Some(LASTS),
             acquire_time: if changes { Some(now.clone()) } else { spec.acquire_time },
             lease_transitions: Some(spec.lease_transitions.unwrap_or(0) + i32::from(changes && !holder.is_empty())),
             renew_time: Some(now),
@@ -145,33 +146,23 @@ fn one_leader_by_a_lease() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(async {
         let client = dev::client(&server.kubeconfig()).await?;
-        let (leads, mut leaders) = mpsc::unbounded_channel();
-        let mut running = std::collections::BTreeMap::new();
-        for id in ["a", "b", "c"] {
-            let (mut candidate, leads) = (Candidate::new(id, client.clone()), leads.clone());
-            running.insert(
-                id,
-                tokio::spawn(async move {
-                    let mut led = false;
-                    loop {
-                        let now = candidate.lead().await.unwrap_or(false);
-                        if now && !std::mem::replace(&mut led, now) {
-                            let _ = leads.send(id);
-                        }
-                        tokio::time::sleep(LASTS / 10).await;
-                    }
-                }),
-            );
-        }
+        let mut running = Vec::from(["a", "b", "c"].map(|id| Candidate::new(id, client.clone())));
+        let mut rounds = 0..;
         // Each that leads is stopped; another one takes over, until nobody is left.
-        for transitions in 0..running.len() {
-            let leader = tokio::time::timeout(PATIENCE, leaders.recv()).await?.context("a leader")?;
-            let lease = Api::<Lease>::default_namespaced(client.clone()).get(LEASE).await?;
-            let spec = lease.spec.unwrap_or_default();
-            ensure!(spec.holder_identity.as_deref() == Some(leader), "{leader} leads, and {spec:?}");
-            ensure!(spec.lease_transitions == Some(i32::try_from(transitions)?), "{spec:?}");
-            ensure!(leaders.try_recv().is_err(), "somebody else leads beside {leader}");
-            running.remove(leader).context("led before")?.abort();
+        for transitions in 0..3 {
+            let mut elected = None;
+            // Long enough for the previous leader's Lease to expire, and for this one's if renewals did not count.
+            for round in rounds.by_ref().take(3 * LASTS as usize) {
+                let attempts = try_join_all(running.iter_mut().map(|candidate| candidate.lead(round)));
+                let leads = tokio::time::timeout(PATIENCE, attempts).await??;
+                let leaders: Vec<usize> = (0..leads.len()).filter(|&index| leads[index]).collect();
+                elected = elected.or(leaders.first().copied());
+                ensure!(leaders == elected.as_slice(), "round {round}: {leaders:?} lead, {elected:?} was elected");
+            }
+            let leader = running.remove(elected.context("nobody was elected")?);
+            let spec = leader.leases.get(LEASE).await?.spec.unwrap_or_default();
+            ensure!(spec.holder_identity.as_deref() == Some(leader.id), "{} leads, and {spec:?}", leader.id);
+            ensure!(spec.lease_transitions == Some(transitions), "{spec:?}");
         }
         anyhow::Ok(())
     })?;

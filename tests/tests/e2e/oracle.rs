@@ -49,27 +49,11 @@ const TOKENS: &str = "admin-token,admin,admin,\"system:masters\"\n\
                       alice-token,alice,alice-uid,\"dev\"\n\
                       nobody-token,nobody,nobody-uid\n";
 
-/// How many scenarios may be replayed again: more than these is no accident.
-const AGAIN_MAX: usize = 40;
-
 #[test]
 fn recorded_answers() -> Result<()> {
-    isolated::run(replay_patiently)
-}
-
-fn replay_patiently() -> Result<()> {
     let mode = std::env::var("KUORUM_ORACLE").unwrap_or_else(|_| "check".to_owned());
     let only = std::env::var("KUORUM_ORACLE_ONLY").unwrap_or_default();
-    let Err(error) = replay(&mode, &only) else { return Ok(()) };
-    // Some steps wait for what happens in the background. On a machine that is busy it may come late, so scenarios
-    // that differ are replayed once more, on servers with empty stores; a difference that stays is one.
-    let said = error.to_string();
-    let again = said.lines().find_map(|line| line.strip_prefix("scenarios: ")).unwrap_or_default();
-    if again.is_empty() || again.split(',').count() > AGAIN_MAX {
-        return Err(error);
-    }
-    println!("replaying again: {again}");
-    replay(&mode, again)
+    isolated::run(|| replay(&mode, &only))
 }
 
 /// Replays the scenarios whose names begin with `only` on fresh servers.
