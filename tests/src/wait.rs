@@ -14,14 +14,19 @@ const PAUSE: Duration = Duration::from_millis(20);
 ///
 /// # Errors
 /// When [`PATIENCE`] has passed, naming `what`, or when the condition itself fails: it cannot come any more.
-pub fn until<T>(what: impl Display, mut condition: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+pub fn until<T>(what: impl Display, condition: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+    within(PATIENCE, what, condition)
+}
+
+/// As [`until`], for something that is not due until much of the usual timeout has passed.
+pub fn within<T>(timeout: Duration, what: impl Display, mut condition: impl FnMut() -> Result<Option<T>>) -> Result<T> {
     let start = Instant::now();
     loop {
         if let Some(value) = condition()? {
             return Ok(value);
         }
-        if start.elapsed() > PATIENCE {
-            bail!("{what} did not come within {} s", PATIENCE.as_secs());
+        if start.elapsed() > timeout {
+            bail!("{what} did not come within {} s", timeout.as_secs());
         }
         std::thread::sleep(PAUSE);
     }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use kuorum_tests::cluster::Cluster;
@@ -12,6 +13,9 @@ use kuorum_tests::{machine, wait};
 
 /// Long and without a pattern: compression leaves it in one piece.
 const PLANTED: &str = "q7Zx0vT4mKd93LwYbR5sEhUjN1cGfA8oPi2HkXyWtQz6VuBnMlJ";
+
+/// Twice the interval at which a front-end asks a healthy KMS plugin for its status.
+const NEXT_STATUS: Duration = Duration::from_secs(120);
 
 /// base64, as a Secret has it in its JSON.
 fn encoded() -> String {
@@ -41,7 +45,7 @@ fn found(dir: &Path) -> Result<Vec<PathBuf>> {
             }
             // Files come and go while a server runs.
             let Ok(bytes) = fs::read(&path) else { continue };
-            let contains = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
+            let contains = |part: &[u8]| memchr::memmem::find(&bytes, part).is_some();
             if contains(plain) || contains(&base64.as_bytes()[..40]) {
                 found.push(path);
             }
@@ -179,12 +183,12 @@ fn a_kms_seals_for_all_front_ends_and_no_file_or_snapshot_shows_it() -> Result<(
 
     // The plugin's key changes: what is written from then on carries the new one, the old ones still open.
     kms.rotate("key-2");
-    wait::until("a seed with the new key", || Ok((kms.calls().0 >= 4).then_some(())))?;
+    wait::within(NEXT_STATUS, "a seed with the new key", || Ok((kms.calls().0 >= 4).then_some(())))?;
     create(&first, "new")?;
     ensure!(read(&second, "new")? == encoded() && read(&second, "s0")? == encoded());
 
     kms.sicken(true);
-    wait::until("a failing health check", || {
+    wait::within(NEXT_STATUS, "a failing health check", || {
         Ok(first.fails(&["get", "--raw", "/healthz/kms-providers"]).ok().map(drop))
     })?;
     ensure!(read(&first, "s0")? == encoded(), "what is known is read");
