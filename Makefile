@@ -10,7 +10,7 @@ export PATH := $(HOME)/.cargo/bin:$(PATH)
 BIN := $(CARGO_TARGET_DIR)/release/kuorum
 DIST_BIN := $(CARGO_TARGET_DIR)/dist/kuorum
 
-# What `make run ARGS="--secure-port 7443"` hands to `kuorum dev`.
+# What `make run ARGS="--secure-port 7443"` hands to `kuorum dev`, and `make test` to deploy/scripts/test.
 ARGS ?=
 
 .PHONY: help
@@ -41,15 +41,14 @@ kubernetes: setup-test ## Make the catalog of types for VERSION=1.37, and print 
 
 .PHONY: test
 test: setup-build setup-test ## Run all tests (unit, contract, real clients, recorded answers, crashes, containers)
-	deploy/scripts/test
+	deploy/scripts/test $(ARGS)
 
 .PHONY: check
-check: setup-build ## Formatting and lints; changes nothing
+check: setup-build setup-check ## Formatting, rules for dependencies, and lints; changes nothing
 	cargo fmt --all --check
 	cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
+	deploy/scripts/deny
 	cargo clippy --release --workspace --all-targets -- -D warnings
-	@if command -v cargo-deny >/dev/null; then cargo deny --config .deny.toml check bans licenses sources; \
-	  else echo "cargo-deny is not installed: dependency rules not checked"; fi
 
 .PHONY: fix
 fix: setup-build ## Formatting, and the lints that can be repaired without a person
@@ -58,21 +57,21 @@ fix: setup-build ## Formatting, and the lints that can be repaired without a per
 	cargo clippy --release --workspace --all-targets --fix --allow-dirty --allow-staged
 
 .PHONY: oracle
-oracle: build setup-test ## Replay the recorded answers; ONLY=kind-pods for a part, V=1 for every difference
+oracle: setup-build setup-test ## Replay the recorded answers; ONLY=kind-pods for a part, V=1 for every difference
 	$(if $(ONLY),KUORUM_ORACLE_ONLY=$(ONLY)) $(if $(V),KUORUM_ORACLE_VERBOSE=1) \
-	  cargo test --release -p kuorum-tests --test e2e oracle:: -- --nocapture
+	  deploy/scripts/test --test e2e oracle:: -- --nocapture
 
 .PHONY: oracle-update
-oracle-update: build setup-test ## Take steps that are now the same off tests/oracle/differs.txt; adds none
-	KUORUM_ORACLE=update cargo test --release -p kuorum-tests --test e2e oracle:: -- --nocapture
+oracle-update: setup-build setup-test ## Take steps that are now the same off tests/oracle/differs.txt; adds none
+	KUORUM_ORACLE=update deploy/scripts/test --test e2e oracle:: -- --nocapture
 
 .PHONY: soak
-soak: build setup-test ## Crash loop under load for SOAK_SECONDS (600)
-	KUORUM_SOAK_SECONDS=$${SOAK_SECONDS:-600} cargo test --release -p kuorum-tests --test e2e cluster::crash_loop -- --nocapture
+soak: setup-build setup-test ## Crash loop under load for SOAK_SECONDS (600)
+	KUORUM_SOAK_SECONDS=$${SOAK_SECONDS:-600} deploy/scripts/test --test e2e cluster::crash_loop -- --nocapture
 
 .PHONY: torture
 torture: setup-build setup-test ## Hurt a cluster under load for DURATION seconds (300), as SEED chooses; docs/testing.md
-	cargo build --release --workspace --all-targets # as the tests are built: another selection has other features
+	cargo build --release --workspace --bin kuorum --bin torture
 	KUORUM_BIN=$(BIN) $(dir $(BIN))torture $(ARGS)
 
 .PHONY: fuzz
@@ -88,6 +87,10 @@ setup-build:
 .PHONY: setup-test
 setup-test:
 	@deploy/scripts/setup test
+
+.PHONY: setup-check
+setup-check:
+	@deploy/scripts/setup check
 
 .PHONY: setup-fuzz
 setup-fuzz:
