@@ -1,21 +1,24 @@
 //! What counts of a certificate when it is judged.
 
+use std::collections::HashSet;
+
 use x509_parser::certificate::{X509Certificate, X509CertificateParser};
 use x509_parser::error::X509Error;
 use x509_parser::extensions::{
-    BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints, SubjectAlternativeName, X509Extension,
+    BasicConstraints, ExtendedKeyUsage, InhibitAnyPolicy, KeyUsage, NameConstraints, PolicyConstraints, PolicyMappings,
+    SubjectAlternativeName, X509Extension,
 };
 use x509_parser::nom::Parser;
 use x509_parser::prelude::FromDer;
 
 use crate::chain::Purpose;
 use crate::names::{Constraints, Name};
+use crate::policies::Policies;
 use crate::refusal::Refusal;
 use crate::signature::{Method, PublicKey};
 
 /// id-ce: the extensions of RFC 5280.
 const ID_CE: [u8; 2] = [0x55, 0x1d];
-const AUTHORITY_INFO_ACCESS: [u8; 8] = [0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x01, 0x01];
 /// The version number of version 3.
 const V3: u32 = 2;
 
@@ -35,7 +38,7 @@ pub struct Certificate {
     signature: Vec<u8>,
     method: Result<Method, Refusal>,
     not_before: i64,
-    not_after: i64,
+    pub not_after: i64,
     extensions: Extensions,
 }
 
@@ -52,12 +55,21 @@ struct Extensions {
     names: Option<Vec<Name>>,
     encoded_names: Vec<u8>,
     constraints: Option<Constraints>,
+    policies: Policies,
 }
 
 #[derive(Debug)]
 struct Usage {
     client: bool,
     server: bool,
+}
+
+/// Checks that `der` is a well-formed certificate, whoever signed it.
+///
+/// # Errors
+/// [`Refusal::Malformed`].
+pub fn check_syntax(der: &[u8]) -> Result<(), Refusal> {
+    Certificate::parse(der).map(drop)
 }
 
 impl Certificate {
@@ -134,9 +146,6 @@ impl Certificate {
             return Err(Refusal::PathTooLong);
         }
         let Some(constraints) = &self.extensions.constraints else { return Ok(()) };
-        if let Some(why) = constraints.objection() {
-            return Err(Refusal::NameConstraint(why));
-        }
         for name in path.iter().filter_map(|below| below.extensions.names.as_ref()).flatten() {
             *comparisons_left =
                 comparisons_left.checked_sub(constraints.comparisons()).ok_or(Refusal::TooManySignatures)?;
@@ -153,6 +162,10 @@ impl Certificate {
             Purpose::Client => usage.client,
             Purpose::Server => usage.server,
         })
+    }
+
+    pub fn policies(&self) -> &Policies {
+        &self.extensions.policies
     }
 
     /// Whether both are for the same owner of the same key: a path that has one needs no other.
@@ -177,8 +190,9 @@ impl Extensions {
         if !all.is_empty() && !found.is_v3 {
             return Err("extensions in a certificate that is not of version 3".to_owned());
         }
-        for (at, extension) in all.iter().enumerate() {
-            if all[..at].iter().any(|other| other.oid == extension.oid) {
+        let mut seen = HashSet::new();
+        for extension in all {
+            if !seen.insert(extension.oid.as_bytes()) {
                 return Err("certificate contains duplicate extensions".to_owned());
             }
             found.has_unhandled |= !found.handle(extension)? && extension.critical;
@@ -188,11 +202,7 @@ impl Extensions {
 
     /// Whether the extension is one whose meaning is followed.
     fn handle(&mut self, extension: &X509Extension<'_>) -> Result<bool, String> {
-        let id = extension.oid.as_bytes();
-        if id == AUTHORITY_INFO_ACCESS {
-            return Ok(true);
-        }
-        match id.strip_prefix(&ID_CE) {
+        match extension.oid.as_bytes().strip_prefix(&ID_CE) {
             Some([15]) => self.may_sign_certificates = signs(&whole::<KeyUsage>(extension, "key usage")?),
             Some([17]) => {
                 let names = whole::<SubjectAlternativeName<'_>>(extension, "subject alternative name")?;
@@ -206,16 +216,23 @@ impl Extensions {
                 self.basic = Some((basic.ca, basic.path_len_constraint));
             }
             Some([30]) => {
-                self.constraints =
-                    Some(Constraints::read(&whole::<NameConstraints<'_>>(extension, "name constraints")?)?);
+                let constraints = Constraints::read(&whole::<NameConstraints<'_>>(extension, "name constraints")?)?;
+                return Ok(self.constraints.insert(constraints).are_known());
             }
+            // CRL distribution points may be critical, although Go checks no revocations either.
+            Some([31]) => {}
+            Some([32]) => self.policies.read_asserted(extension.value).ok_or("invalid certificate policies")?,
+            Some([33]) => self.policies.set_mappings(&whole::<PolicyMappings<'_>>(extension, "policy mappings")?),
+            Some([36]) => self.policies.set_constraints(&whole::<PolicyConstraints>(extension, "policy constraints")?),
             Some([37]) => {
                 let usage = whole::<ExtendedKeyUsage<'_>>(extension, "extended key usage")?;
                 self.usage =
                     Some(Usage { client: usage.any || usage.client_auth, server: usage.any || usage.server_auth });
             }
-            // Key identifiers, policies, and where revocations are: nothing to follow. Constraints on policies would be.
-            Some([14 | 31 | 32 | 35]) => {}
+            Some([54]) => {
+                let inhibit = whole::<InhibitAnyPolicy>(extension, "inhibit any policy")?;
+                self.policies.inhibit_any_policy = Some(inhibit.skip_certs);
+            }
             _ => return Ok(false),
         }
         Ok(true)

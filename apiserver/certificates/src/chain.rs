@@ -6,6 +6,7 @@
 use rustls_pki_types::CertificateDer;
 
 use crate::certificate::Certificate;
+use crate::policies;
 use crate::refusal::Refusal;
 use crate::roots::Roots;
 
@@ -25,7 +26,7 @@ pub enum Purpose {
 
 impl Roots {
     /// Whether a certificate is trusted for a purpose at a time (seconds since 1970). `others` are those that came with
-    /// it. Whose it is, is not looked at.
+    /// it. Whose it is, is not looked at. Returns the time at which the first certificate of its chain expires.
     ///
     /// # Errors
     /// What is wrong with it, or why no authority vouches for it.
@@ -35,7 +36,7 @@ impl Roots {
         others: &[CertificateDer<'_>],
         purpose: Purpose,
         now: i64,
-    ) -> Result<(), Refusal> {
+    ) -> Result<i64, Refusal> {
         self.verify_parsed(&Certificate::parse(leaf)?, others, purpose, now)
     }
 
@@ -45,11 +46,11 @@ impl Roots {
         others: &[CertificateDer<'_>],
         purpose: Purpose,
         now: i64,
-    ) -> Result<(), Refusal> {
+    ) -> Result<i64, Refusal> {
         leaf.check_itself(now)?;
         // Whoever put it into the bundle vouches for it, authority or not.
         if self.contains(leaf) {
-            return if leaf.serves(purpose) { Ok(()) } else { Err(Refusal::IncompatibleUsage) };
+            return if leaf.serves(purpose) { Ok(leaf.not_after) } else { Err(Refusal::IncompatibleUsage) };
         }
         let others: Vec<Certificate> = others.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
         let mut search = Search {
@@ -60,16 +61,10 @@ impl Roots {
             signatures_left: SIGNATURES_MAX,
             comparisons_left: COMPARISONS_MAX,
             hint: None,
-            is_misused: false,
+            rejection: None,
         };
-        if search.climb(&mut vec![leaf])? {
-            return Ok(());
-        }
-        Err(if search.is_misused {
-            Refusal::IncompatibleUsage
-        } else {
-            Refusal::UnknownAuthority { hint: search.hint }
-        })
+        let expires = search.climb(&mut vec![leaf])?;
+        expires.ok_or_else(|| search.rejection.unwrap_or(Refusal::UnknownAuthority { hint: search.hint }))
     }
 }
 
@@ -81,14 +76,15 @@ struct Search<'a> {
     signatures_left: usize,
     comparisons_left: usize,
     hint: Option<Box<(Refusal, String)>>,
-    /// A way was found that is not for this purpose.
-    is_misused: bool,
+    /// Why a complete chain was rejected.
+    rejection: Option<Refusal>,
 }
 
 impl<'a> Search<'a> {
-    /// Whether the last certificate of `path` leads to a root. No deeper than [`SIGNATURES_MAX`]: each step checks one.
-    fn climb(&mut self, path: &mut Vec<&'a Certificate>) -> Result<bool, Refusal> {
-        let Some(last) = path.last().copied() else { return Ok(false) };
+    /// Extends `path` to a root, and returns when that chain expires. No deeper than [`SIGNATURES_MAX`]: each step
+    /// checks one.
+    fn climb(&mut self, path: &mut Vec<&'a Certificate>) -> Result<Option<i64>, Refusal> {
+        let Some(last) = path.last().copied() else { return Ok(None) };
         let (roots, others) = (self.roots, self.others);
         let roots = roots.iter().map(|root| (root, true));
         let parents = roots.chain(others.iter().map(|other| (other, false)));
@@ -102,13 +98,13 @@ impl<'a> Search<'a> {
                 continue;
             }
             path.push(parent);
-            let found = if is_root { self.serve(path) } else { self.climb(path)? };
+            let found = if is_root { self.accept(path) } else { self.climb(path)? };
             path.pop();
-            if found {
-                return Ok(true);
+            if found.is_some() {
+                return Ok(found);
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     fn check(
@@ -123,10 +119,16 @@ impl<'a> Search<'a> {
         parent.check_above(path, is_root, &mut self.comparisons_left)
     }
 
-    /// Whether all of a whole path may be used for the purpose.
-    fn serve(&mut self, path: &[&Certificate]) -> bool {
-        let serves = path.iter().all(|certificate| certificate.serves(self.purpose));
-        self.is_misused |= !serves;
-        serves
+    /// The earliest expiry in a complete chain, if its usages and policies allow the purpose.
+    fn accept(&mut self, chain: &[&Certificate]) -> Option<i64> {
+        if !chain.iter().all(|certificate| certificate.serves(self.purpose)) {
+            self.rejection = Some(Refusal::IncompatibleUsage);
+            return None;
+        }
+        if !policies::are_valid(chain) {
+            self.rejection = Some(Refusal::InvalidPolicies);
+            return None;
+        }
+        chain.iter().map(|certificate| certificate.not_after).min()
     }
 }

@@ -12,7 +12,6 @@ pub enum Name {
     Uri(String),
     /// An address; in a constraint with its mask behind it.
     Address(Vec<u8>),
-    Directory,
     /// A form that is not compared.
     Other,
 }
@@ -24,8 +23,8 @@ impl Name {
             GeneralName::RFC822Name(text) if text.is_ascii() => Name::Email((*text).to_owned()),
             GeneralName::URI(text) if text.is_ascii() => Name::Uri((*text).to_owned()),
             GeneralName::IPAddress(bytes) => Name::Address(bytes.to_vec()),
-            GeneralName::DirectoryName(_) => Name::Directory,
-            GeneralName::OtherName(..)
+            GeneralName::DirectoryName(_)
+            | GeneralName::OtherName(..)
             | GeneralName::X400Address(_)
             | GeneralName::EDIPartyName(_)
             | GeneralName::RegisteredID(_) => Name::Other,
@@ -35,7 +34,7 @@ impl Name {
 
     /// Whether a verifier knows what to do with it.
     pub fn is_known(&self) -> bool {
-        !matches!(self, Name::Directory | Name::Other)
+        *self != Name::Other
     }
 }
 
@@ -64,15 +63,17 @@ impl Constraints {
         self.permitted.len() + self.excluded.len()
     }
 
-    /// Why an authority with these constraints may sign for nobody: every certificate has a subject, and directory names
-    /// are not compared.
-    pub fn objection(&self) -> Option<String> {
-        let directory = self.permitted.iter().chain(&self.excluded).any(|base| *base == Name::Directory);
-        directory.then(|| "constraints on directory names are not supported".to_owned())
+    /// Whether every constraint has a form that is compared. As in Go, the others make a critical extension unhandled,
+    /// and are ignored in one that is not critical.
+    pub fn are_known(&self) -> bool {
+        self.permitted.iter().chain(&self.excluded).all(Name::is_known)
     }
 
     /// Why the authority may not sign for a name.
     pub fn objection_to(&self, name: &Name) -> Option<String> {
+        if !name.is_known() {
+            return None;
+        }
         if let Some(base) = self.excluded.iter().find(|base| is_within(name, base, true).unwrap_or(true)) {
             return Some(format!("{name:?} is excluded by constraint {base:?}"));
         }
@@ -114,7 +115,6 @@ fn is_within(name: &Name, base: &Name, excluding: bool) -> Option<bool> {
             let network = network.iter().zip(mask).map(|(byte, mask)| byte & mask);
             Some(name.len() == mask.len() && masked.eq(network))
         }
-        (Name::Other, Name::Other) => None,
         _ => Some(false),
     }
 }
@@ -183,7 +183,7 @@ mod tests {
             (address(&[10, 0, 0, 0, 255, 0, 0, 0]), address(&[10, 1, 2, 3]), true, false),
             (address(&[10, 0, 0, 0, 255, 0, 0, 0]), address(&[11, 1, 2, 3]), false, true),
             (address(&[10, 0, 0, 0, 255, 0, 0, 0]), address(&[10; 16]), false, true),
-            (Name::Other, Name::Other, false, false),
+            (Name::Other, Name::Other, true, true),
             (Name::Other, dns("a"), true, true),
         ] {
             let only = Constraints { permitted: vec![base.clone()], excluded: Vec::new() };
@@ -195,6 +195,5 @@ mod tests {
         for (name, allowed) in [("a.org", true), ("y.b.org", true), ("x.a.org", false), ("c.org", false)] {
             assert_eq!(both.objection_to(&dns(name)).is_none(), allowed, "{name}");
         }
-        assert!(Constraints { permitted: vec![Name::Directory], excluded: Vec::new() }.objection().is_some());
     }
 }

@@ -23,6 +23,8 @@ pub enum Refusal {
     InsecureAlgorithm(&'static str),
     #[error("x509: cannot verify signature: algorithm unimplemented")]
     UnknownAlgorithm,
+    #[error("x509: cannot verify signature: the RSA key has {bits} bits, and this algorithm needs {min} to {max}")]
+    RsaKeySize { bits: usize, min: usize, max: usize },
     #[error("x509: signature does not match the key of the signer")]
     BadSignature,
     #[error("x509: too many intermediates for path length constraint")]
@@ -31,6 +33,8 @@ pub enum Refusal {
     NameConstraint(String),
     #[error("x509: certificate specifies an incompatible key usage")]
     IncompatibleUsage,
+    #[error("x509: no valid chains built: the certificate policies are invalid")]
+    InvalidPolicies,
     #[error("x509: certificate is not valid for {0}")]
     WrongName(String),
     #[error("x509: signature check attempts limit reached while verifying certificate chain")]

@@ -1,14 +1,21 @@
-//! Public keys, and the signatures that they check: in certificates and in TLS handshakes.
+//! Public keys, and the signatures that they check: in certificates, signing requests and TLS handshakes.
 //!
 //! `ring` does the usual ones. It has neither P-521 nor SHA-512 with the smaller curves; those are RustCrypto's.
 
+use ring::digest;
 use ring::signature::{self as sig, UnparsedPublicKey, VerificationAlgorithm};
 use rustls::SignatureScheme;
-use sha2::{Digest, Sha256, Sha384, Sha512};
+use x509_parser::prelude::FromDer;
+use x509_parser::public_key::RSAPublicKey;
 use x509_parser::signature_algorithm::RsaSsaPssParams;
 use x509_parser::x509::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 
 use crate::refusal::Refusal;
+
+/// The sizes of RSA keys that `ring` verifies with.
+const RSA_BITS_MIN: usize = 2048;
+const LEGACY_RSA_BITS_MIN: usize = 1024;
+const RSA_BITS_MAX: usize = 8192;
 
 /// Object identifiers, encoded.
 mod oid {
@@ -30,25 +37,20 @@ mod oid {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hash {
+    /// Accepted in signing requests only.
+    Sha1,
     Sha256,
     Sha384,
     Sha512,
 }
 
 impl Hash {
-    fn of(self, message: &[u8]) -> Vec<u8> {
+    fn algorithm(self) -> &'static digest::Algorithm {
         match self {
-            Hash::Sha256 => Sha256::digest(message).to_vec(),
-            Hash::Sha384 => Sha384::digest(message).to_vec(),
-            Hash::Sha512 => Sha512::digest(message).to_vec(),
-        }
-    }
-
-    fn bytes(self) -> u32 {
-        match self {
-            Hash::Sha256 => 32,
-            Hash::Sha384 => 48,
-            Hash::Sha512 => 64,
+            Hash::Sha1 => &digest::SHA1_FOR_LEGACY_USE_ONLY,
+            Hash::Sha256 => &digest::SHA256,
+            Hash::Sha384 => &digest::SHA384,
+            Hash::Sha512 => &digest::SHA512,
         }
     }
 
@@ -79,7 +81,7 @@ impl Method {
             return match kind {
                 2 => Err(Refusal::InsecureAlgorithm("MD2-RSA")),
                 4 => Err(Refusal::InsecureAlgorithm("MD5-RSA")),
-                5 => Err(Refusal::InsecureAlgorithm("SHA1-RSA")),
+                5 => Ok(Method::Pkcs1(Hash::Sha1)),
                 10 => pss(algorithm).ok_or(Refusal::UnknownAlgorithm),
                 11 => Ok(Method::Pkcs1(Hash::Sha256)),
                 12 => Ok(Method::Pkcs1(Hash::Sha384)),
@@ -89,7 +91,7 @@ impl Method {
         }
         match id {
             oid::ED25519 => return Ok(Method::Ed25519),
-            oid::ECDSA_SHA1 => return Err(Refusal::InsecureAlgorithm("ECDSA-SHA1")),
+            oid::ECDSA_SHA1 => return Ok(Method::Ecdsa(Hash::Sha1)),
             _ => {}
         }
         match id.strip_prefix(oid::ECDSA) {
@@ -107,7 +109,8 @@ fn pss(algorithm: &AlgorithmIdentifier<'_>) -> Option<Method> {
     let hash = Hash::from_oid(parameters.hash_algorithm()?.algorithm.as_bytes())?;
     let mask = parameters.mask_gen_algorithm().ok()?;
     let same = mask.mgf.as_bytes() == oid::MGF1 && Hash::from_oid(mask.hash.as_bytes()) == Some(hash);
-    let fits = same && parameters.salt_length() == hash.bytes() && parameters.trailer_field() == 1;
+    let fits =
+        same && parameters.salt_length() as usize == hash.algorithm().output_len() && parameters.trailer_field() == 1;
     fits.then_some(Method::Pss(hash))
 }
 
@@ -158,19 +161,60 @@ impl PublicKey {
             (Kind::P384, Method::Ecdsa(Hash::Sha256)) => &sig::ECDSA_P384_SHA256_ASN1,
             (Kind::P384, Method::Ecdsa(Hash::Sha384)) => &sig::ECDSA_P384_SHA384_ASN1,
             (Kind::Ed25519, Method::Ed25519) => &sig::ED25519,
-            (_, Method::Ecdsa(hash)) => return self.verify_ecdsa(&hash.of(message), signature),
+            (_, Method::Pkcs1(Hash::Sha1)) => return Err(Refusal::InsecureAlgorithm("SHA1-RSA")),
+            (_, Method::Ecdsa(Hash::Sha1)) => return Err(Refusal::InsecureAlgorithm("ECDSA-SHA1")),
+            (_, Method::Ecdsa(hash)) => return self.verify_ecdsa(hash, message, signature),
             _ => return Err(Refusal::UnknownAlgorithm),
         };
+        self.check_size(RSA_BITS_MIN)?;
+        self.verify_with(algorithm, message, signature)
+    }
+
+    /// As [`PublicKey::verify`], for a signing request. Go accepts SHA-1 and short RSA keys there, because the signature
+    /// conveys no trust.
+    pub fn verify_request(&self, method: Method, message: &[u8], signature: &[u8]) -> Result<(), Refusal> {
+        let algorithm = match (self.kind, method) {
+            (Kind::Rsa, Method::Pkcs1(Hash::Sha1)) => &sig::RSA_PKCS1_1024_8192_SHA1_FOR_LEGACY_USE_ONLY,
+            (Kind::Rsa, Method::Pkcs1(Hash::Sha256)) => &sig::RSA_PKCS1_1024_8192_SHA256_FOR_LEGACY_USE_ONLY,
+            (Kind::Rsa, Method::Pkcs1(Hash::Sha512)) => &sig::RSA_PKCS1_1024_8192_SHA512_FOR_LEGACY_USE_ONLY,
+            (_, Method::Ecdsa(Hash::Sha1)) => return self.verify_ecdsa(Hash::Sha1, message, signature),
+            _ => return self.verify(method, message, signature),
+        };
+        self.check_size(LEGACY_RSA_BITS_MIN)?;
+        self.verify_with(algorithm, message, signature)
+    }
+
+    /// Names the reason for which `ring` would reject an RSA key as if its signature were wrong.
+    fn check_size(&self, min: usize) -> Result<(), Refusal> {
+        if self.kind != Kind::Rsa {
+            return Ok(());
+        }
+        let (_, key) = RSAPublicKey::from_der(&self.bytes).map_err(|_| Refusal::BadSignature)?;
+        let bits = key.modulus.iter().skip_while(|byte| **byte == 0).count() * 8;
+        if (min..=RSA_BITS_MAX).contains(&bits) {
+            Ok(())
+        } else {
+            Err(Refusal::RsaKeySize { bits, min, max: RSA_BITS_MAX })
+        }
+    }
+
+    fn verify_with(
+        &self,
+        algorithm: &'static dyn VerificationAlgorithm,
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), Refusal> {
         UnparsedPublicKey::new(algorithm, &self.bytes).verify(message, signature).map_err(|_| Refusal::BadSignature)
     }
 
-    fn verify_ecdsa(&self, hash: &[u8], signature: &[u8]) -> Result<(), Refusal> {
+    fn verify_ecdsa(&self, hash: Hash, message: &[u8], signature: &[u8]) -> Result<(), Refusal> {
         use p521::ecdsa::signature::hazmat::PrehashVerifier;
+        let hash = digest::digest(hash.algorithm(), message);
         macro_rules! verify {
             ($curve:ident) => {{
                 let key = $curve::ecdsa::VerifyingKey::from_sec1_bytes(&self.bytes);
                 let signature = $curve::ecdsa::Signature::from_der(signature);
-                key.and_then(|key| key.verify_prehash(hash, &signature?))
+                key.and_then(|key| key.verify_prehash(hash.as_ref(), &signature?))
             }};
         }
         let outcome = match self.kind {

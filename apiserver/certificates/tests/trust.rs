@@ -1,6 +1,8 @@
 //! Which certificates are trusted, and which are not, each as Go's crypto/x509 has it.
 
 mod maker;
+mod policies;
+mod requests;
 
 use std::slice::from_ref;
 use std::sync::Arc;
@@ -10,7 +12,10 @@ use kuorum_certificates::{Purpose, Roots};
 use rustls::client::danger::ServerCertVerifier;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use maker::{Draft, Hash, Key, NOW, any_usage, authority, draft, extension, names, only_domain, rsa_algorithm, usage};
+use maker::{
+    DAY, Draft, Hash, Key, NOW, SEQUENCE, any_usage, authority, der, draft, extension, names, only_domain,
+    rsa_algorithm, usage,
+};
 
 fn root_key() -> Key {
     Key::p256(1, Hash::Sha256)
@@ -31,7 +36,7 @@ fn leaf() -> Draft {
 /// Whether a chain is trusted for clients, or why not.
 fn verify(roots: &[CertificateDer<'static>], chain: &[CertificateDer<'static>]) -> Result<(), String> {
     let roots = Roots::from_der(roots).map_err(|error| error.to_string())?;
-    roots.verify(&chain[0], &chain[1..], Purpose::Client, NOW).map_err(|refusal| refusal.to_string())
+    roots.verify(&chain[0], &chain[1..], Purpose::Client, NOW).map(drop).map_err(|refusal| refusal.to_string())
 }
 
 #[test]
@@ -113,7 +118,9 @@ fn whoever_is_wrong_is_refused() {
         ("incompatible key usage", leaf().with(&[usage(&[1])])),
         ("incompatible key usage", leaf().with(&[usage(&[3])])),
         ("unhandled critical extension", leaf().with(&[extension(99, true, &[5, 0])])),
-        ("unhandled critical extension", leaf().with(&[extension(36, true, &[0x30, 0])])),
+        ("unhandled critical extension", leaf().with(&[extension(14, true, &[4, 1, 7])])),
+        ("invalid policy constraints", leaf().with(&[extension(36, false, &[5, 0])])),
+        ("invalid certificate policies", leaf().with(&[extension(32, false, &[0x30, 2, 5, 0])])),
         ("duplicate extensions", leaf().with(&[usage(&[2]), usage(&[2])])),
         ("invalid basic constraints", leaf().with(&[extension(19, true, &[1, 2, 3])])),
         ("not of version 3", Draft { version: 0, ..leaf().with(&[usage(&[2])]) }),
@@ -174,6 +181,33 @@ fn who_may_not_sign_is_no_authority() {
     let middle = middle().with(&[authority(None)]).sign(&root_key);
     assert_eq!(verify(&[strict], &[below.clone(), middle.clone()]), Ok(()));
     assert!(verify(&[short], &[below, middle]).unwrap_err().contains("too many intermediates"));
+}
+
+#[test]
+fn constraints_on_directory_names_are_ignored_unless_critical() {
+    let (root_key, middle_key) = (root_key(), Key::p256(4, Hash::Sha256));
+    let subtrees = [der(SEQUENCE, &[&der(0xa4, &[&der(SEQUENCE, &[])])]), der(SEQUENCE, &[&der(0x82, &[b"a.org"])])];
+    let constraints = der(SEQUENCE, &[&der(0xa0, &[&subtrees.concat()])]);
+    let check = |critical: bool, name: &[u8]| {
+        let middle =
+            draft("middle", "root", &middle_key).with(&[authority(None), extension(30, critical, &constraints)]);
+        let below = draft("leaf", "middle", &key()).with(&[names(&[(2, name)])]);
+        verify(&[root().sign(&root_key)], &[below.sign(&middle_key), middle.sign(&root_key)])
+    };
+    assert_eq!(check(false, b"a.org"), Ok(()));
+    assert!(check(false, b"b.org").unwrap_err().contains("not authorized to sign for this name"));
+    assert!(check(true, b"a.org").unwrap_err().contains("unhandled critical extension"));
+}
+
+#[test]
+fn a_chain_expires_with_its_first_certificate() {
+    let (root_key, middle_key) = (root_key(), Key::p256(4, Hash::Sha256));
+    for [root_ends, middle_ends, leaf_ends] in [[2, 5, 9], [9, 2, 5], [5, 9, 2]] {
+        let roots = Roots::from_der(&[Draft { ends: root_ends, ..root() }.sign(&root_key)]).unwrap();
+        let middle = Draft { ends: middle_ends, ..draft("middle", "root", &middle_key).with(&[authority(None)]) };
+        let leaf = Draft { ends: leaf_ends, ..draft("leaf", "middle", &key()) }.sign(&middle_key);
+        assert_eq!(roots.verify(&leaf, &[middle.sign(&root_key)], Purpose::Client, NOW), Ok(NOW + 2 * DAY));
+    }
 }
 
 /// A stranger may send what costs much: authorities of one name that all sign each other.

@@ -50,9 +50,15 @@ impl User {
         self.groups.iter().any(|g| g == group)
     }
 
-    /// The same user in system:authenticated, where every user with credentials is.
+    /// Mirrors upstream's `isAnonymousUser`.
+    pub fn is_anonymous(&self) -> bool {
+        self.name == ANONYMOUS || self.is_in(UNAUTHENTICATED)
+    }
+
+    /// Adds system:authenticated, as upstream's `AuthenticatedGroupAdder` does. An anonymous user whom a front proxy or
+    /// a webhook passes on stays anonymous.
     pub fn authenticated(mut self) -> Self {
-        if !self.is_in(AUTHENTICATED) {
+        if !self.is_anonymous() && !self.is_in(AUTHENTICATED) {
             self.groups.push(AUTHENTICATED.to_owned());
         }
         self

@@ -30,8 +30,8 @@ impl Subject {
         let uids = subject.iter_attributes().filter(|a| a.attr_type().to_id_string() == UID_OID).map(text);
         let digest = Sha256::digest(certificate.as_ref());
         Ok(Subject {
-            common_name: subject.iter_common_name().filter_map(text).last().unwrap_or_default(),
-            organizations: subject.iter_organization().filter_map(text).collect(),
+            common_name: texts(subject.iter_common_name())?.pop().unwrap_or_default(),
+            organizations: texts(subject.iter_organization())?,
             uids: uids.collect(),
             credential_id: digest.iter().fold("X509SHA256=".to_owned(), |mut id, byte| {
                 use std::fmt::Write;
@@ -58,6 +58,13 @@ impl Subject {
         let extra = [(CREDENTIAL_ID.to_owned(), vec![self.credential_id])].into();
         Ok(Some(User { name: self.common_name, uid, groups: self.organizations, extra }))
     }
+}
+
+/// Fails for an attribute that cannot be read: to skip it would make the certificate another user's.
+fn texts<'a, 'der: 'a>(
+    attributes: impl Iterator<Item = &'a AttributeTypeAndValue<'der>>,
+) -> Result<Vec<String>, String> {
+    attributes.map(text).collect::<Option<_>>().ok_or_else(|| "x509: invalid attribute value in the subject".to_owned())
 }
 
 /// The text of an attribute, in every encoding that Go reads: old and large companies' authorities use them all.
@@ -121,6 +128,16 @@ mod tests {
         assert_eq!(name(DnValue::TeletexString("Joerg".try_into().unwrap())), "Joerg");
         assert_eq!(name(DnValue::PrintableString("joerg".try_into().unwrap())), "joerg");
         assert_eq!(name(DnValue::Ia5String("j@example.org".try_into().unwrap())), "j@example.org");
+    }
+
+    #[test]
+    fn an_unreadable_name_or_group_is_an_error() {
+        for kind in [DnType::CommonName, DnType::OrganizationName] {
+            let mut der = certificate(&[(kind, "broken")]).to_vec();
+            let subject = der.windows(6).rposition(|part| part == b"broken").unwrap();
+            der[subject] = 0xff;
+            assert!(Subject::of(&der.into()).is_err());
+        }
     }
 
     #[test]

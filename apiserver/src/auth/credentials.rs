@@ -3,6 +3,7 @@
 //! Nothing behind authentication can be led astray by a header that says who somebody is: neither this server nor
 //! another one to which a request is passed on.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use base64::Engine;
@@ -48,12 +49,12 @@ impl Credentials {
         credentials
     }
 
-    /// The token of `Authorization: Bearer <token>`; `None` also for other schemes and an empty token.
-    pub fn bearer_token(&self) -> Option<&str> {
-        let text = self.authorization.as_ref()?.to_str().ok()?.trim();
-        let (scheme, token) = text.split_once(' ')?;
-        let token = token.split(' ').next().unwrap_or("");
-        (scheme.eq_ignore_ascii_case("bearer") && !token.is_empty()).then_some(token)
+    /// The token of `Authorization: Bearer <token>`; `None` also for other schemes and an empty token. A token that is
+    /// not text is still a token, so that its request is not served as anonymous.
+    pub fn bearer_token(&self) -> Option<Cow<'_, str>> {
+        let mut words = self.authorization.as_ref()?.as_bytes().trim_ascii().split(|byte| *byte == b' ');
+        let (scheme, token) = (words.next()?, words.next()?);
+        (scheme.eq_ignore_ascii_case(b"bearer") && !token.is_empty()).then(|| String::from_utf8_lossy(token))
     }
 
     pub fn proxy_headers(&self) -> &HeaderMap {
@@ -83,8 +84,8 @@ fn split_off(headers: &mut HeaderMap, belongs: impl Fn(&str) -> bool) -> HeaderM
 fn take_websocket_token(headers: &mut HeaderMap) -> Option<Result<String, &'static str>> {
     let mut token = None;
     let mut others: Vec<String> = Vec::new();
-    let values = headers.get_all(SEC_WEBSOCKET_PROTOCOL).into_iter().filter_map(|v| v.to_str().ok());
-    for protocol in values.flat_map(|v| v.split(',')).map(str::trim) {
+    let values: Vec<String> = headers.get_all(SEC_WEBSOCKET_PROTOCOL).into_iter().map(text).collect();
+    for protocol in values.iter().flat_map(|v| v.split(',')).map(str::trim) {
         let Some(encoded) = protocol.strip_prefix(WEBSOCKET_BEARER) else {
             others.push(protocol.to_owned());
             continue;
@@ -116,11 +117,11 @@ impl Impersonation<'_> {
         self.0.is_empty()
     }
 
-    pub fn user(&self) -> &str {
+    pub fn user(&self) -> String {
         self.first("impersonate-user")
     }
 
-    pub fn uid(&self) -> &str {
+    pub fn uid(&self) -> String {
         self.first("impersonate-uid")
     }
 
@@ -132,8 +133,9 @@ impl Impersonation<'_> {
         extra(self.0, IMPERSONATE_EXTRA)
     }
 
-    fn first(&self, name: &str) -> &str {
-        self.0.get(name).and_then(|v| std::str::from_utf8(v.as_bytes()).ok()).unwrap_or_default()
+    /// A value that is not UTF-8 must not count as absent: the request would run with the impersonator's permissions.
+    fn first(&self, name: &str) -> String {
+        self.0.get(name).map(text).unwrap_or_default()
     }
 }
 
@@ -182,9 +184,9 @@ mod tests {
         let names = RequestHeaderNames { user: vec!["X-My-User".to_owned()], ..RequestHeaderNames::default() };
         let taken = Credentials::take(&mut map, Some(&names.lower()));
         assert_eq!(map.keys().map(HeaderName::as_str).collect::<Vec<_>>(), ["accept"]);
-        assert_eq!(taken.bearer_token(), Some("t1"));
+        assert_eq!(taken.bearer_token().as_deref(), Some("t1"));
         let wanted = taken.impersonation();
-        assert_eq!((wanted.user(), wanted.uid()), ("bob", ""));
+        assert_eq!([wanted.user(), wanted.uid()], ["bob", ""]);
         assert_eq!(wanted.groups(), ["g1", "g2"]);
         assert_eq!(wanted.extra()["ex.io/key"], ["v"]);
         assert_eq!(taken.proxy_headers().get("x-my-user").unwrap(), "root");
@@ -198,11 +200,12 @@ mod tests {
             ("Bearer  abc", None),
             ("Bearer ", None),
             ("Bearer abc def", Some("abc")),
+            ("Bearer äbc", Some("äbc")),
             ("Basic abc", None),
             ("abc", None),
         ] {
             let taken = Credentials::take(&mut headers(&[("authorization", value)]), None);
-            assert_eq!(taken.bearer_token(), token, "{value:?}");
+            assert_eq!(taken.bearer_token().as_deref(), token, "{value:?}");
         }
     }
 
@@ -223,6 +226,7 @@ mod tests {
             (Some(Ok("secret".to_owned())), "v5.channel.k8s.io".to_owned())
         );
         assert_eq!(take(&format!("a,{token}"), false).0, None);
+        assert_eq!(take(&format!("ä,{token}"), true).0, Some(Ok("secret".to_owned())));
         assert_eq!(take("a,b", true), (None, "a,b".to_owned()));
         assert_eq!(take(&token, true).0, Some(Err("missing additional subprotocol")));
         assert!(matches!(take(&format!("a,{token},{token}"), true).0, Some(Err(_))));

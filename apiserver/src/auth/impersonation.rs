@@ -130,12 +130,7 @@ pub async fn impersonate(
     if headers.is_none() {
         return Ok(None);
     }
-    let wanted = User {
-        name: headers.user().to_owned(),
-        uid: headers.uid().to_owned(),
-        groups: headers.groups(),
-        extra: headers.extra(),
-    };
+    let wanted = User { name: headers.user(), uid: headers.uid(), groups: headers.groups(), extra: headers.extra() };
     if wanted.name.is_empty() {
         if wanted == User::default() {
             return Ok(None);

@@ -10,6 +10,7 @@ pub mod figures;
 pub mod impersonation;
 pub mod permission;
 pub mod setup;
+mod verification;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,8 +21,8 @@ use kuorum_auth::authn::service_account::Issuer;
 use kuorum_auth::authn::service_account::keys::Keys;
 use kuorum_auth::authn::tokens::TokenChain;
 use kuorum_auth::authn::{Authenticated, Refusal};
-use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
+use tokio::sync::Notify;
 
 use crate::clock::unix_now;
 use crate::status::ApiError;
@@ -29,6 +30,7 @@ use crate::tls::ClientCa;
 use certificate::Subject;
 use credentials::Credentials;
 use figures::{Attempt, Authentications};
+use verification::Verification;
 
 pub use kuorum_request::user::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, User};
 
@@ -36,34 +38,30 @@ pub use kuorum_request::user::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, User};
 pub struct Peer {
     pub address: SocketAddr,
     credentials: PeerCredentials,
+    /// Notified of each request that has proved who its user is.
+    pub authenticated: Notify,
+    /// Notified of each request that is anonymous or gets a 401.
+    pub unauthenticated: Notify,
 }
 
 enum PeerCredentials {
     None,
     /// Calls from inside the process.
     Internal(Arc<Authenticated>),
-    /// A client certificate chain, with the outcomes of its last verifications.
+    /// A client certificate chain, as a user's and as the front proxy's.
     Certificate {
         chain: Vec<CertificateDer<'static>>,
-        user: Mutex<Option<Verified<Option<Arc<Authenticated>>>>>,
-        proxy: Mutex<Option<Verified<Result<(), String>>>>,
+        user: Verification<CertificateUser>,
+        proxy: Verification<()>,
     },
 }
 
-/// The outcome of a verification against a CA.
-struct Verified<T> {
-    /// Of the CA; a reload makes the outcome void.
-    generation: u64,
-    /// Seconds since 1970.
+#[derive(Clone)]
+struct CertificateUser {
+    /// `None` for a certificate without a common name.
+    user: Option<Arc<Authenticated>>,
+    /// When the leaf expires, in seconds since 1970.
     expires: i64,
-    outcome: T,
-}
-
-impl<T: Clone> Verified<T> {
-    fn current(last: &Option<Self>, ca: &ClientCa) -> Option<T> {
-        let last = last.as_ref().filter(|v| v.generation == ca.generation() && unix_now() < v.expires);
-        last.map(|v| v.outcome.clone())
-    }
 }
 
 impl Peer {
@@ -71,9 +69,9 @@ impl Peer {
         let credentials = if chain.is_empty() {
             PeerCredentials::None
         } else {
-            PeerCredentials::Certificate { chain, user: Mutex::new(None), proxy: Mutex::new(None) }
+            PeerCredentials::Certificate { chain, user: Verification::default(), proxy: Verification::default() }
         };
-        Peer { address, credentials }
+        Self::with(address, credentials)
     }
 
     /// The server calling itself.
@@ -83,10 +81,12 @@ impl Peer {
 
     /// A client inside the process that acts as `user`.
     pub fn internal_as(user: User) -> Self {
-        Peer {
-            address: SocketAddr::from(([127, 0, 0, 1], 0)),
-            credentials: PeerCredentials::Internal(Arc::new(Authenticated::new(user))),
-        }
+        let user = Arc::new(Authenticated::new(user));
+        Self::with(SocketAddr::from(([127, 0, 0, 1], 0)), PeerCredentials::Internal(user))
+    }
+
+    fn with(address: SocketAddr, credentials: PeerCredentials) -> Self {
+        Peer { address, credentials, authenticated: Notify::new(), unauthenticated: Notify::new() }
     }
 }
 
@@ -122,31 +122,13 @@ pub struct FrontProxy {
     pub names: RequestHeaderNames,
 }
 
-/// Every kubelet's certificate is refused as the proxy's, so that is remembered too. Briefly: it may be one that is not valid yet.
-const REFUSAL_SECONDS: i64 = 5;
-
 impl FrontProxy {
-    fn recognize(
-        &self,
-        chain: &[CertificateDer<'_>],
-        last: &mut Option<Verified<Result<(), String>>>,
-    ) -> Result<(), String> {
-        Verified::current(last, &self.ca).unwrap_or_else(|| {
-            let generation = self.ca.generation();
-            let subject = self.verify(chain);
-            let expires = subject.as_ref().map_or(unix_now() + REFUSAL_SECONDS, |subject| subject.expires);
-            last.insert(Verified { generation, expires, outcome: subject.map(drop) }).outcome.clone()
-        })
-    }
-
-    fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<Subject, String> {
-        self.ca.verify(chain)?;
-        let subject = Subject::of(chain.first().ok_or("no certificate")?)?;
+    fn check_name(&self, subject: Subject) -> Result<(), String> {
         let name = &subject.common_name;
         if !self.allowed_names.is_empty() && !self.allowed_names.contains(name) {
             return Err(format!("x509: subject with cn={name} is not in the allowed list"));
         }
-        Ok(subject)
+        Ok(())
     }
 }
 
@@ -207,6 +189,12 @@ impl Authenticator {
             Err(_) => Attempt::Error,
         };
         self.figures.attempt(how, started.elapsed());
+        match &found {
+            Ok(Some(found)) if !found.user.is_anonymous() => peer.authenticated.notify_one(),
+            // A credential that cannot be checked just now may be a good one.
+            Err(error) if error.code().is_server_error() => {}
+            _ => peer.unauthenticated.notify_one(),
+        }
         found?.ok_or_else(ApiError::unauthorized)
     }
 
@@ -246,7 +234,8 @@ impl Authenticator {
             }
             None => None,
         };
-        for token in [credentials.bearer_token(), websocket] {
+        let bearer = credentials.bearer_token();
+        for token in [bearer.as_deref(), websocket] {
             let Some(token) = token else { continue };
             match self.tokens.authenticate(token).await {
                 Ok(user) => return Ok(Some(user)),
@@ -264,11 +253,11 @@ impl Authenticator {
     fn proxied_user(
         &self,
         chain: &[CertificateDer<'static>],
-        verified: &Mutex<Option<Verified<Result<(), String>>>>,
+        verification: &Verification<()>,
         credentials: &Credentials,
     ) -> Result<Option<Arc<Authenticated>>, String> {
         let Some(proxy) = &self.front_proxy else { return Ok(None) };
-        proxy.recognize(chain, &mut verified.lock())?;
+        verification.outcome(chain, &proxy.ca, unix_now(), |subject| proxy.check_name(subject))?;
         let headers = credentials.proxy_headers();
         let all = |names: &[String]| -> Vec<String> {
             names.iter().flat_map(|n| headers.get_all(n)).map(credentials::text).filter(|v| !v.is_empty()).collect()
@@ -287,23 +276,17 @@ impl Authenticator {
     fn certificate_user(
         &self,
         chain: &[CertificateDer<'static>],
-        verified: &Mutex<Option<Verified<Option<Arc<Authenticated>>>>>,
+        verification: &Verification<CertificateUser>,
     ) -> Result<Option<Arc<Authenticated>>, String> {
         let Some(ca) = self.client_ca.as_ref().filter(|ca| ca.is_set()) else { return Ok(None) };
-        let mut last = verified.lock();
-        if let Some(user) = Verified::current(&last, ca) {
-            last.iter().for_each(|verified| self.figures.certificate(verified.expires - unix_now()));
-            return Ok(user);
-        }
-        let generation = ca.generation();
-        ca.verify(chain)?;
-        let Some(leaf) = chain.first() else { return Ok(None) };
-        let subject = Subject::of(leaf)?;
-        let expires = subject.expires;
-        self.figures.certificate(expires - unix_now());
-        let user = subject.user()?.map(|user| Arc::new(Authenticated::new(user.authenticated())));
-        *last = Some(Verified { generation, expires, outcome: user.clone() });
-        Ok(user)
+        let now = unix_now();
+        let found = verification.outcome(chain, ca, now, |subject| {
+            let expires = subject.expires;
+            let user = subject.user()?.map(|user| Arc::new(Authenticated::new(user.authenticated())));
+            Ok(CertificateUser { user, expires })
+        })?;
+        self.figures.certificate(found.expires - now);
+        Ok(found.user)
     }
 }
 

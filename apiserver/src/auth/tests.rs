@@ -150,6 +150,16 @@ async fn only_the_front_proxy_speaks_for_others() {
 }
 
 #[tokio::test]
+async fn an_anonymous_user_behind_the_front_proxy_stays_unauthenticated() {
+    let proxies = Authority::new("proxies");
+    let auth = authenticator(&with_front_proxy(&proxies, &[]), None);
+    for (user, group) in [("system:anonymous", "guests"), ("visitor", UNAUTHENTICATED)] {
+        let found = who(&auth, &proxies.client("front"), &[("x-remote-user", user), ("x-remote-group", group)]).await;
+        assert_eq!(found.unwrap().1, [group]);
+    }
+}
+
+#[tokio::test]
 async fn without_a_front_proxy_its_headers_say_nothing() {
     let clients = Authority::new("clients");
     let auth = authenticator(&Config::default(), Some(&clients));

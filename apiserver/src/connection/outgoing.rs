@@ -42,15 +42,6 @@ fn current_abort() -> Abort {
     ABORT.try_with(Abort::clone).unwrap_or_else(|_| Abort { stream: None, connection: AbortHandle::new_pair().0 })
 }
 
-#[derive(Clone)]
-pub struct StreamExecutor;
-
-impl<F: Future<Output: Send> + Send + 'static> hyper::rt::Executor<F> for StreamExecutor {
-    fn execute(&self, stream: F) {
-        tokio::spawn(resettable(stream));
-    }
-}
-
 /// Prepares a response for hyper. Call it within [`closable`] or [`resettable`].
 pub fn track(app: &App, mut response: Response) -> http::Response<Outgoing> {
     let limits = response.extensions_mut().remove();

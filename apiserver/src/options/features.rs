@@ -10,6 +10,8 @@ pub struct Features {
     pub cbor: bool,
     /// `AllowUnsafeMalformedObjectDeletion`: objects that cannot be read may be deleted unseen.
     pub unsafe_deletion: bool,
+    /// `UnauthenticatedHTTP2DOSMitigation=false`: an HTTP/2 connection stays open after an unauthenticated request.
+    pub keep_unauthenticated_http2: bool,
 }
 
 impl Features {
@@ -23,6 +25,7 @@ impl Features {
             match name.trim() {
                 CBOR => features.cbor = on,
                 UNSAFE_DELETION => features.unsafe_deletion = on,
+                HTTP2_MITIGATION => features.keep_unauthenticated_http2 = !on,
                 _ => {}
             }
         }
@@ -32,11 +35,12 @@ impl Features {
 
 const CBOR: &str = "CBORServingAndStorage";
 const UNSAFE_DELETION: &str = "AllowUnsafeMalformedObjectDeletion";
+const HTTP2_MITIGATION: &str = "UnauthenticatedHTTP2DOSMitigation";
 
 /// The names of gates that change nothing here.
 pub fn without_effect(gates: &[String]) -> Vec<&str> {
     let names = gates.iter().filter_map(|gate| gate.split_once('=')).map(|(name, _)| name.trim());
-    names.filter(|name| ![CBOR, UNSAFE_DELETION].contains(name)).collect()
+    names.filter(|name| ![CBOR, UNSAFE_DELETION, HTTP2_MITIGATION].contains(name)).collect()
 }
 
 #[cfg(test)]

@@ -9,7 +9,6 @@ use kuorum_certificates::{Purpose, Roots};
 use rustls_pki_types::CertificateDer;
 
 use super::{RELOAD_INTERVAL, TlsError, read, stamp};
-use crate::clock::unix_now;
 
 /// The authorities of a file, read again when it changes.
 pub struct ClientCa {
@@ -68,12 +67,11 @@ impl ClientCa {
         self.current.load().is_some()
     }
 
-    /// Whether a certificate chain leads to the CA, for a client, today.
-    pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<(), String> {
+    /// Verifies a client's certificate at the time `now`, and returns when its chain expires. Both are seconds since 1970.
+    pub fn verify(&self, leaf: &CertificateDer<'_>, others: &[CertificateDer<'_>], now: i64) -> Result<i64, String> {
         let current = self.current.load();
         let bundle = current.as_ref().ok_or("no CA of client certificates")?;
-        let (leaf, others) = chain.split_first().ok_or("no certificate")?;
-        bundle.roots.verify(leaf, others, Purpose::Client, unix_now()).map_err(|refusal| refusal.to_string())
+        bundle.roots.verify(leaf, others, Purpose::Client, now).map_err(|refusal| refusal.to_string())
     }
 
     /// The authorities, if there are any.

@@ -13,7 +13,7 @@ use rustls::client::ResolvesClientCert;
 use rustls::sign::CertifiedKey;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::serving::{BOTH, connect};
+use crate::serving::{BOTH, connect, keeping_anonymous_http2};
 use crate::tls::{Pki, config, send, start_with};
 
 /// A client that has no certificate, and notes which ones it is asked for.
@@ -61,7 +61,7 @@ async fn clients_are_told_whose_certificates_count() {
 }
 
 /// A frame of HTTP/2.
-fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
@@ -73,7 +73,7 @@ async fn requests_that_are_given_up_end_no_others() {
     const SETTINGS: u8 = 4;
     const GOAWAY: u8 = 7;
     let pki = Pki::new();
-    let running = start_with(config(&pki)).await;
+    let running = start_with(keeping_anonymous_http2(config(&pki))).await;
     let mut stream = connect(&pki, running.address, "localhost", BOTH, b"h2").await.unwrap();
     // GET https://localhost/, with the fields that HPACK knows by number.
     let request = [&[0x82, 0x87, 0x84, 0x01, 9][..], b"localhost"].concat();

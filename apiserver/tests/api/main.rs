@@ -40,5 +40,7 @@ mod stalled_clients;
 mod startup;
 mod structure;
 mod tls;
+mod unauthenticated;
+mod unverifiable;
 mod webhook;
 mod write_permissions;

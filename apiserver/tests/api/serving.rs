@@ -38,7 +38,11 @@ fn serving(pki: &Pki, serving: ServingOptions) -> Config {
     Config { serving, ..config(pki) }
 }
 
-async fn stop(running: Running) {
+pub fn keeping_anonymous_http2(config: Config) -> Config {
+    Config { feature_gates: vec!["UnauthenticatedHTTP2DOSMitigation=false".to_owned()], ..config }
+}
+
+pub async fn stop(running: Running) {
     running.shutdown.cancel();
     running.task.await.unwrap().unwrap();
 }
@@ -102,7 +106,7 @@ async fn each_name_has_its_certificate() {
 async fn some_requests_end_their_connection_well() {
     let pki = Pki::new();
     let options = ServingOptions { goaway_chance: 0.02, ..ServingOptions::default() };
-    let running = start_with(serving(&pki, options)).await;
+    let running = start_with(keeping_anonymous_http2(serving(&pki, options))).await;
     let stream = connect(&pki, running.address, "localhost", BOTH, b"h2").await.unwrap();
     let (mut sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
@@ -172,14 +176,14 @@ async fn headers_beyond_the_limit_are_431() {
 }
 
 #[tokio::test]
-async fn a_request_may_have_hundreds_of_headers() {
+async fn a_request_may_have_thousands_of_headers() {
     let pki = Pki::new();
     let running = start_with(config(&pki)).await;
     let stream = connect(&pki, running.address, "localhost", BOTH, b"http/1.1").await.unwrap();
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
     let mut request = http::Request::builder().uri("/version").header("host", "localhost");
-    for group in 0..300 {
+    for group in 0..2000 {
         request = request.header("x-group", group);
     }
     let answer = sender.send_request(request.body(Empty::<bytes::Bytes>::new()).unwrap()).await.unwrap();
@@ -204,7 +208,7 @@ async fn plain_http_is_told_that_this_is_https() {
 #[tokio::test]
 async fn a_refused_request_may_finish_its_body() {
     let pki = Pki::new();
-    let running = start_with(config(&pki)).await;
+    let running = start_with(keeping_anonymous_http2(config(&pki))).await;
     let stream = connect(&pki, running.address, "localhost", BOTH, b"h2").await.unwrap();
     let (mut sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();

@@ -1,10 +1,12 @@
 //! Tokens that somebody else knows: TokenReviews sent to a webhook.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use kuorum_outbound::{Answers, Backoff, Client, Kubeconfig};
 use kuorum_request::user::User;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Authenticated, Outcome, Refusal};
@@ -98,27 +100,44 @@ impl WebhookTokens {
     }
 }
 
+/// TokenReviewStatus. Any field may be absent or null, but one of another type fails the review, as it does in Go.
+#[derive(Default, Deserialize)]
+struct ReviewStatus {
+    authenticated: Option<bool>,
+    audiences: Option<Vec<String>>,
+    error: Option<String>,
+    user: Option<UserInfo>,
+}
+
+#[derive(Default, Deserialize)]
+struct UserInfo {
+    username: Option<String>,
+    uid: Option<String>,
+    groups: Option<Vec<String>>,
+    extra: Option<BTreeMap<String, Option<Vec<String>>>>,
+}
+
 fn read(status: &Value, wanted: &[String], own: &[String]) -> Answer {
-    let texts = |value: &Value| -> Vec<String> {
-        let items = value.as_array().map(Vec::as_slice).unwrap_or_default();
-        items.iter().filter_map(|i| i.as_str().map(str::to_owned)).collect()
+    // The parser's message would quote the value, which may be the token.
+    let Ok(status) = Option::<ReviewStatus>::deserialize(status) else {
+        return Answer::Unknown(Some("the authentication webhook sent a malformed TokenReview".to_owned()));
     };
-    let mut audiences = texts(&status["audiences"]);
-    if audiences.is_empty() {
-        audiences = own.to_vec();
-    }
+    let status = status.unwrap_or_default();
+    let mut audiences = status.audiences.filter(|audiences| !audiences.is_empty()).unwrap_or_else(|| own.to_vec());
     audiences.retain(|a| wanted.contains(a));
     if audiences.is_empty() && !wanted.is_empty() {
         return Answer::Unknown(None);
     }
-    if status["authenticated"] != true {
-        return Answer::Unknown(status["error"].as_str().filter(|e| !e.is_empty()).map(str::to_owned));
+    if status.authenticated != Some(true) {
+        return Answer::Unknown(status.error.filter(|e| !e.is_empty()));
     }
-    let user = &status["user"];
-    let text = |key: &str| user[key].as_str().unwrap_or_default().to_owned();
-    let extra = user["extra"].as_object();
-    let extra = extra.map(|map| map.iter().map(|(k, v)| (k.clone(), texts(v))).collect()).unwrap_or_default();
-    let user = User { name: text("username"), uid: text("uid"), groups: texts(&user["groups"]), extra };
+    let user = status.user.unwrap_or_default();
+    let user = User {
+        name: user.username.unwrap_or_default(),
+        uid: user.uid.unwrap_or_default(),
+        groups: user.groups.unwrap_or_default(),
+        extra: user.extra.into_iter().flatten().map(|(key, values)| (key, values.unwrap_or_default())).collect(),
+    };
     Answer::Known(Authenticated { audiences, ..Authenticated::new(user.authenticated()) })
 }
 
@@ -161,11 +180,16 @@ mod tests {
     async fn what_it_refuses_is_refused() {
         let (hook, server) = hook(Duration::ZERO).await;
         let yes = json!({"username": "bob"});
+        let malformed = "the authentication webhook sent a malformed TokenReview";
         for (status, wanted) in [
             (json!({"authenticated": false}), Ok(false)),
             (json!({"authenticated": false, "error": "expired"}), Err("expired")),
             (json!({"authenticated": true, "user": yes, "audiences": ["other"]}), Ok(false)),
             (json!({"authenticated": true, "user": yes, "audiences": ["other", "api"]}), Ok(true)),
+            (json!({"authenticated": true, "user": {"username": "bob", "groups": null}, "audiences": null}), Ok(true)),
+            (json!({"authenticated": true, "user": yes, "audiences": "other"}), Err(malformed)),
+            (json!({"authenticated": true, "user": {"username": 7}}), Err(malformed)),
+            (json!({"authenticated": true, "user": {"username": "bob", "groups": [7]}}), Err(malformed)),
             (json!({}), Ok(false)),
         ] {
             server.answers.set("/review", 200, json!({"status": status}));

@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256, Sha384, Sha512};
 
 /// When all this happens, in seconds since 1970.
 pub const NOW: i64 = 1_800_000_000;
-const DAY: i64 = 86_400;
+pub const DAY: i64 = 86_400;
 
 /// One value of DER.
 pub fn der(tag: u8, content: &[&[u8]]) -> Vec<u8> {
@@ -25,7 +25,7 @@ const INTEGER: u8 = 0x02;
 const BIT_STRING: u8 = 0x03;
 pub const OCTET_STRING: u8 = 0x04;
 const NULL: [u8; 2] = [0x05, 0];
-const OID: u8 = 0x06;
+pub const OID: u8 = 0x06;
 const UTF8: u8 = 0x0c;
 const TIME: u8 = 0x18;
 pub const SEQUENCE: u8 = 0x30;

@@ -86,6 +86,9 @@ impl Mappings {
             Mapping::Expression(program) => {
                 let what = "error evaluating username claim expression";
                 match evaluate(program, claims, what)? {
+                    Value::String(text) if text.is_empty() => {
+                        Err("empty username via CEL expression is not allowed".to_owned())
+                    }
                     Value::String(text) => Ok(text),
                     _ => Err(format!("{what}: username claim expression must return a string")),
                 }

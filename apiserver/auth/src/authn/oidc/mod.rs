@@ -9,9 +9,11 @@ mod provider;
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use kuorum_request::user::User;
+use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::{Authenticated, Outcome, Refusal};
@@ -84,13 +86,12 @@ impl Oidc {
             let expected = provider.issuer();
             return Err(format!("oidc: id token issued by a different provider, expected {expected:?} got {issuer:?}"));
         }
-        let date = |name: &str| claims.get(name).and_then(Value::as_f64).map(|v| v as i64);
-        let expires = date("exp").unwrap_or(0);
+        let expires = date(&claims, "exp")?.unwrap_or(0);
         if expires < now {
             let at = kuorum_schema::time::Timestamp { seconds: expires, nanos: 0 }.to_rfc3339();
             return Err(format!("oidc: token is expired (Token Expiry: {at})"));
         }
-        if date("nbf").is_some_and(|at| now.saturating_add(NOT_BEFORE_LEEWAY_SECONDS) < at) {
+        if date(&claims, "nbf")?.is_some_and(|at| now.saturating_add(NOT_BEFORE_LEEWAY_SECONDS) < at) {
             return Err("oidc: current time is before the nbf (not before) time".to_owned());
         }
         let audiences = one_or_many(claims.get("aud").unwrap_or(&Value::Null)).unwrap_or_default();
@@ -109,7 +110,9 @@ impl Oidc {
         }
         let Some(names) = claims.get("_claim_names") else { return Ok(()) };
         let sources = claims.get("_claim_sources").ok_or("oidc: no claim sources")?;
-        let Some(source) = names[claim].as_str() else { return Ok(()) };
+        let names = Option::<HashMap<&str, &str>>::deserialize(names);
+        let names = names.map_err(|e| format!("oidc: error parsing distributed claim names: {e}"))?;
+        let Some(source) = names.and_then(|mut names| names.remove(claim)) else { return Ok(()) };
         let endpoint = sources
             .get(source)
             .ok_or_else(|| format!("id token _claim_names contained a source {source} missing in _claims_sources"))?;
@@ -152,6 +155,17 @@ impl Oidc {
         }
         Ok(user)
     }
+}
+
+/// A time claim in seconds since 1970. As in go-oidc, the number may be quoted, and anything else is an error.
+fn date(claims: &Map<String, Value>, name: &str) -> Result<Option<i64>, String> {
+    let number = match claims.get(name) {
+        None | Some(Value::Null) => return Ok(None),
+        Some(Value::String(text)) => serde_json::from_str(text).ok(),
+        Some(value) => value.as_f64(),
+    };
+    let seconds = number.ok_or_else(|| format!("oidc: failed to unmarshal claims: {name} is not a number"))?;
+    Ok(Some(seconds as i64))
 }
 
 /// A user as expressions see it.

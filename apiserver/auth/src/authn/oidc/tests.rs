@@ -113,6 +113,8 @@ async fn tokens_that_are_not_right_are_refused() {
         (json!({"exp": now - 10}), "oidc: verify token: oidc: token is expired"),
         (json!({"exp": null}), "oidc: verify token: oidc: token is expired"),
         (json!({"nbf": now + 1000}), "oidc: verify token: oidc: current time is before the nbf (not before) time"),
+        (json!({"nbf": (now + 1000).to_string()}), "oidc: verify token: oidc: current time is before the nbf"),
+        (json!({"nbf": "tomorrow"}), "oidc: verify token: oidc: failed to unmarshal claims: nbf is not a number"),
         (json!({"sub": 5}), "oidc: parse username claims \"sub\": not text"),
         (json!({"team": "blue"}), "oidc: required claim team value does not match. Got = blue, want = red"),
         (json!({"iss": "https://evil.example"}), "not mine"),
@@ -135,6 +137,25 @@ async fn tokens_that_are_not_right_are_refused() {
             .unwrap_err()
             .contains("unexpected signature algorithm")
     );
+}
+
+#[tokio::test]
+async fn an_expression_must_yield_a_username() {
+    let issuer = Issuer::new(RSA).await;
+    let oidc = issuer.configured("  claimMappings:\n    username: {expression: claims.sub}\n").await;
+    let token = issuer.token(|c| c["sub"] = json!(""));
+    assert_eq!(user(&oidc, &token).await.unwrap_err(), "oidc: empty username via CEL expression is not allowed");
+}
+
+#[tokio::test]
+async fn malformed_distributed_claims_do_not_drop_the_groups() {
+    let issuer = Issuer::new(RSA).await;
+    let token = issuer.token(|c| {
+        c.as_object_mut().unwrap().remove("groups");
+        (c["_claim_names"], c["_claim_sources"]) = (json!({"groups": ["a"]}), json!({}));
+    });
+    let error = user(&of_flags(issuer.flags()).await, &token).await.unwrap_err();
+    assert!(error.contains("error parsing distributed claim names"), "{error}");
 }
 
 #[tokio::test]

@@ -2,7 +2,6 @@
 
 mod csr;
 pub mod pem;
-mod signature;
 pub mod signers;
 mod validate;
 

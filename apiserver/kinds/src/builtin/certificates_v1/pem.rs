@@ -1,4 +1,4 @@
-//! PEM: blocks of base64 with a label, and whether one can be a request or a certificate.
+//! PEM: blocks of base64 with a label, and whether one can be a certificate.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -53,8 +53,8 @@ pub fn blocks(text: &str) -> Vec<Block> {
     blocks
 }
 
-/// Whether the bytes are what is signed, how, and the signature: the outer form of requests and certificates.
-pub fn is_signed(der: &[u8]) -> bool {
+/// Whether the bytes are what is signed, how, and the signature: the outer form of a certificate.
+fn is_signed(der: &[u8]) -> bool {
     let parts = || {
         let (outer, tail) = element(der, SEQUENCE)?;
         let (content, rest) = element(outer, SEQUENCE)?;

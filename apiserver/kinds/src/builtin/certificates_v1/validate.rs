@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
-use super::{pem, signature, signers};
+use super::{pem, signers};
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::path::Path;
@@ -45,11 +45,16 @@ const SECONDS_MIN: i64 = 600;
 const DECISIONS: [&str; 3] = ["Approved", "Denied", "Failed"];
 
 pub fn create(csr: &Value, _: &Context) -> Errors {
+    validate(csr, "")
+}
+
+/// `stored_certificate` is not checked again, as with upstream's `allowArbitraryCertificate`.
+fn validate(csr: &Value, stored_certificate: &str) -> Errors {
     let mut errors = Errors::new();
     let spec = get(csr, "spec");
     let path = Path::new("spec");
     if let Err(detail) = request(text(spec, "request")) {
-        errors.push(FieldError::invalid(path.child("request"), &text(spec, "request").into(), detail));
+        errors.push(FieldError::invalid(path.child("request"), &text(spec, "request").into(), &detail));
     }
     usages(spec, &path.child("usages"), &mut errors);
     let signer = text(spec, "signerName");
@@ -64,20 +69,25 @@ pub fn create(csr: &Value, _: &Context) -> Errors {
         errors.push(FieldError::invalid(path.child("expirationSeconds"), &seconds.into(), detail));
     }
     conditions(csr, &mut errors);
-    if let Err(detail) = certificate(text(csr, "status.certificate")) {
+    let issued = text(csr, "status.certificate");
+    if issued != stored_certificate
+        && let Err(detail) = certificate(issued)
+    {
         errors.push(FieldError::invalid("status.certificate", &"<certificate data>".into(), &detail));
     }
     errors
 }
 
-fn request(encoded: &str) -> Result<(), &'static str> {
-    match pem::blocks(&pem::decoded(encoded)).first() {
-        Some(block) if block.label == "CERTIFICATE REQUEST" => match pem::is_signed(&block.bytes) {
-            true => signature::complaint(&block.bytes).map_or(Ok(()), Err),
-            false => Err("asn1: structure error: not a PKCS #10 certificate request"),
-        },
-        _ => Err("PEM block type must be CERTIFICATE REQUEST"),
+/// Mirrors upstream's `validateCSR`.
+fn request(encoded: &str) -> Result<(), String> {
+    let text = pem::decoded(encoded);
+    let block = pem::blocks(&text).into_iter().next().filter(|block| block.label == "CERTIFICATE REQUEST");
+    let block = block.ok_or("PEM block type must be CERTIFICATE REQUEST")?;
+    // PEM readers skip different malformed blocks, so a signer could use another request than admission has checked.
+    if text.matches("-----BEGIN CERTIFICATE REQUEST").count() > 1 {
+        return Err("must contain only one CERTIFICATE REQUEST PEM block".to_owned());
     }
+    kuorum_certificates::verify_request(&block.bytes).map_err(|error| error.to_string())
 }
 
 /// An issued certificate is a chain of PEM blocks; none at all is fine.
@@ -96,9 +106,7 @@ fn certificate(encoded: &str) -> Result<(), String> {
         if block.bytes.is_empty() {
             return Err("found CERTIFICATE PEM block containing 0 certificates".to_owned());
         }
-        if !pem::is_signed(&block.bytes) {
-            return Err("x509: malformed certificate".to_owned());
-        }
+        kuorum_certificates::check_syntax(&block.bytes).map_err(|_| "x509: malformed certificate")?;
     }
     if blocks.is_empty() { Err("must contain at least one CERTIFICATE PEM block".to_owned()) } else { Ok(()) }
 }
@@ -145,7 +153,7 @@ fn conditions(csr: &Value, errors: &mut Errors) {
 }
 
 pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let mut errors = create(new, context);
+    let mut errors = validate(new, text(old, "status.certificate"));
     let count = |csr: &Value, kind: &str| {
         items(csr, "status.conditions").iter().filter(|condition| text(condition, "type") == kind).count()
     };

@@ -1,0 +1,89 @@
+//! Policy constraints, with the outcomes of Go's crypto/x509.
+
+use crate::maker::{Hash, Key, OID, SEQUENCE, authority, der, draft, extension};
+use crate::{root, root_key, verify};
+
+/// Stands for anyPolicy. Other numbers are the policies 1.2.N.
+const ANY: u8 = 0;
+
+fn oid(policy: u8) -> Vec<u8> {
+    if policy == ANY { der(OID, &[&[0x55, 0x1d, 0x20, 0x00]]) } else { der(OID, &[&[0x2a, policy]]) }
+}
+
+fn policies(all: &[u8]) -> Vec<u8> {
+    let all: Vec<u8> = all.iter().flat_map(|policy| der(SEQUENCE, &[&oid(*policy)])).collect();
+    extension(32, true, &der(SEQUENCE, &[&all]))
+}
+
+fn mapping(from: u8, to: u8) -> Vec<u8> {
+    extension(33, true, &der(SEQUENCE, &[&der(SEQUENCE, &[&oid(from), &oid(to)])]))
+}
+
+/// requireExplicitPolicy, in an extension that is not critical.
+fn explicit(skip: u8) -> Vec<u8> {
+    extension(36, false, &der(SEQUENCE, &[&[0x80, 1, skip]]))
+}
+
+/// requireExplicitPolicy of 0 and inhibitPolicyMapping, in a critical extension.
+fn explicit_without_mapping(skip: u8) -> Vec<u8> {
+    extension(36, true, &der(SEQUENCE, &[&[0x80, 1, 0], &[0x81, 1, skip]]))
+}
+
+fn inhibit_any(skip: u8) -> Vec<u8> {
+    extension(54, true, &[0x02, 1, skip])
+}
+
+/// Verifies a chain whose certificates have these extensions, from the first intermediate down to the leaf.
+fn is_valid(levels: &[&[Vec<u8>]]) -> bool {
+    const NAMES: [&str; 4] = ["root", "first", "second", "third"];
+    let (mut chain, mut signer) = (Vec::new(), root_key());
+    for (at, extensions) in levels.iter().enumerate() {
+        let key = Key::p256(10 + at as u8, Hash::Sha256);
+        chain.insert(0, draft(NAMES[at + 1], NAMES[at], &key).with(&[authority(None)]).with(extensions).sign(&signer));
+        signer = key;
+    }
+    let outcome = verify(&[root().sign(&root_key())], &chain);
+    outcome.inspect_err(|error| assert!(error.contains("policies are invalid"), "{error}")).is_ok()
+}
+
+#[test]
+fn critical_constraints_are_understood() {
+    assert!(is_valid(&[&[inhibit_any(0)], &[]]));
+    assert!(is_valid(&[&[mapping(1, 2)], &[]]));
+    assert!(is_valid(&[&[policies(&[1]), explicit_without_mapping(0)], &[policies(&[1])]]));
+}
+
+#[test]
+fn an_explicit_policy_is_required_after_the_skipped_certificates() {
+    assert!(!is_valid(&[&[explicit(0)], &[]]));
+    assert!(!is_valid(&[&[explicit(1)], &[]]));
+    assert!(is_valid(&[&[explicit(2)], &[]]));
+    assert!(!is_valid(&[&[explicit(2)], &[], &[]]));
+    assert!(!is_valid(&[&[explicit(0)], &[explicit(9)], &[]]), "a CA cannot relax the constraint of its issuer");
+    assert!(!is_valid(&[&[explicit(0)]]), "the leaf's own constraint counts");
+}
+
+#[test]
+fn a_required_policy_runs_through_the_whole_chain() {
+    assert!(is_valid(&[&[policies(&[1, 2]), explicit(0)], &[policies(&[2, 3])]]));
+    assert!(!is_valid(&[&[policies(&[1]), explicit(0)], &[policies(&[2])]]));
+    assert!(!is_valid(&[&[explicit(0)], &[policies(&[1])]]));
+    assert!(is_valid(&[&[policies(&[1])], &[policies(&[2])]]), "no policy is required");
+}
+
+#[test]
+fn any_policy_counts_until_it_is_inhibited() {
+    assert!(is_valid(&[&[policies(&[ANY]), explicit(0), inhibit_any(0)], &[policies(&[1])]]));
+    assert!(is_valid(&[&[policies(&[1]), explicit(0), inhibit_any(1)], &[policies(&[ANY])]]));
+    assert!(!is_valid(&[&[policies(&[1]), explicit(0), inhibit_any(0)], &[policies(&[ANY])]]));
+    assert!(!is_valid(&[&[policies(&[1]), explicit(0), inhibit_any(0)], &[policies(&[ANY])], &[policies(&[1])]]));
+}
+
+#[test]
+fn policies_are_mapped_until_that_is_inhibited() {
+    let mapper = [policies(&[1]), mapping(1, 2)];
+    assert!(is_valid(&[&[policies(&[1]), explicit_without_mapping(1)], &mapper, &[policies(&[2])]]));
+    assert!(!is_valid(&[&[policies(&[1]), explicit_without_mapping(1)], &mapper, &[policies(&[1])]]));
+    assert!(!is_valid(&[&[policies(&[1]), explicit_without_mapping(0)], &mapper, &[policies(&[1, 2])]]));
+    assert!(!is_valid(&[&[policies(&[1]), mapping(1, ANY)], &[policies(&[2])]]));
+}

@@ -1,0 +1,117 @@
+//! The limit on connections that have not carried an authenticated request yet.
+//!
+//! Anybody who reaches the port can open them, and each holds a file descriptor until its timeout. At the limit, the
+//! address with the most of them loses its oldest, so a flood neither exhausts the descriptors nor locks others out.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::LazyLock;
+
+use nix::sys::resource::{Resource, getrlimit};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+/// Enough for the kubelets of the largest supported cluster (5,000) to reconnect at once.
+const CONNECTIONS_MAX: u64 = 8192;
+
+/// One for the process, like the file limit, of which it takes half at most.
+pub static UNAUTHENTICATED: LazyLock<Limit> = LazyLock::new(|| {
+    let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
+    Limit::new(CONNECTIONS_MAX.min(files / 2) as usize)
+});
+
+pub struct Limit {
+    capacity: usize,
+    connections: Mutex<Connections>,
+}
+
+#[derive(Default)]
+struct Connections {
+    /// By source address, oldest first. Dropping a sender evicts its connection.
+    by_address: HashMap<IpAddr, BTreeMap<u64, oneshot::Sender<()>>>,
+    count: usize,
+    next_id: u64,
+}
+
+/// A connection's place under the limit, which it gives up by dropping this.
+pub struct Slot<'a> {
+    limit: &'a Limit,
+    address: IpAddr,
+    id: u64,
+    evicted: oneshot::Receiver<()>,
+}
+
+impl Limit {
+    fn new(capacity: usize) -> Self {
+        Limit { capacity, connections: Mutex::default() }
+    }
+
+    /// Makes room for a new connection.
+    pub fn admit(&self, address: IpAddr) -> Slot<'_> {
+        let mut connections = self.connections.lock();
+        if connections.count >= self.capacity {
+            connections.evict();
+        }
+        let (sender, evicted) = oneshot::channel();
+        let id = connections.next_id;
+        connections.next_id += 1;
+        connections.count += 1;
+        connections.by_address.entry(address).or_default().insert(id, sender);
+        Slot { limit: self, address, id, evicted }
+    }
+}
+
+impl Connections {
+    fn evict(&mut self) {
+        let oldest =
+            self.by_address.iter().filter_map(|(address, all)| Some((all.len(), *all.keys().next()?, *address)));
+        if let Some((_, id, address)) = oldest.max_by_key(|(count, id, _)| (*count, std::cmp::Reverse(*id))) {
+            self.remove(address, id);
+            metrics::counter!("kuorum_unauthenticated_connections_evicted_total").increment(1);
+        }
+    }
+
+    fn remove(&mut self, address: IpAddr, id: u64) {
+        let Some(all) = self.by_address.get_mut(&address) else { return };
+        self.count -= usize::from(all.remove(&id).is_some());
+        if all.is_empty() {
+            self.by_address.remove(&address);
+        }
+    }
+}
+
+impl Slot<'_> {
+    /// Resolves when the connection must close to make room.
+    pub async fn evicted(&mut self) {
+        let _ = (&mut self.evicted).await;
+    }
+}
+
+impl Drop for Slot<'_> {
+    fn drop(&mut self) {
+        self.limit.connections.lock().remove(self.address, self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn the_busiest_address_loses_its_oldest_connection() {
+        let limit = Limit::new(3);
+        let mut slots = [1, 2, 2, 2, 3, 4].map(|host| limit.admit(IpAddr::from([192, 0, 2, host])));
+        let evicted = slots.each_mut().map(|slot| slot.evicted().now_or_never().is_some());
+        assert_eq!(evicted, [true, true, true, false, false, false]);
+        drop(slots);
+
+        let mut slots = [1, 2, 2, 2, 2].map(|host| limit.admit(IpAddr::from([192, 0, 2, host])));
+        let evicted = slots.each_mut().map(|slot| slot.evicted().now_or_never().is_some());
+        assert_eq!(evicted, [false, true, true, false, false]);
+        drop(slots);
+        let connections = limit.connections.lock();
+        assert_eq!((connections.count, connections.by_address.len()), (0, 0));
+    }
+}
