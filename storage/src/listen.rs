@@ -1,6 +1,7 @@
 //! Listeners and connections: TCP with TLS, or a pipe inside the process. A connection that is slow to shake hands
 //! holds up nobody.
 
+use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,15 +10,16 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, DuplexStream, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
 use crate::tls::{Identity, Tls};
 
-/// Handshakes under way per listener; more wait in the kernel's queue.
-const HANDSHAKES_MAX: usize = 64;
+/// Handshakes under way per listener. A new one replaces the oldest, so that silent connections lock nobody out.
+pub(crate) const HANDSHAKES_MAX: usize = 256;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Accepted connections that the server has not picked up.
 const ACCEPTED_MAX: usize = 64;
@@ -106,9 +108,8 @@ pub fn accept(listener: TcpListener, tls: Option<Arc<Tls>>) -> ReceiverStream<io
 }
 
 async fn accept_loop(listener: TcpListener, tls: Option<Arc<Tls>>, sender: mpsc::Sender<io::Result<Connection>>) {
-    let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+    let mut handshakes: VecDeque<JoinHandle<()>> = VecDeque::new();
     loop {
-        let Ok(permit) = handshakes.clone().acquire_owned().await else { return };
         let accepted = tokio::select! {
             () = sender.closed() => return,
             accepted = listener.accept() => accepted,
@@ -123,14 +124,19 @@ async fn accept_loop(listener: TcpListener, tls: Option<Arc<Tls>>, sender: mpsc:
         };
         let _ = stream.set_nodelay(true);
         let (tls, sender) = (tls.clone(), sender.clone());
-        tokio::spawn(async move {
+        handshakes.retain(|handshake| !handshake.is_finished());
+        if handshakes.len() >= HANDSHAKES_MAX
+            && let Some(oldest) = handshakes.pop_front()
+        {
+            oldest.abort();
+        }
+        handshakes.push_back(tokio::spawn(async move {
             match tokio::time::timeout(HANDSHAKE_TIMEOUT, shake(stream, tls)).await {
                 Ok(Ok(connection)) => drop(sender.send(Ok(connection)).await),
                 Ok(Err(error)) => tracing::debug!(%error, "connection refused"),
                 Err(_) => tracing::debug!("connection refused: no handshake in time"),
             }
-            drop(permit);
-        });
+        }));
     }
 }
 

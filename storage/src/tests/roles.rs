@@ -83,3 +83,24 @@ async fn a_new_certificate_is_used_without_a_restart() {
     tokio::time::timeout(crate::suite::PATIENCE, wait).await.expect("the new authority's clients get in");
     cluster.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn silent_connections_lock_nobody_out() {
+    use tokio::io::AsyncReadExt;
+
+    let cluster = Cluster::start(1).await;
+    let url = &cluster.configs["m1"].listen_client_urls[0];
+    let status = async || {
+        ClusterClient::new(cluster.pki.channel(url, "o", "kuorum:operator")).status(v1::StatusRequest {}).await
+    };
+    cluster.leader().await;
+    let mut silent = Vec::new();
+    for _ in 0..crate::listen::HANDSHAKES_MAX {
+        silent.push(tokio::net::TcpStream::connect(url.trim_start_matches("https://")).await.unwrap());
+    }
+    status().await.unwrap();
+    assert_eq!(silent[0].read(&mut [0]).await.unwrap(), 0, "the oldest has made room");
+    let still_open = silent[silent.len() - 1].try_read(&mut [0]).unwrap_err();
+    assert_eq!(still_open.kind(), std::io::ErrorKind::WouldBlock, "the client did not wait for their timeout");
+    cluster.shutdown().await;
+}
