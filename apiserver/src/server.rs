@@ -17,6 +17,7 @@ use crate::admission::Chain;
 use crate::app::{App, AppError};
 use crate::audit::setup::AuditError;
 use crate::controllers::Selection;
+use crate::handlers::health;
 use crate::layers::stack;
 use crate::objects::epoch;
 use crate::options::features::without_effect;
@@ -51,13 +52,16 @@ pub enum ServeError {
 const DRAIN_GRACE: Duration = Duration::from_secs(5);
 /// After a failed accept (out of file descriptors, say) the loop rests, rather than spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// How often the health checks are evaluated until they first pass.
+const READY_POLL: Duration = Duration::from_millis(50);
 
 /// Runs a front-end until `shutdown` is cancelled and everything in flight is drained. Connects to
-/// `config.storage_servers`.
-pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), ServeError> {
+/// `config.storage_servers`. `ready` is called when `/readyz` first passes.
+pub async fn run(config: Config, shutdown: CancellationToken, ready: Ready) -> Result<(), ServeError> {
     config.validate()?;
     let store = Store::connect(store_config(&config)?);
-    run_embedded(config, store, shutdown, Box::new(|address| tracing::info!(%address, "front-end is serving"))).await
+    let started: Started = Box::new(|address| tracing::info!(%address, "front-end is serving"));
+    start_boxed(config, store, shutdown, started, Some(ready)).await
 }
 
 /// As [`run`], on a store that the caller has connected and not started (`kuorum dev`, tests). `started` is called
@@ -68,17 +72,29 @@ pub fn run_embedded(
     shutdown: CancellationToken,
     started: Started,
 ) -> BoxFuture<'static, Result<(), ServeError>> {
-    // Boxed, so that the server is compiled here, and not again by each caller.
-    Box::pin(start_and_serve(config, store, shutdown, started))
+    start_boxed(config, store, shutdown, started, None)
+}
+
+/// Boxed, so that the server is compiled here, and not again by each caller.
+fn start_boxed(
+    config: Config,
+    store: Store,
+    shutdown: CancellationToken,
+    started: Started,
+    ready: Option<Ready>,
+) -> BoxFuture<'static, Result<(), ServeError>> {
+    Box::pin(start_and_serve(config, store, shutdown, started, ready))
 }
 
 type Started = Box<dyn FnOnce(SocketAddr) + Send>;
+type Ready = Box<dyn FnOnce() + Send>;
 
 async fn start_and_serve(
     config: Config,
     store: Store,
     shutdown: CancellationToken,
     started: Started,
+    ready: Option<Ready>,
 ) -> Result<(), ServeError> {
     config.validate()?;
     let selection =
@@ -115,6 +131,9 @@ async fn start_and_serve(
     background.follow_files(certificates);
     background.run_controllers(address.port(), selection, authentication.legacy_uses);
     started(address);
+    if let Some(ready) = ready {
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(when_ready(app.clone(), ready)));
+    }
     let outcome = tokio::select! {
         () = serve(&app, listener, &tls, shutdown) => Ok(()),
         Err(error) = auth::setup::connect_signer(&app.config, &app.authenticator) => {
@@ -129,6 +148,13 @@ async fn start_and_serve(
         auditor.close().await;
     }
     outcome
+}
+
+async fn when_ready(app: Arc<App>, ready: Ready) {
+    while !health::is_ready(&app) {
+        tokio::time::sleep(READY_POLL).await;
+    }
+    ready();
 }
 
 /// Puts state, admission, routes and stages together. Call before [`Store::start`].

@@ -231,7 +231,7 @@ fn files(
     }
 }
 
-fn parse_url(name: &'static str, url: &str) -> Result<(bool, Listen), Error> {
+pub(crate) fn parse_url(name: &'static str, url: &str) -> Result<(bool, Listen), Error> {
     let uri: Uri = url.parse().map_err(|e| flag(name, format!("{url:?}: {e}")))?;
     let secure = match uri.scheme_str() {
         Some("https") => true,

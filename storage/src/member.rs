@@ -30,6 +30,7 @@ use crate::lobby::Lobby;
 use crate::machine::{Machine, Store};
 use crate::metrics::{self, Subject};
 use crate::propose::Proposer;
+use crate::readiness::{self, Report};
 use crate::service::{ClusterService, StoreService, raft_only_peers};
 use crate::tls::{Files, Role, Tls};
 
@@ -295,16 +296,16 @@ async fn bind(listeners: &[Listen]) -> Result<Vec<TcpListener>> {
     Ok(bound)
 }
 
-/// Runs a member until `shutdown` is cancelled, then stops it in good order.
+/// Runs a member until `shutdown` is cancelled, then stops it in good order. `report` learns when its start is complete.
 ///
 /// # Errors
 /// What keeps it from starting, or the reason why it had to leave service; each is one clear line.
-pub fn run(config: Config, shutdown: CancellationToken) -> BoxFuture<'static, Result<()>> {
+pub fn run(config: Config, shutdown: CancellationToken, report: Report) -> BoxFuture<'static, Result<()>> {
     // Boxed, so that consensus and the servers are compiled here, and not again by the caller.
     Box::pin(async move {
         config.validate()?;
         let listeners = Listeners::bind(&config).await?;
-        serve(config, listeners, shutdown.cancelled_owned()).await
+        serve(config, listeners, shutdown.cancelled_owned(), report).await
     })
 }
 
@@ -313,6 +314,7 @@ pub(crate) async fn serve(
     config: Config,
     listeners: Listeners,
     shutdown: impl Future<Output = ()> + Send,
+    report: Report,
 ) -> Result<()> {
     let load = |files: Option<Files>, role| {
         let default_role = (!config.require_certificate_roles).then_some(role);
@@ -332,6 +334,7 @@ pub(crate) async fn serve(
         tokio::select! {
             identity = bootstrap::identify(&config, &directory, &connector, lobby) => identity?,
             () = &mut shutdown => return Ok(()),
+            never = readiness::report_without_data(&config, &report) => never,
         }
     };
     let member =
@@ -361,6 +364,7 @@ pub(crate) async fn serve(
     let fatal = tokio::select! {
         () = &mut shutdown => None,
         reason = member.fatal() => Some(reason),
+        never = readiness::report(member.node.status(), &member.cluster_service.fences, &report) => never,
     };
     member.shutdown().await;
     stop.cancel();

@@ -1,6 +1,7 @@
 """The command lines and probes of test tools; only paths and ports are this test's."""
-import os, unittest
-from support import KUORUM, Case, get, issue, run
+import os, select, shutil, socket, unittest
+from unittest import mock
+from support import KUORUM, Case, get, issue, run, until
 
 SERVER = "https://localhost:6443"
 
@@ -106,6 +107,30 @@ class DropIn(Case):
     def test_an_empty_certificate_directory_is_filled(self):
         self.ca = self.dir / "new/apiserver"
         self.serve("--data-dir=$DIR/data", "--etcd-servers=http://127.0.0.1:2379 --cert-dir=$DIR/new --client-ca-file=$DIR/ca.crt")
+
+    def test_both_notify_a_service_manager(self):
+        def start_until_ready(program, *flags):
+            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+                manager.bind(f"\0{program}")
+                manager.settimeout(60)
+                with mock.patch.dict(os.environ, NOTIFY_SOCKET=f"@{program}"):
+                    self.start(program, *flags)
+                until(f"READY=1 of {program}", lambda: b"READY=1" in manager.recv(4096).splitlines())
+
+        start_until_ready("etcd", f"--data-dir={self.dir}/data")
+        self.assertEqual(get("http://127.0.0.1:2379/health")[0], 200)
+        start_until_ready("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", f"--cert-dir={self.dir}/new")
+        self.assertEqual(get(SERVER + "/readyz")[0], 200)
+
+    def test_silent_connections_do_not_exhaust_the_file_limit(self):
+        self.wait_for(self.start("etcd", f"--data-dir={self.dir}/data"), "http://127.0.0.1:2379/health")
+        front_end = self.start(shutil.which("prlimit"), "--nofile=128", self.assets / "kube-apiserver",
+                               "--etcd-servers=http://127.0.0.1:2379", f"--cert-dir={self.dir}/new")
+        self.wait_for(front_end, SERVER + "/readyz")
+        silent = [self.enterContext(socket.create_connection(("127.0.0.1", 6443))) for _ in range(200)]
+        self.assertEqual(get(SERVER + "/livez")[0], 200)
+        self.assertEqual(silent[0].recv(1), b"", "the oldest has made room")
+        self.assertEqual(select.select(silent[-20:], [], [], 0)[0], [], "the request did not wait for their timeout")
 
     def test_plain_text_to_other_addresses_is_refused(self):
         self.assertIn("loopback", run(self.assets / "kube-apiserver", "--etcd-servers=http://10.99.0.1:2379", code=1))

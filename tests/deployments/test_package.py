@@ -8,49 +8,137 @@ BOOT = "for m in $(findmnt -Rlno TARGET /sys/fs/cgroup); do mount -o remount,rw,
 SET_UP = """
 cd /etc/kuorum
 kuorum pki init --dir pki --member store-1=10.0.1.1 --member store-2=10.0.1.2 --member store-3=10.0.1.3
-chown -R kuorum pki
 cp /usr/share/kuorum/apiserver.yaml .
 for n in 1 2 3; do
     ip address add 10.0.1.$n dev lo
     sed "/^initial-cluster/!{s/store-1/store-$n/; s/10.0.1.1/10.0.1.$n/}" /usr/share/kuorum/storage-store-1.yaml >storage-store-$n.yaml
 done
-systemctl enable --now kuorum-storage@store-{1,2,3} kuorum-apiserver
 """
+# The package of release 0.1.0, around today's binary: one user, and units that do not wait for readiness.
+INSTALL_OLD_LAYOUT = r"""
+dpkg-deb --raw-extract /dist/*.deb /tmp/old
+cd /tmp/old
+rm -r usr/lib/kuorum
+sed -i '/^ExecStartPre=/d; s/^Type=.*/Type=exec/; s/^User=.*/User=kuorum/' usr/lib/systemd/system/*
+printf '#!/bin/sh\nuseradd --system --user-group --home-dir /var/lib/kuorum kuorum; systemctl daemon-reload\n' >DEBIAN/postinst
+dpkg-deb -Znone --build . /tmp/old.deb
+dpkg --install /tmp/old.deb
+"""
+# Settings and keys that only the user kuorum could reach.
+CUSTOMIZE = """
+cd /etc/kuorum
+mkdir -m 700 /srv/keys
+mv pki/store/store-3.key /srv/keys/peer.pem
+sed -i 's|/etc/kuorum/pki/store/store-3.key|"/srv/keys/peer.pem"|' storage-store-3.yaml
+echo '# client-key: /etc/kuorum/pki/admin.key' >>apiserver.yaml
+chmod 600 *.yaml
+chown -R kuorum . /srv/keys
+"""
+FRONT_END_KEYS = ["apiserver-kubelet-client.key", "apiserver.key", "front-end.key", "front-proxy-client.key", "sa.key"]
+MEMBERS = "kuorum-storage@store-{1,2,3}"
 CURL = "cd /etc/kuorum/pki; curl -sSf -m 20 --cacert ca.crt --cert admin.crt --key admin.key https://127.0.0.1:6443"
 CTL = "cd /etc/kuorum/pki/store; kuorum ctl --cacert ca.crt --cert operator.crt --key operator.key --endpoints https://10.0.1.1:2379"
 
 
 class Package(unittest.TestCase):
-    def test_a_cluster_from_the_units(self):
+    @classmethod
+    def setUpClass(cls):
         out = tempfile.TemporaryDirectory()
-        self.addCleanup(out.cleanup)
-        print(run(ROOT / "deploy/package/build", KUORUM, out.name))
-        self.assertIn("/bin/kuorum\n", run("tar", "-tf", next(Path(out.name).glob("*.tar.gz"))))
+        cls.addClassCleanup(out.cleanup)
+        cls.dist = Path(out.name)
+        print(run(ROOT / "deploy/package/build", KUORUM, cls.dist))
         run(ROOT / "deploy/docker/make-base-images", "--for-package")
+
+    def setUp(self):
         container = run("docker", "run", "--detach", "--network=none", "--cgroupns=private", "--cap-add=SYS_ADMIN", "--cap-add=NET_ADMIN",
-                        "--security-opt=apparmor=unconfined", "--tmpfs=/run", "--env=container=docker", f"--volume={out.name}:/dist:ro",
+                        "--security-opt=apparmor=unconfined", "--tmpfs=/run", "--env=container=docker", f"--volume={self.dist}:/dist:ro",
                         "kuorum-test-systemd:bookworm", "sh", "-c", BOOT).split()[0]
         self.addCleanup(run, "docker", "rm", "--force", container)
-        shell = ["docker", "exec", container, "bash", "-ec"]
-        inside = lambda script: run(*shell, script)
-        wait_for = lambda script: until(script, lambda: subprocess.run([*shell, script], capture_output=True).returncode == 0)
-        self.addCleanup(lambda: print(inside("journalctl --lines=30")))
+        self.shell = ["docker", "exec", container, "bash", "-ec"]
+        self.addCleanup(lambda: print(self.inside("journalctl --lines=30")))
+        self.wait_for("systemctl is-active basic.target")
 
-        wait_for("systemctl is-active basic.target")
+    def inside(self, script):
+        return run(*self.shell, script)
+
+    def wait_for(self, script):
+        until(script, lambda: subprocess.run([*self.shell, script], capture_output=True).returncode == 0)
+
+    def show(self, units, name):
+        return self.inside(f"systemctl show --value --property={name} {units}")
+
+    def keys_of(self, user):
+        """The names of the private keys that a user can read."""
+        return sorted(self.inside(f"""for key in $(grep -rl 'PRIVATE KEY' /etc/kuorum /srv); do
+            if runuser -u {user} -- test -r $key; then basename $key; fi; done""").split())
+
+    def restart_members_in_turn(self):
+        """Each is back in the quorum when its restart returns, so the next one may stop."""
+        for n in 1, 2, 3:
+            self.inside(f"systemctl restart kuorum-storage@store-{n}")
+            self.assertEqual(self.show(f"kuorum-storage@store-{n}", "StatusText"), "serving")
+            self.inside(f"{CURL}/api/v1/namespaces/kept --retry 5")
+
+    def test_a_cluster_from_the_units(self):
+        inside, wait_for = self.inside, self.wait_for
+        self.assertIn("/bin/kuorum\n", run("tar", "-tf", next(self.dist.glob("*.tar.gz"))))
         inside("cd /dist; sha256sum --check SHA256SUMS; dpkg --install *.deb")
         inside("zgrep -q advertise /usr/share/man/man1/kuorum-storage.1.gz; . /usr/share/bash-completion/completions/kuorum; complete -p kuorum")
         inside(SET_UP)
-        wait_for(f"{CURL}/readyz")
+
+        # The first member does not wait for the others. The front-end does, beyond its start timeout.
+        inside("systemctl enable --now kuorum-storage@store-1")
+        self.assertIn("no quorum", self.show("kuorum-storage@store-1", "StatusText"))
+        inside(r"""mkdir /etc/systemd/system/kuorum-apiserver.service.d
+            printf '[Service]\nExecStartPre=\nTimeoutStartSec=4\n' >/etc/systemd/system/kuorum-apiserver.service.d/short.conf
+            timeout 5 systemctl enable --now kuorum-apiserver || true""")
+        self.assertEqual(self.show("kuorum-apiserver", "ActiveState"), "activating")
+        inside("systemctl enable --now kuorum-storage@store-{2,3}; systemctl start kuorum-apiserver")
+        inside(f"{CURL}/readyz")
         inside(CURL + """/api/v1/namespaces --json '{"metadata": {"name": "kept"}}'""")
         wait_for(f"{CTL} hashkv --cluster")
-        self.assertEqual(inside("stat -c %U:%a /var/lib/kuorum/*").split(), ["kuorum:700"] * 3)
+        self.assertEqual(inside("stat -c %U:%a /var/lib/kuorum/*").split(), ["kuorum-storage:700"] * 3)
 
-        inside("kill -KILL $(systemctl show --value --property=MainPID kuorum-storage@store-{1,2,3})")
+        for change in "true", "umask 077; kuorum pki rotate --dir /etc/kuorum/pki":
+            inside(change)
+            self.assertEqual(self.keys_of("kuorum"), FRONT_END_KEYS)
+            self.assertEqual(self.keys_of("kuorum-storage"), ["store-1.key", "store-2.key", "store-3.key"])
+        wait_for("journalctl --unit=kuorum-apiserver --grep='serving certificates reloaded'")
+
+        inside(f"kill -KILL $(systemctl show --value --property=MainPID {MEMBERS})")
         wait_for(f"{CURL}/api/v1/namespaces/kept")
-        self.assertEqual(inside("systemctl show --value --property=NRestarts kuorum-apiserver"), "0")
+        self.assertEqual(self.show("kuorum-apiserver", "NRestarts"), "0")
+
+        # A start without a quorum, and a member whose peers run but reject it.
+        inside(f"systemctl stop {MEMBERS}; systemctl start kuorum-storage@store-1")
+        self.assertIn("no quorum", self.show("kuorum-storage@store-1", "StatusText"))
+        inside("systemctl start kuorum-storage@store-2")
+        self.assertEqual(self.show("kuorum-storage@store-2", "StatusText"), "serving")
+        inside("""cd /etc/kuorum; sed -i '/^peer-trusted-ca-file/s|store/ca.crt|ca.crt|' storage-store-3.yaml
+            timeout 5 systemctl start kuorum-storage@store-3 || true""")
+        self.assertEqual(self.show("kuorum-storage@store-3", "ActiveState"), "activating")
 
         inside("dpkg --purge kuorum; test -e /var/lib/kuorum/store-1/MEMBER")
-        self.assertEqual(inside("systemctl list-units --no-legend --state=running,failed 'kuorum*'"), "")
+        self.assertEqual(inside("systemctl list-units --no-legend --state=running,activating,failed 'kuorum*'"), "")
+
+    def test_an_upgrade_from_one_user(self):
+        inside = self.inside
+        for script in INSTALL_OLD_LAYOUT, SET_UP, CUSTOMIZE, f"systemctl enable --now {MEMBERS} kuorum-apiserver":
+            inside(script)
+        self.wait_for(f"{CURL}/readyz")
+        inside(CURL + """/api/v1/namespaces --json '{"metadata": {"name": "kept"}}'""")
+        self.assertIn("store-1.key", self.keys_of("kuorum"))
+        processes = self.show(f"{MEMBERS} kuorum-apiserver", "MainPID")
+
+        inside("dpkg --install /dist/*.deb")
+        self.assertEqual(self.show(f"{MEMBERS} kuorum-apiserver", "MainPID"), processes, "an upgrade restarts nothing")
+        self.assertEqual(self.keys_of("kuorum"), FRONT_END_KEYS)
+        self.assertEqual(self.keys_of("kuorum-storage"), ["peer.pem", "store-1.key", "store-2.key"])
+
+        self.restart_members_in_turn()
+        inside(f"systemctl restart kuorum-apiserver; {CURL}/api/v1/namespaces/kept")
+        self.assertEqual(inside("find /var/lib/kuorum -mindepth 1 ! -user kuorum-storage"), "")
+        self.assertEqual(self.show(MEMBERS, "User").split(), ["kuorum-storage"] * 3)
 
 
 if __name__ == "__main__":

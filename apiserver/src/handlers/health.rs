@@ -90,6 +90,11 @@ pub fn paths(app: &App) -> impl Iterator<Item = String> {
     PATHS.into_iter().map(str::to_owned).chain(single)
 }
 
+/// Whether `/readyz` would pass.
+pub fn is_ready(app: &App) -> bool {
+    CHECKS.iter().filter(|check| check.exists(app) && check.on.contains(&"readyz")).all(|check| (check.passes)(app))
+}
+
 /// All checks of an endpoint.
 pub async fn summary(request: Request) -> Answer {
     let (app, endpoint) = (&request.app, request.info().path.trim_start_matches('/'));

@@ -3,7 +3,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 /// Owner may read and write, nobody else anything: keys, tokens, kubeconfigs.
@@ -13,11 +13,34 @@ pub const MODE_PUBLIC: u32 = 0o644;
 
 /// Replaces `path` with `content`, durably: the file and then its directory are synced.
 pub fn write_atomic(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+    write_with(path, content, mode, |_| Ok(()))
+}
+
+/// As [`write_atomic`], but whoever could read a file that is replaced still can: a server must be able to reload what
+/// root has renewed. A secret stays closed to other users.
+pub fn write_keeping_access(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+    const GROUP_READ: u32 = 0o040;
+    let Ok(old) = fs::metadata(path) else { return write_atomic(path, content, mode) };
+    write_with(path, content, mode, |file| match fchown(file, Some(old.uid()), Some(old.gid())) {
+        Ok(()) => file.set_permissions(fs::Permissions::from_mode(mode | (old.mode() & GROUP_READ))),
+        // Only root can give a file away.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        Err(error) => Err(error),
+    })
+}
+
+fn write_with(
+    path: &Path,
+    content: &[u8],
+    mode: u32,
+    prepare: impl FnOnce(&fs::File) -> io::Result<()>,
+) -> io::Result<()> {
     let parent = parent_of(path);
     let name = path.file_name().ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "not a file name"))?;
     let temporary = parent.join(format!(".{}.{}.tmp", name.to_string_lossy(), std::process::id()));
     let result = (|| {
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&temporary)?;
+        prepare(&file)?;
         file.write_all(content)?;
         file.sync_all()?;
         fs::rename(&temporary, path)?;
@@ -46,7 +69,6 @@ pub fn parent_of(path: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn replaces_content_and_sets_the_mode() {
@@ -57,6 +79,18 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), b"two");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, MODE_SECRET);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "no temporary file is left");
+    }
+
+    #[test]
+    fn a_renewed_secret_keeps_its_group_but_not_access_for_others() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("key");
+        write_keeping_access(&path, b"one", MODE_SECRET).unwrap();
+        for (before, after) in [(0o600, 0o600), (0o640, 0o640), (0o666, 0o640)] {
+            fs::set_permissions(&path, fs::Permissions::from_mode(before)).unwrap();
+            write_keeping_access(&path, b"two", MODE_SECRET).unwrap();
+            assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, after);
+        }
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod probe;
 mod servers;
 mod settings;
 mod signals;
+mod systemd;
 mod table;
 
 use std::process::ExitCode;

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Args;
 use kuorum_apiserver::options::Config as ApiserverConfig;
+use kuorum_storage::Readiness;
 use kuorum_storage::config::Config as StorageConfig;
 
 use crate::logging::{self, Format};
 use crate::pki::self_signed;
-use crate::signals;
+use crate::{signals, systemd};
 
 /// Arguments of `kuorum apiserver`.
 #[derive(Debug, Args)]
@@ -41,12 +42,18 @@ pub async fn apiserver(mut args: ApiserverArgs, notes: &[String]) -> Result<()> 
         self_signed::serve_from(dir, &mut args.config)?;
     }
     let shutdown = signals::shutdown()?;
-    Ok(kuorum_apiserver::server::run(args.config, shutdown).await?)
+    let start = systemd::Start::begin("waiting for /readyz to pass");
+    Ok(kuorum_apiserver::server::run(args.config, shutdown, Box::new(move || start.complete("serving"))).await?)
 }
 
 /// Runs a store member.
 pub async fn storage(args: StorageArgs, notes: &[String]) -> Result<()> {
     logging::init(&args.config.log_level, args.log_format, notes)?;
     let shutdown = signals::shutdown()?;
-    Ok(kuorum_storage::run(args.config, shutdown).await?)
+    let start = systemd::Start::begin("joining the cluster");
+    let report = move |readiness| match readiness {
+        Readiness::AwaitingPeers => start.complete("no quorum: waiting for other members to start"),
+        Readiness::CaughtUp => start.complete("serving"),
+    };
+    Ok(kuorum_storage::run(args.config, shutdown, Box::new(report)).await?)
 }

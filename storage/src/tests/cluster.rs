@@ -160,7 +160,7 @@ impl Cluster {
         let shutdown = async move {
             let _ = stopped.await;
         };
-        let task = tokio::spawn(serve(config, listeners, shutdown));
+        let task = tokio::spawn(serve(config, listeners, shutdown, Box::new(|_| {})));
         self.running.insert(name.to_string(), Running { task, stop: Some(stop) });
     }
 

@@ -34,7 +34,7 @@ async fn metrics_have_what_people_alert_on() {
     let quota = config.quota_backend_bytes;
     let listeners = Listeners { peers: Vec::new(), clients: vec![client], metrics: vec![metrics] };
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let member = tokio::spawn(serve(config, listeners, async { drop(stopped.await) }));
+    let member = tokio::spawn(serve(config, listeners, async { drop(stopped.await) }, Box::new(|_| {})));
 
     let channel = tonic::transport::Endpoint::from_shared(format!("http://{client_address}")).unwrap().connect_lazy();
     let client = Client::new(vec![channel]);

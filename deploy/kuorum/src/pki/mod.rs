@@ -20,7 +20,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Subcommand};
 use time::{Duration, OffsetDateTime};
 
-use crate::files::{MODE_PUBLIC, MODE_SECRET, create_private_dir, write_atomic};
+use crate::files::{MODE_PUBLIC, MODE_SECRET, create_private_dir, write_keeping_access};
 use crate::table::Table;
 use authority::{Authority, Leaf, Usage};
 use layout::{FRONT_PROXY_CLIENT, Layout, Pair};
@@ -368,7 +368,7 @@ fn write_pair(pair: &Pair, issued: &authority::Issued, written: &mut Vec<PathBuf
 }
 
 fn write(path: &Path, content: &str, mode: u32, written: &mut Vec<PathBuf>) -> Result<()> {
-    write_atomic(path, content.as_bytes(), mode).with_context(|| format!("write {}", path.display()))?;
+    write_keeping_access(path, content.as_bytes(), mode).with_context(|| format!("write {}", path.display()))?;
     written.push(path.to_path_buf());
     Ok(())
 }

@@ -1,0 +1,135 @@
+//! When a starting member tells its service manager that it is up.
+//!
+//! A rolling restart stops the next member on that signal, so it must mean that this one counts for the quorum again. A
+//! cluster that is started one member after the other has no quorum to wait for, so the signal also comes when a majority
+//! is known not to run.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kuorum_raft::Status;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+
+use crate::config::{Config, Listen, parse_url};
+use crate::fence::Fences;
+
+/// The pause before each probe of the peers, in which members that start together open their ports.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const READ_RETRY: Duration = Duration::from_millis(50);
+
+/// Why a member's start is complete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readiness {
+    /// Too few members run for a quorum, and this one waits for more. [`Readiness::CaughtUp`] follows when they come.
+    AwaitingPeers,
+    /// A quorum has confirmed the leader, and this member has applied all that the leader had committed.
+    CaughtUp,
+}
+
+/// The receiver of a member's readiness.
+pub type Report = Box<dyn Fn(Readiness) + Send + Sync>;
+
+/// Reports for a member that has no data yet. Never resolves.
+pub(crate) async fn report_without_data<T>(config: &Config, report: &Report) -> T {
+    let members = config.initial_members().unwrap_or_default();
+    let peers: Vec<_> = members.iter().filter(|(name, _)| **name != config.name).map(|(_, urls)| urls).collect();
+    // The other machines of a new cluster may not exist yet.
+    let is_new_cluster = config.initial_cluster_state != "existing";
+    loop {
+        tokio::time::sleep(PROBE_INTERVAL).await;
+        if lacks_quorum(members.len(), &peers, is_new_cluster).await {
+            report(Readiness::AwaitingPeers);
+            return std::future::pending().await;
+        }
+    }
+}
+
+/// Reports for a member that takes part in consensus. Never resolves.
+pub(crate) async fn report<T>(status: watch::Receiver<Status>, fences: &Fences, report: &Report) -> T {
+    let caught_up = async {
+        while fences.read().await.is_err() {
+            tokio::time::sleep(READ_RETRY).await;
+        }
+    };
+    let awaiting_peers = async {
+        majority_is_stopped(status).await;
+        report(Readiness::AwaitingPeers);
+        std::future::pending().await
+    };
+    tokio::select! {
+        () = caught_up => report(Readiness::CaughtUp),
+        () = awaiting_peers => {}
+    }
+    std::future::pending().await
+}
+
+async fn majority_is_stopped(status: watch::Receiver<Status>) {
+    loop {
+        tokio::time::sleep(PROBE_INTERVAL).await;
+        let Status { id, membership, .. } = status.borrow().clone();
+        let membership = &membership.membership;
+        for voters in &membership.voters {
+            let peers: Vec<_> = voters
+                .iter()
+                .filter(|voter| **voter != id)
+                .filter_map(|voter| Some(&membership.members.get(voter)?.peer_urls))
+                .collect();
+            if lacks_quorum(voters.len(), &peers, false).await {
+                return;
+            }
+        }
+    }
+}
+
+/// Whether so many of `peers` are stopped that the rest of the `voters` is no majority.
+async fn lacks_quorum(voters: usize, peers: &[&Vec<String>], unreachable_is_stopped: bool) -> bool {
+    let probes = join_all(peers.iter().map(|urls| is_stopped(urls, unreachable_is_stopped)));
+    let stopped = probes.await;
+    2 * stopped.into_iter().filter(|stopped| *stopped).count() >= voters.max(1)
+}
+
+/// Only a refused connection proves that a peer is stopped: one that is unreachable may be serving beyond a partition.
+async fn is_stopped(urls: &[String], unreachable_is_stopped: bool) -> bool {
+    for url in urls {
+        let Ok((_, Listen { host, port })) = parse_url("peer URL", url) else { return false };
+        match tokio::time::timeout(PROBE_TIMEOUT, TcpStream::connect((host, port))).await {
+            Ok(Ok(_)) => return false,
+            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {}
+            _ if unreachable_is_stopped => {}
+            _ => return false,
+        }
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    /// A socket that is bound and does not listen refuses connections.
+    fn bound() -> (TcpSocket, Vec<String>) {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let urls = vec![format!("https://{}", socket.local_addr().unwrap())];
+        (socket, urls)
+    }
+
+    #[tokio::test]
+    async fn a_quorum_is_ruled_out_only_by_stopped_peers() {
+        let ((_closed, stopped), (open, running)) = (bound(), bound());
+        let _listener = open.listen(16).unwrap();
+        let lacks = async |peers: &[&Vec<String>]| lacks_quorum(peers.len() + 1, peers, false).await;
+        assert!(!lacks(&[]).await);
+        assert!(lacks(&[&stopped]).await);
+        assert!(lacks(&[&stopped, &stopped]).await);
+        assert!(!lacks(&[&stopped, &running]).await);
+        assert!(lacks(&[&stopped, &stopped, &stopped, &running]).await);
+        assert!(!lacks(&[&stopped, &stopped, &running, &running]).await);
+        assert!(!lacks(&[&[stopped, running].concat()]).await, "one of its addresses accepts");
+    }
+}
