@@ -11,6 +11,7 @@ use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, VARY};
 use http::{HeaderMap, HeaderValue};
 
 use crate::body::Body;
+use crate::body::delivery::SendLimits;
 use crate::call::Response;
 use crate::scheduler;
 
@@ -18,6 +19,8 @@ use crate::scheduler;
 const COMPRESS_BYTES_MIN: u64 = 128 * 1024;
 /// How much is compressed at a time, and how much compressed data is collected before it is sent.
 const CHUNK_BYTES: usize = 32 * 1024;
+/// The state of an encoder, about.
+const ENCODER_BYTES: usize = 320 << 10;
 
 /// Compresses the response where that is wanted and worth it. Watches are left alone.
 pub fn compress(request: &HeaderMap, response: &mut Response) {
@@ -39,6 +42,10 @@ pub fn compress(request: &HeaderMap, response: &mut Response) {
     if size <= COMPRESS_BYTES_MIN {
         *response.body_mut() = Body::chunks(head);
         return;
+    }
+    if let Some(limits) = response.extensions_mut().get_mut::<SendLimits>() {
+        // Of a body that was ready, `head` is the whole.
+        limits.held_bytes += size as usize + ENCODER_BYTES;
     }
     *response.body_mut() = Body::pull(Gzip {
         current: Bytes::new(),
@@ -128,7 +135,9 @@ mod tests {
         ] {
             let body = Bytes::copy_from_slice(&text.as_bytes()[..size]);
             let mut response = http::Response::new(Body::pull(std::iter::once(body)));
+            response.extensions_mut().insert(SendLimits::default());
             compress(&ask(encoding), &mut response);
+            assert_eq!(response.extensions().get::<SendLimits>().unwrap().held_bytes > size, want);
             assert_eq!(response.headers().contains_key(CONTENT_ENCODING), want, "{encoding} {size}");
             let mut sent = Vec::new();
             while let Some(part) = response.body_mut().next_ready() {

@@ -39,11 +39,13 @@ pub struct SendLimits {
     pub deadline: Option<Instant>,
     /// Of the old object versions that the body holds.
     pub eviction: Eviction,
+    /// What the body holds besides, to make its later parts from. It counts while the response is stalled.
+    pub held_bytes: usize,
 }
 
 impl SendLimits {
     pub fn until(deadline: Instant) -> Self {
-        SendLimits { deadline: Some(deadline), eviction: Eviction::default() }
+        SendLimits { deadline: Some(deadline), ..SendLimits::default() }
     }
 }
 
@@ -235,16 +237,18 @@ impl Queue {
         // The newest parts are kept; the responses that have been stalled for longest go.
         let mut kept = HashMap::new();
         let (mut bytes, mut largest) = (0, 0);
-        for part in stalled.into_iter().rev() {
-            let size = part.buffer.1;
-            let keep = *kept.entry(part.buffer).or_insert_with(|| {
-                let fits = bytes + size - largest.max(size) <= budget_bytes;
+        let mut keep = |buffer @ (_, size): (usize, usize)| {
+            *kept.entry(buffer).or_insert_with(|| {
+                let fits = bytes + size - size.max(largest) <= budget_bytes;
                 if fits {
-                    (bytes, largest) = (bytes + size, largest.max(size));
+                    (bytes, largest) = (bytes + size, size.max(largest));
                 }
                 fits
-            });
-            if !keep {
+            })
+        };
+        for part in stalled.into_iter().rev() {
+            let held = (Arc::as_ptr(&part.delivery).addr(), part.delivery.limits.held_bytes);
+            if !(keep(held) && keep(part.buffer)) {
                 part.delivery.abort(Cause::StalledBudget, now, &mut self.stats);
             }
         }
@@ -285,6 +289,18 @@ mod tests {
         deliveries.0.lock().sweep(deadline + RESET_TIMEOUT, MIB);
         assert!(stuck.connection.is_aborted() && !released.connection.is_aborted() && !is_reset(&endless));
         assert_eq!(deliveries.0.lock().stats.aborted, [2, 0, 0]);
+    }
+
+    #[tokio::test]
+    async fn what_a_stalled_body_holds_counts_once() {
+        let (deliveries, part) = (Deliveries::default(), Bytes::from_static(b"part"));
+        let abort = Abort { stream: None, connection: AbortHandle::new_pair().0 };
+        let delivery = deliveries.begin(SendLimits { held_bytes: MIB, ..SendLimits::default() }, abort);
+        let (_tickets, now) = ([delivery.enqueue(&part), delivery.enqueue(&part)], Instant::now());
+        for (time, bytes) in [(now, 0), (now + GRACE, MIB + part.len())] {
+            deliveries.0.lock().sweep(time, MIB);
+            assert_eq!(deliveries.0.lock().stats.stalled_bytes, bytes);
+        }
     }
 
     #[tokio::test]

@@ -53,7 +53,7 @@ pub fn chosen(call: &Call<'_>, objects: Vec<Arc<Object>>, meta: ListMeta) -> Res
 
 /// Keeps the objects of a list charged to the budget until its body is encoded. An eviction aborts the response.
 fn holding(pinned: Pinned, mut response: Response) -> Response {
-    response.extensions_mut().insert(SendLimits { deadline: None, eviction: pinned.eviction() });
+    response.extensions_mut().get_or_insert_default::<SendLimits>().eviction = pinned.eviction();
     response.body_mut().when_made(move |_| drop(pinned));
     response
 }
@@ -79,7 +79,10 @@ fn is_streamed(call: &Call<'_>) -> bool {
 fn answer(call: &Call<'_>, list: ListEncoder) -> Response {
     let accept = &call.accept;
     if accept.format == Format::Protobuf {
-        let mut response = Response::new(list.into_protobuf().into_body());
+        let list = list.into_protobuf();
+        let limits = SendLimits { held_bytes: list.own_bytes(), ..SendLimits::default() };
+        let mut response = Response::new(list.into_body());
+        response.extensions_mut().insert(limits);
         let content_type = http::HeaderValue::from_static(accept.format.content_type());
         response.headers_mut().insert(http::header::CONTENT_TYPE, content_type);
         return response;

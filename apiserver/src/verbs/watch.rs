@@ -75,7 +75,7 @@ pub async fn watch(call: &Call<'_>) -> Result<Response, ApiError> {
         Ok(watcher) => {
             let lines = Lines::new(renderer);
             let end = Instant::now() + duration(&options, call.app.config.min_request_timeout);
-            limits = SendLimits { deadline: Some(end + 2 * OVERTIME), eviction: watcher.eviction() };
+            limits = SendLimits { eviction: watcher.eviction(), ..SendLimits::until(end + 2 * OVERTIME) };
             Body::stream(Events {
                 watcher,
                 converting,

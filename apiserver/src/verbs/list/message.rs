@@ -63,6 +63,13 @@ impl ProtobufList {
         ProtobufList { renderer, head, items: items.into_iter(), bytes }
     }
 
+    /// The memory that no other list shares.
+    pub fn own_bytes(&self) -> usize {
+        let items = self.items.as_slice();
+        let messages = items.iter().map(|item| if let Item::Own(message) = item { message.len() } else { 0 });
+        size_of_val(items) + messages.sum::<usize>()
+    }
+
     /// The body: in one piece where it is small, else in parts made while it is sent.
     pub fn into_body(mut self) -> Body {
         if self.bytes <= CHUNK_BYTES * 2 {
