@@ -59,7 +59,7 @@ pub struct App {
     pub node_clients: NodeClients,
     /// The responses that wait for their clients.
     pub deliveries: Deliveries,
-    /// The writers that wait for others of the same object.
+    /// The writers that wait for others of the same object, quota or disruption budget.
     pub turns: Turns,
     pub authenticator: Authenticator,
 

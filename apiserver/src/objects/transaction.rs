@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 
 use super::store_error;
 use crate::status::ApiError;
+use crate::turns::Turn;
 
 /// Why a precondition is in a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +51,7 @@ pub struct Transaction {
     txn: Txn,
     /// Of each precondition in `txn`.
     reasons: SmallVec<[Reason; 8]>,
-    turns: Vec<Box<dyn Send + Sync>>,
+    turns: Vec<Turn>,
     waits_for_caches: bool,
 }
 
@@ -74,8 +75,8 @@ impl Transaction {
     }
 
     /// Keeps other writers of this front-end waiting until the caches show the outcome.
-    pub fn hold(&mut self, turn: impl Send + Sync + 'static) {
-        self.turns.push(Box::new(turn));
+    pub fn hold(&mut self, turn: Turn) {
+        self.turns.push(turn);
     }
 
     /// Makes the commit return only when the caches of this front-end show it.

@@ -12,16 +12,13 @@ pub mod quota;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use kuorum_cache::{Object, Txn};
 use kuorum_kinds::row::Scope as KindScope;
 use kuorum_kinds::value as json;
-use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
-use tokio::sync::{Mutex as Turn, OwnedMutexGuard};
 
 use self::check::{Charged, Excess, Limited, Request};
 use self::evaluators::Evaluator;
@@ -46,13 +43,12 @@ struct Configuration {
 
 pub struct ResourceQuota {
     limited: Vec<Limited>,
-    turns: Turns,
 }
 
 impl ResourceQuota {
     pub fn new(settings: Option<&Value>) -> Result<Self, String> {
         let Configuration { limited_resources } = settings::versioned(settings, &VERSIONS)?;
-        Ok(ResourceQuota { limited: limited_resources, turns: Turns::default() })
+        Ok(ResourceQuota { limited: limited_resources })
     }
 }
 
@@ -110,7 +106,7 @@ impl ResourceQuota {
             return Ok(());
         }
         if !review.dry_run {
-            transaction.hold(self.turns.take(review.namespace).await);
+            transaction.hold(call.app.turns.take(format!("resourcequotas/{}", review.namespace)).await);
         }
         let (mut stored, mut outcome) = self.look(call, review.namespace, &request)?;
         if outcome.is_err() {
@@ -154,27 +150,5 @@ impl ResourceQuota {
         let read: Vec<Quota> = stored.iter().map(|s| Quota::read(&s.value)).collect();
         let outcome = check::check(request, &read, &self.limited);
         Ok((stored, outcome))
-    }
-}
-
-/// Whose turn it is, by namespace. Only namespaces that someone waits for are remembered.
-#[derive(Default)]
-struct Turns(Mutex<HashMap<String, Arc<Turn<()>>>>);
-
-impl Turns {
-    async fn take(&self, namespace: &str) -> OwnedMutexGuard<()> {
-        let turn = {
-            let mut turns = self.0.lock();
-            match turns.get(namespace) {
-                Some(turn) => turn.clone(),
-                None => {
-                    turns.retain(|_, turn| Arc::strong_count(turn) > 1);
-                    let turn = Arc::new(Turn::new(()));
-                    turns.insert(namespace.to_owned(), turn.clone());
-                    turn
-                }
-            }
-        };
-        turn.lock_owned().await
     }
 }
