@@ -1,6 +1,7 @@
 //! One request, as more becomes known of it: [`Received`] at the door, a [`Request`] once it has a user, a [`Call`] once
 //! it has a kind.
 
+use std::collections::HashMap;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -184,37 +185,46 @@ impl<'a> Call<'a> {
 
 /// Texts for `Warning:` headers, collected while a request is worked on; each text once.
 #[derive(Default)]
-pub struct Warnings(Mutex<Vec<String>>);
+pub struct Warnings(Mutex<FirstValues<()>>);
 
 impl Warnings {
     pub fn add(&self, text: impl Into<String>) {
-        let text = text.into();
-        let mut texts = self.0.lock();
-        if !texts.contains(&text) {
-            texts.push(text);
-        }
+        self.0.lock().insert(text.into(), ());
     }
 
     pub fn take(&self) -> Vec<String> {
-        std::mem::take(&mut *self.0.lock())
+        self.0.lock().take().into_iter().map(|(text, ())| text).collect()
     }
 }
 
 /// Annotations for the audit event of a request, collected while it is worked on. The first value of a key stays.
 #[derive(Default)]
-pub struct Annotations(Mutex<Vec<(String, String)>>);
+pub struct Annotations(Mutex<FirstValues<String>>);
 
 impl Annotations {
     pub fn add(&self, key: impl Into<String>, value: impl Into<String>) {
-        let key = key.into();
-        let mut all = self.0.lock();
-        if !all.iter().any(|(known, _)| *known == key) {
-            all.push((key, value.into()));
-        }
+        self.0.lock().insert(key.into(), value.into());
     }
 
     pub fn take(&self) -> Vec<(String, String)> {
-        std::mem::take(&mut *self.0.lock())
+        self.0.lock().take()
+    }
+}
+
+/// The first value of each key, with its position in the order of insertion.
+#[derive(Default)]
+struct FirstValues<V>(HashMap<String, (usize, V)>);
+
+impl<V> FirstValues<V> {
+    fn insert(&mut self, key: String, value: V) {
+        let position = self.0.len();
+        self.0.entry(key).or_insert((position, value));
+    }
+
+    fn take(&mut self) -> Vec<(String, V)> {
+        let mut entries: Vec<_> = self.0.drain().collect();
+        entries.sort_unstable_by_key(|(_, (position, _))| *position);
+        entries.into_iter().map(|(key, (_, value))| (key, value)).collect()
     }
 }
 

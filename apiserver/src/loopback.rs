@@ -116,7 +116,7 @@ impl Client {
         let response = self.app.handle(self.peer.clone(), request).await;
         let status = response.status();
         let bytes = response.into_body().collect().await.map(|b| b.to_bytes()).unwrap_or_default();
-        let value: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        let value = kuorum_schema::codec::parse(&bytes).unwrap_or_default();
         if status.is_success() {
             return Ok(value);
         }

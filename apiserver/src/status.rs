@@ -3,6 +3,7 @@
 //! Texts, reasons, details and causes are those of apimachinery's `api/errors`, because kubectl and tests match them.
 
 use std::borrow::Cow;
+use std::collections::HashSet;
 use std::fmt;
 
 use http::StatusCode;
@@ -209,14 +210,10 @@ impl ApiError {
 
     /// `Pod "x" is invalid: spec.a: Required value`; several complaints are bracketed and listed.
     pub fn invalid(group: &str, kind: &str, name: &str, errors: &[FieldError]) -> Self {
-        let mut texts: Vec<String> = Vec::with_capacity(errors.len());
-        for e in errors {
-            // An aggregate prints equal complaints once.
-            let text = format!("{}: {}", path(e), e.message);
-            if !texts.contains(&text) {
-                texts.push(text);
-            }
-        }
+        let mut texts: Vec<String> = errors.iter().map(|e| format!("{}: {}", path(e), e.message)).collect();
+        // An aggregate prints equal errors once.
+        let mut seen = HashSet::new();
+        texts.retain(|text| seen.insert(text.clone()));
         let text = match texts.as_slice() {
             [one] => one.clone(),
             many => format!("[{}]", many.join(", ")),

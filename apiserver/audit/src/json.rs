@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 pub fn document(json: &[u8], omit_managed_fields: bool) -> Option<Box<RawValue>> {
     serde_json::from_slice::<IgnoredAny>(json).ok()?;
     if omit_managed_fields && contains(json, b"\"managedFields\"") {
-        let mut value: Value = serde_json::from_slice(json).ok()?;
+        let mut value = kuorum_schema::codec::parse(json).ok()?;
         drop_managed_fields(&mut value);
         return serde_json::value::to_raw_value(&value).ok();
     }

@@ -132,7 +132,7 @@ impl Object {
     /// [`Object::json`], parsed. For those who look at a few objects, not at all of them.
     pub fn value(&self) -> Value {
         // It was JSON when the object was decoded.
-        serde_json::from_slice(self.json()).unwrap_or_default()
+        kuorum_schema::codec::parse(self.json()).unwrap_or_default()
     }
 
     /// [`Object::json`], uncopied.

@@ -12,6 +12,8 @@ const CONTEXT: usize = 3;
 const POPULAR_FROM: usize = 200;
 /// Beyond this many lines only the common beginning and end are matched: matching runs costs more than a line each.
 const LINES_MAX: usize = 20_000;
+/// Most comparisons for each line. The method is cubic at worst; ranges that are left then show as replaced.
+const STEPS_PER_LINE_MAX: usize = 500;
 
 /// What differs, in hunks; empty if nothing does.
 pub fn unified(before: &str, after: &str) -> String {
@@ -113,7 +115,11 @@ fn matches(a: &[&str], b: &[&str]) -> Vec<(usize, usize, usize)> {
     } else {
         let places = places(b);
         let mut ranges = vec![(0, a.len(), 0, b.len())];
-        while let Some((a_from, a_to, b_from, b_to)) = ranges.pop() {
+        let mut steps = 0;
+        while steps <= STEPS_PER_LINE_MAX * a.len().max(b.len())
+            && let Some((a_from, a_to, b_from, b_to)) = ranges.pop()
+        {
+            steps += a[a_from..a_to].iter().map(|line| 1 + places.get(line).map_or(0, Vec::len)).sum::<usize>();
             let (i, j, length) = longest(a, b, &places, (a_from, a_to), (b_from, b_to));
             if length > 0 {
                 found.push((i, j, length));

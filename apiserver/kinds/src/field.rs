@@ -2,10 +2,14 @@
 //!
 //! kubectl prints these texts and tests match them, so they follow `field.Error` of apimachinery to the letter.
 
+mod errors;
+
 use std::borrow::Cow;
 
 use kuorum_schema::patch::gofmt::quote;
 use serde_json::Value;
+
+pub use errors::Errors;
 
 /// The reason of one cause in a `Status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,9 +53,6 @@ pub struct FieldError {
     /// The text of the cause, without the field: `Invalid value: "x": must be…`.
     pub message: String,
 }
-
-/// All complaints about one object, in the order in which validation met them.
-pub type Errors = Vec<FieldError>;
 
 impl FieldError {
     /// `spec.replicas: Invalid value: -1: must be greater than or equal to 0`

@@ -190,6 +190,7 @@ fn validate_owner_references(owners: &[Value], field: &Path, errors: &mut Errors
         if value::flag(owner, "controller") {
             let this = format!("{kind}/{}", text(owner, "name"));
             match &controller {
+                Some(_) if errors.is_full() => return,
                 Some(first) => {
                     let all: Vec<String> = owners.iter().map(show_owner).collect();
                     let detail = format!(
@@ -238,7 +239,7 @@ fn validate_finalizers(finalizers: &Value, field: &Path, errors: &mut Errors) {
 
 /// What is said of finalizers that are new in a custom resource and could be anybody's.
 pub fn finalizer_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
-    let before = old.map_or(&[][..], |old| items(old, "metadata.finalizers"));
+    let before: HashSet<&Value> = old.into_iter().flat_map(|old| items(old, "metadata.finalizers")).collect();
     let added = items(new, "metadata.finalizers").iter().filter(|name| !before.contains(name));
     let mut names: Vec<&str> = added.filter_map(Value::as_str).collect();
     names.retain(|name| !name.contains('/') && !STANDARD_FINALIZERS.contains(name));
@@ -275,10 +276,10 @@ fn validate_managed_fields(entries: &[Value], field: &Path, errors: &mut Errors)
         if manager.len() > MANAGER_BYTES_MAX {
             errors.push(FieldError::too_long(field.child("manager"), MANAGER_BYTES_MAX));
         }
-        for (at, c) in manager.char_indices().filter(|(_, c)| c.is_control()) {
+        errors.extend(manager.char_indices().filter(|(_, c)| c.is_control()).map(|(at, c)| {
             let detail = format!("invalid character U+{:04X} (at position {at})", c as u32);
-            errors.push(FieldError::invalid(field.child("manager"), &manager.into(), &detail));
-        }
+            FieldError::invalid(field.child("manager"), &manager.into(), &detail)
+        }));
         if text(entry, "subresource").len() > SUBRESOURCE_BYTES_MAX {
             errors.push(FieldError::too_long(field.child("subresource"), SUBRESOURCE_BYTES_MAX));
         }
@@ -286,7 +287,7 @@ fn validate_managed_fields(entries: &[Value], field: &Path, errors: &mut Errors)
 }
 
 fn validate_no_new_finalizers(new: &Value, old: &Value, errors: &mut Errors) {
-    let before = items(old, "finalizers");
+    let before: HashSet<&Value> = items(old, "finalizers").iter().collect();
     let mut added: Vec<&str> =
         items(new, "finalizers").iter().filter(|f| !before.contains(f)).filter_map(Value::as_str).collect();
     if !added.is_empty() {

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use kuorum_schema::messages::abbreviate;
+
 /// A path to a field: `spec.containers[0].resources.limits[cpu]`.
 #[derive(Clone, Copy)]
 pub struct Path<'a> {
@@ -44,10 +46,10 @@ impl fmt::Display for Path<'_> {
             parent.fmt(f)?;
         }
         match self.step {
-            Step::Field(name) if self.parent.is_some() => write!(f, ".{name}"),
-            Step::Field(name) => f.write_str(name),
+            Step::Field(name) if self.parent.is_some() => write!(f, ".{}", abbreviate(name)),
+            Step::Field(name) => f.write_str(&abbreviate(name)),
             Step::Index(index) => write!(f, "[{index}]"),
-            Step::Key(key) => write!(f, "[{key}]"),
+            Step::Key(key) => write!(f, "[{}]", abbreviate(key)),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! every group in which nothing has changed, so that a change costs what changed, and whoever derives something from a
 //! group can tell whether that is still true. Look-ups borrow their keys and allocate nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use kuorum_schema::{Schema, catalog};
@@ -200,8 +200,9 @@ impl Group {
         let (mut served, mut unserved): (Vec<_>, Vec<_>) = custom.into_iter().partition(|kind| kind.is_served());
         unserved.retain(|kind| kind.row.storage.is_none());
         served.sort_by(|a, b| resource_key(a).cmp(&resource_key(b)));
+        let mut known: HashSet<String> = group.versions.iter().map(|version| version.version.clone()).collect();
         for kind in &served {
-            if !group.versions.iter().any(|version| version.version == kind.row.version) {
+            if known.insert(kind.row.version.to_owned()) {
                 group.versions.push(GroupVersion {
                     version: kind.row.version.to_owned(),
                     api_version: kind.api_version.clone(),

@@ -3,6 +3,8 @@
 //! Paths are dotted field names (`spec.template.spec`); they cannot reach into maps with dotted keys, so they are
 //! for struct fields only.
 
+use std::collections::{HashMap, HashSet};
+
 use serde_json::{Map, Value};
 
 static NULL: Value = Value::Null;
@@ -53,6 +55,20 @@ pub fn flag(object: &Value, path: &str) -> bool {
 /// The items of the list at `path`, none where it is unset.
 pub fn items<'a>(object: &'a Value, path: &str) -> &'a [Value] {
     get(object, path).as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The texts that the items of a list have at `path`.
+pub fn text_set<'a>(list: impl IntoIterator<Item = &'a Value>, path: &str) -> HashSet<&'a str> {
+    list.into_iter().map(|item| text(item, path)).collect()
+}
+
+/// The items of a list by the text that they have at `path`. Of several with the same text, the first is kept.
+pub fn index_by<'a>(list: impl IntoIterator<Item = &'a Value>, path: &str) -> HashMap<&'a str, &'a Value> {
+    let mut index = HashMap::new();
+    for item in list {
+        index.entry(text(item, path)).or_insert(item);
+    }
+    index
 }
 
 /// The entries of the map at `path` in key order, none where it is unset.

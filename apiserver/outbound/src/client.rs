@@ -172,7 +172,9 @@ impl Client {
             )));
         }
         let unreadable = |why| CallError::BadAnswer(format!("couldn't get version/kind; json parse error: {why}"));
-        serde_json::from_slice(answer.body()).map(Value::Object).map_err(unreadable)
+        // Converted custom resources can be nested deeper than serde_json reads.
+        let deep = |why| kuorum_schema::codec::parse(answer.body()).ok().filter(Value::is_object).ok_or(why);
+        serde_json::from_slice(answer.body()).map(Value::Object).or_else(deep).map_err(unreadable)
     }
 
     /// Posts again after the pause that a busy server asks for. The call counts as pending meanwhile.

@@ -8,14 +8,11 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use ciborium::Value as Cbor;
 use serde_json::{Map, Number, Value};
 
-use crate::codec::{DecodeError, KEPT_DEPTH_MAX};
+use crate::codec::{DOCUMENT_DEPTH_MAX, DecodeError, too_deep};
 use crate::time::Timestamp;
 
 /// The tag "self-described CBOR", which every body begins with.
 const MAGIC: &[u8] = &[0xd9, 0xd9, 0xf7];
-/// Each level of JSON takes one of CBOR, and a tag one more.
-const DEPTH_MAX: usize = 2 * KEPT_DEPTH_MAX;
-
 /// Appends a document.
 pub fn encode(value: &Value, out: &mut Vec<u8>) {
     out.extend_from_slice(MAGIC);
@@ -26,10 +23,11 @@ pub fn encode(value: &Value, out: &mut Vec<u8>) {
 /// Reads a document as JSON.
 pub fn decode(body: &[u8]) -> Result<Value, DecodeError> {
     let mut rest = body;
-    let read = ciborium::de::from_reader_with_recursion_limit(&mut rest, DEPTH_MAX);
+    let read = ciborium::de::from_reader_with_recursion_limit(&mut rest, DOCUMENT_DEPTH_MAX);
     let value = read.map_err(|error| match error {
         ciborium::de::Error::Io(_) if body.is_empty() => syntax("EOF"),
         ciborium::de::Error::Io(_) => syntax("unexpected EOF"),
+        ciborium::de::Error::RecursionLimitExceeded => syntax(&format!("cbor: {}", too_deep(DOCUMENT_DEPTH_MAX))),
         other => DecodeError::Syntax(format!("cbor: {other}")),
     })?;
     if !rest.is_empty() {
@@ -42,7 +40,7 @@ pub fn decode(body: &[u8]) -> Result<Value, DecodeError> {
 /// How many of the bytes the first item takes; `None` where it is not well-formed.
 pub fn first_len(items: &[u8]) -> Option<usize> {
     let mut rest = items;
-    let _: Cbor = ciborium::de::from_reader_with_recursion_limit(&mut rest, DEPTH_MAX).ok()?;
+    let _: Cbor = ciborium::de::from_reader_with_recursion_limit(&mut rest, DOCUMENT_DEPTH_MAX).ok()?;
     Some(items.len() - rest.len())
 }
 

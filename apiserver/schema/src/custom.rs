@@ -3,6 +3,7 @@
 //! A custom resource is not decoded into a Go struct: values of a wrong type stay until validation names them, explicit
 //! zeros are kept, `null` only where the schema allows it, and fields print in the order of their names.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -117,13 +118,15 @@ fn restore_member(name: &str, sent: &Value, decoded: &mut serde_json::Map<String
 }
 
 fn object(json: &Value, resource: bool) -> Object {
-    let required: Vec<&str> = strings(&json["required"]).collect();
+    let required: HashSet<&str> = strings(&json["required"]).collect();
     let properties = json["properties"].as_object();
     let mut fields: Vec<Field> = properties
         .into_iter()
         .flatten()
         .filter(|(name, _)| !(resource && is_object_field(name)))
-        .map(|(name, schema)| field(name, TypeRef::Inline(compile_value(schema)), schema, required.contains(&&**name)))
+        .map(|(name, schema)| {
+            field(name, TypeRef::Inline(compile_value(schema)), schema, required.contains(name.as_str()))
+        })
         .collect();
     if resource {
         // The types of these fields are fixed; only their defaults are the CRD's.

@@ -10,6 +10,7 @@ pub mod custom;
 pub mod der;
 pub mod fields;
 pub mod formats;
+pub mod messages;
 pub mod model;
 pub mod names;
 pub mod openapi;

@@ -12,7 +12,7 @@ pub use encode::{ENVELOPE_END, bytes, double, encode, envelope, nested, seal, te
 use base64::Engine as _;
 use serde_json::{Map as Fields, Value};
 
-use crate::codec::{DecodeError, KEPT_DEPTH_MAX, TypeMeta};
+use crate::codec::{self, CUSTOM_DEPTH_MAX, DecodeError, TypeMeta};
 use crate::model::{AnyKind, Field, Node, Object, ScalarKind, Schema};
 use crate::time::Timestamp;
 
@@ -142,8 +142,8 @@ impl<'a> Reader<'a> {
 
 /// The value of a message-typed (or string-typed, or raw) field.
 fn value(bytes: &[u8], schema: &Schema, depth: usize) -> Result<Value, DecodeError> {
-    if depth > KEPT_DEPTH_MAX {
-        return Err(syntax("proto: message is nested too deeply"));
+    if depth > CUSTOM_DEPTH_MAX {
+        return Err(syntax(&format!("proto: {}", codec::too_deep(CUSTOM_DEPTH_MAX))));
     }
     match schema.node() {
         Node::Object(object) => message(bytes, object, depth),
@@ -157,8 +157,8 @@ fn value(bytes: &[u8], schema: &Schema, depth: usize) -> Result<Value, DecodeErr
             for field in Reader(bytes, short(schema.go_type())) {
                 match (field?, union.list()) {
                     ((1, Wire::Varint(allows)), _) if union.allows_bool() => found = Value::Bool(allows != 0),
-                    ((1, Wire::Bytes(inner)), Some(_)) => found = value(inner, union.object(), depth + 1)?,
-                    ((2, Wire::Bytes(inner)), None) => found = value(inner, union.object(), depth + 1)?,
+                    ((1, Wire::Bytes(inner)), Some(_)) => found = value(inner, union.object(), depth)?,
+                    ((2, Wire::Bytes(inner)), None) => found = value(inner, union.object(), depth)?,
                     ((2, Wire::Bytes(inner)), Some(list)) => {
                         let Some(list) = list.as_list() else { continue };
                         let item = value(inner, list.items(), depth + 1)?;
@@ -382,7 +382,7 @@ fn int_or_string(bytes: &[u8]) -> Result<Value, DecodeError> {
 fn raw(bytes: &[u8], kind: AnyKind) -> Result<Value, DecodeError> {
     for field in Reader(bytes, "RawExtension") {
         if let (1, Wire::Bytes(json)) = field? {
-            return serde_json::from_slice(json).map_err(|e| DecodeError::Syntax(format!("raw {kind:?}: {e}")));
+            return codec::parse(json).map_err(|e| DecodeError::Syntax(format!("raw {kind:?}: {e}")));
         }
     }
     Ok(Value::Null)

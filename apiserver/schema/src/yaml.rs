@@ -13,16 +13,18 @@ use std::collections::HashMap;
 
 use serde_json::{Map, Value};
 
+use crate::codec::{DOCUMENT_DEPTH_MAX, too_deep};
 use crate::patch::{document, gofmt};
 pub use error::YamlError;
 use parser::{Event, Parser, Properties};
 use scalar::Scalar;
 pub use writer::write;
 
-/// Deepest nesting. No Kubernetes type comes near it; the real server allows 10,000 levels, on growing stacks.
-pub const DEPTH_MAX: usize = 256;
 /// Most bytes that aliases may add to a document: a few times the size of the largest request.
 pub const ALIAS_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Most bytes of all anchored values. Each is kept as a copy, and anchors within anchors multiply the copies.
+const ANCHOR_BYTES_MAX: usize = 4 * ALIAS_BYTES_MAX;
 
 /// The first document of a YAML stream.
 #[derive(Debug, Default)]
@@ -57,6 +59,8 @@ pub fn to_json(yaml: &[u8]) -> Result<Document, YamlError> {
         match event {
             Event::DocumentStart => {}
             Event::DocumentEnd | Event::StreamEnd => break,
+            // The rest is only parsed, because upstream's errors about it come first.
+            _ if builder.abandoned => {}
             _ => builder.event(event, line)?,
         }
     }
@@ -110,6 +114,8 @@ struct Built {
     nodes: usize,
     /// Bytes of text in it, and some for each node.
     bytes: usize,
+    /// Levels of collections in it.
+    depth: usize,
 }
 
 #[derive(Clone)]
@@ -123,6 +129,7 @@ struct Frame<'t> {
     anchor: Option<&'t str>,
     nodes: usize,
     bytes: usize,
+    depth: usize,
     /// Where it begins, from zero; a complaint about a value names the first line of the value.
     line: usize,
     kind: FrameKind,
@@ -157,6 +164,9 @@ struct Builder<'t> {
     decoded: usize,
     aliased: usize,
     aliased_bytes: usize,
+    anchored_bytes: usize,
+    /// The document has exceeded a limit, and nothing more is built.
+    abandoned: bool,
 }
 
 impl<'t> Builder<'t> {
@@ -165,10 +175,10 @@ impl<'t> Builder<'t> {
             Event::Scalar { value, plain, properties } => self.scalar(&value, plain, &properties, line),
             Event::Alias(anchor) => self.alias(anchor, line)?,
             Event::SequenceStart(properties) => {
-                self.open(properties.anchor, FrameKind::Sequence(Vec::new()), line)?;
+                self.open(properties.anchor, FrameKind::Sequence(Vec::new()), line);
             }
             Event::MappingStart(properties) => {
-                self.open(properties.anchor, FrameKind::Mapping { fields: Map::new(), key: Key::None }, line)?;
+                self.open(properties.anchor, FrameKind::Mapping { fields: Map::new(), key: Key::None }, line);
             }
             Event::CollectionEnd => self.close(),
             Event::DocumentStart | Event::DocumentEnd | Event::StreamEnd => {}
@@ -187,7 +197,7 @@ impl<'t> Builder<'t> {
             self.fail(YamlError::Decode(message));
             Scalar::Null
         });
-        let built = Built { node: Node::Scalar(resolved), nodes: 1, bytes: text.len() + NODE_BYTES };
+        let built = Built { node: Node::Scalar(resolved), nodes: 1, bytes: text.len() + NODE_BYTES, depth: 0 };
         self.finish(built, properties.anchor, line);
     }
 
@@ -196,7 +206,11 @@ impl<'t> Builder<'t> {
             Some(Some(built)) => built,
             Some(None) => {
                 self.fail(YamlError::Decode(format!("anchor '{anchor}' value contains itself")));
-                self.finish(Built { node: Node::Scalar(Scalar::Null), nodes: 1, bytes: NODE_BYTES }, None, line);
+                self.finish(
+                    Built { node: Node::Scalar(Scalar::Null), nodes: 1, bytes: NODE_BYTES, depth: 0 },
+                    None,
+                    line,
+                );
                 return Ok(());
             }
             None => return Err(YamlError::Syntax(format!("unknown anchor '{anchor}' referenced"))),
@@ -212,16 +226,15 @@ impl<'t> Builder<'t> {
         Ok(())
     }
 
-    fn open(&mut self, anchor: Option<&'t str>, kind: FrameKind, line: usize) -> Result<(), YamlError> {
-        if self.stack.len() >= DEPTH_MAX {
-            return Err(error::scanner_error(line, "exceeded max depth of 10000"));
+    fn open(&mut self, anchor: Option<&'t str>, kind: FrameKind, line: usize) {
+        if self.stack.len() >= DOCUMENT_DEPTH_MAX {
+            return self.abandon(too_deep(DOCUMENT_DEPTH_MAX));
         }
         if let Some(anchor) = anchor {
             self.anchors.insert(anchor, None);
         }
         self.decoded += 1;
-        self.stack.push(Frame { anchor, nodes: 1, bytes: NODE_BYTES, line, kind });
-        Ok(())
+        self.stack.push(Frame { anchor, nodes: 1, bytes: NODE_BYTES, depth: 1, line, kind });
     }
 
     fn close(&mut self) {
@@ -230,13 +243,21 @@ impl<'t> Builder<'t> {
             FrameKind::Sequence(items) => Value::Array(items),
             FrameKind::Mapping { fields, .. } => Value::Object(fields),
         };
-        let built = Built { node: Node::Collection(value), nodes: frame.nodes, bytes: frame.bytes };
+        let built = Built { node: Node::Collection(value), nodes: frame.nodes, bytes: frame.bytes, depth: frame.depth };
         self.finish(built, frame.anchor, frame.line);
     }
 
     /// Puts a finished value where it belongs.
     fn finish(&mut self, built: Built, anchor: Option<&'t str>, line: usize) {
+        // An alias can bring more levels than the text has.
+        if self.stack.len() + built.depth > DOCUMENT_DEPTH_MAX {
+            return self.abandon(too_deep(DOCUMENT_DEPTH_MAX));
+        }
         if let Some(anchor) = anchor {
+            self.anchored_bytes += built.bytes;
+            if self.anchored_bytes > ANCHOR_BYTES_MAX {
+                return self.abandon(format!("anchored values exceed the limit of {ANCHOR_BYTES_MAX} bytes"));
+            }
             self.anchors.insert(anchor, Some(built.clone()));
         }
         let Some(frame) = self.stack.last_mut() else {
@@ -245,6 +266,7 @@ impl<'t> Builder<'t> {
         };
         frame.nodes += built.nodes;
         frame.bytes += built.bytes;
+        frame.depth = frame.depth.max(built.depth + 1);
         let key = match &mut frame.kind {
             FrameKind::Sequence(_) => None,
             FrameKind::Mapping { key, .. } => Some(std::mem::replace(key, Key::None)),
@@ -324,8 +346,23 @@ impl<'t> Builder<'t> {
             }
         };
         if let Some(Frame { kind: FrameKind::Mapping { fields, .. }, .. }) = self.stack.last_mut() {
-            fields.extend(sources.into_iter().flatten());
+            for mut source in sources {
+                // The smaller map moves, or each level of nested merges would move all entries again.
+                if source.len() <= fields.len() {
+                    fields.extend(source);
+                    continue;
+                }
+                std::mem::swap(fields, &mut source);
+                for (name, value) in source {
+                    fields.entry(name).or_insert(value);
+                }
+            }
         }
+    }
+
+    fn abandon(&mut self, why: String) {
+        self.fail(YamlError::Decode(why));
+        self.abandoned = true;
     }
 
     /// Keeps the first failure.

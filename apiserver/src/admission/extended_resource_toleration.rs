@@ -1,7 +1,7 @@
 //! ExtendedResourceToleration: a pod that asks for an extended resource tolerates nodes that are tainted with its name,
 //! which keeps other pods away from special hardware.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use kuorum_kinds::value as json;
 use serde_json::{Value, json};
@@ -37,9 +37,10 @@ fn tolerate(spec: &mut Value) {
         .filter(|(name, _)| is_extended(name))
         .map(|(name, _)| name.to_owned())
         .collect();
+    let given: HashSet<Value> = json::items(spec, "tolerations").iter().cloned().collect();
     for name in wanted {
         let toleration = json!({"key": name, "operator": "Exists", "effect": "NoSchedule"});
-        if !json::items(spec, "tolerations").iter().any(|t| json::equal(t, &toleration)) {
+        if !given.contains(&toleration) {
             super::append(spec, "tolerations", toleration);
         }
     }

@@ -1,11 +1,20 @@
 //! Tolerations: which imply others.
 
+use std::collections::HashSet;
+
 use kuorum_kinds::value as json;
 use serde_json::Value;
 
+/// Most tolerations that are compared pairwise. A longer list loses only its duplicates, and tolerates the same.
+const COMPARED_MAX: usize = 256;
+
 /// The tolerations of both lists, without those that another one implies; of two that are equal the first stays.
 pub fn merge(own: &[Value], added: &[Value]) -> Vec<Value> {
-    let all: Vec<&Value> = own.iter().chain(added).collect();
+    let mut seen = HashSet::new();
+    let all: Vec<&Value> = own.iter().chain(added).filter(|toleration| seen.insert(*toleration)).collect();
+    if all.len() > COMPARED_MAX {
+        return all.into_iter().cloned().collect();
+    }
     let mut merged: Vec<Value> = Vec::with_capacity(all.len());
     for (at, toleration) in all.iter().enumerate() {
         let implied_before = merged.iter().any(|other| implies(other, toleration));

@@ -14,7 +14,7 @@ use super::partial;
 /// has no form for it (a Table, a custom resource).
 pub fn body(json: &[u8], out: &mut Vec<u8>) -> bool {
     let Ok(meta) = codec::type_meta(json) else { return false };
-    let Ok(value) = serde_json::from_slice::<Value>(json) else { return false };
+    let Ok(value) = codec::parse(json) else { return false };
     let mut raw = Vec::with_capacity(json.len());
     if !message(&meta.api_version, &meta.kind, &value, &mut raw) {
         return false;
@@ -54,7 +54,7 @@ fn partial_message(object: &Value, out: &mut Vec<u8>) {
 
 /// As [`partial_message`], from an object's JSON.
 pub fn partial_of(json: &[u8], out: &mut Vec<u8>) {
-    let metadata = partial::metadata(json).and_then(|text| serde_json::from_str(&text).ok());
+    let metadata = partial::metadata(json).and_then(|text| codec::parse(text.as_bytes()).ok());
     partial_message(&serde_json::json!({ "metadata": metadata.unwrap_or(Value::Null) }), out);
 }
 

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use kuorum_cache::Object;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::codec;
-use serde_json::Value;
 
 use crate::answer::{partial, protobuf, table};
 use crate::call::Call;
@@ -96,7 +95,7 @@ impl Renderer {
             return Cow::Owned(converted.into());
         }
         // What is stored was validated; what does not parse is shown as it is.
-        let Ok(mut value) = serde_json::from_slice::<Value>(object.json()) else {
+        let Ok(mut value) = codec::parse(object.json()) else {
             return Cow::Borrowed(object.json());
         };
         self.kind.from_storage(&mut value);
@@ -109,7 +108,7 @@ impl Renderer {
     /// once and shared by every reader.
     pub fn message<'o>(&self, object: &'o Object) -> Cow<'o, [u8]> {
         let encode = |json: &[u8]| {
-            let value: Value = serde_json::from_slice(json).unwrap_or_default();
+            let value = codec::parse(json).unwrap_or_default();
             let mut out = Vec::with_capacity(json.len());
             kuorum_schema::protobuf::encode(&value, &self.kind.schema, &mut out);
             out

@@ -53,7 +53,7 @@ pub fn json(code: StatusCode, mut json: Vec<u8>, accept: &Accept) -> Response {
 
 fn parse(json: &[u8]) -> serde_json::Value {
     // It was written here.
-    serde_json::from_slice(json).unwrap_or_default()
+    codec::parse(json).unwrap_or_default()
 }
 
 /// Ready bytes.

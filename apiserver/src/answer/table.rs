@@ -118,7 +118,7 @@ pub fn row_of_stored(
 }
 
 fn parse(json: &[u8]) -> Value {
-    serde_json::from_slice(json).unwrap_or_default()
+    kuorum_schema::codec::parse(json).unwrap_or_default()
 }
 
 fn write_row(

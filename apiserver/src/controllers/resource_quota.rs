@@ -154,7 +154,7 @@ impl ResourceQuotas {
                 continue;
             }
             while let Some(object) = walk.next_object() {
-                let object: Value = serde_json::from_slice(object.json()).map_err(|e| e.to_string())?;
+                let object = kuorum_schema::codec::parse(object.json()).map_err(|e| e.to_string())?;
                 if scopes.iter().all(|scope| evaluator.covers(scope, &object)) {
                     let usage = evaluator.usage(row, &object, &context);
                     let own = amounts::only(&usage, |name| tracked.iter().any(|tracked| *tracked == name));

@@ -26,9 +26,9 @@ const OWNER_ROUNDS_MAX: usize = 32;
 /// A cached object in the version of `kind`.
 pub fn shown(kind: &Arc<Kind>, object: &Object) -> serde_json::Result<Value> {
     if let Some(converted) = object.variant(kind) {
-        return serde_json::from_slice(&converted);
+        return codec::parse(&converted);
     }
-    let mut value = serde_json::from_slice(object.json())?;
+    let mut value = codec::parse(object.json())?;
     kind.from_storage(&mut value);
     Ok(value)
 }

@@ -108,7 +108,7 @@ impl<'a> Objects<'a> {
     /// The cached object in the served version as clients see it, with the zero values that Go prints: for patches.
     pub fn printed(&self, object: &Object) -> Result<Value, ApiError> {
         let value = if self.reads_as_stored() {
-            serde_json::from_slice(object.json())
+            codec::parse(object.json())
         } else {
             conversion::shown(self.call.kind, object)
         };
@@ -138,8 +138,7 @@ impl<'a> Objects<'a> {
         // As it is read back: with the defaults of the stored version, and without what that does not know.
         let kind = self.call.kind;
         let mut object = if kind.conversion_webhook().is_some() {
-            let mut stored =
-                conversion::revised(kind, serde_json::from_slice(&encoded.json).map_err(ApiError::internal)?);
+            let mut stored = conversion::revised(kind, codec::parse(&encoded.json).map_err(ApiError::internal)?);
             set_resource_version(&mut stored, revision);
             conversion::between(self.call, &self.stored, kind, stored).await?
         } else {
@@ -280,6 +279,10 @@ pub struct LabelView<'a>(pub kuorum_cache::Labels<'a>);
 impl kuorum_schema::selector::Labels for LabelView<'_> {
     fn get(&self, key: &str) -> Option<&str> {
         self.0.get(key)
+    }
+
+    fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter()
     }
 }
 

@@ -1,6 +1,7 @@
 //! The size at which objects stop. The store would take larger ones, but a client must be able to send back what it has
 //! read, and expects the limits of the real server: what etcd takes in one request, and what its client sends.
 
+use kuorum_cache::Object;
 use kuorum_schema::fields::take_managed;
 use kuorum_schema::protobuf;
 use serde_json::Value;
@@ -15,13 +16,29 @@ const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// What a request has besides the object and its key (which is there three times): lengths, a revision, an id.
 const FRAME_BYTES: usize = 64;
 
+/// The store's limit on a value, less room for what a delete and encryption add. Objects are stored as JSON, in which
+/// an escaped character has six bytes.
+const JSON_BYTES_MAX: usize = 6 * 1024 * 1024 - 4096;
+
 const _: () = assert!(REQUEST_BYTES_MAX < MESSAGE_BYTES_MAX);
 
 impl Objects<'_> {
     /// Refuses an object that is too large. Its owners may be what is too much: they are forgotten first, unless the
     /// request is about them (`keep_owners`).
-    pub async fn fit(&self, object: &mut Value, encoded: &mut Encoded, keep_owners: bool) -> Result<(), ApiError> {
+    ///
+    /// An object that is no larger than `old` always fits: a delete can mark an object beyond the limit, and its
+    /// finalizers must still be removable.
+    pub async fn fit(
+        &self,
+        object: &mut Value,
+        encoded: &mut Encoded,
+        old: Option<&Object>,
+        keep_owners: bool,
+    ) -> Result<(), ApiError> {
         let Err(refusal) = self.check_size(encoded) else { return Ok(()) };
+        if old.is_some_and(|old| encoded.packed().len() <= old.stored().len()) {
+            return Ok(());
+        }
         if keep_owners || take_managed(object).is_none() {
             return Err(refusal);
         }
@@ -46,6 +63,9 @@ impl Objects<'_> {
         }
         if bytes > REQUEST_BYTES_MAX {
             return Err(ApiError::plain_500("etcdserver: request is too large"));
+        }
+        if json.len() > JSON_BYTES_MAX {
+            return Err(ApiError::too_large(format!("the object exceeds the limit of {JSON_BYTES_MAX} bytes as JSON")));
         }
         Ok(())
     }

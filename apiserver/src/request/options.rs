@@ -224,7 +224,7 @@ pub fn dry_run_errors<'q>(values: impl Iterator<Item = &'q str>) -> Errors {
     if values.is_empty() || values.iter().all(|v| *v == "All") {
         return Errors::new();
     }
-    vec![FieldError::not_supported("dryRun", &json!(values), &["All"])]
+    FieldError::not_supported("dryRun", &json!(values), &["All"]).into()
 }
 
 fn field_manager_errors(manager: &str) -> Errors {
@@ -232,15 +232,11 @@ fn field_manager_errors(manager: &str) -> Errors {
     if manager.len() > FIELD_MANAGER_BYTES_MAX {
         errors.push(FieldError::too_long("fieldManager", FIELD_MANAGER_BYTES_MAX));
     }
-    for (at, c) in manager.char_indices() {
-        if !is_print(c) {
-            errors.push(FieldError {
-                kind: ErrorKind::Invalid,
-                field: "fieldManager".to_owned(),
-                message: format!("Invalid value: {manager:?}: invalid character U+{:04X} (at position {at})", c as u32),
-            });
-        }
-    }
+    errors.extend(manager.char_indices().filter(|(_, c)| !is_print(*c)).map(|(at, c)| FieldError {
+        kind: ErrorKind::Invalid,
+        field: "fieldManager".to_owned(),
+        message: format!("Invalid value: {manager:?}: invalid character U+{:04X} (at position {at})", c as u32),
+    }));
     errors
 }
 

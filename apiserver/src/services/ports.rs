@@ -1,6 +1,6 @@
 //! Node ports of Services. Each one in use is a key, so that it is taken and given back with the Service.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
 use kuorum_cache::{Resource, ResourceSpec, Txn, value};
@@ -17,6 +17,9 @@ use crate::status::ApiError;
 /// Not a kind: nothing but this module reads these keys.
 const PREFIX: &str = "/registry/kuorum/nodeports/";
 
+/// Most node ports of one Service. A delete releases them all in one transaction, which the store limits to 512 keys.
+const HELD_MAX: usize = 500;
+
 /// What the cache holds of them.
 pub fn resource_spec() -> ResourceSpec {
     ResourceSpec { prefix: PREFIX.to_owned(), namespaced: false, fields: Vec::new() }
@@ -27,13 +30,11 @@ fn resource(call: &Call<'_>) -> Result<Resource, ApiError> {
 }
 
 /// The ports that a Service holds, each once.
-fn held(service: &Value) -> Vec<i64> {
-    let mut ports: Vec<i64> =
+fn held(service: &Value) -> BTreeSet<i64> {
+    let mut ports: BTreeSet<i64> =
         json::items(service, "spec.ports").iter().filter_map(|p| json::int(p, "nodePort")).collect();
     ports.extend(json::int(service, "spec.healthCheckNodePort"));
-    ports.retain(|p| *p != 0);
-    ports.sort_unstable();
-    ports.dedup();
+    ports.remove(&0);
     ports
 }
 
@@ -41,7 +42,7 @@ fn held(service: &Value) -> Vec<i64> {
 struct Taking {
     others: Resource,
     range: PortRange,
-    own: Vec<i64>,
+    own: BTreeSet<i64>,
     dry_run: bool,
 }
 
@@ -55,7 +56,7 @@ impl Taking {
         if !self.is_free(port) {
             return Err("provided port is already allocated".to_owned());
         }
-        self.own.push(port);
+        self.own.insert(port);
         Ok(port)
     }
 
@@ -64,13 +65,13 @@ impl Taking {
         /// What a dry run shows first is the port behind this one.
         const NO_PORT: i64 = 32768;
         let port = if self.dry_run {
-            Some(self.own.iter().max().copied().unwrap_or(NO_PORT) + 1)
+            Some(self.own.last().copied().unwrap_or(NO_PORT) + 1)
         } else {
             let at = |n: u128| i64::from(self.range.first) + n as i64;
             find_free(self.range.bands(), |n| Some(at(n)).filter(|port| self.is_free(*port)))
         };
         let port = port.ok_or("range is full")?;
-        self.own.push(port);
+        self.own.insert(port);
         Ok(port)
     }
 
@@ -82,14 +83,14 @@ impl Taking {
 /// Fills in the node ports, and the port for the load balancer's health checks.
 pub fn choose(call: &Call<'_>, service: &mut Value, old: Option<&Value>, dry_run: bool) -> Result<(), ApiError> {
     let range = call.app.service_ranges.ports;
-    let mut taking = Taking { others: resource(call)?, range, own: Vec::new(), dry_run };
+    let mut taking = Taking { others: resource(call)?, range, own: BTreeSet::new(), dry_run };
     if has_external_traffic(service) {
         let ports = json::items(service, "spec.ports").to_vec();
         let allocates = json::get(service, "spec.allocateLoadBalancerNodePorts") != &Value::Bool(false);
         let chosen = match old {
             None => new_ports(&ports, allocates, &mut taking),
             Some(old) => {
-                let before: Vec<i64> = json::items(old, "spec.ports").iter().map(node_port).collect();
+                let before: HashSet<i64> = json::items(old, "spec.ports").iter().map(node_port).collect();
                 changed_ports(&ports, allocates, &before, &mut taking)
             }
         };
@@ -139,6 +140,10 @@ fn node_port(port: &Value) -> i64 {
 /// The node ports of a new Service, 0 where there is to be none: one for a port number, in all its protocols.
 fn new_ports(ports: &[Value], allocates: bool, taking: &mut Taking) -> Result<Vec<i64>, Refusal> {
     let mut by_number: HashMap<i64, i64> = HashMap::new();
+    // The first node port that is requested for each port number.
+    let requested = ports.iter().rev().filter(|port| node_port(port) != 0);
+    let requested: HashMap<i64, i64> =
+        requested.map(|port| (json::int(port, "port").unwrap_or(0), node_port(port))).collect();
     let mut chosen = Vec::with_capacity(ports.len());
     for (i, port) in ports.iter().enumerate() {
         let number = json::int(port, "port").unwrap_or(0);
@@ -152,8 +157,7 @@ fn new_ports(ports: &[Value], allocates: bool, taking: &mut Taking) -> Result<Ve
             Some(same) if own == 0 || own == same => same,
             Some(_) => take(own)?,
             None => {
-                let same = ports.iter().filter(|port| json::int(port, "port").unwrap_or(0) == number);
-                let found = match same.map(node_port).find(|port| *port != 0) {
+                let found = match requested.get(&number).copied() {
                     Some(asked) => take(asked)?,
                     None => taking.next().map_err(Refusal::Full)?,
                 };
@@ -166,8 +170,14 @@ fn new_ports(ports: &[Value], allocates: bool, taking: &mut Taking) -> Result<Ve
 }
 
 /// The node ports of a Service that had some `before`: it keeps them, wherever they are now.
-fn changed_ports(ports: &[Value], allocates: bool, before: &[i64], taking: &mut Taking) -> Result<Vec<i64>, Refusal> {
+fn changed_ports(
+    ports: &[Value],
+    allocates: bool,
+    before: &HashSet<i64>,
+    taking: &mut Taking,
+) -> Result<Vec<i64>, Refusal> {
     let mut chosen: Vec<i64> = Vec::with_capacity(ports.len());
+    let mut seen = HashSet::new();
     for (i, port) in ports.iter().enumerate() {
         let found = match node_port(port) {
             0 if !allocates => 0,
@@ -176,8 +186,7 @@ fn changed_ports(ports: &[Value], allocates: bool, before: &[i64], taking: &mut 
             own => taking.take(own).map_err(|why| Refusal::Port(i, own, why))?,
         };
         let protocol = json::text(port, "protocol");
-        let twice = |(other, taken): (&Value, &i64)| *taken == found && json::text(other, "protocol") == protocol;
-        if found != 0 && ports.iter().zip(&chosen).any(twice) {
+        if found != 0 && !seen.insert((protocol, found)) {
             return Err(Refusal::Duplicate(protocol.to_owned(), found));
         }
         chosen.push(found);
@@ -193,12 +202,16 @@ pub fn claim(call: &Call<'_>, service: &Value, old: &Value) -> Result<Txn, ApiEr
     if now == before {
         return Ok(txn);
     }
+    if now.len() > HELD_MAX.max(before.len()) {
+        let detail = format!("may not have more than {HELD_MAX} node ports");
+        return Err(invalid(service, &[FieldError::forbidden("spec.ports", &detail)]));
+    }
     let resource = resource(call)?;
     let key = |port: &i64| resource.key("", &port.to_string());
-    for port in now.iter().filter(|port| !before.contains(port)) {
+    for port in now.difference(&before) {
         txn = txn.and(Txn::create(key(port), owned(*port, service)));
     }
-    for port in before.iter().filter(|port| !now.contains(port)) {
+    for port in before.difference(&now) {
         txn = txn.delete(key(port));
     }
     Ok(txn)

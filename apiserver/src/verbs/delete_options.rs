@@ -161,6 +161,10 @@ impl DeleteOptions {
         dry_run: &[&str],
     ) -> Result<Self, ApiError> {
         let mut errors = Errors::new();
+        if let (Some(policy), Some(_)) = (&policy, orphan_dependents) {
+            let detail = "orphanDependents and deletionPropagation cannot be both set";
+            errors.push(FieldError::invalid("propagationPolicy", &policy.as_str().into(), detail));
+        }
         let propagation_policy = match policy.as_deref() {
             None => None,
             Some("Orphan") => Some(Policy::Orphan),
@@ -172,16 +176,6 @@ impl DeleteOptions {
                 None
             }
         };
-        if let (Some(policy), Some(_)) = (&policy, orphan_dependents) {
-            errors.insert(
-                0,
-                FieldError::invalid(
-                    "propagationPolicy",
-                    &policy.as_str().into(),
-                    "orphanDependents and deletionPropagation cannot be both set",
-                ),
-            );
-        }
         errors.extend(dry_run_errors(dry_run.iter().copied()));
         if !errors.is_empty() {
             return Err(ApiError::invalid("meta.k8s.io", "DeleteOptions", "", &errors));

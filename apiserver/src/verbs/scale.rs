@@ -70,7 +70,7 @@ pub async fn handle(call: &Call<'_>, admission: &Chain, verb: Verb, payload: Pay
         (Body::Scale(scale), options)
     };
     let changed = change(call, admission, &kind, &body, &options).await?;
-    let object: Value = serde_json::from_slice(&changed.json).unwrap_or_default();
+    let object = kuorum_schema::codec::parse(&changed.json).unwrap_or_default();
     answer(call, &kind, StatusCode::OK, &object)
 }
 

@@ -311,7 +311,7 @@ fn event(kind: &str, format: negotiate::Format, out: &mut Vec<u8>, write: impl F
         negotiate::Format::Cbor => {
             let mut json = Vec::new();
             event(kind, negotiate::Format::Json, &mut json, write);
-            return cbor::encode(&serde_json::from_slice(&json).unwrap_or_default(), out);
+            return cbor::encode(&kuorum_schema::codec::parse(&json).unwrap_or_default(), out);
         }
     }
     for part in ["{\"type\":\"", kind, "\",\"object\":"] {

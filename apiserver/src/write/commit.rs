@@ -87,7 +87,8 @@ impl<'a> Draft<'a> {
 
     async fn store(&mut self, encoded: &mut Encoded, mut transaction: Transaction) -> Result<u64, Failure> {
         let call = self.write.call;
-        self.objects.fit(&mut self.object, encoded, self.write.manager.is_none()).await?;
+        let old = self.old.map(|old| &*old.object);
+        self.objects.fit(&mut self.object, encoded, old, self.write.manager.is_none()).await?;
         transaction.join(Reason::Object, self.objects.put(self.key(), encoded));
         if self.objects.answers_as_encoded() {
             self.keep_metadata_only();

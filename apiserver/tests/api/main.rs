@@ -23,6 +23,7 @@ mod fairness;
 mod formats;
 mod garbage;
 mod isolation;
+mod limits;
 mod monitoring;
 mod nodes;
 mod paths;

@@ -36,7 +36,9 @@ impl Selected {
         let (head, object) = if fields.is_empty() {
             (serde_json::from_str(json), Value::Null)
         } else {
-            let object = serde_json::from_str::<WithoutLists>(json).map_or(Value::Null, |object| object.0);
+            let object = serde_json::from_str::<WithoutLists>(json).map(|object| object.0);
+            // A custom resource can be nested deeper than serde_json reads.
+            let object = object.or_else(|_| kuorum_schema::codec::parse(json.as_bytes())).unwrap_or_default();
             (Head::deserialize(&object), object)
         };
         let Ok(head) = head else {

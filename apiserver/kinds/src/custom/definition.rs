@@ -7,7 +7,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
-use kuorum_schema::{Schema, custom};
+use kuorum_schema::{Schema, codec, custom};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
@@ -100,7 +100,7 @@ impl Definition {
     fn version(&self, at: usize) -> Value {
         let text = self.text.lock().unwrap_or_else(PoisonError::into_inner).clone();
         // It was JSON when the kinds were made.
-        let crd: Value = serde_json::from_slice(&text).unwrap_or_default();
+        let crd = codec::parse(&text).unwrap_or_default();
         items(&crd, "spec.versions").get(at).cloned().unwrap_or_default()
     }
 }

@@ -133,7 +133,7 @@ fn wrong_type(kind: &Kind, object: &Value) -> Errors {
     for (key, wanted) in [("kind", kind.row.kind), ("apiVersion", kind.api_version.as_str())] {
         let given = text(object, key);
         if given != wanted {
-            return vec![FieldError::invalid(key, &given.into(), &format!("must be {wanted}"))];
+            return FieldError::invalid(key, &given.into(), &format!("must be {wanted}")).into();
         }
     }
     Errors::new()

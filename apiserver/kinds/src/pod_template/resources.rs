@@ -105,9 +105,10 @@ pub fn aggregate(spec: &Value, which: &str) -> BTreeMap<String, Quantity> {
         if text(container, "restartPolicy") == "Always" {
             add(&mut total, own);
             add(&mut sidecars, own);
-            raise(&mut largest, &sidecars);
         } else {
-            let mut with_sidecars = sidecars.clone();
+            // For other resources the sidecars' sum is all that is needed, and `total` includes that.
+            let names = own.as_object().into_iter().flat_map(|own| own.keys());
+            let mut with_sidecars = names.filter_map(|name| Some((name.clone(), *sidecars.get(name)?))).collect();
             add(&mut with_sidecars, own);
             raise(&mut largest, &with_sidecars);
         }

@@ -2,7 +2,7 @@
 
 mod volumes;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use kuorum_schema::names;
 use serde_json::Value;
@@ -244,9 +244,8 @@ fn ports(spec: &Value, path: &Path, warnings: &mut Vec<String>) {
         .collect();
     let number = |port: &Value, key: &str| int(port, key).unwrap_or(0);
     // Those before, by port and protocol.
-    let mut alike: HashMap<(i64, &str), Vec<&(String, &Value)>> = HashMap::new();
-    for found in &all {
-        let (at, port) = found;
+    let mut alike: HashMap<(i64, &str), HostPorts> = HashMap::new();
+    for (i, (at, port)) in all.iter().enumerate() {
         let (host_port, host_ip) = (number(port, "hostPort"), text(port, "hostIP"));
         if !host_ip.is_empty() && host_port == 0 {
             warnings.push(format!(
@@ -257,7 +256,7 @@ fn ports(spec: &Value, path: &Path, warnings: &mut Vec<String>) {
             ));
         }
         let others = alike.entry((number(port, "containerPort"), text(port, "protocol"))).or_default();
-        for (earlier, other) in others.iter().copied() {
+        for (earlier, other) in overlapping(others, host_port, host_ip).into_iter().map(|at| &all[at]) {
             let (other_port, other_ip) = (number(other, "hostPort"), text(other, "hostIP"));
             if warnings.len() >= WARNINGS_MAX {
                 return;
@@ -266,14 +265,12 @@ fn ports(spec: &Value, path: &Path, warnings: &mut Vec<String>) {
                 "duplicate"
             } else if host_port == 0 || other_port == 0 {
                 "overlapping"
-            } else if host_port == other_port && host_ip.is_empty() != other_ip.is_empty() {
-                "dangerously ambiguous"
             } else {
-                continue;
+                "dangerously ambiguous"
             };
             warnings.push(format!("{at}: {what} port definition with {earlier}"));
         }
-        others.push(found);
+        others.insert((host_port, host_ip, i));
     }
     let mut named: HashMap<&str, &str> = HashMap::new();
     for (at, port) in all.iter().filter(|(_, port)| is_set(port, "name")) {
@@ -287,6 +284,26 @@ fn ports(spec: &Value, path: &Path, warnings: &mut Vec<String>) {
             }
         }
     }
+}
+
+/// Port definitions as their host port, host IP and position in the pod.
+type HostPorts<'a> = BTreeSet<(i64, &'a str, usize)>;
+
+/// The positions of the definitions that overlap with one of `host_port` and `host_ip`, in order. A port of 0 overlaps
+/// with every port, and an empty IP with every IP.
+fn overlapping<'a>(earlier: &HostPorts<'a>, host_port: i64, host_ip: &'a str) -> Vec<usize> {
+    let with = |port: i64, ip: Option<&'a str>| {
+        let from = earlier.range((port, ip.unwrap_or(""), 0)..);
+        from.take_while(move |other| other.0 == port && ip.is_none_or(|ip| other.1 == ip))
+    };
+    let found: Vec<_> = match (host_port, host_ip) {
+        (0, _) => earlier.iter().collect(),
+        (_, "") => with(0, None).chain(with(host_port, None)).collect(),
+        _ => with(0, None).chain(with(host_port, Some(""))).chain(with(host_port, Some(host_ip))).collect(),
+    };
+    let mut positions: Vec<usize> = found.into_iter().map(|other| other.2).collect();
+    positions.sort_unstable();
+    positions
 }
 
 /// An address in another form than everybody writes it.

@@ -230,7 +230,8 @@ impl Replay<'_> {
             new["eventTime"] = old["eventTime"].clone();
         }
         add_default_tolerations(&mut new, &old);
-        let mut errors = if target.subresource.is_empty() { allocate(kind, &mut new, Some(&old)) } else { Vec::new() };
+        let mut errors =
+            if target.subresource.is_empty() { allocate(kind, &mut new, Some(&old)) } else { Errors::new() };
         let mut warnings = Vec::new();
         if errors.is_empty() {
             kind.prepare_update(&mut new, &old, &context);

@@ -6,12 +6,14 @@ use std::fmt::Write;
 use serde_json::{Map as JsonMap, Number, Value};
 use smallvec::SmallVec;
 
+use super::depth::{MANAGED_FIELDS_LEVELS, depth_max, too_deep};
 use super::reader::{NotJson, Reader};
 use super::type_error::{Mismatch, TypeError};
 use super::type_meta::shape_name;
 use super::unset::{put, unset};
-use super::{DecodeError, Decoded, KEPT_DEPTH_MAX, STRICT_ERRORS_MAX, scalar, scan};
-use crate::model::{Field, Node, Object, ScalarKind, Schema, TypeRef, Union};
+use super::{DecodeError, Decoded, STRICT_ERRORS_MAX, scalar, scan};
+use crate::messages::{LISTED_BYTES_MAX, abbreviate};
+use crate::model::{AnyKind, Field, Node, Object, ScalarKind, Schema, TypeRef, Union};
 
 /// Decodes `text`, which is `original` with what was not UTF-8 replaced.
 pub(super) fn decode(text: &str, original: &[u8], schema: &Schema) -> Result<Decoded, DecodeError> {
@@ -19,7 +21,9 @@ pub(super) fn decode(text: &str, original: &[u8], schema: &Schema) -> Result<Dec
         reader: Reader::new(text),
         path: SmallVec::new(),
         depth: 0,
+        depth_max: depth_max(schema),
         strict_errors: Vec::new(),
+        strict_bytes: 0,
         record_strict: true,
         lenient: false,
         type_error: None,
@@ -43,7 +47,7 @@ pub(super) fn decode(text: &str, original: &[u8], schema: &Schema) -> Result<Dec
         }
         Ok(_) => None,
         Err(Stop::NotJson) => Some(DecodeError::Syntax("invalid JSON".to_owned())),
-        Err(Stop::TooDeep) => Some(DecodeError::Syntax("invalid character '{' exceeded max depth".to_owned())),
+        Err(Stop::TooDeep) => Some(DecodeError::Syntax(too_deep(depth_max(schema)))),
         Err(Stop::Type(error)) => {
             // Go stops there, whatever it has found wrong before.
             decoder.type_error = Some(error);
@@ -86,7 +90,10 @@ struct Decoder<'s, 't> {
     reader: Reader<'t>,
     path: SmallVec<[Step<'s, 't>; 16]>,
     depth: usize,
+    depth_max: usize,
     strict_errors: Vec<String>,
+    /// Of all strict errors so far, including the repeated ones that were dropped.
+    strict_bytes: usize,
     record_strict: bool,
     /// In a custom resource: values of a wrong type are kept.
     lenient: bool,
@@ -118,6 +125,12 @@ impl<'s, 't> Decoder<'s, 't> {
                 self.map(&map.values, absent, schema)
             }
             Node::IntOrString => self.int_or_string(),
+            Node::Any(AnyKind::FieldsV1) => {
+                self.depth_max += MANAGED_FIELDS_LEVELS;
+                let fields = self.any();
+                self.depth_max -= MANAGED_FIELDS_LEVELS;
+                fields.map(Some)
+            }
             Node::Any(_) => self.any().map(Some),
             Node::Union(union) => self.union(union),
         }
@@ -358,7 +371,7 @@ impl<'s, 't> Decoder<'s, 't> {
     }
 
     fn enter(&mut self) -> Result<(), Stop> {
-        if self.depth == KEPT_DEPTH_MAX {
+        if self.depth >= self.depth_max {
             return Err(Stop::TooDeep);
         }
         self.depth += 1;
@@ -442,7 +455,8 @@ impl<'s, 't> Decoder<'s, 't> {
 
     #[cold]
     fn strict_error(&mut self, what: &str, key: &str) {
-        if !self.record_strict || self.strict_errors.len() >= STRICT_ERRORS_MAX {
+        if !self.record_strict || self.strict_errors.len() >= STRICT_ERRORS_MAX || self.strict_bytes >= LISTED_BYTES_MAX
+        {
             return;
         }
         let mut path = String::new();
@@ -450,7 +464,7 @@ impl<'s, 't> Decoder<'s, 't> {
             if !path.is_empty() {
                 path.push('.');
             }
-            path.push_str(name);
+            path.push_str(&abbreviate(name));
         };
         for step in &self.path {
             match step {
@@ -462,6 +476,7 @@ impl<'s, 't> Decoder<'s, 't> {
         }
         name(&mut path, key);
         let error = format!("{what} field \"{path}\"");
+        self.strict_bytes += error.len();
         if !self.strict_errors.contains(&error) {
             self.strict_errors.push(error);
         }

@@ -5,6 +5,7 @@
 //! are there although they are empty, because defaults or refusals tell that from none; they are never printed.
 
 mod decode;
+mod depth;
 mod encode;
 mod print;
 mod reader;
@@ -20,16 +21,14 @@ use std::fmt::Write;
 use serde_json::Value;
 use thiserror::Error;
 
-use crate::model::Schema;
+use crate::model::{AnyKind, Node, Schema};
+pub use depth::{BUILT_IN_DEPTH_MAX, CUSTOM_DEPTH_MAX, DOCUMENT_DEPTH_MAX};
+pub(crate) use depth::{depth, depth_max, too_deep};
 pub(crate) use encode::left_out;
 pub use encode::{encode, encode_stored};
 pub use print::{pretty, print};
 pub(crate) use print::{print_number, print_string as print_text, print_with};
 pub use scan::check_object;
-
-/// The deepest nesting that is kept in an object. Deeper values are accepted only where they are dropped (down to
-/// Go's limit of 10,000); the number stays below 128, at which `serde_json` refuses to read a text back.
-pub const KEPT_DEPTH_MAX: usize = 120;
 
 /// The most strict errors that are kept for one document, as in Go.
 pub const STRICT_ERRORS_MAX: usize = 100;
@@ -79,6 +78,18 @@ pub fn type_meta(json: &[u8]) -> Result<TypeMeta, DecodeError> {
 pub fn decode_json(json: &[u8], schema: &Schema) -> Result<Decoded, DecodeError> {
     let text = utf8(json);
     decode::decode(&text, json, schema)
+}
+
+/// Decodes a JSON document of any type.
+pub(crate) fn decode_any(json: &[u8]) -> Result<Value, DecodeError> {
+    let any = Schema { node: Node::Any(AnyKind::Json), go_type: "interface {}".into(), enum_values: Box::default() };
+    Ok(decode_json(json, &any)?.value)
+}
+
+/// As `serde_json::from_slice`, which stops at 128 levels, but down to [`DOCUMENT_DEPTH_MAX`]. Code that reads custom
+/// resources or CRDs must use this function.
+pub fn parse(json: &[u8]) -> serde_json::Result<Value> {
+    serde_json::from_slice(json).or_else(|error| decode_any(json).map_err(|_| error))
 }
 
 /// Decodes the first document of a YAML stream. Duplicate keys are strict errors in YAML's words.

@@ -383,8 +383,8 @@ fn deep_values_are_refused_not_overflowed() {
     assert_eq!(error, DecodeError::Syntax("invalid character '[' exceeded max depth".into()));
     let revision = kind("apps", "v1", "ControllerRevision");
     let kept = |depth: usize| format!(r#"{{"data":{}1{}}}"#, "[".repeat(depth), "]".repeat(depth));
-    assert!(decode_json(kept(KEPT_DEPTH_MAX - 1).as_bytes(), &revision).is_ok());
-    assert!(decode_json(kept(KEPT_DEPTH_MAX + 1).as_bytes(), &revision).is_err());
+    assert!(decode_json(kept(BUILT_IN_DEPTH_MAX - 1).as_bytes(), &revision).is_ok());
+    assert!(decode_json(kept(BUILT_IN_DEPTH_MAX + 1).as_bytes(), &revision).is_err());
 }
 
 /// Every object in the recorded answers survives decoding and encoding.

@@ -112,6 +112,10 @@ impl Apply<'_> {
     }
 
     fn check(&self, config: &Value) -> Result<(), ApplyError> {
+        let limit = codec::depth_max(self.tracker.schema);
+        if codec::depth(config) > limit {
+            return Err(ApplyError::BadRequest(format!("the applied configuration {}", codec::too_deep(limit))));
+        }
         validate(self.tracker.schema, config).map_err(|why| {
             let shown = self.shown(config);
             ApplyError::Internal(format!("failed to create typed patch object ({shown}): {why}"))
@@ -271,7 +275,7 @@ impl Apply<'_> {
     /// The fields of the last configuration that kubectl has merged by itself, as far as they still are what it said.
     fn last_applied(&self, live: &Value) -> Option<Set> {
         let text = live.get("metadata")?.get("annotations")?.get(LAST_APPLIED)?.as_str()?;
-        let last: Value = serde_json::from_str(text).ok()?;
+        let last: Value = codec::parse(text.as_bytes()).ok()?;
         let schema = self.tracker.schema;
         if last.get("apiVersion")?.as_str()? != self.tracker.api_version || validate(schema, &last).is_err() {
             return None;

@@ -1,15 +1,16 @@
 //! `metadata.managedFields`: who owns which fields.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use serde_json::{Map, Value};
 
 use super::set::{Set, path_text};
+use crate::messages;
 use crate::patch::gofmt;
 
 /// How an owner came to own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Operation {
     /// By server-side apply.
     Apply,
@@ -43,10 +44,17 @@ pub struct Entry {
 impl Entry {
     /// Whether both entries are of one owner. An applier is one owner in all versions.
     pub fn same_owner(&self, other: &Entry) -> bool {
-        self.operation == other.operation
-            && self.manager == other.manager
-            && self.subresource == other.subresource
-            && (self.operation == Operation::Apply || self.api_version == other.api_version)
+        self.owner() == other.owner()
+    }
+
+    pub(super) fn owner(&self) -> (Operation, &str, &str, &str) {
+        self.owner_in(&self.api_version)
+    }
+
+    /// What would identify the owner of this entry in another version.
+    pub(super) fn owner_in<'a>(&'a self, api_version: &'a str) -> (Operation, &'a str, &'a str, &'a str) {
+        let version = if self.operation == Operation::Apply { "" } else { api_version };
+        (self.operation, &self.manager, &self.subresource, version)
     }
 
     /// The owner as the real server's code names it: a text that only sorts.
@@ -167,15 +175,16 @@ impl Managed {
     }
 
     fn decode_as(entries: Value, trusted: bool) -> Result<Managed, String> {
-        let mut managed = Managed::default();
-        let Value::Array(entries) = entries else { return Ok(managed) };
-        for entry in entries {
-            let entry = Entry::decode(entry, trusted)?;
+        let Value::Array(entries) = entries else { return Ok(Managed::default()) };
+        let mut entries =
+            entries.into_iter().map(|entry| Entry::decode(entry, trusted)).collect::<Result<Vec<_>, _>>()?;
+        if entries.len() > 1 {
             // Of two entries of one owner the later one counts.
-            managed.take(&entry);
-            managed.entries.push(entry);
+            let mut seen = HashSet::new();
+            let mut is_last: Vec<bool> = entries.iter().rev().map(|entry| seen.insert(entry.owner())).collect();
+            entries.retain(|_| is_last.pop() == Some(true));
         }
-        Ok(managed)
+        Ok(Managed { entries })
     }
 
     /// The value of `metadata.managedFields`; `None` where there is no owner.
@@ -266,35 +275,50 @@ pub struct Conflict {
     pub field: String,
 }
 
-/// All conflicts of one apply, by owner, in the order of their names.
+/// The conflicts of one apply, by owner, in the order of their names.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Conflicts(pub Vec<Conflict>);
+pub struct Conflicts {
+    /// Within the limits of [`messages`].
+    pub listed: Vec<Conflict>,
+    total: usize,
+}
 
 impl Conflicts {
     /// What `sets` have of the owners' fields.
     pub(super) fn of(mut owners: Vec<(Entry, Set)>) -> Conflicts {
         owners.sort_by_cached_key(|(entry, _)| entry.identity());
-        let conflicts = owners.iter().flat_map(|(entry, set)| {
+        let (mut conflicts, mut bytes) = (Conflicts { listed: Vec::new(), total: 0 }, 0);
+        for (entry, set) in &owners {
             let manager = entry.shown();
-            set.members().into_iter().map(move |path| Conflict { manager: manager.clone(), field: path_text(&path) })
-        });
-        Conflicts(conflicts.collect())
+            set.for_each_member(&mut |path| {
+                conflicts.total += 1;
+                if !messages::is_full(conflicts.listed.len(), bytes) {
+                    let field = path_text(path);
+                    bytes += manager.len() + field.len();
+                    conflicts.listed.push(Conflict { manager: manager.clone(), field });
+                }
+            });
+        }
+        conflicts
     }
 
     /// The message of the 409.
     pub fn message(&self) -> String {
-        if let [one] = self.0.as_slice() {
+        if let ([one], 1) = (self.listed.as_slice(), self.total) {
             return format!("Apply failed with 1 conflict: conflict with {}: {}", one.manager, one.field);
         }
         let mut lines = Vec::new();
         let mut manager = None;
-        for conflict in &self.0 {
+        for conflict in &self.listed {
             if manager != Some(&conflict.manager) {
                 lines.push(format!("conflicts with {}:", conflict.manager));
                 manager = Some(&conflict.manager);
             }
             lines.push(format!("- {}", conflict.field));
         }
-        format!("Apply failed with {} conflicts: {}", self.0.len(), lines.join("\n"))
+        if self.total > self.listed.len() {
+            lines.push(messages::omitted());
+        }
+        format!("Apply failed with {} conflicts: {}", self.total, lines.join("\n"))
     }
 }

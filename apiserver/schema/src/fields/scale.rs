@@ -1,8 +1,10 @@
 //! Owners of an object seen through its scale subresource: they own the replicas, or nothing.
 
+use std::collections::HashMap;
+
 use serde_json::Value;
 
-use super::managed::{Managed, Operation};
+use super::managed::{Entry, Managed, Operation};
 use super::set::Set;
 
 /// The version of the Scale kind.
@@ -19,6 +21,10 @@ pub struct Scaled<'a> {
     pub api_version: &'a str,
     /// Where the object has its replicas, by version; `None` for a version that the kind does not have.
     pub replicas: &'a dyn Fn(&str) -> Option<Vec<String>>,
+}
+
+fn owned((operation, manager, subresource, version): (Operation, &str, &str, &str)) -> (Operation, [String; 3]) {
+    (operation, [manager, subresource, version].map(str::to_owned))
 }
 
 impl Scaled<'_> {
@@ -46,15 +52,15 @@ impl Scaled<'_> {
     /// The owners of the object after its Scale was written with these owners.
     pub fn from_scale(&self, scale: &Value) -> Option<Value> {
         let mut parent = Managed::decode_stored(self.managed.clone()).unwrap_or_default();
-        let mut scale = Managed::decode_stored(scale.clone()).unwrap_or_default();
+        let scale = Managed::decode_stored(scale.clone()).unwrap_or_default();
+        // The owners of the Scale that are not owners of the object yet.
+        let mut added: HashMap<_, &Entry> = scale.entries.iter().map(|entry| (owned(entry.owner()), entry)).collect();
         parent.entries.retain_mut(|entry| {
             let Some(owns) = self.owns(&entry.set, &entry.api_version) else { return false };
             if !owns {
                 return true;
             }
-            let mut as_scale = entry.clone();
-            SCALE.clone_into(&mut as_scale.api_version);
-            if scale.take(&as_scale).is_some() {
+            if added.remove(&owned(entry.owner_in(SCALE))).is_some() {
                 return true;
             }
             // Somebody else has written the replicas.
@@ -66,12 +72,11 @@ impl Scaled<'_> {
         });
         let path = (self.replicas)(self.api_version).unwrap_or_default();
         let path: Vec<&str> = path.iter().map(String::as_str).collect();
-        for mut entry in scale.entries.into_iter().filter(|entry| entry.set.has_field(&REPLICAS)) {
-            // The real server looks the time up among the object's own owners, where a new one is not.
-            let known = parent.entries.iter().find(|own| {
-                own.operation == entry.operation && own.manager == entry.manager && own.subresource == entry.subresource
-            });
-            entry.time = known.filter(|_| entry.operation == Operation::Apply).and_then(|own| own.time.clone());
+        // The real server looks the time up among the object's own owners, where a new one is not.
+        let appliers = parent.entries.iter().filter(|own| own.operation == Operation::Apply);
+        let times: HashMap<_, _> = appliers.map(|own| (owned(own.owner()), own.time.clone())).collect();
+        for mut entry in added.into_values().filter(|entry| entry.set.has_field(&REPLICAS)).cloned() {
+            entry.time = times.get(&owned(entry.owner())).cloned().flatten();
             self.api_version.clone_into(&mut entry.api_version);
             entry.set = Set::of_fields(&[&path]);
             parent.entries.push(entry);

@@ -145,10 +145,16 @@ impl Set {
         retain_below(&mut self.0, &paths);
     }
 
-    /// Every member as a path of serialised elements: the members of a node before those below its children.
+    /// Visits every member as a path of serialised elements: the members of a node before those below its children.
+    pub fn for_each_member<'s>(&'s self, visit: &mut impl FnMut(&[&'s str])) {
+        visit_members(&self.0, &mut Vec::new(), visit);
+    }
+
+    /// The paths that [`Set::for_each_member`] visits.
+    #[cfg(test)]
     pub fn members(&self) -> Vec<Vec<&str>> {
         let mut paths = Vec::new();
-        collect(&self.0, &mut Vec::new(), &mut paths);
+        self.for_each_member(&mut |path| paths.push(path.to_vec()));
         paths
     }
 
@@ -223,8 +229,14 @@ fn covers(tree: &Tree, other: &Tree) -> bool {
 }
 
 fn subtract(from: &mut Tree, other: &Tree) -> bool {
+    // The smaller set leads: one large change is subtracted from the sets of all managers, however many there are.
+    let shared: Vec<_> = if from.len() < other.len() {
+        below(from).filter_map(|(key, _)| other.get_key_value(key)).collect()
+    } else {
+        below(other).filter(|(key, _)| from.contains_key(*key)).collect()
+    };
     let mut changed = false;
-    for (key, theirs) in below(other) {
+    for (key, theirs) in shared {
         let (Some(Value::Object(ours)), Value::Object(theirs_below)) = (from.get_mut(key), theirs) else { continue };
         let was_member = ours.is_empty() || ours.contains_key(SELF);
         let member = was_member && !is_member(theirs);
@@ -300,15 +312,17 @@ fn retain_below(tree: &mut Tree, paths: &[&[&str]]) {
     }
 }
 
-fn collect<'s>(tree: &'s Tree, path: &mut Vec<&'s str>, paths: &mut Vec<Vec<&'s str>>) {
+fn visit_members<'s>(tree: &'s Tree, path: &mut Vec<&'s str>, visit: &mut impl FnMut(&[&'s str])) {
     let nodes = in_order(tree);
     for (key, _) in nodes.iter().filter(|(_, node)| is_member(node)) {
-        paths.push(path.iter().copied().chain([*key]).collect());
+        path.push(key);
+        visit(path);
+        path.pop();
     }
     for (key, node) in nodes {
         if let Value::Object(children) = node {
             path.push(key);
-            collect(children, path, paths);
+            visit_members(children, path, visit);
             path.pop();
         }
     }

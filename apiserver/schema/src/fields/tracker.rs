@@ -1,5 +1,6 @@
 //! The rules of ownership: what a write does to the owners of an object's fields.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
@@ -203,14 +204,14 @@ pub(super) struct Others<'t> {
     old: &'t Value,
     new: &'t Value,
     own: &'t Comparison,
-    converted: Vec<(String, Option<Comparison>)>,
+    converted: BTreeMap<String, Option<Comparison>>,
     /// A custom resource has fields that the version of another owner does not know.
     misfits: bool,
 }
 
 impl<'t> Others<'t> {
     pub fn new(tracker: &'t Tracker<'t>, old: &'t Value, new: &'t Value, own: &'t Comparison) -> Self {
-        Others { tracker, old, new, own, converted: Vec::new(), misfits: false }
+        Others { tracker, old, new, own, converted: BTreeMap::new(), misfits: false }
     }
 
     /// The difference in a version; `None` if there is no such version.
@@ -218,11 +219,11 @@ impl<'t> Others<'t> {
         if api_version == self.tracker.api_version {
             return Some(self.own);
         }
-        if !self.converted.iter().any(|(version, _)| version == api_version) {
+        if !self.converted.contains_key(api_version) {
             let comparison = self.convert(api_version);
-            self.converted.push((api_version.to_owned(), comparison));
+            self.converted.insert(api_version.to_owned(), comparison);
         }
-        self.converted.iter().find(|(version, _)| version == api_version)?.1.as_ref()
+        self.converted.get(api_version)?.as_ref()
     }
 
     fn convert(&mut self, api_version: &str) -> Option<Comparison> {

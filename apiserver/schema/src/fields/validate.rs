@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::element::Element;
 use super::relation::{Relation, Typed, deduced, item_key, member};
+use crate::messages;
 use crate::model::{AnyKind, Node, ScalarKind, Schema};
 use crate::patch::gofmt;
 
@@ -14,8 +15,11 @@ use crate::patch::gofmt;
 /// # Errors
 /// The text that follows "failed to create typed patch object (…): ".
 pub fn validate(schema: &Schema, value: &Value) -> Result<(), String> {
-    let mut check = Check { path: String::new(), errors: Vec::new(), duplicates: false };
+    let mut check = Check { path: String::new(), errors: Vec::new(), bytes: 0, duplicates: false };
     check.value(Typed::of(schema), value, false);
+    if messages::is_full(check.errors.len(), check.bytes) {
+        check.errors.push(messages::omitted());
+    }
     match check.errors.as_slice() {
         [] => Ok(()),
         [one] => Err(one.clone()),
@@ -25,7 +29,7 @@ pub fn validate(schema: &Schema, value: &Value) -> Result<(), String> {
 
 /// As [`validate`], for an object as it is: duplicate items are no error.
 pub(super) fn fits(schema: &Schema, value: &Value) -> bool {
-    let mut check = Check { path: String::new(), errors: Vec::new(), duplicates: true };
+    let mut check = Check { path: String::new(), errors: Vec::new(), bytes: 0, duplicates: true };
     check.value(Typed::of(schema), value, false);
     check.errors.is_empty()
 }
@@ -33,13 +37,19 @@ pub(super) fn fits(schema: &Schema, value: &Value) -> bool {
 struct Check {
     path: String,
     errors: Vec<String>,
+    /// Of all `errors`.
+    bytes: usize,
     /// Duplicate items are allowed.
     duplicates: bool,
 }
 
 impl Check {
     fn error(&mut self, message: impl std::fmt::Display) {
+        if messages::is_full(self.errors.len(), self.bytes) {
+            return;
+        }
         let text = if self.path.is_empty() { message.to_string() } else { format!("{}: {message}", self.path) };
+        self.bytes += text.len();
         self.errors.push(text);
     }
 

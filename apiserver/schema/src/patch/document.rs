@@ -6,9 +6,7 @@ use std::fmt;
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Number, Value};
 
-use super::PATCH_DEPTH_MAX;
 use crate::codec;
-use crate::model::{AnyKind, Node, Schema};
 
 /// Most complaints that are kept; the server's decoder keeps as many.
 const DUPLICATES_MAX: usize = 100;
@@ -32,33 +30,16 @@ pub(super) fn parse(json: &[u8]) -> Result<Document, String> {
 pub(crate) fn parse_strictly(json: &[u8]) -> Option<Document> {
     let context = Context::default();
     let mut deserializer = serde_json::Deserializer::from_slice(json);
-    let value = Seed { context: &context, depth: 0 }.deserialize(&mut deserializer).ok()?;
+    let value = Seed { context: &context }.deserialize(&mut deserializer).ok()?;
     deserializer.end().ok()?;
     Some(Document { value, duplicates: context.duplicates.into_inner() })
 }
 
-/// The codec's decoder takes what Go takes (halves of surrogate pairs, bytes that are not UTF-8) and refuses the rest
-/// in Go's words. It does not note duplicates in values without a type, so it comes second.
+/// The codec's decoder takes what Go takes (halves of surrogate pairs, bytes that are not UTF-8, more than 128
+/// levels) and rejects the rest in Go's words. It does not note duplicates in values without a type, so it comes second.
 fn parse_leniently(json: &[u8]) -> Result<Document, String> {
-    let anything =
-        Schema { node: Node::Any(AnyKind::Json), go_type: "interface {}".into(), enum_values: Box::default() };
-    match codec::decode_json(json, &anything) {
-        Ok(decoded) => Ok(Document { value: decoded.value, duplicates: Vec::new() }),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-/// How many levels of objects and lists a value has; 0 for a scalar. Gives up counting past the bound.
-pub(super) fn depth(value: &Value) -> usize {
-    fn below(value: &Value, limit: usize) -> usize {
-        let Some(limit) = limit.checked_sub(1) else { return 0 };
-        match value {
-            Value::Object(fields) => 1 + fields.values().map(|field| below(field, limit)).max().unwrap_or(0),
-            Value::Array(items) => 1 + items.iter().map(|item| below(item, limit)).max().unwrap_or(0),
-            _ => 0,
-        }
-    }
-    below(value, PATCH_DEPTH_MAX + 1)
+    let value = codec::decode_any(json).map_err(|error| error.to_string())?;
+    Ok(Document { value, duplicates: Vec::new() })
 }
 
 #[derive(Default)]
@@ -94,16 +75,6 @@ impl Context {
 #[derive(Clone, Copy)]
 struct Seed<'c> {
     context: &'c Context,
-    depth: usize,
-}
-
-impl<'c> Seed<'c> {
-    fn deeper<E: serde::de::Error>(self) -> Result<Seed<'c>, E> {
-        if self.depth >= PATCH_DEPTH_MAX {
-            return Err(E::custom("exceeded max depth"));
-        }
-        Ok(Seed { depth: self.depth + 1, ..self })
-    }
 }
 
 impl<'de> DeserializeSeed<'de> for Seed<'_> {
@@ -150,23 +121,21 @@ impl<'de> Visitor<'de> for Seed<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Value, A::Error> {
-        let inner = self.deeper()?;
         let mut items = Vec::new();
-        while let Some(item) = self.context.at(format_args!("[{}]", items.len()), || seq.next_element_seed(inner))? {
+        while let Some(item) = self.context.at(format_args!("[{}]", items.len()), || seq.next_element_seed(self))? {
             items.push(item);
         }
         Ok(Value::Array(items))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
-        let inner = self.deeper()?;
         let mut fields = Map::new();
         while let Some(name) = map.next_key::<String>()? {
             if fields.contains_key(&name) {
                 self.context.duplicate(&name);
             }
             let dot = if self.context.path.borrow().is_empty() { "" } else { "." };
-            let value = self.context.at(format_args!("{dot}{name}"), || map.next_value_seed(inner))?;
+            let value = self.context.at(format_args!("{dot}{name}"), || map.next_value_seed(self))?;
             fields.insert(name, value);
         }
         Ok(Value::Object(fields))

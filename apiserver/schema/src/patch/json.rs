@@ -5,16 +5,24 @@
 
 use serde_json::{Map, Value};
 
-use super::document::{self, depth};
+use super::document;
 use super::gofmt::json_kind;
 use super::numbers::Numbers;
 use super::{Opened, PATCH_DEPTH_MAX, PatchError};
+use crate::codec::{depth, too_deep};
 
 /// Most operations of one patch, as kube-apiserver's.
 pub const OPERATIONS_MAX: usize = 10_000;
 /// Most bytes of JSON that the `copy` operations of one patch may add; more would let a small patch, copying what it
 /// copied, fill the memory.
 pub const COPIED_BYTES_MAX: usize = 3 * 1024 * 1024;
+
+/// Most work of one patch beyond its own size: list items that its operations shift, and bytes of the document that are
+/// measured again after a move. 10,000 operations on the first item of a list of 10,000 stay within it.
+const STEPS_MAX: usize = 200_000_000;
+
+/// What measuring one byte of a document costs, in shifted items.
+const STEPS_PER_BYTE: usize = 4;
 
 const MISSING_PATH: &str = "doc is missing path: ";
 
@@ -108,9 +116,10 @@ impl JsonPatch {
 
     /// Applies all operations, in order, or none.
     pub fn apply(&self, mut doc: Value) -> Result<Value, PatchError> {
-        let mut budget = Budget { copied: 0, depth: depth(&doc) };
+        let mut budget = Budget { copied: 0, steps: 0, depth: depth(&doc) };
         for operation in &self.operations {
             operation.apply(&mut doc, &mut budget).map_err(|why| PatchError::Unprocessable(operation.explain(why)))?;
+            budget.check()?;
         }
         Ok(doc)
     }
@@ -120,6 +129,8 @@ impl JsonPatch {
 struct Budget {
     /// Bytes of JSON that `copy` has added.
     copied: usize,
+    /// See [`STEPS_MAX`].
+    steps: usize,
     /// No value of the document is nested deeper than this; it may be less.
     depth: usize,
 }
@@ -139,14 +150,21 @@ impl Budget {
 
     /// Notes that a value with `below` levels of its own now stands at `path`. Without this, a patch that moves what
     /// it moved could nest a document a level deeper with every operation.
-    fn nest(&mut self, doc: &Value, path: &str, below: usize) -> Result<(), String> {
+    fn nest(&mut self, doc: &Value, path: &str, below: usize) {
         self.depth = self.depth.max(levels(path) + below);
         if self.depth > PATCH_DEPTH_MAX {
             // The estimate is too high after moves; the walk settles it.
             self.depth = depth(doc);
+            self.steps += STEPS_PER_BYTE * json_length(doc);
         }
+    }
+
+    fn check(&self) -> Result<(), PatchError> {
         if self.depth > PATCH_DEPTH_MAX {
-            return Err(format!("the patched document is nested deeper than {PATCH_DEPTH_MAX} levels"));
+            return Err(PatchError::BadRequest(format!("the patched document {}", too_deep(PATCH_DEPTH_MAX))));
+        }
+        if self.steps > STEPS_MAX {
+            return Err(PatchError::TooLarge(format!("the JSON patch exceeds the limit of {STEPS_MAX} moved items")));
         }
         Ok(())
     }
@@ -194,28 +212,32 @@ impl Operation {
         match &self.kind {
             Kind::Add => {
                 let path = self.path()?;
-                add(doc, path, self.value.clone())?;
-                budget.nest(doc, path, depth(&self.value))
+                add(doc, path, self.value.clone(), budget)?;
+                budget.nest(doc, path, depth(&self.value));
+                Ok(())
             }
-            Kind::Remove => remove(doc, self.path()?).map(drop),
+            Kind::Remove => remove(doc, self.path()?, budget).map(drop),
             Kind::Replace => {
                 let path = self.path()?;
                 replace(doc, path, &self.value)?;
-                budget.nest(doc, path, depth(&self.value))
+                budget.nest(doc, path, depth(&self.value));
+                Ok(())
             }
             Kind::Move => {
                 let (from, path) = (self.from()?, self.path()?);
-                let value = remove(doc, from)?;
-                add(doc, path, value)?;
-                budget.nest(doc, path, budget.depth.saturating_sub(levels(from)))
+                let value = remove(doc, from, budget)?;
+                add(doc, path, value, budget)?;
+                budget.nest(doc, path, budget.depth.saturating_sub(levels(from)));
+                Ok(())
             }
             Kind::Copy => {
                 let (from, path) = (self.from()?, self.path()?);
                 let value = get(doc, from)?;
                 budget.copy(value)?;
                 let (value, below) = (value.clone(), depth(value));
-                add(doc, path, value)?;
-                budget.nest(doc, path, below)
+                add(doc, path, value, budget)?;
+                budget.nest(doc, path, below);
+                Ok(())
             }
             Kind::Test => {
                 let path = self.path()?;
@@ -295,7 +317,7 @@ fn get<'d>(doc: &'d mut Value, path: &str) -> Result<&'d Value, String> {
     }
 }
 
-fn add(doc: &mut Value, path: &str, value: Value) -> Result<(), String> {
+fn add(doc: &mut Value, path: &str, value: Value, budget: &mut Budget) -> Result<(), String> {
     let (container, key) = find(doc, path)?;
     match container {
         Value::Object(fields) => {
@@ -305,6 +327,7 @@ fn add(doc: &mut Value, path: &str, value: Value) -> Result<(), String> {
         Value::Array(items) => {
             // An index may be one past the end; a negative one counts from there.
             let at = existing_index(&key, items.len() + 1)?;
+            budget.steps += items.len() - at;
             items.insert(at, value);
         }
         _ => return Err(format!("{MISSING_PATH}{path}")),
@@ -313,13 +336,17 @@ fn add(doc: &mut Value, path: &str, value: Value) -> Result<(), String> {
 }
 
 /// Takes out the value at `path`, which must be there.
-fn remove(doc: &mut Value, path: &str) -> Result<Value, String> {
+fn remove(doc: &mut Value, path: &str, budget: &mut Budget) -> Result<Value, String> {
     let (container, key) = find(doc, path)?;
     match container {
         Value::Object(fields) => {
             fields.remove(&key).ok_or_else(|| format!("Unable to remove nonexistent key: {key}: missing value"))
         }
-        Value::Array(items) => Ok(items.remove(existing_index(&key, items.len())?)),
+        Value::Array(items) => {
+            let at = existing_index(&key, items.len())?;
+            budget.steps += items.len() - at;
+            Ok(items.remove(at))
+        }
         _ => Err(format!("{MISSING_PATH}{path}")),
     }
 }
@@ -375,7 +402,7 @@ fn unescape(segment: &str) -> String {
 }
 
 /// The number of bytes of a value's compact JSON.
-fn json_length(value: &Value) -> usize {
+pub(super) fn json_length(value: &Value) -> usize {
     struct Counter(usize);
     impl std::io::Write for Counter {
         fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {

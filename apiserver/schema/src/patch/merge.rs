@@ -100,7 +100,7 @@ fn merge(doc: &mut Map<String, Value>, patch: &Map<String, Value>, levels: usize
 }
 
 fn too_deep() -> PatchError {
-    PatchError::BadRequest("error decoding patch: invalid character '{' exceeded max depth".to_owned())
+    PatchError::BadRequest(format!("error decoding patch: {}", crate::codec::too_deep(PATCH_DEPTH_MAX)))
 }
 
 /// A copy without the `null` members of objects; `null` items of lists stay.

@@ -18,7 +18,7 @@ pub use strategic::StrategicPatch;
 
 /// Deepest nesting of a patch and of what it makes of an object: what the decoder keeps. The functions here recurse
 /// once per level of the patch.
-pub const PATCH_DEPTH_MAX: usize = crate::codec::KEPT_DEPTH_MAX;
+pub const PATCH_DEPTH_MAX: usize = crate::codec::DOCUMENT_DEPTH_MAX;
 
 /// Why a patch is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,7 +26,7 @@ pub enum PatchError {
     /// The patch is malformed: 400 `BadRequest` with this message.
     #[error("{0}")]
     BadRequest(String),
-    /// The patch has too many operations: 413 with this message, after "Request entity too large: ".
+    /// The patch has too many operations, or they take too much work: 413 with this message, after "Request entity too large: ".
     #[error("{0}")]
     TooLarge(String),
     /// An operation cannot be done on this object: 422 `Invalid` with the server's generic text. The text here is for

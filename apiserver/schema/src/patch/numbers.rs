@@ -2,18 +2,23 @@
 //! text of a patch into the object as it is, and only the decoder reads it: it refuses `2.0` where an integer belongs,
 //! and shows it as it was sent.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Number, Value};
 
 use crate::codec;
 
 /// The texts of such numbers by their value. A document on the server has none of them: it was printed by Go.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Numbers(Vec<(u64, String)>);
+pub struct Numbers(BTreeMap<u64, String>);
+
+/// Longest text that is kept. It is printed for every number of the same value, so it must not be large.
+const TEXT_BYTES_MAX: usize = 64;
 
 impl Numbers {
     /// Finds the numbers in a JSON text that is known to be valid.
     pub(super) fn find(json: &[u8]) -> Self {
-        let mut found = Vec::new();
+        let mut found = BTreeMap::new();
         let mut at = 0;
         while let Some(&byte) = json.get(at) {
             at += 1;
@@ -47,7 +52,7 @@ impl Numbers {
 
     fn text(&self, number: &Number) -> Option<&str> {
         let bits = number.as_f64().filter(|_| number.is_f64())?.to_bits();
-        self.0.iter().find(|(value, _)| *value == bits).map(|(_, text)| text.as_str())
+        self.0.get(&bits).map(String::as_str)
     }
 }
 
@@ -55,9 +60,10 @@ fn is_of_number(byte: u8) -> bool {
     byte.is_ascii_digit() || matches!(byte, b'.' | b'e' | b'E' | b'+' | b'-')
 }
 
-fn note(text: &[u8], found: &mut Vec<(u64, String)>) {
+fn note(text: &[u8], found: &mut BTreeMap<u64, String>) {
     // Integers are printed as they are written.
-    if text.len() < 16 && !text.iter().any(|byte| matches!(byte, b'.' | b'e' | b'E')) {
+    let is_short_integer = text.len() < 16 && !text.iter().any(|byte| matches!(byte, b'.' | b'e' | b'E'));
+    if is_short_integer || text.len() > TEXT_BYTES_MAX {
         return;
     }
     let Ok(text) = std::str::from_utf8(text) else { return };
@@ -65,7 +71,7 @@ fn note(text: &[u8], found: &mut Vec<(u64, String)>) {
     let mut printed = Vec::new();
     codec::print_number(&number, &mut printed);
     if printed != text.as_bytes() && text.parse::<i64>().is_err() && text.parse::<u64>().is_err() {
-        found.push((number.as_f64().unwrap_or_default().to_bits(), text.to_owned()));
+        found.entry(number.as_f64().unwrap_or_default().to_bits()).or_insert_with(|| text.to_owned());
     }
 }
 

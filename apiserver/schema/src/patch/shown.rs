@@ -25,7 +25,8 @@ impl Opened {
     /// Opens what is on the way to the last step of a path.
     pub(super) fn reach<'s>(&mut self, steps: impl Iterator<Item = &'s str>) {
         let mut at = self;
-        let mut steps = steps.peekable();
+        // No document is deeper, and dropping this tree recurses. A path that its operation ignores can be of any length.
+        let mut steps = steps.take(super::PATCH_DEPTH_MAX + 1).peekable();
         while let Some(step) = steps.next() {
             if steps.peek().is_none() {
                 return;

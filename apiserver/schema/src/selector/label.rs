@@ -3,6 +3,7 @@
 //! A selector is a conjunction of requirements, sorted by key. Matching allocates nothing; over labels that are sorted
 //! by key it is a handful of string comparisons.
 
+mod index;
 mod parser;
 
 use std::collections::{BTreeMap, HashMap};
@@ -11,6 +12,7 @@ use std::fmt;
 use serde_json::Value;
 
 use crate::names;
+use index::Index;
 
 /// Up to here a walk beats a binary search: most comparisons end at the length or the first bytes.
 const WALK_MAX: usize = 8;
@@ -19,6 +21,9 @@ const WALK_MAX: usize = 8;
 pub trait Labels {
     /// The value of the label `key`, if the object has it.
     fn get(&self, key: &str) -> Option<&str>;
+
+    /// All labels, each key once.
+    fn pairs(&self) -> impl Iterator<Item = (&str, &str)>;
 }
 
 /// The relation between a label and the values of a requirement.
@@ -63,8 +68,8 @@ pub enum Selector {
     Everything,
     /// No object: what a missing `LabelSelector` means.
     Nothing,
-    /// The objects for which every requirement holds. Never empty; sorted by key.
-    All(Box<[Requirement]>),
+    /// The objects for which every requirement holds. Never empty; sorted by key. Long ones have an index.
+    All(Box<[Requirement]>, Option<Box<Index>>),
 }
 
 /// Why a text or a `LabelSelector` is no selector; prints as the server's errors.
@@ -187,7 +192,8 @@ impl Selector {
             return Selector::Everything;
         }
         requirements.sort_by(|a, b| a.key.cmp(&b.key));
-        Selector::All(requirements.into_boxed_slice())
+        let index = (requirements.len() > WALK_MAX).then(|| Box::new(Index::new(&requirements)));
+        Selector::All(requirements.into_boxed_slice(), index)
     }
 
     /// A `metav1.LabelSelector` in JSON. `null` selects nothing, `{}` everything.
@@ -224,7 +230,7 @@ impl Selector {
     /// The conditions, all of which must hold. Empty for [`Selector::Everything`] and for [`Selector::Nothing`].
     pub fn requirements(&self) -> &[Requirement] {
         match self {
-            Selector::All(requirements) => requirements,
+            Selector::All(requirements, _) => requirements,
             Selector::Everything | Selector::Nothing => &[],
         }
     }
@@ -239,7 +245,8 @@ impl Selector {
         match self {
             Selector::Everything => true,
             Selector::Nothing => false,
-            Selector::All(requirements) => {
+            Selector::All(_, Some(index)) => index.matches(labels),
+            Selector::All(requirements, None) => {
                 requirements.iter().all(|requirement| requirement.matches_value(labels.get(&requirement.key)))
             }
         }
@@ -294,11 +301,19 @@ impl<K: AsRef<str>, V: AsRef<str>> Labels for [(K, V)] {
         let index = self.binary_search_by(|(k, _)| k.as_ref().cmp(key)).ok()?;
         Some(self[index].1.as_ref())
     }
+
+    fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.iter().map(|(key, value)| (key.as_ref(), value.as_ref()))
+    }
 }
 
 impl Labels for serde_json::Map<String, Value> {
     fn get(&self, key: &str) -> Option<&str> {
         serde_json::Map::get(self, key)?.as_str()
+    }
+
+    fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.iter().filter_map(|(key, value)| Some((key.as_str(), value.as_str()?)))
     }
 }
 
@@ -307,17 +322,29 @@ impl Labels for Value {
     fn get(&self, key: &str) -> Option<&str> {
         self.as_object()?.get(key)?.as_str()
     }
+
+    fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.as_object().into_iter().flat_map(Labels::pairs)
+    }
 }
 
 impl Labels for BTreeMap<String, String> {
     fn get(&self, key: &str) -> Option<&str> {
         BTreeMap::get(self, key).map(String::as_str)
     }
+
+    fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+    }
 }
 
 impl Labels for HashMap<String, String> {
     fn get(&self, key: &str) -> Option<&str> {
         HashMap::get(self, key).map(String::as_str)
+    }
+
+    fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
 }
 

@@ -7,7 +7,6 @@
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
-use super::DEPTH_MAX;
 use super::error::{YamlError, scanner_error};
 
 mod cursor;
@@ -16,6 +15,9 @@ mod tags;
 
 /// Longest implicit key in characters: a `:` further on the same line belongs to none.
 const SIMPLE_KEY_CHARS_MAX: usize = 1024;
+
+/// go-yaml's limit on nesting. The builder has a lower one.
+const DEPTH_MAX: usize = 10_000;
 
 /// A place in the text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -444,8 +446,7 @@ impl<'t> Scanner<'t> {
         scanner_error(self.mark.line, message)
     }
 
-    /// The real server's limit is named, since clients know that sentence; ours is lower.
     fn too_deep(&self) -> YamlError {
-        self.error("exceeded max depth of 10000")
+        self.error(&crate::codec::too_deep(DEPTH_MAX))
     }
 }

@@ -181,13 +181,26 @@ fn errors_as_go_yaml_words_them() {
 }
 
 #[test]
+fn aliases_do_not_nest_deeper_than_text() {
+    let level = |n: usize| format!("- &a{} {}*a{n}{}\n", n + 1, "[".repeat(250), "]".repeat(250));
+    let chain: String = (0..44).map(level).collect();
+    assert_eq!(error(&format!("- &a0 x\n{chain}")), "yaml: exceeded max depth of 272");
+}
+
+#[test]
+fn anchors_within_anchors_are_bounded() {
+    let nested = format!("{}{}{}", "&a [".repeat(250), "1,".repeat(5000), "]".repeat(250));
+    assert_eq!(error(&nested), "yaml: anchored values exceed the limit of 67108864 bytes");
+}
+
+#[test]
 fn nesting_is_bounded() {
     for deep in ["[".repeat(20_000), "{a: ".repeat(20_000), "- ".repeat(20_000), "? ".repeat(20_000)] {
         let message = error(&deep);
         assert!(message.ends_with("exceeded max depth of 10000"), "{message}");
     }
     let lines: String = (0..2000).map(|n| format!("{}a:\n", " ".repeat(n))).collect();
-    assert!(error(&lines).ends_with("exceeded max depth of 10000"));
+    assert_eq!(error(&lines), "yaml: exceeded max depth of 272");
     let fine = format!("{}1{}", "[".repeat(200), "]".repeat(200));
     assert!(to_json(fine.as_bytes()).is_ok());
 }

@@ -108,7 +108,7 @@ impl Subject {
         let Some(schema) = &self.schema else { return object.clone() };
         let mut text = Vec::with_capacity(1024);
         codec::encode(object, schema, &mut text);
-        serde_json::from_slice(&text).unwrap_or_else(|_| object.clone())
+        codec::parse(&text).unwrap_or_else(|_| object.clone())
     }
 
     /// Reads a patched object as a request's body is read. Returns it with what a strict reader would complain of.

@@ -168,7 +168,7 @@ pub fn refusal(error: ApplyError) -> ApiError {
         ApplyError::Internal(why) => ApiError::plain_500(why),
         ApplyError::Conflicts(conflicts) => {
             let mut error = ApiError::new(http::StatusCode::CONFLICT, "Conflict", conflicts.message());
-            for conflict in &conflicts.0 {
+            for conflict in &conflicts.listed {
                 let text = format!("conflict with {}", conflict.manager);
                 error = error.cause("FieldManagerConflict", text, &conflict.field);
             }

@@ -5,7 +5,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::row::{DefaultDelete, Deletion};
 use kuorum_kinds::value as json;
 use kuorum_schema::time::Timestamp;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::verbs::delete_options::{DeleteOptions, Policy};
 
@@ -188,14 +188,17 @@ fn garbage_finalizers(default: DefaultDelete, object: &Value, options: &DeleteOp
 /// The object's finalizers, with the garbage collector's for `policy`.
 fn with_garbage_finalizers(object: &Value, policy: Policy) -> Vec<Value> {
     let own = json::items(object, "metadata.finalizers");
-    let mut names: Vec<Value> = own.iter().filter(|f| *f != ORPHAN && *f != FOREGROUND).cloned().collect();
-    match policy {
-        Policy::Orphan => names.push(json!(ORPHAN)),
-        Policy::Foreground => names.push(json!(FOREGROUND)),
-        Policy::Background => {}
+    let wanted = match policy {
+        Policy::Orphan => Some(ORPHAN),
+        Policy::Foreground => Some(FOREGROUND),
+        Policy::Background => None,
+    };
+    let is_for_collector = |name: &&Value| *name == ORPHAN || *name == FOREGROUND;
+    // The order changes only if the set does.
+    if own.iter().filter(is_for_collector).filter_map(Value::as_str).eq(wanted) {
+        return own.to_vec();
     }
-    // Only if the set changes is the order touched.
-    if names.len() == own.len() && names.iter().all(|n| own.contains(n)) { own.to_vec() } else { names }
+    own.iter().filter(|name| !is_for_collector(name)).cloned().chain(wanted.map(Value::from)).collect()
 }
 
 #[cfg(test)]

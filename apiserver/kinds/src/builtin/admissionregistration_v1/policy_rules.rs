@@ -1,6 +1,9 @@
 //! The rules of admission policies and their bindings.
 
+use std::collections::HashSet;
+
 use kuorum_cel::check::{Scope, Type};
+use kuorum_schema::messages::abbreviate;
 use kuorum_schema::names;
 use serde_json::Value;
 
@@ -119,12 +122,13 @@ fn match_resources(resources: &Value, path: &Path, errors: &mut Errors) {
 }
 
 fn resource_names(list: &[Value], path: &Path, errors: &mut Errors) {
+    let mut seen = HashSet::new();
     for (i, name) in list.iter().enumerate() {
         let shown = name.as_str().unwrap_or("");
         for complaint in names::path_segment_name(shown) {
             errors.push(FieldError::invalid(path.index(i), name, &complaint));
         }
-        if list[..i].contains(name) {
+        if !seen.insert(name) {
             errors.push(FieldError::duplicate(path.index(i), name));
         }
     }
@@ -208,13 +212,14 @@ fn validations_and_annotations(policy: &Value, scope: &Scope, path: &Path, error
         let detail = format!("must not have more than {ANNOTATIONS_MAX} auditAnnotations");
         errors.push(FieldError::invalid_shown(list, &shown, &detail));
     }
+    let mut seen = HashSet::new();
     for (i, annotation) in annotations.iter().enumerate() {
         let path = list.index(i);
         let key = text(annotation, "key");
-        let full = format!("{}/{key}", text(policy, "metadata.name"));
+        let full = format!("{}/{key}", abbreviate(text(policy, "metadata.name")));
         invalid_each(path.child("key"), &full, names::qualified_name(&full), errors);
         audited(text(annotation, "valueExpression").trim(), scope, path.child("valueExpression"), errors);
-        if annotations[..i].iter().any(|earlier| text(earlier, "key") == key) {
+        if !seen.insert(key) {
             errors.push(FieldError::duplicate(path.child("key"), &key.into()));
         }
     }
@@ -339,11 +344,12 @@ fn validation_actions(actions: &[Value], path: &Path, errors: &mut Errors) {
     if actions.is_empty() {
         errors.push(FieldError::required(path, "at least one validation action is required"));
     }
+    let mut seen = HashSet::new();
     for (i, action) in actions.iter().enumerate() {
         if !ACTIONS.contains(&action.as_str().unwrap_or("")) {
             errors.push(FieldError::not_supported(path.index(i), action, &ACTIONS));
         }
-        if actions[..i].contains(action) {
+        if !seen.insert(action) {
             errors.push(FieldError::duplicate(path.index(i), action));
         }
     }

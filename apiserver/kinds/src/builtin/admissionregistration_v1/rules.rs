@@ -1,5 +1,7 @@
 //! What webhooks and policies share: which requests they are about, and conditions on them.
 
+use std::collections::HashSet;
+
 use kuorum_cel::check::{self, Scope, Type};
 use serde_json::Value;
 
@@ -67,7 +69,7 @@ fn resources(list: &[Value], path: &Path, errors: &mut Errors) {
     if list.is_empty() {
         errors.push(FieldError::required(path, ""));
     }
-    let (mut all_of, mut of_all): (Vec<&str>, Vec<&str>) = Default::default();
+    let (mut all_of, mut of_all): (HashSet<&str>, HashSet<&str>) = Default::default();
     let mut plain = false;
     for (i, resource) in list.iter().enumerate() {
         let name = resource.as_str().unwrap_or("");
@@ -80,8 +82,8 @@ fn resources(list: &[Value], path: &Path, errors: &mut Errors) {
             continue;
         };
         for (covered, star) in [
-            (all_of.contains(&resource), format!("{resource}/*")),
-            (of_all.contains(&subresource), format!("*/{subresource}")),
+            (all_of.contains(resource), format!("{resource}/*")),
+            (of_all.contains(subresource), format!("*/{subresource}")),
         ] {
             if covered {
                 let detail = format!("if '{star}' is present, must not specify {name}");
@@ -89,10 +91,10 @@ fn resources(list: &[Value], path: &Path, errors: &mut Errors) {
             }
         }
         if subresource == "*" {
-            all_of.push(resource);
+            all_of.insert(resource);
         }
         if resource == "*" {
-            of_all.push(subresource);
+            of_all.insert(subresource);
         }
     }
     let has = |star: &str| list.iter().any(|item| item == star);
@@ -127,6 +129,7 @@ pub fn match_conditions(list: &[Value], params: bool, path: &Path, errors: &mut 
         errors.push(FieldError::too_many(path, list.len(), CONDITIONS_MAX));
     }
     let scope = Scope { names: variables::untyped(params), typed: variables::typed(true), ..Scope::default() };
+    let mut seen = HashSet::new();
     for (i, condition) in list.iter().enumerate() {
         let path = path.index(i);
         match text(condition, "expression").trim() {
@@ -140,7 +143,7 @@ pub fn match_conditions(list: &[Value], params: bool, path: &Path, errors: &mut 
             errors.push(FieldError::required(path.child("name"), ""));
         } else {
             invalid_each(path.child("name"), name, kuorum_schema::names::qualified_name(name), errors);
-            if list[..i].iter().any(|earlier| text(earlier, "name") == name) {
+            if !seen.insert(name) {
                 errors.push(FieldError::duplicate(path.child("name"), &name.into()));
             }
         }

@@ -1,5 +1,7 @@
 //! ValidatingWebhookConfiguration and MutatingWebhookConfiguration.
 
+use std::collections::HashSet;
+
 use serde_json::{Value, json};
 
 use super::{rules, webhook_client};
@@ -71,13 +73,14 @@ fn validate(config: &Value) -> Errors {
     let mut errors = Errors::new();
     let list = Path::new("webhooks");
     let webhooks = items(config, "webhooks");
+    let mut seen = HashSet::new();
     for (i, webhook) in webhooks.iter().enumerate() {
         let path = list.index(i);
         validate_webhook(webhook, &path, &mut errors);
         let versions = get(webhook, "admissionReviewVersions");
         webhook_client::validate_review_versions(versions, &path.child("admissionReviewVersions"), &mut errors);
         let name = text(webhook, "name");
-        if !name.is_empty() && webhooks[..i].iter().any(|earlier| text(earlier, "name") == name) {
+        if !name.is_empty() && !seen.insert(name) {
             errors.push(FieldError::duplicate(path.child("name"), &name.into()));
         }
     }

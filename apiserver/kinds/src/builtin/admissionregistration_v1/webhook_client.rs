@@ -1,5 +1,7 @@
 //! How a webhook is reached: a URL, or a Service. Custom resources' conversion has the same rules.
 
+use std::collections::HashSet;
+
 use kuorum_schema::names;
 use kuorum_schema::url::Url;
 use serde_json::Value;
@@ -106,9 +108,10 @@ pub fn validate_review_versions(versions: &Value, path: &Path, errors: &mut Erro
         errors.push(FieldError::required(path, &detail));
         return;
     }
+    let mut seen = HashSet::new();
     for (i, version) in list.iter().enumerate() {
         let shown = version.as_str().unwrap_or("");
-        if list[..i].contains(version) {
+        if !seen.insert(version) {
             errors.push(FieldError::invalid(path.index(i), version, "duplicate version"));
         } else {
             invalid_each(path.index(i), shown, names::dns1035_label(shown), errors);

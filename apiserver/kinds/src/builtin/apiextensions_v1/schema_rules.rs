@@ -1,5 +1,7 @@
 //! The rules of a custom resource's schema: what OpenAPI can say and Kubernetes cannot.
 
+use std::collections::HashSet;
+
 use serde_json::Value;
 
 use super::{expression_rules, structural};
@@ -320,7 +322,11 @@ fn keyed_items(item: &Value, keys: &[Value], path: &Path, errors: &mut Errors) {
     }
     let shown: Value = keys.to_vec().into();
     let of_properties = of_items.child("properties");
-    for (i, key) in keys.iter().enumerate() {
+    let mut seen = HashSet::new();
+    for key in keys {
+        if errors.is_full() {
+            return;
+        }
         let name = key.as_str().unwrap_or("");
         match get(item, "properties").get(name) {
             None => errors.push(FieldError::invalid(at, &shown, "entries must all be names of item properties")),
@@ -331,7 +337,7 @@ fn keyed_items(item: &Value, keys: &[Value], path: &Path, errors: &mut Errors) {
             }
             Some(_) => {}
         }
-        if keys[..i].contains(key) {
+        if !seen.insert(key) {
             errors.push(FieldError::invalid(at, &shown, "must not contain duplicate entries"));
         }
     }
@@ -339,11 +345,12 @@ fn keyed_items(item: &Value, keys: &[Value], path: &Path, errors: &mut Errors) {
 
 /// Every item has a value for each key.
 fn key_values(item: &Value, keys: &[Value], path: &Path, errors: &mut Errors) {
+    let required: HashSet<&Value> = items(item, "required").iter().collect();
     for key in keys {
         let name = key.as_str().unwrap_or("");
         let Some(property) = get(item, "properties").get(name) else { continue };
         let at = path.key(name);
-        if get(property, "default").is_null() && !items(item, "required").contains(key) {
+        if get(property, "default").is_null() && !required.contains(key) {
             let detail = "this property is in x-kubernetes-list-map-keys, so it must have a default or be a required \
                           property";
             errors.push(FieldError::required(at.child("default"), detail));

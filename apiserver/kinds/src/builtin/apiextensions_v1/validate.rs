@@ -1,5 +1,7 @@
 //! The rules of a CustomResourceDefinition, but for those of its schemas.
 
+use std::collections::HashSet;
+
 use kuorum_schema::names;
 use serde_json::Value;
 
@@ -13,7 +15,7 @@ use crate::hooks::Context;
 use crate::internal;
 use crate::path::Path;
 use crate::rules::{immutable, invalid_joined, required_one_of};
-use crate::value::{equal, flag, get, is_set, items, text};
+use crate::value::{equal, flag, get, index_by, is_set, items, text, text_set};
 
 const WARNING_MAX: usize = 256;
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
@@ -73,6 +75,8 @@ fn spec(crd: &Value, old: Option<&Value>, errors: &mut Errors) {
     let (subresources, columns) = (shared("subresources"), shared("additionalPrinterColumns"));
     let selectable = shared("selectableFields");
     let of_versions = path.child("versions");
+    let previous = index_by(old.into_iter().flat_map(|old| items(old, "spec.versions")), "name");
+    let before = |version: &Value| previous.get(text(version, "name")).copied();
     for (i, version) in list.iter().enumerate() {
         if !get(version, "schema.openAPIV3Schema").is_object() {
             let (at, key) = (of_versions.index(i), "schema");
@@ -84,7 +88,7 @@ fn spec(crd: &Value, old: Option<&Value>, errors: &mut Errors) {
         dns_label(name, path.child("name"), errors);
         deprecation_warning(version, &path, errors);
         if schema.is_none() {
-            self::schema(version, has_status(version), old, &path.child("schema"), errors);
+            self::schema(version, has_status(version), before(version), &path.child("schema"), errors);
         }
         if subresources.is_none() {
             scale(get(version, "subresources.scale"), &path.child("subresources"), errors);
@@ -108,8 +112,7 @@ fn spec(crd: &Value, old: Option<&Value>, errors: &mut Errors) {
             ],
         ),
     };
-    let name = |version: &Value| text(version, "name").to_owned();
-    if list.iter().enumerate().any(|(i, version)| list[..i].iter().any(|earlier| name(earlier) == name(version))) {
+    if text_set(list, "name").len() < list.len() {
         errors.push(FieldError::invalid_shown(of_versions, &shown(), "must contain unique version names"));
     }
     if list.iter().filter(|version| flag(version, "storage")).count() != 1 {
@@ -126,7 +129,7 @@ fn spec(crd: &Value, old: Option<&Value>, errors: &mut Errors) {
     }
     names_of(get(spec, "names"), &of_names, errors);
     if let Some(version) = schema {
-        self::schema(version, list.iter().any(has_status), old, &path.child("validation"), errors);
+        self::schema(version, list.iter().any(has_status), before(version), &path.child("validation"), errors);
     }
     if let Some(version) = subresources {
         scale(get(version, "subresources.scale"), &path.child("subresources"), errors);
@@ -195,14 +198,11 @@ fn has_status(version: &Value) -> bool {
     get(version, "subresources.status").is_object()
 }
 
-fn schema(version: &Value, with_status: bool, old: Option<&Value>, path: &Path, errors: &mut Errors) {
+fn schema(version: &Value, with_status: bool, before: Option<&Value>, path: &Path, errors: &mut Errors) {
     let schema = get(version, "schema.openAPIV3Schema");
     if schema.is_object() {
-        let same = |before: &Value| {
-            text(before, "name") == text(version, "name") && get(before, "schema.openAPIV3Schema") == schema
-        };
         // Rules that were taken stay, whatever later versions think of them.
-        let unchanged = old.is_some_and(|old| items(old, "spec.versions").iter().any(same));
+        let unchanged = before.is_some_and(|before| get(before, "schema.openAPIV3Schema") == schema);
         let expressions = if unchanged { Rules::Accepted } else { Rules::New };
         schema_rules::validate(schema, with_status, expressions, &path.child("openAPIV3Schema"), errors);
     }
@@ -273,7 +273,7 @@ fn selectable_fields(version: &Value, refused: Option<&str>, path: &Path, errors
         return;
     }
     let schema = get(version, "schema.openAPIV3Schema");
-    let mut seen: Vec<&str> = Vec::new();
+    let mut seen = HashSet::new();
     for (i, field) in items(version, "selectableFields").iter().enumerate() {
         let (given, item) = (text(field, "jsonPath"), list.index(i));
         let at = item.child("jsonPath");
@@ -296,10 +296,8 @@ fn selectable_fields(version: &Value, refused: Option<&str>, path: &Path, errors
                           formats are allowed.";
             errors.push(FieldError::invalid(at, &given.into(), detail));
         }
-        if seen.contains(&given) {
+        if !seen.insert(given) {
             errors.push(FieldError::duplicate(at, &given.into()));
-        } else {
-            seen.push(given);
         }
     }
     if seen.len() > SELECTABLE_MAX {
@@ -394,12 +392,13 @@ fn stored_versions(crd: &Value, errors: &mut Errors) {
         return;
     }
     let versions = items(crd, "spec.versions");
-    for version in versions.iter().filter(|v| flag(v, "storage") && !stored.contains(get(v, "name"))) {
-        let name = text(version, "name");
-        let detail = format!("must have the storage version {name}");
-        errors.push(FieldError::invalid_shown(path, &get(crd, "status.storedVersions").to_string(), &detail));
-    }
-    for (i, name) in stored.iter().enumerate().filter(|(_, name)| !versions.iter().any(|v| get(v, "name") == *name)) {
+    let (declared, listed) = (text_set(versions, "name"), stored.iter().collect::<HashSet<_>>());
+    let unlisted = versions.iter().filter(|v| flag(v, "storage") && !listed.contains(get(v, "name")));
+    errors.extend(unlisted.map(|version| {
+        let detail = format!("must have the storage version {}", text(version, "name"));
+        FieldError::invalid_shown(path, &get(crd, "status.storedVersions").to_string(), &detail)
+    }));
+    for (i, name) in stored.iter().enumerate().filter(|(_, name)| !declared.contains(name.as_str().unwrap_or(""))) {
         let name_shown = name.as_str().unwrap_or_default();
         let detail = format!(
             "missing from spec.versions; {name_shown} was previously a storage version, and must remain in spec.versions \

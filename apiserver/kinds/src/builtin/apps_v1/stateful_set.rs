@@ -1,5 +1,7 @@
 //! StatefulSet.
 
+use std::collections::HashSet;
+
 use serde_json::{Value, json};
 
 use super::workload::{self, PATH};
@@ -190,7 +192,7 @@ fn template_of_pods(set: &Value) -> Value {
                 json!({"name": name, "persistentVolumeClaim": {"claimName": name}})
             })
             .collect();
-        let taken: Vec<Value> = volumes.iter().map(|v| get(v, "name").clone()).collect();
+        let taken: HashSet<&Value> = claims.iter().map(|claim| get(claim, "metadata.name")).collect();
         volumes.extend(items(spec, "volumes").iter().filter(|v| !taken.contains(get(v, "name"))).cloned());
         volumes.dedup_by(|a, b| get(a, "name") == get(b, "name"));
         crate::value::set(spec, "volumes", volumes);

@@ -89,7 +89,7 @@ fn fixed_part(spec: &Value, before: &Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::validate;
+    use super::{Errors, validate};
     use serde_json::{Value, json};
 
     #[test]
@@ -108,7 +108,7 @@ mod tests {
             (false, &moved, Some("spec.template")),
             (false, &open, Some("spec.template")),
         ] {
-            let mut errors = Vec::new();
+            let mut errors = Errors::new();
             validate(&job(suspended, changed.clone()), &job(suspended, plain.clone()), &mut errors);
             let fields: Vec<&str> = errors.iter().map(|error| error.field.as_str()).collect();
             assert_eq!(fields, Vec::from_iter(field), "{suspended} {changed}");
@@ -119,7 +119,7 @@ mod tests {
     fn an_indexed_job_grows_as_a_whole() {
         let job = |completions: i64, parallelism: i64| json!({"spec": {"completionMode": "Indexed", "completions": completions, "parallelism": parallelism}});
         for (new, complaints) in [(job(3, 3), 0), (job(3, 1), 1), (job(1, 3), 0)] {
-            let mut errors = Vec::new();
+            let mut errors = Errors::new();
             validate(&new, &job(1, 1), &mut errors);
             assert_eq!(errors.len(), complaints, "{new}");
         }

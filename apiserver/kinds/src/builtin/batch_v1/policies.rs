@@ -9,7 +9,7 @@ use super::indexes;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::rules::{invalid_each, non_negative, one_of};
-use crate::value::{get, int, items, text};
+use crate::value::{get, int, items, text, text_set};
 
 const RULES_MAX: usize = 20;
 const CONDITIONS_MAX: usize = 20;
@@ -19,11 +19,7 @@ const SUCCEEDED_INDEXES_BYTES_MAX: usize = 64 * 1024;
 pub fn pod_failure(spec: &Value, path: &Path, errors: &mut Errors) {
     let path = path.child("podFailurePolicy.rules");
     let template = get(spec, "template.spec");
-    let containers: Vec<&str> = ["containers", "initContainers"]
-        .iter()
-        .flat_map(|list| items(template, list))
-        .map(|c| text(c, "name"))
-        .collect();
+    let containers = text_set(items(template, "containers").iter().chain(items(template, "initContainers")), "name");
     let rules = items(spec, "podFailurePolicy.rules");
     at_most(RULES_MAX, rules, &path, errors);
     for (i, rule) in rules.iter().enumerate() {
@@ -55,10 +51,10 @@ pub fn pod_failure(spec: &Value, path: &Path, errors: &mut Errors) {
     }
 }
 
-fn exit_codes(codes: &Value, containers: &[&str], path: &Path, errors: &mut Errors) {
+fn exit_codes(codes: &Value, containers: &HashSet<&str>, path: &Path, errors: &mut Errors) {
     known(codes, "operator", &["In", "NotIn"], path, errors);
     if let Some(name) = get(codes, "containerName").as_str()
-        && !containers.contains(&name)
+        && !containers.contains(name)
     {
         let detail = "must be one of the container or initContainer names in the pod template";
         errors.push(FieldError::invalid(path.child("containerName"), &name.into(), detail));

@@ -1,5 +1,7 @@
 //! CertificateSigningRequest: the requestor is recorded, approval and issuing go through their own subresources.
 
+use std::collections::HashMap;
+
 use serde_json::{Value, json};
 
 use super::validate;
@@ -130,16 +132,17 @@ fn keep_decisions(new: &mut Value, old: &Value) {
 }
 
 fn stamp_conditions(new: &mut Value, old: &Value, now: &str) {
-    let before = items(old, "status.conditions");
+    let before = items(old, "status.conditions").iter().rev();
+    let times: HashMap<_, _> =
+        before.map(|c| ((text(c, "type"), text(c, "status")), text(c, "lastTransitionTime"))).collect();
     let Some(status) = child(new, "status") else { return };
     for condition in items_mut(status, "conditions") {
         if !is_set(condition, "lastUpdateTime") {
             set(condition, "lastUpdateTime", now);
         }
         if !is_set(condition, "lastTransitionTime") {
-            let same =
-                |c: &&Value| c.get("type") == condition.get("type") && c.get("status") == condition.get("status");
-            let kept = before.iter().find(same).map(|c| text(c, "lastTransitionTime")).filter(|t| !t.is_empty());
+            let kept =
+                times.get(&(text(condition, "type"), text(condition, "status"))).copied().filter(|t| !t.is_empty());
             let stamp = kept.unwrap_or(now).to_owned();
             set(condition, "lastTransitionTime", stamp);
         }

@@ -1,5 +1,7 @@
 //! ResourceQuota.
 
+use std::iter::repeat_n;
+
 use serde_json::Value;
 
 use crate::field::{Errors, FieldError};
@@ -76,9 +78,12 @@ fn fits(scope: &str, resource: &str) -> bool {
     }
 }
 
-/// How many of the limits nothing in the scope can use.
-fn misfits(spec: &Value, scope: &str) -> usize {
-    entries(spec, "hard").filter(|(name, _)| is_of_quotas(name) && !fits(scope, name)).count()
+/// How many of the limits nothing in a scope can use. Each scope is counted once, however often a quota names it.
+fn misfits(spec: &Value) -> impl Fn(&str) -> usize {
+    let count =
+        |scope: &str| entries(spec, "hard").filter(|(name, _)| is_of_quotas(name) && !fits(scope, name)).count();
+    let counts = SCOPES.map(count);
+    move |scope| SCOPES.iter().position(|known| *known == scope).map_or(0, |at| counts[at])
 }
 
 /// Whether no object can be in all of the scopes.
@@ -133,28 +138,28 @@ fn amounts(list: &Value, path: &Path, errors: &mut Errors) {
 fn scopes(spec: &Value, path: &Path, errors: &mut Errors) {
     let list: Vec<&str> = items(spec, "scopes").iter().filter_map(Value::as_str).collect();
     let at = path.child("scopes");
-    let mut complain = |detail: &str| errors.push(FieldError::invalid(at, get(spec, "scopes"), detail));
-    for scope in &list {
-        if !SCOPES.contains(scope) {
-            complain("unsupported scope");
-        }
-        (0..misfits(spec, scope)).for_each(|_| complain("unsupported scope applied to resource"));
-    }
-    (0..conflicts(&list)).for_each(|_| complain("conflicting scopes"));
+    let misfits = misfits(spec);
+    let details = list.iter().flat_map(|scope| {
+        let unknown = (!SCOPES.contains(scope)).then_some("unsupported scope");
+        unknown.into_iter().chain(repeat_n("unsupported scope applied to resource", misfits(scope)))
+    });
+    let details = details.chain(repeat_n("conflicting scopes", conflicts(&list)));
+    errors.extend(details.map(|detail| FieldError::invalid(at, get(spec, "scopes"), detail)));
 }
 
 fn scope_selector(spec: &Value, path: &Path, errors: &mut Errors) {
     let at = path.child("scopeSelector.matchExpressions");
+    let misfits = misfits(spec);
     for requirement in items(spec, "scopeSelector.matchExpressions") {
         let (scope, operator) = (text(requirement, "scopeName"), text(requirement, "operator"));
         let values = items(requirement, "values");
         if !SCOPES.contains(&scope) {
             errors.push(FieldError::invalid(at.child("scopeName"), &scope.into(), "unsupported scope"));
         }
-        for _ in 0..misfits(spec, scope) {
+        errors.extend((0..misfits(scope)).map(|_| {
             let shown = internal::show("ScopeSelector", get(spec, "scopeSelector"));
-            errors.push(FieldError::invalid_shown(at, &shown, "unsupported scope applied to resource"));
-        }
+            FieldError::invalid_shown(at, &shown, "unsupported scope applied to resource")
+        }));
         if ["Terminating", "NotTerminating", "BestEffort", "NotBestEffort", "CrossNamespacePodAffinity"]
             .contains(&scope)
             && operator != "Exists"

@@ -1,5 +1,7 @@
 //! EndpointSlice.
 
+use std::collections::HashSet;
+
 use kuorum_schema::names;
 use serde_json::Value;
 
@@ -205,13 +207,14 @@ fn ports(slice: &Value, errors: &mut Errors) {
         errors.push(FieldError::too_many(list, ports.len(), PORTS_MAX));
         return;
     }
+    let mut seen = HashSet::new();
     for (i, found) in ports.iter().enumerate() {
         let path = list.index(i);
         let name = text(found, "name");
         if !name.is_empty() {
             invalid_each(path.child("name"), name, names::dns1123_label(name), errors);
         }
-        if ports[..i].iter().any(|earlier| text(earlier, "name") == name) {
+        if !seen.insert(name) {
             errors.push(FieldError::duplicate(path.child("name"), &name.into()));
         }
         one_of(found, "protocol", &["SCTP", "TCP", "UDP"], &path, errors);

@@ -1,5 +1,7 @@
 //! Conditions of the status: one of each type.
 
+use std::collections::HashSet;
+
 use serde_json::Value;
 
 use crate::field::{Errors, FieldError};
@@ -10,11 +12,12 @@ pub fn validate(object: &Value) -> Errors {
     let mut errors = Errors::new();
     let list = Path::new("status.conditions");
     let conditions = items(object, "status.conditions");
+    let mut seen = HashSet::new();
     for (i, condition) in conditions.iter().enumerate() {
         let kind = text(condition, "type");
         let path = list.index(i);
         let at = path.child("type");
-        if conditions[..i].iter().any(|earlier| text(earlier, "type") == kind) {
+        if !seen.insert(kind) {
             errors.push(FieldError::duplicate(at, get(condition, "type")));
         }
         if kind.is_empty() {

@@ -1,5 +1,7 @@
 //! RuntimeClass.
 
+use std::collections::HashSet;
+
 use serde_json::Value;
 
 use crate::builtin::core_v1::node_labels;
@@ -58,10 +60,9 @@ fn validate(class: &Value) -> Errors {
     let tolerations = crate::value::items(class, "scheduling.tolerations");
     let list = scheduling.child("tolerations");
     crate::pod_template::validate::tolerations(tolerations, &list, &mut errors);
-    let same =
-        |a: &Value, b: &Value| ["key", "operator", "value", "effect"].iter().all(|key| text(a, key) == text(b, key));
+    let mut seen = HashSet::new();
     for (i, toleration) in tolerations.iter().enumerate() {
-        if tolerations[..i].iter().any(|earlier| same(earlier, toleration)) {
+        if !seen.insert(["key", "operator", "value", "effect"].map(|key| text(toleration, key))) {
             let shown = crate::internal::show("Toleration", toleration);
             errors.push(FieldError::duplicate_shown(list.index(i), &shown));
         }
@@ -90,7 +91,7 @@ mod tests {
             (json!({"handler": "a.b"}), "Invalid value: \"a.b\": must not contain dots"),
         ] {
             let errors = validate(&class);
-            assert!(matches!(errors.as_slice(), [error] if error.message.starts_with(message)), "{errors:?}");
+            assert!(matches!(&errors[..], [error] if error.message.starts_with(message)), "{errors:?}");
         }
     }
 }

@@ -133,7 +133,7 @@ fn spec_unchanged(kind: &'static str, new: &Value, old: &Value) -> Errors {
     if equal(spec, get(old, "spec")) {
         return Errors::new();
     }
-    vec![FieldError::invalid_shown("spec", &crate::internal::show(kind, spec), "field is immutable")]
+    FieldError::invalid_shown("spec", &crate::internal::show(kind, spec), "field is immutable").into()
 }
 
 fn prepare_update(new: &mut Value, old: &Value, context: &Context) {

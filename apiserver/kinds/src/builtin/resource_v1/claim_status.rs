@@ -209,13 +209,14 @@ pub fn binding_conditions(device: &Value, path: &Path, errors: &mut Errors) {
             },
         );
     }
+    let conditions: HashSet<&Value> = wanted.iter().collect();
     for (key, list) in LISTS.into_iter().zip([wanted, failures]) {
-        let at = path.child(key);
+        let (at, mut seen) = (path.child(key), HashSet::new());
         for (i, name) in list.iter().enumerate() {
-            if list[..i].contains(name) {
+            if !seen.insert(name) {
                 errors.push(FieldError::duplicate(at.index(i), name));
             }
-            if key == LISTS[1] && wanted.contains(name) {
+            if key == LISTS[1] && conditions.contains(name) {
                 let detail = "bindingFailureConditions must not overlap with bindingConditions";
                 errors.push(FieldError::invalid(at.index(i), name, detail));
             }

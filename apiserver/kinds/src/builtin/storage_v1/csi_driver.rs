@@ -1,5 +1,7 @@
 //! CSIDriver.
 
+use std::collections::HashSet;
+
 use serde_json::{Value, json};
 
 use crate::field::{Errors, FieldError};
@@ -119,10 +121,11 @@ fn validate(driver: &Value) -> Errors {
 }
 
 fn token_requests(requests: &[Value], list: &Path, errors: &mut Errors) {
+    let mut seen = HashSet::new();
     for (i, request) in requests.iter().enumerate() {
         let path = list.index(i);
         let audience = text(request, "audience");
-        if requests[..i].iter().any(|earlier| text(earlier, "audience") == audience) {
+        if !seen.insert(audience) {
             errors.push(FieldError::duplicate(path.child("audience"), &audience.into()));
             continue;
         }

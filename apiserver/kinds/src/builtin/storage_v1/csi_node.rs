@@ -1,5 +1,7 @@
 //! CSINode: the drivers that a node has. A driver's entry never changes, but for how many volumes it can take.
 
+use std::collections::HashSet;
+
 use kuorum_schema::names;
 use serde_json::Value;
 
@@ -11,7 +13,7 @@ use crate::path::Path;
 use crate::pod_template::validate::volumes::csi_driver_name;
 use crate::rules::{invalid_each, non_negative};
 use crate::table::{self, AGE, NAME};
-use crate::value::{equal, get, items, remove, text};
+use crate::value::{equal, get, index_by, items, remove, text};
 
 pub const HOOKS: Hooks = Hooks {
     validate_create: Some(validate),
@@ -37,22 +39,23 @@ fn validate(node: &Value, _: &Context) -> Errors {
     let mut errors = Errors::new();
     let list = Path::new("spec.drivers");
     let drivers = items(node, "spec.drivers");
+    let mut seen = HashSet::new();
     for (i, driver) in drivers.iter().enumerate() {
         let path = list.index(i);
         let name = text(driver, "name");
         csi_driver_name(name, path.child("name"), &mut errors);
         node_id(text(driver, "nodeID"), path.child("nodeID"), &mut errors);
         non_negative(get(driver, "allocatable"), "count", &path.child("allocatable"), &mut errors);
-        if drivers[..i].iter().any(|earlier| text(earlier, "name") == name) {
+        if !seen.insert(name) {
             errors.push(FieldError::duplicate(path.child("name"), &name.into()));
         }
-        let keys = items(driver, "topologyKeys");
-        for (j, key) in keys.iter().enumerate() {
+        let mut keys = HashSet::new();
+        for key in items(driver, "topologyKeys") {
             let shown = key.as_str().unwrap_or("");
             if shown.is_empty() {
                 errors.push(FieldError::required(path, ""));
             }
-            if keys[..j].contains(key) {
+            if !keys.insert(key) {
                 errors.push(FieldError::duplicate(path, key));
             }
             invalid_each(path, shown, names::qualified_name(shown), &mut errors);
@@ -77,12 +80,13 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
         remove(&mut driver, "allocatable");
         driver
     };
+    let drivers = index_by(items(new, "spec.drivers"), "name");
     for before in items(old, "spec.drivers") {
-        for after in items(new, "spec.drivers") {
-            if text(after, "name") == text(before, "name") && !equal(&fixed(after), &fixed(before)) {
-                let shown = internal::show("CSINodeDriver", &fixed(after));
-                errors.push(FieldError::invalid_shown("spec.drivers", &shown, "field is immutable"));
-            }
+        if let Some(after) = drivers.get(text(before, "name")).copied().map(fixed)
+            && !equal(&after, &fixed(before))
+        {
+            let shown = internal::show("CSINodeDriver", &after);
+            errors.push(FieldError::invalid_shown("spec.drivers", &shown, "field is immutable"));
         }
     }
     errors

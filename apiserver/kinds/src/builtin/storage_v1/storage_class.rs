@@ -1,5 +1,7 @@
 //! StorageClass.
 
+use std::collections::{HashMap, HashSet};
+
 use serde_json::Value;
 
 use crate::builtin::core_v1::node_labels;
@@ -118,10 +120,12 @@ fn topologies(class: &Value, errors: &mut Errors) {
         labels.sort();
         labels
     };
+    let mut counts: HashMap<_, usize> = HashMap::new();
     for (i, term) in terms.iter().enumerate() {
         let path = list.index(i);
         let of_term = path.child("matchLabelExpressions");
         let requirements = items(term, "matchLabelExpressions");
+        let mut keys = HashSet::new();
         for (j, requirement) in requirements.iter().enumerate() {
             let path = of_term.index(j);
             let values = items(requirement, "values");
@@ -129,18 +133,19 @@ fn topologies(class: &Value, errors: &mut Errors) {
             if values.is_empty() {
                 errors.push(FieldError::required(of_values, ""));
             }
-            for (k, value) in values.iter().enumerate().filter(|(k, value)| values[..*k].contains(value)) {
+            let mut seen = HashSet::new();
+            for (k, value) in values.iter().enumerate().filter(|(_, value)| !seen.insert(*value)) {
                 errors.push(FieldError::duplicate(of_values.index(k), value));
             }
             let key = text(requirement, "key");
             crate::metadata::validate_label_name(key, &path.child("key"), errors);
-            if requirements[..j].iter().any(|earlier| text(earlier, "key") == key) {
+            if !keys.insert(key) {
                 errors.push(FieldError::duplicate(path.child("key"), &key.into()));
             }
         }
-        for _ in terms[..i].iter().filter(|earlier| normal(earlier) == normal(term)) {
-            errors.push(FieldError::duplicate(of_term, &"".into()));
-        }
+        let earlier = counts.entry(normal(term)).or_default();
+        errors.extend((0..*earlier).map(|_| FieldError::duplicate(of_term, &"".into())));
+        *earlier += 1;
     }
 }
 

@@ -212,5 +212,7 @@ fn a_wrong_number_of_properties_hides_no_other_error() {
 #[test]
 fn each_error_of_a_long_list_is_reported_once() {
     let schema = json!({"type": "array", "items": {"minimum": 1, "allOf": [{"minimum": 1}]}});
-    assert_eq!(check(schema, json!(vec![0; 20_000])).len(), 40_000);
+    assert_eq!(check(schema.clone(), json!(vec![0; 300])).len(), 600);
+    let truncated = check(schema, json!(vec![0; 20_000]));
+    assert!(truncated.len() <= 1001 && truncated.iter().any(|error| error.contains("further errors are omitted")));
 }

@@ -1,6 +1,8 @@
 //! Annotations of old that pods and their templates still understand, and that must agree with the fields that
 //! replaced them.
 
+use std::cell::LazyCell;
+
 use serde_json::Value;
 
 use super::scheduling;
@@ -9,7 +11,7 @@ use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::pod_template::APP_ARMOR_ANNOTATION;
 use crate::pod_template::defaults::CONTAINER_LISTS;
-use crate::value::{entries, get, is_set, items, text};
+use crate::value::{entries, get, is_set, items, text, text_set};
 
 const MIRROR: &str = "kubernetes.io/config.mirror";
 const TOLERATIONS: &str = "scheduler.alpha.kubernetes.io/tolerations";
@@ -49,9 +51,10 @@ pub fn validate(meta: &Value, spec: &Value, path: &Path, errors: &mut Errors) {
     for (key, profile) in entries(meta, "annotations").filter(|(key, _)| key.starts_with(SECCOMP_CONTAINER)) {
         seccomp(profile, path.child(key), errors);
     }
+    let names = LazyCell::new(|| text_set(containers(spec).map(|(.., container)| container), "name"));
     for (key, profile) in entries(meta, "annotations") {
         let Some(name) = key.strip_prefix(APP_ARMOR_ANNOTATION) else { continue };
-        if !containers(spec).any(|(.., container)| text(container, "name") == name) {
+        if !names.contains(name) {
             errors.push(FieldError::invalid(path.key(key), &name.into(), "container not found"));
         }
         let shown = profile.as_str().unwrap_or("");

@@ -1,5 +1,6 @@
 //! Containers: names, images, ports, mounts, handlers.
 
+use std::cell::LazyCell;
 use std::collections::HashSet;
 
 use kuorum_schema::names;
@@ -9,7 +10,7 @@ use super::{Spec, env, probes, resource_lists, security};
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::rules::{invalid_each, one_of, optional_one_of, required, required_one_of};
-use crate::value::{flag, get, int, is_set, items, text};
+use crate::value::{flag, get, int, is_set, items, text, text_set};
 
 const PROTOCOLS: [&str; 3] = ["SCTP", "TCP", "UDP"];
 const RESTART_RULES_MAX: usize = 20;
@@ -89,8 +90,11 @@ fn later_lists<'a>(pod: &Spec<'a>, names: &mut HashSet<&'a str>, path: &Path, er
     }
     names.extend(items(pod.spec, "initContainers").iter().map(|item| text(item, "name")));
     let field = path.child("ephemeralContainers");
+    let targets = LazyCell::new(|| {
+        text_set(items(pod.spec, "containers").iter().chain(items(pod.spec, "initContainers")), "name")
+    });
     for (i, item) in items(pod.spec, "ephemeralContainers").iter().enumerate() {
-        ephemeral(pod, item, names, &field.index(i), errors);
+        ephemeral(pod, item, names, &targets, &field.index(i), errors);
     }
 }
 
@@ -101,13 +105,19 @@ fn duplicate_name<'a>(item: &'a Value, names: &mut HashSet<&'a str>, field: &Pat
     }
 }
 
-fn ephemeral<'a>(pod: &Spec<'a>, item: &'a Value, names: &mut HashSet<&'a str>, field: &Path, errors: &mut Errors) {
+fn ephemeral<'a>(
+    pod: &Spec<'a>,
+    item: &'a Value,
+    names: &mut HashSet<&'a str>,
+    targets: &HashSet<&str>,
+    field: &Path,
+    errors: &mut Errors,
+) {
     container(pod, item, field, errors);
     padded_image(item, field, errors);
     duplicate_name(item, names, field, errors);
     let target = text(item, "targetContainerName");
-    let known = |list: &str| items(pod.spec, list).iter().any(|c| text(c, "name") == target);
-    if !target.is_empty() && !known("containers") && !known("initContainers") {
+    if !target.is_empty() && !targets.contains(target) {
         errors.push(FieldError::not_found(field.child("targetContainerName"), &target.into()));
     }
     for key in NOT_EPHEMERAL {
@@ -240,7 +250,7 @@ fn mounts(pod: &Spec, item: &Value, field: &Path, errors: &mut Errors) {
         if name.is_empty() {
             errors.push(FieldError::required(field.child("name"), ""));
         }
-        if !pod.volumes.contains(name) {
+        if !pod.volumes.contains_key(name) {
             errors.push(FieldError::not_found(field.child("name"), &name.into()));
         }
         let path = text(mount, "mountPath");
@@ -317,7 +327,7 @@ fn devices(pod: &Spec, item: &Value, field: &Path, errors: &mut Errors) {
         } else if !names.insert(name) {
             errors.push(at_name("must be unique"));
         }
-        match pod.volume(name) {
+        match pod.volumes.get(name) {
             None => errors.push(FieldError::not_found(field.child("name"), &name.into())),
             Some(volume) if get(volume, "persistentVolumeClaim").is_null() && get(volume, "ephemeral").is_null() => {
                 let detail = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";

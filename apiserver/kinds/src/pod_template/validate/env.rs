@@ -8,7 +8,7 @@ use crate::path::Path;
 use crate::pod_template::defaults::CONTAINER_LISTS;
 use crate::pod_template::resources::quantity;
 use crate::rules::invalid_each;
-use crate::value::{get, is_set, items, text};
+use crate::value::{get, index_by, is_set, items, text};
 
 /// What a variable can be taken from.
 const ENV_FIELDS: [&str; 9] = [
@@ -101,6 +101,7 @@ fn no_backsteps(path: &str) -> Vec<String> {
 
 /// Complaints about variables that come from files on volumes which cannot hold them.
 pub fn file_volumes(spec: &Value, path: &Path, errors: &mut Errors) {
+    let volumes = index_by(items(spec, "volumes").iter().rev(), "name");
     for list in CONTAINER_LISTS {
         let containers = path.child(list);
         for (i, container) in items(spec, list).iter().enumerate() {
@@ -114,7 +115,7 @@ pub fn file_volumes(spec: &Value, path: &Path, errors: &mut Errors) {
                 let name = text(reference, "volumeName");
                 let variable_path = variables.index(j);
                 let at = variable_path.child("valueFrom.fileKeyRef.volumeName");
-                match items(spec, "volumes").iter().rfind(|volume| text(volume, "name") == name) {
+                match volumes.get(name) {
                     None => errors.push(FieldError::not_found(at, &name.into())),
                     Some(volume) if !get(volume, "emptyDir").is_object() => {
                         let detail = "referenced volume must be of type emptyDir";

@@ -11,7 +11,7 @@ mod security;
 mod tests;
 pub mod volumes;
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap};
 
 use kuorum_schema::names;
 use serde_json::Value;
@@ -71,20 +71,13 @@ pub fn node_selector(selector: &Value, path: &Path, errors: &mut Errors) {
 /// A pod spec under validation, and what its parts need to know of each other.
 pub(super) struct Spec<'a> {
     pub spec: &'a Value,
-    pub volumes: HashSet<&'a str>,
+    /// The volumes that containers may use, by name.
+    pub volumes: HashMap<&'a str, &'a Value>,
     /// The names of its resource claims.
-    pub claims: Vec<&'a str>,
+    pub claims: BTreeSet<&'a str>,
     pub grace_period_seconds: i64,
     /// A Pod, not a template of pods.
     pub is_pod: bool,
-}
-
-impl<'a> Spec<'a> {
-    /// A volume that containers may use, by name.
-    pub fn volume(&self, name: &str) -> Option<&'a Value> {
-        let found = || items(self.spec, "volumes").iter().find(|volume| text(volume, "name") == name);
-        if self.volumes.contains(name) { found() } else { None }
-    }
 }
 
 /// Complaints about a pod's annotations and its spec, as it is created or as it is to be.

@@ -1,6 +1,6 @@
 //! Requests, limits and claims.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use kuorum_schema::names;
 use serde_json::Value;
@@ -33,11 +33,17 @@ pub fn is_overcommitable(name: &str) -> bool {
 type NameRule = fn(&str, &Path, &mut Errors);
 
 /// The `resources` of a container.
-pub fn requirements(resources: &Value, claim_names: &[&str], path: &Path, errors: &mut Errors) {
+pub fn requirements(resources: &Value, claim_names: &BTreeSet<&str>, path: &Path, errors: &mut Errors) {
     requirements_by(container_resource_name, resources, claim_names, path, errors);
 }
 
-fn requirements_by(name_rule: NameRule, resources: &Value, claim_names: &[&str], path: &Path, errors: &mut Errors) {
+fn requirements_by(
+    name_rule: NameRule,
+    resources: &Value,
+    claim_names: &BTreeSet<&str>,
+    path: &Path,
+    errors: &mut Errors,
+) {
     if !resources.is_object() {
         return;
     }
@@ -141,11 +147,12 @@ fn huge_page_size(name: &str, value: &Value, path: &Path, errors: &mut Errors) {
 
 /// What a pod needs besides its containers: a list of limits.
 pub fn overhead(list: &Value, path: &Path, errors: &mut Errors) {
-    requirements(&serde_json::json!({"limits": list}), &[], path, errors);
+    requirements(&serde_json::json!({"limits": list}), &BTreeSet::new(), path, errors);
 }
 
-fn container_claims(claims: &[Value], known: &[&str], path: &Path, errors: &mut Errors) {
-    let mut seen: Vec<(&str, &str)> = Vec::new();
+fn container_claims(claims: &[Value], known: &BTreeSet<&str>, path: &Path, errors: &mut Errors) {
+    // The requests that earlier items name, by claim.
+    let mut seen: HashMap<&str, HashSet<&str>> = HashMap::new();
     for (i, claim) in claims.iter().enumerate() {
         let at = path.index(i);
         let (name, request) = (text(claim, "name"), text(claim, "request"));
@@ -153,26 +160,23 @@ fn container_claims(claims: &[Value], known: &[&str], path: &Path, errors: &mut 
             errors.push(FieldError::required(at, ""));
             continue;
         }
-        if seen.contains(&(name, "")) {
+        let requests = seen.entry(name).or_default();
+        if requests.contains("") {
             // All requests of the claim are there already.
             errors.push(FieldError::duplicate(at, &name.into()));
         } else {
             if !request.is_empty() {
                 invalid_each(at.child("request"), request, names::dns1123_label(request), errors);
             }
-            if seen.contains(&(name, request)) {
+            if requests.contains(request) {
                 errors.push(FieldError::duplicate(at, &format!("{name}/{request}").into()));
             } else if request.is_empty() {
-                for _ in seen.iter().filter(|(other, _)| *other == name) {
-                    errors.push(FieldError::duplicate(at, &name.into()));
-                }
+                errors.extend(requests.iter().map(|_| FieldError::duplicate(at, &name.into())));
             }
-            seen.push((name, request));
+            requests.insert(request);
         }
-        if !known.contains(&name) {
-            let mut names: Vec<&str> = known.to_vec();
-            names.sort_unstable();
-            names.dedup();
+        if !known.contains(name) && !errors.is_full() {
+            let names: Vec<&str> = known.iter().copied().collect();
             let which = if names.is_empty() { " which is empty".to_owned() } else { format!(": {}", names.join(", ")) };
             let detail = format!("must be one of the names in pod.spec.resourceClaims{which}");
             errors.push(FieldError::not_found_why(at, &name.into(), &detail));

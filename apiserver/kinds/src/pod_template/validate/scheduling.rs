@@ -169,7 +169,7 @@ fn match_label_keys(term: &Value, path: &Path, errors: &mut Errors) {
         let key = &items(term, lists[0])[i];
         errors.push(FieldError::invalid(path.index(i), key, "exists in both matchLabelKeys and labelSelector"));
     }
-    let others = items(term, lists[1]);
+    let others: HashSet<&Value> = items(term, lists[1]).iter().collect();
     for (i, key) in items(term, lists[0]).iter().enumerate().filter(|(_, key)| others.contains(key)) {
         let detail = "exists in both matchLabelKeys and mismatchLabelKeys";
         errors.push(FieldError::invalid(path.child(lists[0]).index(i), key, detail));
@@ -180,15 +180,15 @@ fn match_label_keys(term: &Value, path: &Path, errors: &mut Errors) {
 /// that was made from the list.
 fn repeated_keys(term: &Value) -> Vec<usize> {
     let selector = get(term, "labelSelector");
-    let keys = items(term, "matchLabelKeys");
-    let mut seen: Vec<&str> = entries(selector, "matchLabels").map(|(key, _)| key).collect();
-    let mut repeated = Vec::new();
+    let keys = items(term, "matchLabelKeys").iter().enumerate();
+    let positions: HashMap<&str, usize> = keys.filter_map(|(i, key)| Some((key.as_str()?, i))).collect();
+    let mut seen: HashSet<&str> = entries(selector, "matchLabels").map(|(key, _)| key).collect();
+    let mut repeated: Vec<usize> = Vec::new();
     for expression in items(selector, "matchExpressions") {
         let key = text(expression, "key");
-        if seen.contains(&key) {
-            repeated.extend(keys.iter().rposition(|k| k.as_str() == Some(key)));
+        if !seen.insert(key) {
+            repeated.extend(positions.get(key));
         }
-        seen.push(key);
     }
     repeated
 }

@@ -1,5 +1,7 @@
 //! Security contexts of pods and containers, and what an operating system does not know.
 
+use std::collections::HashSet;
+
 use kuorum_schema::names;
 use serde_json::Value;
 
@@ -213,7 +215,7 @@ pub fn pod(pod: &Spec, path: &Path, errors: &mut Errors) {
 
 fn sysctls(spec: &Value, context: &Value, path: &Path, errors: &mut Errors) {
     let path = path.child("sysctls");
-    let mut seen: Vec<&str> = Vec::new();
+    let mut seen = HashSet::new();
     for (i, sysctl) in items(context, "sysctls").iter().enumerate() {
         let at = path.index(i);
         let at = at.child("name");
@@ -229,10 +231,10 @@ fn sysctls(spec: &Value, context: &Value, path: &Path, errors: &mut Errors) {
         } else if name.len() > 253 || !name.split(['.', '/']).all(good) {
             let detail = "must have at most 253 characters and match regex ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
             errors.push(FieldError::invalid(at, &name.into(), detail));
-        } else if seen.contains(&name) {
+        } else if seen.contains(name) {
             errors.push(FieldError::duplicate(at, &name.into()));
         }
-        seen.push(name);
+        seen.insert(name);
         let dotted = name.replace('/', ".");
         let host = [("hostNetwork", dotted.starts_with("net.")), ("hostIPC", is_ipc_sysctl(&dotted))];
         for (key, applies) in host {

@@ -1,5 +1,8 @@
 //! Warnings about volumes: plugins that are gone, and files that would be written over one another.
 
+use std::collections::HashMap;
+
+use kuorum_schema::messages::abbreviate;
 use serde_json::Value;
 
 use super::WARNINGS_MAX;
@@ -21,10 +24,77 @@ const GONE: [(&str, &str, &str); 10] = [
 ];
 
 /// A file on a volume, and what puts it there where there are several such things.
-#[derive(Clone, PartialEq)]
 struct File<'a> {
     path: &'a str,
     source: String,
+}
+
+/// The files of one volume as a directory tree, in which the files above and below a path are found without a scan.
+struct Tree<'a> {
+    /// The volume, as warnings name it.
+    place: String,
+    files: Vec<File<'a>>,
+    nodes: Vec<Node>,
+    /// Indexes into `nodes`, by the parent's index and a name.
+    children: HashMap<(Option<usize>, &'a str), usize>,
+}
+
+/// Indexes into [`Tree::files`].
+#[derive(Default)]
+struct Node {
+    here: Vec<usize>,
+    below: Vec<usize>,
+}
+
+impl<'a> Tree<'a> {
+    fn new(place: String) -> Self {
+        Tree { place, files: Vec::new(), nodes: Vec::new(), children: HashMap::new() }
+    }
+
+    /// Adds a file, and warns about each earlier one that has the same path, contains it or is contained in it.
+    fn add(&mut self, file: File<'a>, warnings: &mut Vec<String>) {
+        let path = file.path.trim_end_matches('/');
+        if path.is_empty() || warnings.len() >= WARNINGS_MAX {
+            return;
+        }
+        let (mut overlapping, mut parent) = (Vec::new(), None);
+        let mut names = path.split('/').peekable();
+        while let Some(name) = names.next() {
+            let at = *self.children.entry((parent, name)).or_insert_with(|| {
+                self.nodes.push(Node::default());
+                self.nodes.len() - 1
+            });
+            let node = &mut self.nodes[at];
+            overlapping.extend_from_slice(&node.here);
+            if names.peek().is_some() {
+                node.below.push(self.files.len());
+            } else {
+                overlapping.extend_from_slice(&node.below);
+                node.here.push(self.files.len());
+            }
+            parent = Some(at);
+        }
+        overlapping.sort_unstable();
+        let file = File { path, ..file };
+        for other in overlapping {
+            warnings.push(format!(
+                "{}: overlapping paths: {} with {}",
+                self.place,
+                file.shown(),
+                self.files[other].shown()
+            ));
+        }
+        self.files.push(file);
+    }
+}
+
+impl File<'_> {
+    fn shown(&self) -> String {
+        match self.source.as_str() {
+            "" => format!("{:?}", abbreviate(self.path)),
+            source => format!("{:?} ({source})", abbreviate(self.path)),
+        }
+    }
 }
 
 pub fn warnings(volumes: &[Value], path: &Path, warnings: &mut Vec<String>) {
@@ -54,30 +124,26 @@ pub fn warnings(volumes: &[Value], path: &Path, warnings: &mut Vec<String>) {
 
 /// Files of a volume that are the same, or one of which is where another one's directory should be.
 fn overlaps(volume: &Value, warnings: &mut Vec<String>) {
-    let name = text(volume, "name");
+    let name = abbreviate(text(volume, "name"));
     for (source, named) in [("configMap", "name"), ("secret", "secretName"), ("downwardAPI", "")] {
         let found = get(volume, source);
         let what = match source {
-            "configMap" => format!("ConfigMap {:?}", text(found, named)),
-            "secret" => format!("Secret {:?}", text(found, named)),
+            "configMap" => format!("ConfigMap {:?}", abbreviate(text(found, named))),
+            "secret" => format!("Secret {:?}", abbreviate(text(found, named))),
             _ => "DownwardAPI".to_owned(),
         };
-        let files: Vec<File> =
-            items(found, "items").iter().map(|item| File { path: text(item, "path"), source: String::new() }).collect();
-        collisions(&files, &format!("volume {name:?} ({what})"), warnings);
+        let mut tree = Tree::new(format!("volume {name:?} ({what})"));
+        for item in items(found, "items") {
+            tree.add(File { path: text(item, "path"), source: String::new() }, warnings);
+        }
     }
-    let mut files: Vec<File> = Vec::new();
-    let place = format!("volume {name:?} (Projected)");
+    let mut tree = Tree::new(format!("volume {name:?} (Projected)"));
     for source in items(volume, "projected.sources") {
         if source.as_object().is_none_or(|source| source.values().all(Value::is_null)) {
-            warnings.push(format!("{place} has no sources provided"));
+            warnings.push(format!("{} has no sources provided", tree.place));
             continue;
         }
-        let before = files.len();
-        files.extend(projected(source));
-        for end in before + 1..=files.len() {
-            newest_collisions(&files[..end], &place, warnings);
-        }
+        projected(source).into_iter().for_each(|file| tree.add(file, warnings));
     }
 }
 
@@ -91,43 +157,14 @@ fn projected(source: &Value) -> Vec<File<'_>> {
     };
     let token = get(source, "serviceAccountToken");
     if get(source, "configMap.items").is_array() {
-        listed("configMap", format!("ConfigMap {:?}", text(source, "configMap.name")))
+        listed("configMap", format!("ConfigMap {:?}", abbreviate(text(source, "configMap.name"))))
     } else if get(source, "secret.items").is_array() {
-        listed("secret", format!("Secret {:?}", text(source, "secret.name")))
+        listed("secret", format!("Secret {:?}", abbreviate(text(source, "secret.name"))))
     } else if get(source, "downwardAPI.items").is_array() {
         listed("downwardAPI", "DownwardAPI".to_owned())
     } else if token.is_object() {
         vec![File { path: text(token, "path"), source: "ServiceAccountToken".to_owned() }]
     } else {
         Vec::new()
-    }
-}
-
-fn collisions(files: &[File], place: &str, warnings: &mut Vec<String>) {
-    for end in 1..=files.len() {
-        newest_collisions(&files[..end], place, warnings);
-    }
-}
-
-/// What the last file has in common with those before it.
-fn newest_collisions(files: &[File], place: &str, warnings: &mut Vec<String>) {
-    let Some((newest, earlier)) = files.split_last() else { return };
-    let path = newest.path.trim_end_matches('/');
-    if path.is_empty() || warnings.len() >= WARNINGS_MAX {
-        return;
-    }
-    let within = |inner: &str, outer: &str| {
-        inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    for other in earlier {
-        let other_path = other.path.trim_end_matches('/');
-        if !other_path.is_empty() && (within(path, other_path) || within(other_path, path)) {
-            let shown = |path: &str, file: &File| match file.source.as_str() {
-                "" => format!("{path:?}"),
-                source => format!("{path:?} ({source})"),
-            };
-            let (this, that) = (shown(path, newest), shown(other_path, other));
-            warnings.push(format!("{place}: overlapping paths: {this} with {that}"));
-        }
     }
 }

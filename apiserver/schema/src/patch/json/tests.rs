@@ -128,7 +128,25 @@ fn a_document_cannot_be_nested_without_end() {
         operations.push(json!({"op": "add", "path": format!("{}/a", "/a".repeat(level)), "value": {}}));
     }
     let error = check("{}", &Value::from(operations).to_string()).unwrap_err();
-    assert!(matches!(error, PatchError::Unprocessable(_)));
+    assert_eq!(error, PatchError::BadRequest("the patched document exceeded max depth of 272".to_owned()));
+}
+
+#[test]
+fn shifting_a_long_list_again_and_again_is_rejected() {
+    let operations = vec![json!({"op": "remove", "path": "/a/0"}); OPERATIONS_MAX];
+    let patch = Value::from(operations).to_string();
+    let list = |items: usize| json!({"a": vec![0; items]});
+    assert_eq!(apply(&list(OPERATIONS_MAX), patch.as_bytes()), Ok(list(0)));
+    let expected = "the JSON patch exceeds the limit of 200000000 moved items";
+    assert_eq!(apply(&list(50_000), patch.as_bytes()), Err(PatchError::TooLarge(expected.to_owned())));
+}
+
+#[test]
+fn an_ignored_path_of_any_length_does_not_overflow_the_stack() {
+    let patch = json!([{"op": "add", "path": "/a", "value": 1, "from": "/a".repeat(500_000)}]);
+    let cut = json!([{"op": "add", "path": "/a", "value": 1, "from": "/a".repeat(1000)}]);
+    let opened = |patch: Value| JsonPatch::decode(patch.to_string().as_bytes()).unwrap().opened();
+    assert_eq!(opened(patch), opened(cut));
 }
 
 #[test]

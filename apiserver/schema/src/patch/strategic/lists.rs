@@ -3,13 +3,19 @@
 //! Items of the patch come in the patch's order (or that of `$setElementOrder`), items that only the object has keep
 //! their order among themselves, and the two are interleaved by where they stood in the object.
 
+use std::cell::LazyCell;
 use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
+use super::super::json::json_length;
 use super::super::{PatchError, gofmt};
 use super::lookup::ListField;
 use super::{PATCH, SET_ORDER, merge_map, unknown_directive};
+
+/// Items of a patch that share a key are merged into the same item one after another, each at the cost of its size.
+/// That work may be this many times the size of both lists.
+const REPEAT_FACTOR_MAX: usize = 16;
 
 /// Merges `change` into `original`, or, if `deleting`, takes its scalars out.
 pub(super) fn merge(
@@ -37,11 +43,24 @@ pub(super) fn merge(
     let (original, change) = apply_directives(original, change, key)?;
     let mut merged = original.clone();
     let mut places = places(&merged, key);
+    let budget = LazyCell::new(|| {
+        REPEAT_FACTOR_MAX * original.iter().chain(change.iter().copied()).map(json_length).sum::<usize>()
+    });
+    let (mut seen, mut repeated_bytes) = (HashSet::new(), 0);
     for item in &change {
         let fields = object(item)?;
         let value = key_value(fields, key)?;
+        let is_repeated = !seen.insert(value);
         match places.get(value) {
             Some(&at) => {
+                if is_repeated {
+                    repeated_bytes += json_length(&merged[at]);
+                    if repeated_bytes > *budget {
+                        return Err(PatchError::TooLarge(format!(
+                            "items with the same {key} exceed the limit of {REPEAT_FACTOR_MAX} times the size of their list"
+                        )));
+                    }
+                }
                 if let Value::Object(current) = &mut merged[at] {
                     merge_map(current, fields, field.items)?;
                 }
@@ -52,7 +71,7 @@ pub(super) fn merge(
             }
         }
     }
-    let change: Vec<Value> = change.into_iter().cloned().collect();
+    let change: Vec<Value> = change.iter().copied().cloned().collect();
     interleave(merged, &change, &original, key, true)
 }
 

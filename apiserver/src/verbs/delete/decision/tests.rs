@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
 use kuorum_kinds::registry::Registry;
+use serde_json::json;
 
 use super::*;
 

@@ -6,7 +6,7 @@ use super::app_armor;
 use crate::hooks::Context;
 use crate::metadata;
 use crate::pod_template::{disabled, resources::qos_class};
-use crate::value::{carry_over, child, existing, get, int, is_set, items, items_mut, set, text};
+use crate::value::{carry_over, child, existing, get, index_by, int, is_set, items, items_mut, set, text};
 
 pub fn create(pod: &mut Value, context: &Context) {
     if let Some(spec) = existing(pod, "spec") {
@@ -80,9 +80,9 @@ fn keep_observed_generations(status: &mut Value, old: &Value) {
         }
     };
     keep(status, old);
+    let previous = index_by(items(old, "conditions"), "type");
     for condition in items_mut(status, "conditions") {
-        let kind = text(condition, "type").to_owned();
-        if let Some(before) = items(old, "conditions").iter().find(|before| text(before, "type") == kind) {
+        if let Some(before) = previous.get(text(condition, "type")).copied() {
             keep(condition, before);
         }
     }
@@ -148,7 +148,8 @@ fn add_requirements(term: &mut Value, labels: &Value, keys: &str, operator: &str
     let added: Vec<Value> = items(term, keys)
         .iter()
         .filter_map(|key| {
-            let value = labels.get(key.as_str()?)?;
+            // Validation comes later, so the value can be of any length, and many keys can name it.
+            let value = kuorum_schema::messages::abbreviate(labels.get(key.as_str()?)?.as_str()?);
             Some(json!({"key": key, "operator": operator, "values": [value]}))
         })
         .collect();

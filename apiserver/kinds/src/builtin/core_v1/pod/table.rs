@@ -1,10 +1,12 @@
 //! How a Pod looks in a table: the STATUS column tells the most telling thing about its containers.
 
+use std::collections::HashSet;
+
 use serde_json::{Value, json};
 
 use crate::hooks::TablePrinter;
 use crate::table::{self, AGE, NAME, or_none, unix_seconds};
-use crate::value::{flag, get, int, is_set, items, text};
+use crate::value::{flag, get, int, is_set, items, text, text_set};
 
 const SPEC: &str = "io.k8s.api.core.v1.PodSpec";
 const STATUS: &str = "io.k8s.api.core.v1.PodStatus";
@@ -70,8 +72,13 @@ fn readiness_gates(pod: &Value) -> Value {
     if gates.is_empty() {
         return "<none>".into();
     }
-    let met = gates.iter().filter(|gate| condition_is_true(pod, text(gate, "conditionType"))).count();
+    let fulfilled = text_set(items(pod, "status.conditions").iter().filter(|c| text(c, "status") == "True"), "type");
+    let met = gates.iter().filter(|gate| fulfilled.contains(text(gate, "conditionType"))).count();
     format!("{met}/{}", gates.len()).into()
+}
+
+fn sidecars(pod: &Value) -> HashSet<&str> {
+    text_set(items(pod, "spec.initContainers").iter().filter(|c| text(c, "restartPolicy") == "Always"), "name")
 }
 
 fn condition_is_true(pod: &Value, kind: &str) -> bool {
@@ -119,9 +126,7 @@ impl Summary {
     /// `restarts`, for the case that it is.
     fn init_containers(&mut self, pod: &Value) -> bool {
         let declared = items(pod, "spec.initContainers");
-        let is_sidecar = |status: &Value| {
-            declared.iter().any(|c| text(c, "name") == text(status, "name") && text(c, "restartPolicy") == "Always")
-        };
+        let sidecars = sidecars(pod);
         self.containers += declared.iter().filter(|c| text(c, "restartPolicy") == "Always").count();
         for (i, status) in items(pod, "status.initContainerStatuses").iter().enumerate() {
             self.count_restarts(status);
@@ -130,7 +135,7 @@ impl Summary {
             if terminated.is_object() && int(terminated, "exitCode").unwrap_or(0) == 0 {
                 continue;
             }
-            if is_sidecar(status) && flag(status, "started") {
+            if sidecars.contains(text(status, "name")) && flag(status, "started") {
                 self.ready += usize::from(flag(status, "ready"));
                 continue;
             }
@@ -149,13 +154,9 @@ impl Summary {
     fn main_containers(&mut self, pod: &Value) {
         // From here on only the restarts of sidecars and main containers count.
         (self.restarts, self.last_restart) = (0, None);
-        let sidecars: Vec<&str> = items(pod, "spec.initContainers")
-            .iter()
-            .filter(|c| text(c, "restartPolicy") == "Always")
-            .map(|c| text(c, "name"))
-            .collect();
+        let sidecars = sidecars(pod);
         for status in items(pod, "status.initContainerStatuses") {
-            if sidecars.contains(&text(status, "name")) {
+            if sidecars.contains(text(status, "name")) {
                 self.count_restarts(status);
             }
         }

@@ -5,6 +5,8 @@ pub mod settle;
 pub mod table;
 pub mod validate;
 
+use std::collections::HashSet;
+
 use kuorum_schema::names;
 use serde_json::{Value, json};
 
@@ -144,12 +146,10 @@ fn drop_what_the_old_type_had(new: &mut Value, old: &Value) {
         drop.extend(["allocateLoadBalancerNodePorts", "loadBalancerClass"].into_iter().filter(|f| same(new, f)));
     }
     let node_ports =
-        |s: &Value| -> Vec<i64> { items(s, "spec.ports").iter().filter_map(|p| int(p, "nodePort")).collect() };
+        |s: &Value| -> HashSet<i64> { items(s, "spec.ports").iter().filter_map(|p| int(p, "nodePort")).collect() };
     // Ports may have come, gone or changed, as long as no node port is new.
-    let before = node_ports(old);
-    let drop_node_ports = has_external_traffic(old)
-        && !has_external_traffic(new)
-        && node_ports(new).iter().all(|port| before.contains(port));
+    let drop_node_ports =
+        has_external_traffic(old) && !has_external_traffic(new) && node_ports(new).is_subset(&node_ports(old));
     let Some(spec) = existing(new, "spec") else { return };
     for field in drop {
         remove(spec, field);

@@ -3,12 +3,14 @@
 //!
 //! kube-apiserver does this before it validates, so these complaints come alone.
 
+use std::collections::HashSet;
+
 use serde_json::Value;
 
 use super::validate::addresses;
 use super::{has_external_traffic, needs_cluster_ip, needs_health_check_port};
 use crate::field::{Errors, FieldError};
-use crate::value::{carry_over, child, existing, get, int, is_set, items, items_mut, remove, set, text};
+use crate::value::{carry_over, child, existing, get, index_by, int, is_set, items, items_mut, remove, set, text};
 
 const POLICY: &str = "spec.ipFamilyPolicy";
 
@@ -38,13 +40,16 @@ fn keep_allocated(new: &mut Value, old: &Value) {
     if !node_ports {
         return;
     }
-    let had = |number: i64| items(before, "ports").iter().any(|port| int(port, "nodePort") == Some(number));
-    let kept: Vec<i64> =
-        items(spec, "ports").iter().filter_map(|port| int(port, "nodePort")).filter(|number| had(*number)).collect();
+    let had: HashSet<i64> = items(before, "ports").iter().filter_map(|port| int(port, "nodePort")).collect();
+    let kept: HashSet<i64> = items(spec, "ports")
+        .iter()
+        .filter_map(|port| int(port, "nodePort"))
+        .filter(|number| had.contains(number))
+        .collect();
+    let previous = index_by(items(before, "ports").iter().rev(), "name");
     for port in items_mut(spec, "ports") {
-        let same_name = |other: &&Value| text(other, "name") == text(port, "name");
         if int(port, "nodePort").unwrap_or(0) == 0
-            && let Some(number) = items(before, "ports").iter().rfind(same_name).and_then(|port| int(port, "nodePort"))
+            && let Some(number) = previous.get(text(port, "name")).and_then(|port| int(port, "nodePort"))
             && number != 0
             && !kept.contains(&number)
         {

@@ -6,7 +6,7 @@ mod files;
 pub use devices::persistent_iscsi;
 pub use files::local_descending_path;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::names;
 use serde_json::Value;
@@ -21,8 +21,14 @@ use crate::value::{get, int, is_set, text};
 /// All volumes; names are unique. Returns the names of those that containers may mount: the ones without complaints.
 ///
 /// `pod` is the pod's name, from which ephemeral volumes make the names of their claims; empty in a template.
-pub fn all<'a>(volumes: &'a [Value], pod: &str, is_pod: bool, path: &Path, errors: &mut Errors) -> HashSet<&'a str> {
-    let mut seen: HashSet<&str> = HashSet::new();
+pub fn all<'a>(
+    volumes: &'a [Value],
+    pod: &str,
+    is_pod: bool,
+    path: &Path,
+    errors: &mut Errors,
+) -> HashMap<&'a str, &'a Value> {
+    let mut seen = HashMap::new();
     let ephemeral = volumes.iter().filter(|volume| get(volume, "ephemeral").is_object());
     let ephemeral: HashSet<&str> = ephemeral.map(|volume| text(volume, "name")).collect();
     for (i, volume) in volumes.iter().enumerate() {
@@ -35,11 +41,11 @@ pub fn all<'a>(volumes: &'a [Value], pod: &str, is_pod: bool, path: &Path, error
         } else {
             invalid_each(path.child("name"), name, names::dns1123_label(name), errors);
         }
-        if seen.contains(name) {
+        if seen.contains_key(name) {
             errors.push(FieldError::duplicate(path.child("name"), &name.into()));
         }
         if errors.len() == before {
-            seen.insert(name);
+            seen.insert(name, volume);
         }
         let claim = text(volume, "persistentVolumeClaim.claimName");
         let made_for = claim.strip_prefix(pod).and_then(|rest| rest.strip_prefix('-'));

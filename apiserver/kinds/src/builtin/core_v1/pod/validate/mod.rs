@@ -10,7 +10,7 @@ use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::path::Path;
 use crate::pod_template::validate as template;
-use crate::value::{equal, get, is_set, items, text};
+use crate::value::{equal, get, index_by, is_set, items, text};
 use crate::{diff, internal};
 
 pub fn create(pod: &Value, _: &Context) -> Errors {
@@ -50,13 +50,13 @@ fn ephemeral(new: &Value, old: &Value, errors: &mut Errors) {
     template::pod(new, errors);
     template::annotations::unchanged(new, old, errors);
     if template::annotations::is_mirror(get(old, "metadata")) {
-        *errors = vec![FieldError::forbidden("[]", "static pods do not support ephemeral containers")];
+        *errors = FieldError::forbidden("[]", "static pods do not support ephemeral containers").into();
         return;
     }
-    let after = items(new, "spec.ephemeralContainers");
+    let after = index_by(items(new, "spec.ephemeralContainers").iter().rev(), "name");
     for container in items(old, "spec.ephemeralContainers") {
         let name = text(container, "name");
-        let detail = match after.iter().rfind(|c| text(c, "name") == name) {
+        let detail = match after.get(name) {
             None => format!("existing ephemeral containers {name:?} may not be removed\n"),
             Some(found) if !equal(found, container) => {
                 let changes = changes("EphemeralContainer", container, found);

@@ -15,11 +15,11 @@ const MUTABLE: &str = "only cpu and memory resources are mutable";
 pub fn update(new: &Value, old: &Value, errors: &mut Errors) {
     template::pod(new, errors);
     if template::annotations::is_mirror(get(old, "metadata")) {
-        *errors = vec![FieldError::forbidden("[]", "static pods cannot be resized")];
+        *errors = FieldError::forbidden("[]", "static pods cannot be resized").into();
         return;
     }
     if text(old, "spec.os.name") == "windows" {
-        *errors = vec![FieldError::forbidden("[]", "windows pods cannot be resized")];
+        *errors = FieldError::forbidden("[]", "windows pods cannot be resized").into();
         return;
     }
     let path = Path::new("spec");

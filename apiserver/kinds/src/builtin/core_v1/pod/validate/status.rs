@@ -1,6 +1,6 @@
 //! What is wrong with a pod's status: addresses, states that do not follow one another, health of resources.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
 use kuorum_schema::names;
@@ -11,7 +11,7 @@ use crate::field::{Errors, FieldError};
 use crate::internal;
 use crate::path::Path;
 use crate::rules::{invalid_each, one_of};
-use crate::value::{entries, get, int, is_set, items, text};
+use crate::value::{get, index_by, int, is_set, items, text, text_set};
 
 const PATH: Path = Path::new("status");
 
@@ -93,16 +93,16 @@ fn states(status: &Value, before: &Value, list: &str, containers: &str, spec: &V
         return;
     }
     let path = PATH.child(list);
+    let alive = text_set(items(status, list).iter().filter(|new| get(new, "state.terminated").is_null()), "name");
+    let declared = index_by(items(spec, containers), "name");
     for (i, old) in items(before, list).iter().enumerate() {
         let terminated = get(old, "state.terminated");
         let name = text(old, "name");
-        let runs_again =
-            items(status, list).iter().any(|new| text(new, "name") == name && get(new, "state.terminated").is_null());
-        if !terminated.is_object() || !runs_again {
+        if !terminated.is_object() || !alive.contains(name) {
             continue;
         }
         let exit_code = int(terminated, "exitCode").unwrap_or(0);
-        let container = items(spec, containers).iter().find(|container| text(container, "name") == name);
+        let container = declared.get(name);
         if ephemeral || !container.is_some_and(|container| restarts(container, spec, exit_code)) {
             let detail = "may not be transitioned to non-terminated state";
             errors.push(FieldError::forbidden(path.index(i).child("state"), detail));
@@ -154,11 +154,11 @@ fn extended_claim(claim: &Value, spec: &Value, errors: &mut Errors) {
     }
     const KEYS: [&str; 3] = ["containerName", "resourceName", "requestName"];
     let mut seen: HashSet<[&str; 3]> = HashSet::new();
+    let containers = index_by(items(spec, "containers").iter().chain(items(spec, "initContainers")), "name");
     for (i, mapping) in mappings.iter().enumerate() {
         let at = list.index(i);
         let (name, resource) = (text(mapping, "containerName"), text(mapping, "resourceName"));
-        let containers = || ["containers", "initContainers"].iter().flat_map(|list| items(spec, list));
-        match containers().find(|container| text(container, "name") == name) {
+        match containers.get(name) {
             None => {
                 let detail = "must match the name of an entry in spec.initContainers.name or spec.containers.name";
                 errors.push(FieldError::invalid(at.child("containerName"), &name.into(), detail));
@@ -188,11 +188,12 @@ fn extended_claim(claim: &Value, spec: &Value, errors: &mut Errors) {
 fn claims(status: &Value, spec: &Value, errors: &mut Errors) {
     let path = PATH.child("resourceClaimStatuses");
     let mut seen: HashSet<&str> = HashSet::new();
+    let declared = text_set(items(spec, "resourceClaims"), "name");
     for (i, claim) in items(status, "resourceClaimStatuses").iter().enumerate() {
         let entry = path.index(i);
         let at = entry.child("name");
         let name = text(claim, "name");
-        if !items(spec, "resourceClaims").iter().any(|c| text(c, "name") == name) {
+        if !declared.contains(name) {
             let detail = "must match the name of an entry in `spec.resourceClaims`";
             errors.push(FieldError::invalid(at, &name.into(), detail));
         }
@@ -282,6 +283,8 @@ fn users(status: &Value, list: &str, os: &str, errors: &mut Errors) {
 /// The health of resources is told of those that the container asked for.
 fn allocated(status: &Value, list: &str, containers: &[Value], errors: &mut Errors) {
     let path = PATH.child(list);
+    let containers = index_by(containers, "name");
+    let mut claims: HashMap<&str, HashSet<String>> = HashMap::new();
     for (i, of_container) in items(status, list).iter().enumerate() {
         let reports = items(of_container, "allocatedResourcesStatus");
         let at = path.index(i);
@@ -292,12 +295,13 @@ fn allocated(status: &Value, list: &str, containers: &[Value], errors: &mut Erro
             }
             continue;
         }
-        let container = containers.iter().find(|c| text(c, "name") == text(of_container, "name"));
+        let container = containers.get(text(of_container, "name")).copied();
         for (j, report) in reports.iter().enumerate() {
             let at = at.index(j);
             let name = text(report, "name");
             if let Some(container) = container {
-                asked_for(name, container, &at.child("name"), errors);
+                let claims = claims.entry(text(container, "name")).or_insert_with(|| claim_names(container));
+                asked_for(name, container, claims, &at.child("name"), errors);
             }
             let mut seen: HashSet<&Value> = HashSet::new();
             for (k, resource) in items(report, "resources").iter().enumerate() {
@@ -322,22 +326,27 @@ fn allocated(status: &Value, list: &str, containers: &[Value], errors: &mut Erro
     }
 }
 
-fn asked_for(name: &str, container: &Value, path: &Path, errors: &mut Errors) {
-    let resources = get(container, "resources");
+fn asked_for(name: &str, container: &Value, claims: &HashSet<String>, path: &Path, errors: &mut Errors) {
     let (known, detail) = match name.strip_prefix("claim:") {
         Some(wanted) => (
-            items(resources, "claims").iter().any(|claim| match is_set(claim, "request") {
-                true => wanted == format!("{}/{}", text(claim, "name"), text(claim, "request")),
-                false => wanted == text(claim, "name"),
-            }),
+            claims.contains(wanted),
             "must match one of the container's resource claims in a format 'claim:<claimName>/<request>' or 'claim:<claimName>' if request is empty",
         ),
         None => (
-            entries(resources, "requests").any(|(request, _)| request == name),
+            get(container, "resources.requests").get(name).is_some(),
             "must match one of the container's resource requests",
         ),
     };
     if !known {
         errors.push(FieldError::invalid(path, &name.into(), detail));
     }
+}
+
+/// The resource claims of a container as a status names them: `claim`, or `claim/request`.
+fn claim_names(container: &Value) -> HashSet<String> {
+    let name = |claim: &Value| match text(claim, "request") {
+        "" => text(claim, "name").to_owned(),
+        request => format!("{}/{request}", text(claim, "name")),
+    };
+    items(container, "resources.claims").iter().map(name).collect()
 }

@@ -13,7 +13,7 @@ use crate::hooks::Context;
 use crate::metadata;
 use crate::path::Path;
 use crate::rules::{invalid_each, one_of, optional_one_of, port, port_or_name, required_one_of};
-use crate::value::{get, int, is_set, items, text};
+use crate::value::{get, int, is_set, items, text, text_set};
 
 const SPEC: Path = Path::new("spec");
 const TYPES: [&str; 4] = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
@@ -71,7 +71,7 @@ fn validate(service: &Value, old: Option<&Value>, errors: &mut Errors) {
     metadata::validate_labels(get(spec, "selector"), &SPEC.child("selector"), errors);
     session_affinity(spec, errors);
     addresses::cluster_ips(spec, old, errors);
-    let known = old.map_or(&[][..], |old| items(old, "spec.externalIPs"));
+    let known: HashSet<&Value> = old.into_iter().flat_map(|old| items(old, "spec.externalIPs")).collect();
     for (i, ip) in items(spec, "externalIPs").iter().enumerate() {
         let path = SPEC.child("externalIPs");
         external_ip(ip.as_str().unwrap_or(""), known.contains(ip), path.index(i), errors);
@@ -304,11 +304,11 @@ fn load_balancer_status(service: &Value, old: &Value, errors: &mut Errors) {
         errors.push(FieldError::forbidden(path, "may only be used when `spec.type` is 'LoadBalancer'"));
         return;
     }
-    let known = |ip: &str| items(old, "status.loadBalancer.ingress").iter().any(|point| text(point, "ip") == ip);
+    let known = text_set(items(old, "status.loadBalancer.ingress"), "ip");
     for (i, point) in points.iter().enumerate() {
         let path = path.index(i);
         let ip = text(point, "ip");
-        if !known(ip) {
+        if !known.contains(ip) {
             balancer_ip(ip, &path, errors);
         }
         match (ip, get(point, "ipMode")) {

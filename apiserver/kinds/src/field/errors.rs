@@ -1,0 +1,134 @@
+//! The validation errors of one object: a list of bounded size.
+
+use std::ops::{Deref, DerefMut};
+
+use kuorum_schema::messages;
+
+use super::{ErrorKind, FieldError};
+
+/// Validation errors in the order in which they were found (upstream's `field.ErrorList`).
+///
+/// At the limits of [`messages`] the list ends with an error that says so, and drops all later ones. The first error
+/// is always kept, so an invalid object never looks valid.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Errors {
+    listed: Vec<FieldError>,
+    bytes: usize,
+    truncated: bool,
+}
+
+impl Errors {
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    pub fn push(&mut self, error: FieldError) {
+        if self.truncated {
+            return;
+        }
+        self.truncated = messages::is_full(self.listed.len(), self.bytes);
+        self.bytes += error.field.len() + error.message.len();
+        let omitted = || FieldError::plain(ErrorKind::TooMany, "", "Too many", &messages::omitted());
+        self.listed.push(if self.truncated { omitted() } else { error });
+    }
+
+    /// Moves the errors of `other` to the end of this list.
+    pub fn append(&mut self, other: &mut Errors) {
+        self.extend(std::mem::take(other));
+    }
+
+    /// Removes the errors that `keep` rejects. A truncated list keeps its last error, which stands for the dropped ones.
+    pub fn retain(&mut self, keep: impl FnMut(&FieldError) -> bool) {
+        let omitted = self.listed.pop_if(|_| self.truncated);
+        self.listed.retain(keep);
+        self.listed.extend(omitted);
+    }
+
+    pub fn clear(&mut self) {
+        *self = Errors::new();
+    }
+
+    /// Whether further errors are dropped. A loop whose messages each show a whole list must stop here.
+    pub fn is_full(&self) -> bool {
+        self.truncated
+    }
+}
+
+/// Stops consuming the iterator when the list is full.
+impl Extend<FieldError> for Errors {
+    fn extend<I: IntoIterator<Item = FieldError>>(&mut self, errors: I) {
+        let mut errors = errors.into_iter();
+        while !self.truncated
+            && let Some(error) = errors.next()
+        {
+            self.push(error);
+        }
+    }
+}
+
+impl FromIterator<FieldError> for Errors {
+    fn from_iter<I: IntoIterator<Item = FieldError>>(found: I) -> Self {
+        let mut errors = Errors::new();
+        errors.extend(found);
+        errors
+    }
+}
+
+impl From<FieldError> for Errors {
+    fn from(error: FieldError) -> Self {
+        Errors::from_iter([error])
+    }
+}
+
+impl IntoIterator for Errors {
+    type Item = FieldError;
+    type IntoIter = std::vec::IntoIter<FieldError>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.listed.into_iter()
+    }
+}
+
+impl Deref for Errors {
+    type Target = [FieldError];
+
+    fn deref(&self) -> &[FieldError] {
+        &self.listed
+    }
+}
+
+impl DerefMut for Errors {
+    fn deref_mut(&mut self) -> &mut [FieldError] {
+        &mut self.listed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endless_errors_end_with_the_limit() {
+        let errors: Errors = std::iter::repeat(FieldError::required("a", "")).collect();
+        assert_eq!(errors.len(), messages::LISTED_MAX + 1);
+        assert_eq!(
+            errors[messages::LISTED_MAX].message,
+            "Too many: further errors are omitted: the limit is 1000 errors or 1048576 bytes"
+        );
+    }
+
+    #[test]
+    fn filtering_a_truncated_list_does_not_make_it_valid() {
+        let mut errors: Errors = std::iter::repeat(FieldError::required("a", "")).collect();
+        errors.retain(|_| false);
+        assert_eq!(errors.iter().map(|error| error.kind).collect::<Vec<_>>(), [ErrorKind::TooMany]);
+    }
+
+    #[test]
+    fn one_large_error_is_kept_whole() {
+        let large = FieldError::required("a", &"x".repeat(2 * messages::LISTED_BYTES_MAX));
+        assert!(!Errors::from(large.clone()).is_full());
+        let errors: Errors = std::iter::repeat(large.clone()).collect();
+        assert_eq!((errors.len(), &errors[0], errors[1].kind), (2, &large, ErrorKind::TooMany));
+    }
+}

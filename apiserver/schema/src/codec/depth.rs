@@ -1,0 +1,49 @@
+//! Limits on nesting. Upstream allows 10,000 levels on growing stacks; ours are fixed, and most code that handles an
+//! object recurses once for each level. Deeper values are accepted only where decoding drops them.
+
+use serde_json::Value;
+
+use crate::model::{Node, Schema};
+
+/// The deepest nesting of a built-in object. With its managed fields and within a list, such an object stays below the
+/// 128 levels at which `serde_json` stops.
+pub const BUILT_IN_DEPTH_MAX: usize = 120;
+
+/// The deepest nesting of a custom resource or a CRD, in which recursive types are unrolled.
+pub const CUSTOM_DEPTH_MAX: usize = 256;
+
+/// The deepest nesting of any document: an object with its managed fields, within a patch, a table or a review.
+pub const DOCUMENT_DEPTH_MAX: usize = CUSTOM_DEPTH_MAX + 16;
+
+/// How much deeper `metadata.managedFields` goes than the fields that it describes. These levels do not count, or the
+/// server could make an object that it does not accept back.
+pub(super) const MANAGED_FIELDS_LEVELS: usize = 5;
+
+const CRD: &str = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinition";
+
+/// The deepest nesting of a document of type `schema`.
+pub(crate) fn depth_max(schema: &Schema) -> usize {
+    match schema.node() {
+        Node::Object(object) if object.custom || object.name() == CRD => CUSTOM_DEPTH_MAX,
+        Node::Object(_) => BUILT_IN_DEPTH_MAX,
+        _ => DOCUMENT_DEPTH_MAX,
+    }
+}
+
+/// The message about a document that exceeds `limit`.
+pub(crate) fn too_deep(limit: usize) -> String {
+    format!("exceeded max depth of {limit}")
+}
+
+/// How many levels of objects and lists a value has; 0 for a scalar. Stops counting beyond [`DOCUMENT_DEPTH_MAX`].
+pub(crate) fn depth(value: &Value) -> usize {
+    fn below(value: &Value, limit: usize) -> usize {
+        let Some(limit) = limit.checked_sub(1) else { return 0 };
+        match value {
+            Value::Object(fields) => 1 + fields.values().map(|field| below(field, limit)).max().unwrap_or(0),
+            Value::Array(items) => 1 + items.iter().map(|item| below(item, limit)).max().unwrap_or(0),
+            _ => 0,
+        }
+    }
+    below(value, DOCUMENT_DEPTH_MAX + 1)
+}

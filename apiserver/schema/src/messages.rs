@@ -1,0 +1,41 @@
+//! Limits on error messages. A request can have an error in every item of a list, and each message can repeat a large
+//! part of the request, so without limits the response would grow with the square of the request.
+
+use std::borrow::Cow;
+
+/// Most errors or conflicts that one response lists.
+pub const LISTED_MAX: usize = 1000;
+/// No further error is listed once the listed ones have this many bytes.
+pub const LISTED_BYTES_MAX: usize = 1024 * 1024;
+/// Longest name that a message repeats in full. The longest valid label key has 317 bytes.
+const NAME_BYTES_MAX: usize = 512;
+
+/// Whether a list of `count` messages with `bytes` bytes in all takes no more.
+pub fn is_full(count: usize, bytes: usize) -> bool {
+    count >= LISTED_MAX || bytes >= LISTED_BYTES_MAX
+}
+
+/// The last message of a list that is incomplete.
+pub fn omitted() -> String {
+    format!("further errors are omitted: the limit is {LISTED_MAX} errors or {LISTED_BYTES_MAX} bytes")
+}
+
+/// A name from a request, such as the key of a map, cut to a length that many messages can repeat.
+pub fn abbreviate(name: &str) -> Cow<'_, str> {
+    if name.len() <= NAME_BYTES_MAX {
+        return Cow::Borrowed(name);
+    }
+    let end = (0..=NAME_BYTES_MAX).rfind(|end| name.is_char_boundary(*end)).unwrap_or(0);
+    Cow::Owned(format!("{}...", &name[..end]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_names_are_cut_between_characters() {
+        assert_eq!(abbreviate("short"), "short");
+        assert_eq!(abbreviate(&"€".repeat(1000)), format!("{}...", "€".repeat(170)));
+    }
+}
