@@ -1,6 +1,6 @@
 //! What pods and volumes refer to, read from their JSON.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use serde_json::Value;
 
@@ -121,9 +121,10 @@ impl PodReferences {
 
     /// Claims by name, and those that were made from templates: the pod's status has their names.
     fn add_resource_claims(&mut self, pod: &Value) {
-        let made = items(pod, "/status/resourceClaimStatuses");
+        let statuses = items(pod, "/status/resourceClaimStatuses").iter().rev();
+        let made: HashMap<&Value, &Value> = statuses.map(|status| (&status["name"], status)).collect();
         for claim in items(pod, "/spec/resourceClaims") {
-            let status = made.iter().find(|status| status["name"] == claim["name"]);
+            let status = made.get(&claim["name"]).copied();
             let from_template =
                 text(claim, "/resourceClaimTemplateName").and(status).and_then(|s| text(s, "/resourceClaimName"));
             self.add(Referenced::ResourceClaim, text(claim, "/resourceClaimName").or(from_template));

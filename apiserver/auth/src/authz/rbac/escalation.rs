@@ -6,24 +6,35 @@ use std::sync::Arc;
 use kuorum_request::user::User;
 
 use super::aggregate;
-use super::rule::PolicyRule;
+use super::rule::{Budget, PolicyRule};
 use crate::authz::message::{quoted, quoted_list};
 
-/// How many parts the rules of one role are split into at most. A rule beyond that must be covered by a single rule.
+/// Most parts, and bytes of them, into which the rules of one role are split. A further rule must be covered by a
+/// single rule.
 const PARTS_MAX: usize = 100_000;
+const PARTS_BYTES_MAX: usize = 16 << 20;
+
+/// Most comparisons of one check. Rules that are left then count as not held.
+const COMPARISONS_MAX: usize = 50_000_000;
 
 /// The parts of `wanted` that no rule of `own` covers.
 pub fn missing(own: &[Arc<PolicyRule>], wanted: &[Arc<PolicyRule>]) -> Vec<PolicyRule> {
-    let covered = |part: &PolicyRule| own.iter().any(|rule| rule.covers(part));
-    let (mut missing, mut budget) = (Vec::new(), PARTS_MAX);
+    missing_within(own, wanted, &Budget::new(COMPARISONS_MAX))
+}
+
+fn missing_within(own: &[Arc<PolicyRule>], wanted: &[Arc<PolicyRule>], budget: &Budget) -> Vec<PolicyRule> {
+    let covered =
+        |part: &PolicyRule| own.iter().take_while(|_| !budget.is_spent()).any(|rule| rule.covers(part, budget));
+    let (mut missing, mut parts_left, mut bytes_left) = (Vec::new(), PARTS_MAX, PARTS_BYTES_MAX);
     // One rule that covers the whole covers every part: most roles are done with here.
-    for rule in wanted.iter().filter(|rule| !covered(rule)) {
-        if rule.parts_count() > budget {
+    for rule in wanted.iter().filter(|rule| rule.parts_count() > 0 && !covered(rule)) {
+        let (parts, bytes) = (rule.parts_count(), rule.parts_count().saturating_mul(rule.part_bytes_max()));
+        if parts > parts_left || bytes > bytes_left {
             missing.push(PolicyRule::clone(rule));
-        } else {
-            budget -= rule.parts_count();
-            missing.extend(rule.parts().filter(|part| !covered(part)));
+            continue;
         }
+        (parts_left, bytes_left) = (parts_left - parts, bytes_left - bytes);
+        missing.extend(rule.parts().filter(|part| !covered(part)));
     }
     missing
 }
@@ -44,9 +55,16 @@ pub fn confirm(
     errors: &[String],
     wanted: &[Arc<PolicyRule>],
 ) -> Result<(), String> {
-    let missing = missing(own, wanted);
+    let budget = Budget::new(COMPARISONS_MAX);
+    let missing = missing_within(own, wanted, &budget);
     if missing.is_empty() {
         return Ok(());
+    }
+    if budget.is_spent() {
+        let name = quoted(&user.name);
+        return Err(format!(
+            "checking that user {name} holds these permissions exceeds the limit of {COMPARISONS_MAX} comparisons"
+        ));
     }
     let shown: BTreeSet<String> = compact(missing).iter().map(PolicyRule::shown).collect();
     let shown: Vec<String> = shown.into_iter().collect();
@@ -91,6 +109,27 @@ mod tests {
         values.iter().map(|v| Arc::new(PolicyRule::from_json(v))).collect()
     }
 
+    fn numbered(count: usize) -> Vec<String> {
+        (0..count).map(|n| n.to_string()).collect()
+    }
+
+    #[test]
+    fn the_parts_of_a_role_are_bounded() {
+        let wide = json!({"verbs": numbered(40), "apiGroups": numbered(40), "resources": numbered(40)});
+        assert_eq!(missing(&[], &rules(&vec![wide; 1000])).len(), 40 * 40 * 40 + 999);
+        let long = json!({"verbs": numbered(200), "apiGroups": ["g".repeat(1 << 20)], "resources": numbered(200)});
+        assert_eq!(missing(&[], &rules(&[long])).len(), 1);
+        let without_verbs = json!({"apiGroups": numbered(200_000), "resources": numbered(200_000)});
+        assert_eq!(missing(&[], &rules(&[without_verbs])), []);
+    }
+
+    #[test]
+    fn what_the_budget_does_not_reach_is_not_held() {
+        let role = rules(&[json!({"verbs": ["get"], "apiGroups": [""], "resources": numbered(100)})]);
+        assert_eq!(missing_within(&role, &role, &Budget::new(10_000)), []);
+        assert_eq!(missing_within(&role, &role, &Budget::new(1000)).len(), 100);
+    }
+
     #[test]
     fn what_is_missing_is_said_in_order() {
         let user = User { name: "alice".into(), groups: vec!["dev".into(), "x".into()], ..User::default() };
@@ -112,12 +151,9 @@ mod tests {
         let errors = ["a".to_owned(), "b".to_owned(), "a".to_owned()];
         assert!(confirm(&user, &own, &errors, &wanted).unwrap_err().ends_with("; resolution errors: [[a, b]]"));
         assert_eq!(confirm(&user, &own, &[], &rules(&[])), Ok(()));
-        let numbered = |n: usize| (0..n).map(|i| i.to_string()).collect::<Vec<_>>();
         let large = json!({"verbs": numbered(1000), "apiGroups": numbered(1000), "resources": numbered(1000)});
         assert_eq!(missing(&own, &rules(std::slice::from_ref(&large))).len(), 1);
         assert_eq!(missing(&everything(), &rules(&[large])).len(), 0);
-        let many = vec![json!({"verbs": numbered(40), "apiGroups": numbered(40), "resources": numbered(40)}); 100];
-        assert_eq!(missing(&own, &rules(&many)).len(), 40 * 40 * 40 + 99, "the limit is for all rules together");
         // A rule with no resources has no parts: there is nothing to give.
         assert_eq!(confirm(&user, &own, &[], &rules(&[json!({"verbs": ["get"], "apiGroups": ["x"]})])), Ok(()));
         let all = everything();

@@ -1,5 +1,7 @@
 //! One policy rule: what it allows, and how it is read and shown.
 
+use std::cell::Cell;
+
 use kuorum_request::Attributes;
 use serde_json::Value;
 
@@ -19,6 +21,26 @@ pub struct PolicyRule {
 }
 
 const ANY: &str = "*";
+
+/// How many more comparisons one escalation check may make. A user can hold and request rules of any length.
+pub struct Budget(Cell<usize>);
+
+impl Budget {
+    pub fn new(comparisons: usize) -> Self {
+        Budget(Cell::new(comparisons))
+    }
+
+    pub fn is_spent(&self) -> bool {
+        self.0.get() == 0
+    }
+
+    /// Whether some entry of `list` passes `test`; false once the budget is spent.
+    fn any(&self, list: &[String], test: impl Fn(&str) -> bool) -> bool {
+        let found = list.iter().take(self.0.get()).position(|entry| test(entry));
+        self.0.set(self.0.get().saturating_sub(found.unwrap_or(list.len()) + 1));
+        found.is_some()
+    }
+}
 
 fn has(list: &[String], wanted: &str) -> bool {
     list.iter().any(|item| item == wanted)
@@ -97,21 +119,30 @@ impl PolicyRule {
         format!("{{{}}}", parts.join(", "))
     }
 
-    /// Whether this rule alone allows all that `part` does.
-    pub fn covers(&self, part: &PolicyRule) -> bool {
+    /// Whether this rule alone allows all that `part` does; false if `budget` does not last to find out.
+    pub fn covers(&self, part: &PolicyRule, budget: &Budget) -> bool {
+        let has = |own: &[String], wanted: &str| budget.any(own, |entry| entry == wanted);
         let all = |own: &[String], wanted: &[String]| has(own, ANY) || wanted.iter().all(|w| has(own, w));
+        let covers_resource = |resource: &String| {
+            let subresource = resource.split_once('/').map(|(_, subresource)| subresource);
+            budget.any(&self.resources, |own| {
+                own == resource.as_str() || subresource.is_some() && own.strip_prefix("*/") == subresource
+            })
+        };
         all(&self.verbs, &part.verbs)
             && all(&self.groups, &part.groups)
-            && (has(&self.resources, ANY) || part.resources.iter().all(|r| self.covers_resource(r)))
-            && part.urls.iter().all(|url| self.urls.iter().any(|own| url == own || url_prefix_covers(own, url)))
+            && (has(&self.resources, ANY) || part.resources.iter().all(covers_resource))
+            && part
+                .urls
+                .iter()
+                .all(|url| budget.any(&self.urls, |own| url.as_str() == own || url_prefix_covers(own, url)))
             && (self.names.is_empty() || !part.names.is_empty() && part.names.iter().all(|n| has(&self.names, n)))
     }
 
-    fn covers_resource(&self, resource: &str) -> bool {
-        has(&self.resources, resource)
-            || resource
-                .split_once('/')
-                .is_some_and(|(_, sub)| self.resources.iter().any(|own| own.strip_prefix("*/") == Some(sub)))
+    /// At most how many bytes of text one of [`PolicyRule::parts`] has.
+    pub fn part_bytes_max(&self) -> usize {
+        let lists = [&self.verbs, &self.groups, &self.resources, &self.names, &self.urls];
+        lists.iter().filter_map(|list| list.iter().map(String::len).max()).sum()
     }
 
     /// How many [`PolicyRule::parts`] there are.
@@ -125,16 +156,15 @@ impl PolicyRule {
     /// The rule in parts with one group, resource, verb and name (or one URL and verb) each.
     pub fn parts(&self) -> impl Iterator<Item = PolicyRule> + '_ {
         let one = |text: &String| vec![text.clone()];
-        // Without verbs there are no parts, however many groups and resources there are to pair.
-        let groups = if self.verbs.is_empty() { &[][..] } else { &self.groups };
-        let resources = groups.iter().flat_map(move |group| {
+        let resources = self.groups.iter().flat_map(move |group| {
             self.resources.iter().flat_map(move |resource| {
                 self.verbs.iter().flat_map(move |verb| {
-                    (0..self.names.len().max(1)).map(move |index| PolicyRule {
+                    let names = self.names.iter().map(one).chain(self.names.is_empty().then(Vec::new));
+                    names.map(move |names| PolicyRule {
                         groups: one(group),
                         resources: one(resource),
                         verbs: one(verb),
-                        names: self.names.get(index).map(one).unwrap_or_default(),
+                        names,
                         urls: Vec::new(),
                     })
                 })
@@ -287,7 +317,7 @@ mod tests {
             r#"{APIGroups:["" "apps"], Resources:["a" "b"], ResourceNames:["n"], Verbs:["get" "list"]}"#
         );
         assert_eq!((one.parts().count(), one.parts_count()), (8, 8));
-        assert!(one.parts().all(|part| one.covers(&part)));
+        assert!(one.parts().all(|part| one.covers(&part, &Budget::new(100))));
         let urls = rule(json!({"verbs": ["get"], "nonResourceURLs": ["/a", "/b/*"]}));
         let shown: Vec<String> = urls.parts().map(|p| p.shown()).collect();
         assert_eq!(
@@ -332,7 +362,7 @@ mod tests {
                 false,
             ),
         ] {
-            assert_eq!(rule(own.clone()).covers(&rule(part.clone())), covered, "{own} {part}");
+            assert_eq!(rule(own.clone()).covers(&rule(part.clone()), &Budget::new(100)), covered, "{own} {part}");
         }
     }
 }
