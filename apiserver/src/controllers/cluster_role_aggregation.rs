@@ -2,6 +2,7 @@
 //!
 //! Without it `admin`, `edit` and `view` are empty.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -92,13 +93,14 @@ fn outdated(all: &[Value]) -> Vec<Value> {
 /// The rules of every role that a selector selects, in the order of their names, each rule once.
 fn aggregated(role: &Value, all: &[Value]) -> Vec<Value> {
     let mut rules: Vec<Value> = Vec::new();
+    let mut seen = HashSet::new();
     for selector in json::items(role, "aggregationRule.clusterRoleSelectors") {
         let Ok(selector) = Selector::from_label_selector(selector) else { continue };
         let selects = |other: &&Value| selector.matches(json::get(other, "metadata.labels"));
         let of_role = |other: &&Value| json::text(other, "metadata.name") == json::text(role, "metadata.name");
         for other in all.iter().filter(|other| !of_role(other)).filter(selects) {
             for rule in json::items(other, "rules") {
-                if !rules.iter().any(|known| json::equal(known, rule)) {
+                if seen.insert(crate::objects::without_empties(rule.clone())) {
                     rules.push(rule.clone());
                 }
             }

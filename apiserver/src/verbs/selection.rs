@@ -1,6 +1,7 @@
 //! Which objects a list, a watch or a collection delete means: namespace, name, label and field selectors.
 
 use std::cell::LazyCell;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use kuorum_cache::watch::{Filter, Scope};
@@ -50,17 +51,20 @@ impl Selection {
         if !name.is_empty() {
             scope.name = Some(name.to_owned());
         }
-        let mut rest = Vec::new();
+        let mut rest: BTreeMap<&str, Condition> = BTreeMap::new();
         for term in fields.terms() {
             let indexed = term.equal && index_term(&mut scope, resource, namespaced, &term.field, &term.value);
             if !indexed {
-                rest.push(Condition {
+                let condition = rest.entry(&term.field).or_insert_with(|| Condition {
                     field: FieldOf::find(call.kind, resource, &term.field),
-                    value: term.value.clone(),
-                    equal: term.equal,
+                    equal: HashSet::new(),
+                    unequal: HashSet::new(),
                 });
+                let values = if term.equal { &mut condition.equal } else { &mut condition.unequal };
+                values.insert(term.value.clone());
             }
         }
+        let rest: Vec<Condition> = rest.into_values().collect();
         let everything = labels.is_everything() && fields.is_everything();
         let reads_served_fields = rest.iter().any(|condition| matches!(condition.field, FieldOf::Served(_)));
         let filter = (!labels.is_everything() || !rest.is_empty()).then(|| -> Filter {
@@ -111,23 +115,23 @@ fn index_term(scope: &mut Scope, resource: &Resource, namespaced: bool, field: &
     }
 }
 
-/// A field condition that no index answers.
+/// All terms on one field that no index answers.
 struct Condition {
     field: FieldOf,
-    value: String,
-    equal: bool,
+    equal: HashSet<String>,
+    unequal: HashSet<String>,
 }
 
 impl Condition {
     /// `served` is the object in the served version, converted at most once for all conditions.
     fn matches(&self, object: &Object, served: &LazyCell<Value, impl FnOnce() -> Value>) -> bool {
-        let equal = match &self.field {
-            FieldOf::Name => object.name() == self.value,
-            FieldOf::Namespace => object.namespace() == self.value,
-            FieldOf::Index(index) => object.field(*index) == self.value,
-            FieldOf::Served(read) => read(served) == self.value,
-        };
-        equal == self.equal
+        let allows = |value: &str| self.equal.iter().all(|wanted| wanted == value) && !self.unequal.contains(value);
+        match &self.field {
+            FieldOf::Name => allows(object.name()),
+            FieldOf::Namespace => allows(object.namespace()),
+            FieldOf::Index(index) => allows(object.field(*index)),
+            FieldOf::Served(read) => allows(&read(served)),
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use crate::reports::{APPLY, DEPLOYMENTS, JSON_PATCH, STRATEGIC, deployment, warn
 
 const TREES: &str = "/apis/example.org/v1/namespaces/default/trees";
 const REVISIONS: &str = "/apis/apps/v1/namespaces/default/controllerrevisions";
+const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const OMITTED: &str = "further errors are omitted: the limit is 1000 errors or 1048576 bytes";
 
 fn nested(levels: usize) -> Value {
@@ -165,6 +166,26 @@ async fn an_object_with_many_finalizers_is_deleted_and_changed() {
     server.delete(&path).await.is(200);
     let patched = server.patch(&path, MERGE, &json!({"data": {"k": "v"}})).await.is(200).json();
     assert_eq!(patched["metadata"]["finalizers"], finalizers);
+}
+
+#[tokio::test]
+async fn all_terms_on_one_field_must_hold() {
+    let server = Server::start().await;
+    for (name, kind) in [("a", "x"), ("b", "y"), ("c", "z")] {
+        server.post(SECRETS, &json!({"metadata": {"name": name}, "type": kind})).await.is(201);
+    }
+    let many: String = (0..4000).map(|n| format!("type!={n},")).collect();
+    for (terms, expected) in [
+        ("type!=x,type!=y", &["c"][..]),
+        ("type=x,type=x", &["a"]),
+        ("type=x,type=x,type=y", &[]),
+        ("type=x,type!=x", &[]),
+    ] {
+        let listed = server.get(&format!("{SECRETS}?fieldSelector={many}{terms}")).await.is(200).json();
+        let names: Vec<&str> =
+            listed["items"].as_array().unwrap().iter().filter_map(|item| item["metadata"]["name"].as_str()).collect();
+        assert_eq!(names, expected, "{terms}");
+    }
 }
 
 #[tokio::test]

@@ -322,11 +322,9 @@ fn is_significant(new: &Value, old: &Value) -> bool {
             return true;
         }
     }
-    let before = json::items(old, "ephemeralContainers");
+    let before = json::index_by(json::items(old, "ephemeralContainers"), "name");
     json::items(new, "ephemeralContainers").iter().any(|container| {
-        let name = json::text(container, "name");
-        let same = before.iter().find(|b| json::text(b, "name") == name);
-        same.is_none_or(|same| image(same) != image(container))
+        before.get(json::text(container, "name")).copied().is_none_or(|same| image(same) != image(container))
     })
 }
 

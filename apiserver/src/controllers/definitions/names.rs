@@ -3,7 +3,7 @@
 //! Of two definitions that want the same name the older one gets it, whichever front-end looks at them, and in whatever
 //! order: the younger one waits until the names of the older one are decided.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use kuorum_cache::{Object, Observer};
@@ -50,7 +50,8 @@ pub enum Place {
 /// A definition without its versions, which are most of it.
 #[derive(Deserialize)]
 struct Brief {
-    metadata: Value,
+    /// Its managed fields can be nested deeper than serde_json reads.
+    metadata: Box<serde_json::value::RawValue>,
     spec: BriefSpec,
     #[serde(default)]
     status: Value,
@@ -67,7 +68,8 @@ impl Entry {
         let brief: Brief = serde_json::from_slice(object.json()).ok()?;
         let wanted = brief.spec.names;
         let spec = json!({"group": brief.spec.group, "names": wanted});
-        let crd = json!({"metadata": brief.metadata, "spec": spec, "status": brief.status});
+        let metadata = kuorum_schema::codec::parse(brief.metadata.get().as_bytes()).ok()?;
+        let crd = json!({"metadata": metadata, "spec": spec, "status": brief.status});
         Some(Entry {
             created: object.create_revision(),
             decided: object.deleting() || conditions::is_decided(&crd),
@@ -85,7 +87,7 @@ impl Entry {
         };
         let kinds = |names: &Value| ["kind", "listKind"].map(|key| text(names, key).to_owned()).to_vec();
         let shares = |names: &dyn Fn(&Value) -> Vec<String>| {
-            let theirs = names(&other.wanted);
+            let theirs: HashSet<String> = names(&other.wanted).into_iter().collect();
             names(&self.wanted).iter().any(|name| !name.is_empty() && theirs.contains(name))
         };
         shares(&resources) || shares(&kinds)

@@ -7,6 +7,7 @@
 mod owners;
 mod strays;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -235,7 +236,8 @@ impl GarbageCollector {
     /// Takes owners out of an object.
     async fn disown(&self, item: &Item, uids: &[&str]) -> Result<(), String> {
         let mut owners = owner_references(item);
-        owners.retain(|owner| !uids.contains(&json::text(owner, "uid")));
+        let uids: HashSet<&str> = uids.iter().copied().collect();
+        owners.retain(|owner| !uids.contains(json::text(owner, "uid")));
         self.patch(item, "ownerReferences", owners).await.map(drop)
     }
 

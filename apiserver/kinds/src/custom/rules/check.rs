@@ -279,6 +279,9 @@ impl Walk<'_> {
             let before = node.old_items(old);
             for (i, item) in items.iter().enumerate() {
                 found.merge(self.ratcheted(schema, item, before.get(item), Some(&path.index(i))));
+                if found.errors.is_full() {
+                    break;
+                }
             }
         }
         let count = items.len() as u64;
@@ -301,6 +304,9 @@ impl Walk<'_> {
             found.push(too_many(self.field(at), count, max));
         }
         let mut member = |schema: &Node, name: &str, value: &Value| {
+            if found.errors.is_full() {
+                return;
+            }
             let before = old.and_then(|old| old.get(name));
             let path = at.map_or_else(|| Path::new(name), |at| at.child(name));
             found.merge(self.ratcheted(schema, value, before, Some(&path)));
