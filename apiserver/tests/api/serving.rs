@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use tokio_util::sync::CancellationToken;
 
-use crate::tls::{Pki, Running, config, get, send, start_with};
+use crate::tls::{Pki, Running, config, get, send, start_ready, start_with};
 
 const TLS12: &[&SupportedProtocolVersion] = &[&rustls::version::TLS12];
 pub const BOTH: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13, &rustls::version::TLS12];
@@ -106,7 +106,7 @@ async fn each_name_has_its_certificate() {
 async fn some_requests_end_their_connection_well() {
     let pki = Pki::new();
     let options = ServingOptions { goaway_chance: 0.02, ..ServingOptions::default() };
-    let running = start_with(keeping_anonymous_http2(serving(&pki, options))).await;
+    let running = start_ready(&pki, keeping_anonymous_http2(serving(&pki, options))).await;
     let stream = connect(&pki, running.address, "localhost", BOTH, b"h2").await.unwrap();
     let (mut sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
@@ -147,7 +147,7 @@ async fn answers_carry_the_headers_of_the_edge() {
 #[tokio::test]
 async fn headers_beyond_the_limit_are_431() {
     let pki = Pki::new();
-    let running = start_with(config(&pki)).await;
+    let running = start_ready(&pki, config(&pki)).await;
     let request = || {
         http::Request::builder()
             .uri("https://localhost/version")
@@ -178,7 +178,7 @@ async fn headers_beyond_the_limit_are_431() {
 #[tokio::test]
 async fn a_request_may_have_thousands_of_headers() {
     let pki = Pki::new();
-    let running = start_with(config(&pki)).await;
+    let running = start_ready(&pki, config(&pki)).await;
     let stream = connect(&pki, running.address, "localhost", BOTH, b"http/1.1").await.unwrap();
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
@@ -236,10 +236,7 @@ async fn a_refused_request_may_finish_its_body() {
 async fn a_draining_server_tells_newcomers_to_go_elsewhere() {
     let pki = Pki::new();
     let options = ServingOptions { shutdown_send_retry_after: true, ..ServingOptions::default() };
-    let running = start_with(serving(&pki, options)).await;
-    while get(&pki, running.address, true, None, "/readyz").await.0 != 200 {
-        tokio::task::yield_now().await;
-    }
+    let running = start_ready(&pki, serving(&pki, options)).await;
     // A request that has not been read to its end keeps the server there.
     let path = "/api/v1/namespaces?watch=true";
     let admin = pki.client("root", "system:masters");

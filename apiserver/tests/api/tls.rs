@@ -101,6 +101,15 @@ pub async fn start_with(config: Config) -> Running {
     Running { address: told.await.unwrap(), shutdown, task }
 }
 
+/// Waits for the bootstrap objects, among them the roles that open `/version` to anonymous clients.
+pub async fn start_ready(pki: &Pki, config: Config) -> Running {
+    let running = start_with(config).await;
+    while get(pki, running.address, true, None, "/readyz").await.0 != 200 {
+        tokio::task::yield_now().await;
+    }
+    running
+}
+
 /// The status and body of a GET over a new connection.
 pub async fn get(pki: &Pki, address: SocketAddr, http2: bool, identity: Option<Identity>, path: &str) -> (u16, String) {
     let response = send(pki, address, http2, identity, path).await;
@@ -183,11 +192,7 @@ async fn a_port_in_use_is_one_clear_error() {
 #[tokio::test]
 async fn a_drain_ends_watches_cleanly() {
     let pki = Pki::new();
-    let running = start(&pki).await;
-    // The first objects are there when the server is ready.
-    while get(&pki, running.address, true, None, "/readyz").await.0 != 200 {
-        tokio::task::yield_now().await;
-    }
+    let running = start_ready(&pki, config(&pki)).await;
     let path = "/api/v1/namespaces?watch=true";
     let mut watch = send(&pki, running.address, true, Some(pki.client("root", "system:masters")), path).await;
     assert_eq!(watch.status(), 200);
