@@ -160,7 +160,8 @@ impl Server {
         let mut last = Value::Null;
         let good = async {
             loop {
-                last = self.get(path).await.json();
+                // A path that is not served yet gets a 404 in plain text.
+                last = serde_json::from_slice(&self.get(path).await.body).unwrap_or_default();
                 if good(&last) {
                     return;
                 }
