@@ -128,7 +128,9 @@ async fn the_series_of_a_custom_resource_go_with_its_crd() {
     // The second CRD of the same name counts from zero.
     for _ in 0..2 {
         server.post(CRDS, &crd).await.is(201);
-        server.until(GADGETS, |list| list["kind"] == "GadgetList").await;
+        while server.get(GADGETS).await.code == 404 {
+            tokio::task::yield_now().await;
+        }
         let gadget = json!({"apiVersion": "example.com/v1", "kind": "Gadget", "metadata": {"name": "a"}});
         server.post(GADGETS, &gadget).await.is(201);
         let text = scrape().await;
