@@ -20,7 +20,7 @@ use super::cluster::{Cluster, Shape};
 use super::inject::RECOVERY;
 use super::kinds::{Kind, NAMESPACE, RegisterObject};
 use super::load::{Load, Size};
-use super::record::Record;
+use super::record::{Count, Record};
 use super::{check_restored, replace};
 use liar::{Liar, Lie};
 
@@ -64,6 +64,9 @@ pub const ALL: [(&str, Defect, &str); 15] = [
 const SIZE: Size = Size { workers: 16, watchers: 4 };
 /// A defect that shows at once shows within this time of load; others show when everything is judged.
 const LOAD: Duration = Duration::from_secs(6);
+/// A busy machine gets up to `LOAD_MAX` for this many operations, because some lies are told only now and then.
+const OPERATIONS_MIN: u64 = 2000;
+const LOAD_MAX: Duration = Duration::from_secs(30);
 const SHORT_LOAD: Duration = Duration::from_millis(1500);
 
 /// A cluster with a defect, its load, and what is found.
@@ -116,7 +119,8 @@ impl Bench {
     fn watch(&self, words: &str) -> bool {
         let is_found = || self.record.findings().iter().any(|finding| finding.contains(words));
         let began = Instant::now();
-        while began.elapsed() < LOAD && !is_found() {
+        let limit = || if self.record.counted(Count::Checked) < OPERATIONS_MIN { LOAD_MAX } else { LOAD };
+        while began.elapsed() < limit() && !is_found() {
             std::thread::sleep(Duration::from_millis(50));
         }
         is_found()
