@@ -11,6 +11,9 @@ use crate::{Nanos, SECOND};
 
 /// One in so many seats is reserved.
 const SHARE: u32 = 5;
+/// One in so many reserved seats is open to the one-seat requests of any flow. Otherwise a light flow that has once fallen
+/// behind would queue with the floods, and never catch up.
+const BACKLOG_SHARE: u64 = 4;
 /// A level with fewer seats has none to spare.
 const LEVEL_SEATS_MIN: u32 = 20;
 /// The reserve is kept for this long after requests of two different flows have arrived.
@@ -48,8 +51,14 @@ impl Reserve {
         if now < self.kept_until && level_seats >= LEVEL_SEATS_MIN { u64::from(level_seats / SHARE) } else { 0 }
     }
 
-    /// Whether a request may take `seats` of a reserve of `size`: they are free, and all requests of its flow would fit.
+    /// Whether a request may take `seats` of a reserve of `size`. A flow is light if all its requests would fit.
     pub fn admits(&self, size: u64, flow: u64, seats: u32) -> bool {
-        self.in_use + u64::from(seats) <= size && self.demand.get(&flow).is_none_or(|demand| *demand <= size)
+        let is_light = self.demand.get(&flow).is_none_or(|demand| *demand <= size);
+        let usable = match seats {
+            _ if is_light => size,
+            1 => size / BACKLOG_SHARE,
+            _ => 0,
+        };
+        self.in_use + u64::from(seats) <= usable
     }
 }

@@ -143,11 +143,24 @@ fn a_light_flow_finds_a_seat_beside_floods() {
         for key in first {
             bench.leave(key);
         }
-        assert_eq!(bench.set.seats_in_use(), 40);
-        assert_eq!(burst(&mut bench, "light", 1, 8).len() + burst(&mut bench, "light", 3, 1).len(), 3);
+        assert_eq!(burst(&mut bench, "light", 1, 8).len(), 1);
+        burst(&mut bench, "light", 3, 1);
         assert_eq!(bench.set.seats_in_use(), 50, "the limit holds");
         bench.check();
     }
+}
+
+#[test]
+fn a_light_flow_that_has_fallen_behind_catches_up_while_no_list_ends() {
+    let mut bench = Bench::new(queued(128, 6, 50), 50);
+    burst(&mut bench, "flood", 5, 8);
+    burst(&mut bench, "flood", 100, 20);
+    let mut behind: Vec<Key> = (0..40).map(|number| bench.arrive(number, "light", Work::ONE).unwrap().0).collect();
+    while let Some(at) = behind.iter().position(|key| bench.is_executing(*key)) {
+        bench.now += MILLISECOND;
+        bench.leave(behind.swap_remove(at));
+    }
+    assert_eq!(behind, []);
 }
 
 #[test]
