@@ -90,9 +90,19 @@ pub struct Scope<'a> {
     /// A variable all of whose fields are known, and they. Expressions about devices have it, and `cel.bind`.
     pub object: Option<(&'a str, &'a [(&'a str, Type)])>,
     /// Fields of `variables`, where there is such a thing.
-    pub variables: Option<&'a [(String, Type)]>,
+    pub variables: Option<&'a Variables>,
     /// Variables that are objects of a kind: their names, the kind's, and its schema.
     pub kinds: &'a [(&'a str, &'a str, Arc<Schema>)],
+}
+
+/// The types of a policy's variables. Every expression that is checked shares them instead of copying them.
+#[derive(Default)]
+pub struct Variables(Arc<BTreeMap<String, Type>>);
+
+impl Variables {
+    pub fn declare(&mut self, name: &str, kind: Type) {
+        Arc::make_mut(&mut self.0).insert(name.to_owned(), kind);
+    }
 }
 
 impl Scope<'_> {
@@ -106,8 +116,8 @@ impl Scope<'_> {
             let fields = fields.iter().map(|(name, kind)| ((*name).to_owned(), kind.clone()));
             all.push((name, Ty::Fields(Arc::new(fields.collect()))));
         }
-        if let Some(fields) = self.variables {
-            all.push(("variables", Ty::Fields(Arc::new(fields.iter().cloned().collect()))));
+        if let Some(Variables(fields)) = self.variables {
+            all.push(("variables", Ty::Fields(fields.clone())));
         }
         all
     }

@@ -99,13 +99,13 @@ fn warnings(registry: &Registry, spec: &Value) -> Vec<Value> {
 
 /// Complaints, by the index of their validation and its field.
 fn check_all(spec: &Value, scope: &Scope<'_>) -> Vec<((usize, &'static str), String)> {
-    let check = |source: &str, variables: &[(String, Type)]| {
+    let check = |source: &str, variables: &check::Variables| {
         check::check(source, &Scope { variables: Some(variables), ..*scope })
     };
-    let (mut variables, mut complaints) = (Vec::new(), Vec::new());
+    let (mut variables, mut complaints) = (check::Variables::default(), Vec::new());
     for variable in json::items(spec, "variables") {
         let kind = check(json::text(variable, "expression"), &variables).unwrap_or(Type::Any);
-        variables.push((json::text(variable, "name").to_owned(), kind));
+        variables.declare(json::text(variable, "name"), kind);
     }
     for (index, validation) in json::items(spec, "validations").iter().enumerate() {
         for field in ["expression", "messageExpression"] {

@@ -3,7 +3,8 @@
 use super::*;
 
 fn problem(source: &str, wanted: &[Type]) -> String {
-    let variables = [("a".to_owned(), Type::Int)];
+    let mut variables = Variables::default();
+    variables.declare("a", Type::Int);
     let scope = Scope { names: &["object", "request"], variables: Some(&variables), ..Scope::default() };
     check_type(source, &scope, wanted).err().unwrap_or_default()
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use kuorum_cel::check::{Scope, Type};
+use kuorum_cel::check::{Scope, Type, Variables};
 use kuorum_schema::messages::abbreviate;
 use kuorum_schema::names;
 use serde_json::Value;
@@ -135,8 +135,8 @@ fn resource_names(list: &[Value], path: &Path, errors: &mut Errors) {
 }
 
 /// The types of a policy's variables, each of which can use the ones before it.
-fn variables(list: &[Value], names: &[&str], path: &Path, errors: &mut Errors) -> Vec<(String, Type)> {
-    let mut known: Vec<(String, Type)> = Vec::new();
+fn variables(list: &[Value], names: &[&str], path: &Path, errors: &mut Errors) -> Variables {
+    let mut known = Variables::default();
     for (i, variable) in list.iter().enumerate() {
         let path = path.index(i);
         let name = text(variable, "name");
@@ -148,7 +148,7 @@ fn variables(list: &[Value], names: &[&str], path: &Path, errors: &mut Errors) -
         }
         let scope = Scope { names, typed: variables::typed(true), variables: Some(&known), ..Scope::default() };
         let kind = expression(variable, &scope, &[], &path, errors);
-        known.push((name.to_owned(), kind));
+        known.declare(name, kind);
     }
     known
 }
