@@ -433,7 +433,9 @@ mod file {
                         &field,
                         errors,
                     );
-                    out.extend(program.map(|program| ClaimRule::Expression { program, message: rule.message }));
+                    out.extend(
+                        program.map(Box::new).map(|program| ClaimRule::Expression { program, message: rule.message }),
+                    );
                 }
             }
         }

@@ -142,7 +142,7 @@ fn texts(value: &Value) -> Result<Vec<String>, String> {
 #[derive(Debug)]
 pub enum ClaimRule {
     Required { claim: String, value: String },
-    Expression { program: Program, message: String },
+    Expression { program: Box<Program>, message: String },
 }
 
 impl ClaimRule {
