@@ -19,7 +19,10 @@ const CLASS_STEPS: usize = 16_384;
 
 /// Compiles a regular expression; a syntax error has Go's text.
 pub(crate) fn compile(source: &str, budget: &Budget) -> Result<Regex, Error> {
-    let classes = source.matches("\\p").chain(source.matches("\\P")).count();
+    // `(?i)` folds each character of a range.
+    let wide_ranges =
+        source.split('-').filter(|end| end.starts_with("\\x{") || end.starts_with(|c: char| !c.is_ascii()));
+    let classes = source.matches("\\p").chain(source.matches("\\P")).chain(wide_ranges).count();
     for size in SIZES {
         budget.work((size / 4 + source.len() * BYTE_STEPS + classes * CLASS_STEPS) as u64)?;
         match pattern::compile_within(source, size) {

@@ -104,7 +104,10 @@ fn long_expressions_get_short_errors() {
 fn the_patterns_of_a_device_selector_are_small() {
     let scope = Scope { object: Some(("device", &[])), ..Scope::default() };
     check(r"'a'.matches(r'^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\pL+$')", &scope).unwrap();
-    assert!(check(r"'a'.matches(r'\pL{100}')", &scope).unwrap_err().contains("invalid matches argument"));
+    for pattern in [r"\pL{100}".to_owned(), r"(?i)[a-\x{10FFFF}]".repeat(50)] {
+        let error = check(&format!("'a'.matches(r'{pattern}')"), &scope).unwrap_err();
+        assert!(error.contains("invalid matches argument"), "{error}");
+    }
 }
 
 /// Runs on the test thread, which has the 2 MiB of stack that the server's threads have.
