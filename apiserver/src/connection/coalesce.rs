@@ -15,6 +15,10 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
+/// A connection yields its worker after encrypting this much in one poll. tokio's own budget would allow 8 MiB, and a few
+/// connections with large lists would then delay every other task by tens of milliseconds.
+const BYTES_PER_POLL_MAX: usize = 128 << 10;
+
 /// The connection's end: what HTTP reads from and writes to.
 pub struct Coalesced<S>(Arc<Mutex<Shared<S>>>);
 
@@ -25,11 +29,13 @@ struct Shared<S> {
     stream: TlsStream<S>,
     /// The task still polls the connection, and flushes.
     flushed_by_task: bool,
+    /// Written during the current poll of the connection.
+    written_bytes: usize,
 }
 
 /// Splits a stream into its two ends.
 pub fn coalesce<S>(stream: TlsStream<S>) -> (Coalesced<S>, Flusher<S>) {
-    let shared = Arc::new(Mutex::new(Shared { stream, flushed_by_task: true }));
+    let shared = Arc::new(Mutex::new(Shared { stream, flushed_by_task: true, written_bytes: 0 }));
     (Coalesced(shared.clone()), Flusher(shared))
 }
 
@@ -40,6 +46,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Flusher<S> {
             let outcome = connection.as_mut().poll(cx);
             let mut shared = self.0.lock();
             shared.flushed_by_task = outcome.is_pending();
+            shared.written_bytes = 0;
             // Not ready: the socket is full, and wakes this task. Failed: the connection finds out by itself.
             let _ = Pin::new(&mut shared.stream).poll_flush(cx);
             outcome
@@ -60,11 +67,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Coalesced<S> {
     }
 
     fn poll_write_vectored(self: Pin<&mut Self>, cx: &mut Context<'_>, bufs: &[IoSlice<'_>]) -> Poll<Result<usize>> {
-        let stream = &mut self.0.lock().stream;
+        let Shared { stream, flushed_by_task, written_bytes } = &mut *self.0.lock();
+        if *flushed_by_task && *written_bytes >= BYTES_PER_POLL_MAX {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         loop {
             // Encrypts into the TLS buffer; takes nothing when that is full.
             let taken = stream.get_mut().1.writer().write_vectored(bufs)?;
             if taken > 0 || bufs.iter().all(|buf| buf.is_empty()) {
+                *written_bytes = written_bytes.saturating_add(taken);
                 return Poll::Ready(Ok(taken));
             }
             ready!(Pin::new(&mut *stream).poll_flush(cx))?;
