@@ -137,6 +137,10 @@ pub fn run(Invocation { command, notes }: Invocation) -> Result<()> {
 /// How many cores of the machine a store member takes one worker thread for. RocksDB and the log have their own.
 const STORAGE_CORES_PER_WORKER: usize = 4;
 
+/// A busy worker looks for socket events after this many polls. With tokio's 61, a request beside a flood of large
+/// responses waits for milliseconds each time that it needs a socket.
+const EVENT_INTERVAL: u32 = 7;
+
 fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
@@ -146,6 +150,7 @@ fn serve(workers: usize, server: impl Future<Output = Result<()>>) -> Result<()>
     install_crypto();
     raise_file_limit();
     let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.event_interval(EVENT_INTERVAL);
     let runtime = builder.worker_threads(workers).enable_all().build().context("start the runtime")?;
     let result = runtime.block_on(server);
     // All that must be finished is; a blocking call that hangs must not keep the process.
