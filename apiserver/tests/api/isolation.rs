@@ -17,13 +17,17 @@ fn on_one_worker(test: impl Future<Output = ()>) {
     tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).enable_all().build().unwrap().block_on(test);
 }
 
-/// Writes the ConfigMaps `c0000`, `c0001` and so on straight to the store.
 async fn populate(server: &Server, count: usize) -> Resource {
-    let (_, resource) = server.app.resource_named("", "v1", "configmaps").unwrap();
-    let head = r#"{"kind":"ConfigMap","apiVersion":"v1","metadata":{"#;
+    store(server, ("configmaps", "ConfigMap"), count, "").await
+}
+
+/// Writes the objects `c0000`, `c0001` and so on straight to the store. `metadata` is appended to that of each.
+async fn store(server: &Server, (plural, kind): (&str, &str), count: usize, metadata: &str) -> Resource {
+    let (_, resource) = server.app.resource_named("", "v1", plural).unwrap();
+    let head = format!(r#"{{"kind":"{kind}","apiVersion":"v1","metadata":{{"#);
     for number in 0..count {
         let name = format!("c{number:04}");
-        let json = format!(r#"{head}"name":"{name}","namespace":"default","uid":"{name}"}}}}"#);
+        let json = format!(r#"{head}"name":"{name}","namespace":"default","uid":"{name}"{metadata}}}}}"#);
         let txn = Txn::new().put(resource.key("default", &name), value::pack(json.as_bytes(), head.len() as u32));
         server.store.commit(txn, Instant::now() + Duration::from_secs(30)).await.unwrap();
     }
@@ -82,8 +86,11 @@ fn probes_complete_beside_large_objects() {
 #[tokio::test]
 async fn a_list_stops_at_its_deadline() {
     let server = Server::start().await;
-    populate(&server, 5000).await;
-    server.get(&format!("{CONFIG_MAPS}?resourceVersion=0&timeout=1ms&{}", long_selector())).await.is(504);
+    let annotations: Vec<_> = (0..2000).map(|number| format!(r#""k{number}":"v""#)).collect();
+    store(&server, ("events", "Event"), 300, &format!(r#","annotations":{{{}}}"#, annotations.join(","))).await;
+    // Only this version has the field, so each object is decoded and converted to be matched.
+    let events = "/apis/events.k8s.io/v1/events?fieldSelector=regarding.kind=Pod&resourceVersion=0";
+    server.get(&format!("{events}&timeout=1ms")).await.is(504);
 }
 
 #[tokio::test]
