@@ -89,11 +89,13 @@ class Package(unittest.TestCase):
         # The first member does not wait for the others. The front-end does, beyond its start timeout.
         inside("systemctl enable --now kuorum-storage@store-1")
         self.assertIn("no quorum", self.show("kuorum-storage@store-1", "StatusText"))
+        self.assertEqual(self.show("kuorum-storage@store-1 kuorum-apiserver", "TimeoutStartUSec").split(), ["infinity"] * 2)
         inside(r"""mkdir /etc/systemd/system/kuorum-apiserver.service.d
             printf '[Service]\nExecStartPre=\nTimeoutStartSec=4\n' >/etc/systemd/system/kuorum-apiserver.service.d/short.conf
-            timeout 5 systemctl enable --now kuorum-apiserver || true""")
+            systemctl enable kuorum-apiserver kuorum-storage@store-{2,3}  # reloads, which would discard the extension
+            timeout 5 systemctl start kuorum-apiserver || true""")
         self.assertEqual(self.show("kuorum-apiserver", "ActiveState"), "activating")
-        inside("systemctl enable --now kuorum-storage@store-{2,3}; systemctl start kuorum-apiserver")
+        inside("systemctl start kuorum-storage@store-{2,3}; systemctl start kuorum-apiserver")
         inside(f"{CURL}/readyz")
         inside(CURL + """/api/v1/namespaces --json '{"metadata": {"name": "kept"}}'""")
         wait_for(f"{CTL} hashkv --cluster")
