@@ -258,7 +258,7 @@ pub fn store_error(error: StoreError) -> ApiError {
         StoreError::Overloaded(_) => ApiError::too_many_requests(error.to_string(), 1),
         StoreError::OutcomeUnknown(_) | StoreError::Deadline => ApiError::timeout(error.to_string()),
         StoreError::TooLarge(_) => ApiError::too_large(error.to_string()),
-        StoreError::NoSpace(_) => ApiError::plain_500("etcdserver: mvcc: database space exceeded"),
+        StoreError::NoSpace(_) => ApiError::no_space(),
         StoreError::Unreadable { .. } | StoreError::EncryptionFailed(_) => ApiError::internal(error),
         StoreError::Internal(_) => ApiError::internal(error),
     }

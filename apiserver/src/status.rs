@@ -9,6 +9,8 @@ use http::StatusCode;
 use kuorum_kinds::field::FieldError;
 use serde::{Deserialize, Serialize};
 
+const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
+
 /// An API error. It is boxed so that `Result<_, ApiError>` stays small on the hot path.
 #[derive(Clone, Debug)]
 pub struct ApiError(Box<Status>);
@@ -260,6 +262,16 @@ impl ApiError {
     /// 500 with the bare message, which is how kube-apiserver reports an error that is not an API status.
     pub fn plain_500(message: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "", message)
+    }
+
+    /// 500 for a write that the store has no room for.
+    pub fn no_space() -> Self {
+        Self::plain_500(NO_SPACE)
+    }
+
+    /// Returns advice to send as a warning, for an error whose message clients match on.
+    pub fn advice(&self) -> Option<&'static str> {
+        self.0.message.ends_with(NO_SPACE).then_some("the store is full: `kuorum ctl usage` shows what fills it")
     }
 
     /// 503: nothing was done, and the client should retry after `seconds`.

@@ -8,7 +8,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: The store has raised NOSPACE or CORRUPT.
-      description: Member {{ $labels.instance }} reports an alarm. Run `kuorum ctl alarm list`.
+      description: Member {{ $labels.instance }} reports an alarm. Run `kuorum ctl alarm list`, and for NOSPACE `kuorum ctl usage`.
   - alert: KuorumFollowerFails
     expr: kuorum_follower_fails == 1
     for: 5m

@@ -7,6 +7,7 @@ mod history;
 pub mod prefix;
 mod record;
 pub mod release;
+mod usage;
 
 pub use prefix::Prefix;
 pub use record::Record;

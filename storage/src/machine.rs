@@ -107,7 +107,7 @@ impl Store {
     }
 
     /// Calls `read` with a point-in-time view. All reads go through here, so that none can miss corruption.
-    fn read<T>(&self, read: impl FnOnce(&dyn Read) -> mvcc::Result<T>) -> mvcc::Result<T> {
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&dyn Read) -> mvcc::Result<T>) -> mvcc::Result<T> {
         let engine = self.engine.load_full();
         let result = read(engine.view().as_ref());
         if let Err(mvcc::Error::Engine(error)) = &result {
@@ -168,23 +168,23 @@ impl Store {
         })
     }
 
-    /// Calls `visit` with the revision, the key and the row of each current key in `bounds`, until it returns false.
-    /// Returns that revision.
+    /// Calls `visit` with the revision, the key, the metadata and the value of each current key in `bounds`, until it
+    /// returns false. Returns that revision.
     ///
     /// # Errors
     /// Storage failures.
     pub fn scan(
         &self,
         bounds: &Bounds,
-        mut visit: impl FnMut(u64, &[u8], mvcc::row::Object) -> bool,
+        mut visit: impl FnMut(u64, &[u8], mvcc::row::Meta, &[u8]) -> bool,
     ) -> mvcc::Result<u64> {
         self.read(|view| {
             let (revision, _) = revisions(view)?;
             let mut cursor = view.cursor(&key::current(&bounds.start), &key::current(&bounds.end))?;
             while let Some((row_key, row)) = cursor.current()? {
-                let object = mvcc::row::Object::decode(row.to_vec());
-                let object = object.ok_or_else(|| engine::Error::bad_row("object", row_key))?;
-                if !visit(revision, key::current_user(row_key), object) {
+                let object = mvcc::row::Object::split(row);
+                let (meta, value) = object.ok_or_else(|| engine::Error::bad_row("object", row_key))?;
+                if !visit(revision, key::current_user(row_key), meta, value) {
                     break;
                 }
                 cursor.advance()?;

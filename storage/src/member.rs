@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
 use kuorum_proto::v1::bootstrap_server::BootstrapServer;
 use kuorum_proto::v1::cluster_server::ClusterServer;
+use kuorum_proto::v1::inspect_server::InspectServer;
 use kuorum_proto::v1::prefixes_server::PrefixesServer;
 use kuorum_proto::v1::store_server::StoreServer;
 use kuorum_raft::ports::{LogDisk, Member as RaftMember, NO_DIRECTORY};
@@ -195,6 +196,7 @@ impl Member {
         let prefixes = PrefixesServer::new(self.store_service.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let calls =
             Routes::new(store).add_service(prefixes).add_service(ClusterServer::new(self.cluster_service.clone()));
+        let calls = calls.add_service(InspectServer::new(self.store_service.clone()));
         let calls = calls.into_axum_router().merge(etcd_routes(self.cluster_service.clone()));
         let routes = metrics::grpc::with_metrics(calls).merge(self.http_routes()).fallback(not_found);
         server().accept_http1(true).max_concurrent_streams(self.streams_max).add_routes(routes.into())

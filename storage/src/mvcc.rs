@@ -9,6 +9,7 @@
 mod apply;
 mod clients;
 mod compact;
+mod footprint;
 mod hash;
 mod history;
 mod history_row;
@@ -24,6 +25,7 @@ mod tests;
 pub use apply::{Applier, CommandResult, RevisionEvents};
 pub use clients::{CLIENT_ID_BYTES, CLIENT_IDLE_MS, ClientTable, RecordedOutcome, idle_clients};
 pub use compact::{CLEAN_EVENTS_MAX, clean, compaction_target};
+pub use footprint::{Footprint, deletions, footprints};
 pub use hash::hash_at;
 pub use history::{HistoryReader, prefix_end};
 pub use history_row::HistoryRow;

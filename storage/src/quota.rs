@@ -71,7 +71,12 @@ impl Quota {
         if bytes > self.free_bytes() && !self.has_headroom() {
             self.set_alarm(self.node.id(), true).await?;
             let (used, quota) = (self.store.counters().used_bytes, self.limit);
-            tracing::error!(used, quota, "quota exceeded: alarm NOSPACE raised, puts are rejected until there is room");
+            tracing::error!(
+                used,
+                quota,
+                "quota exceeded: alarm NOSPACE raised, puts are rejected until there is room. \
+                 `kuorum ctl usage` shows what fills the store"
+            );
         }
         Ok(self.free_bytes())
     }

@@ -9,6 +9,7 @@ mod defragment;
 mod etcd;
 mod feature_level;
 mod front_ends;
+mod inspect;
 mod prefixes;
 mod progress;
 mod range;

@@ -14,6 +14,7 @@ mod feature_levels;
 mod format;
 mod fuzz;
 mod history;
+mod inspect;
 mod monitoring;
 mod prefixes;
 mod quota;

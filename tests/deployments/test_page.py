@@ -67,6 +67,7 @@ class Page(Case):
         self.assertEqual(tab.text("#tolerance"), "1 more member may fail")
         self.assertRegex(tab.text("#certificates"), r"certificate expires in 36\d days")
         self.assertRegex(tab.text("#kinds"), r"^configmaps\t\d+\t9\d\d kB")
+        until("usage", lambda: re.search(r"^configmaps\t\d+\t9\d\d kB", tab.text("#resources")))
         rates = r"LIST\t[\d,]+\t[\d.,]+\t[\d.]+ ms\t≤ "
         until("rates", lambda: cluster.ok("GET", "/api/v1/pods") and re.search(rates, tab.text("#requests")))
         self.assertGreater(tab.show("desk", 1280, 720, "light"), 200)

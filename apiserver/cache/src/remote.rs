@@ -13,6 +13,7 @@ mod read;
 mod rotation;
 mod session;
 mod succession;
+mod usage;
 mod write;
 
 use std::sync::{Arc, Weak};
@@ -42,6 +43,7 @@ pub(crate) struct Remote {
     contact: Arc<LeaderContact>,
     position: Arc<Position>,
     keyspace: Arc<Keyspace>,
+    last_usage: usage::LastUsage,
     stop: CancellationToken,
     /// Ends the background tasks when the store is dropped.
     _stop_on_drop: DropGuard,
@@ -61,6 +63,7 @@ impl Remote {
             contact,
             position,
             keyspace,
+            last_usage: usage::LastUsage::default(),
             _stop_on_drop: stop.clone().drop_guard(),
             stop,
         }

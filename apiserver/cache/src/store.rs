@@ -144,6 +144,14 @@ impl Store {
         }
     }
 
+    /// Returns the resources and namespaces that take most of the store, as of the last minute. Needs no quorum.
+    pub async fn usage(&self) -> Result<v1::UsageReport, String> {
+        match &*self.backend {
+            Backend::Memory(_) => Err("the store has no members".to_owned()),
+            Backend::Remote(remote) => remote.usage().await,
+        }
+    }
+
     /// Waits until [`Store::ready`].
     pub async fn wait_ready(&self) {
         let mut ready = self.inner.context.progress.ready.subscribe();

@@ -1,6 +1,7 @@
 //! `/ui/`: a cluster status page. Its files are subject to authorization like any other path.
 
 mod state;
+mod usage;
 
 use http::header::{ALLOW, CONTENT_SECURITY_POLICY};
 use http::{HeaderValue, Method, StatusCode};
@@ -25,6 +26,9 @@ pub async fn serve(request: Request) -> Result<HandlerResponse, ApiError> {
             state::gather(request.app.clone()).await?.to_string(),
             "application/json",
         ),
+        "/ui/usage" => {
+            respond::with_bytes(StatusCode::OK, usage::gather(&request.app.store).await.to_string(), "application/json")
+        }
         _ => respond::page_not_found(),
     };
     respond::forbid_sniffing(&mut response);

@@ -13,6 +13,9 @@ pub struct EncodeErrors<N>(pub N);
 impl<N: Stage<Arc<ReceivedRequest>>> Stage<Arc<ReceivedRequest>, Response> for EncodeErrors<N> {
     async fn run(&self, request: &Arc<ReceivedRequest>, payload: Payload) -> Response {
         let mut response = self.0.run(request, payload).await.unwrap_or_else(|error| {
+            if let Some(advice) = error.advice() {
+                request.warnings.add(advice);
+            }
             let (headers, pretty) = (&request.parts().headers, request.query().get("pretty"));
             respond::from_error(&error, &Accept::for_errors(headers, pretty, request.app.features.cbor))
         });

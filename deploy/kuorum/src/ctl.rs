@@ -7,6 +7,7 @@ mod history;
 mod prefix;
 mod snapshot;
 mod status;
+mod usage;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -94,6 +95,8 @@ enum CtlCommand {
     /// List, restore or drop the clusters that share the store
     #[command(subcommand)]
     Prefix(prefix::PrefixCommand),
+    /// Show which resources, namespaces and objects fill the store, and which are written most
+    Usage(usage::UsageArgs),
 }
 
 #[derive(Clone, Copy, Debug, Args)]
@@ -184,6 +187,7 @@ pub async fn run(args: CtlArgs) -> Result<()> {
         CtlCommand::Alarm(AlarmCommand::Disarm) => cluster::alarms(&client, true, out).await,
         CtlCommand::FeatureLevel(command) => feature_level::run(command, &client, out).await,
         CtlCommand::Prefix(command) => prefix::run(command, &client, out).await,
+        CtlCommand::Usage(args) => usage::run(args, &client, out).await,
         CtlCommand::Snapshot(_) => Ok(()),
     }
 }

@@ -44,6 +44,11 @@ impl fmt::Display for Table {
     }
 }
 
+/// Escapes the control characters in a user's text, which a terminal would interpret.
+pub fn printable(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -33,7 +33,7 @@ fn labels(path: &str) -> Vec<Label> {
     let kind = match method {
         "Session" | "Write" => "bidi_stream",
         "Range" if service == "etcdserverpb.KV" => "unary",
-        "Range" | "History" | "Snapshot" | "Save" | "Remove" => "server_stream",
+        "Range" | "History" | "Snapshot" | "Save" | "Remove" | "Usage" | "Deletions" => "server_stream",
         "Restore" => "client_stream",
         _ => "unary",
     };

@@ -14,7 +14,7 @@ use super::{KEY_BYTES_MAX, TXN_OPS_MAX, VALUE_BYTES_MAX, key};
 use crate::engine::{Batch, Engine, Error, Result};
 
 /// Quota cost of a history row in addition to its key and value.
-const ROW_OVERHEAD_BYTES: u64 = 48;
+pub(super) const ROW_OVERHEAD_BYTES: u64 = 48;
 
 /// The events of one revision, shared by all subscribers.
 #[derive(Debug, Clone, PartialEq)]

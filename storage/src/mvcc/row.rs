@@ -32,6 +32,11 @@ impl Object {
         out.extend_from_slice(&self.value);
     }
 
+    /// Returns the parts of a row without copying its value.
+    pub fn split(row: &[u8]) -> Option<(Meta, &[u8])> {
+        Some((Meta::decode(row)?, row.get(META_BYTES..)?))
+    }
+
     pub fn decode(row: Vec<u8>) -> Option<Self> {
         let meta = Meta::decode(&row)?;
         Some(Self { meta, value: Bytes::from(row).slice(META_BYTES..) })

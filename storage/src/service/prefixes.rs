@@ -18,7 +18,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::rewrite::Rewrite;
-use self::survey::{Content, Survey};
+use self::survey::Content;
+pub(super) use self::survey::Survey;
 use super::StoreService;
 use super::range::{self, CHUNK_BYTES_MAX, Responses, Sender};
 use super::status::{from_mvcc, from_propose, from_read};
@@ -75,9 +76,7 @@ impl StoreService {
     }
 
     async fn survey(&self, prefix: &str) -> Result<Survey, Status> {
-        // An empty field must not stand for the prefix that contains all others.
-        let parsed = prefix.parse::<Prefix>().ok().filter(|_| prefix.starts_with('/'));
-        let prefix = parsed.ok_or_else(|| Status::invalid_argument("the prefix is invalid"))?;
+        let prefix = parse_prefix(prefix)?;
         self.catch_up().await?;
         survey::read(self, move |store| Survey::take(store, prefix)).await
     }
@@ -133,6 +132,12 @@ impl StoreService {
     }
 }
 
+pub(super) fn parse_prefix(prefix: &str) -> Result<Prefix, Status> {
+    // An empty field must not stand for the prefix that contains all others.
+    let parsed = prefix.parse::<Prefix>().ok().filter(|_| prefix.starts_with('/'));
+    parsed.ok_or_else(|| Status::invalid_argument("the prefix is invalid"))
+}
+
 /// Sends the keys of a cluster from one view.
 fn send_records(service: &StoreService, survey: &Survey, sender: &Sender<RecordChunk>) -> Result<(), Status> {
     let prefix = &survey.prefix;
@@ -140,16 +145,15 @@ fn send_records(service: &StoreService, survey: &Survey, sender: &Sender<RecordC
     let now_ms = service.store.clock().now_ms();
     let (mut records, mut bytes, mut is_incomplete) = (Vec::new(), 0, false);
     let bounds = Bounds::new(prefix.as_bytes(), &prefix.end());
-    let scanned = service.store.scan(&bounds, |revision, key, object| {
+    let scanned = service.store.scan(&bounds, |revision, key, meta, value| {
         is_incomplete = key == incomplete_key;
         if is_incomplete || key == restored_key || !survey.owns(key) {
             return !is_incomplete;
         }
-        let meta = object.meta;
-        bytes += key.len() + object.value.len();
+        bytes += key.len() + value.len();
         records.push(StoredRecord {
             key: key.to_vec().into(),
-            value: object.value,
+            value: value.to_vec().into(),
             create_revision: meta.create_revision,
             mod_revision: meta.mod_revision,
             version: meta.version,

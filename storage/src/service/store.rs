@@ -18,6 +18,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::access::require_role;
 use super::front_ends::FrontEnds;
+use super::inspect::RecentRevisions;
 use super::tenants::Tenants;
 use super::{changes, range, session, write};
 use crate::confinement::Confinement;
@@ -45,6 +46,7 @@ pub struct StoreService {
     pub(super) reads: Arc<Semaphore>,
     pub(crate) front_ends: FrontEnds,
     pub(super) tenants: Tenants,
+    pub(super) recent_revisions: RecentRevisions,
     /// See [`changes::watch`].
     pub(super) changes: watch::Receiver<()>,
     /// Ends sessions and write streams, which have no end of their own.
@@ -63,7 +65,21 @@ impl StoreService {
     ) -> Self {
         let (reads, front_ends) = (Arc::new(Semaphore::new(READS_MAX)), FrontEnds::default());
         let (tenants, changes) = (Tenants::default(), changes::watch(node.clone(), &store, history.clone()));
-        Self { node, store, fences, proposer, history, member_id, reads, front_ends, tenants, changes, stop }
+        let recent_revisions = RecentRevisions::start(&store, &stop);
+        Self {
+            node,
+            store,
+            fences,
+            proposer,
+            history,
+            member_id,
+            reads,
+            front_ends,
+            tenants,
+            recent_revisions,
+            changes,
+            stop,
+        }
     }
 
     /// Checks that the caller has one of `roles` and that this member is not corrupt. Returns the keys that it may use.

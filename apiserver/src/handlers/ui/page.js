@@ -1,5 +1,5 @@
 // @ts-check
-// Draws /ui/state. Text from the cluster goes into the page as text, never as markup.
+// Draws /ui/state and /ui/usage. Text from the cluster goes into the page as text, never as markup.
 
 /**
  * @typedef {{revision: number, behind: number, bytes: number, quota: number}} Data
@@ -11,10 +11,13 @@
  * @typedef {{version: string, address: string, storeAvailable: boolean, members: Member[], frontEnds: FrontEnd[],
  *   faultTolerance: number, certificates: Certificate[], requests: Record<string, Requests>, kinds: Kind[],
  *   at: number}} State
+ * @typedef {Kind & {historyBytes: number, writesPerMinute: number | null}} Share
+ * @typedef {{resources: Share[], namespaces: Share[], problem?: string}} Usage
  * @typedef {{cells: string[], tone?: string}} Row
  */
 
 const REFRESH_MS = 3000;
+const USAGE_REFRESH_MS = 20000;
 const TIMEOUT_MS = 10000;
 const WINDOW_MS = 60000;
 const DAY_SECONDS = 86400;
@@ -135,4 +138,27 @@ async function refresh() {
   setTimeout(refresh, REFRESH_MS);
 }
 
+/** @type {(share: Share) => Row} */
+function usageRow({ name, objects, bytes, historyBytes, writesPerMinute }) {
+  const rate = writesPerMinute === null ? "–" : number(writesPerMinute);
+  return { cells: [name, number(objects), size(bytes), size(historyBytes), rate] };
+}
+
+/** @type {() => Promise<void>} */
+async function refreshUsage() {
+  try {
+    const response = await fetch("usage");
+    if (!response.ok) throw new Error(`status ${response.status}`);
+    /** @type {Usage} */
+    const { resources, namespaces, problem } = await response.json();
+    fill("#resources", resources.map(usageRow));
+    fill("#namespaces", namespaces.map(usageRow));
+    find("#usage-problem").textContent = problem ?? "";
+  } catch {
+    find("#usage-problem").textContent = "stale";
+  }
+  setTimeout(refreshUsage, USAGE_REFRESH_MS);
+}
+
 refresh();
+refreshUsage();

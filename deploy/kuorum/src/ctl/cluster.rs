@@ -246,6 +246,9 @@ pub async fn alarms(client: &Client, disarm: bool, out: Output) -> Result<()> {
             for alarm in &alarms {
                 println!("memberID:{:x} alarm:{}", alarm.member_id, alarm.kind);
             }
+            if !disarm && alarms.iter().any(|alarm| alarm.kind == "NOSPACE") {
+                eprintln!("`kuorum ctl usage` shows what fills the store.");
+            }
         }
         Output::Json => {
             print_json(&alarms.iter().map(|alarm| json!({"member_id": alarm.member_id, "alarm": alarm.kind})).collect())

@@ -126,10 +126,10 @@ impl Rewrite {
 /// Returns as many of the cluster's keys from `start` on as one transaction may delete.
 fn next_keys(store: &Store, survey: &Survey, start: &[u8]) -> mvcc::Result<Vec<Bytes>> {
     let (mut keys, mut bytes) = (Vec::new(), 0);
-    store.scan(&Bounds::new(start, &survey.prefix.end()), |_, key, object| {
+    store.scan(&Bounds::new(start, &survey.prefix.end()), |_, key, _, value| {
         if survey.owns(key) {
             keys.push(Bytes::copy_from_slice(key));
-            bytes += key.len() + object.value.len();
+            bytes += key.len() + value.len();
         }
         keys.len() < TXN_OPS_MAX && bytes < DELETE_BYTES_MAX
     })?;

@@ -15,7 +15,7 @@ use crate::service::status::{from_join, from_mvcc};
 
 /// What a prefix holds, apart from nested clusters.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Content {
+pub enum Content {
     Nothing,
     /// A part of another cluster, or the keys of another program.
     OtherKeys,
@@ -25,7 +25,7 @@ pub(super) enum Content {
 }
 
 #[derive(Clone)]
-pub(super) struct Survey {
+pub struct Survey {
     pub prefix: Prefix,
     pub content: Content,
     /// The clusters whose prefixes are nested in this one.
@@ -41,7 +41,7 @@ impl Survey {
         let mut survey = Self { prefix, content: Content::Nothing, nested: nested.into_keys().collect() };
         match own {
             Some(usage) => survey.content = if usage.incomplete { Content::Incomplete } else { Content::Cluster },
-            None => drop(store.scan(&bounds, |_, key, _| {
+            None => drop(store.scan(&bounds, |_, key, _, _| {
                 if survey.owns(key) {
                     survey.content = Content::OtherKeys;
                 }
@@ -60,7 +60,7 @@ impl Survey {
 /// Returns the clusters within `bounds`, without their sizes.
 fn clusters(store: &Store, bounds: &Bounds) -> mvcc::Result<BTreeMap<Prefix, PrefixUsage>> {
     let mut clusters = BTreeMap::<Prefix, PrefixUsage>::new();
-    store.scan(bounds, |_, key, _| {
+    store.scan(bounds, |_, key, _, _| {
         if let Some(prefix) = Prefix::identified_by(key) {
             let usage = clusters.entry(prefix.clone()).or_default();
             usage.incomplete |= key == prefix.key(INCOMPLETE_KEY);
@@ -75,10 +75,10 @@ fn clusters(store: &Store, bounds: &Bounds) -> mvcc::Result<BTreeMap<Prefix, Pre
 pub(super) fn usage(store: &Store) -> mvcc::Result<Vec<PrefixUsage>> {
     let mut clusters = clusters(store, &Bounds::everything())?;
     let prefixes: Vec<Prefix> = clusters.keys().cloned().collect();
-    store.scan(&Bounds::everything(), |_, key, object| {
+    store.scan(&Bounds::everything(), |_, key, _, value| {
         if let Some(usage) = Prefix::owner(&prefixes, key).and_then(|owner| clusters.get_mut(owner)) {
             usage.keys += 1;
-            usage.bytes += (key.len() + object.value.len()) as u64;
+            usage.bytes += (key.len() + value.len()) as u64;
         }
         true
     })?;

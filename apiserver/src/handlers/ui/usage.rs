@@ -1,0 +1,24 @@
+//! The top of `kuorum ctl usage` for the status page. It names no objects, since a viewer may not be allowed to list them.
+
+use kuorum_cache::{Store, UsageRow};
+use serde_json::{Value, json};
+
+pub async fn gather(store: &Store) -> Value {
+    let report = match store.usage().await {
+        Ok(report) => report,
+        Err(problem) => return json!({"resources": [], "namespaces": [], "problem": problem}),
+    };
+    let entry = |name: &str, row: &UsageRow| {
+        json!({
+            "name": name,
+            "objects": row.objects,
+            "bytes": row.bytes,
+            "historyBytes": row.history_bytes,
+            "writesPerMinute": report.writes_per_minute(row),
+        })
+    };
+    json!({
+        "resources": report.resources.iter().map(|row| entry(&row.resource, row)).collect::<Value>(),
+        "namespaces": report.namespaces.iter().map(|row| entry(&row.namespace, row)).collect::<Value>(),
+    })
+}

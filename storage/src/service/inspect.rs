@@ -1,0 +1,102 @@
+//! The `Inspect` service: who fills the store, and which keys were deleted. It reads this member's state without a
+//! fence, so that it also works without a quorum.
+
+mod recent;
+mod tally;
+
+use kuorum_proto::Prefix;
+use kuorum_proto::v1::inspect_server::Inspect;
+use kuorum_proto::v1::{DeletedKeys, DeletionsRequest, UsageReport, UsageRequest, UsageResponse};
+use kuorum_raft::threads::blocking_send;
+use tonic::{Request, Response, Status};
+
+pub(super) use self::recent::RecentRevisions;
+use self::tally::Tally;
+use super::StoreService;
+use super::prefixes::{Survey, parse_prefix};
+use super::range::{self, CHUNK_BYTES_MAX, Responses, Sender};
+use super::status::from_mvcc;
+use crate::mvcc::{self, Bounds};
+use crate::tls::Role;
+
+/// Maximum rows of each ranking.
+const LIMIT_MAX: u32 = 1_000;
+/// Keys between two reports of progress, which also notice a client that has gone.
+const PROGRESS_KEYS: u64 = 16_384;
+
+#[tonic::async_trait]
+impl Inspect for StoreService {
+    type UsageStream = Responses<UsageResponse>;
+    type DeletionsStream = Responses<DeletedKeys>;
+
+    async fn usage(&self, request: Request<UsageRequest>) -> Result<Response<Self::UsageStream>, Status> {
+        let confinement = self.check_access(&request, &[Role::Operator, Role::FrontEnd, Role::Confined])?;
+        let UsageRequest { prefix, limit } = request.into_inner();
+        let prefix = parse_prefix(&prefix)?;
+        confinement.check_key(prefix.as_bytes())?;
+        if limit > LIMIT_MAX {
+            return Err(Status::invalid_argument(format!("the limit must be at most {LIMIT_MAX}")));
+        }
+        let read = move |service: &Self, sender: &Sender<UsageResponse>| {
+            send_usage(service, prefix, limit as usize, sender).map_err(from_mvcc)
+        };
+        Ok(Response::new(range::stream(self.clone(), &confinement, read).await?))
+    }
+
+    async fn deletions(&self, request: Request<DeletionsRequest>) -> Result<Response<Self::DeletionsStream>, Status> {
+        let confinement = self.check_access(&request, &[Role::Operator])?;
+        let request = request.into_inner();
+        let read = move |service: &Self, sender: &Sender<DeletedKeys>| {
+            send_deletions(service, &request, sender).map_err(from_mvcc)
+        };
+        Ok(Response::new(range::stream(self.clone(), &confinement, read).await?))
+    }
+}
+
+fn send_usage(
+    service: &StoreService,
+    prefix: Prefix,
+    limit: usize,
+    sender: &Sender<UsageResponse>,
+) -> mvcc::Result<()> {
+    let bounds = Bounds::new(prefix.as_bytes(), &prefix.end());
+    let survey = Survey::take(&service.store, prefix)?;
+    let progress = service.store.hub().current_progress();
+    let window = service.recent_revisions.oldest_from(progress.compact_revision);
+    let (since, window_ms) = window.map_or((u64::MAX, 0), |(revision, age)| (revision, age.as_millis() as u64));
+    let (mut tally, mut scanned_keys) = (Tally::new(limit), 0_u64);
+    let state = service.store.read(|view| {
+        mvcc::footprints(view, &bounds, since, |key, footprint| {
+            if survey.owns(key) {
+                tally.add(&String::from_utf8_lossy(&key[bounds.start.len()..]), footprint);
+            }
+            scanned_keys += 1;
+            !scanned_keys.is_multiple_of(PROGRESS_KEYS)
+                || blocking_send(sender, Ok(UsageResponse { scanned_keys, report: None })).is_ok()
+        })
+    })?;
+    let report = UsageReport { revision: state.revision, window_ms, store_bytes: state.used_bytes(), ..tally.finish() };
+    let _ = blocking_send(sender, Ok(UsageResponse { scanned_keys, report: Some(report) }));
+    Ok(())
+}
+
+fn send_deletions(
+    service: &StoreService,
+    request: &DeletionsRequest,
+    sender: &Sender<DeletedKeys>,
+) -> mvcc::Result<()> {
+    let (mut keys, mut bytes) = (Vec::new(), 0);
+    service.store.read(|view| {
+        mvcc::deletions(view, &request.prefix, request.revision, |key| {
+            bytes += key.len();
+            keys.push(key.into());
+            if bytes < CHUNK_BYTES_MAX {
+                return true;
+            }
+            bytes = 0;
+            blocking_send(sender, Ok(DeletedKeys { keys: std::mem::take(&mut keys) })).is_ok()
+        })
+    })?;
+    let _ = blocking_send(sender, Ok(DeletedKeys { keys }));
+    Ok(())
+}
