@@ -299,7 +299,9 @@ impl Client {
     ) -> Result<Response<Bytes>, CallError> {
         const JSON: HeaderValue = HeaderValue::from_static("application/json");
         headers.entry(ACCEPT).or_insert(HeaderValue::from_static("application/json, */*"));
-        headers.extend((!body.is_empty()).then_some((CONTENT_TYPE, JSON)));
+        if !body.is_empty() {
+            headers.entry(CONTENT_TYPE).or_insert(JSON);
+        }
         headers.extend(endpoint.host.clone().map(|host| (HOST, host)));
         headers.insert(USER_AGENT, HeaderValue::from_static(concat!("kuorum/", env!("CARGO_PKG_VERSION"))));
         let mut request = Request::new(Full::new(body).map_err(Into::into).boxed_unsync());
