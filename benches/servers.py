@@ -4,11 +4,15 @@ import json
 import os
 import random
 import re
+import resource
+import select
+import signal
 import socket
 import ssl
 import subprocess
 import sys
 import tempfile
+import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -41,6 +45,13 @@ def free_ports() -> int:
             return base
         except OSError:
             continue
+
+
+def raise_limits() -> None:
+    """Allows the processes that this one starts many connections, and a store of 8 GiB."""
+    _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
+    os.environ["KUORUM_QUOTA_BACKEND_BYTES"] = str(8 << 30)
 
 
 def duration(seconds: float) -> str:
@@ -78,6 +89,12 @@ class Server:
     kubeconfig: Path
     pids: list[int]
 
+    @staticmethod
+    def parse(argument: str) -> "Server":
+        """Reads KUBECONFIG[=PID,PID,...]."""
+        kubeconfig, _, pids = argument.partition("=")
+        return Server(Path(kubeconfig), [int(pid) for pid in pids.split(",") if pid])
+
     def load(self, arguments: str) -> Figures:
         """Runs kuorum-load."""
         with tempfile.NamedTemporaryFile() as file:
@@ -88,6 +105,21 @@ class Server:
             sys.exit(f"{arguments}: {report['failed']} failed: {report['example_failure']}")
         micros = report["server_cpu_us_each"] or 0, report["latency_us"]["p50"], report["latency_us"]["p99"]
         return Figures(report["per_second"], *(time / 1e6 for time in micros))
+
+    def replace_first(self) -> subprocess.Popen[bytes]:
+        """Stops the first process with SIGTERM, and starts its command again once it has ended."""
+        process = Path(f"/proc/{self.pids[0]}")
+        command, directory = (process / "cmdline").read_text().split("\0")[:-1], (process / "cwd").readlink()
+        with open(os.pidfd_open(self.pids[0])) as ended:
+            os.kill(self.pids[0], signal.SIGTERM)
+            select.select([ended], [], [])
+        started = subprocess.Popen(command, cwd=directory, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.pids[0] = started.pid
+        return started
+
+    def cpu_seconds(self) -> list[float]:
+        stats = (Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in self.pids)
+        return [(int(stat[11]) + int(stat[12])) / os.sysconf("SC_CLK_TCK") for stat in stats]
 
     def memory_mb(self) -> list[float]:
         """What each process holds now; pages that several share are divided among them."""
@@ -108,11 +140,11 @@ class Cluster(Server):
         self.directory = Path(tempfile.mkdtemp(prefix="kuorum-measure-"))
         tokens = self.directory / "tokens.csv"
         tokens.write_text(f'{TOKEN},measure,measure,"system:masters"\n')
-        port = free_ports()
+        port = self.base_port = free_ports()
         self.url = f"https://127.0.0.1:{port + 1}"
         self.tls = ssl._create_unverified_context()
         run(ROOT / "deploy/local/up", "--dir", self.directory, "--base-port", port, "--apiservers", front_ends, "--",
-            f"--token-auth-file={tokens}", "--disable-admission-plugins=ServiceAccount")
+            f"--token-auth-file={tokens}", "--disable-admission-plugins=ServiceAccount", "--service-cluster-ip-range=10.0.0.0/16")
         files = sorted(self.directory.glob("*-[0-9].pid"))
         super().__init__(self.directory / "kubeconfig-1", [int(file.read_text()) for file in files])
 
@@ -121,6 +153,31 @@ class Cluster(Server):
 
     def __exit__(self, *_: object) -> None:
         run(ROOT / "deploy/local/down", "--dir", self.directory, "--purge")
+
+    def replace_first(self) -> subprocess.Popen[bytes]:
+        started = super().replace_first()
+        (self.directory / "apiserver-1.pid").write_text(str(started.pid))
+        return started
+
+    def restart_front_end(self) -> float:
+        """Returns the seconds from its start until it is ready."""
+        process, began = self.replace_first(), time.monotonic()
+        while process.poll() is None:
+            try:
+                self.request("/readyz")
+                return time.monotonic() - began
+            except OSError:
+                time.sleep(0.02)
+        sys.exit("the front-end did not start again")
+
+    def leader(self) -> int:
+        """Returns the process of the member that leads."""
+        store = self.directory / "pki/store"
+        statuses = run(KUORUM, "ctl", "--cacert", store / "ca.crt", "--cert", store / "operator.crt", "--key", store / "operator.key",
+                       "--endpoints", f"https://127.0.0.1:{self.base_port + 101}", "--write-out", "json", "status", "--cluster")
+        members = (entry["Status"] for entry in json.loads(statuses))
+        name = next(status["member"]["name"] for status in members if status["member"]["ID"] == status["leader"])
+        return int((self.directory / f"{name}.pid").read_text())
 
     def request(self, path: str, body: Any = None, method: str | None = None) -> bytes:
         """By default a POST if there is a body."""

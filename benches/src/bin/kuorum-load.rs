@@ -11,8 +11,11 @@ fn main() -> Result<()> {
     let args = Args::parse();
     let target = kubeconfig::read(&args.kubeconfig)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (json, plot_path) = (args.json.clone(), args.plot.clone());
+    let (json, plot_path, phases) = (args.json.clone(), args.plot.clone(), args.phases);
     let report = runtime.block_on(scenario::run(args, target))?;
+    if phases {
+        return Ok(());
+    }
     print!("{}", report.text());
     if let Some(path) = json {
         let text = serde_json::to_string_pretty(&report.json())?;

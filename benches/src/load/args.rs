@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum};
 
+use super::traffic::Row;
+
 /// Drives a Kubernetes API server and reports rates, latency percentiles and the servers' resource usage.
 #[derive(Parser, Debug, Clone)]
 #[command(name = "kuorum-load", version)]
@@ -60,9 +62,26 @@ pub struct Args {
     /// The request that the light user sends in `fairness`.
     #[arg(long, value_enum, default_value_t = VictimKind::Get)]
     pub victim: VictimKind,
+    /// The request of `traffic`.
+    #[arg(long, value_enum, required_if_eq("scenario", "traffic"))]
+    pub row: Option<Row>,
     /// Nodes of `kubelets`.
-    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub nodes: u32,
+    /// Pods that each node of `kubelets` has at the start.
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(7..=110))]
+    pub pods_per_node: u32,
+    /// The server's client CA (PEM), to issue each kubelet a certificate. Without it, kubelets act as the kubeconfig's
+    /// user.
+    #[arg(long, requires = "ca_key")]
+    pub ca_cert: Option<PathBuf>,
+    /// The private key of --ca-cert (PKCS #8, PEM).
+    #[arg(long, requires = "ca_cert")]
+    pub ca_key: Option<PathBuf>,
+    /// Runs `kubelets` until the standard input ends, for a script that injects faults. It prints one line of JSON when
+    /// the load begins, and one for each line that it reads, with the figures since the previous one.
+    #[arg(long, conflicts_with_all = ["seconds", "json", "plot", "pids"])]
+    pub phases: bool,
     /// Process ids of the servers: their CPU time and peak memory go into the report (Linux, same machine).
     #[arg(long, value_delimiter = ',')]
     pub pids: Vec<u32>,
@@ -95,8 +114,11 @@ pub enum Scenario {
     UpdateConflict,
     /// One user keeps --concurrency requests of --flood in flight, while another sends --victim at --rate.
     Fairness,
-    /// Nodes that renew their Leases, report their status, and start the Pods that are created for them at --rate.
+    /// A cluster of --nodes, whose kubelets watch, renew their Leases and patch statuses. Pods are created at --rate, or
+    /// at 20 per second and 5,000 nodes.
     Kubelets,
+    /// --requests of one --row: what kubelets, controllers and kubectl send, mostly in protobuf.
+    Traffic,
     /// 70% get, 15% create, 10% patch, 5% list of a page.
     Mixed,
 }

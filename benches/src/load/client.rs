@@ -1,8 +1,8 @@
 //! HTTP/2 connections to the target, each shared by many concurrent requests.
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
-use http::{HeaderValue, Method, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
@@ -24,8 +24,8 @@ pub struct Client {
     target: Target,
     /// The user to impersonate.
     user: Option<HeaderValue>,
-    /// A header to set on every request.
-    header: Option<(&'static str, HeaderValue)>,
+    /// Headers to set on every request.
+    headers: HeaderMap,
     sender: SendRequest<Full<Bytes>>,
 }
 
@@ -41,7 +41,7 @@ impl Client {
             .handshake(TokioIo::new(tls))
             .await?;
         tokio::spawn(connection);
-        Ok(Client { target: target.clone(), user: None, header: None, sender })
+        Ok(Client { target: target.clone(), user: None, headers: HeaderMap::new(), sender })
     }
 
     /// Impersonates `name` on this connection, which the kubeconfig's user must be allowed to do.
@@ -51,8 +51,14 @@ impl Client {
     }
 
     /// Sets this header on every request.
-    pub fn with_header(self, name: &'static str, value: &'static str) -> Client {
-        Client { header: Some((name, HeaderValue::from_static(value))), ..self }
+    pub fn with_header(mut self, name: &'static str, value: &'static str) -> Client {
+        self.headers.insert(name, HeaderValue::from_static(value));
+        self
+    }
+
+    /// Whether the connection takes no more requests.
+    pub fn is_closed(&self) -> bool {
+        self.sender.is_closed()
     }
 
     /// Sends one request and returns the response with its body unread.
@@ -77,8 +83,10 @@ impl Client {
         if let Some(user) = &self.user {
             request = request.header("impersonate-user", user);
         }
-        if let (Some((name, value)), Some(headers)) = (&self.header, request.headers_mut()) {
-            headers.insert(*name, value.clone());
+        if let Some(headers) = request.headers_mut() {
+            for (name, value) in &self.headers {
+                headers.insert(name, value.clone());
+            }
         }
         self.sender.ready().await?;
         Ok(self.sender.send_request(request.body(Full::new(body))?).await?)
@@ -101,6 +109,27 @@ impl Client {
             }
         }
         Ok((status, size))
+    }
+
+    /// Sends one request and returns the response body. Fails with that body unless the status is 2xx.
+    pub async fn fetch(&mut self, method: Method, path: &str, content_type: &str, body: Bytes) -> Result<Bytes> {
+        let response = self.send(method.clone(), path, content_type, body).await?;
+        let status = response.status();
+        let bytes = response.into_body().collect().await?.to_bytes();
+        ensure!(status.is_success(), "{method} {path}: {status}: {}", bytes.escape_ascii());
+        Ok(bytes)
+    }
+
+    /// Sends a GET that must succeed, and returns the size of the response in bytes.
+    pub async fn get(&mut self, path: &str) -> Result<u64> {
+        let (status, bytes) = self.exchange(Method::GET, path, "", Bytes::new()).await?;
+        ensure!(status == StatusCode::OK, "GET {path}: {status}");
+        Ok(bytes)
+    }
+
+    /// Creates an object unless it exists.
+    pub async fn create_if_absent(&mut self, collection: &str, object: &serde_json::Value) -> Result<()> {
+        self.expect(Method::POST, collection, object.to_string().into(), &[201, 409]).await.map(drop)
     }
 
     /// Sends one request and parses the response as JSON.

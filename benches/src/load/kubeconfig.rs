@@ -6,7 +6,8 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, anyhow, bail};
 use base64::Engine as _;
 use http::HeaderValue;
-use rustls::ClientConfig;
+use rustls::client::Resumption;
+use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use serde_json::Value;
@@ -18,8 +19,21 @@ pub struct Target {
     pub authority: String,
     pub server_name: ServerName<'static>,
     pub tls: Arc<ClientConfig>,
+    roots: Arc<RootCertStore>,
     /// `Bearer …`, if the user has a token.
     pub authorization: Option<HeaderValue>,
+}
+
+/// A client certificate's chain and key.
+pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+
+impl Target {
+    /// Returns the same server for another user. As in client-go, its connections do not resume TLS sessions.
+    pub fn with_identity(&self, identity: Identity) -> Result<Target> {
+        let mut tls = tls_config(self.roots.clone(), Some(identity))?;
+        tls.resumption = Resumption::disabled();
+        Ok(Target { tls: Arc::new(tls), authorization: None, ..self.clone() })
+    }
 }
 
 /// Returns the target of the file's current context.
@@ -42,23 +56,21 @@ pub fn read(path: &Path) -> Result<Target> {
         None => format!("{host}:443"),
     };
 
-    let mut roots = rustls::RootCertStore::empty();
+    let mut roots = RootCertStore::empty();
     if let Some(pem) = read_pem(cluster, "certificate-authority", base)? {
         for cert in CertificateDer::pem_slice_iter(&pem) {
             roots.add(cert?)?;
         }
     }
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots);
-    let mut tls = match (read_pem(user, "client-certificate", base)?, read_pem(user, "client-key", base)?) {
+    let identity = match (read_pem(user, "client-certificate", base)?, read_pem(user, "client-key", base)?) {
         (Some(cert), Some(key)) => {
             let chain = CertificateDer::pem_slice_iter(&cert).collect::<Result<Vec<_>, _>>()?;
-            builder.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(&key)?)?
+            Some((chain, PrivateKeyDer::from_pem_slice(&key)?))
         }
-        _ => builder.with_no_client_auth(),
+        _ => None,
     };
-    tls.alpn_protocols = vec![b"h2".to_vec()];
+    let roots = Arc::new(roots);
+    let tls = tls_config(roots.clone(), identity)?;
     let authorization = match user["token"].as_str() {
         Some(token) => {
             let mut value = HeaderValue::from_str(&format!("Bearer {token}"))?;
@@ -67,7 +79,19 @@ pub fn read(path: &Path) -> Result<Target> {
         }
         None => None,
     };
-    Ok(Target { authority, server_name: ServerName::try_from(host)?, tls: Arc::new(tls), authorization })
+    Ok(Target { authority, server_name: ServerName::try_from(host)?, tls: Arc::new(tls), roots, authorization })
+}
+
+fn tls_config(roots: Arc<RootCertStore>, identity: Option<Identity>) -> Result<ClientConfig> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots);
+    let mut tls = match identity {
+        Some((chain, key)) => builder.with_client_auth_cert(chain, key)?,
+        None => builder.with_no_client_auth(),
+    };
+    tls.alpn_protocols = vec![b"h2".to_vec()];
+    Ok(tls)
 }
 
 fn named_entry<'a>(config: &'a Value, list: &str, name: &str, inner: &str) -> Result<&'a Value> {

@@ -1,122 +1,149 @@
-//! The `kubelets` scenario: simulated kubelets, each with its own connection and watch. Latency is measured over all
-//! their writes.
+//! The `kubelets` scenario: a cluster whose size and rates are in the proportions of Kubernetes' official limits. With
+//! 5,000 nodes it has 150,000 Pods and 90,000 watches, and each second 500 Lease renewals, 300 status patches and 20 new
+//! Pods. Beside the kubelets, a user reads Pods.
+//!
+//! Requests start on schedule, and their latency counts from then. The report's own figures are those of the writes.
 
+mod cluster;
+mod identity;
+mod kubelet;
+mod statistics;
+
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::Method;
-use kuorum_schema::time::Timestamp;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, Interval, interval_at, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::args::ObjectKind;
 use super::client::Client;
 use super::kubeconfig::Target;
 use super::meter::Meter;
-use super::objects::manifest;
-use super::pace::Pace;
-use super::scenario::{Run, Tally, send_expecting};
-use super::watch::Watch;
+use super::protobuf::MEDIA_TYPE;
+use super::scenario::{Run, Tally};
+use cluster::Cluster;
+use identity::NodeCa;
+use kubelet::{Connection, Kubelet};
+use statistics::{Operation, Statistics};
 
-/// The kubelet's default intervals.
-const LEASE_INTERVAL: Duration = Duration::from_secs(10);
-const STATUS_INTERVAL: Duration = Duration::from_secs(300);
-const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+/// How many kubelets start at a time.
+const STARTS_MAX: usize = 16;
+/// The time between lists of a namespace, and between lists of all Pods.
+const NAMESPACE_LIST_INTERVAL: Duration = Duration::from_secs(5);
+const CLUSTER_LIST_INTERVAL: Duration = Duration::from_secs(25);
 
-pub async fn run(run: &Run, target: &Target, meter: &mut Meter) -> Result<Tally> {
-    ensure!(run.args.rate > 0.0, "kubelets needs --rate (Pods per second)");
-    let pods = format!("/api/v1/namespaces/{}/pods", run.args.namespace);
-    let node = |number: u64| format!("node-{}-{}", run.tag, number % u64::from(run.args.nodes));
-    let mut kubelets = Vec::new();
-    for number in 0..run.args.nodes {
-        kubelets.push(Kubelet::register(target, node(number.into())).await?);
-    }
+pub async fn run(
+    run: &Run,
+    target: &Target,
+    clients: &[Client],
+    meter: &mut Meter,
+    notes: &mut Vec<String>,
+) -> Result<Tally> {
+    let began = Instant::now();
+    let ca = run.args.ca_cert.as_deref().zip(run.args.ca_key.as_deref());
+    let ca = ca.map(|(cert, key)| NodeCa::read(cert, key)).transpose()?;
+    let cluster = Cluster::new(run)?;
+    let pod_bytes = cluster.populate(run, clients).await?;
+    let populated = began.elapsed();
 
+    let statistics = Arc::new(Statistics::default());
+    run.progress.reset();
+    run.progress.set_message("starting kubelets");
+    let start = async |node| {
+        let name = cluster.node_name(node);
+        let target = ca.as_ref().map_or_else(|| Ok(target.clone()), |ca| target.with_identity(ca.issue(&name)?))?;
+        let kubelet = Kubelet::start(&name, target, cluster.watches(node), &statistics).await;
+        run.progress.inc(1);
+        kubelet.with_context(|| format!("{name} did not start"))
+    };
+    let kubelets = stream::iter(0..cluster.nodes).map(start).buffered(STARTS_MAX).try_collect().await?;
+    let started = began.elapsed() - populated;
+
+    let load = Arc::new(Load { cluster, kubelets, user: Connection::new(target.clone()), statistics });
+    load.statistics.end_phase();
     meter.restart()?;
-    let end = Instant::now() + Duration::from_secs_f64(run.args.seconds);
-    let running: JoinSet<_> = kubelets.into_iter().map(|kubelet| kubelet.run(pods.clone(), end)).collect();
-    let (mut scheduler, mut tally) = (Client::connect(target).await?, Tally::default());
-    let pace = Pace::new(0, run.args.seconds, run.args.rate);
-    while let Some(ticket) = pace.ticket().await {
-        let name = format!("pod-{}-{}", run.tag, ticket.number);
-        let mut pod: Value = serde_json::from_slice(&manifest(ObjectKind::Pod, &name, ""))?;
-        pod["spec"]["nodeName"] = node(ticket.number).into();
-        scheduler.expect(Method::POST, &pods, pod.to_string().into(), &[201]).await?;
+    let _schedules = load.start(run.args.rate);
+    if run.args.phases {
+        let seconds = json!({"populate": populated.as_secs_f64(), "start": started.as_secs_f64()});
+        println!("{}", json!({"pod_bytes": pod_bytes, "seconds": seconds}));
+        while tokio::task::spawn_blocking(|| std::io::stdin().read_line(&mut String::new())).await?? > 0 {
+            println!("{}", load.statistics.end_phase().json());
+        }
+    } else {
+        sleep(Duration::try_from_secs_f64(run.args.seconds)?).await;
     }
-    for result in running.join_all().await {
-        tally.merge(result?);
-    }
-    Ok(tally)
+    let phase = load.statistics.end_phase();
+    notes.extend(phase.lines());
+    Ok(phase.into_writes())
 }
 
-struct Kubelet {
-    name: String,
-    client: Client,
-    lease: Value,
-    pods: Watch,
+struct Load {
+    cluster: Cluster,
+    kubelets: Vec<Kubelet>,
+    /// The connection of the kubeconfig's user, who creates and reads Pods.
+    user: Connection,
+    statistics: Arc<Statistics>,
 }
 
-impl Kubelet {
-    async fn register(target: &Target, name: String) -> Result<Self> {
-        let mut client = Client::connect(target).await?;
-        let node = json!({"metadata": {"name": name}, "status": {"capacity": {"cpu": "8", "pods": "110"}}});
-        client.expect(Method::POST, "/api/v1/nodes", node.to_string().into(), &[201]).await?;
-        let lease = json!({"metadata": {"name": name}, "spec": {"holderIdentity": name, "leaseDurationSeconds": 40}});
-        let lease = client.expect(Method::POST, LEASES, lease.to_string().into(), &[201]).await?;
-        let path = format!("/api/v1/pods?watch=1&resourceVersion=0&fieldSelector=spec.nodeName%3D{name}");
-        Ok(Kubelet { pods: Watch::open(&mut client, &path).await?, name, client, lease })
+impl Load {
+    /// Sends requests until the result is dropped.
+    fn start(self: &Arc<Self>, pods_per_second: f64) -> JoinSet<()> {
+        let per_node = |seconds: f64| Duration::from_secs_f64(seconds / self.cluster.nodes as f64);
+        let schedules = [
+            (Operation::RenewLease, per_node(10.0)),
+            (Operation::PatchPodStatus, per_node(5000.0 / 300.0)),
+            (Operation::PatchNodeStatus, per_node(300.0)),
+            (Operation::CreatePod, Duration::try_from_secs_f64(pods_per_second.recip()).unwrap_or(per_node(250.0))),
+            (Operation::GetPod, per_node(100.0)),
+            (Operation::ListNamespace, NAMESPACE_LIST_INTERVAL),
+            (Operation::ListCluster, CLUSTER_LIST_INTERVAL),
+        ];
+        schedules.into_iter().map(|(operation, interval)| self.clone().repeat(operation, interval)).collect()
     }
 
-    async fn run(mut self, pods: String, end: Instant) -> Result<Tally> {
-        let (mut renewals, mut reports) = (jittered_interval(LEASE_INTERVAL), jittered_interval(STATUS_INTERVAL));
-        let mut tally = Tally::default();
-        loop {
-            let (started, result) = tokio::select! {
-                _ = renewals.tick() => (Instant::now(), self.renew().await),
-                _ = reports.tick() => (Instant::now(), self.report().await),
-                pod = self.pods.next_added() => {
-                    let path = format!("{pods}/{}", pod.context("a watch has ended")?.name);
-                    (Instant::now(), self.set_status(&path, json!({"phase": "Running"})).await)
-                }
-                () = sleep_until(end) => return Ok(tally),
-            };
-            tally.count(started.elapsed(), result);
+    async fn repeat(self: Arc<Self>, operation: Operation, interval: Duration) {
+        // The offset keeps the rare requests away from the boundaries of phases.
+        let mut due = Instant::now() + interval / 5;
+        for n in 0.. {
+            sleep_until(due).await;
+            let load = self.clone();
+            tokio::spawn(async move {
+                let result = timeout(operation.timeout(), load.send(operation, n)).await;
+                load.statistics.count(operation, due.elapsed(), result.context("timeout").flatten());
+            });
+            due += interval;
         }
     }
 
-    async fn renew(&mut self) -> Result<u64> {
-        self.lease["spec"]["renewTime"] = now()?.into();
-        let (path, body) = (format!("{LEASES}/{}", self.name), self.lease.to_string());
-        let bytes = body.len() as u64;
-        self.lease = self.client.expect(Method::PUT, &path, body.into(), &[200]).await?;
-        Ok(bytes)
+    /// Sends the n-th request of an operation. The nodes take turns.
+    async fn send(&self, operation: Operation, n: u64) -> Result<u64> {
+        let (cluster, statistics) = (&self.cluster, &self.statistics);
+        let (kubelet, pod) = (&self.kubelets[(n % cluster.nodes) as usize], n % cluster.pods);
+        match operation {
+            Operation::RenewLease => kubelet.renew_lease(statistics).await,
+            Operation::PatchNodeStatus => kubelet.patch_node_status().await,
+            Operation::PatchPodStatus => {
+                let path = cluster.pod(pod);
+                statistics.expect_event(cluster::pod_name(pod), kubelet.patch_pod_status(&path, n)).await
+            }
+            Operation::CreatePod => {
+                statistics.expect_event(cluster::pod_name(cluster.pods + n), self.create_pod(n)).await
+            }
+            Operation::GetPod => self.user.client().await?.get(&cluster.pod(rand::random_range(0..cluster.pods))).await,
+            Operation::ListNamespace => {
+                let path = cluster.pods_beside(rand::random_range(0..cluster.pods));
+                self.user.client().await?.get(&path).await
+            }
+            Operation::ListCluster => self.user.client().await?.get("/api/v1/pods").await,
+        }
     }
 
-    async fn report(&mut self) -> Result<u64> {
-        let ready = json!({"type": "Ready", "status": "True", "lastHeartbeatTime": now()?});
-        self.set_status(&format!("/api/v1/nodes/{}", self.name), json!({"conditions": [ready]})).await
+    async fn create_pod(&self, n: u64) -> Result<u64> {
+        let pod = self.cluster.pods + n;
+        let (path, body) = (self.cluster.pods_beside(pod), self.cluster.manifest(pod));
+        Ok(self.user.client().await?.fetch(Method::POST, &path, MEDIA_TYPE, body).await?.len() as u64)
     }
-
-    async fn set_status(&mut self, object: &str, status: Value) -> Result<u64> {
-        let (path, patch) = (format!("{object}/status"), json!({"status": status}).to_string());
-        send_expecting(
-            &mut self.client,
-            Method::PATCH,
-            &path,
-            "application/strategic-merge-patch+json",
-            patch.into(),
-            200,
-        )
-        .await
-    }
-}
-
-fn jittered_interval(period: Duration) -> Interval {
-    interval_at(Instant::now() + period.mul_f64(rand::random()), period)
-}
-
-fn now() -> Result<String> {
-    let seconds = std::time::UNIX_EPOCH.elapsed()?.as_secs().try_into()?;
-    Ok(Timestamp { seconds, nanos: 0 }.to_rfc3339_micro())
 }

@@ -32,7 +32,7 @@ impl Meter {
     pub fn stop(self) -> Result<Measurement> {
         let elapsed = self.started.elapsed();
         let mut used = usage::read(&self.pids)?;
-        used.cpu = used.cpu.saturating_sub(self.before.cpu);
+        used.cpu = used.cpu_since(&self.before);
         Ok(Measurement { elapsed, usage: (!self.pids.is_empty()).then_some(used) })
     }
 }

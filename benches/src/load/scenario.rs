@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use hdrhistogram::Histogram;
 use http::Method;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -18,10 +19,13 @@ use super::meter::Meter;
 use super::objects::Objects;
 use super::pace::Pace;
 use super::report::{Report, histogram, record};
-use super::{fairness, fanout, kubelets};
+use super::{fairness, fanout, kubelets, traffic};
 
 /// A writer of `update-conflict` counts a failure after this many consecutive conflicts.
 const CONFLICTS_MAX: u32 = 10_000;
+
+/// Requests in flight while objects are prepared.
+const POPULATE_CONCURRENCY: usize = 64;
 
 /// The counters and latencies of one worker.
 pub struct Tally {
@@ -74,8 +78,45 @@ pub struct Run {
     pub progress: ProgressBar,
 }
 
+impl Run {
+    /// Runs `step` for each number below `count`, many at a time, and stops at the first error.
+    pub async fn populate(
+        &self,
+        what: &str,
+        clients: &[Client],
+        count: u64,
+        step: impl AsyncFn(&mut Client, u64) -> Result<()>,
+    ) -> Result<()> {
+        self.progress.reset();
+        self.progress.set_message(format!("preparing {what}"));
+        let numbers = parking_lot::Mutex::new(0..count);
+        let next = || numbers.lock().next();
+        let worker = async |mut client: Client| {
+            while let Some(n) = next() {
+                step(&mut client, n).await?;
+                self.progress.inc(1);
+            }
+            anyhow::Ok(())
+        };
+        try_join_all(clients.iter().cycle().take(POPULATE_CONCURRENCY).cloned().map(worker)).await.map(drop)
+    }
+}
+
+/// The requests that the workers of [`drive`] send.
+pub trait Requests: Send + Sync + 'static {
+    /// Sends the n-th request and returns the response size in bytes.
+    fn send(&self, client: &mut Client, n: u64, conflicts: &mut u64) -> impl Future<Output = Result<u64>> + Send;
+}
+
+impl Requests for Run {
+    async fn send(&self, client: &mut Client, n: u64, conflicts: &mut u64) -> Result<u64> {
+        send_nth(self, client, n, conflicts).await
+    }
+}
+
 /// Prepares the server, runs the scenario and returns the report.
 pub async fn run(args: Args, target: Target) -> Result<Report> {
+    ensure!(!args.phases || args.scenario == Scenario::Kubelets, "only kubelets has --phases");
     let mut clients = Vec::new();
     let concurrency = if args.scenario == Scenario::CreateOneAtATime { 1 } else { args.concurrency };
     for _ in 0..args.connections.min(concurrency) {
@@ -93,13 +134,14 @@ pub async fn run(args: Args, target: Target) -> Result<Report> {
     let mut notes = Vec::new();
     let tally = match run.args.scenario {
         Scenario::WatchFanOut => fanout::run(&run, &target, &clients, &mut meter).await?,
-        Scenario::Kubelets => kubelets::run(&run, &target, &mut meter).await?,
+        Scenario::Kubelets => kubelets::run(&run, &target, &clients, &mut meter, &mut notes).await?,
+        Scenario::Traffic => traffic::run(&run, &target, &clients, &mut meter).await?,
         Scenario::Fairness => {
             let result = fairness::run(&run, &target).await?;
             notes = result.notes;
             result.tally
         }
-        _ => drive(&run, &clients, concurrency).await?,
+        _ => drive(&run, &clients, concurrency, &run).await?,
     };
     let measured = meter.stop()?;
     run.progress.finish_and_clear();
@@ -114,15 +156,7 @@ pub async fn run(args: Args, target: Target) -> Result<Report> {
 
 /// Creates the namespace and the objects that the scenario reads.
 async fn prepare(run: &Arc<Run>, clients: &mut [Client]) -> Result<()> {
-    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": run.args.namespace}});
-    let body = Bytes::from(namespace.to_string());
-    clients[0].expect(Method::POST, "/api/v1/namespaces", body, &[201, 409]).await?;
-    if run.args.kind == super::args::ObjectKind::Pod || run.args.scenario == Scenario::Kubelets {
-        // kube-apiserver only admits a Pod whose ServiceAccount exists, and no controller may be running to create it.
-        let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}});
-        let path = format!("/api/v1/namespaces/{}/serviceaccounts", run.args.namespace);
-        clients[0].expect(Method::POST, &path, Bytes::from(account.to_string()), &[201, 409]).await?;
-    }
+    create_namespace(&mut clients[0], &run.args.namespace).await?;
     let needed = match run.args.scenario {
         Scenario::Get | Scenario::List | Scenario::ListPaged | Scenario::Mixed | Scenario::Fairness => run.args.objects,
         Scenario::UpdateConflict => 1,
@@ -131,27 +165,19 @@ async fn prepare(run: &Arc<Run>, clients: &mut [Client]) -> Result<()> {
     if run.args.scenario == Scenario::Fairness {
         fairness::prepare(run, &mut clients[0]).await?;
     }
-    run.progress.set_message("preparing objects");
-    let pace = Arc::new(Pace::new(needed.max(1), 0.0, 0.0));
-    if needed > 0 {
-        let workers: Vec<_> = (0..64)
-            .map(|i| {
-                let (run, pace, mut client) = (run.clone(), pace.clone(), clients[i % clients.len()].clone());
-                tokio::spawn(async move {
-                    while let Some(ticket) = pace.ticket().await {
-                        let body = run.objects.manifest(&seed_name(ticket.number));
-                        client.expect(Method::POST, &run.objects.collection, body, &[201, 409]).await?;
-                        run.progress.inc(1);
-                    }
-                    anyhow::Ok(())
-                })
-            })
-            .collect();
-        for worker in workers {
-            worker.await??;
-        }
-    }
-    Ok(())
+    run.populate("objects", clients, needed, async |client, n| {
+        let body = run.objects.manifest(&seed_name(n));
+        client.expect(Method::POST, &run.objects.collection, body, &[201, 409]).await.map(drop)
+    })
+    .await
+}
+
+/// Creates a namespace and its default ServiceAccount, without which kube-apiserver admits no Pod. No controller may be
+/// running to create that.
+pub async fn create_namespace(client: &mut Client, name: &str) -> Result<()> {
+    client.create_if_absent("/api/v1/namespaces", &json!({"metadata": {"name": name}})).await?;
+    let accounts = format!("/api/v1/namespaces/{name}/serviceaccounts");
+    client.create_if_absent(&accounts, &json!({"metadata": {"name": "default"}})).await
 }
 
 /// The name of the n-th prepared object.
@@ -159,15 +185,22 @@ pub fn seed_name(n: u64) -> String {
     format!("seed-{n:06}")
 }
 
-async fn drive(run: &Arc<Run>, clients: &[Client], concurrency: u32) -> Result<Tally> {
+/// Sends `requests` at the run's pace.
+pub async fn drive(
+    run: &Arc<Run>,
+    clients: &[Client],
+    concurrency: u32,
+    requests: &Arc<impl Requests>,
+) -> Result<Tally> {
     let pace = Arc::new(Pace::new(run.args.requests, run.args.seconds, run.args.rate));
     let workers: Vec<_> = (0..concurrency as usize)
         .map(|i| {
             let (run, pace, mut client) = (run.clone(), pace.clone(), clients[i % clients.len()].clone());
+            let requests = requests.clone();
             tokio::spawn(async move {
                 let mut tally = Tally::default();
                 while let Some(ticket) = pace.ticket().await {
-                    let result = send_nth(&run, &mut client, ticket.number, &mut tally.conflicts).await;
+                    let result = requests.send(&mut client, ticket.number, &mut tally.conflicts).await;
                     tally.count(ticket.due.elapsed(), result);
                     run.progress.inc(1);
                 }
@@ -189,7 +222,7 @@ async fn send_nth(run: &Run, client: &mut Client, n: u64, conflicts: &mut u64) -
     match run.args.scenario {
         Scenario::Create | Scenario::CreateOneAtATime => create(run, client, n).await,
         Scenario::Get => get(run, client).await,
-        Scenario::List => send_expecting(client, Method::GET, &objects.collection, "", Bytes::new(), 200).await,
+        Scenario::List => client.get(&objects.collection).await,
         Scenario::ListPaged => list_page(run, client).await,
         Scenario::UpdateConflict => update(run, client, n, conflicts).await,
         Scenario::Mixed => match roll {
@@ -202,7 +235,7 @@ async fn send_nth(run: &Run, client: &mut Client, n: u64, conflicts: &mut u64) -
             }
             _ => list_page(run, client).await,
         },
-        Scenario::WatchFanOut | Scenario::Fairness | Scenario::Kubelets => {
+        Scenario::WatchFanOut | Scenario::Fairness | Scenario::Kubelets | Scenario::Traffic => {
             bail!("{:?} has workers of its own", run.args.scenario)
         }
     }
@@ -215,12 +248,12 @@ async fn create(run: &Run, client: &mut Client, n: u64) -> Result<u64> {
 
 async fn get(run: &Run, client: &mut Client) -> Result<u64> {
     let path = run.objects.path(&seed_name(rand::rng().random_range(0..run.args.objects.max(1))));
-    send_expecting(client, Method::GET, &path, "", Bytes::new(), 200).await
+    client.get(&path).await
 }
 
 async fn list_page(run: &Run, client: &mut Client) -> Result<u64> {
     let path = format!("{}?limit={}", run.objects.collection, run.args.limit);
-    send_expecting(client, Method::GET, &path, "", Bytes::new(), 200).await
+    client.get(&path).await
 }
 
 /// Reads and updates the contended object, retrying on conflicts.
@@ -240,7 +273,7 @@ async fn update(run: &Run, client: &mut Client, n: u64, conflicts: &mut u64) -> 
 }
 
 /// Sends a request that must return status `want`, and returns the response size in bytes.
-pub async fn send_expecting(
+async fn send_expecting(
     client: &mut Client,
     method: Method,
     path: &str,

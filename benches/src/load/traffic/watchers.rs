@@ -1,0 +1,74 @@
+//! The watches of `traffic`. Each counts its events, so that a server cannot save time by losing some.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use bytes::Bytes;
+use http::Method;
+use tokio::task::JoinSet;
+
+use super::Row;
+use super::fixtures::{Fixtures, NODES};
+use crate::load::client::Client;
+use crate::load::kubeconfig::Target;
+use crate::load::reflector::{Event, Reflector};
+
+const WATCHERS_OF_ALL: usize = 10;
+const TIMEOUT_SECONDS: u32 = 3600;
+/// How long after the last write all events must have arrived.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Opens the watches that see the `count` writes of `row`, each on its own connection.
+pub async fn start(
+    target: &Target,
+    client: &mut Client,
+    fixtures: &Fixtures,
+    row: Row,
+    count: u64,
+) -> Result<JoinSet<Result<()>>> {
+    let mut watchers = JoinSet::new();
+    let watches: Vec<(String, u64)> = match row {
+        Row::PatchStatusWatched => vec![(fixtures.core("pods"), count); WATCHERS_OF_ALL],
+        // The writes go to the nodes in turns.
+        Row::PatchStatusWatchedByNode => {
+            (0..NODES).map(|node| (fixtures.pods_of_node(node), count.saturating_sub(node).div_ceil(NODES))).collect()
+        }
+        _ => return Ok(watchers),
+    };
+    let list = client.expect(Method::GET, &fixtures.core("pods?limit=1"), Bytes::new(), &[200]).await?;
+    let version = list["metadata"]["resourceVersion"].as_str().context("a list without resourceVersion")?;
+    for (path, events) in watches {
+        let mut client = row.with_headers(Client::connect(target).await?);
+        let mut reflector = Reflector::new(&path, Some(version.to_owned()));
+        reflector.watch(&mut client, TIMEOUT_SECONDS).await?;
+        watchers.spawn(async move {
+            let mut missing = events;
+            while missing > 0 {
+                let event = reflector.next().await?.with_context(|| format!("a watch ended {missing} events early"))?;
+                missing -= u64::from(matches!(event, Event::Object { .. }));
+            }
+            Ok(())
+        });
+    }
+    Ok(watchers)
+}
+
+/// Waits until each watch has received its events.
+pub async fn finish(watchers: JoinSet<Result<()>>) -> Result<()> {
+    tokio::time::timeout(DRAIN_TIMEOUT, watchers.join_all()).await.context("events are missing")?.into_iter().collect()
+}
+
+/// Starts an informer and ends it once it has its `expected` objects. Returns their size in bytes.
+pub async fn sync(client: &mut Client, collection: &str, expected: u64) -> Result<u64> {
+    let (mut reflector, mut objects, mut total) = (Reflector::new(collection, None), 0, 0);
+    reflector.watch(client, TIMEOUT_SECONDS).await?;
+    loop {
+        match reflector.next().await? {
+            Some(Event::Object { bytes, .. }) => (objects, total) = (objects + 1, total + bytes),
+            Some(Event::Bookmark) => break,
+            None => bail!("the watch of {collection} ended during its initial events"),
+        }
+    }
+    ensure!(objects == expected, "{collection} has {objects} objects, not {expected}");
+    Ok(total)
+}
