@@ -49,8 +49,8 @@ use std::pin::Pin;
 
 use kuorum_cache::Resource;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::messages::aggregate;
-use serde_json::Value;
 
 use crate::app::App;
 use crate::objects::transaction::Transaction;
@@ -128,7 +128,7 @@ pub fn changes_only_gc_fields(new: &Value, old: &Value) -> bool {
 
 /// Appends `item` to the list in field `key`, creating the list if it is absent or `null`.
 fn append(object: &mut Value, key: &str, item: Value) {
-    json::set_default_if_empty(object, key, || Value::Array(Vec::new()));
+    json::set_default_if_empty(object, key, || Value::Array(Default::default()));
     if let Some(Value::Array(items)) = json::get_mut(object, key) {
         items.push(item);
     }

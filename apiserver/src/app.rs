@@ -26,6 +26,7 @@ use crate::key_locks::KeyLocks;
 use crate::options::ranges::ServiceRanges;
 use crate::options::{Config, ConfigError, Features};
 use crate::overload::Overload;
+use crate::response::protobuf::EagerEncoder;
 use crate::scheduler::Scheduler;
 use crate::status::ApiError;
 use crate::tls::expiry::Expiries;
@@ -121,7 +122,7 @@ impl App {
     ) -> Result<Arc<Self>, AppError> {
         let registry = Registry::builtin()?;
         for kind in registry.stored() {
-            store.register(resource_spec(kind));
+            store.register(resource_spec(kind)).follow(Arc::new(EagerEncoder(kind.schema.clone())));
         }
 
         let authorization = Authorization::from_config(&config)?;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use kuorum_audit::{Record, UserInfo};
 use kuorum_request::User;
+use kuorum_schema::Value;
 use kuorum_schema::yaml;
-use serde_json::Value;
 
 tokio::task_local! {
     static RECORD: Arc<Record>;

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::app::App;

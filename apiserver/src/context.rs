@@ -11,8 +11,8 @@ use http::header::X_CONTENT_TYPE_OPTIONS;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use kuorum_kinds::kind::Kind;
+use kuorum_schema::Value;
 use parking_lot::Mutex;
-use serde_json::Value;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 

@@ -29,7 +29,7 @@ use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
 use kuorum_kinds::kind::Kind;
-use serde_json::Value;
+use kuorum_schema::Value;
 use tokio::time::{Duration, Instant};
 
 use crate::app::App;

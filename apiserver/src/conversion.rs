@@ -10,9 +10,9 @@ use std::sync::Arc;
 use kuorum_cache::Object;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 use kuorum_schema::{Verb, codec};
-use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::context::{Conversion, Request, ResourceRequest};
@@ -29,7 +29,7 @@ pub fn in_served_version(kind: &Arc<Kind>, object: &Object) -> serde_json::Resul
     if let Some(converted) = object.variant(kind) {
         return codec::parse(&converted);
     }
-    let mut value = codec::parse(object.json())?;
+    let mut value = object.value();
     kind.from_storage(&mut value);
     Ok(value)
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{Extensions, Method, Request};
 use http_body_util::BodyExt;
 use kuorum_auth::authn::service_account::{group_names, user_name};
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::app::App;
 use crate::auth::{MASTERS, Peer, User};

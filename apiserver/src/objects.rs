@@ -15,8 +15,8 @@ use bytes::Bytes;
 use kuorum_cache::{Object, Resource, StoreError, Txn, value};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::codec;
-use serde_json::Value;
 
 use crate::app::App;
 use crate::context::ResourceRequest;
@@ -94,30 +94,30 @@ impl<'a> ObjectStorage<'a> {
     /// compared.
     pub fn decode(&self, object: Arc<Object>) -> Result<CurrentObject, ApiError> {
         let kind = self.request.kind;
-        let value = if kind.is_unstructured() {
-            self.as_serialized(&object)?
-        } else {
-            let decoded = match self.reads_as_stored() {
-                true => codec::decode_json(object.json(), &kind.schema),
-                false => codec::decode_value(&self.as_serialized(&object)?, &kind.schema),
-            };
-            decoded.map_err(|e| unreadable(&object, &e))?.value
+        let value = match (kind.is_unstructured(), self.reads_as_stored()) {
+            (true, _) => Ok(self.as_serialized(&object)?),
+            (false, true) => object.decoded(&kind.schema),
+            (false, false) => {
+                codec::decode_value(&self.as_serialized(&object)?, &kind.schema).map(|decoded| decoded.value)
+            }
         };
-        Ok(CurrentObject { object, value })
+        Ok(CurrentObject { value: value.map_err(|e| unreadable(&object, &e))?, object })
     }
 
     /// Returns the object as clients see it, including the zero values that Go serializes. Patches apply to this form.
     pub fn as_serialized(&self, object: &Object) -> Result<Value, ApiError> {
-        let value = if self.reads_as_stored() {
-            codec::parse(object.json())
+        // An object that was written in a version with another schema may lack defaults.
+        let is_complete = self.request.kind.custom.as_ref().is_none_or(|version| version.has_one_schema());
+        let value = if self.reads_as_stored() && is_complete {
+            object.value()
         } else {
-            conversion::in_served_version(self.request.kind, object)
+            conversion::in_served_version(self.request.kind, object).map_err(|e| unreadable(object, &e))?
         };
-        value.map_err(|e| unreadable(object, &e))
+        if value.is_null() { Err(unreadable(object, &"invalid JSON")) } else { Ok(value) }
     }
 
     pub async fn encode(&self, object: &Value) -> Result<EncodedObject, ApiError> {
-        let mut json = Vec::with_capacity(1024);
+        let mut json = Vec::with_capacity(8 << 10);
         let offset = if self.is_storage_version() {
             codec::encode_stored(object, &self.stored.schema, &mut json)
         } else {

@@ -62,3 +62,8 @@ fn with_extension(extension: impl Clone + Send + Sync + 'static) -> axum::respon
 /// Marks a response that rejects an upgrade. Like a 101, it is part of a handshake and gets no `Cache-Control`.
 #[derive(Clone, Copy)]
 pub struct RejectedUpgrade;
+
+/// Parses, as far as it is read, an object that this server has encoded.
+fn parse_own(json: &[u8]) -> kuorum_schema::Value {
+    kuorum_schema::codec::stored::parse(&str::from_utf8(json).unwrap_or_default().into()).unwrap_or_default()
+}

@@ -13,7 +13,7 @@ use kuorum_cache::Txn;
 use kuorum_kinds::builtin::core_v1::service::ip_families::resolve_address_fields;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::context::ResourceRequest;
 use crate::objects::fence;

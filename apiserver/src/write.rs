@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::admission::Chain;
 use crate::context::ResourceRequest;

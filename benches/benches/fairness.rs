@@ -6,7 +6,7 @@ use criterion::{Criterion, criterion_group, criterion_main};
 use kuorum_fairness::spec::{FlowSchema, PriorityLevel};
 use kuorum_fairness::{Fairness, Reason, Ticket, Work, bootstrap};
 use kuorum_request::{Attributes, User};
-use serde_json::json;
+use kuorum_schema::json;
 
 fn levels() -> Vec<PriorityLevel> {
     let levels = bootstrap::priority_levels();

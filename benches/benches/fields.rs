@@ -8,7 +8,7 @@ use kuorum_benches::load::args::ObjectKind;
 use kuorum_benches::load::objects::manifest;
 use kuorum_schema::fields::{FieldTracker, ResetFields, SingleVersion};
 use kuorum_schema::{Schema, catalog, codec};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 const ONE_KIB: usize = 1024;
 const CONTAINERS: usize = 100;

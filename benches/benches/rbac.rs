@@ -4,7 +4,7 @@ use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use kuorum_auth::authz::rbac::{Kind, Rbac};
 use kuorum_auth::authz::{Attributes, Authorizer, MaybeDecision, policy};
 use kuorum_request::user::User;
-use serde_json::json;
+use kuorum_schema::json;
 
 /// Returns the bootstrap policy plus `bindings` bindings of one user each, spread over 100 namespaces and the cluster
 /// scope.

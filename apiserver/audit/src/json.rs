@@ -1,7 +1,7 @@
 //! Prepares JSON for audit events: compacts it to one line, and optionally drops `metadata.managedFields`.
 
+use kuorum_schema::Value;
 use serde::de::IgnoredAny;
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 /// Returns the document as it is recorded, or `None` if it is not valid JSON.

@@ -134,7 +134,7 @@ struct PolicyFile {
     #[serde(default, rename = "kind")]
     _kind: String,
     #[serde(default, rename = "metadata")]
-    _metadata: serde_json::Value,
+    _metadata: kuorum_schema::Value,
     #[serde(default)]
     rules: Vec<RawRule>,
     #[serde(default)]

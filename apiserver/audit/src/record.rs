@@ -153,7 +153,7 @@ impl Record {
     }
 
     /// Fills in missing fields of `objectRef` from the request object's metadata.
-    pub fn fill_object_ref(&self, metadata: &serde_json::Value) {
+    pub fn fill_object_ref(&self, metadata: &kuorum_schema::Value) {
         let mut event = self.event.lock();
         let Some(object) = &mut event.object_ref else { return };
         let fill = |field: &mut String, name: &str| {

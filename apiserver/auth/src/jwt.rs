@@ -35,7 +35,7 @@ struct Header {
     kid: Option<String>,
     /// Critical extensions. None is supported, so a token that has any is rejected.
     #[serde(default)]
-    crit: Option<serde_json::Value>,
+    crit: Option<kuorum_schema::Value>,
 }
 
 impl<'a> Jwt<'a> {

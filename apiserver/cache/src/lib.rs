@@ -43,7 +43,7 @@ pub use inner::{DataSize, LoadGuard};
 pub use kuorum_proto::Prefix;
 pub use kuorum_proto::v1::UsageRow;
 pub use memory::MemoryBackend;
-pub use object::{Field, Labels, Object};
+pub use object::{Field, Labels, Message, Object};
 pub use observer::Observer;
 pub use pinned::{Eviction, Pinned, PinnedStats};
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint};

@@ -1,5 +1,6 @@
 //! One version of a cached object, shared by all readers: its JSON and the values that selectors use.
 
+mod message;
 mod selectable;
 
 use std::fmt;
@@ -8,21 +9,25 @@ use std::sync::{Arc, OnceLock, Weak};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use serde_json::Value;
+use kuorum_schema::codec::{DecodeError, stored};
+use kuorum_schema::{Schema, Value};
 
 use crate::transform::KeyTag;
 use crate::value::{self, ValueError};
+use message::CachedMessage;
+pub use message::Message;
 pub use selectable::Field;
 use selectable::SelectableAttributes;
 
 /// An immutable object version. Kept compact: a front-end holds one for every object of the cluster.
 pub struct Object {
-    /// In one allocation: the key, the labels, the fields, the JSON, a newline.
+    /// The JSON and a newline. The unparsed parts of a [`Value`] refer to it.
+    json_line: Arc<str>,
+    /// In one allocation: the key, the labels, the fields.
     text: Box<str>,
     labels_start: u32,
     /// Each field is its length in decimal, a colon and its value, in the order of the resource's fields.
     fields_start: u32,
-    json_start: u32,
     /// Length of the namespace in the key; 0 for cluster-scoped objects.
     namespace_len: u16,
     /// Whether `metadata.deletionTimestamp` is set.
@@ -41,7 +46,7 @@ pub struct Object {
 /// Alternative encodings, computed on first use.
 #[derive(Default)]
 struct Encodings {
-    message: OnceLock<Box<[u8]>>,
+    message: OnceLock<CachedMessage>,
     variants: Mutex<Vec<Variant>>,
 }
 
@@ -60,16 +65,18 @@ impl Object {
         let (offset, json) = value::unpack(stored)?;
         let json = str::from_utf8(json).map_err(|_| ValueError::Encoding)?;
         let (head, tail) = json.split_at_checked(offset as usize).ok_or(ValueError::Encoding)?;
-        let SelectableAttributes { deleting, owned, labels, fields: values } = SelectableAttributes::read(json, fields);
+        let json_line: Arc<str> = [head, &value::revision_member(revision), tail, "\n"].concat().into();
+        let SelectableAttributes { deleting, owned, labels, fields: values } =
+            SelectableAttributes::read(&json_line, fields);
         let mut fields = String::new();
         for value in &values {
             fields.extend([itoa::Buffer::new().format(value.len()), ":", value]);
         }
         Ok(Object {
-            text: [key, &labels, &fields, head, &value::revision_member(revision), tail, "\n"].concat().into(),
+            json_line,
+            text: [key, &labels, &fields].concat().into(),
             labels_start: key.len() as u32,
             fields_start: (key.len() + labels.len()) as u32,
-            json_start: (key.len() + labels.len() + fields.len()) as u32,
             namespace_len: key.find('/').unwrap_or(0) as u16,
             deleting,
             owned,
@@ -92,10 +99,10 @@ impl Object {
 
     /// Returns a copy with another resourceVersion, as needed for a DELETED event.
     pub(crate) fn at_revision(&self, revision: u64) -> Self {
-        let (head, rest) = self.text.split_at((self.json_start + self.revision_offset) as usize);
+        let (head, rest) = self.json_line.split_at(self.revision_offset as usize);
         let tail = &rest[value::revision_member(self.revision).len()..];
-        let text = [head, &value::revision_member(revision), tail].concat().into();
-        Object { text, revision, encodings: OnceLock::new(), ..*self }
+        let json_line = [head, &value::revision_member(revision), tail].concat().into();
+        Object { json_line, text: self.text.clone(), revision, encodings: OnceLock::new(), ..*self }
     }
 
     /// `<namespace>/<name>`, or `<name>` for cluster-scoped objects: the order of lists.
@@ -126,28 +133,28 @@ impl Object {
 
     /// The object in its storage version, resourceVersion included.
     pub fn json(&self) -> &[u8] {
-        &self.text.as_bytes()[self.json_start as usize..self.text.len() - 1]
+        &self.json_line.as_bytes()[..self.json_line.len() - 1]
     }
 
-    /// Parses [`Object::json`]. Too slow to call on every object of a resource.
+    /// Returns the object as clients see it. Only the parts that are read get parsed, and each of them keeps the JSON
+    /// in memory.
     pub fn value(&self) -> Value {
-        // It was JSON when the object was decoded.
-        kuorum_schema::codec::parse(self.json()).unwrap_or_default()
+        stored::parse(&self.json_line).unwrap_or_default()
+    }
+
+    /// Like [`Object::value`], but decodes the object as a request body of type `schema`, without zero values.
+    pub fn decoded(&self, schema: &Arc<Schema>) -> Result<Value, DecodeError> {
+        stored::decode(&self.json_line, schema)
     }
 
     /// Returns [`Object::json`] without copying.
-    pub fn shared_json(self: &Arc<Self>) -> Bytes {
+    pub fn shared_json(&self) -> Bytes {
         self.json_line().slice(..self.json().len())
     }
 
     /// Returns [`Object::json`] and a newline without copying, for the body of a GET response.
-    pub fn json_line(self: &Arc<Self>) -> Bytes {
-        Bytes::from_owner(JsonLine(self.clone()))
-    }
-
-    /// Returns the protobuf encoding, calling `encode` on [`Object::json`] the first time.
-    pub fn message(&self, encode: impl FnOnce(&[u8]) -> Vec<u8>) -> &[u8] {
-        self.encodings.get_or_init(Box::default).message.get_or_init(|| encode(self.json()).into())
+    pub fn json_line(&self) -> Bytes {
+        Bytes::from_owner(Arc::<[u8]>::from(self.json_line.clone()))
     }
 
     /// Returns the JSON that [`Object::cache_variant`] stored for `form`.
@@ -179,7 +186,7 @@ impl Object {
 
     /// The value of the resource's `index`-th field; empty where unset.
     pub fn field(&self, index: usize) -> &str {
-        let mut rest = &self.text[self.fields_start as usize..self.json_start as usize];
+        let mut rest = &self.text[self.fields_start as usize..];
         let mut values = std::iter::from_fn(|| {
             let colon = rest.bytes().position(|byte| byte == b':')?;
             let (value, tail) = rest[colon + 1..].split_at_checked(rest[..colon].parse().ok()?)?;
@@ -199,18 +206,9 @@ impl Object {
         self.owned
     }
 
-    /// Returns the approximate memory size of this version, in bytes.
+    /// Returns the approximate memory size of this version, in bytes. Its protobuf message has a separate budget.
     pub fn memory_bytes(&self) -> usize {
-        let message = self.encodings.get().and_then(|encodings| encodings.message.get());
-        size_of::<Self>() + self.text.len() + message.map_or(0, |message| message.len())
-    }
-}
-
-struct JsonLine(Arc<Object>);
-
-impl AsRef<[u8]> for JsonLine {
-    fn as_ref(&self) -> &[u8] {
-        &self.0.text.as_bytes()[self.0.json_start as usize..]
+        size_of::<Self>() + self.text.len() + self.json_line.len()
     }
 }
 

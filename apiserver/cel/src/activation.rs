@@ -31,7 +31,7 @@ pub struct Activation<'a> {
 
 impl<'a> Activation<'a> {
     pub fn new(
-        inputs: &[(&'a str, &'a serde_json::Value)],
+        inputs: &[(&'a str, &'a kuorum_schema::Value)],
         variables: &'a [(String, Program)],
         decisions: &'a [(AuthorizationCheck, Decision)],
         units: u64,

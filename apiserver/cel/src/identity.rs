@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::check::{Scope, Type, check_type};
 use crate::{Budget, Value as Cel};
-use serde_json::Value;
+use kuorum_schema::Value;
 
 /// A compilation or evaluation error.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -127,7 +127,7 @@ impl Program {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     fn evaluate(source: &str) -> Result<Value, CelError> {
         let claims = json!({

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value as Json;
+use kuorum_schema::Value as Json;
 
 use crate::budget::Budget;
 use crate::value::Value;
@@ -33,7 +33,7 @@ impl Value<'_> {
             Value::Uint(value) => (*value).into(),
             // Go prints no fraction, so the value is valid in an integer field.
             Value::Double(value) if value.fract() == 0.0 && value.abs() < i64::MAX as f64 => (*value as i64).into(),
-            Value::Double(value) => serde_json::Number::from_f64(*value).ok_or_else(no_json)?.into(),
+            Value::Double(value) => kuorum_schema::Number::from_f64(*value).ok_or_else(no_json)?.into(),
             Value::String(text) => (**text).into(),
             Value::Bytes(bytes) => STANDARD.encode(bytes).into(),
             Value::Time(_) | Value::Duration(_) => crate::functions::format_value(self).into(),
@@ -48,7 +48,7 @@ impl Value<'_> {
                 ));
             }
             Value::Map(map) | Value::Struct(_, map) => {
-                let mut members = serde_json::Map::new();
+                let mut members = kuorum_schema::Map::new();
                 for (key, value) in map.entries() {
                     let Json::String(key) = key.json_at(None, bytes, depth + 1)? else { return Err(no_json()) };
                     let inner = match self {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use serde_json::Value as Json;
+use kuorum_schema::Value as Json;
 
 /// The maximum request size in bytes, which bounds values without a limit of their own.
 pub(crate) const REQUEST_BYTES_MAX: u64 = 3 * 1024 * 1024;
@@ -168,13 +168,13 @@ fn fields(schema: &Json, is_resource: bool) -> (BTreeMap<String, Field>, u64) {
     let required = schema["required"].as_array();
     for (name, property) in schema["properties"].as_object().into_iter().flatten() {
         let Some(field_schema) = Schema::from_openapi(property, false) else { continue };
-        let is_required = required.is_some_and(|required| required.iter().any(|required| required == name));
+        let is_required = required.is_some_and(|required| required.iter().any(|required| required == name.as_str()));
         if is_required && property.get("default").is_none_or(Json::is_null) {
             // Quotes, a colon and a comma around each name.
             bytes_min += name.len() as u64 + field_schema.bytes_min + 4;
         }
         if let Some(escaped) = escape(name) {
-            fields.insert(escaped, Field { name: name.clone(), schema: field_schema });
+            fields.insert(escaped, Field { name: name.to_string(), schema: field_schema });
         }
     }
     if is_resource && !describes_metadata(schema) {

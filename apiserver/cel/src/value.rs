@@ -13,7 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use kuorum_schema::quantity::Quantity;
 use kuorum_schema::time::{Timestamp, parse_duration};
 use kuorum_schema::url::Url;
-use serde_json::{Map as JsonMap, Value as Json};
+use kuorum_schema::{Map as JsonMap, Value as Json};
 
 pub(crate) use self::entries::Entries;
 use crate::authorizer::{AuthorizationCheck, Decision};
@@ -87,7 +87,7 @@ pub enum List<'a> {
 
 #[derive(Clone, Debug)]
 pub enum Map<'a> {
-    Json { members: &'a JsonMap<String, Json>, schema: &'a Schema },
+    Json { members: &'a JsonMap, schema: &'a Schema },
     Built(Rc<Entries<'a>>),
 }
 

@@ -3,7 +3,7 @@
 
 use std::sync::LazyLock;
 
-use serde_json::{Map, Value, json};
+use kuorum_schema::{Map, Value, json};
 
 use crate::spec::{CATCH_ALL, EXEMPT};
 
@@ -144,12 +144,12 @@ fn build_flow_schemas() -> Vec<BootstrapObject> {
     ]
     .map(|(name, precedence, level, method, rule)| {
         let mut spec = Map::new();
-        spec.insert("matchingPrecedence".into(), json!(precedence));
-        spec.insert("priorityLevelConfiguration".into(), json!({"name": level}));
+        spec.insert("matchingPrecedence", json!(precedence));
+        spec.insert("priorityLevelConfiguration", json!({"name": level}));
         if let Some(method) = method {
-            spec.insert("distinguisherMethod".into(), json!({"type": method}));
+            spec.insert("distinguisherMethod", json!({"type": method}));
         }
-        spec.insert("rules".into(), json!([rule]));
+        spec.insert("rules", json!([rule]));
         bootstrap("FlowSchema", name, Value::Object(spec))
     })
     .into()

@@ -1,7 +1,7 @@
 //! Parses FlowSchemas and PriorityLevelConfigurations from JSON into the defaulted, validated types of this crate.
 
+use kuorum_schema::Value;
 use serde::Deserialize;
-use serde_json::Value;
 
 use crate::shuffle::Dealer;
 
@@ -243,7 +243,7 @@ impl FlowSchema {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn parses_priority_levels() {

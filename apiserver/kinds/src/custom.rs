@@ -18,8 +18,8 @@ mod version;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuorum_schema::Value;
 use kuorum_schema::{Schema, Verb, custom};
-use serde_json::Value;
 
 use crate::descriptor::{ResourceDescriptor, Scope, Subresource};
 use crate::hooks::Context;
@@ -181,6 +181,11 @@ impl CrdVersion {
         self.crd.is_compiled(self.index)
     }
 
+    /// Returns whether all versions have the same schema, so that an object written in one is complete in the others.
+    pub fn has_one_schema(&self) -> bool {
+        self.crd.has_one_schema()
+    }
+
     /// Returns the compiled schema, compiling it on first use.
     fn compiled(&self) -> &CompiledSchema {
         self.crd.compiled(self.index)
@@ -208,6 +213,9 @@ impl CrdVersion {
 
     /// Converts a stored object to version `to`: prunes and defaults it in its stored version, then prunes it for `to`.
     pub fn from_storage(&self, object: &mut Value, to: &Kind) {
+        if !self.revised && !self.status_by_default && self.has_one_schema() {
+            return value::set(object, "apiVersion", to.api_version.as_str());
+        }
         self.prune_and_default(object);
         if text(object, "apiVersion") != to.api_version {
             convert(object, to);

@@ -148,7 +148,7 @@ pub struct SelectableField {
     /// The selector key, such as `spec.nodeName`.
     pub name: &'static str,
     /// Returns the field's value, or an empty string if it is unset.
-    pub value: fn(&serde_json::Value) -> String,
+    pub value: fn(&kuorum_schema::Value) -> String,
 }
 
 impl ResourceDescriptor {

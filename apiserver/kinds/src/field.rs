@@ -6,8 +6,8 @@ mod errors;
 
 use std::borrow::Cow;
 
+use kuorum_schema::Value;
 use kuorum_schema::patch::gofmt::quote;
-use serde_json::Value;
 
 pub use errors::Errors;
 
@@ -193,7 +193,7 @@ fn mask_trailing_dash(prefix: &str) -> Cow<'_, str> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -8,7 +8,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::descriptions;
 use crate::field::Errors;

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::fmt::Write;
 use std::sync::LazyLock;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::value::get;
 
@@ -318,7 +318,7 @@ fn wire_name(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn unset_fields_render_as_go_zero_values() {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kuorum_schema::Value;
 use kuorum_schema::{Schema, Verb};
-use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use crate::descriptor::{ResourceDescriptor, Scope};
@@ -343,7 +343,7 @@ fn keep_all_but_status(new: &mut Value, old: &Value) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use crate::hooks::Context;
     use crate::registry::Registry;

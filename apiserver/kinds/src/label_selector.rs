@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
@@ -130,7 +130,7 @@ pub fn validate_key_and_values(requirement: &Value, path: &Path, errors: &mut Er
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn formats_and_matches() {

@@ -8,7 +8,7 @@ pub mod validate;
 pub mod volumes;
 pub mod warnings;
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 /// Prefix of the per-container AppArmor annotation. The container's name follows.
 pub const APP_ARMOR_ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";

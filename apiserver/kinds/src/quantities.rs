@@ -1,8 +1,8 @@
 //! Semantic equality of quantities such as `1Gi` and `1073741824`. Clients may send either form, and kube-apiserver
 //! compares their numeric values (`apiequality.Semantic`).
 
+use kuorum_schema::{Map, Value};
 use kuorum_schema::{Node, ScalarKind, Schema};
-use serde_json::{Map, Value};
 
 use crate::pod_template::resources::quantity;
 
@@ -25,20 +25,16 @@ pub fn align_spelling(schema: &Schema, old: &Value, new: &Value) -> Option<Value
                 aligned.filter_map(|(index, (old, new))| Some((index, align_spelling(list.items(), old, new)?)));
             let mut copy: Option<Vec<Value>> = None;
             for (index, item) in aligned {
-                copy.get_or_insert_with(|| old.clone())[index] = item;
+                copy.get_or_insert_with(|| old.to_vec())[index] = item;
             }
-            copy.map(Value::Array)
+            copy.map(Value::from)
         }
         _ => None,
     }
 }
 
-fn align_members<'s>(
-    old: &Map<String, Value>,
-    new: &Map<String, Value>,
-    schema: impl Fn(&str) -> Option<&'s Schema>,
-) -> Option<Value> {
-    let mut copy: Option<Map<String, Value>> = None;
+fn align_members<'s>(old: &Map, new: &Map, schema: impl Fn(&str) -> Option<&'s Schema>) -> Option<Value> {
+    let mut copy: Option<Map> = None;
     for (name, member) in old {
         if let (Some(schema), Some(new)) = (schema(name), new.get(name))
             && let Some(member) = align_spelling(schema, member, new)
@@ -51,7 +47,7 @@ fn align_members<'s>(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::align_spelling;
     use crate::hooks::Context;

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
+use kuorum_schema::Value;
 use kuorum_schema::time::{Timestamp, human_duration};
-use serde_json::Value;
 
 use crate::hooks::{Column, Doc, TablePrinter};
 use crate::value::{entries, get, items, text};
@@ -129,7 +129,7 @@ pub fn label_selector(object: &Value, path: &str) -> String {
 /// An int-or-string (or any scalar) as text.
 pub fn scalar(value: &Value) -> String {
     match value {
-        Value::String(s) => s.clone(),
+        Value::String(s) => s.to_string(),
         Value::Null => String::new(),
         other => other.to_string(),
     }

@@ -1,7 +1,7 @@
 //! Small validators that many kinds share. Each appends errors with kube-apiserver's messages.
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;

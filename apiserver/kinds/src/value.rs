@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use serde_json::{Map, Value};
+use kuorum_schema::{Map, Value};
 
 static NULL: Value = Value::Null;
 
@@ -192,6 +192,7 @@ pub fn deep_equal(a: &Value, b: &Value) -> bool {
 
 fn equal_ignoring(ignorable: fn(&Value) -> bool, a: &Value, b: &Value) -> bool {
     match (a, b) {
+        _ if a.is_shared_with(b) => true,
         (Value::Object(x), Value::Object(y)) => {
             x.iter().all(|(k, v)| equal_ignoring(ignorable, v, y.get(k).unwrap_or(&NULL)))
                 && y.iter().all(|(k, v)| x.contains_key(k) || ignorable(v))
@@ -215,7 +216,7 @@ fn is_empty(value: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn empty_and_absent_are_equal() {

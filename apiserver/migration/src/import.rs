@@ -8,7 +8,7 @@ use std::sync::Arc;
 use kuorum_encryption::{ENCRYPTED_PREFIX, ReencryptError};
 use kuorum_kinds::value as json;
 use kuorum_proto::Record;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::conversion::{Converted, Error, Options, Outcome, Output, Sink, Source, unreadable};
 use crate::keys::{self, ObjectKey, Resource, ResourceName};

@@ -15,8 +15,8 @@ use bytes::Bytes;
 use kuorum_cache::value::{self, ValueError};
 use kuorum_kinds::registry::Registry;
 use kuorum_kinds::value::{existing, remove, text};
+use kuorum_schema::Value;
 use kuorum_schema::{Schema, codec};
-use serde_json::Value;
 
 use built_in::BuiltInResource;
 use custom::CustomResource;

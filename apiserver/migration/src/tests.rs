@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kuorum_encryption::Reencryptor;
 use kuorum_encryption::cipher::Cipher;
 use kuorum_proto::Record;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::report::{KeyGroups, Reason};
 use crate::{Error, Import, Options, Override, Records, Report, Sink, Source, export};

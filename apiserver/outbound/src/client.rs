@@ -11,10 +11,10 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use kuorum_certificates::Roots;
+use kuorum_schema::Value;
 use kuorum_schema::text::to_utf8_bytes;
 use kuorum_schema::url::clean_path;
 use rustls_pki_types::ServerName;
-use serde_json::Value;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout_at};
 

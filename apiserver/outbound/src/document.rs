@@ -6,8 +6,8 @@ use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, Response};
+use kuorum_schema::{Map, Value, json};
 use kuorum_schema::{catalog, codec, yaml};
-use serde_json::{Map, Value, json};
 
 use crate::error::CallError;
 

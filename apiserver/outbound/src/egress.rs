@@ -7,9 +7,9 @@ use std::sync::{Arc, OnceLock};
 use http::Uri;
 use hyper_util::client::legacy::connect::proxy::Tunnel as Connect;
 use hyper_util::rt::TokioIo;
+use kuorum_schema::Value;
 use kuorum_schema::configuration;
 use rustls::ClientConfig;
-use serde_json::Value;
 use tokio::net::UnixStream;
 use tower::ServiceExt;
 

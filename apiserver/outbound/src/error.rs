@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{StatusCode, Uri};
+use kuorum_schema::Value;
 use rustls::CertificateError;
-use serde_json::Value;
 
 /// The maximum length of server-supplied text in an error message.
 const QUOTED_BYTES_MAX: usize = 2048;

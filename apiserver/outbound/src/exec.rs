@@ -8,8 +8,8 @@ use std::sync::Arc;
 use kuorum_certificates::Identity;
 use kuorum_schema::configuration;
 use kuorum_schema::time::Timestamp;
+use kuorum_schema::{Value, json};
 use serde::Deserialize;
-use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
@@ -208,7 +208,7 @@ mod tests {
         // The token contains the number of invocations and the server that was passed in.
         let script = r#"echo x >> "$COUNT"; n=$(wc -l < "$COUNT"); server=$(echo "$KUBERNETES_EXEC_INFO" | grep -o 'https://s')
             echo '{"apiVersion":"client.authentication.k8s.io/v1","kind":"ExecCredential","status":{"token":"'$n$server'"'"$MORE"'}}'"#;
-        let env = |extra: &str| json!({"env": [{"name": "COUNT", "value": count}, {"name": "MORE", "value": extra}], "provideClusterInfo": true});
+        let env = |extra: &str| json!({"env": [{"name": "COUNT", "value": count.to_str()}, {"name": "MORE", "value": extra}], "provideClusterInfo": true});
         let plugin = Plugin::new(exec(script, env("")).unwrap());
         let first = plugin.credentials().await.unwrap();
         assert_eq!(first.token.as_deref(), Some("1https://s"));

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_schema::configuration;
 use kuorum_schema::text::{decode_base64, to_utf8_bytes};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::exec::ExecConfig;
 use super::trust::Pem;

@@ -10,6 +10,8 @@ use crate::model::{
     ScalarKind, Schema, Text, TypeRef, Union,
 };
 
+use crate::value::Key;
+
 /// The embedded type table. A test parses every line, so the parser may assume that it is well-formed.
 const TYPES: &str = include_str!("../catalog/types.tsv");
 
@@ -128,7 +130,7 @@ struct Extras {
     map_keys: Box<[Text]>,
     patch_strategy: PatchStrategy,
     patch_merge_key: Option<Text>,
-    default: Option<serde_json::Value>,
+    default: Option<crate::Value>,
 }
 
 impl Extras {
@@ -154,7 +156,7 @@ fn parse_field(catalog: &Catalog, line: &'static str) -> Field {
     let extras = Extras::parse(cells.get(5..).unwrap_or_default());
     let flags = cell(3);
     Field {
-        name: Text::Borrowed(cell(1)),
+        key: Key::of_field(cell(1)),
         schema: parse_ref(catalog, cell(2), &extras),
         omit: match (flags.contains('z'), flags.contains('e')) {
             (true, _) => Omit::Zero,

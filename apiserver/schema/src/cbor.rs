@@ -3,10 +3,10 @@
 //! Strings are encoded as byte strings, so that readers need not validate UTF-8. A byte string tagged for base64
 //! corresponds to a Go `[]byte` and to base64 text in JSON.
 
+use crate::{Map, Number, Value};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use ciborium::Value as Cbor;
-use serde_json::{Map, Number, Value};
 
 use crate::codec::{DOCUMENT_DEPTH_MAX, DecodeError, too_deep};
 use crate::time::Timestamp;
@@ -77,8 +77,8 @@ fn to_json(value: Cbor) -> Result<Value, DecodeError> {
                 Number::from_f64(number).ok_or_else(|| syntax_error("cbor: NaN and infinity are not supported"))?;
             Value::Number(number)
         }
-        Cbor::Text(text) => Value::String(text),
-        Cbor::Bytes(bytes) => Value::String(utf8(bytes)?),
+        Cbor::Text(text) => Value::from(text),
+        Cbor::Bytes(bytes) => utf8(bytes)?.into(),
         Cbor::Array(items) => Value::Array(items.into_iter().map(to_json).collect::<Result<_, _>>()?),
         Cbor::Map(entries) => {
             let mut members = Map::new();
@@ -103,12 +103,12 @@ fn tagged_to_json(tag: u64, content: Cbor) -> Result<Value, DecodeError> {
         (1, Cbor::Integer(seconds)) => {
             let seconds = i64::try_from(seconds).ok().filter(|seconds| Timestamp::SECONDS.contains(seconds));
             let seconds = seconds.ok_or_else(|| syntax_error("cbor: time out of range"))?;
-            Ok(Value::String(Timestamp { seconds, nanos: 0 }.to_rfc3339()))
+            Ok(Value::from(Timestamp { seconds, nanos: 0 }.to_rfc3339()))
         }
         (2 | 3, _) => Err(syntax_error("cbor: bignums are not supported")),
         // The "expected later encoding" tags select the text encoding of the bytes.
-        (21, Cbor::Bytes(bytes)) => Ok(Value::String(URL_SAFE_NO_PAD.encode(bytes))),
-        (22, Cbor::Bytes(bytes)) => Ok(Value::String(STANDARD.encode(bytes))),
+        (21, Cbor::Bytes(bytes)) => Ok(Value::from(URL_SAFE_NO_PAD.encode(bytes))),
+        (22, Cbor::Bytes(bytes)) => Ok(Value::from(STANDARD.encode(bytes))),
         (_, content) => to_json(content),
     }
 }
@@ -123,8 +123,8 @@ fn syntax_error(text: &str) -> DecodeError {
 
 #[cfg(test)]
 mod tests {
+    use crate::json;
     use proptest::prelude::*;
-    use serde_json::json;
 
     use super::*;
 

@@ -12,6 +12,8 @@ mod print;
 mod reader;
 mod scalar;
 mod scan;
+mod skip;
+pub mod stored;
 mod type_error;
 mod type_meta;
 mod unset;
@@ -19,17 +21,20 @@ mod unset;
 use std::borrow::Cow;
 use std::fmt::Write;
 
-use serde_json::Value;
+use crate::Value;
 use thiserror::Error;
 
 use crate::model::{AnyKind, Node, Schema};
+pub(crate) use decode::whole_or_float;
 pub use depth::{BUILT_IN_DEPTH_MAX, CUSTOM_DEPTH_MAX, DOCUMENT_DEPTH_MAX};
 pub(crate) use depth::{depth, depth_max, too_deep};
 pub(crate) use encode::is_omitted_when_unset;
 pub use encode::{encode, encode_stored};
-pub use print::{pretty, print};
-pub(crate) use print::{print_number, print_string as print_text, print_with};
+pub(crate) use print::{copy_stored, print_number, print_string as print_text, print_with};
+pub use print::{pretty, print, print_verbatim};
+pub(crate) use scalar::canonicalize_quantity;
 pub use scan::check_object;
+pub(crate) use unset::{set_field, zero_value};
 
 /// Maximum number of strict decoding errors kept per document, as in Go.
 pub const STRICT_ERRORS_MAX: usize = 100;
@@ -77,8 +82,13 @@ pub fn type_meta(json: &[u8]) -> Result<TypeMeta, DecodeError> {
 
 /// Decodes a JSON document of type `schema`.
 pub fn decode_json(json: &[u8], schema: &Schema) -> Result<Decoded, DecodeError> {
-    let text = to_utf8(json);
-    decode::decode(&text, json, schema)
+    decode_update(json, schema, &Value::Null)
+}
+
+/// Like [`decode_json`], for a new version of the stored object `old`. A list or map whose text is unchanged is not
+/// decoded, but shared with `old`.
+pub fn decode_update(json: &[u8], schema: &Schema, old: &Value) -> Result<Decoded, DecodeError> {
+    decode::decode(&to_utf8(json), json, schema, old)
 }
 
 /// Decodes a JSON document of any type.
@@ -107,6 +117,13 @@ pub fn decode_value(value: &Value, schema: &Schema) -> Result<Decoded, DecodeErr
     let mut json = Vec::with_capacity(1024);
     print(value, &mut json);
     decode_json(&json, schema)
+}
+
+/// Like [`decode_value`], for a modified copy of the stored object `old`. Only the modified parts are decoded.
+pub fn decode_modified(value: &Value, schema: &Schema, old: &Value) -> Result<Decoded, DecodeError> {
+    let mut json = Vec::with_capacity(4096);
+    print_verbatim(value, &mut json);
+    decode_update(&json, schema, old)
 }
 
 /// Returns the body excerpt for "the object provided is unrecognized" errors: the first 30 bytes, as text for a JSON

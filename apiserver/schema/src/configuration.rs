@@ -6,12 +6,12 @@
 use std::cell::RefCell;
 use std::fmt;
 
+use crate::{Map, Value};
 use serde::de::value::StringDeserializer;
 use serde::de::{
     self, DeserializeOwned, DeserializeSeed, Deserializer, Expected, IntoDeserializer, MapAccess, SeqAccess,
     Unexpected, Visitor,
 };
-use serde_json::{Map, Value};
 
 use crate::patch::document;
 use crate::{text, yaml};
@@ -128,11 +128,7 @@ impl ValueDeserializer<'_> {
         visitor.visit_seq(items).map_err(|error| error.with_path(&path))
     }
 
-    fn visit_fields<'de, V: Visitor<'de>>(
-        self,
-        fields: Map<String, Value>,
-        visitor: V,
-    ) -> Result<V::Value, ConfigDecodeError> {
+    fn visit_fields<'de, V: Visitor<'de>>(self, fields: Map, visitor: V) -> Result<V::Value, ConfigDecodeError> {
         let ValueDeserializer { path, unknown, .. } = self;
         let fields = Fields { fields: fields.into_iter(), current: None, path: &path, unknown };
         visitor.visit_map(fields).map_err(|error| error.with_path(&path))
@@ -144,7 +140,7 @@ fn visit_scalar<'de, V: Visitor<'de>>(value: Value, visitor: V) -> Result<V::Val
     match value {
         Value::Null => visitor.visit_unit(),
         Value::Bool(value) => visitor.visit_bool(value),
-        Value::String(value) => visitor.visit_string(value),
+        Value::String(value) => visitor.visit_str(&value),
         Value::Number(value) => match (value.as_u64(), value.as_i64()) {
             (Some(value), _) => visitor.visit_u64(value),
             (None, Some(value)) => visitor.visit_i64(value),
@@ -194,7 +190,7 @@ impl<'de> Deserializer<'de> for ValueDeserializer<'_> {
     fn deserialize_seq<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, ConfigDecodeError> {
         match self.value.take() {
             Value::Null => self.visit_items(Vec::new(), visitor),
-            Value::Array(items) => self.visit_items(items, visitor),
+            Value::Array(items) => self.visit_items(items.into_vec(), visitor),
             value => visit_scalar(value, visitor).map_err(|error| error.with_path(&self.path)),
         }
     }
@@ -225,7 +221,7 @@ impl<'de> Deserializer<'de> for ValueDeserializer<'_> {
         let Value::String(text) = self.value else {
             return visit_scalar(self.value, visitor).map_err(|p| p.with_path(&self.path));
         };
-        let text: StringDeserializer<ConfigDecodeError> = text.into_deserializer();
+        let text: StringDeserializer<ConfigDecodeError> = text.into_string().into_deserializer();
         text.deserialize_enum(name, variants, visitor).map_err(|error| error.with_path(&self.path))
     }
 
@@ -265,7 +261,7 @@ impl<'de> SeqAccess<'de> for Items<'_> {
 }
 
 struct Fields<'a> {
-    fields: serde_json::map::IntoIter,
+    fields: crate::value::IntoIter,
     /// The field whose value is next.
     current: Option<(String, Value)>,
     path: &'a str,
@@ -277,8 +273,8 @@ impl<'de> MapAccess<'de> for Fields<'_> {
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, ConfigDecodeError> {
         let Some((name, value)) = self.fields.next() else { return Ok(None) };
-        let key: StringDeserializer<ConfigDecodeError> = name.clone().into_deserializer();
-        self.current = Some((name, value));
+        let key: StringDeserializer<ConfigDecodeError> = name.to_string().into_deserializer();
+        self.current = Some((name.into(), value));
         seed.deserialize(key).map(Some)
     }
 
@@ -348,7 +344,7 @@ mod tests {
             share: 1.0,
             file: "/f".into(),
             timeout: Some("1s".to_owned()),
-            anything: serde_json::json!({"x": [1, {"z": null}]}),
+            anything: crate::json!({"x": [1, {"z": null}]}),
             ..Settings::default()
         };
         assert_eq!(all, expected);

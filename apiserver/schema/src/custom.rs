@@ -6,13 +6,14 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use serde_json::Value;
+use crate::Value;
 
 use crate::catalog::catalog;
 use crate::model::{
     AnyKind, Field, GroupVersionKind, List, ListType, Map, MapType, Node, Object, Omit, PatchStrategy, ProtoPath,
     ScalarKind, Schema, Text, TypeRef,
 };
+use crate::value::Key;
 
 /// The OpenAPI definition name of `ObjectMeta`.
 const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
@@ -38,13 +39,14 @@ pub fn apply_defaults(value: &mut Value, schema: &Schema) {
         (Value::Object(members), Node::Object(object)) if object.custom => {
             for field in object.fields.iter() {
                 let Some(default) = &field.default else { continue };
-                let unset = members.get(&*field.name).is_none_or(|value| value.is_null() && !field.keeps_null);
+                let unset = members.get(&field.key).is_none_or(|value| value.is_null() && !field.keeps_null);
                 if unset {
-                    members.insert(field.name.to_string(), default.clone());
+                    members.insert(&field.key, default.clone());
                 }
             }
             for (name, value) in members.iter_mut() {
-                if let Some(field) = object.field(name) {
+                // A stored value received its defaults when it was written.
+                if let Some(field) = object.field(name).filter(|_| !value.is_stored()) {
                     apply_defaults(value, field.schema());
                 }
             }
@@ -83,12 +85,17 @@ fn apply_element_defaults(value: &mut Value, null: &Option<Value>, schema: &Sche
 /// # Errors
 /// The metadata is not a valid `ObjectMeta`.
 pub fn prune(value: &Value, schema: &Schema) -> Result<Value, crate::codec::DecodeError> {
-    Ok(crate::codec::decode_value(value, schema)?.value)
+    // Stored metadata needs no pruning, because its type is the same in every schema.
+    let pruned_already = crate::json!({"metadata": value["metadata"]});
+    Ok(crate::codec::decode_modified(value, schema, &pruned_already)?.value)
 }
 
 /// Copies the nulls that decoding pruned from `sent` back into `decoded`. Server-side apply keeps them so that
 /// validation rejects them. Does nothing for built-in types.
 pub fn restore_nulls(sent: &Value, decoded: &mut Value, schema: &Schema) {
+    if sent.is_stored() {
+        return;
+    }
     match (sent, decoded, &schema.node) {
         (Value::Object(sent), Value::Object(decoded), Node::Object(object)) if object.custom => {
             for (name, value) in sent {
@@ -109,7 +116,7 @@ pub fn restore_nulls(sent: &Value, decoded: &mut Value, schema: &Schema) {
     }
 }
 
-fn restore_member(name: &str, sent: &Value, decoded: &mut serde_json::Map<String, Value>, schema: &Schema) {
+fn restore_member(name: &str, sent: &Value, decoded: &mut crate::Map, schema: &Schema) {
     match decoded.get_mut(name) {
         Some(decoded) => restore_nulls(sent, decoded, schema),
         None if sent.is_null() => drop(decoded.insert(name.to_owned(), Value::Null)),
@@ -138,7 +145,7 @@ fn compile_object(json: &Value, resource: bool) -> Object {
         fields.extend([text("apiVersion"), text("kind")]);
         fields
             .extend(catalog().definition(OBJECT_META).map(|metadata| builtin_field("metadata", metadata, as_metadata)));
-        fields.sort_by(|a, b| a.name.cmp(&b.name));
+        fields.sort_by(|a, b| a.key.cmp(&b.key));
     }
     let mut object = Object::new(Text::Borrowed(""), fields.into());
     object.custom = true;
@@ -163,7 +170,7 @@ fn is_object_field(name: &str) -> bool {
 
 fn compile_field(name: &str, schema: TypeRef, json: &Value, required: bool) -> Field {
     Field {
-        name: name.to_owned().into(),
+        key: Key::of_field(name),
         schema,
         omit: Omit::Empty,
         pointer: true,
@@ -252,7 +259,7 @@ fn strings(json: &Value) -> impl Iterator<Item = &str> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use crate::json;
 
     use super::*;
     use crate::codec::{decode_json, encode, encode_stored};

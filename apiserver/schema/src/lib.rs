@@ -3,6 +3,7 @@
 //!
 //! A compact catalog describes every built-in type. A CRD's OpenAPI schema compiles into the same model.
 
+pub mod api;
 pub mod catalog;
 pub mod cbor;
 pub mod codec;
@@ -24,12 +25,14 @@ pub mod text;
 pub mod time;
 pub mod time_zones;
 pub mod url;
+pub mod value;
 mod verb;
 pub mod yaml;
 
 pub use catalog::{Catalog, catalog};
 pub use model::{
-    AnyKind, Field, GroupVersionKind, List, ListType, Map, MapType, Node, Object, Omit, PatchStrategy, ScalarKind,
-    Schema, Union,
+    AnyKind, Field, GroupVersionKind, List, ListType, MapType, Node, Object, Omit, PatchStrategy, ScalarKind, Schema,
+    Union,
 };
+pub use value::{Map, Number, Value};
 pub use verb::Verb;

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use serde_json::Value;
+use crate::value::{AsKey, Key, Value};
 
 /// Text that is borrowed from the catalog for a built-in type and owned for a custom one.
 pub type Text = Cow<'static, str>;
@@ -187,7 +187,7 @@ const PROTO_PATH_MAX: usize = 3;
 /// A field of an [`Object`].
 #[derive(Debug)]
 pub struct Field {
-    pub(crate) name: Text,
+    pub(crate) key: Key,
     pub(crate) schema: TypeRef,
     pub(crate) omit: Omit,
     pub(crate) pointer: bool,
@@ -326,7 +326,7 @@ impl PatchStrategy {
 impl Object {
     pub(crate) fn new(name: Text, fields: Box<[Field]>) -> Self {
         let mut by_name: Box<[u16]> = (0..fields.len() as u16).collect();
-        by_name.sort_by(|&a, &b| fields[usize::from(a)].name.cmp(&fields[usize::from(b)].name));
+        by_name.sort_by(|&a, &b| fields[usize::from(a)].key.cmp(&fields[usize::from(b)].key));
         let mut by_proto: Vec<u16> = by_name.to_vec();
         by_proto.retain(|&at| !fields[usize::from(at)].proto_path().is_empty());
         by_proto.sort_by_key(|&at| fields[usize::from(at)].proto_path);
@@ -359,20 +359,36 @@ impl Object {
         &self.by_proto
     }
 
+    /// Returns the field with this [`Field::proto_path`].
+    pub(crate) fn field_by_proto_path(&self, path: &[u8]) -> Option<&Field> {
+        let field = |at: u16| &self.fields[usize::from(at)];
+        let mut wanted = ProtoPath::default();
+        wanted.0.get_mut(..path.len())?.copy_from_slice(path);
+        let found = self.by_proto.binary_search_by_key(&wanted, |&at| field(at).proto_path);
+        found.ok().map(|at| field(self.by_proto[at]))
+    }
+
     /// The field `name`.
-    pub fn field(&self, name: &str) -> Option<&Field> {
+    pub fn field(&self, name: impl AsKey) -> Option<&Field> {
         self.position(name).map(|at| &self.fields[at])
     }
 
     /// Returns the index of the field `name` in [`Object::fields`].
-    pub(crate) fn position(&self, name: &str) -> Option<usize> {
-        // Most names differ in length, so for small structs equality checks are cheaper than a binary search.
-        const SCAN_FIELDS_MAX: usize = 32;
+    pub(crate) fn position(&self, name: impl AsKey) -> Option<usize> {
+        // Names from the catalog are numbers, and most others differ in length, so a short scan beats a binary search.
+        const SCAN_FIELDS_MAX: usize = 64;
         if self.fields.len() <= SCAN_FIELDS_MAX {
-            return self.fields.iter().position(|field| field.name == name);
+            return self.fields.iter().position(|field| field.key.matches(&name));
         }
-        let found = self.by_name.binary_search_by(|&at| (*self.fields[at as usize].name).cmp(name));
+        let found = self.by_name.binary_search_by(|&at| self.fields[at as usize].name().cmp(name.text()));
         found.ok().map(|at| self.by_name[at] as usize)
+    }
+
+    /// Like [`Object::position`], for a field that probably follows closely after `start`, as in JSON that Go wrote.
+    #[inline]
+    pub(crate) fn position_from(&self, start: usize, name: &str) -> Option<usize> {
+        let following = self.fields.iter().skip(start).take(8).position(|field| field.name() == name);
+        following.map(|distance| start + distance).or_else(|| self.position(name))
     }
 
     /// Whether server-side apply merges the struct field by field.
@@ -445,7 +461,7 @@ impl Map {
 impl Field {
     /// The name in JSON.
     pub fn name(&self) -> &str {
-        &self.name
+        &self.key
     }
 
     /// Returns whether `value` is an explicit empty list that is kept only for defaulting and validation, and never

@@ -14,7 +14,7 @@ mod writer;
 use std::fmt;
 use std::sync::Arc;
 
-use serde_json::Value;
+use crate::Value;
 
 use crate::Verb;
 use crate::catalog::catalog;

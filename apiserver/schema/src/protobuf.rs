@@ -16,11 +16,12 @@ pub use encode::{
 use std::collections::BTreeSet;
 
 use base64::Engine as _;
-use serde_json::{Map as Fields, Value};
+use smallvec::SmallVec;
 
 use crate::codec::{self, CUSTOM_DEPTH_MAX, DecodeError, STRICT_ERRORS_MAX, TypeMeta};
 use crate::model::{AnyKind, Field, Node, Object, ScalarKind, Schema, Text};
 use crate::time::Timestamp;
+use crate::value::{Members, Str, Value};
 
 /// The prefix of every Kubernetes protobuf body.
 pub const MAGIC: &[u8] = b"k8s\0";
@@ -51,8 +52,8 @@ pub fn decode_envelope(body: &[u8]) -> Result<Envelope<'_>, DecodeError> {
             (1, WireValue::Bytes(meta)) => {
                 for field in Reader(meta, "TypeMeta") {
                     match field? {
-                        (1, WireValue::Bytes(text)) => envelope.type_meta.api_version = utf8(text),
-                        (2, WireValue::Bytes(text)) => envelope.type_meta.kind = utf8(text),
+                        (1, WireValue::Bytes(text)) => envelope.type_meta.api_version = utf8(text).into(),
+                        (2, WireValue::Bytes(text)) => envelope.type_meta.kind = utf8(text).into(),
                         _ => {}
                     }
                 }
@@ -66,7 +67,12 @@ pub fn decode_envelope(body: &[u8]) -> Result<Envelope<'_>, DecodeError> {
 
 /// Decodes a message (without its envelope) of type `schema`. Unknown fields are skipped.
 pub fn decode(message: &[u8], schema: &Schema) -> Result<Value, DecodeError> {
-    decode_field_value(message, schema, 0, &mut UnknownFields::new())
+    let value = decode_field_value(message, schema, 0, &mut UnknownFields::new())?;
+    if codec::depth(&value) <= codec::depth_max(schema) {
+        return Ok(value);
+    }
+    // The JSON decoder knows which levels count.
+    Ok(codec::decode_value(&value, schema)?.value)
 }
 
 /// Like [`decode`], and also names the skipped fields that held a value, such as `field 45 of PodSpec`.
@@ -74,6 +80,14 @@ pub fn decode_with_unknown_fields(message: &[u8], schema: &Schema) -> Result<(Va
     let mut unknown = UnknownFields::new();
     let value = decode_field_value(message, schema, 0, &mut unknown)?;
     Ok((value, unknown.iter().map(|(owner, number)| format!("field {number} of {}", short_name(owner))).collect()))
+}
+
+/// Returns the length of the first field of a message, with its key. The field must be length-delimited, but only its
+/// key and length need to be present.
+pub fn first_field_len(message: &[u8]) -> usize {
+    let mut reader = Reader(message, "");
+    let len = reader.varint().and_then(|_| reader.varint()).unwrap_or_default();
+    message.len() - reader.0.len() + len as usize
 }
 
 /// The type names and numbers of skipped fields, up to [`STRICT_ERRORS_MAX`].
@@ -199,7 +213,7 @@ fn decode_field_value(
                         let item = decode_field_value(inner, list.items(), depth + 1, unknown)?;
                         match &mut value {
                             Value::Array(items) => items.push(item),
-                            other => *other = Value::Array(vec![item]),
+                            other => *other = vec![item].into(),
                         }
                     }
                     _ => {}
@@ -217,17 +231,17 @@ fn decode_message(
     depth: usize,
     unknown: &mut UnknownFields,
 ) -> Result<Value, DecodeError> {
-    let mut out = Fields::new();
-    decode_fields(bytes, object, &mut Vec::new(), &mut out, depth, unknown)?;
-    Ok(Value::Object(out))
+    let mut out = Members::for_fields(object.fields().len());
+    decode_fields(bytes, object, &mut SmallVec::new(), &mut out, depth, unknown)?;
+    Ok(Value::Object(out.into()))
 }
 
 /// Decodes the fields of the message at `path` within a struct. JSON inlines some structs that protobuf nests.
 fn decode_fields(
     bytes: &[u8],
     object: &Object,
-    path: &mut Vec<u8>,
-    out: &mut Fields<String, Value>,
+    path: &mut SmallVec<[u8; 4]>,
+    out: &mut Members,
     depth: usize,
     unknown: &mut UnknownFields,
 ) -> Result<(), DecodeError> {
@@ -235,8 +249,7 @@ fn decode_fields(
         let (number, content) = field?;
         // No known field has a number above 254.
         path.push(u8::try_from(number).unwrap_or(u8::MAX));
-        // Types are small, so a linear scan is as fast as an index.
-        if let Some(field) = object.fields().iter().find(|f| f.proto_path() == path) {
+        if let Some(field) = object.field_by_proto_path(path) {
             add_field(out, field, content, depth, unknown)?;
         } else if let (WireValue::Bytes(inner), true) =
             (&content, object.fields().iter().any(|f| f.proto_path().starts_with(path)))
@@ -251,7 +264,7 @@ fn decode_fields(
 }
 
 fn add_field(
-    out: &mut Fields<String, Value>,
+    out: &mut Members,
     field: &Field,
     content: WireValue<'_>,
     depth: usize,
@@ -260,46 +273,47 @@ fn add_field(
     let name = field.name();
     match (field.schema().node(), content) {
         (Node::List(list), WireValue::Bytes(bytes)) if is_wrapped_list(field.schema()) => {
-            out.insert(name.to_owned(), decode_wrapped_list(bytes, list.items(), depth + 1, unknown)?);
+            set_field(out, field, decode_wrapped_list(bytes, list.items(), depth + 1, unknown)?);
         }
         (Node::List(list), WireValue::Bytes(bytes))
             if !matches!(list.items().node(), Node::Scalar(ScalarKind::Int32 | ScalarKind::Int64)) =>
         {
             let item = decode_field_value(bytes, list.items(), depth + 1, unknown)?;
-            push_item(out, name, item);
+            push_item(out, field, item);
         }
         (Node::List(list), WireValue::Bytes(packed)) => {
             let mut packed = Reader(packed, name);
             while !packed.0.is_empty() {
-                push_item(out, name, number_value(packed.varint()?, list.items()));
+                push_item(out, field, number_value(packed.varint()?, list.items()));
             }
         }
-        (Node::List(list), WireValue::Varint(number)) => push_item(out, name, number_value(number, list.items())),
+        (Node::List(list), WireValue::Varint(number)) if is_varint(list.items()) => {
+            push_item(out, field, number_value(number, list.items()))
+        }
         (Node::Map(map), WireValue::Bytes(entry)) => {
-            let (mut key, mut item) = (String::new(), None);
+            let (mut key, mut item) = (Str::default(), None);
             for field in Reader(entry, name) {
                 match field? {
                     (1, WireValue::Bytes(text)) => key = utf8(text),
                     (2, WireValue::Bytes(bytes)) => {
                         item = Some(decode_field_value(bytes, map.values(), depth + 1, unknown)?)
                     }
-                    (2, WireValue::Varint(number)) => item = Some(number_value(number, map.values())),
+                    (2, WireValue::Varint(number)) if is_varint(map.values()) => {
+                        item = Some(number_value(number, map.values()))
+                    }
+                    (2, _) => return Err(syntax_error("proto: wrong wireType for a map value")),
                     _ => {}
                 }
             }
             let item = item.unwrap_or_else(|| zero_value(map.values()));
-            if let Value::Object(entries) = out.entry(name).or_insert_with(|| Value::Object(Fields::new())) {
-                entries.insert(key, item);
-            }
+            out.slot(field.key.clone()).0[key] = item;
         }
         (Node::Scalar(ScalarKind::Float64), WireValue::Fixed64(bits)) => {
-            set_field(
-                out,
-                field,
-                serde_json::Number::from_f64(f64::from_bits(bits)).map_or(Value::Null, Value::Number),
-            );
+            set_field(out, field, codec::whole_or_float(f64::from_bits(bits)).map_or(Value::Null, Value::Number));
         }
-        (Node::Scalar(_), WireValue::Varint(number)) => set_field(out, field, number_value(number, field.schema())),
+        (_, WireValue::Varint(number)) if is_varint(field.schema()) => {
+            set_field(out, field, number_value(number, field.schema()))
+        }
         (_, WireValue::Bytes(bytes)) => {
             let value = decode_field_value(bytes, field.schema(), depth + 1, unknown)?;
             set_field(out, field, value);
@@ -320,29 +334,19 @@ fn add_field(
     Ok(())
 }
 
-fn push_item(out: &mut Fields<String, Value>, name: &str, item: Value) {
-    if let Value::Array(items) = out.entry(name).or_insert_with(|| Value::Array(Vec::new())) {
-        items.push(item);
+fn push_item(out: &mut Members, field: &Field, item: Value) {
+    match out.slot(field.key.clone()).0 {
+        Value::Array(items) => items.push(item),
+        absent => *absent = vec![item].into(),
     }
 }
 
-/// Sets a field, unless the value is `null` or the zero value of a non-pointer field.
-fn set_field(out: &mut Fields<String, Value>, field: &Field, value: Value) {
-    let unset = match &value {
-        Value::Null => true,
-        Value::String(text) => {
-            !field.pointer() && text.is_empty() && !matches!(field.schema().node(), Node::IntOrString)
-        }
-        Value::Bool(set) => !field.pointer() && !set,
-        Value::Number(number) => {
-            !field.pointer() && number.as_f64() == Some(0.0) && matches!(field.schema().node(), Node::Scalar(_))
-        }
-        Value::Object(fields) => !field.pointer() && fields.is_empty(),
-        Value::Array(_) => false,
-    };
-    if !unset {
-        out.insert(field.name().to_owned(), value);
-    }
+fn set_field(out: &mut Members, field: &Field, value: Value) {
+    codec::set_field(out, field, Some(value), false);
+}
+
+fn is_varint(schema: &Schema) -> bool {
+    matches!(schema.node(), Node::Scalar(ScalarKind::Bool | ScalarKind::Int32 | ScalarKind::Int64))
 }
 
 fn number_value(number: u64, schema: &Schema) -> Value {
@@ -356,12 +360,9 @@ fn number_value(number: u64, schema: &Schema) -> Value {
 /// Returns the default for a map entry without a value.
 fn zero_value(schema: &Schema) -> Value {
     match schema.node() {
-        Node::Scalar(ScalarKind::Bool) => Value::Bool(false),
-        Node::Scalar(ScalarKind::Int32 | ScalarKind::Int64 | ScalarKind::Float64) | Node::IntOrString => Value::from(0),
-        Node::Scalar(ScalarKind::Quantity) => Value::from("0"),
-        Node::Scalar(_) => Value::from(""),
-        Node::List(_) => Value::Array(Vec::new()),
-        _ => Value::Object(Fields::new()),
+        Node::Scalar(ScalarKind::Bytes) => Value::from(""),
+        Node::List(_) => Value::Array(Default::default()),
+        _ => codec::zero_value(schema),
     }
 }
 
@@ -383,21 +384,21 @@ fn decode_wrapped_list(
             out.push(decode_field_value(item, items, depth + 1, unknown)?);
         }
     }
-    Ok(Value::Array(out))
+    Ok(out.into())
 }
 
 fn decode_scalar(bytes: &[u8], kind: ScalarKind) -> Result<Value, DecodeError> {
     match kind {
         ScalarKind::String => Ok(Value::String(utf8(bytes))),
-        ScalarKind::Bytes => Ok(Value::String(base64::engine::general_purpose::STANDARD.encode(bytes))),
+        ScalarKind::Bytes => Ok(base64::engine::general_purpose::STANDARD.encode(bytes).into()),
         ScalarKind::Quantity => {
-            let mut text = String::from("0");
+            let mut text = Str::const_new("0");
             for field in Reader(bytes, "Quantity") {
                 if let (1, WireValue::Bytes(inner)) = field? {
                     text = utf8(inner);
                 }
             }
-            Ok(Value::String(text))
+            codec::canonicalize_quantity(&text).map(Value::from).map_err(DecodeError::Type)
         }
         ScalarKind::Time | ScalarKind::MicroTime => {
             let (mut seconds, mut nanos, mut set) = (0i64, 0i64, false);
@@ -417,7 +418,7 @@ fn decode_scalar(bytes: &[u8], kind: ScalarKind) -> Result<Value, DecodeError> {
                 return Err(syntax_error("Time.MarshalJSON: year outside of range [0,9999]"));
             };
             let time = Timestamp { seconds, nanos };
-            Ok(Value::String(if kind == ScalarKind::Time { time.to_rfc3339() } else { time.to_rfc3339_micro() }))
+            Ok(Value::from(if kind == ScalarKind::Time { time.to_rfc3339() } else { time.to_rfc3339_micro() }))
         }
         ScalarKind::Bool | ScalarKind::Int32 | ScalarKind::Int64 | ScalarKind::Float64 => {
             Err(syntax_error("proto: wrong wireType for a number"))
@@ -426,7 +427,7 @@ fn decode_scalar(bytes: &[u8], kind: ScalarKind) -> Result<Value, DecodeError> {
 }
 
 fn decode_int_or_string(bytes: &[u8]) -> Result<Value, DecodeError> {
-    let (mut is_text, mut number, mut text) = (false, 0i32, String::new());
+    let (mut is_text, mut number, mut text) = (false, 0i32, Str::default());
     for field in Reader(bytes, "IntOrString") {
         match field? {
             (1, WireValue::Varint(kind)) => is_text = kind == 1,
@@ -454,8 +455,8 @@ fn short_name(name: &str) -> &str {
 }
 
 /// Go accepts any bytes in a string, such as a container's termination message, and replaces invalid ones in JSON.
-fn utf8(bytes: &[u8]) -> String {
-    codec::to_utf8(bytes).into_owned()
+fn utf8(bytes: &[u8]) -> Str {
+    codec::to_utf8(bytes).into()
 }
 
 fn syntax_error(text: &str) -> DecodeError {

@@ -11,7 +11,7 @@ mod writer;
 
 use std::collections::HashMap;
 
-use serde_json::{Map, Value};
+use crate::{Map, Value};
 
 use crate::codec::{DOCUMENT_DEPTH_MAX, too_deep};
 use crate::patch::{document, gofmt};
@@ -137,7 +137,7 @@ struct Frame<'t> {
 
 enum FrameKind {
     Sequence(Vec<Value>),
-    Mapping { fields: Map<String, Value>, key: KeyState },
+    Mapping { fields: Map, key: KeyState },
 }
 
 /// The role of the next node in a mapping.
@@ -244,7 +244,7 @@ impl<'t> Builder<'t> {
     fn close_collection(&mut self) {
         let Some(frame) = self.stack.pop() else { return };
         let value = match frame.kind {
-            FrameKind::Sequence(items) => Value::Array(items),
+            FrameKind::Sequence(items) => Value::from(items),
             FrameKind::Mapping { fields, .. } => Value::Object(fields),
         };
         let sized =

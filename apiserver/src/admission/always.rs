@@ -1,6 +1,6 @@
 //! The AlwaysAdmit and AlwaysDeny plugins, and placeholders for plugins that are enabled but have no effect.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::{AdmissionFuture, Plugin, Review, reject};
 

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::{AdmissionFuture, Operation, Plugin, Review, aggregate, reject};
 
@@ -100,7 +100,7 @@ fn validate_pull_policies(spec: &Value) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

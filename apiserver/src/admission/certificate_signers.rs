@@ -2,7 +2,7 @@
 //! permission on its signer, in addition to the permission on the subresource.
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::{AdmissionFuture, Operation, Plugin, Review, permission};
 
@@ -70,7 +70,7 @@ fn is_signing_update(new: &Value, old: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::time::Instant;
 
 use kuorum_cache::Resource;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::latency::{AdmissionMetrics, Phase};
 use super::review::Pass;

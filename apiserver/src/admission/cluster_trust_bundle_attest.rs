@@ -1,7 +1,7 @@
 //! The ClusterTrustBundleAttest plugin requires the `attest` permission on a signer to write a bundle for that signer.
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::{AdmissionFuture, Operation, Plugin, Review, changes_only_gc_fields, permission};
 

@@ -1,7 +1,7 @@
 //! The DefaultStorageClass and DefaultIngressClass plugins assign the default class to objects that specify none.
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::lister::{Lister, default_class};
 use super::{AdmissionFuture, Plugin, Review, reject};
@@ -86,7 +86,7 @@ impl DefaultClass {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

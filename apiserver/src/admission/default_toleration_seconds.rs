@@ -2,7 +2,7 @@
 //! that have none.
 
 use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::{AdmissionFuture, Operation, Plugin, Review};
 

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
 
@@ -35,7 +35,7 @@ fn adds_addresses(new: &Value, old: Option<&Value>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use http::StatusCode;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use parking_lot::Mutex;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::{AdmissionFuture, Operation, Plugin, Review, aggregate, reject, settings};
 use crate::status::ApiError;
@@ -169,7 +169,7 @@ impl Buckets {
 mod tests {
     use std::time::Duration;
 
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::resource_list::is_extended;
 use super::{AdmissionFuture, Operation, Plugin, Review};

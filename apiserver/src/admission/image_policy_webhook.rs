@@ -6,8 +6,8 @@ use std::time::Duration;
 use kuorum_kinds::value as json;
 use kuorum_outbound::{Backoff, Client, Kubeconfig, ResponseCache};
 use kuorum_schema::configuration;
+use kuorum_schema::{Map, Value, json};
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
 
 use super::{AdmissionFuture, Operation, Plugin, Review};
 
@@ -155,7 +155,7 @@ fn image_review_spec(pod: &Value, lists: &[&str], namespace: &str) -> Value {
     let containers = lists.iter().flat_map(|list| json::items(json::get(pod, "spec"), list));
     let images: Vec<Value> = containers.map(|container| json!({"image": json::text(container, "image")})).collect();
     let forwarded = json::entries(pod, "metadata.annotations").filter(|(key, _)| key.contains(FORWARDED_ANNOTATION));
-    let annotations: Map<String, Value> = forwarded.map(|(key, value)| (key.to_owned(), value.clone())).collect();
+    let annotations: Map = forwarded.map(|(key, value)| (key.to_owned(), value.clone())).collect();
     let mut spec = json!({"containers": images, "namespace": namespace});
     if !annotations.is_empty() {
         json::set(&mut spec, "annotations", annotations);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::{Backend, Scope};
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::lister::check_with_fresh_retry;
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};

@@ -2,7 +2,7 @@
 //! claim a whole zone.
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
 
@@ -42,7 +42,7 @@ fn disallowed_topology_key(pod: &Value) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

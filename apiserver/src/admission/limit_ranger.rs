@@ -2,8 +2,8 @@
 //! pods, containers and PersistentVolumeClaims.
 
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::quantity::Quantity;
-use serde_json::Value;
 
 use super::lister::{Lister, check_with_fresh_retry};
 use super::resource_list::{self, ResourceList};
@@ -250,7 +250,7 @@ fn ratio_constraint(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The NamespaceExists and NamespaceAutoProvision plugins, which handle requests for a namespace that does not exist.
 
 use kuorum_kinds::descriptor::Scope;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::{AdmissionFuture, Operation, Plugin, Review};
 use crate::context::ResourceRequest;

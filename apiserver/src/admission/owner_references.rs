@@ -6,8 +6,8 @@ use std::collections::HashSet;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::value as json;
 use kuorum_request::Attributes;
+use kuorum_schema::Value;
 use kuorum_schema::Verb;
-use serde_json::Value;
 
 use super::{AdmissionFuture, Operation, Plugin, Review, permission};
 use crate::request::info::group_version;
@@ -106,7 +106,7 @@ fn newly_blocking<'a>(new: &'a Value, old: Option<&Value>) -> Vec<&'a Value> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -2,9 +2,9 @@
 //! volume expansion.
 
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::quantity::Quantity;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::default_class::{STORAGE_CLASS_ANNOTATION, STORAGE_CLASSES};
 use super::lister::{check_with_fresh_retry, null_as_default};
@@ -75,7 +75,7 @@ fn storage_class_name(claim: &Value) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

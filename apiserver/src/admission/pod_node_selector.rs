@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::configuration;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::lister::{Lister, PartialObject};
 use super::{AdmissionFuture, Plugin, Review, reject};
@@ -122,7 +122,7 @@ fn parse(selector: &str) -> Result<Labels, String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

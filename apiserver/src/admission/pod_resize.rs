@@ -3,7 +3,7 @@
 
 use kuorum_kinds::pod_template::resources::quantity;
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::lister::{Lister, check_with_fresh_retry};
 use super::{AdmissionFuture, Operation, Plugin, Review, resource_list};
@@ -144,7 +144,7 @@ fn resources_equal(a: &Value, b: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

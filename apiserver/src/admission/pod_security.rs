@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use kuorum_cache::Object;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use self::config::Exemptions;
 use self::policy::{EnforceChange, LabelError, LevelVersion, PREFIX, Pod, Policy, evaluate};
@@ -412,7 +412,7 @@ fn controller_uid(pod: &Value) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -3,8 +3,8 @@
 
 use kuorum_kinds::pod_template::resources::qos_class;
 use kuorum_kinds::value as json;
+use kuorum_schema::{Value, json};
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::lister::{Lister, PartialObject};
 use super::tolerations::{implies, merge};

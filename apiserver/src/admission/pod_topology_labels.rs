@@ -4,7 +4,7 @@
 //! The node's values overwrite those of the pod or its Binding, so that a pod cannot claim to be in another zone.
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::lister::{Lister, Metadata, PartialObject};
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
@@ -60,7 +60,7 @@ fn copy_topology_labels(object: &mut Value, node: &Metadata) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 
@@ -68,7 +68,7 @@ mod tests {
     fn copies_zone_and_region() {
         let zone = |zone: &str| json!({"metadata": {"labels": {"topology.kubernetes.io/zone": zone}}});
         let none = json!({"metadata": {}});
-        let node: PartialObject = serde_json::from_value(json!({
+        let node: PartialObject = kuorum_schema::value::from_value(json!({
             "metadata": {"labels": {"topology.kubernetes.io/zone": "z", "other": "x"}}
         }))
         .unwrap();

@@ -2,8 +2,8 @@
 //! also allows only one default class and protects the system classes from deletion.
 
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::lister::{Lister, Metadata, check_with_fresh_retry, null_as_default};
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
@@ -171,13 +171,13 @@ fn preserve_resolved_fields(pod: &mut Value, old: &Value) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 
     fn class(name: &str, value: i64, policy: &str) -> PriorityClass {
         let json = json!({"metadata": {"name": name}, "value": value, "preemptionPolicy": policy});
-        serde_json::from_value(json).unwrap()
+        kuorum_schema::value::from_value(json).unwrap()
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Finds the other API objects that a pod references.
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 /// The fields through which a volume can reference a Secret.
 const VOLUME_SECRETS: [&str; 11] = [
@@ -108,7 +108,7 @@ pub fn first_reference(pod: &Value) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! The admission plugins of kube-apiserver 1.36: their names, order, default state and constructors.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::always::{AlwaysDeny, NoOpPlugin};
 use super::always_pull_images::AlwaysPullImages;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use kuorum_kinds::pod_template::resources::{aggregate, is_pod_level, quantity};
 use kuorum_kinds::value as json;
 use kuorum_schema::quantity::Quantity;
-use serde_json::{Map, Value};
+use kuorum_schema::{Map, Value};
 
 /// Quantities by resource name (`cpu` to `500m`), sorted by name.
 pub type ResourceList = BTreeMap<String, Quantity>;
@@ -13,16 +13,12 @@ pub type ResourceList = BTreeMap<String, Quantity>;
 /// Parses a resource list. The decoder has already rejected invalid quantities.
 pub fn parse(list: &Value) -> ResourceList {
     let entries = list.as_object().into_iter().flatten();
-    entries.filter_map(|(name, value)| Some((name.clone(), quantity(value)?))).collect()
+    entries.filter_map(|(name, value)| Some((name.to_string(), quantity(value)?))).collect()
 }
 
 /// Converts a resource list to its JSON form.
 pub fn to_json(quantities: &ResourceList) -> Value {
-    quantities
-        .iter()
-        .map(|(name, quantity)| (name.clone(), Value::from(quantity.to_string())))
-        .collect::<Map<_, _>>()
-        .into()
+    quantities.iter().map(|(name, quantity)| (name.clone(), Value::from(quantity.to_string()))).collect::<Map>().into()
 }
 
 /// Formats a resource list as `cpu=1,memory=2Gi`.
@@ -137,7 +133,7 @@ pub fn is_extended(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -17,8 +17,8 @@ use std::sync::Arc;
 use kuorum_cache::{Object, Txn};
 use kuorum_kinds::descriptor::Scope as KindScope;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use serde::Deserialize;
-use serde_json::Value;
 
 use self::check::{LimitedResource, QuotaError, QuotaRequest, UsageUpdates};
 use self::evaluators::Evaluator;

@@ -6,7 +6,7 @@ use std::ops::Deref;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
 use kuorum_request::Attributes;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::dynamic::reinvocation::Reinvocation;
 use crate::context::ResourceRequest;

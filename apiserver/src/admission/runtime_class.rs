@@ -2,7 +2,7 @@
 //! rejects a pod whose class does not exist or whose overhead differs from the class's.
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::lister::{Lister, check_with_fresh_retry};
 use super::tolerations::merge;
@@ -130,7 +130,7 @@ fn resource_lists_equal(a: &Value, b: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

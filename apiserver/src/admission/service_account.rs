@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kuorum_kinds::value as json;
+use kuorum_schema::{Value, json};
 use serde::Deserialize;
-use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::lister::{Lister, Metadata, null_as_default};
@@ -297,7 +297,7 @@ mod tests {
     use super::*;
 
     fn account(value: Value) -> Account {
-        serde_json::from_value(value).unwrap()
+        kuorum_schema::value::from_value(value).unwrap()
     }
 
     #[test]

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use kuorum_schema::Value;
 use kuorum_schema::configuration;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use crate::options::{Config, ConfigError};
 
@@ -130,7 +130,7 @@ fn strip_type_meta(settings: &Value, versions: &[(&str, &str)]) -> Result<config
     let Value::Object(fields) = &mut settings else { return Err("must be an object".to_owned()) };
     let mut take = |key| match fields.remove(key) {
         Some(Value::String(text)) => text,
-        _ => String::new(),
+        _ => Default::default(),
     };
     let (version, kind) = (take("apiVersion"), take("kind"));
     if !versions.contains(&(version.as_str(), kind.as_str())) {
@@ -142,7 +142,7 @@ fn strip_type_meta(settings: &Value, versions: &[(&str, &str)]) -> Result<config
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 //! are not removed while in use.
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::{AdmissionFuture, Plugin, Review};
 
@@ -40,7 +40,7 @@ fn add_finalizer(metadata: &mut Value, finalizer: &str) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 /// The longest list that is compared pairwise. A longer list is only deduplicated, which tolerates the same taints.
 const COMPARED_MAX: usize = 256;
@@ -58,7 +58,7 @@ pub fn implies(wide: &Value, narrow: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

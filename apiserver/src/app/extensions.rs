@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwap;
 use kuorum_cache::{Object, Observer};
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use parking_lot::Mutex;
-use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::ServedKinds;

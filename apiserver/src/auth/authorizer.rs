@@ -11,7 +11,7 @@ use kuorum_auth::authz::config::{self, AuthorizerState, Mode};
 use kuorum_auth::authz::node::{Graph, PodReferences, Referenced, VolumeReferences};
 use kuorum_auth::authz::rbac::{GROUP, Kind, Rbac};
 use kuorum_cache::{Object, Observer, Resource};
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::User;
 use super::auth_metrics::{AuthorizationMetrics, record_reload};

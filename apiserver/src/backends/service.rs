@@ -1,8 +1,8 @@
 //! Resolves a Service reference to an address.
 
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use rand::seq::SliceRandom;
-use serde_json::Value;
 
 use crate::app::App;
 

@@ -7,8 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use http::Uri;
 use kuorum_kinds::value as json;
 use kuorum_outbound::{CallError, Client, Endpoint, HostCredentials, Kubeconfig, Pem, Protocols, Route};
+use kuorum_schema::Value;
 use kuorum_schema::names::ip::is_loopback_host;
-use serde_json::Value;
 
 use super::service::ServiceRef;
 use crate::app::App;

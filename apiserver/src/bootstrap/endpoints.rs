@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kuorum_cache::{ResourceSpec, Txn, value};
 use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
 use super::{advertise_address, ensure};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kuorum_kinds::value as json;
 use kuorum_schema::time::Timestamp;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::{advertise_address, ensure};
 use crate::app::{ADDRESS_ANNOTATION, App, IDENTITY_LABEL, READINESS_ANNOTATION};

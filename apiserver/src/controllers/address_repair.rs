@@ -7,7 +7,7 @@ use std::time::Duration;
 use kuorum_cache::Object;
 use kuorum_kinds::builtin::core_v1::service::allocations;
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::app::App;
 use crate::controllers::ControllerError;

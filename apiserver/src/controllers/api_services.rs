@@ -10,7 +10,7 @@ use std::time::Duration;
 use kuorum_cache::Resource;
 use kuorum_kinds::custom::{GROUP_PRIORITY, VERSION_PRIORITY};
 use kuorum_kinds::value::{get, items, set, text};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
 use super::queue::Queue;

@@ -11,8 +11,8 @@ use futures_util::future::BoxFuture;
 use kuorum_auth::authz::rbac::GROUP;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::selector::Selector;
-use serde_json::Value;
 
 use super::Controller;
 use super::queue::Queue;
@@ -120,7 +120,7 @@ fn same_rules(a: &[Value], b: &[Value]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -15,7 +15,7 @@ use kuorum_kinds::custom::conditions;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value::{child, get, items, set, text};
-use serde_json::Value;
+use kuorum_schema::Value;
 use tokio::time::Instant;
 
 use crate::app::App;

@@ -12,10 +12,10 @@ use futures_util::future::BoxFuture;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::time::Timestamp;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
-use serde_json::Value;
 
 use super::queue::Queue;
 use super::{Controller, collection_path};
@@ -167,7 +167,7 @@ fn job_expiry(job: &Value) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

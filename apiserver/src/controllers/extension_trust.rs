@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kuorum_kinds::value as json;
 use kuorum_schema::text::to_utf8_bytes;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::app::App;
 use crate::loopback::{Client, LoopbackError};

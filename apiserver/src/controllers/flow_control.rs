@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use kuorum_cache::{Object, Observer, Resource};
 use kuorum_fairness::spec::{FlowSchema, PriorityLevel};
-use serde_json::Value;
+use kuorum_schema::Value;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 

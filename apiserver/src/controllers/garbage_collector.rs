@@ -16,7 +16,7 @@ use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::queue::Queue;
 use super::{Controller, collection_path};

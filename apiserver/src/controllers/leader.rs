@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kuorum_kinds::value as json;
 use kuorum_schema::time::Timestamp;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
 use crate::app::App;

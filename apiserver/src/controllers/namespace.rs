@@ -12,8 +12,8 @@ use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::Verb;
-use serde_json::Value;
 use tokio::time::Instant;
 
 use super::queue::Queue;

@@ -14,7 +14,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
 use kuorum_kinds::value as json;
 use kuorum_schema::{Node, ScalarKind};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::queue::Queue;
 use super::{Controller, RETRY_INTERVAL};

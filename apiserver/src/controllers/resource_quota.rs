@@ -12,7 +12,7 @@ use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::value as json;
 use kuorum_schema::quantity::{Format, Quantity};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
 use super::Controller;

@@ -8,8 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use futures_util::future::BoxFuture;
 use kuorum_auth::authn::service_account::Reference;
 use kuorum_cache::Object;
+use kuorum_schema::{Value, json};
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::Controller;
 use super::queue::Queue;
@@ -121,7 +121,7 @@ impl TokenController {
         let config = &self.app.config;
         if let Some(file) = config.root_ca_file.as_ref().or(config.client_ca_file.as_ref()) {
             let ca = tokio::fs::read(file).await?;
-            data["ca.crt"] = Value::String(STANDARD.encode(ca));
+            data["ca.crt"] = Value::from(STANDARD.encode(ca));
         }
         let change = json!({"metadata": {"annotations": {ACCOUNT_UID: account.uid}}, "data": data});
         super::ignore_not_found_or_conflict(client.patch(&path(namespace, secret), &change).await)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use kuorum_cache::Object;
-use serde_json::json;
+use kuorum_schema::json;
 
 use super::Controller;
 use super::queue::Queue;

@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::builtin::core_v1::service::allocations::MANAGED_BY;
 use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::Controller;
 use super::queue::Queue;

@@ -8,8 +8,8 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::{validate_annotations, validate_labels};
 use kuorum_kinds::path::Path;
 use kuorum_kinds::value as json;
+use kuorum_schema::{Value, json};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::app::App;

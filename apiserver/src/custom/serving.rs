@@ -11,7 +11,7 @@ use kuorum_kinds::custom::{self, Crd, conditions};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
 use kuorum_kinds::value::{get, is_set, text};
-use serde_json::Value;
+use kuorum_schema::Value;
 use tokio::time::Instant;
 
 use crate::app::crds::ChangedCrds;

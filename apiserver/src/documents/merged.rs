@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kuorum_kinds::custom::compare_versions;
 use kuorum_kinds::registry::Registry;
 use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::compressed::Document;
 use super::{Documents, aggregated, encode, openapi};
@@ -27,7 +27,7 @@ pub struct ExtensionDocuments {
     pub current: bool,
     /// The server's `/openapi/v2`, and the `paths` of its `/openapi/v3`.
     pub v2: Arc<Value>,
-    pub v3: serde_json::Map<String, Value>,
+    pub v3: kuorum_schema::Map,
 }
 
 impl ExtensionDocuments {

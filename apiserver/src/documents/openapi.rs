@@ -9,8 +9,8 @@ use std::sync::{Arc, OnceLock};
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::{Group, Registry};
+use kuorum_schema::json;
 use kuorum_schema::openapi::{self, Builder, CustomSchema, Encoding, v2_frame};
-use serde_json::{Value, json};
 use sha2::{Digest, Sha512};
 
 use super::compressed::{CompressedPart, Document, hash_parts};
@@ -70,8 +70,8 @@ impl V2Fragment {
 /// The paths and definitions that extension API servers add to the v2 document.
 #[derive(Default)]
 pub struct ExtensionSpecs {
-    pub paths: serde_json::Map<String, Value>,
-    pub definitions: serde_json::Map<String, Value>,
+    pub paths: kuorum_schema::Map,
+    pub definitions: kuorum_schema::Map,
     fragment: Encodings<V2Fragment>,
 }
 
@@ -185,7 +185,7 @@ impl Documents {
                 let hash = document.hash(&mut descriptions);
                 (path.to_owned(), json!({ "serverRelativeURL": format!("/openapi/v3/{path}?hash={hash}") }))
             };
-            let paths: serde_json::Map<_, _> = self.0.documents().map(index_entry).collect();
+            let paths: kuorum_schema::Map = self.0.documents().map(index_entry).collect();
             Document::json(json!({ "paths": paths }).to_string().as_bytes())
         };
         self.0.index.get_or_init(build).clone()
@@ -369,7 +369,7 @@ fn resource(kind: &Kind) -> openapi::Resource {
 #[cfg(test)]
 mod tests {
     use kuorum_kinds::custom;
-    use serde_json::Value;
+    use kuorum_schema::Value;
 
     use super::*;
     use crate::documents::hash;

@@ -2,7 +2,7 @@
 
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, VARY};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use serde_json::json;
+use kuorum_schema::json;
 
 use super::health;
 use crate::context::{Request, Response};

@@ -3,8 +3,8 @@
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, Method};
 use kuorum_auth::jwt::PublicKey;
+use kuorum_schema::json;
 use serde::Serialize;
-use serde_json::json;
 
 use crate::context::Request;
 use crate::request::negotiate::Accept;

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::codec::{self, DecodeError, Decoded, TypeMeta};
 use kuorum_schema::{Schema, catalog, cbor, protobuf, yaml};
-use serde_json::Value;
 
 use crate::audit;
 use crate::context::{ResourceRequest, Warnings};
@@ -58,12 +58,22 @@ impl<'a> ExpectedKind<'a> {
 
 /// Decodes a body of the requested kind, and sets its `kind` and `apiVersion`.
 pub fn object(request: &ResourceRequest<'_>, body: &Bytes, validation: FieldValidation) -> Result<Value, ApiError> {
+    replacement(request, body, validation, &Value::Null)
+}
+
+/// Like [`object`], for a body that replaces the stored object `old`, whose unchanged parts it shares.
+pub fn replacement(
+    request: &ResourceRequest<'_>,
+    body: &Bytes,
+    validation: FieldValidation,
+    old: &Value,
+) -> Result<Value, ApiError> {
     if request.kind.is_unstructured() {
-        return decode_custom_resource(request, body, validation);
+        return decode_custom_resource(request, body, validation, old);
     }
     let served = request.app.kinds.load();
     let expected = ExpectedKind::from_kind(request.kind);
-    typed(&served.registry, body, body_format(request)?, expected, validation, request.warnings)
+    typed_replacement(&served.registry, body, body_format(request)?, expected, validation, request.warnings, old)
 }
 
 /// Decodes a custom resource. The body must have a `kind`; validation later checks that it is the right one.
@@ -71,6 +81,7 @@ fn decode_custom_resource(
     request: &ResourceRequest<'_>,
     body: &Bytes,
     validation: FieldValidation,
+    old: &Value,
 ) -> Result<Value, ApiError> {
     let (format, expected) = (body_format(request)?, ExpectedKind::from_kind(request.kind));
     if format == Format::Protobuf {
@@ -97,7 +108,7 @@ fn decode_custom_resource(
             expected.kind
         ))
     };
-    let decoded = decode(body, format, expected.schema).map_err(|e| cannot_handle(&e.to_string()))?;
+    let decoded = decode(body, format, expected.schema, old).map_err(|e| cannot_handle(&e.to_string()))?;
     apply_field_validation(&decoded, validation, request.warnings)
         .map_err(|errors| cannot_handle(&format!("strict decoding error: {errors}")))?;
     audit::record_request_object(&decoded.value, |value| {
@@ -116,6 +127,18 @@ pub fn typed(
     expected: ExpectedKind<'_>,
     validation: FieldValidation,
     warnings: &Warnings,
+) -> Result<Value, ApiError> {
+    typed_replacement(registry, body, format, expected, validation, warnings, &Value::Null)
+}
+
+fn typed_replacement(
+    registry: &Registry,
+    body: &Bytes,
+    format: Format,
+    expected: ExpectedKind<'_>,
+    validation: FieldValidation,
+    warnings: &Warnings,
+    old: &Value,
 ) -> Result<Value, ApiError> {
     let meta = type_meta(body, format, expected)?;
     let gvk = resolve_gvk(&meta.api_version, &meta.kind, expected).ok_or_else(|| {
@@ -136,9 +159,11 @@ pub fn typed(
         if group == expected.group && kind == expected.kind && is_known {
             return Err(wrong_version_error(registry, body, format, expected, &meta.api_version, warnings));
         }
-        return Err(cannot_handle(&wrong_kind_message(gvk, expected, |schema| decode(body, format, schema))));
+        return Err(cannot_handle(&wrong_kind_message(gvk, expected, |schema| {
+            decode(body, format, schema, &Value::Null)
+        })));
     }
-    let decoded = decode(body, format, expected.schema).map_err(|e| cannot_handle(&e.to_string()))?;
+    let decoded = decode(body, format, expected.schema, old).map_err(|e| cannot_handle(&e.to_string()))?;
     apply_field_validation(&decoded, validation, warnings)
         .map_err(|errors| cannot_handle(&format!("strict decoding error: {errors}")))?;
     let mut value = decoded.value;
@@ -151,7 +176,7 @@ pub fn typed(
         map.insert("apiVersion".to_owned(), api_version.into());
         map.insert("kind".to_owned(), expected.kind.into());
     } else {
-        value = serde_json::json!({});
+        value = kuorum_schema::json!({});
     }
     audit::record_request_object(&value, |value| {
         let mut defaulted = value.clone();
@@ -203,10 +228,10 @@ fn wrong_kind_message(
     }
 }
 
-/// Decodes a patched object. If the patch changed its version, it is converted back; a changed kind is rejected.
-pub fn patched(registry: &Registry, object: &Value, text: &[u8], kind: &Kind) -> Result<Decoded, String> {
+/// Decodes a patched copy of `old`. If the patch changed its version, it is converted back; a changed kind is rejected.
+pub fn patched(registry: &Registry, object: &Value, text: &[u8], kind: &Kind, old: &Value) -> Result<Decoded, String> {
     let expected = ExpectedKind::from_kind(kind);
-    let decode = |schema: &Schema| codec::decode_json(text, schema);
+    let decode = |schema: &Schema| codec::decode_update(text, schema, old);
     if kind.is_unstructured() {
         // Custom resource validation reports a changed kind.
         return decode(expected.schema).map_err(|e| e.to_string());
@@ -239,7 +264,7 @@ fn wrong_version_error(
 ) -> ApiError {
     let (group, version) = group_version(api_version).unwrap_or_default();
     if let Some(kind) = registry.kind(group, version, expected.kind)
-        && let Ok(decoded) = decode(body, format, &kind.schema)
+        && let Ok(decoded) = decode(body, format, &kind.schema, &Value::Null)
     {
         let _ = apply_field_validation(&decoded, FieldValidation::Warn, warnings);
     }
@@ -253,13 +278,14 @@ fn wrong_version_error(
     ))
 }
 
-fn decode(body: &[u8], format: Format, schema: &Schema) -> Result<Decoded, DecodeError> {
+fn decode(body: &[u8], format: Format, schema: &Schema, old: &Value) -> Result<Decoded, DecodeError> {
     match format {
-        Format::Json => codec::decode_json(body, schema),
+        Format::Json => codec::decode_update(body, schema, old),
         Format::Cbor => codec::decode_value(&cbor::decode(body)?, schema),
-        // Protobuf reports no unknown or duplicate fields, but its values follow the same rules.
         Format::Protobuf => {
-            codec::decode_value(&protobuf::decode(protobuf::decode_envelope(body)?.raw, schema)?, schema)
+            // Protobuf reports no unknown or duplicate fields.
+            let value = protobuf::decode(protobuf::decode_envelope(body)?.raw, schema)?;
+            Ok(Decoded { value, strict_errors: Vec::new() })
         }
         Format::Yaml => {
             let document = yaml::to_json(body).map_err(|e| DecodeError::Syntax(e.to_string()))?;

@@ -2,7 +2,7 @@
 
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::{metadata, value as json};
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::ObjectStorage;
 use crate::context::ResourceRequest;

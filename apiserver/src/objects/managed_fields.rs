@@ -10,11 +10,11 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
 use kuorum_kinds::value as json;
 use kuorum_schema::Schema;
+use kuorum_schema::Value;
 use kuorum_schema::fields::{
     ApplyError, FieldTracker, ResetFields, SingleVersion, VersionConverter, equal_ignoring_timestamps,
     managed_fields_of, set_managed_fields, take_managed_fields,
 };
-use serde_json::Value;
 
 use crate::app::ServedKinds;
 use crate::clock::now;
@@ -49,7 +49,7 @@ pub fn manager_name<'a>(headers: &'a HeaderMap, options: &'a WriteOptions) -> Co
 /// list.
 pub fn preserve_managed_fields_reset(sent: &Value, object: &mut Value) {
     if managed_fields_of(sent).as_array().is_some_and(Vec::is_empty) && managed_fields_of(object).is_null() {
-        set_managed_fields(object, Some(Value::Array(Vec::new())));
+        set_managed_fields(object, Some(Value::Array(Default::default())));
     }
 }
 

@@ -2,9 +2,9 @@
 //! and they expect kube-apiserver's limits: etcd's request size and the etcd client's message size.
 
 use kuorum_cache::Object;
+use kuorum_schema::Value;
 use kuorum_schema::fields::take_managed_fields;
 use kuorum_schema::protobuf;
-use serde_json::Value;
 
 use super::{EncodedObject, ObjectStorage};
 use crate::status::ApiError;

@@ -1,7 +1,7 @@
 //! List and write options, parsed from the query and validated with the rules and messages of `meta/v1/validation`.
 
 use kuorum_kinds::field::{ErrorKind, Errors, FieldError};
-use serde_json::json;
+use kuorum_schema::json;
 
 use super::query::Query;
 use crate::status::ApiError;

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use http::StatusCode;
-use serde::Deserialize;
-use serde_json::value::RawValue;
+use kuorum_schema::codec::stored;
 
 use crate::context::ResourceRequest;
 use crate::context::Response;
@@ -37,16 +36,17 @@ pub fn encode(json: &[u8], view_version: &str, out: &mut Vec<u8>) {
 
 /// Returns the raw JSON of `metadata`.
 pub fn metadata(json: &[u8]) -> Option<Cow<'_, str>> {
-    #[derive(Deserialize)]
-    struct MetadataOnly<'a> {
-        #[serde(borrow)]
-        metadata: Option<&'a RawValue>,
-    }
-    let metadata = serde_json::from_slice::<MetadataOnly>(json).ok()?.metadata?.get();
-    if json.starts_with(DAEMON_SET) && metadata.contains(TEMPLATE_GENERATION) {
-        return Some(Cow::Owned(without_annotation(metadata, TEMPLATE_GENERATION)));
-    }
-    Some(Cow::Borrowed(metadata))
+    let metadata = stored::member(str::from_utf8(json).ok()?, "metadata")?;
+    Some(if hides_annotation(json) {
+        without_annotation(metadata, TEMPLATE_GENERATION).into()
+    } else {
+        metadata.into()
+    })
+}
+
+/// Returns whether the object's metadata may have an annotation that a PartialObjectMetadata lacks.
+pub fn hides_annotation(json: &[u8]) -> bool {
+    json.starts_with(DAEMON_SET)
 }
 
 const DAEMON_SET: &[u8] = b"{\"kind\":\"DaemonSet\",\"apiVersion\":\"apps/v1\"";
@@ -54,15 +54,11 @@ const DAEMON_SET: &[u8] = b"{\"kind\":\"DaemonSet\",\"apiVersion\":\"apps/v1\"";
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
 fn without_annotation(metadata: &str, key: &str) -> String {
-    #[derive(Deserialize)]
-    struct Meta<'a> {
-        #[serde(borrow)]
-        annotations: Option<&'a RawValue>,
-    }
-    let annotations = serde_json::from_str::<Meta>(metadata).ok().and_then(|meta| meta.annotations);
-    let Some(text) = annotations.map(RawValue::get) else { return metadata.to_owned() };
+    let Some(text) = stored::member(metadata, "annotations") else { return metadata.to_owned() };
     let mut map: BTreeMap<String, String> = serde_json::from_str(text).unwrap_or_default();
-    map.remove(key);
+    if map.remove(key).is_none() {
+        return metadata.to_owned();
+    }
     let field = format!("\"annotations\":{text}");
     if map.is_empty() {
         let (before, after) = metadata.split_once(&field).unwrap_or((metadata, ""));
@@ -78,17 +74,9 @@ fn without_annotation(metadata: &str, key: &str) -> String {
 
 /// Returns `metadata.resourceVersion`, or an empty string.
 pub fn resource_version(json: &[u8]) -> String {
-    #[derive(Deserialize)]
-    struct MetadataOnly {
-        metadata: Option<Meta>,
-    }
-    #[derive(Deserialize)]
-    struct Meta {
-        #[serde(default, rename = "resourceVersion")]
-        resource_version: String,
-    }
-    let head = serde_json::from_slice::<MetadataOnly>(json).ok();
-    head.and_then(|head| head.metadata).map(|meta| meta.resource_version).unwrap_or_default()
+    let version =
+        |metadata: Cow<'_, str>| Some(stored::member(&metadata, "resourceVersion")?.trim_matches('"').to_owned());
+    metadata(json).and_then(version).unwrap_or_default()
 }
 
 #[cfg(test)]

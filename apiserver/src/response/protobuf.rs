@@ -1,25 +1,27 @@
 //! Protobuf responses: documents of any built-in kind, PartialObjectMetadata and watch frames.
 //!
-//! The message of a stored object is encoded once and shared (`Renderer::message`). All other documents are small and
-//! are encoded from their JSON.
+//! The cache holds the messages of stored objects (`Renderer::message`). All other documents are encoded from their
+//! JSON.
 
 use std::sync::{Arc, LazyLock};
 
-use kuorum_schema::{Schema, catalog, codec, protobuf};
-use serde_json::Value;
+use kuorum_cache::{Object, Observer};
+use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::{Schema, catalog, json, protobuf};
 
-use super::partial;
+use super::{parse_own, partial};
 
 /// Appends the protobuf body for a JSON document. Returns `false` and appends nothing if the kind has no protobuf
 /// encoding (a Table, a custom resource).
 pub fn encode_body(json: &[u8], out: &mut Vec<u8>) -> bool {
-    let Ok(meta) = codec::type_meta(json) else { return false };
-    let Ok(value) = codec::parse(json) else { return false };
+    let document = parse_own(json);
+    let typed = PartialObjectMetadata::of(&document);
     let mut raw = Vec::with_capacity(json.len());
-    if !encode_message(&meta.api_version, &meta.kind, &value, &mut raw) {
+    if !encode_message(typed.api_version(), typed.kind(), &document, &mut raw) {
         return false;
     }
-    protobuf::wrap_in_envelope(&meta.api_version, &meta.kind, &raw, out);
+    protobuf::wrap_in_envelope(typed.api_version(), typed.kind(), &raw, out);
     true
 }
 
@@ -54,8 +56,8 @@ fn encode_partial(object: &Value, out: &mut Vec<u8>) {
 
 /// Like [`encode_partial`], but takes the object's JSON.
 pub fn encode_partial_json(json: &[u8], out: &mut Vec<u8>) {
-    let metadata = partial::metadata(json).and_then(|text| codec::parse(text.as_bytes()).ok());
-    encode_partial(&serde_json::json!({ "metadata": metadata.unwrap_or(Value::Null) }), out);
+    let metadata = partial::metadata(json).map(|text| parse_own(text.as_bytes()));
+    encode_partial(&json!({ "metadata": metadata }), out);
 }
 
 /// Appends a list's metadata, which is field 1 of every list.
@@ -74,6 +76,23 @@ pub fn encode_frame(kind: &str, object: &[u8], out: &mut Vec<u8>) {
     // Objects are limited to a few MiB.
     let len = u32::try_from(out.len() - start - 4).unwrap_or(u32::MAX);
     out[start..start + 4].copy_from_slice(&len.to_be_bytes());
+}
+
+/// Encodes large objects of a built-in type as they change. In a cluster, nearly every change is sent to a protobuf
+/// watcher at once, and a list that finds all messages cached is a mere copy.
+pub struct EagerEncoder(pub Arc<Schema>);
+
+impl Observer for EagerEncoder {
+    /// Encoding everything would delay the start of the front-end.
+    fn replaced(&self, _: &[Arc<Object>]) {}
+
+    fn changed(&self, _: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
+        /// Smaller objects are quick to encode on request. Larger ones are mostly strings, and are not cached.
+        const SIZES: std::ops::Range<usize> = 2 << 10..64 << 10;
+        if let Some(object) = after.filter(|object| SIZES.contains(&object.json().len())) {
+            object.message(&self.0);
+        }
+    }
 }
 
 static OBJECT_META: LazyLock<Option<Arc<Schema>>> =

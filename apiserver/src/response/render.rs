@@ -6,13 +6,13 @@ use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use kuorum_cache::Object;
+use kuorum_cache::{Message, Object};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::codec;
 
 use crate::context::ResourceRequest;
 use crate::request::negotiate::{Format, View};
-use crate::response::{partial, protobuf, table};
+use crate::response::{parse_own, partial, protobuf, table};
 use crate::status::ApiError;
 
 /// Renders the objects of one kind for one request.
@@ -93,34 +93,35 @@ impl Renderer {
         if let Some(converted) = object.variant(&self.kind) {
             return Cow::Owned(converted.into());
         }
-        // Stored objects have been validated. If one fails to parse anyway, it is returned unchanged.
-        let Ok(mut value) = codec::parse(object.json()) else {
-            return Cow::Borrowed(object.json());
-        };
+        let mut value = object.value();
         self.kind.from_storage(&mut value);
         let mut out = Vec::with_capacity(object.json().len() + 64);
         codec::encode(&value, &self.kind.schema, &mut out);
         Cow::Owned(out)
     }
 
-    /// Returns the object's protobuf message in the served version, without the envelope. The message of the storage
-    /// version is encoded once and shared by all readers.
-    pub fn message<'o>(&self, object: &'o Object) -> Cow<'o, [u8]> {
-        let encode = |json: &[u8]| {
-            let value = codec::parse(json).unwrap_or_default();
-            let mut out = Vec::with_capacity(json.len());
-            kuorum_schema::protobuf::encode(&value, &self.kind.schema, &mut out);
-            out
-        };
-        match (self.view, self.convert) {
-            (View::PartialObjectMetadata | View::PartialObjectMetadataList, _) => {
-                let mut out = Vec::with_capacity(256);
+    /// Returns a protobuf message, without the envelope, and how many of its first bytes are the rendered object.
+    pub fn message<'o>(&self, object: &'o Object) -> (Message<'o>, usize) {
+        let mut out = Vec::new();
+        let message = match self.view {
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => {
+                if let Some(cached) = object.cached_message().filter(|_| !partial::hides_annotation(object.json())) {
+                    let len = cached.metadata_len();
+                    return (cached, len);
+                }
                 protobuf::encode_partial_json(object.json(), &mut out);
-                Cow::Owned(out)
+                out.into()
             }
-            (_, false) => Cow::Borrowed(object.message(encode)),
-            (_, true) => Cow::Owned(encode(&self.json(object))),
-        }
+            View::Object | View::Table if self.convert => {
+                let mut value = object.value();
+                self.kind.from_storage(&mut value);
+                kuorum_schema::protobuf::encode(&value, &self.kind.schema, &mut out);
+                out.into()
+            }
+            View::Object | View::Table => object.message(&self.kind.schema),
+        };
+        let len = message.encoded_len();
+        (message, len)
     }
 
     /// The `apiVersion` and `kind` of a rendered object.
@@ -153,7 +154,11 @@ impl Renderer {
                     None => out.extend_from_slice(&json),
                 }
             }
-            View::Table => self.write_row(&self.json(object), object.json(), now_unix, out),
+            View::Table if self.convert => self.write_row(&self.json(object), object.json(), now_unix, out),
+            View::Table => {
+                let row = table::Row { printed: object.value(), served: object.json(), stored: object.json() };
+                row.write(&self.kind, self.view_version, self.include, now_unix, out);
+            }
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
                 partial::encode(object.json(), self.view_version, out);
             }
@@ -161,7 +166,9 @@ impl Renderer {
     }
 
     fn write_row(&self, json: &[u8], stored: &[u8], now_unix: i64, out: &mut Vec<u8>) {
-        table::write_stored_row(&self.kind, json, stored, self.view_version, self.include, now_unix, out);
+        // All versions of a built-in kind are printed from the storage version.
+        let printed = parse_own(if self.kind.descriptor.hooks.to_storage.is_some() { stored } else { json });
+        table::Row { printed, served: json, stored }.write(&self.kind, self.view_version, self.include, now_unix, out);
     }
 
     /// Appends a standalone object, for a GET or a watch event. `columns` says whether a Table includes its column
@@ -169,7 +176,11 @@ impl Renderer {
     pub fn write_single(&self, object: &Object, columns: bool, now_unix: i64, out: &mut Vec<u8>) {
         if self.format == Format::Protobuf {
             let (api_version, kind) = self.type_meta();
-            return kuorum_schema::protobuf::wrap_in_envelope(&api_version, kind, &self.message(object), out);
+            let (message, len) = self.message(object);
+            out.reserve(len + 128);
+            return kuorum_schema::protobuf::write_envelope(&api_version, kind, len, out, |out| {
+                message.write(len, out)
+            });
         }
         match self.view {
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {

@@ -8,7 +8,7 @@ use kuorum_schema::{cbor, codec, yaml};
 use crate::body::Body;
 use crate::context::Response;
 use crate::request::negotiate::{Accept, Format};
-use crate::response::protobuf;
+use crate::response::{parse_own, protobuf};
 use crate::status::ApiError;
 
 /// Converts an error into a `Status` response.
@@ -32,10 +32,10 @@ pub fn json(code: StatusCode, mut json: Vec<u8>, accept: &Accept) -> Response {
             }
             out
         }
-        (Format::Yaml, _) => yaml::write(&parse(&json)).into_bytes(),
+        (Format::Yaml, _) => yaml::write(&parse_own(&json)).into_bytes(),
         (Format::Cbor, _) => {
             let mut out = Vec::with_capacity(json.len());
-            cbor::encode(&parse(&json), &mut out);
+            cbor::encode(&parse_own(&json), &mut out);
             out
         }
         (Format::Json, true) => {
@@ -49,11 +49,6 @@ pub fn json(code: StatusCode, mut json: Vec<u8>, accept: &Accept) -> Response {
         }
     };
     with_bytes(code, bytes, accept.format.content_type())
-}
-
-fn parse(json: &[u8]) -> serde_json::Value {
-    // This server produced the JSON, so it is valid.
-    codec::parse(json).unwrap_or_default()
 }
 
 /// Responds with bytes that are already encoded.

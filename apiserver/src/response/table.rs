@@ -4,8 +4,8 @@ use bytes::Bytes;
 use http::StatusCode;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::table::ColumnDefinition;
+use kuorum_schema::Value;
 use serde::Serialize;
-use serde_json::Value;
 
 use super::partial;
 use crate::context::ResourceRequest;
@@ -109,52 +109,37 @@ pub fn write_row(
     now_unix: i64,
     out: &mut Vec<u8>,
 ) {
-    let mut object = parse(json);
-    kind.to_storage(&mut object);
-    write_row_json(kind, &object, (json, json), view_version, include, now_unix, out);
+    let mut printed = super::parse_own(json);
+    kind.to_storage(&mut printed);
+    Row { printed, served: json, stored: json }.write(kind, view_version, include, now_unix, out);
 }
 
-/// Like [`write_row`], but the row carries the metadata of `stored`, the object in its storage version.
-pub fn write_stored_row(
-    kind: &Kind,
-    json: &[u8],
-    stored: &[u8],
-    view_version: &str,
-    include: IncludeObject,
-    now_unix: i64,
-    out: &mut Vec<u8>,
-) {
-    // All versions of a built-in kind are printed from the storage version.
-    let printed = if kind.descriptor.hooks.to_storage.is_some() { stored } else { json };
-    write_row_json(kind, &parse(printed), (json, stored), view_version, include, now_unix, out);
+/// The forms of an object that make up its row.
+pub struct Row<'a> {
+    /// The object that the kind's printer reads.
+    pub printed: Value,
+    /// The JSON for `includeObject=Object`.
+    pub served: &'a [u8],
+    /// The JSON whose metadata the row carries otherwise.
+    pub stored: &'a [u8],
 }
 
-fn parse(json: &[u8]) -> Value {
-    kuorum_schema::codec::parse(json).unwrap_or_default()
-}
-
-fn write_row_json(
-    kind: &Kind,
-    printed: &Value,
-    (json, stored): (&[u8], &[u8]),
-    view_version: &str,
-    include: IncludeObject,
-    now_unix: i64,
-    out: &mut Vec<u8>,
-) {
-    out.extend_from_slice(b"{\"cells\":");
-    write_json(&kind.cells(printed, now_unix), out);
-    if let Some(conditions) = kind.row_conditions(printed) {
-        out.extend_from_slice(b",\"conditions\":");
-        write_json(&conditions, out);
+impl Row<'_> {
+    pub fn write(&self, kind: &Kind, view_version: &str, include: IncludeObject, now_unix: i64, out: &mut Vec<u8>) {
+        out.extend_from_slice(b"{\"cells\":");
+        write_json(&kind.cells(&self.printed, now_unix), out);
+        if let Some(conditions) = kind.row_conditions(&self.printed) {
+            out.extend_from_slice(b",\"conditions\":");
+            write_json(&conditions, out);
+        }
+        out.extend_from_slice(b",\"object\":");
+        match include {
+            IncludeObject::Metadata => partial::encode(self.stored, view_version, out),
+            IncludeObject::Object => out.extend_from_slice(self.served),
+            IncludeObject::None => out.extend_from_slice(b"null"),
+        }
+        out.push(b'}');
     }
-    out.extend_from_slice(b",\"object\":");
-    match include {
-        IncludeObject::Metadata => partial::encode(stored, view_version, out),
-        IncludeObject::Object => out.extend_from_slice(json),
-        IncludeObject::None => out.extend_from_slice(b"null"),
-    }
-    out.push(b'}');
 }
 
 fn write_json(value: &impl Serialize, out: &mut Vec<u8>) {

@@ -8,7 +8,7 @@ use kuorum_kinds::builtin::core_v1::service::allocations::{cluster_ips, ip_addre
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::invalid;
 use crate::app::App;

@@ -8,7 +8,7 @@ use kuorum_kinds::builtin::core_v1::service::allocations::{NODE_PORTS_PREFIX, no
 use kuorum_kinds::builtin::core_v1::service::{has_external_traffic, needs_health_check_port};
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::invalid;
 use crate::context::ResourceRequest;

@@ -1,7 +1,7 @@
 //! Helpers for the action subresources: binding, eviction and token.
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::body::Payload;
 use crate::clock::now;
@@ -60,7 +60,7 @@ pub fn set_condition(status: &mut Value, mut condition: Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn condition_keeps_its_position_and_transition_time() {

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use kuorum_kinds::value as json;
+use kuorum_schema::{Map, Value};
 use kuorum_schema::{cbor, yaml};
-use serde_json::{Map, Value};
 
 use crate::context::ResourceRequest;
 use crate::objects::CurrentObject;

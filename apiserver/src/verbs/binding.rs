@@ -3,7 +3,7 @@
 use http::StatusCode;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::action::{self, set_condition};
 use crate::admission::{Chain, Operation, Review};

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use http::StatusCode;
 use kuorum_outbound::Client;
 use kuorum_schema::selector::{FieldSelector, Selector};
+use kuorum_schema::{Value, json};
 use kuorum_schema::{Verb, codec};
-use serde_json::{Value, json};
 
 use super::list;
 use crate::clock::unix_now;

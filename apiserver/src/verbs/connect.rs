@@ -14,7 +14,7 @@ use std::sync::Arc;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
 use kuorum_schema::Verb;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::admission::{Chain, Operation, Review};
 use crate::auth::permission;

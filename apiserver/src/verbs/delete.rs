@@ -7,7 +7,7 @@ use http::StatusCode;
 use kuorum_cache::Txn;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::delete_options::DeleteOptions;
 use crate::admission::{Chain, Operation, Review};

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use kuorum_kinds::field::{Errors, FieldError};
 use kuorum_kinds::value as json;
+use kuorum_schema::{Value, json};
 use kuorum_schema::{cbor, codec, protobuf, yaml};
-use serde_json::{Value, json};
 
 use crate::audit;
 use crate::context::ResourceRequest;

@@ -5,7 +5,7 @@ use kuorum_cache::Txn;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::value as json;
 use kuorum_schema::selector::Selector;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::action::{self, set_condition};
 use super::delete::decision::{DeleteDecision, decide};
@@ -139,7 +139,7 @@ fn covers(budget: &Value, labels: kuorum_cache::Labels<'_>) -> bool {
         return false;
     }
     let labels: Value =
-        labels.iter().map(|(k, v)| (k.to_owned(), Value::from(v))).collect::<serde_json::Map<_, _>>().into();
+        labels.iter().map(|(k, v)| (k.to_owned(), Value::from(v))).collect::<kuorum_schema::Map>().into();
     Selector::from_label_selector(selector).is_ok_and(|s| s.matches(&labels))
 }
 

@@ -3,8 +3,8 @@
 
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
+use kuorum_schema::Value;
 use kuorum_schema::patch::{JsonPatch, MergePatch, PatchError, StrategicPatch, format_patched, strategic};
-use serde_json::Value;
 
 use super::apply::ApplyConfiguration;
 use crate::admission::Chain;
@@ -71,7 +71,7 @@ pub async fn patch(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
             }
             (_, None) => return Err(ApiError::no_such_path()),
             (patch, Some(current)) => {
-                apply(request, patch, &objects.as_serialized(&current.object)?, request.kind, &options)?
+                apply(request, patch, &objects.as_serialized(&current.object)?, &current.value, request.kind, &options)?
             }
         };
         ensure_namespace_matches(request, &mut object)?;
@@ -99,11 +99,13 @@ pub async fn read_patch(request: &ResourceRequest<'_>, payload: Payload) -> Resu
     Ok((patch, options))
 }
 
-/// Applies a patch to an object of a kind and decodes the result by the rules of a request body.
+/// Applies a patch to an object of a kind and decodes the result by the rules of a request body. The result shares its
+/// unchanged parts with `decoded`, the same object without zero values.
 pub fn apply(
     request: &ResourceRequest<'_>,
     patch: &Patch,
     object: &Value,
+    decoded: &Value,
     kind: &Kind,
     options: &WriteOptions,
 ) -> Result<Value, ApiError> {
@@ -116,9 +118,13 @@ pub fn apply(
     };
     let decoded = match patch {
         // A strategic merge keeps the object's type, even if the patch names another.
-        Patch::Strategic(_) => strategic::convert(&mut patched, schema),
-        Patch::Json(p) => decode::patched(&request.app.kinds.load().registry, &patched, &p.print(&patched), kind),
-        Patch::Merge(p) => decode::patched(&request.app.kinds.load().registry, &patched, &p.print(&patched), kind),
+        Patch::Strategic(_) => strategic::convert(&mut patched, schema, decoded),
+        Patch::Json(p) => {
+            decode::patched(&request.app.kinds.load().registry, &patched, &p.print(&patched), kind, decoded)
+        }
+        Patch::Merge(p) => {
+            decode::patched(&request.app.kinds.load().registry, &patched, &p.print(&patched), kind, decoded)
+        }
         Patch::Apply(_) => Err(String::new()),
     };
     // Error messages show the patched object, or for a strategic merge the patch itself, formatted as in Go.
@@ -142,7 +148,7 @@ pub fn apply(
             return Err(invalid(&format!("strict decoding error: {}", strict_errors.join(", "))));
         }
     }
-    let mut object = if decoded.value.is_object() { decoded.value } else { serde_json::json!({}) };
+    let mut object = if decoded.value.is_object() { decoded.value } else { kuorum_schema::json!({}) };
     kind.set_type_meta(&mut object);
     managed_fields::preserve_managed_fields_reset(&patched, &mut object);
     Ok(object)

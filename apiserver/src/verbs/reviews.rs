@@ -10,7 +10,7 @@ use http::StatusCode;
 use kuorum_kinds::value as json;
 use kuorum_schema::codec;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::admission::{Chain, Operation, Review};
 use crate::clock::now;

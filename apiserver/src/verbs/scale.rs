@@ -11,8 +11,8 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::{custom, value as json};
 use kuorum_schema::fields::{ScaleHandler, managed_fields_of, set_managed_fields, take_managed_fields};
 use kuorum_schema::selector::Selector;
+use kuorum_schema::{Value, json};
 use kuorum_schema::{Verb, codec};
-use serde_json::{Value, json};
 
 use super::patch::{self, Patch};
 use crate::admission::Chain;
@@ -105,7 +105,7 @@ impl ScaleBody {
             ScaleBody::Patch(Patch::Apply(config)) => {
                 return config.apply(request, &field_manager, Some(current), options);
             }
-            ScaleBody::Patch(patch) => patch::apply(request, patch, current, kind, options)?,
+            ScaleBody::Patch(patch) => patch::apply(request, patch, current, current, kind, options)?,
             ScaleBody::Scale(scale) => scale.clone(),
         };
         field_manager.update(Some(current), &mut scale, &managed_fields::manager_name(request.headers, options));

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use kuorum_cache::watch::{Filter, Scope};
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;
+use kuorum_schema::Value;
 use kuorum_schema::selector::{FieldSelector, Selector};
-use serde_json::Value;
 
 use crate::context::ResourceRequest;
 use crate::conversion;

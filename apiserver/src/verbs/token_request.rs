@@ -10,7 +10,7 @@ use kuorum_kinds::field::{Errors, FieldError};
 use kuorum_kinds::value as json;
 use kuorum_schema::codec;
 use kuorum_schema::time::Timestamp;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::action;
 use crate::admission::{Chain, Operation, Review};

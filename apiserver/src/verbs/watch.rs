@@ -15,8 +15,8 @@ use kuorum_cache::Object;
 use kuorum_cache::watch::{Chunk, ChunkLimits, EventType, Format, JsonLines, WatchError, WatchStart, Watcher};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::cbor;
+use kuorum_schema::json;
 use rand::RngExt;
-use serde_json::json;
 use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 

@@ -8,7 +8,7 @@ use kuorum_auth::authn::service_account::{NODE_NAME, split_username};
 use kuorum_auth::authz::message::forbidden;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::auth::User;
 use crate::auth::authorizer::{Attributes, Decision};
@@ -106,7 +106,7 @@ fn changed_drivers<'a>(new: &'a Value, old: &'a Value) -> BTreeSet<&'a str> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

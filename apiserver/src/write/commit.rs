@@ -4,8 +4,8 @@ use http::StatusCode;
 use kuorum_cache::{Object, Txn};
 use kuorum_kinds::descriptor::Deletion;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
-use serde_json::Value;
 
 use super::{Draft, WriteIntent, WriteResult};
 use crate::context::ResourceRequest;
@@ -103,19 +103,7 @@ impl<'a> Draft<'a> {
         let old = self.old.map(|old| &*old.object);
         self.objects.enforce_size_limit(&mut self.object, encoded, old, self.write.manager.is_none()).await?;
         transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
-        if self.objects.responds_as_encoded() {
-            self.keep_metadata_only();
-        }
         transaction.commit(&request.app.store, request.deadline).await
-    }
-
-    /// Frees all but the metadata. The tree is ten times the size of its JSON, and freeing it now lets the next request
-    /// reuse memory that is still in the CPU cache.
-    fn keep_metadata_only(&mut self) {
-        take_managed_fields(&mut self.object);
-        if let Value::Object(members) = &mut self.object {
-            members.retain(|name, _| name == "metadata");
-        }
     }
 
     /// For dry runs and no-op updates: checks, after a fence, what a commit would have checked. Returns the revision to

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use kuorum_auth::authz::rbac::rule::PolicyRule;
 use kuorum_auth::authz::rbac::{GROUP, escalation};
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::admission::changes_only_gc_fields;
 use crate::auth::MASTERS;
@@ -115,7 +115,7 @@ fn forbidden(request: &ResourceRequest<'_>, object: &Value, reason: impl std::fm
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

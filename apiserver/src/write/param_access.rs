@@ -4,8 +4,8 @@
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::value as json;
 use kuorum_request::Attributes;
+use kuorum_schema::Value;
 use kuorum_schema::Verb;
-use serde_json::Value;
 
 use crate::context::ResourceRequest;
 use crate::objects::fence;

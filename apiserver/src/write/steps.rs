@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::hooks::Context;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::Verb;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
-use serde_json::Value;
 
 use super::{Draft, Write, WriteIntent, escalation};
 use crate::admission::{Operation, Review};

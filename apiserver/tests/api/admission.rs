@@ -1,7 +1,7 @@
 //! Admission through all layers: NamespaceLifecycle and namespace deletion, ImagePolicyWebhook, and EventRateLimit.
 
 use kuorum_apiserver::options::Config;
-use serde_json::json;
+use kuorum_schema::json;
 
 use crate::harness::{Server, config_map, without_service_accounts};
 use crate::mock_webhook::Webhook;
@@ -52,7 +52,7 @@ async fn namespace_controller_deletes_contents_and_finalizes() {
 }
 
 /// Starts a server with an optional admission plugin and its configuration.
-async fn with_plugin(name: &str, settings: serde_json::Value) -> Server {
+async fn with_plugin(name: &str, settings: kuorum_schema::Value) -> Server {
     let file = tempfile::NamedTempFile::new().unwrap();
     let configuration = json!({
         "apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration",
@@ -67,7 +67,7 @@ async fn with_plugin(name: &str, settings: serde_json::Value) -> Server {
     .await
 }
 
-fn pod(name: &str, image: &str) -> serde_json::Value {
+fn pod(name: &str, image: &str) -> kuorum_schema::Value {
     json!({
         "metadata": {"name": name, "annotations": {"a.image-policy.k8s.io/ticket": "7"}},
         "spec": {"containers": [{"name": "c", "image": image}]},

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kuorum_apiserver::options::Config;
 use kuorum_cache::Txn;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map, without_service_accounts};
@@ -116,7 +116,7 @@ async fn unconfirmed_evictions_are_bounded() {
     let server = Server::start().await;
     let budgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
     server.post(budgets, &json!({"metadata": {"name": "b"}, "spec": {"selector": {}}})).await.is(201);
-    let disrupted: serde_json::Map<_, _> =
+    let disrupted: kuorum_schema::Map<_, _> =
         (0..2000).map(|i| (format!("p{i}"), json!("2026-01-01T00:00:00Z"))).collect();
     let status = json!({"observedGeneration": 1, "disruptionsAllowed": 9, "disruptedPods": disrupted});
     server.patch(&format!("{budgets}/b/status"), MERGE, &json!({"status": status})).await.is(200);

@@ -9,7 +9,7 @@ use kuorum_apiserver::audit;
 use kuorum_apiserver::auth::Peer;
 use kuorum_apiserver::body::Payload;
 use kuorum_apiserver::options::{AuditOptions, Config};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TIMEOUT, config_map};
 use crate::mock_webhook::Webhook;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_apiserver::options::Config;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{Server, TestResponse};
 

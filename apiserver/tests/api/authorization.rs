@@ -7,7 +7,7 @@ use kuorum_apiserver::auth::Peer;
 use kuorum_apiserver::body::Payload;
 use kuorum_apiserver::options::Config;
 use kuorum_kinds::descriptor::Scope;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{MERGE, Server, TestResponse};
 

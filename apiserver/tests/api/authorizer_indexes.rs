@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use futures_util::FutureExt;
 use kuorum_cache::{Object, Observer};
 use kuorum_request::{Attributes, User};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::admission_edge_cases::store_unreadable;
 use crate::authorization::{grant, rule};

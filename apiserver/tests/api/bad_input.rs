@@ -1,7 +1,7 @@
 //! Malformed requests are rejected with kube-apiserver's messages and never crash the process.
 
+use kuorum_schema::json;
 use proptest::prelude::*;
-use serde_json::json;
 
 use crate::harness::{CONFIG_MAPS, Server, config_map};
 

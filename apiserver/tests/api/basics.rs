@@ -1,6 +1,6 @@
 //! The basic object lifecycle, discovery and health endpoints.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
 

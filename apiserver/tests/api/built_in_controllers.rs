@@ -1,7 +1,7 @@
 //! The built-in controllers: their identities in admission and the order in which they delete objects.
 
 use kuorum_apiserver::options::Config;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::admission_edge_cases::{ADMISSION, rule, store_unreadable, unreachable_webhook};
 use crate::custom_resources::{create_crd, widget, widget_crd};

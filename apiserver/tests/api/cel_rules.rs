@@ -1,6 +1,6 @@
 //! CEL rules, ratcheting and defaults of CRDs, and CEL in admission policies, through the whole front-end.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse, config_map};
 use crate::reports::warnings;

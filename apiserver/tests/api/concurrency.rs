@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use serde_json::json;
+use kuorum_schema::json;
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
 

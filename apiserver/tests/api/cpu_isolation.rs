@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::poll;
 use kuorum_cache::watch::{ChunkLimits, Filter, JsonLines, Scope, WatchStart};
 use kuorum_cache::{Resource, Txn, value};
-use serde_json::json;
+use kuorum_schema::json;
 use tokio::task::yield_now;
 use tokio::time::{Duration, Instant};
 

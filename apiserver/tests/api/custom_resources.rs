@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kuorum_apiserver::bootstrap;
 use kuorum_cache::Store;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{MERGE, Server, without_service_accounts};
 

@@ -1,6 +1,6 @@
 //! Deletion: finalizers, preconditions, graceful pod termination and deletecollection.
 
-use serde_json::json;
+use kuorum_schema::json;
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
 
@@ -28,7 +28,7 @@ async fn preconditions_are_checked() {
     let server = Server::start().await;
     let created = server.post(CONFIG_MAPS, &config_map("a")).await.is(201).json();
     let path = format!("{CONFIG_MAPS}/a");
-    let options = |p: serde_json::Value| json!({"kind": "DeleteOptions", "apiVersion": "v1", "preconditions": p});
+    let options = |p: kuorum_schema::Value| json!({"kind": "DeleteOptions", "apiVersion": "v1", "preconditions": p});
     server.call("DELETE", &path, Some(&options(json!({"uid": "other"})))).await.is(409);
     server.call("DELETE", &path, Some(&options(json!({"resourceVersion": "1"})))).await.is(409);
     server.call("DELETE", &path, Some(&options(json!({"uid": created["metadata"]["uid"]})))).await.is(200);

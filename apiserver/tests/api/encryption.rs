@@ -5,7 +5,7 @@ use kuorum_apiserver::encryption;
 use kuorum_apiserver::options::Config;
 use kuorum_apiserver::options::ServingOptions;
 use kuorum_cache::Store;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
 

@@ -3,7 +3,7 @@
 use kuorum_apiserver::bootstrap;
 use kuorum_apiserver::options::Config;
 use kuorum_cache::Txn;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 use tokio::time::{Duration, Instant};
 
 use crate::harness::Server;

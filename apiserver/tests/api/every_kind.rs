@@ -11,7 +11,7 @@ use kuorum_apiserver::body::part::BodyPart;
 use kuorum_apiserver::options::Config;
 use kuorum_apiserver::request::negotiate::Format;
 use kuorum_schema::{Schema, Verb, catalog, cbor, codec, protobuf};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{MERGE, Server, TestResponse, without_service_accounts};
 use crate::samples::{Sample, samples};

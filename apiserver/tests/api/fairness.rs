@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kuorum_apiserver::controllers::flow_control;
 use kuorum_apiserver::options::Config;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
 

@@ -1,6 +1,6 @@
 //! The garbage collector: dependents are deleted or orphaned according to the propagation policy.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
 

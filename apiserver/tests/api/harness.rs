@@ -15,7 +15,7 @@ use kuorum_apiserver::options::Config;
 use kuorum_apiserver::tls::ClientCa;
 use kuorum_auth::authn::static_tokens::StaticTokens;
 use kuorum_cache::Store;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 /// A front-end on an in-memory store.
 pub struct Server {
@@ -191,5 +191,5 @@ pub const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 pub const MERGE: &str = "application/merge-patch+json";
 
 pub fn config_map(name: &str) -> Value {
-    serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"k": "v"}})
+    kuorum_schema::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"k": "v"}})
 }

@@ -2,7 +2,7 @@
 //! work, these inputs would take minutes or gigabytes.
 
 use kuorum_schema::codec::{self, BUILT_IN_DEPTH_MAX, CUSTOM_DEPTH_MAX};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse};
 use crate::reports::{APPLY, DEPLOYMENTS, JSON_PATCH, STRATEGIC, deployment, warnings};

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use kuorum_schema::Value;
 use parking_lot::Mutex;
-use serde_json::Value;
 
 #[derive(Clone, Default)]
 pub struct Webhook(Arc<WebhookState>);

@@ -3,7 +3,7 @@
 
 use http_body_util::BodyExt;
 use kuorum_apiserver::monitoring;
-use serde_json::json;
+use kuorum_schema::json;
 
 use crate::admission_edge_cases::{rule, unreachable_webhook};
 use crate::harness::{CONFIG_MAPS, Server, config_map};

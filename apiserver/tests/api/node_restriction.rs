@@ -1,7 +1,7 @@
 //! The NodeRestriction admission plugin: a kubelet's permissions through all layers.
 
 use kuorum_apiserver::options::Config;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::authentication::with_tokens;
 use crate::harness::{MERGE, Server, TestResponse};

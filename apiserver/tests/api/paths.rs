@@ -14,8 +14,8 @@ use http_body_util::BodyExt;
 use kuorum_apiserver::auth::Peer;
 use kuorum_apiserver::body::Payload;
 use kuorum_apiserver::context::Response;
+use kuorum_schema::Value;
 use regex::Regex;
-use serde_json::Value;
 
 use crate::harness::{MERGE, Server};
 use subject::Subject;

@@ -1,6 +1,6 @@
 //! Admission plugins for pods and their subresources: ResourceQuota, PodSecurity, AlwaysPullImages and LimitRanger.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{MERGE, Server, without_service_accounts};
 
@@ -17,8 +17,7 @@ async fn create_quota(server: &Server, hard: Value) {
     let quota =
         json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "few"}, "spec": {"hard": hard}});
     server.post(path, &quota).await.is(201);
-    let used: serde_json::Map<String, Value> =
-        hard.as_object().unwrap().keys().map(|name| (name.clone(), json!("0"))).collect();
+    let used: kuorum_schema::Map = hard.as_object().unwrap().keys().map(|name| (name.clone(), json!("0"))).collect();
     let status = json!({"status": {"hard": hard, "used": used}});
     server.patch(&format!("{path}/few/status"), MERGE, &status).await.is(200);
 }

@@ -1,6 +1,6 @@
 //! Pod subresources: binding, eviction, streaming and proxying.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{MERGE, Server};
 

@@ -1,6 +1,6 @@
 //! Quota usage: pod-level resources, scope changes, and devices under their extended resource names.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{Controllers, MERGE, Server};
 

@@ -4,7 +4,7 @@ use http::Request;
 use http_body_util::BodyExt;
 use kuorum_apiserver::auth::Peer;
 use kuorum_apiserver::body::{Body, Payload};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
 

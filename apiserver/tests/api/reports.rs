@@ -14,7 +14,7 @@ mod quantities;
 mod sizes;
 mod type_errors;
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{Server, TestResponse};
 

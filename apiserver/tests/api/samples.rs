@@ -1,7 +1,7 @@
 //! A valid object of every kind that can be stored.
 
+use kuorum_schema::Value;
 use kuorum_schema::yaml;
-use serde_json::Value;
 
 /// The oracle scenarios. Each `kind-*` scenario starts by creating a valid object.
 const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/oracle/scenarios");

@@ -1,7 +1,7 @@
 //! Allocation and release of cluster IPs and node ports.
 
 use kuorum_apiserver::options::Config;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{MERGE, Server};
 

@@ -13,7 +13,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use kuorum_apiserver::options::Config;
 use kuorum_apiserver::server::run_embedded;
 use kuorum_cache::{Store, Txn, value};
-use serde_json::Value;
+use kuorum_schema::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::Instant;

@@ -1,7 +1,7 @@
 //! Front-end startup with webhooks that reject or stall every write, and before the token signer is available.
 
 use kuorum_apiserver::bootstrap;
-use serde_json::json;
+use kuorum_schema::json;
 
 use crate::harness::{Server, without_service_accounts};
 use crate::tls::{Pki, config, get, start_with};
@@ -10,7 +10,7 @@ const WEBHOOKS: &str = "/apis/admissionregistration.k8s.io/v1/validatingwebhookc
 const VIEW_ROLE: &str = "/apis/rbac.authorization.k8s.io/v1/clusterroles/view";
 
 /// Registers a webhook for every write, and returns a front-end that has not started yet.
-async fn restart_with_webhook(first: &Server, client_config: serde_json::Value) -> Server {
+async fn restart_with_webhook(first: &Server, client_config: kuorum_schema::Value) -> Server {
     let webhook = json!({"metadata": {"name": "all"}, "webhooks": [{
         "name": "all.example.com", "clientConfig": client_config, "failurePolicy": "Fail", "timeoutSeconds": 30,
         "rules": [{"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*/*"]}],

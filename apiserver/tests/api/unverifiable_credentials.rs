@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderValue, Request};
 use kuorum_apiserver::body::Payload;
-use serde_json::json;
+use kuorum_schema::json;
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse};
 

@@ -2,7 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use kuorum_https_server::{MockResponses, TestServer};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::admission_edge_cases::{ADMISSION, rule};
 use crate::custom_resources::{APPLY, CRDS, create_crd, widget_crd};

@@ -1,7 +1,7 @@
 //! Permissions that a write needs because of its content: claim status, owner references, policy parameters.
 
 use kuorum_apiserver::options::Config;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::authorization::{as_user, as_user_with_type, grant, grant_in, rule};
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse, without_service_accounts};

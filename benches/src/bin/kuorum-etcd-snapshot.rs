@@ -13,7 +13,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
 use kuorum_proto::Record;
 use kuorum_schema::protobuf;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 /// The resources of ten consecutive objects.
 const MIX: [&str; 10] =

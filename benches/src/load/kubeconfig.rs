@@ -6,11 +6,11 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, anyhow, bail};
 use base64::Engine as _;
 use http::HeaderValue;
+use kuorum_schema::Value;
 use rustls::client::Resumption;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use serde_json::Value;
 
 /// The server's address, TLS configuration and credentials.
 #[derive(Clone)]

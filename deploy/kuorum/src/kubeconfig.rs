@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use kuorum_schema::yaml;
-use serde_json::{Map, Value, json};
+use kuorum_schema::{Map, Value, json};
 
 use crate::files::{MODE_SECRET, create_private_dir, parent_of, write_atomic};
 use crate::pki;
@@ -155,10 +155,10 @@ fn merge(existing: Value, added: &Value) -> Result<Value> {
     Ok(Value::Object(existing))
 }
 
-fn entries<'a>(config: &'a mut Map<String, Value>, list: &str) -> Result<&'a mut Vec<Value>> {
-    let entries = config.entry(list).or_insert_with(|| Value::Array(Vec::new()));
+fn entries<'a>(config: &'a mut Map, list: &str) -> Result<&'a mut Vec<Value>> {
+    let entries = config.entry(list).or_insert_with(|| json!([]));
     if entries.is_null() {
-        *entries = Value::Array(Vec::new());
+        *entries = json!([]);
     }
     entries.as_array_mut().with_context(|| format!("{list:?} is not a list"))
 }

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use kuorum_go_syntax::parse_bool;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 /// The environment variables of the process.
 pub type Environment = BTreeMap<String, OsString>;
@@ -97,17 +97,14 @@ fn leaf<'a>(mut command: &'a Command, mut matches: &'a ArgMatches) -> (&'a Comma
     (command, matches)
 }
 
-fn settings_file(
-    matches: &ArgMatches,
-    env: &impl Fn(&str) -> Option<OsString>,
-) -> Result<serde_json::Map<String, Value>> {
+fn settings_file(matches: &ArgMatches, env: &impl Fn(&str) -> Option<OsString>) -> Result<kuorum_schema::Map> {
     let named = matches.try_get_one::<std::path::PathBuf>("config").ok().flatten().cloned();
     let Some(path) = named.or_else(|| env("KUORUM_CONFIG").map(Into::into)) else { return Ok(Default::default()) };
     read_map(&path)
 }
 
 /// Reads a file with a YAML or JSON map. An empty file is an empty map.
-pub fn read_map(path: &Path) -> Result<serde_json::Map<String, Value>> {
+pub fn read_map(path: &Path) -> Result<kuorum_schema::Map> {
     match parse_yaml(&read_bounded(path)?).with_context(|| format!("{} is not YAML", path.display()))? {
         Value::Object(map) => Ok(map),
         Value::Null => Ok(Default::default()),
@@ -146,7 +143,7 @@ fn push_flag(added: &mut Vec<OsString>, arg: &Arg, long: &str, value: &Value) ->
 /// Formats a value as a flag argument: lists are comma-separated and maps become `key=value` pairs.
 fn flag_value(long: &str, value: &Value) -> Result<String> {
     Ok(match value {
-        Value::String(text) => text.clone(),
+        Value::String(text) => text.to_string(),
         Value::Number(_) | Value::Bool(_) => value.to_string(),
         Value::Array(items) => items.iter().map(|item| flag_value(long, item)).collect::<Result<Vec<_>>>()?.join(","),
         Value::Object(map) => map

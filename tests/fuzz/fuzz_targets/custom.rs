@@ -8,7 +8,7 @@ use kuorum_kinds::custom;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
 use libfuzzer_sys::fuzz_target;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 static DEFINITION: LazyLock<Arc<Kind>> = LazyLock::new(|| {
     let registry = Registry::builtin().expect("every kind has a type");

@@ -9,7 +9,7 @@ use kuorum_auth::jwt::{self, Jwt, PublicKey, SigningKey};
 use kuorum_certificates::pem;
 use kuorum_fuzz::{KEYS, add_generated_seeds};
 use libfuzzer_sys::fuzz_target;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 /// Separates the parts of a token before Base64 encoding, so that mutations reach the JSON.
 const SEPARATOR: u8 = 0;

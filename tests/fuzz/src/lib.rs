@@ -10,7 +10,7 @@ use std::sync::{Arc, LazyLock};
 
 use kuorum_schema::codec::{self, DecodeError};
 use kuorum_schema::{Schema, catalog};
-use serde_json::Value;
+use kuorum_schema::Value;
 
 pub use seeds::{Step, add_generated_seeds, add_recorded_seeds};
 

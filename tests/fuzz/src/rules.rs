@@ -5,7 +5,7 @@ use kuorum_kinds::field::FieldError;
 use kuorum_kinds::hooks::Context;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::codec;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 const NOW: &str = "2026-01-01T00:00:00Z";
 const NOW_UNIX: i64 = 1_767_225_600;

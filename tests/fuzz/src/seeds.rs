@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kuorum_schema::yaml;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::with_object;
 

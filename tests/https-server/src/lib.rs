@@ -7,10 +7,10 @@ use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use kuorum_schema::Value;
 use parking_lot::Mutex;
 use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::PemObject;
-use serde_json::Value;
 use tokio::net::TcpListener;
 
 /// A request that the server received.

@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use kuorum_request::{Attributes, User};
+use kuorum_schema::Value;
 use parking_lot::Mutex;
-use serde_json::Value;
 
 use super::*;
 use crate::policy::Policy;
@@ -109,7 +109,7 @@ async fn log_records_every_stage_with_objects_by_level() {
             auditor(&format!("rules: [{{level: {level}}}]"), vec![Sink::log(&log(&path, Mode::Blocking)).unwrap()]);
         let record = begin(&auditor, "one");
         assert!(record.emit_received().await);
-        record.fill_object_ref(&serde_json::json!({"name": "s", "namespace": "other", "uid": "u"}));
+        record.fill_object_ref(&kuorum_schema::json!({"name": "s", "namespace": "other", "uid": "u"}));
         record.set_request_object(br#"{"data":{"planted":"1"}}"#);
         record.set_response_object(br#"{"data":{"planted":"2"}}"#);
         record.annotate("authorization.k8s.io/decision", "allow");

@@ -13,8 +13,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use kuorum_request::user::User;
+use kuorum_schema::{Map, Value};
 use serde::Deserialize;
-use serde_json::{Map, Value};
 
 use super::{Authenticated, AuthnError, AuthnResult};
 use crate::jwt::{Jwt, one_or_many};
@@ -75,13 +75,13 @@ impl Oidc {
     }
 
     /// Verifies a token's signature, issuer, audience and validity period, and returns its claims and expiry.
-    async fn verify(&self, provider: &Provider, jwt: &Jwt<'_>, now: i64) -> Result<(Map<String, Value>, i64), String> {
+    async fn verify(&self, provider: &Provider, jwt: &Jwt<'_>, now: i64) -> Result<(Map, i64), String> {
         if !self.spec.signing_algorithms.iter().any(|a| a == jwt.algorithm()) {
             let (expected, got) = (&self.spec.signing_algorithms, jwt.algorithm());
             return Err(format!("oidc: malformed jwt: unexpected signature algorithm {got:?}; expected {expected:?}"));
         }
         let payload = provider.verify(jwt).await.map_err(|e| format!("failed to verify signature: {e}"))?;
-        let claims: Map<String, Value> =
+        let claims: Map =
             serde_json::from_slice(&payload).map_err(|_| "oidc: failed to unmarshal claims".to_owned())?;
         let issuer = claims.get("iss").and_then(Value::as_str).unwrap_or_default();
         if issuer != provider.issuer() {
@@ -105,7 +105,7 @@ impl Oidc {
     }
 
     /// Resolves a distributed groups claim (OpenID Connect Core, section 5.6.2).
-    async fn resolve_distributed_claims(&self, claims: &mut Map<String, Value>, now: i64) -> Result<(), String> {
+    async fn resolve_distributed_claims(&self, claims: &mut Map, now: i64) -> Result<(), String> {
         let Some(claim) = self.spec.mappings.groups_claim() else { return Ok(()) };
         if claims.contains_key(claim) {
             return Ok(());
@@ -142,7 +142,7 @@ impl Oidc {
         Ok(())
     }
 
-    fn map_user(&self, claims: Map<String, Value>) -> Result<User, String> {
+    fn map_user(&self, claims: Map) -> Result<User, String> {
         let mappings = &self.spec.mappings;
         let claims = Value::Object(claims);
         let user = mappings.user(&claims)?;
@@ -160,7 +160,7 @@ impl Oidc {
 }
 
 /// Parses a NumericDate claim. As in go-oidc, the number may be quoted; anything else is an error.
-fn time_claim(claims: &Map<String, Value>, name: &str) -> Result<Option<i64>, String> {
+fn time_claim(claims: &Map, name: &str) -> Result<Option<i64>, String> {
     let number = match claims.get(name) {
         None | Some(Value::Null) => return Ok(None),
         Some(Value::String(text)) => serde_json::from_str(text).ok(),
@@ -172,5 +172,5 @@ fn time_claim(claims: &Map<String, Value>, name: &str) -> Result<Option<i64>, St
 
 /// Converts a user to the `user` variable of CEL expressions.
 fn user_value(user: &User) -> Value {
-    serde_json::json!({"username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra})
+    kuorum_schema::json!({"username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra})
 }

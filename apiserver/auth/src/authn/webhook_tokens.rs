@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kuorum_outbound::{Backoff, Client, Kubeconfig, ResponseCache};
 use kuorum_request::user::User;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::{Authenticated, AuthnError, AuthnResult};
 
@@ -123,7 +123,7 @@ fn parse_status(status: &Value, requested: &[String], api_audiences: &[String]) 
         name: text(&user["username"]),
         uid: text(&user["uid"]),
         groups: texts(&user["groups"]),
-        extra: extra.map(|(key, values)| (key.clone(), texts(values))).collect(),
+        extra: extra.map(|(key, values)| (key.to_string(), texts(values))).collect(),
     };
     ReviewResult::Authenticated(Authenticated { audiences, ..Authenticated::new(user.authenticated()) })
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use kuorum_request::Attributes;
 use kuorum_request::user::{AUTHENTICATED, User};
+use kuorum_schema::Value;
 use kuorum_schema::Verb;
 use kuorum_schema::text::{EncodingError, decode};
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::decision::{Authorizer, Decision, MaybeDecision, Reason, RuleList};
 use super::rbac::rule::PolicyRule;
@@ -56,7 +56,7 @@ impl PolicySpec {
         let raw_spec = if versioned { policy.get("spec").cloned().unwrap_or_default() } else { policy };
         let mut spec: PolicySpec = match raw_spec {
             Value::Null => PolicySpec::default(),
-            raw_spec => serde_json::from_value(raw_spec).map_err(|e| e.to_string())?,
+            raw_spec => kuorum_schema::value::from_value(&raw_spec).map_err(|e| e.to_string())?,
         };
         if !versioned {
             spec.apply_unversioned_defaults();

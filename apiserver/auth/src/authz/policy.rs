@@ -4,8 +4,8 @@ mod reconcile;
 
 pub use reconcile::{Action, reconcile};
 
+use kuorum_schema::{Map, Value, json};
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
 
 use super::rbac::rule::PolicyRule;
 use super::rbac::{GROUP, Kind};
@@ -85,7 +85,7 @@ pub struct BootstrapPolicyError(String);
 
 fn parse_policy() -> Result<Policy, BootstrapPolicyError> {
     let document = kuorum_schema::yaml::to_json(POLICY.as_bytes()).map_err(|e| BootstrapPolicyError(e.to_string()))?;
-    serde_json::from_value(document.value).map_err(|e| BootstrapPolicyError(e.to_string()))
+    kuorum_schema::value::from_value(&document.value).map_err(|e| BootstrapPolicyError(e.to_string()))
 }
 
 /// Returns all objects, with roles before the bindings that reference them.
@@ -144,7 +144,7 @@ fn role_object(name: &str, role: &Role) -> Value {
     let kind = if role.namespace.is_some() { "Role" } else { "ClusterRole" };
     let mut object = json!({"apiVersion": format!("{GROUP}/v1"), "kind": kind, "metadata": metadata});
     if role.aggregates {
-        let selector = json!({"matchLabels": {aggregate_label(name): "true"}});
+        let selector = json!({"matchLabels": {(aggregate_label(name)): "true"}});
         object["aggregationRule"] = json!({"clusterRoleSelectors": [selector]});
     }
     object["rules"] = match &role.rules {
@@ -160,7 +160,7 @@ fn aggregate_label(to: &str) -> String {
 
 fn rule_object(rule: &Rule) -> Value {
     let mut object = Map::new();
-    object.insert("verbs".into(), json!(rule.verbs));
+    object.insert("verbs", json!(rule.verbs));
     for (key, list) in [
         ("apiGroups", &rule.groups),
         ("resources", &rule.resources),
@@ -168,7 +168,7 @@ fn rule_object(rule: &Rule) -> Value {
         ("nonResourceURLs", &rule.urls),
     ] {
         if let Some(list) = list {
-            object.insert(key.into(), json!(list));
+            object.insert(key, json!(list));
         }
     }
     Value::Object(object)

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use kuorum_request::Attributes;
 use kuorum_request::user::User;
+use kuorum_schema::Value;
 use kuorum_schema::messages::aggregate;
 use parking_lot::RwLock;
-use serde_json::Value;
 
 use super::decision::{Authorizer, Decision, MaybeDecision, Reason, RuleList};
 use super::message::quoted;

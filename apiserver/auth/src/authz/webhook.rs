@@ -6,7 +6,7 @@ use kuorum_cel::identity::{CelError, Program, Variable};
 use kuorum_outbound::{Backoff, Client, ResponseCache};
 use kuorum_request::user::User;
 use kuorum_request::{Attributes, Requirement, Selector};
-use serde_json::{Map, Value, json};
+use kuorum_schema::{Map, Value, json};
 
 use super::decision::{Authorizer, Decision, Denial, MaybeDecision, Reason, RuleList};
 
@@ -178,7 +178,7 @@ fn is_cacheable(a: &Attributes<'_>) -> bool {
 /// Builds the SubjectAccessReview spec for a request.
 fn review_spec(a: &Attributes<'_>) -> Value {
     let mut spec = Map::new();
-    let set = |map: &mut Map<String, Value>, key: &str, text: &str| {
+    let set = |map: &mut Map, key: &str, text: &str| {
         if !text.is_empty() {
             map.insert(key.to_owned(), text.into());
         }

@@ -4,13 +4,13 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kuorum_certificates::pem::sections;
 use kuorum_schema::der;
+use kuorum_schema::{Value, json};
 use p521::ecdsa::signature::Verifier;
 use p521::pkcs8::der::Encode;
 use p521::pkcs8::der::asn1::{AnyRef, BitStringRef, ObjectIdentifier, UintRef};
 use p521::pkcs8::spki::{self, AlgorithmIdentifierRef, SubjectPublicKeyInfoRef};
 use ring::signature::{self as sig, RsaPublicKeyComponents, UnparsedPublicKey};
 use rustls_pki_types::pem::SectionKind;
-use serde_json::{Value, json};
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 
 use super::sign::SigningKey;

@@ -2,13 +2,13 @@
 
 use kuorum_certificates::pem::sections;
 use kuorum_schema::der;
+use kuorum_schema::{Value, json};
 use p521::ecdsa::signature::RandomizedSigner;
 use p521::pkcs8::PrivateKeyInfoRef;
 use p521::pkcs8::der::Decode;
 use ring::rand::SystemRandom;
 use ring::signature::{self as sig, EcdsaKeyPair, EcdsaSigningAlgorithm, KeyPair, RsaKeyPair};
 use rustls_pki_types::pem::SectionKind;
-use serde_json::{Value, json};
 
 use super::key::{Curve, KeyError, PublicKey};
 

@@ -1,7 +1,7 @@
 //! Tests of JWT keys, signing and verification.
 
 use super::*;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 /// Test-only keys of each type, generated with `openssl genpkey` and `openssl ecparam`.
 const RSA: &str = include_str!("testdata/rsa.pem");

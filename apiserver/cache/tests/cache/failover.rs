@@ -41,9 +41,9 @@ async fn read(watcher: &mut Watcher, count: usize) -> Vec<(String, String, u64)>
     while seen.len() < count {
         let chunk = watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap();
         for line in chunk.bytes.split(|b| *b == b'\n').filter(|line| !line.is_empty()) {
-            let event: serde_json::Value = serde_json::from_slice(line).unwrap();
+            let event: kuorum_schema::Value = serde_json::from_slice(line).unwrap();
             let meta = &event["object"]["metadata"];
-            let text = |v: &serde_json::Value| v.as_str().unwrap().to_owned();
+            let text = |v: &kuorum_schema::Value| v.as_str().unwrap().to_owned();
             seen.push((text(&event["type"]), text(&meta["name"]), text(&meta["resourceVersion"]).parse().unwrap()));
         }
     }

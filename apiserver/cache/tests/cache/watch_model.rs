@@ -91,9 +91,9 @@ impl ModelWatcher {
             Poll::Ready(chunk) => {
                 let chunk = chunk.expect("no watcher falls behind here");
                 for line in chunk.bytes.split(|b| *b == b'\n').filter(|line| !line.is_empty()) {
-                    let event: serde_json::Value = serde_json::from_slice(line).unwrap();
+                    let event: kuorum_schema::Value = serde_json::from_slice(line).unwrap();
                     let meta = &event["object"]["metadata"];
-                    let text = |v: &serde_json::Value| v.as_str().unwrap().to_owned();
+                    let text = |v: &kuorum_schema::Value| v.as_str().unwrap().to_owned();
                     let key = format!("{}/{}", text(&meta["namespace"]), text(&meta["name"]));
                     self.seen.push((text(&event["type"]), key, text(&meta["resourceVersion"]).parse().unwrap()));
                 }

@@ -1,6 +1,6 @@
 //! Compares cost estimates with those of kube-apiserver 1.36, for each function and schema limit.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::{Rule, Schema};
 

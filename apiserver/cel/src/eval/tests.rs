@@ -1,10 +1,10 @@
 //! Compares the evaluator's optimizations (attributes, constants, collecting comprehensions) with a reference
 //! evaluator.
 
+use kuorum_schema::json;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use serde_json::json;
 
 use super::*;
 use crate::ast::Comprehension;

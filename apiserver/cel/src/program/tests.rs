@@ -1,6 +1,6 @@
 //! Checks evaluation results against those of cel-go and the Kubernetes libraries.
 
-use serde_json::json;
+use kuorum_schema::json;
 
 use super::*;
 use crate::schema::Schema;
@@ -10,7 +10,7 @@ mod recorded_costs;
 
 use recorded_costs::RECORDED_COSTS;
 
-fn evaluate_to_string(source: &str, object: &serde_json::Value, schema: Option<&Schema>) -> String {
+fn evaluate_to_string(source: &str, object: &kuorum_schema::Value, schema: Option<&Schema>) -> String {
     let program = Program::parse(source).unwrap_or_else(|reason| panic!("{source}: {reason}"));
     let value = schema.map_or_else(|| Value::dynamic(object), |schema| Value::from_json(object, schema));
     let budget = Budget::new(1_000_000);

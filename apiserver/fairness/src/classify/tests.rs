@@ -1,7 +1,7 @@
 //! Tests of matching requests to FlowSchemas.
 
 use kuorum_request::{Attributes, User};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::*;
 use crate::bootstrap;

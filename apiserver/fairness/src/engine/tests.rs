@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicUsize;
 use std::task::Wake;
 
 use kuorum_request::{Attributes, User};
-use serde_json::json;
+use kuorum_schema::json;
 
 use super::*;
 use crate::{SECOND, dump, flow_metrics};

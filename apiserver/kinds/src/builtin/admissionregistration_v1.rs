@@ -7,7 +7,7 @@ pub mod variables;
 mod webhook;
 pub mod webhook_client;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
 use crate::value::text;
@@ -102,7 +102,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn reserved_suffix_produces_a_warning() {

@@ -67,6 +67,6 @@ pub const KINDS: &[ResourceDescriptor] = &[
 ];
 
 /// Resets the status to `replicas: 0`, the only status field that Go always serializes.
-pub fn clear_replica_status(object: &mut serde_json::Value) {
-    crate::value::set(object, "status", serde_json::json!({"replicas": 0}));
+pub fn clear_replica_status(object: &mut kuorum_schema::Value) {
+    crate::value::set(object, "status", kuorum_schema::json!({"replicas": 0}));
 }

@@ -7,7 +7,7 @@ pub mod storage_class;
 mod volume_attachment;
 mod volume_attributes_class;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
 use crate::field::{Errors, FieldError};

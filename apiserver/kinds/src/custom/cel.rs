@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kuorum_cel::{Budget, Error, Program, Schema, Value as Cel};
+use kuorum_schema::Value;
 use kuorum_schema::patch::gofmt::quote;
-use serde_json::Value;
 
 use super::openapi::{NIL_PATH, SchemaNode, ValuePath};
 use crate::field::{ErrorKind, Errors, FieldError};
@@ -79,9 +79,9 @@ impl CelValidator {
             let schema = schema.get(key).filter(|schema| schema.is_object())?;
             Self::compile_node(schema, inner.clone(), false).map(Box::new)
         };
-        let property = |(name, schema): (&String, &Value)| {
+        let property = |(name, schema): (&kuorum_schema::value::Key, &Value)| {
             let types = types.as_ref().and_then(|types| types.field(name).cloned());
-            Some((name.clone(), Self::compile_node(schema, types, false)?))
+            Some((name.to_string(), Self::compile_node(schema, types, false)?))
         };
         let properties = schema["properties"].as_object().into_iter().flatten().filter_map(property).collect();
         let (additional, items) = (compile_child("additionalProperties"), compile_child("items"));
@@ -228,7 +228,7 @@ impl CelEvaluation {
                         old: old.and_then(|old| old.get(name)),
                         in_unchanged,
                     };
-                    if let Some(property) = validator.properties.get(name) {
+                    if let Some(property) = validator.properties.get(name.as_str()) {
                         let path = field_path.map_or_else(|| Path::new(name), |field_path| field_path.child(name));
                         self.validate_node(property, correlated, Some(&path))?;
                     } else if let Some(additional) = &validator.additional {
@@ -343,7 +343,7 @@ fn rule_error(rule: &Rule, value: &Value, field_name: &str, root: bool, message:
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     fn rules(a_schema: Value) -> (CelValidator, SchemaNode) {
         let schema = json!({"type": "object", "properties": {"spec": {"type": "object", "properties": {

@@ -3,7 +3,7 @@
 use kuorum_schema::codec;
 use kuorum_schema::patch::gofmt;
 use kuorum_schema::time::{Timestamp, human_duration};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::json_path::JsonPath;
 use crate::table::{self, ColumnDefinition};

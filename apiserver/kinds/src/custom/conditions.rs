@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::builtin::apiextensions_v1::approval::{self, Approval};
 use crate::value::{self, get, items, set, text};

@@ -7,8 +7,8 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
+use kuorum_schema::Value;
 use kuorum_schema::{Schema, codec, custom};
-use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::cel::CelValidator;
@@ -93,6 +93,10 @@ impl Crd {
         self.versions.get(index).map_or(&[], |version| &version.digest)
     }
 
+    pub(super) fn has_one_schema(&self) -> bool {
+        self.versions.windows(2).all(|pair| pair[0].digest == pair[1].digest)
+    }
+
     /// Returns the schema of the named version, if that version exists.
     pub(super) fn schema(&self, version: &str) -> Option<&Arc<Schema>> {
         let index = self.versions.iter().position(|candidate| candidate.name == version)?;
@@ -134,7 +138,7 @@ fn schema_of(version: &Value) -> &Value {
 fn without_pruning(schema: &Value) -> Value {
     fn keep_everything(schema: &mut Value) {
         let Value::Object(keywords) = schema else { return };
-        keywords.extend([PRESERVE, "nullable"].map(|name| (name.into(), true.into())));
+        keywords.extend([PRESERVE, "nullable"].map(|name| (name, true.into())));
         for (name, inner) in keywords {
             match (name.as_str(), inner) {
                 ("properties", Value::Object(properties)) => properties.values_mut().for_each(keep_everything),
@@ -168,7 +172,7 @@ impl Deref for ObjectSchema {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! The field paths that a CRD declares: selectable fields and the scale subresource's fields.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::json_path::JsonPath;
 use crate::value;
@@ -34,7 +34,7 @@ impl SelectableField {
     pub fn value(&self, object: &Value) -> String {
         match self.path.first(object) {
             None | Some(Value::Null) => String::new(),
-            Some(Value::String(text)) => text.clone(),
+            Some(Value::String(text)) => text.to_string(),
             Some(other) => other.to_string(),
         }
     }

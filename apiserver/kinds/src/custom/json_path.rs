@@ -8,7 +8,7 @@ mod parse;
 
 use std::cmp::Ordering;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 /// A parsed path.
 #[derive(Clone, Debug, PartialEq)]

@@ -11,9 +11,9 @@ mod ratcheting;
 
 use std::collections::BTreeMap;
 
+use kuorum_schema::{Map, Value};
 use kuorum_schema::{formats, pattern};
 use regex::Regex;
-use serde_json::{Map, Value};
 
 use crate::field::Errors;
 use crate::path::Path;
@@ -101,7 +101,7 @@ impl SchemaNode {
                 .as_object()
                 .into_iter()
                 .flatten()
-                .map(|(name, property)| (name.clone(), SchemaNode::compile(property)))
+                .map(|(name, property)| (name.to_string(), SchemaNode::compile(property)))
                 .collect(),
             additional: compile_child("additionalProperties"),
             items: compile_child("items"),
@@ -121,11 +121,11 @@ impl SchemaNode {
     /// Yields the schema, value and path of each member that has a schema.
     fn members<'v>(
         &'v self,
-        members: &'v Map<String, Value>,
+        members: &'v Map,
         field_path: ValuePath<'v>,
     ) -> impl Iterator<Item = (&'v SchemaNode, &'v Value, Path<'v>)> {
         members.iter().filter_map(move |(name, value)| {
-            let (schema, named) = match (self.properties.get(name), &self.additional) {
+            let (schema, named) = match (self.properties.get(name.as_str()), &self.additional) {
                 (Some(schema), _) => (schema, true),
                 (None, Some(schema)) => (&**schema, false),
                 (None, None) => return None,

@@ -1,6 +1,6 @@
 //! Validation and warnings for custom resources. Upstream: `registry/customresource/validator.go`.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::cel;
 use super::{CrdVersion, FieldPath};
@@ -123,7 +123,7 @@ fn accessor_error(path: &FieldPath, actual: &Value, expected: &str) -> String {
         Value::Null => ("<nil>".to_owned(), "<nil>"),
         Value::Bool(value) => (value.to_string(), "bool"),
         Value::Number(number) => (number.to_string(), if number.is_i64() { "int64" } else { "float64" }),
-        Value::String(text) => (text.clone(), "string"),
+        Value::String(text) => (text.to_string(), "string"),
         Value::Array(_) => (actual.to_string(), "[]interface {}"),
         Value::Object(_) => (actual.to_string(), "map[string]interface {}"),
     };

@@ -1,7 +1,7 @@
 //! Properties in which built-in and custom kinds differ.
 
 use kuorum_schema::codec;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::Kind;
 use crate::descriptor::Scope;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::hooks::Context;
 use crate::registry::Registry;
-use serde_json::json;
+use kuorum_schema::json;
 
 /// Returns the errors' field paths, separated by spaces.
 fn fields(errors: &[FieldError]) -> String {

@@ -1,6 +1,6 @@
 //! Defaulting of a pod spec in a Pod or a template. Pod-only defaults are in `core_v1::pod`.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::{image, resources, volumes};
 use crate::value::{

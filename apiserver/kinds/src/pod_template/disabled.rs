@@ -1,6 +1,6 @@
 //! Drops pod fields whose feature gates are off in this version, unless the old object already has them.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::defaults::CONTAINER_LISTS;
 use crate::value::{existing, get, get_mut, items, items_mut, remove};
@@ -75,7 +75,7 @@ pub fn drop_from_spec(spec: &mut Value, old: Option<&Value>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn emptied_lifecycle_is_dropped_with_its_stop_signal() {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use kuorum_schema::Value;
 use kuorum_schema::quantity::Quantity;
-use serde_json::Value;
 
 use super::defaults::CONTAINER_LISTS;
 use crate::value::{child, entries, get, items, items_mut, set, text};
@@ -112,7 +112,8 @@ pub fn aggregate(spec: &Value, which: &str) -> BTreeMap<String, Quantity> {
             // applies, which `total` already includes.
             let names =
                 container_resources.as_object().into_iter().flat_map(|container_resources| container_resources.keys());
-            let mut with_sidecars = names.filter_map(|name| Some((name.clone(), *sidecars.get(name)?))).collect();
+            let mut with_sidecars =
+                names.filter_map(|name| Some((name.to_string(), *sidecars.get(name.as_str())?))).collect();
             add(&mut with_sidecars, container_resources);
             raise_to(&mut largest, &with_sidecars);
         }
@@ -124,9 +125,9 @@ pub fn aggregate(spec: &Value, which: &str) -> BTreeMap<String, Quantity> {
 fn add(total: &mut BTreeMap<String, Quantity>, list: &Value) {
     for (name, value) in list.as_object().into_iter().flatten() {
         let Some(parsed) = quantity(value) else { continue };
-        match total.remove(name) {
-            Some(sum) => total.insert(name.clone(), sum + parsed),
-            None => total.insert(name.clone(), parsed),
+        match total.remove(name.as_str()) {
+            Some(sum) => total.insert(name.to_string(), sum + parsed),
+            None => total.insert(name.to_string(), parsed),
         };
     }
 }
@@ -190,7 +191,7 @@ fn positive(value: Option<&Value>) -> Option<Quantity> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn qos_class_follows_requests_and_limits() {

@@ -13,8 +13,8 @@ pub mod volumes;
 
 use std::collections::{BTreeSet, HashMap};
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::metadata;

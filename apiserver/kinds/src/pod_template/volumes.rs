@@ -1,6 +1,6 @@
 //! Defaults of volume sources, shared by pods and PersistentVolumes.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::image;
 use crate::value::{existing, is_set, items_mut, set, set_default, set_default_text, text};

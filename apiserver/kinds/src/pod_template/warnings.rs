@@ -5,8 +5,8 @@ mod volumes;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use super::defaults::CONTAINER_LISTS;
 use super::resources::quantity;

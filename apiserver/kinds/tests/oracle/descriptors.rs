@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::registry::Registry;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::scenario;
 
@@ -95,7 +95,7 @@ fn resources_match_recorded_discovery() {
             let namespaced = descriptor.scope == Scope::Namespaced;
             let mut entry = json!({
                 "name": descriptor.plural, "singularName": descriptor.singular, "namespaced": namespaced, "kind": descriptor.kind,
-                "verbs": descriptor.verbs,
+                "verbs": descriptor.verbs.iter().map(|verb| verb.as_str()).collect::<Value>(),
             });
             if !descriptor.short_names.is_empty() {
                 entry["shortNames"] = json!(descriptor.short_names);
@@ -110,7 +110,7 @@ fn resources_match_recorded_discovery() {
             for sub in descriptor.subresources {
                 let mut entry = json!({
                     "name": format!("{}/{}", descriptor.plural, sub.name), "singularName": "", "namespaced": namespaced,
-                    "kind": sub.kind.map_or(descriptor.kind, |(_, _, kind)| kind), "verbs": sub.verbs,
+                    "kind": sub.kind.map_or(descriptor.kind, |(_, _, kind)| kind), "verbs": sub.verbs.iter().map(|verb| verb.as_str()).collect::<Value>(),
                 });
                 if let Some((g, v, _)) = sub.kind
                     && (g, v) != (group, version)

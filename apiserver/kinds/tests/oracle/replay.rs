@@ -9,7 +9,7 @@ use kuorum_kinds::field::Errors;
 use kuorum_kinds::hooks::Context;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::scenario::{self, RecordedStep, collect_differences, fill_placeholders, with_concrete_values};
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 /// One request of a scenario and the real server's response.
 pub struct RecordedStep {

@@ -15,7 +15,7 @@ use kuorum_kinds::builtin::core_v1::service::allocations::{
 };
 use kuorum_kinds::value as json;
 use kuorum_proto::Record;
-use serde_json::Value;
+use kuorum_schema::Value;
 use sha2::{Digest, Sha256};
 
 use crate::conversion::{Converted, Error, Output, unreadable};

@@ -10,7 +10,7 @@ use kuorum_kinds::custom::build_kinds;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value::{existing, set, set_default_int, text};
 use kuorum_schema::{Schema, codec, custom};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::document::Document;
 use super::{DecodeError, Decoded};

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
+use kuorum_schema::Value;
 use kuorum_schema::codec::{self, TypeMeta};
 use kuorum_schema::protobuf::{self, Envelope};
 use kuorum_schema::{Schema, cbor, yaml};
-use serde_json::Value;
 
 use super::DecodeError;
 

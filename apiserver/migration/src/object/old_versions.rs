@@ -18,8 +18,8 @@ use std::sync::{Arc, LazyLock};
 
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value::{child, remove, set};
+use kuorum_schema::Value;
 use kuorum_schema::{Catalog, Schema, catalog};
-use serde_json::Value;
 
 use Conversion::{Complete, Convert, Same};
 

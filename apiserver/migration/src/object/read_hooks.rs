@@ -5,7 +5,7 @@ use kuorum_kinds::builtin::core_v1::service::drop_unused_traffic_policy;
 use kuorum_kinds::builtin::core_v1::service::ip_families::normalize_cluster_ips;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value::{existing, int, is_set, items, set, text};
-use serde_json::Value;
+use kuorum_schema::Value;
 
 #[derive(Clone, Copy)]
 pub enum IpFamily {

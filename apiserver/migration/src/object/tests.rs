@@ -1,7 +1,7 @@
 //! Tests of the encodings, the read hooks and custom objects.
 
+use kuorum_schema::json;
 use kuorum_schema::{catalog, cbor, protobuf};
-use serde_json::json;
 
 use super::*;
 

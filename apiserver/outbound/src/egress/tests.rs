@@ -1,7 +1,7 @@
 //! Tests of EgressSelectorConfiguration parsing.
 
 use futures_util::stream::{BoxStream, StreamExt};
-use serde_json::json;
+use kuorum_schema::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_stream::wrappers::UnixListenerStream;
@@ -46,7 +46,7 @@ async fn http_connect_works_over_tcp_and_unix_socket() {
         echo_after_connect(socket.accept().await.unwrap().0).await;
     });
     assert_echoes("HTTPConnect", json!({"tcp": {"url": url}})).await;
-    assert_echoes("HTTPConnect", json!({"uds": {"udsName": path}})).await;
+    assert_echoes("HTTPConnect", json!({"uds": {"udsName": path.to_str()}})).await;
 }
 
 struct Echo;
@@ -76,7 +76,7 @@ async fn konnectivity_tunnels_a_connection() {
     let path = dir.path().join("konnectivity");
     let incoming = UnixListenerStream::new(UnixListener::bind(&path).unwrap());
     tokio::spawn(tonic::transport::Server::builder().serve_with_incoming(ProxyServiceServer::new(Echo), incoming));
-    assert_echoes("GRPC", json!({"uds": {"udsName": path}})).await;
+    assert_echoes("GRPC", json!({"uds": {"udsName": path.to_str()}})).await;
 }
 
 #[test]

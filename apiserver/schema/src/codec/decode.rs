@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 
-use serde_json::{Map as JsonMap, Number, Value};
 use smallvec::SmallVec;
 
 use super::depth::{MANAGED_FIELDS_LEVELS, depth_max, too_deep};
@@ -14,9 +13,10 @@ use super::unset::{set_field, zero_value};
 use super::{DecodeError, Decoded, STRICT_ERRORS_MAX, scalar, scan};
 use crate::messages::{LISTED_BYTES_MAX, abbreviate};
 use crate::model::{AnyKind, Field, Node, Object, ScalarKind, Schema, TypeRef, Union};
+use crate::value::{Map, Members, Number, Value};
 
-/// Decodes `text`, which is `original` with invalid UTF-8 replaced.
-pub(super) fn decode(text: &str, original: &[u8], schema: &Schema) -> Result<Decoded, DecodeError> {
+/// Decodes `text`, which is `original` with invalid UTF-8 replaced. Unchanged parts are shared with `old`.
+pub(super) fn decode(text: &str, original: &[u8], schema: &Schema, old: &Value) -> Result<Decoded, DecodeError> {
     let mut decoder = Decoder {
         reader: Reader::new(text),
         path: SmallVec::new(),
@@ -28,13 +28,13 @@ pub(super) fn decode(text: &str, original: &[u8], schema: &Schema) -> Result<Dec
         lenient: false,
         type_error: None,
     };
-    let outcome = decoder.decode_value(schema).and_then(|value| {
+    let outcome = decoder.decode_value(schema, old).and_then(|value| {
         decoder.reader.end()?;
         Ok(value)
     });
     let fatal = match outcome {
         Ok(value) if decoder.type_error.is_none() => {
-            let value = value.unwrap_or_else(|| Value::Object(JsonMap::new()));
+            let value = value.unwrap_or_else(|| Value::Object(Map::new()));
             let mut strict_errors = decoder.strict_errors;
             if schema.as_object().is_some_and(|object| object.custom) {
                 // Upstream reports duplicate fields first, then unknown metadata fields, then the other unknown fields,
@@ -106,18 +106,22 @@ struct Decoder<'s, 't> {
 type ValueResult = Result<Option<Value>, FatalError>;
 
 impl<'s, 't> Decoder<'s, 't> {
-    fn decode_value(&mut self, schema: &'s Schema) -> ValueResult {
+    fn decode_value(&mut self, schema: &'s Schema, old: &Value) -> ValueResult {
         if self.reader.peek() == b'n' {
             self.reader.literal("null")?;
             return Ok(None);
         }
+        if self.skip_unchanged(schema, old) {
+            return Ok(Some(old.clone()));
+        }
         match &schema.node {
-            Node::Object(object) => self.decode_object(object, schema),
+            Node::Object(object) => self.decode_object(object, schema, old),
             Node::Scalar(kind) => self.decode_scalar(*kind, schema),
             Node::List(list) => self.decode_list(
                 &list.items,
                 |items| if list.pointer_items { Value::Null } else { zero_value(items) },
                 schema,
+                old,
             ),
             Node::Map(map) => {
                 let absent = |values: &Schema| match (map.drops_null, map.pointer_values) {
@@ -125,7 +129,7 @@ impl<'s, 't> Decoder<'s, 't> {
                     (_, true) => Some(Value::Null),
                     _ => Some(zero_value(values)),
                 };
-                self.decode_map(&map.values, absent, schema)
+                self.decode_map(&map.values, absent, schema, old)
             }
             Node::IntOrString => self.decode_int_or_string(),
             Node::Any(AnyKind::FieldsV1) => {
@@ -139,28 +143,35 @@ impl<'s, 't> Decoder<'s, 't> {
         }
     }
 
-    fn decode_object(&mut self, object: &'s Object, schema: &'s Schema) -> ValueResult {
+    /// Skips the next value if it is the text of `old`, and `old` is what decoding that text would yield.
+    fn skip_unchanged(&mut self, schema: &Schema, old: &Value) -> bool {
+        let Some(source) = old.source() else { return false };
+        let keeps_zero_values = self.lenient || matches!(schema.node, Node::Any(_));
+        let is_decoded = source.has_type(schema) || (source.is_untyped() && keeps_zero_values);
+        let unchanged = is_decoded && self.reader.rest().starts_with(source.text());
+        if unchanged {
+            self.reader.advance_by(source.text().len());
+        }
+        unchanged
+    }
+
+    fn decode_object(&mut self, object: &'s Object, schema: &'s Schema, old: &Value) -> ValueResult {
         if self.reader.peek() != b'{' {
             return self.wrong_type(schema);
         }
         self.enter_container()?;
         let lenient = std::mem::replace(&mut self.lenient, object.custom);
         let mut seen: SmallVec<[u64; 2]> = SmallVec::from_elem(0, object.fields.len().div_ceil(64));
-        let mut members = JsonMap::new();
+        let mut members = Members::for_fields(object.fields.len());
         let mut expected = 0;
         let mut first = true;
         while self.reader.next_element(b'}', first)? {
             first = false;
             let key = self.reader.key()?;
-            // Clients usually send fields in order, so try the next field before searching.
-            let matched = match object.fields.get(expected) {
-                Some(field) if *field.name == *key => Some(expected),
-                _ => object.position(&key),
-            };
-            let Some(position) = matched else {
+            let Some(position) = object.position_from(expected, &key) else {
                 if object.preserve_unknown_fields {
                     let value = self.decode_any()?;
-                    members.insert(key.into_owned(), value);
+                    members.insert(key.into(), value);
                 } else {
                     self.record_strict_error("unknown", &key);
                     self.reader.skip(self.depth)?;
@@ -173,17 +184,17 @@ impl<'s, 't> Decoder<'s, 't> {
             let repeated = seen[position / 64] & bit != 0;
             seen[position / 64] |= bit;
             if repeated {
-                self.record_strict_error("duplicate", &field.name);
+                self.record_strict_error("duplicate", field.name());
             }
             self.path.push(PathSegment::Field(field, schema));
-            let value = self.decode_value(field.schema())?;
+            let value = self.decode_value(field.schema(), &old[&field.key])?;
             self.path.pop();
             let value = if field.keeps_null { value.or(Some(Value::Null)) } else { value };
             set_field(&mut members, field, value, repeated);
         }
         self.lenient = lenient;
         self.depth -= 1;
-        Ok(Some(Value::Object(members)))
+        Ok(Some(Value::Object(members.into())))
     }
 
     fn decode_list(
@@ -191,6 +202,7 @@ impl<'s, 't> Decoder<'s, 't> {
         items: &'s TypeRef,
         absent: impl Fn(&Schema) -> Value,
         schema: &'s Schema,
+        old: &Value,
     ) -> ValueResult {
         if self.reader.peek() != b'[' {
             return self.wrong_type(schema);
@@ -200,12 +212,12 @@ impl<'s, 't> Decoder<'s, 't> {
         let mut values = Vec::new();
         while self.reader.next_element(b']', values.is_empty())? {
             self.path.push(PathSegment::Index(values.len()));
-            let value = self.decode_value(items)?;
+            let value = self.decode_value(items, &old[values.len()])?;
             self.path.pop();
             values.push(value.unwrap_or_else(|| absent(items)));
         }
         self.depth -= 1;
-        Ok(Some(Value::Array(values)))
+        Ok(Some(Value::Array(values.into())))
     }
 
     fn decode_map(
@@ -213,34 +225,36 @@ impl<'s, 't> Decoder<'s, 't> {
         values: &'s TypeRef,
         absent: impl Fn(&Schema) -> Option<Value>,
         schema: &'s Schema,
+        old: &Value,
     ) -> ValueResult {
         if self.reader.peek() != b'{' {
             return self.wrong_type(schema);
         }
         self.enter_container()?;
         let values = values.resolve();
-        let mut members = JsonMap::new();
+        let mut members = Members::default();
         let mut first = true;
         while self.reader.next_element(b'}', first)? {
             first = false;
             let key = self.reader.key()?;
-            if members.contains_key(&*key) {
+            if members.get(&key).is_some() {
                 self.record_strict_error("duplicate", &key);
             }
+            let old = &old[&key];
             self.path.push(PathSegment::Key(key));
-            let value = self.decode_value(values)?.or_else(|| absent(values));
+            let value = self.decode_value(values, old)?.or_else(|| absent(values));
             if let (Some(PathSegment::Key(key)), Some(value)) = (self.path.pop(), value) {
-                members.insert(key.into_owned(), value);
+                members.insert(key.into(), value);
             }
         }
         self.depth -= 1;
-        Ok(Some(Value::Object(members)))
+        Ok(Some(Value::Object(members.into())))
     }
 
     fn decode_scalar(&mut self, kind: ScalarKind, schema: &'s Schema) -> ValueResult {
         let first = self.reader.peek();
         match kind {
-            ScalarKind::String if first == b'"' => Ok(Some(Value::String(self.reader.string()?.into_owned()))),
+            ScalarKind::String if first == b'"' => Ok(Some(self.reader.string()?.into())),
             ScalarKind::Bool if first == b't' => {
                 self.reader.literal("true")?;
                 Ok(Some(Value::Bool(true)))
@@ -253,7 +267,7 @@ impl<'s, 't> Decoder<'s, 't> {
                 self.decode_number(kind, schema)
             }
             ScalarKind::Bytes if first == b'"' => match scalar::canonicalize_base64(self.reader.string()?) {
-                Ok(text) => Ok(Some(Value::String(text))),
+                Ok(text) => Ok(Some(text.into())),
                 Err(message) => {
                     self.type_error.get_or_insert(TypeError::Plain(message));
                     Ok(None)
@@ -269,13 +283,13 @@ impl<'s, 't> Decoder<'s, 't> {
                 } else {
                     scalar::canonicalize_micro_time(text)
                 };
-                Ok(parsed.map_err(plain_error)?.map(Value::String))
+                Ok(parsed.map_err(plain_error)?.map(Value::from))
             }
             ScalarKind::Quantity => {
                 let start = self.reader.position();
                 self.reader.skip(self.depth)?;
                 let quantity = scalar::canonicalize_quantity(self.reader.since(start)).map_err(plain_error)?;
-                Ok(Some(Value::String(quantity)))
+                Ok(Some(quantity.into()))
             }
             _ => self.wrong_type(schema),
         }
@@ -299,7 +313,7 @@ impl<'s, 't> Decoder<'s, 't> {
 
     fn decode_int_or_string(&mut self) -> ValueResult {
         match self.reader.peek() {
-            b'"' => Ok(Some(Value::String(self.reader.string()?.into_owned()))),
+            b'"' => Ok(Some(self.reader.string()?.into())),
             b'-' | b'0'..=b'9' => {
                 let text = self.reader.number()?;
                 let number: Result<i32, _> = text.parse();
@@ -338,7 +352,7 @@ impl<'s, 't> Decoder<'s, 't> {
         let outer_path = std::mem::take(&mut self.path);
         let outer_error = self.type_error.take();
         let outer_strict = std::mem::replace(&mut self.record_strict, false);
-        let value = self.decode_value(alternative);
+        let value = self.decode_value(alternative, &Value::Null);
         self.record_strict = outer_strict;
         self.path = outer_path;
         let inner_error = std::mem::replace(&mut self.type_error, outer_error);
@@ -353,7 +367,7 @@ impl<'s, 't> Decoder<'s, 't> {
     /// Decodes an untyped value.
     fn decode_any(&mut self) -> Result<Value, FatalError> {
         Ok(match self.reader.peek() {
-            b'"' => Value::String(self.reader.string()?.into_owned()),
+            b'"' => self.reader.string()?.into(),
             b't' => {
                 self.reader.literal("true")?;
                 Value::Bool(true)
@@ -374,20 +388,20 @@ impl<'s, 't> Decoder<'s, 't> {
                     items.push(self.decode_any()?);
                 }
                 self.depth -= 1;
-                Value::Array(items)
+                Value::Array(items.into())
             }
             b'{' => {
                 self.enter_container()?;
-                let mut members = JsonMap::new();
+                let mut members = Members::default();
                 let mut first = true;
                 while self.reader.next_element(b'}', first)? {
                     first = false;
-                    let key = self.reader.key()?.into_owned();
+                    let key = self.reader.key()?.into();
                     let value = self.decode_any()?;
                     members.insert(key, value);
                 }
                 self.depth -= 1;
-                Value::Object(members)
+                Value::Object(members.into())
             }
             _ => return Err(FatalError::NotJson),
         })
@@ -427,7 +441,7 @@ impl<'s, 't> Decoder<'s, 't> {
                     self.reader.skip(self.depth)?;
                 }
                 self.depth -= 1;
-                Ok(Value::Object(JsonMap::new()))
+                Ok(Value::Object(Map::new()))
             }
             b'[' => {
                 self.enter_container()?;
@@ -438,7 +452,7 @@ impl<'s, 't> Decoder<'s, 't> {
                     self.path.pop();
                 }
                 self.depth -= 1;
-                Ok(Value::Array(items))
+                Ok(Value::Array(items.into()))
             }
             _ => self.decode_any(),
         }
@@ -514,7 +528,7 @@ fn plain_error(message: String) -> FatalError {
 
 /// Parses an untyped number as an integer if it fits, otherwise as a float. Custom resources (`custom`) do not preserve
 /// the original text, so they have neither integers beyond `i64` nor negative zero.
-fn untyped_number(text: &str, custom: bool) -> Result<Number, NotJson> {
+pub(super) fn untyped_number(text: &str, custom: bool) -> Result<Number, NotJson> {
     if let Ok(number) = text.parse::<i64>() {
         return Ok(number.into());
     }
@@ -526,7 +540,7 @@ fn untyped_number(text: &str, custom: bool) -> Result<Number, NotJson> {
 }
 
 /// Converts a whole float to an integer, because Go prints both the same way.
-fn whole_or_float(value: f64) -> Option<Number> {
+pub(crate) fn whole_or_float(value: f64) -> Option<Number> {
     /// Floats represent all integers up to this bound exactly.
     const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
     if value.fract() == 0.0 && value.abs() <= EXACT_MAX {

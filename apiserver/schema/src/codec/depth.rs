@@ -1,7 +1,7 @@
 //! Nesting limits. Upstream allows 10,000 levels because goroutine stacks grow. Our stacks are fixed, and most code
 //! that handles an object recurses once per level. Deeper values are accepted only where decoding drops them.
 
-use serde_json::Value;
+use crate::Value;
 
 use crate::model::{Node, Schema};
 

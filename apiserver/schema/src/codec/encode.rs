@@ -1,11 +1,12 @@
 //! The typed encoder, which writes fields in Go struct order and unset fields as Go does.
 
-use serde_json::{Map as JsonMap, Value};
+use crate::{Map, Value};
 use smallvec::SmallVec;
 
-use super::print::{print, print_string};
+use super::print::{print, print_string, print_verbatim};
 use super::unset::{is_kept_empty, is_unset};
 use crate::model::{AnyKind, Field, Node, Object, Omit, ScalarKind, Schema};
+use crate::value::{Key, name};
 
 /// Appends compact JSON, with fields in Go struct order and unset fields as Go prints them.
 ///
@@ -56,6 +57,11 @@ struct Encoder<'o> {
 
 impl Encoder<'_> {
     fn encode_value(&mut self, value: &Value, schema: &Schema) {
+        if let Some(source) = value.source()
+            && (source.has_type(schema) || matches!(schema.node, Node::Any(AnyKind::FieldsV1)))
+        {
+            return self.out.extend_from_slice(source.text().as_bytes());
+        }
         match (&schema.node, value) {
             (Node::Object(object), Value::Object(members)) => {
                 self.encode_object(members, object, ObjectPosition::Other)
@@ -95,7 +101,7 @@ impl Encoder<'_> {
         }
     }
 
-    fn encode_object(&mut self, members: &JsonMap<String, Value>, object: &Object, position: ObjectPosition) {
+    fn encode_object(&mut self, members: &Map, object: &Object, position: ObjectPosition) {
         if object.custom {
             return self.encode_custom(members, object, position);
         }
@@ -106,7 +112,7 @@ impl Encoder<'_> {
         for (field, &value) in object.fields.iter().zip(&values) {
             if position == ObjectPosition::RootMetadata
                 && self.version_offset.is_some()
-                && field.name == "resourceVersion"
+                && field.key == name::RESOURCE_VERSION
             {
                 if needs_comma {
                     self.out.push(b',');
@@ -125,16 +131,16 @@ impl Encoder<'_> {
             }
             needs_comma = true;
             self.out.push(b'"');
-            self.out.extend_from_slice(field.name.as_bytes());
+            self.out.extend_from_slice(field.name().as_bytes());
             self.out.extend_from_slice(b"\":");
             match (value, &field.schema().node) {
                 (Some(Value::Object(metadata)), Node::Object(object))
-                    if position == ObjectPosition::Root && field.name == "metadata" =>
+                    if position == ObjectPosition::Root && field.key == name::METADATA =>
                 {
                     self.encode_object(metadata, object, ObjectPosition::RootMetadata);
                 }
-                (None, Node::Object(object)) if position == ObjectPosition::Root && field.name == "metadata" => {
-                    self.encode_object(&JsonMap::new(), object, ObjectPosition::RootMetadata);
+                (None, Node::Object(object)) if position == ObjectPosition::Root && field.key == name::METADATA => {
+                    self.encode_object(&Map::new(), object, ObjectPosition::RootMetadata);
                 }
                 (Some(value), _) => self.encode_value(value, field.schema()),
                 (None, _) => self.encode_zero_value(field),
@@ -147,9 +153,9 @@ impl Encoder<'_> {
     }
 
     /// Encodes a custom resource or a part of one. All fields, including metadata, are sorted by name.
-    fn encode_custom(&mut self, members: &JsonMap<String, Value>, object: &Object, position: ObjectPosition) {
+    fn encode_custom(&mut self, members: &Map, object: &Object, position: ObjectPosition) {
         self.out.push(b'{');
-        let is_known = |key: &str| object.preserve_unknown_fields || object.position(key).is_some();
+        let is_known = |key: &Key| object.preserve_unknown_fields || object.position(key).is_some();
         for (at, (key, value)) in members.iter().filter(|(key, _)| is_known(key)).enumerate() {
             if at > 0 {
                 self.out.push(b',');
@@ -162,13 +168,13 @@ impl Encoder<'_> {
                 {
                     self.encode_custom_metadata(metadata);
                 }
-                _ => print(value, self.out),
+                _ => print_verbatim(value, self.out),
             }
         }
         self.out.push(b'}');
     }
 
-    fn encode_custom_metadata(&mut self, members: &JsonMap<String, Value>) {
+    fn encode_custom_metadata(&mut self, members: &Map) {
         let brace_offset = self.out.len();
         self.out.push(b'{');
         let (mut needs_comma, mut has_version_offset) = (false, false);
@@ -187,7 +193,7 @@ impl Encoder<'_> {
             }
             print_string(key, self.out);
             self.out.push(b':');
-            print(value, self.out);
+            print_verbatim(value, self.out);
         }
         if !needs_comma {
             self.close_after_version(brace_offset);
@@ -213,7 +219,7 @@ impl Encoder<'_> {
     fn encode_zero_value(&mut self, field: &Field) {
         let text: &[u8] = match &field.schema().node {
             _ if field.pointer => b"null",
-            Node::Object(object) => return self.encode_object(&JsonMap::new(), object, ObjectPosition::Other),
+            Node::Object(object) => return self.encode_object(&Map::new(), object, ObjectPosition::Other),
             Node::Scalar(ScalarKind::String) => b"\"\"",
             Node::Scalar(ScalarKind::Bool) => b"false",
             Node::Scalar(ScalarKind::Int32 | ScalarKind::Int64 | ScalarKind::Float64) | Node::IntOrString => b"0",
@@ -244,7 +250,7 @@ pub(crate) fn is_omitted_when_unset(field: &Field) -> bool {
 }
 
 /// Returns the values of the known fields, indexed by field position.
-fn by_position<'v>(members: &'v JsonMap<String, Value>, object: &Object) -> SmallVec<[Option<&'v Value>; 64]> {
+fn by_position<'v>(members: &'v Map, object: &Object) -> SmallVec<[Option<&'v Value>; 64]> {
     let mut values = SmallVec::from_elem(None, object.fields.len());
     for (key, value) in members {
         if let Some(at) = object.position(key) {

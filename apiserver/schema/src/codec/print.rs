@@ -1,14 +1,27 @@
 //! Schemaless JSON output that matches Go's `encoding/json` in escapes, floats and indentation.
 
-use serde_json::{Number, Value};
+use crate::{Number, Value};
 
 /// Appends `value` as compact JSON, objects in the order of their keys.
 pub fn print(value: &Value, out: &mut Vec<u8>) {
-    print_with(value, out, &print_number);
+    print_with(value, out, &|_, _| false);
 }
 
-/// As [`print()`], with numbers printed by `print_number`.
-pub(crate) fn print_with(value: &Value, out: &mut Vec<u8>, print_number: &impl Fn(&Number, &mut Vec<u8>)) {
+/// As [`print()`], but copies the unmodified parts of a stored object, with their order of keys and their zero values.
+pub fn print_verbatim(value: &Value, out: &mut Vec<u8>) {
+    print_with(value, out, &copy_stored);
+}
+
+/// Appends the text of an unmodified part of a stored object, and returns whether `value` is one.
+pub(crate) fn copy_stored(value: &Value, out: &mut Vec<u8>) -> bool {
+    value.stored_json().inspect(|text| out.extend_from_slice(text.as_bytes())).is_some()
+}
+
+/// As [`print()`], except for the values that `special` prints, for which it returns true.
+pub(crate) fn print_with(value: &Value, out: &mut Vec<u8>, special: &impl Fn(&Value, &mut Vec<u8>) -> bool) {
+    if special(value, out) {
+        return;
+    }
     match value {
         Value::Null => out.extend_from_slice(b"null"),
         Value::Bool(true) => out.extend_from_slice(b"true"),
@@ -21,7 +34,7 @@ pub(crate) fn print_with(value: &Value, out: &mut Vec<u8>, print_number: &impl F
                 if at > 0 {
                     out.push(b',');
                 }
-                print_with(item, out, print_number);
+                print_with(item, out, special);
             }
             out.push(b']');
         }
@@ -33,7 +46,7 @@ pub(crate) fn print_with(value: &Value, out: &mut Vec<u8>, print_number: &impl F
                 }
                 print_string(key, out);
                 out.push(b':');
-                print_with(value, out, print_number);
+                print_with(value, out, special);
             }
             out.push(b'}');
         }
@@ -179,7 +192,7 @@ fn new_line(depth: usize, out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::json;
 
     fn printed(value: &Value) -> String {
         let mut out = Vec::new();

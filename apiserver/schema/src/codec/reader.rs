@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use smallvec::SmallVec;
+
 use super::scan::DEPTH_MAX;
 
 /// The text is not JSON.
@@ -41,6 +43,15 @@ impl<'t> Reader<'t> {
     #[inline]
     pub(super) fn position(&self) -> usize {
         self.offset
+    }
+
+    /// Returns the text that has not been read.
+    pub(super) fn rest(&self) -> &'t str {
+        self.text.get(self.offset..).unwrap_or_default()
+    }
+
+    pub(super) fn advance_by(&mut self, len: usize) {
+        self.offset += len;
     }
 
     /// Returns the text from `start` to the current position.
@@ -99,8 +110,7 @@ impl<'t> Reader<'t> {
     pub(super) fn string(&mut self) -> Result<Cow<'t, str>, NotJson> {
         let start = self.offset + 1;
         let bytes = self.text.as_bytes();
-        let ends = |byte: u8| byte < 0x20 || byte == b'"' || byte == b'\\';
-        let mut at = start + super::plain_prefix_len(bytes.get(start..).unwrap_or_default(), ends);
+        let mut at = start + super::skip::plain_string_len(bytes.get(start..).unwrap_or_default());
         while let Some(&byte) = bytes.get(at) {
             match byte {
                 b'"' => {
@@ -214,7 +224,7 @@ impl<'t> Reader<'t> {
     /// Skips a whole value without recursion. `depth` is the number of enclosing containers.
     pub(super) fn skip(&mut self, depth: usize) -> Result<(), NotJson> {
         // The closing bytes of the containers that are open.
-        let mut open: Vec<u8> = Vec::new();
+        let mut open: SmallVec<[u8; 16]> = SmallVec::new();
         loop {
             let mut opened = false;
             match self.peek() {

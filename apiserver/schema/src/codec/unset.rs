@@ -1,19 +1,18 @@
 //! Zero value handling. Go cannot distinguish an explicit zero from an absent field unless the field is a pointer.
 
-use serde_json::{Map as JsonMap, Value};
-
 use crate::model::{Field, Node, Omit, ScalarKind, Schema};
+use crate::value::{Map, Members, Value};
 
 /// Returns the zero value to which `null` decodes in a list or map of non-pointer elements.
-pub(super) fn zero_value(schema: &Schema) -> Value {
+pub(crate) fn zero_value(schema: &Schema) -> Value {
     match &schema.node {
-        Node::Object(_) => Value::Object(JsonMap::new()),
-        Node::Scalar(ScalarKind::String) => Value::String(String::new()),
+        Node::Object(_) => Value::Object(Map::new()),
+        Node::Scalar(ScalarKind::String) => "".into(),
         Node::Scalar(ScalarKind::Bool) => Value::Bool(false),
         Node::Scalar(ScalarKind::Int32 | ScalarKind::Int64 | ScalarKind::Float64) | Node::IntOrString => {
             Value::Number(0.into())
         }
-        Node::Scalar(ScalarKind::Quantity) => Value::String("0".to_owned()),
+        Node::Scalar(ScalarKind::Quantity) => "0".into(),
         _ => Value::Null,
     }
 }
@@ -49,32 +48,31 @@ pub(super) fn is_kept_empty(field: &Field, value: &Value) -> bool {
 }
 
 /// Stores a field's value. A repeated struct or map is merged into the earlier value, as in Go.
-pub(super) fn set_field(members: &mut JsonMap<String, Value>, field: &Field, value: Option<Value>, repeated: bool) {
+pub(crate) fn set_field(members: &mut Members, field: &Field, value: Option<Value>, repeated: bool) {
     let Some(value) = value else {
         let scalar = matches!(field.schema().node, Node::Scalar(_) | Node::Object(_)) && !field.pointer;
         if repeated && !scalar {
-            members.remove(&*field.name);
+            members.remove(&field.key);
         }
         return;
     };
     if is_unset(field, &value) && !is_kept_empty(field, &value) && !field.is_omitted_empty_list(&value) {
         if repeated && !matches!(value, Value::Object(_)) {
-            members.remove(&*field.name);
+            members.remove(&field.key);
         }
         return;
     }
     if repeated {
         let mergeable = matches!(field.schema().node, Node::Object(_) | Node::Map(_));
-        if let (true, Some(Value::Object(old)), Value::Object(new)) = (mergeable, members.get_mut(&*field.name), &value)
-        {
+        if let (true, Some(Value::Object(old)), Value::Object(new)) = (mergeable, members.get_mut(&field.key), &value) {
             merge(old, new);
             return;
         }
     }
-    members.insert(field.name.to_string(), value);
+    members.insert(field.key.clone(), value);
 }
 
-fn merge(old: &mut JsonMap<String, Value>, new: &JsonMap<String, Value>) {
+fn merge(old: &mut Map, new: &Map) {
     for (key, value) in new {
         match (old.get_mut(key), value) {
             (Some(Value::Object(old)), Value::Object(new)) => merge(old, new),

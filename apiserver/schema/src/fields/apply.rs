@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use serde_json::Value;
+use crate::Value;
 use thiserror::Error;
 
 use super::compare::{Comparison, compare};
@@ -108,7 +108,7 @@ impl Apply<'_> {
     /// stored form includes the zero values of unset fields and cannot be compared as a whole.
     fn base(&self, live: Option<&Value>) -> Result<Value, ApplyError> {
         let Some(live) = live else { return Ok(self.tracker.empty_object()) };
-        let decoded = codec::decode_value(live, self.tracker.schema).map_err(|reason| {
+        let decoded = codec::decode_modified(live, self.tracker.schema, live).map_err(|reason| {
             ApplyError::Internal(format!("failed to convert live object to proper version: {reason}"))
         })?;
         let mut base = decoded.value;
@@ -176,7 +176,7 @@ impl Apply<'_> {
         if !conflicts.is_empty() {
             return Ok(ApplyOutcome::Conflicts(conflicts));
         }
-        let mut object = if unchanged { merged } else { self.decode(merged, config)? };
+        let mut object = if unchanged { merged } else { self.decode(merged, live, config)? };
         if &object != live {
             applier.time = Some(tracker.now.to_owned());
         }
@@ -189,9 +189,9 @@ impl Apply<'_> {
     }
 
     /// Decodes the merged object like a request body.
-    fn decode(&self, mut merged: Value, config: &Value) -> Result<Value, ApplyError> {
+    fn decode(&self, mut merged: Value, live: &Value, config: &Value) -> Result<Value, ApplyError> {
         let schema = self.tracker.schema;
-        let decoded = strategic::convert(&mut merged, schema).map_err(|reason| {
+        let decoded = strategic::convert(&mut merged, schema, live).map_err(|reason| {
             let kind = format_gvk(self.tracker.api_version, self.tracker.kind);
             ApplyError::Internal(format!(
                 "failed to convert new object ({}) to proper version: unable to convert unstructured object to {kind}: {reason}",

@@ -1,6 +1,6 @@
 //! Finds the atomic values that an apply configuration would replace as a whole.
 
-use serde_json::Value;
+use crate::Value;
 
 use super::relation::{Relation, TypeUse};
 use crate::Schema;

@@ -3,9 +3,8 @@
 use std::cell::Cell;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
-use serde_json::{Map, Value};
+use crate::{Map, Value};
 
 use super::element::field_key;
 use super::relation::{
@@ -14,6 +13,7 @@ use super::relation::{
 };
 use super::set::{FieldSet, SetNode, Tree};
 use crate::model::{Object, Schema};
+use crate::value::Key;
 
 /// The difference between two versions of an object. Untracked fields (identity, system metadata) are excluded.
 #[derive(Debug, Default, Clone, PartialEq)]
@@ -64,7 +64,7 @@ impl Diff {
         self.changed.is_empty() && self.removed.is_empty()
     }
 
-    fn add_child(&mut self, child: Diff, key: impl Fn() -> String) {
+    fn add_child<K: Into<Key>>(&mut self, child: Diff, key: impl Fn() -> K) {
         child.changed.insert_into(&mut self.changed.children, &key);
         child.removed.insert_into(&mut self.removed.children, &key);
     }
@@ -87,9 +87,9 @@ pub(super) fn equal(a: &Value, b: &Value) -> bool {
     }
 }
 
-static NO_MEMBERS: LazyLock<Map<String, Value>> = LazyLock::new(Map::new);
+static NO_MEMBERS: Map = Map::new();
 
-fn members(value: &Value) -> &Map<String, Value> {
+fn members(value: &Value) -> &Map {
     value.as_object().unwrap_or(&NO_MEMBERS)
 }
 
@@ -98,11 +98,7 @@ fn items(value: &Value) -> &[Value] {
 }
 
 /// Visits the union of the keys of two sorted maps, with the value from each side.
-fn zip<'a>(
-    old: &'a Map<String, Value>,
-    new: &'a Map<String, Value>,
-    mut visit: impl FnMut(&'a str, Option<&'a Value>, Option<&'a Value>),
-) {
+fn zip<'a>(old: &'a Map, new: &'a Map, mut visit: impl FnMut(&'a str, Option<&'a Value>, Option<&'a Value>)) {
     let (mut a, mut b) = (old.iter().peekable(), new.iter().peekable());
     loop {
         let order = match (a.peek(), b.peek()) {
@@ -148,6 +144,9 @@ fn item_type(relation: Relation<'_>) -> TypeUse<'_> {
 impl CompareWalker {
     /// Compares a value that is present, though possibly null, in both versions.
     fn compare_values(&self, typed: TypeUse<'_>, position: FieldPosition, old: &Value, new: &Value) -> Diff {
+        if old.is_shared_with(new) {
+            return Diff::default();
+        }
         let container = |value: &Value| matches!(value, Value::Null | Value::Object(_) | Value::Array(_));
         match typed.relation() {
             // Go serializes a struct even if it is empty, so null is compared like a struct.
@@ -199,7 +198,7 @@ impl CompareWalker {
         diff
     }
 
-    fn compare_maps(&self, values: TypeUse<'_>, old: &Map<String, Value>, new: &Map<String, Value>) -> Diff {
+    fn compare_maps(&self, values: TypeUse<'_>, old: &Map, new: &Map) -> Diff {
         let mut diff = Diff::default();
         zip(old, new, |name, before, after| {
             let child = self.compare_optional(values, FieldPosition::Other, before, after);

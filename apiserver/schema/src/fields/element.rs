@@ -5,10 +5,11 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use serde_json::{Map, Number, Value};
+use crate::{Map, Number, Value};
 
 use crate::codec;
 use crate::patch::gofmt;
+use crate::value::Str;
 
 /// A path element, parsed from its serialized form.
 #[derive(Debug, Clone, PartialEq)]
@@ -16,7 +17,7 @@ pub enum PathElement<'k> {
     /// A field of a struct or an entry of a map.
     Field(&'k str),
     /// An item of a keyed list: its key fields, sorted by name.
-    Key(Map<String, Value>),
+    Key(Map),
     /// An item of a set.
     Value(Value),
     /// An item of a list without keys.
@@ -53,7 +54,7 @@ impl<'k> PathElement<'k> {
     /// Returns the canonical serialized form.
     pub fn serialize(&self) -> String {
         match self {
-            PathElement::Field(name) => field_key(name),
+            PathElement::Field(name) => field_key(name).into(),
             PathElement::Key(fields) => item_key_from_fields(fields.iter().map(|(name, value)| (name.as_str(), value))),
             PathElement::Value(value) => value_key(value),
             PathElement::Index(index) => format!("i:{index}"),
@@ -101,9 +102,8 @@ impl fmt::Display for PathElement<'_> {
 }
 
 /// The key of a field or map entry in a set.
-pub(super) fn field_key(name: &str) -> String {
-    let mut key = String::with_capacity(name.len() + 2);
-    key.push_str("f:");
+pub(super) fn field_key(name: &str) -> Str {
+    let mut key = Str::const_new("f:");
     key.push_str(name);
     key
 }
@@ -142,7 +142,7 @@ fn format_value(value: &Value) -> String {
     }
 }
 
-fn compare_fields(a: &Map<String, Value>, b: &Map<String, Value>) -> Ordering {
+fn compare_fields(a: &Map, b: &Map) -> Ordering {
     let fields = a.iter().zip(b).map(|((x, v), (y, w))| x.cmp(y).then_with(|| compare_values(v, w)));
     fields.into_iter().find(|order| order.is_ne()).unwrap_or_else(|| a.len().cmp(&b.len()))
 }

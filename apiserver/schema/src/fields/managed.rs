@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashSet};
 
-use serde_json::{Map, Value};
+use crate::{Map, Value};
 
 use super::set::{FieldSet, format_path};
 use crate::messages;
@@ -264,7 +264,7 @@ pub fn equal_ignoring_timestamps(a: &Value, b: &Value) -> bool {
     let (Some(a), Some(b)) = (a.as_array(), b.as_array()) else { return false };
     let same = |a: &Value, b: &Value| {
         let (Some(a), Some(b)) = (a.as_object(), b.as_object()) else { return false };
-        let without_time = |fields: &Map<String, Value>| fields.len() - usize::from(fields.contains_key("time"));
+        let without_time = |fields: &Map| fields.len() - usize::from(fields.contains_key("time"));
         without_time(a) == without_time(b) && a.iter().all(|(key, value)| key == "time" || b.get(key) == Some(value))
     };
     a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b))

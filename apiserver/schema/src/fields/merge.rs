@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use serde_json::{Map, Value};
+use crate::{Map, Value};
 
 use super::compare::is_empty;
 use super::element::field_key;
@@ -42,7 +42,7 @@ fn merge_maps<'s>(live: &Value, config: &Value, typed: impl Fn(&str) -> TypeUse<
     let named = |name: &str| config.is_some_and(|members| members.contains_key(name));
     // Members on both sides are not cloned before merging; otherwise every level would copy its whole subtree.
     let untouched = live.into_iter().flatten().filter(|(name, _)| !named(name));
-    let mut members: Map<String, Value> = untouched.map(|(name, value)| (name.clone(), value.clone())).collect();
+    let mut members: Map = untouched.map(|(name, value)| (name.clone(), value.clone())).collect();
     for (name, value) in config.into_iter().flatten() {
         let value = match live.and_then(|members| members.get(name)) {
             Some(live) => merge_values(typed(name), live, value),
@@ -116,7 +116,7 @@ fn merge_lists(relation: Relation<'_>, live: &Value, config: &Value) -> Value {
             }
         }
     }
-    Value::Array(out)
+    Value::from(out)
 }
 
 /// Removes the members of `set` from `value`. An emptied container stays unless it is a member itself. Upstream:
@@ -139,7 +139,7 @@ fn remove_fields(typed: TypeUse<'_>, value: Value, set: &Tree) -> Value {
                     Relation::Map(values) => TypeUse::new(values),
                     _ => deduced(),
                 };
-                if let Some(value) = remove_from_child(typed, value, set.get(&field_key(&name))) {
+                if let Some(value) = remove_from_child(typed, value, set.get(field_key(&name))) {
                     kept.insert(name, value);
                 }
             }
@@ -154,7 +154,7 @@ fn remove_fields(typed: TypeUse<'_>, value: Value, set: &Tree) -> Value {
             Value::Array(kept.collect())
         }
         // An atomic value is emptied as a whole.
-        (_, Value::Array(_)) => Value::Array(Vec::new()),
+        (_, Value::Array(_)) => Value::Array(Default::default()),
         (_, Value::Object(_)) => Value::Object(Map::new()),
         (_, value) => value,
     }

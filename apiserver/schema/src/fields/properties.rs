@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, LazyLock};
 
+use crate::{Map, Value, json};
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
-use serde_json::{Map, Value, json};
 
 use super::*;
 use crate::model::Schema;
@@ -65,7 +65,7 @@ fn text_map() -> impl Strategy<Value = Value> {
 
 fn fields(fields: Vec<(&str, Option<Value>)>) -> Value {
     let given = fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
-    Value::Object(given.collect::<Map<_, _>>())
+    Value::Object(given.collect::<Map>())
 }
 
 fn items() -> impl Strategy<Value = Value> {

@@ -2,11 +2,12 @@
 
 use std::sync::LazyLock;
 
-use serde_json::{Map, Value};
+use crate::{Map, Value};
 
 use super::element;
 use crate::codec;
 use crate::model::{AnyKind, Field, List, ListType, MapType, Node, Object, ScalarKind, Schema};
+use crate::value::Str;
 
 /// A schema at its point of use, because a field can mark its struct or map type as atomic.
 #[derive(Clone, Copy)]
@@ -91,10 +92,10 @@ pub(super) fn member_type<'s>(object: &'s Object, name: &str) -> TypeUse<'s> {
 pub(super) fn zero_value(field: &Field) -> &'static Value {
     static NULL: Value = Value::Null;
     static FALSE: Value = Value::Bool(false);
-    static TEXT: Value = Value::String(String::new());
+    static TEXT: Value = Value::String(Str::const_new(""));
     static NUMBER: LazyLock<Value> = LazyLock::new(|| Value::Number(0.into()));
-    static QUANTITY: LazyLock<Value> = LazyLock::new(|| Value::String("0".to_owned()));
-    static STRUCT: LazyLock<Value> = LazyLock::new(|| Value::Object(Map::new()));
+    static QUANTITY: Value = Value::String(Str::const_new("0"));
+    static STRUCT: Value = Value::Object(Map::new());
     match field.schema().node() {
         _ if field.pointer() => &NULL,
         Node::Object(_) => &STRUCT,
@@ -112,7 +113,7 @@ pub(super) fn always_printed(object: &Object) -> impl Iterator<Item = &Field> {
 }
 
 /// Returns a struct member as Go would serialize it: its value, or the zero value if the field is never omitted.
-pub(super) fn member_or_zero<'v>(object: &Object, members: &'v Map<String, Value>, name: &str) -> Option<&'v Value> {
+pub(super) fn member_or_zero<'v>(object: &Object, members: &'v Map, name: &str) -> Option<&'v Value> {
     if let Some(value) = members.get(name) {
         return Some(value);
     }
@@ -147,7 +148,7 @@ pub(super) fn item_key(relation: Relation<'_>, item: &Value) -> Result<String, I
     }
 }
 
-fn keyed_item(list: &List, members: &Map<String, Value>) -> Result<String, ItemKeyError> {
+fn keyed_item(list: &List, members: &Map) -> Result<String, ItemKeyError> {
     let names = list.map_keys();
     let mut fields: smallvec::SmallVec<[(&str, &Value); 4]> =
         names.iter().filter_map(|name| Some((&**name, key_value(list, members, name)?))).collect();
@@ -164,7 +165,7 @@ fn keyed_item(list: &List, members: &Map<String, Value>) -> Result<String, ItemK
 }
 
 /// Returns the value of a key field: the explicit value, the default, or the zero value.
-fn key_value<'v>(list: &'v List, members: &'v Map<String, Value>, name: &str) -> Option<&'v Value> {
+fn key_value<'v>(list: &'v List, members: &'v Map, name: &str) -> Option<&'v Value> {
     if let Some(value) = members.get(name) {
         return Some(value);
     }

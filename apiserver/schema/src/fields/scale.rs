@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use serde_json::Value;
+use crate::Value;
 
 use super::managed::{ManagedFields, ManagedFieldsEntry, Operation};
 use super::set::FieldSet;

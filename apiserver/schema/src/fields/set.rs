@@ -6,9 +6,10 @@
 
 use std::borrow::Cow;
 
-use serde_json::{Map, Value};
+use crate::{Map, Value};
 
 use super::element::PathElement;
+use crate::value::Key;
 
 /// The key that makes a node with children a member.
 const SELF: &str = ".";
@@ -18,7 +19,7 @@ const SELF: &str = ".";
 pub struct FieldSet(Tree);
 
 /// The children of a node, by serialized path element.
-pub(super) type Tree = Map<String, Value>;
+pub(super) type Tree = Map;
 
 /// A node of a set under construction.
 #[derive(Debug, Default)]
@@ -43,13 +44,13 @@ impl SetNode {
             return None;
         }
         if self.is_member && !self.children.is_empty() {
-            self.children.insert(SELF.to_owned(), Value::Object(Map::new()));
+            self.children.insert(SELF, Value::Object(Map::new()));
         }
         Some(Value::Object(self.children))
     }
 
     /// Inserts this node into `tree` unless it is empty. The key is computed lazily.
-    pub fn insert_into(self, tree: &mut Tree, key: impl FnOnce() -> String) {
+    pub fn insert_into<K: Into<Key>>(self, tree: &mut Tree, key: impl FnOnce() -> K) {
         if let Some(value) = self.into_value() {
             tree.insert(key(), value);
         }
@@ -88,7 +89,7 @@ impl FieldSet {
     }
 
     /// Returns the serialized form.
-    pub fn as_tree(&self) -> &Map<String, Value> {
+    pub fn as_tree(&self) -> &Map {
         &self.0
     }
 
@@ -106,17 +107,19 @@ impl FieldSet {
         let Some((last, parents)) = path.split_last() else { return false };
         let mut tree = &self.0;
         for name in parents {
-            match tree.get(&super::element::field_key(name)) {
+            match tree.get(super::element::field_key(name)) {
                 Some(Value::Object(children)) => tree = children,
                 _ => return false,
             }
         }
-        tree.get(&super::element::field_key(last)).is_some_and(is_member)
+        tree.get(super::element::field_key(last)).is_some_and(is_member)
     }
 
     /// Adds the members of `other`.
     pub fn union_with(&mut self, other: &FieldSet) {
-        union_with(&mut self.0, &other.0);
+        if !self.is_superset(other) {
+            union_with(&mut self.0, &other.0);
+        }
     }
 
     /// Removes the members of `other`, keeping their ancestors and descendants. Returns whether the set changed.
@@ -175,7 +178,7 @@ pub(super) fn is_member(node: &Value) -> bool {
 }
 
 /// Iterates over the children of a node, skipping the `.` marker.
-pub(super) fn child_nodes(tree: &Tree) -> impl Iterator<Item = (&String, &Value)> {
+pub(super) fn child_nodes(tree: &Tree) -> impl Iterator<Item = (&Key, &Value)> {
     tree.iter().filter(|(key, _)| *key != SELF)
 }
 
@@ -186,7 +189,7 @@ pub(super) fn set_member(tree: &mut Tree, member: bool) {
     if marked && !needed {
         tree.remove(SELF);
     } else if needed && !marked {
-        tree.insert(SELF.to_owned(), Value::Object(Map::new()));
+        tree.insert(SELF, Value::Object(Map::new()));
     }
 }
 
@@ -359,6 +362,7 @@ fn print_tree(tree: &Tree, out: &mut Vec<u8>) {
         crate::codec::print_text(key, out);
         out.push(b':');
         match node {
+            _ if crate::codec::copy_stored(node, out) => {}
             Value::Object(children) if !children.is_empty() => print_tree(children, out),
             _ => out.extend_from_slice(b"{}"),
         }
@@ -372,6 +376,6 @@ fn print_tree(tree: &Tree, out: &mut Vec<u8>) {
 }
 
 /// Prints a `fieldsV1` value, which may be arbitrary client input.
-pub(crate) fn print_fields(fields: &Map<String, Value>, out: &mut Vec<u8>) {
+pub(crate) fn print_fields(fields: &Map, out: &mut Vec<u8>) {
     print_tree(fields, out);
 }

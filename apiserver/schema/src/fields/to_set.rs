@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use crate::Value;
 
 use super::element::field_key;
 use super::relation::{FieldPosition, Relation, TypeUse, deduced, item_key, member_type};
@@ -63,5 +63,5 @@ fn collect_fields(typed: TypeUse<'_>, position: FieldPosition, value: &Value) ->
 }
 
 fn is_empty_map(value: &Value) -> bool {
-    value.is_null() || value.as_object().is_some_and(serde_json::Map::is_empty)
+    value.is_null() || value.as_object().is_some_and(crate::Map::is_empty)
 }

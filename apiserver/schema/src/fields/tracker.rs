@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde_json::{Map, Value};
+use crate::{Map, Value};
 
 use super::apply::ApplyError;
 use super::compare::{Comparison, compare, compare_checking_keys};

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use serde_json::Value;
+use crate::Value;
 
 use super::element::PathElement;
 use super::relation::{Relation, TypeUse, deduced, item_key, member_type};

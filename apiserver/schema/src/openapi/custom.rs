@@ -3,7 +3,7 @@
 //! The v2 schema is looser than the CRD's. Older clients, including kubectl, reject unknown fields and enforce `type`,
 //! so nullable values and values that preserve unknown fields are published without a type or properties.
 
-use serde_json::{Map as JsonMap, Value, json};
+use crate::{Map as JsonMap, Value, json};
 
 use super::definitions::{Definitions, META};
 use super::descriptions::CONVENTIONS;
@@ -103,21 +103,21 @@ fn to_published(schema: &Value, definitions: &mut Definitions<'_>) -> Value {
 }
 
 /// Expands `x-kubernetes-int-or-string` into `anyOf`, unless the CRD already does.
-fn unfold_int_or_string(schema: &JsonMap<String, Value>) -> JsonMap<String, Value> {
+fn unfold_int_or_string(schema: &JsonMap) -> JsonMap {
     let mut out = schema.clone();
     if schema.get(INT_OR_STRING) != Some(&Value::Bool(true)) {
         return out;
     }
     let either = json!([{"type": "integer"}, {"type": "string"}]);
-    let first = schema.get("allOf").and_then(|all| all.get(0)).and_then(|first| first.get("anyOf"));
+    let first = schema.get("allOf").and_then(|all| all.as_array()?.first()).and_then(|first| first.get("anyOf"));
     match schema.get("anyOf") {
         Some(any) if *any == either => {}
         _ if first == Some(&either) => {}
-        None => drop(out.insert("anyOf".into(), either)),
+        None => drop(out.insert("anyOf", either)),
         Some(_) => {
             let mut all = vec![json!({"anyOf": either})];
             all.extend(schema.get("allOf").and_then(Value::as_array).into_iter().flatten().cloned());
-            out.insert("allOf".into(), all.into());
+            out.insert("allOf", all.into());
         }
     }
     out
@@ -125,7 +125,7 @@ fn unfold_int_or_string(schema: &JsonMap<String, Value>) -> JsonMap<String, Valu
 
 /// Strips from one schema level the keywords that v2 lacks or that its clients enforce too strictly. Upstream:
 /// `ToStructuralOpenAPIV2`.
-fn to_v2(schema: &JsonMap<String, Value>) -> JsonMap<String, Value> {
+fn to_v2(schema: &JsonMap) -> JsonMap {
     let is = |schema: &Value, key: &str| schema.get(key) == Some(&Value::Bool(true));
     let is_set = |key: &str| schema.get(key) == Some(&Value::Bool(true));
     let (nullable, preserves) = (is_set("nullable"), is_set(PRESERVES));
@@ -153,7 +153,7 @@ fn to_v2(schema: &JsonMap<String, Value>) -> JsonMap<String, Value> {
     if required.is_empty() {
         out.remove("required");
     } else {
-        out.insert("required".into(), required.into());
+        out.insert("required", required.into());
     }
     out
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Map as JsonMap, Value, json};
+use crate::{Map as JsonMap, Value, json};
 
 use super::OpenApiVersion;
 use super::descriptions::Descriptions;
@@ -77,11 +77,11 @@ impl<'d> Definitions<'d> {
         let name = object.name();
         let mut schema = JsonMap::new();
         if let Some(text) = self.descriptions.definition(name) {
-            schema.insert("description".into(), text.into());
+            schema.insert("description", text.into());
         } else if let Some(kind) = object.kinds().first()
             && let Some(item) = kind.kind.strip_suffix("List")
         {
-            schema.insert("description".into(), format!("{} is a list of {item}.", kind.kind).into());
+            schema.insert("description", format!("{} is a list of {item}.", kind.kind).into());
         }
         let mut properties = JsonMap::new();
         let mut required = Vec::new();
@@ -91,22 +91,22 @@ impl<'d> Definitions<'d> {
                 required.push(Value::from(field.name()));
             }
         }
-        schema.insert("type".into(), "object".into());
+        schema.insert("type", "object".into());
         if !properties.is_empty() {
-            schema.insert("properties".into(), properties.into());
+            schema.insert("properties", properties.into());
         }
         if !required.is_empty() {
-            schema.insert("required".into(), required.into());
+            schema.insert("required", required.into());
         }
         let kinds: Vec<Value> = (object.kinds().iter())
             .filter(|served| !self.custom || !GROUPS_NOT_IN_CRD_DOCUMENTS.contains(&&*served.group))
             .map(|served| json!({"group": served.group, "kind": served.kind, "version": served.version}))
             .collect();
         if !kinds.is_empty() {
-            schema.insert("x-kubernetes-group-version-kind".into(), kinds.into());
+            schema.insert("x-kubernetes-group-version-kind", kinds.into());
         }
         if object.map_type() == MapType::Atomic {
-            schema.insert("x-kubernetes-map-type".into(), "atomic".into());
+            schema.insert("x-kubernetes-map-type", "atomic".into());
         }
         schema.into()
     }
@@ -115,38 +115,38 @@ impl<'d> Definitions<'d> {
         let mut schema = self.type_schema(field.schema());
         let mut keywords = JsonMap::new();
         if let Some(text) = self.descriptions.field(definition, field.name()) {
-            keywords.insert("description".into(), text.into());
+            keywords.insert("description", text.into());
         }
         if self.dialect == OpenApiVersion::V3
             && let Some(default) = published_default(field)
         {
-            keywords.insert("default".into(), default);
+            keywords.insert("default", default);
         }
         let strategy = field.patch_strategy().as_str();
         if !strategy.is_empty() {
-            keywords.insert("x-kubernetes-patch-strategy".into(), strategy.into());
+            keywords.insert("x-kubernetes-patch-strategy", strategy.into());
         }
         if let Some(key) = field.patch_merge_key() {
-            keywords.insert("x-kubernetes-patch-merge-key".into(), key.into());
+            keywords.insert("x-kubernetes-patch-merge-key", key.into());
         }
         if let Some(map_type) = field.map_type {
-            keywords.insert("x-kubernetes-map-type".into(), map_type.as_str().into());
+            keywords.insert("x-kubernetes-map-type", map_type.as_str().into());
         }
         // In v3 a `$ref` must not have siblings.
         if self.dialect == OpenApiVersion::V3 && schema.contains_key("$ref") && !keywords.is_empty() {
-            keywords.insert("allOf".into(), json!([schema]));
+            keywords.insert("allOf", json!([schema]));
             return keywords.into();
         }
-        schema.append(&mut keywords);
+        schema.extend(keywords);
         schema.into()
     }
 
-    fn type_schema(&mut self, schema: &Schema) -> JsonMap<String, Value> {
+    fn type_schema(&mut self, schema: &Schema) -> JsonMap {
         let mut out = JsonMap::new();
         let mut plain = |kind: &str, format: &str| {
-            out.insert("type".into(), kind.into());
+            out.insert("type", kind.into());
             if !format.is_empty() {
-                out.insert("format".into(), format.into());
+                out.insert("format", format.into());
             }
         };
         match schema.node() {
@@ -162,7 +162,7 @@ impl<'d> Definitions<'d> {
             }
             Node::Map(map) => {
                 plain("object", "");
-                out.insert("additionalProperties".into(), self.type_schema(map.values()).into());
+                out.insert("additionalProperties", self.type_schema(map.values()).into());
             }
             Node::Object(object) => return self.reference_map(object.name()),
             Node::Scalar(ScalarKind::Time) => return self.reference_map(&format!("{META}Time")),
@@ -182,23 +182,23 @@ impl<'d> Definitions<'d> {
             }
         }
         if !schema.enum_values().is_empty() {
-            out.insert("enum".into(), schema.enum_values().iter().map(|value| Value::from(&**value)).collect());
+            out.insert("enum", schema.enum_values().iter().map(|value| Value::from(&**value)).collect());
         }
         out
     }
 
-    fn add_list_keywords(&mut self, list: &List, out: &mut JsonMap<String, Value>) {
-        out.insert("items".into(), self.type_schema(list.items()).into());
+    fn add_list_keywords(&mut self, list: &List, out: &mut JsonMap) {
+        out.insert("items", self.type_schema(list.items()).into());
         if let Some(list_type) = list.list_type {
-            out.insert("x-kubernetes-list-type".into(), list_type.as_str().into());
+            out.insert("x-kubernetes-list-type", list_type.as_str().into());
         }
         if !list.map_keys().is_empty() {
             let keys = list.map_keys().iter().map(|key| Value::from(&**key)).collect();
-            out.insert("x-kubernetes-list-map-keys".into(), keys);
+            out.insert("x-kubernetes-list-map-keys", keys);
         }
     }
 
-    fn reference_map(&mut self, name: &str) -> JsonMap<String, Value> {
+    fn reference_map(&mut self, name: &str) -> JsonMap {
         match self.reference(name) {
             Value::Object(reference) => reference,
             _ => JsonMap::new(),

@@ -4,8 +4,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use serde_json::Value;
-
 use super::definitions::{Definitions, META};
 use super::descriptions::Descriptions;
 use super::operations::{self, Operation, Path, ResponseBody};
@@ -194,11 +192,7 @@ fn discovery_path(document: &str) -> Option<Path> {
 }
 
 /// Builds a v2 fragment from external paths and definitions.
-pub fn v2_external_fragment(
-    encoding: Encoding,
-    paths: &serde_json::Map<String, Value>,
-    definitions: &serde_json::Map<String, Value>,
-) -> DocumentFragment {
+pub fn v2_external_fragment(encoding: Encoding, paths: &crate::Map, definitions: &crate::Map) -> DocumentFragment {
     let mut writer = Writer::new(OpenApiVersion::V2, encoding, false);
     paths.iter().for_each(|(path, item)| writer.write_path(path, item));
     definitions.iter().for_each(|(name, schema)| writer.write_definition(name, schema));

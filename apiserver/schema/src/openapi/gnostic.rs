@@ -7,7 +7,7 @@
 pub(super) mod v2;
 pub(super) mod v3;
 
-use serde_json::Value;
+use crate::value::{Key, Value};
 
 use crate::protobuf::{write_bytes, write_double, write_nested, write_string, write_varint};
 
@@ -72,7 +72,7 @@ fn write_message(json: &Value, fields: Fields, out: &mut Vec<u8>) {
     }
 }
 
-fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+fn members(object: &Value) -> impl Iterator<Item = (&Key, &Value)> {
     object.as_object().into_iter().flatten()
 }
 

@@ -1,6 +1,6 @@
 //! Renders paths and operations as OpenAPI v2 or v3 JSON.
 
-use serde_json::{Map as JsonMap, Value, json};
+use crate::{Map as JsonMap, Value, json};
 
 use super::OpenApiVersion;
 use super::definitions::{Definitions, META};
@@ -21,7 +21,7 @@ pub(super) fn path_item(path: &Path, tag: &str, definitions: &mut Definitions<'_
         item.insert(operation.method.to_owned(), rendered);
     }
     if !path.parameters.is_empty() {
-        item.insert("parameters".into(), parameters(&path.parameters, dialect).into());
+        item.insert("parameters", parameters(&path.parameters, dialect).into());
     }
     item.into()
 }
@@ -46,16 +46,16 @@ fn parameter(parameter: &Parameter, dialect: OpenApiVersion) -> Value {
 }
 
 /// Renders the members that v2 and v3 have in common.
-fn common_members(operation: &Operation, tag: &str) -> JsonMap<String, Value> {
+fn common_members(operation: &Operation, tag: &str) -> JsonMap {
     let (group, version, kind) = &operation.kind;
     let mut out = JsonMap::new();
-    out.insert("operationId".into(), operation.id.as_str().into());
-    out.insert("description".into(), operation.description.as_str().into());
-    out.insert("tags".into(), json!([tag]));
+    out.insert("operationId", operation.id.as_str().into());
+    out.insert("description", operation.description.as_str().into());
+    out.insert("tags", json!([tag]));
     if !operation.action.is_empty() {
-        out.insert("x-kubernetes-action".into(), operation.action.into());
+        out.insert("x-kubernetes-action", operation.action.into());
         let served = json!({"group": group, "version": version, "kind": kind});
-        out.insert("x-kubernetes-group-version-kind".into(), served);
+        out.insert("x-kubernetes-group-version-kind", served);
     }
     out
 }
@@ -108,10 +108,10 @@ fn operation_v2(operation: &Operation, tag: &str, definitions: &mut Definitions<
     for code in [200].iter().chain(operation.codes) {
         responses.insert(code.to_string(), json!({"description": reason_phrase(*code), "schema": schema}));
     }
-    responses.insert("401".into(), json!({"description": "Unauthorized"}));
-    out.insert("responses".into(), responses.into());
-    out.insert("schemes".into(), json!(["https"]));
-    out.insert("produces".into(), json!(response_types(operation)));
+    responses.insert("401", json!({"description": "Unauthorized"}));
+    out.insert("responses", responses.into());
+    out.insert("schemes", json!(["https"]));
+    out.insert("produces", json!(response_types(operation)));
     let mut all_parameters = Vec::new();
     let consumes = match &operation.body {
         Some(Body::Object(name, required)) => {
@@ -129,10 +129,10 @@ fn operation_v2(operation: &Operation, tag: &str, definitions: &mut Definitions<
         }
         None => json!(["*/*"]),
     };
-    out.insert("consumes".into(), consumes);
+    out.insert("consumes", consumes);
     all_parameters.extend(parameters(&operation.parameters, OpenApiVersion::V2));
     if !all_parameters.is_empty() {
-        out.insert("parameters".into(), all_parameters.into());
+        out.insert("parameters", all_parameters.into());
     }
     out.into()
 }
@@ -148,10 +148,10 @@ fn operation_v3(operation: &Operation, tag: &str, definitions: &mut Definitions<
     for code in [200].iter().chain(operation.codes) {
         responses.insert(code.to_string(), json!({"description": reason_phrase(*code), "content": content}));
     }
-    responses.insert("401".into(), json!({"description": "Unauthorized"}));
-    out.insert("responses".into(), responses.into());
+    responses.insert("401", json!({"description": "Unauthorized"}));
+    out.insert("responses", responses.into());
     if !operation.parameters.is_empty() {
-        out.insert("parameters".into(), parameters(&operation.parameters, OpenApiVersion::V3).into());
+        out.insert("parameters", parameters(&operation.parameters, OpenApiVersion::V3).into());
     }
     match &operation.body {
         Some(Body::Object(name, required)) => {
@@ -159,12 +159,12 @@ fn operation_v3(operation: &Operation, tag: &str, definitions: &mut Definitions<
             if *required {
                 body["required"] = true.into();
             }
-            out.insert("requestBody".into(), body);
+            out.insert("requestBody", body);
         }
         Some(Body::Patch { strategic }) => {
             let schema = definitions.reference(&format!("{META}Patch"));
             let content = content_for(&patch_types(*strategic), &schema);
-            out.insert("requestBody".into(), json!({"content": content, "required": true}));
+            out.insert("requestBody", json!({"content": content, "required": true}));
         }
         None => {}
     }

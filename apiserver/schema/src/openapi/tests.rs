@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::json;
+use crate::json;
 
 use super::*;
 
@@ -262,7 +262,7 @@ fn v2_omits_keywords_that_clients_enforce_too_strictly() {
         }})
     );
     assert_eq!(pod["required"], json!(["kind", "apiVersion"]));
-    let names: Vec<&String> = pod["properties"].as_object().unwrap().keys().collect();
+    let names: Vec<_> = pod["properties"].as_object().unwrap().keys().collect();
     assert_eq!(names, ["apiVersion", "kind", "metadata", "spec"]);
     assert_eq!(doc["x-kubernetes-selectable-fields"], json!([{"fieldPath": "spec.name"}]));
 }

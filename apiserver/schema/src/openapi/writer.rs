@@ -1,6 +1,6 @@
 //! Serializes a document incrementally, as JSON or as gnostic protobuf. Paths come first, then definitions.
 
-use serde_json::{Value, json};
+use crate::{Value, json};
 
 use super::{Encoding, OpenApiVersion, gnostic};
 use crate::codec::print;

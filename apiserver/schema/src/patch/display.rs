@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use crate::Value;
 
 use super::numbers::NumberLiterals;
 use crate::codec;
@@ -72,7 +72,7 @@ impl Writer<'_> {
                     codec::print_text(name, out);
                     out.push(b':');
                     let before = before.and_then(|before| before.get(name));
-                    self.write(before, value, child_schema(schema, name), touched.children.get(name), out);
+                    self.write(before, value, child_schema(schema, name), touched.children.get(name.as_str()), out);
                 }
                 out.push(b'}');
             }
@@ -82,7 +82,7 @@ impl Writer<'_> {
                     if at > 0 {
                         out.push(b',');
                     }
-                    let before = before.and_then(|before| before.get(at));
+                    let before = before.and_then(|before| before.as_array()?.get(at));
                     self.write(before, item, child_schema(schema, ""), touched.children.get(&at.to_string()), out);
                 }
                 out.push(b']');
@@ -107,7 +107,7 @@ fn child_schema<'s>(schema: Option<&'s Schema>, name: &str) -> Option<&'s Schema
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use crate::json;
 
     use super::*;
     use crate::patch::{JsonPatch, MergePatch};

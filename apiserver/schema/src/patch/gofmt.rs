@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use serde_json::{Map, Number, Value};
+use crate::{Map, Number, Value};
 
 /// A JSON value as Go's `%v` prints the decoded `interface{}`: `map[a:1 b:[x y]]`.
 pub fn format_value(json: &Value) -> String {
@@ -19,7 +19,7 @@ pub fn format_list(items: &[Value]) -> String {
 }
 
 /// An object as Go's `%v` prints the decoded map.
-pub fn format_map(fields: &Map<String, Value>) -> String {
+pub fn format_map(fields: &Map) -> String {
     let mut text = String::new();
     write_map(&mut text, fields);
     text
@@ -117,7 +117,7 @@ fn write_value(text: &mut String, json: &Value) {
     }
 }
 
-fn write_map(text: &mut String, fields: &Map<String, Value>) {
+fn write_map(text: &mut String, fields: &Map) {
     text.push_str("map[");
     for (index, (name, field)) in fields.iter().enumerate() {
         if index > 0 {
@@ -189,7 +189,7 @@ fn write_float(text: &mut String, float: f64, plain: String, scientific: String)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::json;
 
     #[test]
     fn values_format_like_go() {

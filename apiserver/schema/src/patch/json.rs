@@ -4,7 +4,7 @@
 //! reads as `null`, `replace` creates missing members, and negative indices count from the end. Upstream's limits apply
 //! too.
 
-use serde_json::{Map, Value};
+use crate::{Map, Value};
 
 use super::document;
 use super::gofmt::json_kind;
@@ -69,7 +69,7 @@ impl JsonPatch {
         let document = document::parse(patch).map_err(bad_request)?;
         let items = match document.value {
             Value::Null => Vec::new(),
-            Value::Array(items) => items,
+            Value::Array(items) => items.into_vec(),
             other => {
                 let kind = json_kind(&other);
                 return Err(bad_request(format!(
@@ -100,7 +100,7 @@ impl JsonPatch {
         };
         let items = match document::parse(patch)?.value {
             Value::Null => Vec::new(),
-            Value::Array(items) => items,
+            Value::Array(items) => items.into_vec(),
             other => return Err(wrong_type(&other, "Patch")),
         };
         let operation = |mut item: Value| {
@@ -213,7 +213,7 @@ impl Operation {
         };
         let mut text = |name: &str| match fields.remove(name) {
             None | Some(Value::Null) => Ok(None),
-            Some(Value::String(text)) => Ok(Some(text)),
+            Some(Value::String(text)) => Ok(Some(text.into_string())),
             Some(other) => {
                 let kind = json_kind(&other);
                 Err(format!("json: cannot unmarshal {kind} into Go struct field jsonPatchOp.{name} of type string"))

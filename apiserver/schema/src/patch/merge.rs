@@ -3,7 +3,7 @@
 //! One deviation from the RFC is kept: when a list in the patch replaces an object, the `null` members of its items are
 //! preserved.
 
-use serde_json::{Map, Value};
+use crate::{Map, Value};
 
 use super::document;
 use super::gofmt::json_kind;
@@ -13,7 +13,7 @@ use super::{PATCH_DEPTH_MAX, PatchError, TouchedPaths};
 /// A decoded merge patch.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MergePatch {
-    fields: Map<String, Value>,
+    fields: Map,
     numbers: NumberLiterals,
     /// Errors that `fieldValidation=Strict` rejects and `Warn` reports: `duplicate field "data.k"`.
     pub strict_errors: Vec<String>,
@@ -50,7 +50,7 @@ impl MergePatch {
 
     /// Returns the paths that the patch touches.
     pub fn touched_paths(&self) -> TouchedPaths {
-        fn collect(touched: &mut TouchedPaths, fields: &Map<String, Value>) {
+        fn collect(touched: &mut TouchedPaths, fields: &Map) {
             for (name, value) in fields {
                 if let Value::Object(fields) = value {
                     collect(touched.member(name), fields);
@@ -81,7 +81,7 @@ impl MergePatch {
 }
 
 /// Merges `patch` into `doc`, descending at most `levels` levels.
-fn merge(doc: &mut Map<String, Value>, patch: &Map<String, Value>, levels: usize) -> Result<(), PatchError> {
+fn merge(doc: &mut Map, patch: &Map, levels: usize) -> Result<(), PatchError> {
     let levels = levels.checked_sub(1).ok_or_else(too_deep)?;
     for (name, value) in patch {
         if value.is_null() {
@@ -120,8 +120,8 @@ fn without_nulls(value: &Value) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::json;
     use proptest::prelude::*;
-    use serde_json::json;
 
     fn check(doc: Value, patch: &str) -> Value {
         apply(&doc, patch.as_bytes()).unwrap()

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Number, Value};
+use crate::{Number, Value};
 
 use crate::codec;
 
@@ -41,12 +41,12 @@ impl NumberLiterals {
 
     /// Serializes a patched document, using the patch's number literals.
     pub(super) fn print(&self, document: &Value, out: &mut Vec<u8>) {
-        if self.0.is_empty() {
-            return codec::print(document, out);
-        }
-        codec::print_with(document, out, &|number: &Number, out| match self.text(number) {
-            Some(text) => out.extend_from_slice(text.as_bytes()),
-            None => codec::print_number(number, out),
+        codec::print_with(document, out, &|value, out| match value.as_number().and_then(|number| self.text(number)) {
+            Some(text) => {
+                out.extend_from_slice(text.as_bytes());
+                true
+            }
+            None => codec::copy_stored(value, out),
         });
     }
 
@@ -77,7 +77,7 @@ fn record_literal(text: &[u8], literals: &mut BTreeMap<u64, String>) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use crate::json;
 
     use crate::patch::{JsonPatch, MergePatch};
 

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
+use crate::Value;
 
 use super::{JsonPatch, MergePatch, PatchError, StrategicPatch, strategic};
 use crate::codec;
@@ -94,7 +94,7 @@ fn quote_y_and_n(text: &str) -> String {
 
 fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, tally: &mut Tally) {
     let body = match &step["body"] {
-        Value::String(text) => text.clone(),
+        Value::String(text) => text.to_string(),
         other => other.to_string(),
     };
     let content_type = step["headers"]["Content-Type"].as_str().unwrap_or_default();
@@ -136,8 +136,9 @@ fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, tal
             }
         }
         Ok(patched) => {
-            let our_message =
-                schema.as_deref().and_then(|schema| strategic::convert(&mut patched.clone(), schema).err());
+            let our_message = schema
+                .as_deref()
+                .and_then(|schema| strategic::convert(&mut patched.clone(), schema, &Value::Null).err());
             let converter = content_type.contains("strategic")
                 && (message.contains("cannot restore") || message.contains("cannot convert"));
             (converter && !our_message.as_deref().is_some_and(|our_message| message.ends_with(our_message)))

@@ -11,7 +11,7 @@ mod restore;
 
 use std::collections::HashSet;
 
-use serde_json::{Map, Value};
+use crate::{Map, Value};
 
 use super::document;
 use super::gofmt::json_kind;
@@ -28,7 +28,7 @@ const SET_ORDER: &str = "$setElementOrder";
 /// A decoded strategic merge patch.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StrategicPatch {
-    fields: Map<String, Value>,
+    fields: Map,
     /// Errors that `fieldValidation=Strict` rejects and `Warn` reports: `duplicate field "data.k"`.
     pub strict_errors: Vec<String>,
 }
@@ -80,7 +80,7 @@ impl StrategicPatch {
 /// Merges `patch` into `original`, an object of type `schema`. Upstream: `mergeMap`.
 ///
 /// Recursion follows the patch, whose depth the parser has bounded.
-fn merge_map(original: &mut Map<String, Value>, patch: &Map<String, Value>, schema: &Schema) -> Result<(), PatchError> {
+fn merge_map(original: &mut Map, patch: &Map, schema: &Schema) -> Result<(), PatchError> {
     match patch.get(PATCH) {
         None => {}
         Some(directive) if directive == "replace" => {
@@ -121,7 +121,7 @@ fn merge_map(original: &mut Map<String, Value>, patch: &Map<String, Value>, sche
 
 /// Merges one non-null field. If `deleting` is set, `change` lists the scalars to delete from a list.
 fn merge_field(
-    original: &mut Map<String, Value>,
+    original: &mut Map,
     name: &str,
     change: &Value,
     deleting: bool,
@@ -138,7 +138,7 @@ fn merge_field(
         }
         (Some(Value::Array(current)), Value::Array(change)) => {
             let field = lookup::list_field(schema, name)?;
-            *current = merge_list(std::mem::take(current), change, &field, deleting)?;
+            *current = merge_list(std::mem::take(current).into_vec(), change, &field, deleting)?.into();
             Ok(())
         }
         // There is nothing to delete from.
@@ -166,7 +166,7 @@ fn merge_list(
 
 /// Applies `$retainKeys`, which removes all other fields of the original. The patch must not set a field that it does
 /// not retain. Upstream: `applyRetainKeysDirective`.
-fn retain_keys(original: &mut Map<String, Value>, patch: &Map<String, Value>, keys: &Value) -> Result<(), PatchError> {
+fn retain_keys(original: &mut Map, patch: &Map, keys: &Value) -> Result<(), PatchError> {
     let malformed = || PatchError::BadRequest("invalid patch format of retainKeys".to_owned());
     let keys: HashSet<&str> = keys.as_array().ok_or_else(malformed)?.iter().filter_map(Value::as_str).collect();
     for (key, value) in patch {
@@ -182,8 +182,8 @@ fn retain_keys(original: &mut Map<String, Value>, patch: &Map<String, Value>, ke
 /// Applies `$setElementOrder/x`: merges the patch's list `x`, if any, and orders the result. Returns the name of the
 /// field, which needs no further merging.
 fn set_order<'p>(
-    original: &mut Map<String, Value>,
-    patch: &'p Map<String, Value>,
+    original: &mut Map,
+    patch: &'p Map,
     key: &'p str,
     order: &Value,
     schema: &Schema,
@@ -203,7 +203,7 @@ fn set_order<'p>(
     };
     let merged =
         lists::apply_order(merged, order, current.unwrap_or_default(), change.unwrap_or_default(), field.merge_key)?;
-    original.insert(name.to_owned(), Value::Array(merged));
+    original.insert(name.to_owned(), Value::from(merged));
     Ok(Some(name))
 }
 
@@ -246,7 +246,7 @@ fn as_list(value: &Value) -> Result<&[Value], PatchError> {
     }
 }
 
-fn unknown_directive(directive: &Value, patch: &Map<String, Value>) -> PatchError {
+fn unknown_directive(directive: &Value, patch: &Map) -> PatchError {
     PatchError::Internal(format!(
         "unknown patch type: {} in map: {}",
         gofmt::format_value(directive),

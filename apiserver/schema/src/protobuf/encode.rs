@@ -3,9 +3,9 @@
 //! Fields are written in number order. Non-pointer fields are always written, even if zero. Maps are pairs sorted by
 //! key. A struct that JSON inlines and protobuf nests is always present.
 
+use crate::{Map as Fields, Value};
 use base64::Engine as _;
-use prost::encoding::{WireType, encode_key, encode_varint};
-use serde_json::{Map as Fields, Value};
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
 use super::{MAGIC, is_wrapped_list};
 use crate::model::{Field, List, Map, Node, Object, ScalarKind, Schema, Union};
@@ -41,16 +41,17 @@ pub const ENVELOPE_END: &[u8] = &[0x1a, 0, 0x22, 0];
 /// Appends field `number`, a message that `write` appends.
 pub fn write_nested(number: u32, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     encode_key(number, WireType::LengthDelimited, out);
+    // Most lengths fit in one byte. Making room for a longer one afterwards is cheaper than a sizing pass.
+    out.push(0);
     let start = out.len();
     write(out);
     let len = out.len() - start;
-    // Insert the length prefix afterwards, because a memmove is cheaper than a sizing pass.
-    let mut prefix = [0u8; 10];
-    let mut unused = &mut prefix[..];
-    encode_varint(len as u64, &mut unused);
-    let unused = unused.len();
-    let used = prefix.len() - unused;
-    out.splice(start..start, prefix[..used].iter().copied());
+    let extra = encoded_len_varint(len as u64) - 1;
+    if extra > 0 {
+        out.resize(out.len() + extra, 0);
+        out.copy_within(start..start + len, start + extra);
+    }
+    encode_varint(len as u64, &mut &mut out[start - 1..]);
 }
 
 /// Appends a string field.
@@ -87,29 +88,28 @@ fn write_content(value: &Value, schema: &Schema, out: &mut Vec<u8>) {
         (Node::IntOrString, value) => write_int_or_string(value, out),
         (Node::Any(_), Value::Null) => {}
         // Raw JSON is embedded as bytes.
-        (Node::Any(_), value) => {
-            let mut json = Vec::new();
-            crate::codec::print(value, &mut json);
-            write_bytes(1, &json, out);
-        }
+        (Node::Any(_), value) => match value.stored_json() {
+            Some(json) => write_string(1, json, out),
+            None => write_nested(1, out, |out| crate::codec::encode(value, schema, out)),
+        },
         (Node::Union(union), value) => write_union_content(value, union, out),
         (Node::List(_) | Node::Map(_), _) => {}
     }
 }
 
-fn write_message(members: &Fields<String, Value>, object: &Object, out: &mut Vec<u8>) {
+fn write_message(members: &Fields, object: &Object, out: &mut Vec<u8>) {
     write_fields(members, object, object.by_proto(), 0, out);
 }
 
 /// Writes the fields whose indices are in `order`. They share the first `depth` numbers of their paths.
-fn write_fields(members: &Fields<String, Value>, object: &Object, mut order: &[u16], depth: usize, out: &mut Vec<u8>) {
+fn write_fields(members: &Fields, object: &Object, mut order: &[u16], depth: usize, out: &mut Vec<u8>) {
     let field_at = |at: u16| &object.fields()[usize::from(at)];
     while let Some((&first, rest)) = order.split_first() {
         let head = field_at(first);
         let path = head.proto_path();
         let Some(&number) = path.get(depth) else { return };
         if path.len() == depth + 1 {
-            write_field(u32::from(number), head, members.get(head.name()), out);
+            write_field(u32::from(number), head, members.get(&head.key), out);
             order = rest;
             continue;
         }
@@ -155,7 +155,7 @@ fn write_repeated(number: u32, items: &[Value], list: &List, out: &mut Vec<u8>) 
     }
 }
 
-fn write_map_entries(number: u32, members: &Fields<String, Value>, map: &Map, out: &mut Vec<u8>) {
+fn write_map_entries(number: u32, members: &Fields, map: &Map, out: &mut Vec<u8>) {
     let by_bytes = matches!(map.values().node(), Node::Scalar(ScalarKind::Bytes));
     for (key, value) in members {
         write_nested(number, out, |out| {

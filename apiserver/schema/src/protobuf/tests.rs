@@ -1,8 +1,8 @@
 //! Tests of the protobuf codec.
 
+use crate::json;
 use proptest::prelude::*;
 use prost::encoding::WireType;
-use serde_json::json;
 
 use super::*;
 
@@ -114,7 +114,7 @@ fn invalid_utf8_is_replaced() {
 fn unknown_fields_are_named_unless_they_are_zero() {
     let metadata = [nest(1, b"a"), nest(15, b""), b"\x82\x01\x01x".to_vec(), b"\xe0\x12\x01".to_vec()].concat();
     let (pod, unknown) = decode_with_unknown_fields(&nest(1, &metadata), &kind("", "v1", "Pod")).unwrap();
-    assert_eq!(pod, serde_json::json!({"metadata": {"name": "a"}}));
+    assert_eq!(pod, crate::json!({"metadata": {"name": "a"}}));
     assert_eq!(unknown, ["field 16 of ObjectMeta", "field 300 of ObjectMeta"]);
 }
 
@@ -146,7 +146,7 @@ impl ValueGenerator {
     pub(super) fn value(&mut self, schema: &Schema, depth: u64) -> Value {
         match schema.node() {
             Node::Object(object) => {
-                let mut members = Fields::new();
+                let mut members = crate::Map::new();
                 for field in object.fields() {
                     if !field.proto_path().is_empty() && self.below(2 + depth * depth) < 2 {
                         members.insert(field.name().to_owned(), self.value(field.schema(), depth + 1));

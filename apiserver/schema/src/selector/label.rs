@@ -9,7 +9,7 @@ mod parser;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 
-use serde_json::Value;
+use crate::Value;
 
 use crate::names;
 use index::SelectorIndex;
@@ -310,9 +310,9 @@ impl<K: AsRef<str>, V: AsRef<str>> Labels for [(K, V)] {
     }
 }
 
-impl Labels for serde_json::Map<String, Value> {
+impl Labels for crate::Map {
     fn get(&self, key: &str) -> Option<&str> {
-        serde_json::Map::get(self, key)?.as_str()
+        crate::Map::get(self, key)?.as_str()
     }
 
     fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {

@@ -1,8 +1,8 @@
 //! Resolves the types of YAML scalars like go-yaml v2, which is close to YAML 1.1.
 
+use crate::{Number, Value};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Number, Value};
 
 use crate::patch::gofmt;
 
@@ -94,7 +94,7 @@ impl Scalar {
             Scalar::Bool(value) => Value::Bool(value),
             Scalar::Int(value) => Value::from(value),
             Scalar::Uint(value) => Value::from(value),
-            Scalar::Text(value) => Value::String(value),
+            Scalar::Text(value) => Value::from(value),
             Scalar::Float(value) if value.fract() == 0.0 && value.abs() < 9.0e18 => Value::from(value as i64),
             Scalar::Float(value) => match Number::from_f64(value) {
                 Some(number) => Value::Number(number),

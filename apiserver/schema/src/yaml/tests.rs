@@ -1,8 +1,8 @@
 //! Tests of the YAML parser and writer.
 
 use super::*;
+use crate::json;
 use proptest::prelude::*;
-use serde_json::json;
 
 fn read(yaml: &str) -> Value {
     to_json(yaml.as_bytes()).unwrap_or_else(|error| panic!("{yaml}: {error}")).value
@@ -241,7 +241,7 @@ proptest! {
             Just(Value::Null),
         ], 0..6),
     ) {
-        let value = serde_json::to_value(value).unwrap();
+        let value = crate::value::to_value(value).unwrap();
         prop_assert_eq!(read(&value.to_string()), value);
     }
 }

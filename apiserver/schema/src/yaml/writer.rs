@@ -3,7 +3,7 @@
 
 use std::cmp::Ordering;
 
-use serde_json::{Map, Value};
+use crate::{Map, Value};
 
 /// Returns `value` as a YAML document with a final newline.
 pub fn write(value: &Value) -> String {
@@ -24,7 +24,7 @@ fn write_indent(out: &mut String, level: usize) {
 }
 
 /// Recursion is bounded by the decoder's depth limit.
-fn write_mapping(out: &mut String, map: &Map<String, Value>, level: usize) {
+fn write_mapping(out: &mut String, map: &Map, level: usize) {
     let mut entries: Vec<_> = map.iter().collect();
     entries.sort_by(|a, b| natural_order(a.0, b.0));
     for (at, (key, value)) in entries.into_iter().enumerate() {
@@ -275,7 +275,7 @@ fn natural_order(a: &str, b: &str) -> Ordering {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::json;
 
     #[test]
     fn output_matches_upstream() {

@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwap;
 use kuorum_cache::{Object, Observer, Resource};
 use kuorum_kinds::kind::Kind;
+use kuorum_schema::Value;
 use parking_lot::{Mutex, RwLock};
-use serde_json::Value;
 
 use super::matching::MatchCriteria;
 use crate::admission::Review;

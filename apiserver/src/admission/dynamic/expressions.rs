@@ -5,7 +5,7 @@ use kuorum_cel::authorizer::{AuthorizationCheck, Decision};
 use kuorum_cel::{Activation, Program};
 use kuorum_kinds::value as json;
 use kuorum_request::{Attributes, Selector};
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::versioned::VersionedRequest;
 use crate::admission::{Review, aggregate};

@@ -7,7 +7,7 @@ use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
 use kuorum_schema::selector::Selector;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::admission::{Operation, Review};
 use crate::objects::{LabelView, fence};

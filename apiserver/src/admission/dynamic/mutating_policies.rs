@@ -5,9 +5,9 @@ use std::time::Instant;
 use http::StatusCode;
 use kuorum_cache::Resource;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::fields;
 use kuorum_schema::patch::JsonPatch;
-use serde_json::Value;
 
 use super::configuration::Matched;
 use super::expressions::Expression;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kuorum_audit::Record;
 use kuorum_cache::Resource;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::configuration::Matched;
 use super::versioned::{VersionedRequest, VersionedRequests};

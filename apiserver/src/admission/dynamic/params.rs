@@ -5,8 +5,8 @@ use std::sync::Arc;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::selector::Selector;
-use serde_json::Value;
 
 use super::matching::parse_selector;
 use crate::admission::Review;

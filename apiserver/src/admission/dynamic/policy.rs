@@ -9,8 +9,8 @@ use kuorum_cel::Program;
 use kuorum_kinds::descriptor::Backend;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::fields::take_managed_fields;
-use serde_json::Value;
 
 use super::configuration::{ConfigurationCache, Index, Matched};
 use super::expressions::{Expression, Inputs};

@@ -1,7 +1,7 @@
 //! Tracks which mutating webhooks or policies must be reinvoked: those with `reinvocationPolicy: IfNeeded` after which
 //! the object has changed.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 #[derive(Clone, Default)]
 pub struct Reinvocation {

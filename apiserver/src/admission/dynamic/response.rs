@@ -3,8 +3,8 @@
 use kuorum_kinds::value as json;
 use kuorum_schema::patch::{JsonPatch, gofmt};
 use kuorum_schema::text::decode_base64;
+use kuorum_schema::{Value, json};
 use kuorum_schema::{catalog, codec};
-use serde_json::{Value, json};
 
 use crate::admission::latency::Phase;
 use crate::backends::webhook::format_gvk;

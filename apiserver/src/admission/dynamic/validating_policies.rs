@@ -6,7 +6,7 @@ use std::time::Instant;
 use http::StatusCode;
 use kuorum_cache::Resource;
 use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::configuration::Matched;
 use super::expressions::{Expression, Inputs};

@@ -3,7 +3,7 @@
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use kuorum_cache::Resource;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::configuration::Matched;
 use super::versioned::VersionedRequests;

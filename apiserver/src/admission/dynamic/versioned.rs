@@ -8,7 +8,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
 use kuorum_schema::fields::{ManagedFields, managed_fields_of, set_managed_fields, take_managed_fields};
 use kuorum_schema::{Schema, Verb, codec};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::admission::{Operation, Review};
 use crate::backends::webhook::format_gvk;

@@ -8,9 +8,9 @@ use http::StatusCode;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
 use kuorum_outbound::HostCredentials;
+use kuorum_schema::Value;
 use kuorum_schema::patch::JsonPatch;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use tokio::time::Instant;
 
 use super::configuration::{ConfigurationCache, Index, Matched};

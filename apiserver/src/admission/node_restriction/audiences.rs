@@ -3,7 +3,7 @@
 
 use kuorum_kinds::value as json;
 use kuorum_request::Attributes;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::admission::lister::Lister;
 use crate::admission::{Review, aggregate, permission};
@@ -114,7 +114,7 @@ fn source_driver(source: &Value) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 //! own pods.
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::admission::lister::{Lister, PartialObject};
 use crate::admission::{Operation, Review, references};
@@ -114,7 +114,7 @@ pub fn get_pod(review: &Review<'_>, name: &str) -> Result<Value, ApiError> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Parses `PodSecurityConfiguration`: the default policy for namespaces without labels, and the exemptions.
 
+use kuorum_schema::Value;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::policy::{PREFIX, Policy};
 use crate::admission::settings;
@@ -62,7 +62,7 @@ pub fn parse(settings: Option<&Value>) -> Result<(Policy, Exemptions), String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

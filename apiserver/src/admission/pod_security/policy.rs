@@ -13,7 +13,7 @@ mod tests;
 
 use std::fmt;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 pub use labels::{EnforceChange, LabelError, PREFIX, Policy};
 

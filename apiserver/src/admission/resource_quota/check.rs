@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use kuorum_kinds::descriptor::ResourceDescriptor;
+use kuorum_schema::Value;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::evaluators::{Evaluator, UsageContext};
 use super::quota::{Quota, ScopeRequirement};

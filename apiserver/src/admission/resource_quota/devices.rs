@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use kuorum_cache::Resource;
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::admission::resource_list::ResourceList;
 use crate::app::App;

@@ -7,8 +7,8 @@ use kuorum_kinds::descriptor::ResourceDescriptor;
 use kuorum_kinds::pod_template::resources::{is_pod_level, qos_class, quantity};
 use kuorum_kinds::resource_names::{CLAIM_RESOURCES, COMPUTE, SERVICE_RESOURCES, is_pod_resource};
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::quantity::{Format, Quantity};
-use serde_json::Value;
 
 use super::devices::{DEVICE_CLASS_SUFFIX, Devices, IMPLICIT_PREFIX};
 use super::quota::ScopeRequirement;

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use serde::Deserialize;
-use serde_json::Value;
 
 use crate::admission::resource_list::{self, ResourceList};
 
@@ -68,7 +68,7 @@ pub fn scopes(quota: &Value) -> Vec<ScopeRequirement> {
     let plain =
         plain.map(|name| ScopeRequirement { name: name.to_owned(), operator: "Exists".to_owned(), values: Vec::new() });
     let selected = json::items(quota, "spec.scopeSelector.matchExpressions").iter();
-    plain.chain(selected.filter_map(|s| serde_json::from_value(without_nulls(s)).ok())).collect()
+    plain.chain(selected.filter_map(|s| kuorum_schema::value::from_value(&without_nulls(s)).ok())).collect()
 }
 
 fn without_nulls(requirement: &Value) -> Value {

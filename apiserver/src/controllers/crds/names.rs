@@ -9,9 +9,9 @@ use std::sync::Arc;
 use kuorum_cache::{Object, Observer};
 use kuorum_kinds::custom::conditions;
 use kuorum_kinds::value::{get, items, text};
+use kuorum_schema::{Value, json};
 use parking_lot::Mutex;
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use crate::controllers::queue::Queue;
 

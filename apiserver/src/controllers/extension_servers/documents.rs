@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use http::Method;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::{AvailabilityChecker, HealthyReplica};
 use crate::backends::extension::{ExtensionEndpoint, JSON};
@@ -28,7 +28,8 @@ impl AvailabilityChecker {
         self.update_documents(|documents| {
             documents.current = resources.is_some();
             if let Some(resources) = resources {
-                documents.resources = resources.iter().map(|resource| json!(resource)).collect();
+                documents.resources =
+                    resources.iter().filter_map(|resource| kuorum_schema::value::to_value(resource).ok()).collect();
             }
         });
     }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use kuorum_kinds::value::{items, text};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
 use super::{GROUP, SCHEMAS, VERSION, path};

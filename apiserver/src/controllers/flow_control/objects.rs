@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use kuorum_fairness::bootstrap::{AUTO_UPDATE, BootstrapObject};
 use kuorum_fairness::spec::EXEMPT;
 use kuorum_kinds::value::{equal, get};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::path;
 use crate::loopback::{Client, LoopbackError};

@@ -2,7 +2,7 @@
 //! or, if it is cluster-scoped, never collected. An `OwnerRefInvalidNamespace` event explains this.
 
 use kuorum_kinds::descriptor::Scope;
-use serde_json::json;
+use kuorum_schema::json;
 
 use super::owners::{GcMetadata, OwnerReference};
 use super::{GarbageCollector, GcItem};

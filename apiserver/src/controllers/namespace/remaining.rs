@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::clock::now;
 

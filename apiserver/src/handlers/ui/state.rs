@@ -7,8 +7,8 @@ use std::sync::Arc;
 use kuorum_cache::{MemberState, Object};
 use kuorum_kinds::value as json;
 use kuorum_schema::time::Timestamp;
+use kuorum_schema::{Value, json};
 use serde::Serialize;
-use serde_json::{Value, json};
 
 use crate::app::{ADDRESS_ANNOTATION, App, IDENTITY_LABEL, READINESS_ANNOTATION};
 use crate::clock::unix_now;
@@ -34,7 +34,7 @@ pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
             "faultTolerance": fault_tolerance(&members),
             "frontEnds": front_ends(&app, &members)?,
             "certificates": certificates(&app, &members),
-            "requests": request_stats(&monitoring::render()),
+            "requests": kuorum_schema::value::to_value(request_stats(&monitoring::render())).map_err(ApiError::internal)?,
             "kinds": largest_kinds(&app),
         }))
     });

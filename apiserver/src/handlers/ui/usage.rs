@@ -1,7 +1,7 @@
 //! The top of `kuorum ctl usage` for the status page. It names no objects, since a viewer may not be allowed to list them.
 
 use kuorum_cache::{Store, UsageRow};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 pub async fn gather(store: &Store) -> Value {
     let report = match store.usage().await {

@@ -1,7 +1,7 @@
 //! Resolves the container and the kubelet that a request targets.
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::app::App;
 use crate::backends::service::host_port;

@@ -4,10 +4,10 @@ use http::header::{CACHE_CONTROL, HOST, LOCATION};
 use http::{HeaderValue, Method, StatusCode};
 use kuorum_kinds::value as json;
 use kuorum_outbound::{Client, NOT_ALLOWED};
+use kuorum_schema::Value;
 use kuorum_schema::names::ip::{is_global_unicast, parse_ip_sloppy};
 use kuorum_schema::url::clean_path;
 use rand::seq::IndexedRandom;
-use serde_json::Value;
 
 use super::get_cached;
 use super::kubelet::Kubelet;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::kubelet::{Kubelet, resolve_container};
 use super::{get_cached, translate, tunnel};

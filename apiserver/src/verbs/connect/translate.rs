@@ -10,7 +10,7 @@ use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use kuorum_kinds::value as json;
 use kuorum_outbound::redirect_target;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::Message;
@@ -94,7 +94,7 @@ impl TranslatedSession {
         {
             Ok(status) => status,
             Err(error) => {
-                let mut status = json!(ApiError::internal(error).status());
+                let mut status = kuorum_schema::value::to_value(ApiError::internal(error).status()).unwrap_or_default();
                 json::remove(&mut status, "kind");
                 json::remove(&mut status, "apiVersion");
                 status

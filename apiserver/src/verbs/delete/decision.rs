@@ -5,8 +5,8 @@ use kuorum_kinds::custom::conditions;
 use kuorum_kinds::descriptor::{DefaultDelete, Deletion};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::value as json;
+use kuorum_schema::Value;
 use kuorum_schema::time::Timestamp;
-use serde_json::Value;
 
 use crate::verbs::delete_options::{DeleteOptions, PropagationPolicy};
 

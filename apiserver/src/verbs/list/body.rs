@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kuorum_cache::{Object, SnapshotCursor};
+use kuorum_schema::Value;
 use serde::Serialize;
-use serde_json::Value;
 
 use super::protobuf_body::ProtobufList;
 use crate::body::Body;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kuorum_cache::Object;
 use kuorum_schema::protobuf as wire;
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
 use super::body::ListMeta;
 use crate::body::Body;
@@ -22,33 +23,17 @@ pub struct ProtobufList {
     renderer: Renderer,
     /// Magic, envelope and metadata.
     head: Vec<u8>,
-    items: std::vec::IntoIter<Item>,
+    items: std::vec::IntoIter<Arc<Object>>,
     bytes: usize,
-}
-
-enum Item {
-    /// An object whose cached message is shared by all readers.
-    Shared(Arc<Object>),
-    /// A message encoded for this list: another version, or only metadata.
-    Owned(Vec<u8>),
 }
 
 impl ProtobufList {
     pub fn new(renderer: Renderer, objects: Vec<Arc<Object>>, meta: &ListMeta) -> Self {
         let mut metadata = Vec::with_capacity(64);
-        protobuf::encode_list_meta(&serde_json::to_value(meta).unwrap_or_default(), &mut metadata);
-        let mut len = metadata.len();
-        let items: Vec<Item> = objects
-            .into_iter()
-            .map(|object| {
-                let message = renderer.message(&object);
-                len += 1 + varint_len(message.len()) + message.len();
-                match message {
-                    std::borrow::Cow::Owned(message) => Item::Owned(message),
-                    std::borrow::Cow::Borrowed(_) => Item::Shared(object),
-                }
-            })
-            .collect();
+        protobuf::encode_list_meta(&kuorum_schema::value::to_value(meta).unwrap_or_default(), &mut metadata);
+        // A message that is not cached is encoded again when it is sent, so that a list holds no memory of its own.
+        let items = objects.iter().map(|object| renderer.message(object).1);
+        let len = metadata.len() + items.map(|len| 1 + encoded_len_varint(len as u64) + len).sum::<usize>();
         let (api_version, kind) = match renderer.view() {
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
                 (renderer.view_api_version(), "PartialObjectMetadataList".to_owned())
@@ -60,14 +45,12 @@ impl ProtobufList {
         // The end of the envelope is written after the items.
         head.truncate(head.len() - wire::ENVELOPE_END.len());
         let bytes = head.len() - metadata.len() + len + wire::ENVELOPE_END.len();
-        ProtobufList { renderer, head, items: items.into_iter(), bytes }
+        ProtobufList { renderer, head, items: objects.into_iter(), bytes }
     }
 
     /// The memory that no other list shares.
     pub fn unshared_bytes(&self) -> usize {
-        let items = self.items.as_slice();
-        let messages = items.iter().map(|item| if let Item::Owned(message) = item { message.len() } else { 0 });
-        size_of_val(items) + messages.sum::<usize>()
+        size_of_val(self.items.as_slice())
     }
 
     /// Returns the body: a single buffer if it is small, otherwise streamed in parts.
@@ -85,11 +68,16 @@ impl ProtobufList {
             return None;
         }
         let mut out = std::mem::take(&mut self.head);
-        out.reserve(limit.min(self.bytes));
+        // The last item of a part exceeds the limit.
+        out.reserve((limit + limit / 4).min(self.bytes));
         while out.len() < limit {
             match self.items.next() {
-                Some(Item::Shared(object)) => wire::write_bytes(ITEMS, &self.renderer.message(&object), &mut out),
-                Some(Item::Owned(message)) => wire::write_bytes(ITEMS, &message, &mut out),
+                Some(object) => {
+                    let (message, len) = self.renderer.message(&object);
+                    encode_key(ITEMS, WireType::LengthDelimited, &mut out);
+                    encode_varint(len as u64, &mut out);
+                    message.write(len, &mut out);
+                }
                 None => {
                     out.extend_from_slice(wire::ENVELOPE_END);
                     self.bytes = out.len();
@@ -99,21 +87,5 @@ impl ProtobufList {
         }
         self.bytes = self.bytes.saturating_sub(out.len());
         Some(Bytes::from(out))
-    }
-}
-
-fn varint_len(value: usize) -> usize {
-    (usize::BITS - (value | 1).leading_zeros()).div_ceil(7) as usize
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn varint_lengths_are_correct() {
-        for (value, len) in [(0, 1), (127, 1), (128, 2), (16_383, 2), (16_384, 3), (1 << 21, 4)] {
-            assert_eq!(varint_len(value), len, "{value}");
-        }
     }
 }

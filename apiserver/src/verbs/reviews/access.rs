@@ -8,7 +8,7 @@ use kuorum_kinds::value as json;
 use kuorum_request::selector::{parse_field_selector, parse_label_selector};
 use kuorum_schema::codec;
 use kuorum_schema::selector::{self, label};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::auth::User;
 use crate::auth::authorizer::{Attributes, Decision, Selector};

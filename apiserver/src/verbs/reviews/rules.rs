@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kuorum_auth::authz::rbac::rule::PolicyRule;
 use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::context::ResourceRequest;
 use crate::status::ApiError;

@@ -1,7 +1,7 @@
 //! SelfSubjectReview, which returns the caller's identity.
 
 use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::auth::User;
 use crate::context::ResourceRequest;

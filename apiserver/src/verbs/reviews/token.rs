@@ -2,7 +2,7 @@
 
 use kuorum_auth::authn::AuthnError;
 use kuorum_kinds::value as json;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::self_subject::user_info;
 use crate::auth::setup::audiences;

@@ -2,7 +2,7 @@
 
 use http::Method;
 use kuorum_https_server::{MockResponses, TestServer};
-use serde_json::json;
+use kuorum_schema::json;
 
 use super::shapes::PathParams;
 use super::{METHODS, ResponseSummary};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kuorum_kinds::descriptor::SubresourceRole;
 use kuorum_schema::Verb;
-use serde_json::json;
+use kuorum_schema::json;
 
 use super::subject::Subject;
 use super::{METHODS, ResponseSummary, for_every_resource, outcomes};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::Method;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::Probe;
 use super::shapes::PathParams;

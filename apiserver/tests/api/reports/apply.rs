@@ -1,6 +1,6 @@
 //! Server-side apply: field removal, ownership and conflict reporting.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::{DEPLOYMENTS, deployment, format_status};
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};

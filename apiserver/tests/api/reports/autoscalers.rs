@@ -1,6 +1,6 @@
 //! HorizontalPodAutoscalers of autoscaling/v2 as read and written by autoscaling/v1 clients.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{MERGE, Server};
 

@@ -1,6 +1,6 @@
 //! Base64 values with line breaks, as common tools write them.
 
-use serde_json::json;
+use kuorum_schema::json;
 
 use super::{APPLY, STRATEGIC};
 use crate::harness::{CONFIG_MAPS, MERGE, Server};

@@ -1,6 +1,6 @@
 //! The object in a bookmark event. Typed clients parse it, so it must contain the fields that their models require.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::Server;
 

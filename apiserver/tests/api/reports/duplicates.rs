@@ -1,6 +1,6 @@
 //! Lists with duplicate merge keys, which the API has always accepted.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::{DEPLOYMENTS, STRATEGIC, container, deployment, warnings};
 use crate::harness::Server;

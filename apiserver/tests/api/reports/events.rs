@@ -1,6 +1,6 @@
 //! Events: the namespaces allowed for Events about cluster-scoped objects, and field selectors.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::Server;
 

@@ -1,6 +1,6 @@
 //! Pagination with selectors, and watches from a future resourceVersion.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, Server, config_map};
 

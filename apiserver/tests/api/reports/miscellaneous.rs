@@ -1,6 +1,6 @@
 //! Miscellaneous edge cases that clients run into.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::{format_status, warnings};
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};

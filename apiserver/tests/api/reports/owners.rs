@@ -1,6 +1,6 @@
 //! Owner references that cross namespaces.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, Server, config_map};
 

@@ -1,6 +1,6 @@
 //! Quantities: null values and canonical formatting.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::{DEPLOYMENTS, container, deployment, warnings};
 use crate::harness::{CONFIG_MAPS, MERGE, Server};

@@ -1,6 +1,6 @@
 //! Values of the wrong type, in each kind of request.
 
-use serde_json::json;
+use kuorum_schema::json;
 
 use super::{DEPLOYMENTS, STRATEGIC, deployment, format_status};
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::{Arg, Command};
-use serde_json::{Map, Value};
+use kuorum_schema::{Map, Value};
 
 use super::command_line::{Flag, find};
 use crate::settings::{self, Environment};
@@ -80,7 +80,7 @@ const SECTIONS: [&str; 4] =
     ["client-transport-security", "peer-transport-security", "socket-options", "discovery-config"];
 
 /// Returns the section, key and value of each setting. Go matches keys without regard to case.
-fn entries(file: Map<String, Value>) -> Vec<(String, String, Value)> {
+fn entries(file: Map) -> Vec<(String, String, Value)> {
     let mut entries = Vec::new();
     for (key, value) in file {
         match (key.to_ascii_lowercase(), value) {
@@ -112,7 +112,7 @@ fn flag_name(section: &str, key: &str) -> Option<String> {
 fn text(value: &Value) -> Result<String> {
     Ok(match value {
         Value::Null => String::new(),
-        Value::String(text) => text.clone(),
+        Value::String(text) => text.to_string(),
         // Templates print large numbers as 8e+09, and this prints them without an exponent.
         Value::Number(number) if number.is_f64() => number.as_f64().unwrap_or_default().to_string(),
         Value::Number(_) | Value::Bool(_) => value.to_string(),

@@ -2,7 +2,7 @@
 
 use kuorum_cel::identity::Program;
 use kuorum_request::user::User;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 /// The source of a user attribute: a claim or a CEL expression.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl Mappings {
             Some(Mapping::Expression(program)) => {
                 let context = "error evaluating uid claim expression";
                 match evaluate(program, claims, context)? {
-                    Value::String(text) => text,
+                    Value::String(text) => text.into_string(),
                     _ => return Err(format!("{context}: uid claim expression must return a string")),
                 }
             }
@@ -90,7 +90,7 @@ impl Mappings {
                     Value::String(text) if text.is_empty() => {
                         Err("empty username via CEL expression is not allowed".to_owned())
                     }
-                    Value::String(text) => Ok(text),
+                    Value::String(text) => Ok(text.into_string()),
                     _ => Err(format!("{context}: username claim expression must return a string")),
                 }
             }
@@ -104,7 +104,7 @@ fn evaluate(program: &Program, claims: &Value, context: &str) -> Result<Value, S
 
 fn string_claim(claims: &Value, name: &str, context: &str) -> Result<String, String> {
     match claims.get(name) {
-        Some(Value::String(text)) => Ok(text.clone()),
+        Some(Value::String(text)) => Ok(text.to_string()),
         Some(_) => Err(format!("parse {context} {name:?}: not a string")),
         None => Err(format!("parse {context} {name:?}: claim not present")),
     }
@@ -113,7 +113,7 @@ fn string_claim(claims: &Value, name: &str, context: &str) -> Result<String, Str
 /// Reads a claim that is a string or a list of strings.
 fn string_or_list(value: &Value) -> Option<Vec<String>> {
     match value {
-        Value::String(text) => Some(vec![text.clone()]),
+        Value::String(text) => Some(vec![text.to_string()]),
         Value::Array(items) => items.iter().map(|i| i.as_str().map(str::to_owned)).collect(),
         Value::Null => Some(Vec::new()),
         _ => None,

@@ -7,7 +7,7 @@ use arc_swap::ArcSwapOption;
 use kuorum_certificates::Roots;
 use kuorum_outbound::egress::Network;
 use kuorum_outbound::{Client, Route, TrustError};
-use serde_json::Value;
+use kuorum_schema::Value;
 use tokio::sync::Mutex;
 
 use crate::jwt::{Jwt, PublicKey};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kuorum_https_server::{MockResponses, TestServer};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::*;
 use crate::authn::unix_now;

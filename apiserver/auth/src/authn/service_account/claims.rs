@@ -1,7 +1,7 @@
 //! The claims of service account tokens.
 
+use kuorum_schema::{Value, json};
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::names::user_name;
 use crate::jwt::{numeric_date, one_or_many};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use serde_json::json;
+use kuorum_schema::json;
 
 use super::external::{ExternalSigner, SignerError};
 use super::{LEGACY_ISSUER, Reference, TokenSpec, user_name};

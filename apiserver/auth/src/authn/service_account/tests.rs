@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kuorum_cache::{ResourceSpec, Store, Txn, value};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::*;
 use crate::authn::{CREDENTIAL_ID, unix_now};
@@ -285,7 +285,7 @@ async fn a_legacy_token_is_valid_while_its_secret_holds_it() {
     assert_eq!(identity.audiences, [API]);
     let used = LegacyTokenUse { namespace: "ns".into(), name: "s".into(), uid: "s-uid".into() };
     assert_eq!(recorded.try_recv(), Ok(used));
-    legacy(&fixture, json!({legacy::LAST_USED_LABEL: legacy::format_date(unix_now())})).await;
+    legacy(&fixture, json!({(legacy::LAST_USED_LABEL): legacy::format_date(unix_now())})).await;
     fixture.verify(&token).await.unwrap().unwrap();
     assert!(recorded.try_recv().is_err(), "the label already has today's date");
     legacy(&fixture, json!({"kubernetes.io/legacy-token-invalid-since": "2024-01-01"})).await;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::graph::{Referenced, key};
 

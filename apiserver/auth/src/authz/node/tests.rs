@@ -1,6 +1,6 @@
 //! Tests of the Node authorizer.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::*;
 use crate::authz::Selector;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use serde_json::{Map, Value, json};
+use kuorum_schema::{Map, Value, json};
 
 use super::AUTOUPDATE;
 use crate::authz::rbac::escalation::uncovered;
@@ -81,7 +81,7 @@ fn add_items(object: &mut Value, key: &str, desired: &Value) {
     }
     match &mut object[key] {
         Value::Array(list) => list.extend(missing),
-        other => *other = Value::Array(missing),
+        other => *other = Value::from(missing),
     }
 }
 

@@ -102,7 +102,7 @@ fn compact(parts: Vec<PolicyRule>) -> Vec<PolicyRule> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use kuorum_schema::{Value, json};
 
     use super::*;
 

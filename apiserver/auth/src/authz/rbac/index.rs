@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use kuorum_request::user::User;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::RoleMissing;
 use super::rule::PolicyRule;

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use kuorum_request::Attributes;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::authz::message::quoted_list;
 
@@ -70,7 +70,7 @@ impl PolicyRule {
 
     /// Converts the rule to its stored form, omitting empty lists.
     pub fn to_json(&self) -> Value {
-        let mut rule = serde_json::Map::new();
+        let mut rule = kuorum_schema::Map::new();
         for (key, list) in [
             ("apiGroups", &self.groups),
             ("nonResourceURLs", &self.urls),
@@ -206,7 +206,7 @@ fn url_prefix_covers(rule: &str, path: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
     use kuorum_request::user::User;

@@ -1,11 +1,11 @@
 //! No expression takes unbounded time, memory or stack. Without the limits, these tests hang or crash.
 
-use serde_json::json;
+use kuorum_schema::json;
 
 use crate::check::{Scope, check};
 use crate::{Activation, Budget, Error, Program, Rule, Schema, Value};
 
-fn evaluate(source: &str, object: &serde_json::Value, schema: &Schema, units: u64) -> Result<Option<bool>, Error> {
+fn evaluate(source: &str, object: &kuorum_schema::Value, schema: &Schema, units: u64) -> Result<Option<bool>, Error> {
     let program = Program::parse(source).unwrap_or_else(|reason| panic!("{source}: {reason}"));
     program.evaluate(&[("self", Value::from_json(object, schema))], &Budget::new(units)).map(|value| value.as_bool())
 }

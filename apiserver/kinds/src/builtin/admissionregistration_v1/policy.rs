@@ -3,7 +3,7 @@
 
 use std::fmt::Write;
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::policy_validation;
 use super::webhook::default_rules;

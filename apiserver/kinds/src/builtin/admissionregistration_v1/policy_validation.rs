@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use kuorum_cel::check::{Scope, Type, Variables};
+use kuorum_schema::Value;
 use kuorum_schema::messages::abbreviate;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use super::{rules, variables};
 use crate::field::{Errors, FieldError};

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use kuorum_cel::check::{self, Scope, Type};
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::variables;
 use crate::field::{Errors, FieldError};

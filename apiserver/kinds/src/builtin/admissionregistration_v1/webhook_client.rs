@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
 use kuorum_schema::url::Url;
-use serde_json::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
@@ -128,7 +128,7 @@ pub fn validate_review_versions(versions: &Value, path: &Path, errors: &mut Erro
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn invalid_client_configs_report_the_field() {

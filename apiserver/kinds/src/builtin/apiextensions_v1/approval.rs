@@ -1,6 +1,6 @@
 //! The `api-approved.kubernetes.io` annotation, which CRDs in Kubernetes-owned groups must carry.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::value::get;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kuorum_cel::check::Type;
 use kuorum_cel::{Rule, Schema};
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::schema_validation::RULES;
 use crate::field::{Errors, FieldError};

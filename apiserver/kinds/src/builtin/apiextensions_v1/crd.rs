@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kuorum_schema::formats;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::validate;
 use crate::hooks::{Context, Hooks};

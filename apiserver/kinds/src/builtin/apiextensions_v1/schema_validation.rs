@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::{cel_validation, structural};
 use crate::custom::cel::CelValidator;
@@ -383,7 +383,7 @@ fn validate_map_list_keys(item: &Value, keys: &[Value], path: &Path, errors: &mu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     fn error_messages(schema: &Value, with_status: bool) -> Vec<String> {
         let mut errors = Errors::new();

@@ -1,8 +1,8 @@
 //! Structural schema checks. Every field must be specified once and have one type, so that objects can be pruned and
 //! defaulted. Upstream: `apiextensions-apiserver/pkg/apiserver/schema`.
 
+use kuorum_schema::Value;
 use kuorum_schema::pattern;
-use serde_json::Value;
 
 use super::schema_validation::{
     EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, RULES, require_type,
@@ -247,7 +247,7 @@ fn validate_nested_completeness(condition: &Value, schema: &Value, paths: [&Path
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn non_structural_schemas_are_rejected() {

@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use super::approval::{self, Approval};
 use super::ca_bundle;
@@ -168,7 +168,7 @@ fn format_versions(list: &[Value], shared_keys: [(&str, bool); 3]) -> String {
             }
         }
     }
-    internal::render_list("CustomResourceDefinitionVersion", &Value::Array(list))
+    internal::render_list("CustomResourceDefinitionVersion", &Value::from(list))
 }
 
 fn validate_dns_label(label: &str, path: Path, errors: &mut Errors) {

@@ -1,6 +1,6 @@
 //! Defaulting, validation, strategy hooks and table printer for APIService.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};

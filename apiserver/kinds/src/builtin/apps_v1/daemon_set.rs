@@ -1,6 +1,6 @@
 //! Defaulting, validation, strategy hooks and table printer for DaemonSet.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::workload::{self, SPEC_PATH};
 use crate::field::{Errors, FieldError};
@@ -183,7 +183,7 @@ fn validate_update_strategy(strategy: &Value, errors: &mut Errors) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn invalid_selector_is_reported_once() {

@@ -1,6 +1,6 @@
 //! Defaulting, validation, strategy hooks and table printer for Deployment.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::workload::{self, SPEC_PATH};
 use crate::field::{Errors, FieldError};

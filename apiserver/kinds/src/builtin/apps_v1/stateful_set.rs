@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::workload::{self, SPEC_PATH};
 use crate::builtin::core_v1::persistent_volume_claim;

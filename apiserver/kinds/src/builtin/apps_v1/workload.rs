@@ -1,6 +1,6 @@
 //! Validation shared by Deployments, ReplicaSets, StatefulSets and DaemonSets.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::label_selector;

@@ -1,6 +1,6 @@
 //! Validation of access reviews. The front-end's authorizers evaluate them.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::field::{Errors, FieldError};
 use crate::label_selector;

@@ -1,7 +1,7 @@
 //! The round-trip annotations that carry v2 fields through autoscaling/v1. Metrics and conditions use the JSON of the
 //! v1 types, and behavior uses that of the internal type (Go field names). Fields keep Go's order.
 
-use serde_json::{Map, Value, json};
+use kuorum_schema::{Map, Value, json};
 
 use crate::value::{get, items, text};
 

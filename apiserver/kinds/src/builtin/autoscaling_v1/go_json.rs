@@ -4,7 +4,7 @@
 use kuorum_schema::codec;
 use kuorum_schema::quantity::Quantity;
 use kuorum_schema::time::Timestamp;
-use serde_json::{Map, Value};
+use kuorum_schema::{Map, Value};
 
 /// The Go type of a value.
 pub enum GoType {
@@ -189,7 +189,7 @@ fn decode_value(value: &Value, go_type: &GoType) -> Option<Option<Value>> {
             Value::Array(items.collect::<Option<_>>()?)
         }
         (GoType::Labels, Value::Object(labels)) => {
-            let label = |(name, value): (&String, &Value)| {
+            let label = |(name, value): (&kuorum_schema::value::Key, &Value)| {
                 Some((name.clone(), decode_value(value, &GoType::Text)?.unwrap_or_else(|| "".into())))
             };
             Value::Object(labels.iter().map(label).collect::<Option<_>>()?)
@@ -199,7 +199,7 @@ fn decode_value(value: &Value, go_type: &GoType) -> Option<Option<Value>> {
     }))
 }
 
-fn decode_fields(fields: &[Field], members: &Map<String, Value>) -> Option<Map<String, Value>> {
+fn decode_fields(fields: &[Field], members: &Map) -> Option<Map> {
     let mut decoded = Map::new();
     for Field(name, go_type, always) in fields {
         // If several keys differ only in case, the last one wins.
@@ -274,7 +274,7 @@ fn is_unset(value: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The autoscaling/v1 view of HorizontalPodAutoscaler. CPU utilization is a field, and all newer features are
 //! annotations.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::annotations;
 use super::go_json::{self, GoType};
@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn annotations_are_validated_before_defaulting() {
         let hpa = |behavior: &str| {
-            json!({"metadata": {"annotations": {annotations::BEHAVIOR: behavior}}, "spec": {"minReplicas": 1, "maxReplicas": 2,
+            json!({"metadata": {"annotations": {(annotations::BEHAVIOR): behavior}}, "spec": {"minReplicas": 1, "maxReplicas": 2,
                 "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"}}})
         };
         for (behavior, field) in [

@@ -1,6 +1,6 @@
 //! Defaulting and table printer for HorizontalPodAutoscaler in its storage version.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::validate;
 use crate::hooks::{Column, Hooks, TablePrinter};
@@ -123,7 +123,7 @@ pub fn drop_round_trip_annotations(hpa: &mut Value) {
     for key in ROUND_TRIP_ANNOTATIONS {
         dropped |= remove(annotations, key).is_some();
     }
-    if dropped && get(meta, "annotations").as_object().is_some_and(serde_json::Map::is_empty) {
+    if dropped && get(meta, "annotations").as_object().is_some_and(kuorum_schema::Map::is_empty) {
         remove(meta, "annotations");
     }
 }

@@ -1,7 +1,7 @@
 //! Validation of HorizontalPodAutoscaler in its storage version. Upstream: `pkg/apis/autoscaling/validation`.
 
+use kuorum_schema::Value;
 use kuorum_schema::names::{validate_dns1123_label, validate_path_segment_name};
-use serde_json::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
@@ -304,7 +304,7 @@ fn validate_scaling_rules(rules: &Value, path: &Path, errors: &mut Errors) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn empty_values_are_not_treated_as_unset() {

@@ -1,6 +1,6 @@
 //! Defaulting, validation, warnings and table printer for CronJob.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::{job, schedule, validate};
 use crate::field::{Errors, FieldError};

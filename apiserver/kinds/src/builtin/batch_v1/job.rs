@@ -1,6 +1,6 @@
 //! Defaulting, strategy hooks and table printer for Job.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::{job_status, job_update, validate};
 use crate::descriptor::SelectableField;

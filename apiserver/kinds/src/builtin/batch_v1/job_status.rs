@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::indexes;
 use crate::field::{Errors, FieldError};
@@ -268,7 +268,7 @@ impl StatusUpdate<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     fn job(status: Value) -> Value {
         json!({"spec": {"completions": 5, "completionMode": "Indexed", "parallelism": 1}, "status": status})

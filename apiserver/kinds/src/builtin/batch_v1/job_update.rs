@@ -1,7 +1,7 @@
 //! Validation of Job spec updates. A Job's size may change, and so may its pods' scheduling directives and resources
 //! while it is suspended.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::job_status::is_condition_true;
 use crate::field::{Errors, FieldError};
@@ -92,7 +92,7 @@ fn immutable_part(spec: &Value, before: &Value) -> Value {
 #[cfg(test)]
 mod tests {
     use super::{Errors, validate};
-    use serde_json::{Value, json};
+    use kuorum_schema::{Value, json};
 
     #[test]
     fn only_a_suspended_job_may_change_its_template() {

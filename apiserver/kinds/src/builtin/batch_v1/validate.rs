@@ -1,7 +1,7 @@
 //! Validation of a Job spec, standalone or in a CronJob's template. Upstream: `pkg/apis/batch/validation`.
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use super::policies;
 use crate::field::{Errors, FieldError};

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::validate;
 use crate::descriptor::SelectableField;

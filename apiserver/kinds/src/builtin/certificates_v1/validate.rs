@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use kuorum_certificates::pem;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::signers;
 use crate::field::{Errors, FieldError};
@@ -191,7 +191,7 @@ pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     /// Pairs of condition type and reason.
     type Conditions<'a> = &'a [(&'a str, &'a str)];

@@ -4,7 +4,7 @@ use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
 use crate::table::{self, AGE, NAME};
 use crate::value::text;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 pub const HOOKS: Hooks = Hooks {
     prepare_create: Some(|lease, _| drop_disabled(lease, &Value::Null)),

@@ -1,6 +1,6 @@
 //! Table printer and warning for ComponentStatus, which is computed per request and never stored.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::hooks::{Hooks, TablePrinter};
 use crate::table::{self, NAME};

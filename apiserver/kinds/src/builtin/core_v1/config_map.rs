@@ -1,6 +1,6 @@
 //! Validation and table printer for ConfigMap.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::data;
 use crate::field::{Errors, FieldError};

@@ -1,6 +1,6 @@
 //! Key validation and the size limit that ConfigMaps and Secrets share.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::field::{Errors, FieldError};
 

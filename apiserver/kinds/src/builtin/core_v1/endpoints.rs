@@ -1,6 +1,6 @@
 //! Defaulting, validation, warnings and table printer for Endpoints, the predecessor of EndpointSlice.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::service::validate::validate_endpoint_ip;
 use crate::field::{Errors, FieldError};

@@ -1,6 +1,6 @@
 //! The core Event, which is the storage version and table format of both event APIs.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::descriptor::SelectableField;
 use crate::field::{Errors, FieldError};
@@ -265,7 +265,7 @@ pub fn validate_events_v1_update(new: &Value, old: &Value) -> Errors {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     fn event() -> Value {
         json!({

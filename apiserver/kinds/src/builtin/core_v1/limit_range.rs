@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
+use kuorum_schema::Value;
 use kuorum_schema::quantity::Quantity;
-use serde_json::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
@@ -178,7 +178,7 @@ fn validate_bounds(limit: &Value, lists: &[&str], name: &str, path: &Path, error
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn bounds_are_in_order() {

@@ -1,6 +1,6 @@
 //! Defaulting, validation and strategy hooks for Namespace: its name label, finalizer and phase.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::descriptor::SelectableField;
 use crate::field::{Errors, FieldError};

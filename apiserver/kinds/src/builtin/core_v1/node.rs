@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use super::node_annotations;
 use crate::descriptor::SelectableField;
@@ -302,7 +302,7 @@ fn validate_pod_cidrs(node: &Value, errors: &mut Errors) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn pod_cidr_mirrors_the_first_of_pod_cidrs() {

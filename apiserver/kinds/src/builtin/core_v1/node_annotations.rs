@@ -1,7 +1,7 @@
 //! Validation of legacy node annotations. They have no effect, but kube-apiserver still rejects malformed values.
 
+use kuorum_schema::Value;
 use kuorum_schema::codec;
-use serde_json::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
@@ -52,7 +52,7 @@ fn validate_avoid_pods(avoid_pods: &str, path: &Path, errors: &mut Errors) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn legacy_annotations_are_validated() {

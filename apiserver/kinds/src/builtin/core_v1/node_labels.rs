@@ -1,6 +1,6 @@
 //! Deprecated node labels, and warnings for selectors that still use them.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::path::Path;
 use crate::value::{items, text};

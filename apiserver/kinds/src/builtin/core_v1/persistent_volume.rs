@@ -4,7 +4,7 @@ mod validate;
 
 pub use validate::validate_inline_spec;
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::{node_labels, storage};
 use crate::hooks::{Context, Hooks, TablePrinter};

@@ -7,7 +7,7 @@ mod table;
 mod tests;
 mod validate;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::descriptor::SelectableField;
 use crate::hooks::Hooks;
@@ -89,7 +89,7 @@ fn sync_pod_ips(pod: &mut Value) {
     match first {
         Some(first) if pod_ip.is_empty() => crate::value::set(status, "podIP", first),
         first if !pod_ip.is_empty() && first.as_deref() != Some(pod_ip.as_str()) => {
-            crate::value::set(status, "podIPs", vec![serde_json::json!({"ip": pod_ip})]);
+            crate::value::set(status, "podIPs", vec![kuorum_schema::json!({"ip": pod_ip})]);
         }
         _ => {}
     }

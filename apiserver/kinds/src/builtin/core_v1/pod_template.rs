@@ -1,6 +1,6 @@
 //! Defaulting, validation and table printer for the PodTemplate resource.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::field::Errors;
 use crate::hooks::{Column, Hooks, TablePrinter};

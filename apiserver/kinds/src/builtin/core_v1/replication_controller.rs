@@ -1,6 +1,6 @@
 //! Hooks for ReplicationController, the predecessor of ReplicaSet, whose selector is a plain map.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::builtin::apps_v1::workload::{self, SPEC_PATH};
 use crate::descriptor::SelectableField;

@@ -2,7 +2,7 @@
 
 use std::iter::repeat_n;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};

@@ -2,8 +2,8 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use kuorum_certificates::pem;
+use kuorum_schema::Value;
 use kuorum_schema::codec;
-use serde_json::Value;
 
 use super::{data, key_pair};
 use crate::descriptor::SelectableField;
@@ -147,7 +147,7 @@ fn validate_update(new: &Value, old: &Value, _: &Context) -> Errors {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn invalid_tls_key_pair_produces_a_warning() {

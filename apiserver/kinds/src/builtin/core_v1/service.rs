@@ -9,7 +9,7 @@ pub mod validate;
 use std::collections::HashSet;
 
 use kuorum_schema::names;
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::descriptor::SelectableField;
 use crate::hooks::{Context, Hooks};

@@ -1,6 +1,6 @@
 //! Strategy hooks and warnings for ServiceAccount.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
@@ -42,7 +42,7 @@ fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn secrets_are_listed_by_name() {

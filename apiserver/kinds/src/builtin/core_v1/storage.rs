@@ -1,6 +1,6 @@
 //! Helpers shared by PersistentVolume and PersistentVolumeClaim.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;

@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use crate::builtin::core_v1::service::validate::validate_external_ip;
 use crate::field::{Errors, FieldError};
@@ -242,7 +242,7 @@ fn validate_update(new: &Value, old: &Value) -> Errors {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn address_formats_are_validated() {

@@ -1,6 +1,6 @@
 //! The events.k8s.io view of core Events: the same objects with different field names.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::builtin::core_v1::event;
 use crate::hooks::Hooks;
@@ -58,7 +58,7 @@ fn rename(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn conversion_round_trips() {

@@ -1,7 +1,7 @@
 //! Defaulting, validation and table printer for FlowSchema.
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use super::{conditions, mandatory};
 use crate::field::{Errors, FieldError};
@@ -255,7 +255,7 @@ fn url_path_error(path: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn table_rows_are_sorted_by_matching_precedence() {

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::field::{Errors, FieldError};
 use crate::value::{equal, get, text};

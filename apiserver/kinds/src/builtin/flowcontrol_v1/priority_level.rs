@@ -1,6 +1,6 @@
 //! Defaulting, validation and table printer for PriorityLevelConfiguration.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::{conditions, mandatory};
 use crate::field::{Errors, FieldError};

@@ -1,6 +1,6 @@
 //! Validation, warnings and table printer for Ingress.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::builtin::core_v1::service::table::format_load_balancer;
 use crate::builtin::core_v1::service::validate::{load_balancer_warnings, validate_load_balancer_ingress};
@@ -278,7 +278,7 @@ fn validate_service_backend(service: &Value, path: &Path, errors: &mut Errors) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

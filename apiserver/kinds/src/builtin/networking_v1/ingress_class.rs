@@ -1,6 +1,6 @@
 //! Defaulting, validation and table printer for IngressClass.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};

@@ -1,6 +1,6 @@
 //! Validation and table printer for IPAddress.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use kuorum_schema::names::ip::{mask, parse_cidr_sloppy};
 use kuorum_schema::names::{cidr_warnings, validate_cidr_strict};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
@@ -186,7 +186,7 @@ fn validate_ip_block(block: &Value, old_cidrs: &HashSet<&str>, path: &Path, erro
 #[cfg(test)]
 mod tests {
     use super::{validate, warnings};
-    use serde_json::{Value, json};
+    use kuorum_schema::{Value, json};
 
     #[test]
     fn existing_cidrs_are_not_revalidated() {

@@ -1,6 +1,6 @@
 //! Validation and table printer for PodDisruptionBudget.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};

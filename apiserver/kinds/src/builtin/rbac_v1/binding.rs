@@ -1,6 +1,6 @@
 //! Hooks and table printers for RoleBinding and ClusterRoleBinding.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::validate;
 use crate::field::Errors;

@@ -1,6 +1,6 @@
 //! Hooks for Role and ClusterRole.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::validate;
 use crate::field::Errors;

@@ -1,7 +1,7 @@
 //! Validation of roles and bindings. The authorization layer checks for privilege escalation. Upstream:
 //! `pkg/apis/rbac/validation`.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::label_selector;

@@ -1,7 +1,7 @@
 //! Validation of a device capacity's `requestPolicy`.
 
+use kuorum_schema::Value;
 use kuorum_schema::quantity::Quantity;
-use serde_json::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
@@ -146,7 +146,7 @@ fn validate_step(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn policies_fit_the_capacity() {

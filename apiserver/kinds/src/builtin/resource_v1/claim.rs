@@ -1,6 +1,6 @@
 //! Defaulting, strategy hooks and table printer for ResourceClaim and ResourceClaimTemplate.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::{claim_status, validate};
 use crate::field::{Errors, FieldError};
@@ -152,7 +152,7 @@ fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn claim_spec_is_immutable() {

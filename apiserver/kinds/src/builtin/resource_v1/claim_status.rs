@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use super::claim::admin_access_error;
 use super::names::{validate_driver_name, validate_pool_name};

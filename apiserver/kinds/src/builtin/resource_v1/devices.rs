@@ -1,7 +1,7 @@
 //! Validation of a ResourceSlice's devices and shared counters.
 
+use kuorum_schema::Value;
 use kuorum_schema::names::{validate_dns1123_label, validate_dns1123_subdomain, validate_label_value};
-use serde_json::Value;
 
 use super::claim_status::validate_binding_conditions;
 use super::validate::{EFFECTS, by_name, validate_list};

@@ -1,7 +1,7 @@
 //! Validation, strategy hooks and table printer for ResourceSlice.
 
+use kuorum_schema::Value;
 use kuorum_schema::names::validate_dns1123_subdomain;
-use serde_json::Value;
 
 use super::{devices, names};
 use crate::descriptor::SelectableField;
@@ -153,7 +153,7 @@ fn validate_node_selection(spec: &Value, path: &Path, errors: &mut Errors) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn uppercase_driver_name_produces_a_warning() {

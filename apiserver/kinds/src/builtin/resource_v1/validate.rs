@@ -1,8 +1,8 @@
 //! Validation of ResourceClaim, ResourceClaimTemplate and DeviceClass. Upstream: `pkg/apis/resource/validation`.
 
 use kuorum_cel::check::{self, Scope, Type};
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use super::names::{validate_driver_name, validate_fully_qualified_name};
 use crate::field::{Errors, FieldError};

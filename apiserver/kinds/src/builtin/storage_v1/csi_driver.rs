@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};

@@ -1,7 +1,7 @@
 //! Validation and warnings for CSIStorageCapacity. Only its quantities are mutable.
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use crate::builtin::core_v1::node_labels;
 use crate::field::{Errors, FieldError};
@@ -70,7 +70,7 @@ fn validate_update(new: &Value, old: &Value, _: &Context) -> Errors {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn deprecated_labels_produce_warnings() {

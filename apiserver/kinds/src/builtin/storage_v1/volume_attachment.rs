@@ -6,7 +6,7 @@ use crate::hooks::{Column, Context, Doc, Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::table::{self, AGE, NAME};
 use crate::value::{flag, get, text};
-use serde_json::Value;
+use kuorum_schema::Value;
 
 pub const HOOKS: Hooks = Hooks {
     prepare_update: Some(|new, old, context: &Context| {
@@ -125,7 +125,7 @@ fn validate_update(new: &Value, old: &Value) -> Errors {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn changed_spec_is_reported_in_full() {

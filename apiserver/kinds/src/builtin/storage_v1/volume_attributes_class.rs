@@ -5,7 +5,7 @@ use crate::hooks::{Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::table::{self, AGE, NAME};
 use crate::value::{entries, text};
-use serde_json::Value;
+use kuorum_schema::Value;
 
 pub const HOOKS: Hooks = Hooks {
     validate_create: Some(|class, _| validate(class)),

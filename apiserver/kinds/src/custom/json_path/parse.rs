@@ -1,6 +1,6 @@
 //! The JSONPath parser.
 
-use serde_json::{Number, Value};
+use kuorum_schema::{Number, Value};
 
 use super::{Comparison, FilterTest, PathStep, Slice};
 

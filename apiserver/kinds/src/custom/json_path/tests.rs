@@ -1,6 +1,6 @@
 //! Tests of JSONPath parsing and evaluation.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::JsonPath;
 

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use kuorum_schema::formats;
-use serde_json::{Map, Value};
+use kuorum_schema::{Map, Value};
 
 use super::{Pattern, SchemaNode};
 use crate::field::{Errors, FieldError};
@@ -321,7 +321,7 @@ impl SchemaValidator<'_> {
     fn check_members(
         &self,
         node: &SchemaNode,
-        members: &Map<String, Value>,
+        members: &Map,
         old: Option<&Value>,
         field_path: ValuePath<'_>,
     ) -> CheckResult {
@@ -342,13 +342,13 @@ impl SchemaValidator<'_> {
             result.merge(self.check_ratcheted(schema, value, before, Some(&path)));
         };
         if let Some(schema) = &node.additional {
-            for (name, value) in members.iter().filter(|(name, _)| !node.properties.contains_key(*name)) {
+            for (name, value) in members.iter().filter(|(name, _)| !node.properties.contains_key(name.as_str())) {
                 member(schema, name, value);
             }
         }
         // Iterate over the members, which are usually fewer. Both maps are sorted by name.
         for (name, value) in members {
-            if let Some(schema) = node.properties.get(name) {
+            if let Some(schema) = node.properties.get(name.as_str()) {
                 member(schema, name, value);
             }
         }

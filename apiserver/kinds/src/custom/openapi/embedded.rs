@@ -1,7 +1,7 @@
 //! Validation of the type and metadata of embedded resources (`x-kubernetes-embedded-resource`).
 
 use kuorum_schema::names;
-use serde_json::{Map, Value};
+use kuorum_schema::{Map, Value};
 
 use super::SchemaNode;
 use super::check::ValuePath;
@@ -32,7 +32,7 @@ pub fn validate(node: &SchemaNode, value: &Value, field_path: ValuePath<'_>, err
 }
 
 /// Upstream: `validateEmbeddedResource`.
-fn validate_embedded_resource(members: &Map<String, Value>, field_path: &Path, errors: &mut Errors) {
+fn validate_embedded_resource(members: &Map, field_path: &Path, errors: &mut Errors) {
     for key in ["apiVersion", "kind"] {
         let path = field_path.child(key);
         let msg = match members.get(key) {

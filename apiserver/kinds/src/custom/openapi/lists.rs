@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use serde_json::{Map, Value};
+use kuorum_schema::{Map, Value};
 
 use super::check::ValuePath;
 use super::{ListKind, SchemaNode};
@@ -47,7 +47,7 @@ fn validate_map_list(items: &[Value], names: &[String], path: &Path, errors: &mu
     }
     let key = |item: &Value| -> Value {
         let set = names.iter().filter_map(|name| Some((name.clone(), item.get(name)?.clone())));
-        set.collect::<Map<String, Value>>().into()
+        set.collect::<Map>().into()
     };
     let keys: Vec<Value> = items.iter().map(key).collect();
     for i in duplicate_indexes(&keys) {

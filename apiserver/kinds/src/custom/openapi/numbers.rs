@@ -1,7 +1,7 @@
 //! Numeric constraints, with Go's rules for which values fit a type.
 
 use kuorum_schema::patch::gofmt;
-use serde_json::{Number, Value};
+use kuorum_schema::{Number, Value};
 
 use super::check::{CheckResult, SchemaValidator, ValuePath};
 

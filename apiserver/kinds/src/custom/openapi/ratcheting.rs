@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::{ListKind, SchemaNode};
 
@@ -50,7 +50,7 @@ impl SchemaNode {
     pub fn is_unchanged(&self, new: &Value, old: &Value) -> bool {
         match (new, old) {
             (Value::Object(new), Value::Object(old)) => {
-                let unchanged = |(name, new): (&String, &Value)| {
+                let unchanged = |(name, new): (&kuorum_schema::value::Key, &Value)| {
                     old.get(name).is_some_and(|old| self.member(name).is_unchanged(new, old))
                 };
                 new.len() == old.len() && new.iter().all(unchanged)

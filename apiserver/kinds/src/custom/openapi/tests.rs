@@ -1,6 +1,6 @@
 //! Tests of value validation against kube-openapi's messages.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::SchemaNode;
 use crate::field::{ErrorKind, FieldError};

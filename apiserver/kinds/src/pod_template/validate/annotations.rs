@@ -2,7 +2,7 @@
 
 use std::cell::LazyCell;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::scheduling;
 use super::volumes::validate_local_descending_path;
@@ -192,7 +192,7 @@ fn containers(spec: &Value) -> impl Iterator<Item = (&'static str, usize, &Value
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     fn error_messages(meta: &Value, spec: &Value) -> Vec<String> {
         let mut errors = Errors::new();

@@ -3,8 +3,8 @@
 use std::cell::LazyCell;
 use std::collections::HashSet;
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use super::{PodSpecContext, env, probes, resource_lists, security};
 use crate::field::{Errors, FieldError};

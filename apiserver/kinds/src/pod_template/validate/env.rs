@@ -1,7 +1,7 @@
 //! Validation of environment variables and their sources.
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use crate::field::{Errors, FieldError, name_is_dns_subdomain};
 use crate::path::Path;

@@ -1,7 +1,7 @@
 //! Validation of probes and of the handlers that they share with lifecycle hooks.
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;

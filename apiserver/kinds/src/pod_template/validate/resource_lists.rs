@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use super::PodSpecContext;
 use crate::field::{Errors, FieldError};
@@ -152,7 +152,7 @@ fn validate_huge_page_multiple(name: &str, value: &Value, path: &Path, errors: &
 
 /// Validates pod overhead as a list of limits.
 pub fn validate_overhead(list: &Value, path: &Path, errors: &mut Errors) {
-    validate_requirements(&serde_json::json!({"limits": list}), &BTreeSet::new(), path, errors);
+    validate_requirements(&kuorum_schema::json!({"limits": list}), &BTreeSet::new(), path, errors);
 }
 
 /// Upstream: `validateResourceClaimNames`.

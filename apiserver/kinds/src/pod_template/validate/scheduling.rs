@@ -2,8 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;

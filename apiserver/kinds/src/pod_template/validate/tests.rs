@@ -1,6 +1,6 @@
 //! Edge cases of pod spec validation.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::validate_pod;
 use crate::field::{Errors, FieldError};

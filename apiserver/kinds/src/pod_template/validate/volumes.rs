@@ -8,8 +8,8 @@ pub use files::validate_local_descending_path;
 
 use std::collections::{HashMap, HashSet};
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::metadata;

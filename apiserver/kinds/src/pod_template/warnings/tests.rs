@@ -1,6 +1,6 @@
 //! Tests of pod spec warnings.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::{for_name, for_pod, for_template};
 use crate::path::Path;

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
+use kuorum_schema::Value;
 use kuorum_schema::messages::abbreviate;
-use serde_json::Value;
 
 use super::WARNINGS_MAX;
 use crate::path::Path;

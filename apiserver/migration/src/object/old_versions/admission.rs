@@ -1,7 +1,7 @@
 //! Old versions of webhook configurations and admission policies, whose defaults differ.
 
 use kuorum_kinds::value::{get_mut, items_mut, set_default, set_default_if_empty};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 pub fn webhook_configuration(configuration: &mut Value) {
     for webhook in items_mut(configuration, "webhooks") {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kuorum_certificates::pem;
 use kuorum_kinds::value::{child, existing, get, items, items_mut, set, set_default, set_default_text, text};
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509CertificationRequest};
 
 pub fn signing_request(csr: &mut Value) {

@@ -3,7 +3,7 @@
 use kuorum_kinds::value::{
     child, existing, items_mut, remove, set, set_default, set_default_if_empty, set_default_text, text,
 };
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::rename;
 

@@ -1,7 +1,7 @@
 //! Old versions of PriorityLevelConfiguration, which differ in how they state a level's shares.
 
 use kuorum_kinds::value::{get_mut, remove, set_default};
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::rename;
 

@@ -1,6 +1,6 @@
 //! RuntimeClass in v1alpha1, which has a `spec`.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::{flatten, rename};
 

@@ -1,7 +1,7 @@
 //! The kinds of dynamic resource allocation in v1beta1.
 
 use kuorum_kinds::value::{existing, get_mut, items_mut};
-use serde_json::{Map, Value};
+use kuorum_schema::{Map, Value};
 
 use super::flatten;
 
@@ -9,8 +9,8 @@ use super::flatten;
 pub fn claim(claim: &mut Value) {
     let Some(devices) = get_mut(claim, "spec.devices") else { return };
     for request in items_mut(devices, "requests").iter_mut().filter_map(Value::as_object_mut) {
-        let stays = |(name, _): &(String, Value)| matches!(name.as_str(), "name" | "firstAvailable");
-        let (kept, exactly): (Map<_, _>, Map<_, _>) = std::mem::take(request).into_iter().partition(stays);
+        let stays = |(name, _): &(kuorum_schema::value::Key, Value)| matches!(name.as_str(), "name" | "firstAvailable");
+        let (kept, exactly): (Map, Map) = std::mem::take(request).into_iter().partition(stays);
         *request = kept;
         if !exactly.is_empty() {
             request.insert("exactly".to_owned(), exactly.into());

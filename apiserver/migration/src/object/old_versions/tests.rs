@@ -4,9 +4,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_kinds::registry::Registry;
 use kuorum_kinds::value::{get, text};
+use kuorum_schema::json;
 use kuorum_schema::protobuf::{wrap_in_envelope, write_nested, write_string};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
-use serde_json::json;
 
 use super::*;
 use crate::object::tests::{served, to_protobuf};

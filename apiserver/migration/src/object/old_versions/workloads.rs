@@ -5,7 +5,7 @@ use kuorum_kinds::value::{
     child, existing, get, get_mut, int, is_set, items, items_mut, remove, set_default, set_default_if_empty,
     set_default_text, text,
 };
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::annotate;
 

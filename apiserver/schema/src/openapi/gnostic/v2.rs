@@ -1,6 +1,6 @@
 //! The field tables of gnostic's `openapi.v2.Document`.
 
-use serde_json::Value;
+use crate::Value;
 
 use super::{FieldEncoding, Fields, write_message, write_named};
 use crate::protobuf::{write_nested, write_string};

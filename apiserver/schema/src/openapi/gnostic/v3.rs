@@ -1,6 +1,6 @@
 //! The field tables of gnostic's `openapi.v3.Document`.
 
-use serde_json::Value;
+use crate::Value;
 
 use super::{FieldEncoding, Fields, write_message, write_named};
 use crate::protobuf::{write_double, write_nested, write_string, write_varint};
@@ -83,7 +83,7 @@ pub(in super::super) fn write_head(info: &Value, security_schemes: &Value, out: 
         write_message(info, &[("title", 1, FieldEncoding::Text), ("version", 6, FieldEncoding::Text)], out)
     });
     if !security_schemes.is_null() {
-        let components = serde_json::json!({ "securitySchemes": security_schemes });
+        let components = crate::json!({ "securitySchemes": security_schemes });
         write_nested(5, out, |out| {
             write_message(&components, &[("securitySchemes", 7, FieldEncoding::Map(security_scheme))], out)
         });

@@ -1,8 +1,8 @@
 //! Tests of JSON Patch.
 
 use super::*;
+use crate::json;
 use proptest::prelude::*;
-use serde_json::json;
 
 fn check(doc: &str, patch: &str) -> Result<Value, PatchError> {
     apply(&serde_json::from_str(doc).unwrap(), patch.as_bytes())

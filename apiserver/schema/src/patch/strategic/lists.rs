@@ -6,7 +6,7 @@
 use std::cell::LazyCell;
 use std::collections::{HashMap, HashSet};
 
-use serde_json::{Map, Value};
+use crate::{Map, Value};
 
 use super::super::json::json_length;
 use super::super::{PatchError, gofmt};
@@ -247,13 +247,13 @@ fn items_are_objects(left: &[Value], right: &[Value]) -> Result<bool, PatchError
     Ok(first.is_object())
 }
 
-fn as_object(item: &Value) -> Result<&Map<String, Value>, PatchError> {
+fn as_object(item: &Value) -> Result<&Map, PatchError> {
     item.as_object().ok_or_else(|| {
         PatchError::Internal(format!("expected a map[string]interface {{}}, but received a {}", gofmt::type_name(item)))
     })
 }
 
-fn key_value<'v>(fields: &'v Map<String, Value>, key: &str) -> Result<&'v Value, PatchError> {
+fn key_value<'v>(fields: &'v Map, key: &str) -> Result<&'v Value, PatchError> {
     fields.get(key).ok_or_else(|| {
         PatchError::Internal(format!("map: {} does not contain declared merge key: {key}", gofmt::format_map(fields)))
     })

@@ -3,33 +3,36 @@
 //! The converter is more lenient with numbers than the decoder (`2.0` is an integer) and has different messages for
 //! type mismatches. Its output is then decoded as usual, which finds unknown fields.
 
+use crate::{Number, Value};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Number, Value};
 
 use super::lookup::go_kind;
 use crate::codec::{self, Decoded};
 use crate::model::{Node, ScalarKind, Schema};
 
-/// Coerces `value` in place to the JSON types of `schema`, and decodes it.
+/// Coerces `value` in place to the JSON types of `schema`, and decodes it. It is a modified copy of `old`.
 ///
 /// # Errors
 /// The message for a 422's "patch: Invalid value" cause: `cannot restore slice from map`, `unrecognized type: int32`.
-pub fn convert(value: &mut Value, schema: &Schema) -> Result<Decoded, String> {
+pub fn convert(value: &mut Value, schema: &Schema, old: &Value) -> Result<Decoded, String> {
     restore(value, schema)?;
-    let mut decoded = codec::decode_value(value, schema).map_err(|error| error.to_string())?;
+    let mut decoded = codec::decode_modified(value, schema, old).map_err(|error| error.to_string())?;
     decoded.strict_errors.sort();
     Ok(decoded)
 }
 
 /// Coerces `value` to the JSON types of `schema`.
 fn restore(value: &mut Value, schema: &Schema) -> Result<(), String> {
+    if value.is_stored() {
+        return Ok(());
+    }
     match (schema.node(), &mut *value) {
         (_, Value::Null) => Ok(()),
         (Node::Object(object), Value::Object(fields)) => object
             .fields()
             .iter()
-            .try_for_each(|field| fields.get_mut(field.name()).map_or(Ok(()), |value| restore(value, field.schema()))),
+            .try_for_each(|field| fields.get_mut(&field.key).map_or(Ok(()), |value| restore(value, field.schema()))),
         (Node::Object(_), other) => Err(format!("cannot restore struct from: {}", reflect_kind(other))),
         (Node::List(list), Value::Array(items)) => items.iter_mut().try_for_each(|item| restore(item, list.items())),
         (Node::List(_), other) => Err(format!("cannot restore slice from {}", reflect_kind(other))),

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::catalog::catalog;
+use crate::json;
 use proptest::prelude::*;
-use serde_json::json;
 use std::sync::Arc;
 
 fn kind(group: &str, version: &str, kind: &str) -> Arc<Schema> {
@@ -303,17 +303,18 @@ fn convert_checks_and_coerces_types() {
         // The first wrong field in the order of the Go type.
         (json!({"spec": {"paused": 1, "replicas": 2.5}}), "cannot convert float64 to int32"),
     ] {
-        assert_eq!(convert(&mut value.clone(), &schema).unwrap_err(), want, "{value}");
+        assert_eq!(convert(&mut value.clone(), &schema, &Value::Null).unwrap_err(), want, "{value}");
     }
     let mut loose =
         json!({"metadata": {"unknown": 1}, "spec": {"replicas": 2.0, "minReadySeconds": 4_294_967_299_i64}});
-    let decoded = convert(&mut loose, &schema).unwrap();
+    let decoded = convert(&mut loose, &schema, &Value::Null).unwrap();
     assert_eq!(decoded.value["spec"], json!({"replicas": 2, "minReadySeconds": 3}));
     assert_eq!(decoded.strict_errors, [r#"unknown field "metadata.unknown""#]);
 
     let secret = crate::catalog().kind("", "v1", "Secret").unwrap();
     let data = |value: Value| {
-        convert(&mut json!({"data": {"k": value}}), &secret).map(|mut secret| secret.value["data"]["k"].take())
+        convert(&mut json!({"data": {"k": value}}), &secret, &Value::Null)
+            .map(|mut secret| secret.value["data"]["k"].take())
     };
     assert_eq!(data(json!("aG\nk=")), Ok(json!("aGk=")));
     assert_eq!(data(json!([104, 105.0])), Ok(json!("aGk=")));

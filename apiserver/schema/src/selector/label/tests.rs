@@ -127,7 +127,7 @@ fn matching() {
         assert_eq!(selector.matches(web.as_slice()), expected, "{text}");
         let map: BTreeMap<String, String> = web.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect();
         assert_eq!(selector.matches(&map), expected, "{text}");
-        let json: Value = serde_json::to_value(&map).unwrap();
+        let json: Value = crate::value::to_value(&map).unwrap();
         assert_eq!(selector.matches(&json), expected, "{text}");
     }
     assert!(!Selector::Nothing.matches(web.as_slice()));
@@ -205,7 +205,7 @@ fn recorded_selectors_match_upstream() {
                 let real: Vec<&str> = items.iter().filter_map(|item| item["metadata"]["name"].as_str()).collect();
                 assert_eq!(names, real, "{text}");
             }
-            _ => assert_eq!(selector.unwrap_err().to_string(), response["body"]["message"], "{text}"),
+            _ => assert_eq!(response["body"]["message"], selector.unwrap_err().to_string(), "{text}"),
         }
         compared += 1;
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::containers::{self, plural, quoted};
 use super::{Pod, Violation};

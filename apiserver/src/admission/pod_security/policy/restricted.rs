@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kuorum_kinds::value as json;
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::baseline::{
     collect_forbidden_capabilities, forbidden_capabilities_detail, in_user_namespace, is_seccomp_allowed,

@@ -1,6 +1,6 @@
 //! Tests of the Pod Security Standards.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::*;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kuorum_kinds::registry::Registry;
-use serde_json::json;
+use kuorum_schema::json;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Rules modeled on widely installed CRDs, plus invalid ones, checked against the responses of kube-apiserver 1.36.
 //! Among rules of equal cost upstream reports any four (Go map order), whereas we report the first four.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Validation of PersistentVolume, which has exactly one immutable volume source.
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use super::super::{node_labels, storage};
 use crate::field::{Errors, FieldError};

@@ -1,8 +1,8 @@
 //! Validation of PersistentVolumeClaim. A bound claim may be resized and change its attributes class. An unbound claim
 //! may have its volume and storage class set later.
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use super::super::storage;
 use crate::field::{Errors, FieldError};

@@ -1,7 +1,7 @@
 //! Converts the legacy AppArmor annotations of a new pod to fields. Warnings are computed first, because the conversion
 //! hides which form the client used.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::path::Path;
 use crate::pod_template::defaults::CONTAINER_LISTS;
@@ -63,7 +63,7 @@ fn annotated_containers(pod: &Value) -> Vec<AnnotatedContainer> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     #[test]
     fn an_annotation_becomes_a_field_with_a_warning() {

@@ -1,7 +1,7 @@
 //! The Pod strategy: server-set fields, and the fields that each subresource may change. Upstream:
 //! `pkg/registry/core/pod/strategy.go`.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::app_armor;
 use crate::hooks::Context;

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::hooks::TablePrinter;
 use crate::table::{self, AGE, NAME, or_none, unix_seconds};

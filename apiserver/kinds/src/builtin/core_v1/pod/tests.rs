@@ -1,6 +1,6 @@
 //! Tests of writes to pod subresources.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::{HOOKS, default, status_warnings};
 use crate::field::FieldError;

@@ -4,7 +4,7 @@ mod resize;
 mod status;
 mod update;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;

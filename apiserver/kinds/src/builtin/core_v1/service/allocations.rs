@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use crate::value as json;
 

@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::validate::addresses;
 use super::{has_external_traffic, needs_cluster_ip, needs_health_check_port};
@@ -191,7 +191,7 @@ fn release_secondary(spec: &mut Value, before: &Value, policy: &str, errors: &mu
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kuorum_schema::json;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! The table printer for Service. Upstream: `printService`.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::hooks::TablePrinter;
 use crate::table::{self, AGE, NAME};

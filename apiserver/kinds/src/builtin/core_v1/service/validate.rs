@@ -4,8 +4,8 @@ pub mod addresses;
 
 use std::collections::HashSet;
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use super::{is_externally_accessible, needs_health_check_port};
 use crate::field::{Errors, FieldError};
@@ -364,7 +364,7 @@ fn validate_ingress_hostname(name: &str, path: &Path, errors: &mut Errors) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kuorum_schema::json;
 
     fn error_messages(spec: Value) -> Vec<String> {
         let service = json!({"spec": spec});

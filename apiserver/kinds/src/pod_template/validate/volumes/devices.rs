@@ -1,6 +1,6 @@
 //! Validation of block device and legacy in-tree volume sources.
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::super::env;
 use crate::builtin::certificates_v1::signers;

@@ -1,7 +1,7 @@
 //! Validation of in-place pod resize. Container and pod-level CPU and memory may change if the QoS class stays the
 //! same.
 
-use serde_json::{Value, json};
+use kuorum_schema::{Value, json};
 
 use super::template;
 use crate::field::{Errors, FieldError};

@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
+use kuorum_schema::Value;
 use kuorum_schema::names;
-use serde_json::Value;
 
 use super::template;
 use crate::field::{Errors, FieldError};
@@ -264,7 +264,7 @@ fn validate_dual_stack(list: &[Value], path: &Path, errors: &mut Errors) {
         }
     }
     if families != [true, false] && families != [false, true] {
-        let rendered = internal::render_list("PodIP", &Value::Array(list.to_vec()));
+        let rendered = internal::render_list("PodIP", &Value::from(list.to_vec()));
         let detail = "may specify no more than one IP for each IP family";
         errors.push(FieldError::invalid_rendered(path, &rendered, detail));
     }

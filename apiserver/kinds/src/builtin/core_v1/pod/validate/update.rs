@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use super::{format_diff, template};
 use crate::field::{Errors, FieldError};

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use serde_json::Value;
+use kuorum_schema::Value;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;

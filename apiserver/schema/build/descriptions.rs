@@ -1,10 +1,7 @@
 //! Extracts the descriptions of the built-in types from the `k8s-openapi` crate, for the OpenAPI documents.
-//!
-//! Writes `descriptions.gz` into `OUT_DIR`: gzip of a JSON object `{definition: {"": text, field: text}}`.
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::path::Path;
 
 use flate2::Compression;
 use flate2::bufread::GzEncoder;
@@ -22,8 +19,8 @@ macro_rules! describe {
     };
 }
 
-fn main() {
-    println!("cargo::rerun-if-changed=build.rs");
+/// Returns the gzip of a JSON object `{definition: {"": text, field: text}}`.
+pub fn compressed() -> Vec<u8> {
     let mut generator = SchemaGenerator::new(SchemaSettings::default());
     // The served kinds of all versions. List kinds have no descriptions of their own.
     add_root_types(&mut generator);
@@ -44,8 +41,7 @@ fn main() {
     let json = serde_json::to_vec(&descriptions).expect("maps of strings are JSON");
     let mut compressed = Vec::new();
     GzEncoder::new(json.as_slice(), Compression::best()).read_to_end(&mut compressed).expect("memory can be read");
-    let out = std::env::var_os("OUT_DIR").expect("cargo sets OUT_DIR");
-    std::fs::write(Path::new(&out).join("descriptions.gz"), compressed).expect("OUT_DIR can be written");
+    compressed
 }
 
 #[rustfmt::skip]

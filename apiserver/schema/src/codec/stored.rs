@@ -1,0 +1,217 @@
+//! Reads stored objects, whose lists and maps stay unparsed until they are used.
+//!
+//! The encoder wrote their JSON, so it needs no validation, and an unmodified part is encoded by copying its text.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::decode::untyped_number;
+use super::reader::{NotJson, Reader};
+use super::unset::set_field;
+use super::{DOCUMENT_DEPTH_MAX, DecodeError, skip};
+use crate::model::{Node, Object, Schema};
+use crate::value::{Array, Map, Members, Value};
+
+/// Each unparsed level scans its text once more, so deeper levels are parsed at once.
+const LAZY_DEPTH_MAX: usize = 7;
+
+/// Reads a stored object as [`decode_json`](super::decode_json) would: without the zero
+/// values that Go serializes.
+pub fn decode(document: &Arc<str>, schema: &Arc<Schema>) -> Result<Value, DecodeError> {
+    read(document, Some(schema))
+}
+
+/// Reads a stored object as [`parse`](super::parse) would.
+pub fn parse(document: &Arc<str>) -> Result<Value, DecodeError> {
+    read(document, None)
+}
+
+/// Returns the text of a member of an object that this server encoded, without reading the members after it.
+pub fn member<'j>(json: &'j str, name: &str) -> Option<&'j str> {
+    let mut reader = Reader::new(json);
+    reader.expect(b'{').ok()?;
+    let mut first = true;
+    while reader.next_element(b'}', std::mem::take(&mut first)).ok()? {
+        let key = reader.key().ok()?;
+        let (next, start) = (reader.peek(), reader.position());
+        match next {
+            b'{' | b'[' => reader.advance_by(skip::container_len(reader.rest().as_bytes())?),
+            _ => reader.skip(0).ok()?,
+        }
+        if key == name {
+            return Some(reader.since(start));
+        }
+    }
+    None
+}
+
+fn read(document: &Arc<str>, schema: Option<&Arc<Schema>>) -> Result<Value, DecodeError> {
+    let mut parser = Parser::new(document, 0..document.len());
+    let members = parser.members(schema, 0).map_err(|NotJson| DecodeError::Syntax("invalid JSON".to_owned()))?;
+    Ok(Value::Object(members.into()))
+}
+
+/// The JSON of a list or map within a stored object.
+#[derive(Clone)]
+pub(crate) struct Source {
+    document: Arc<str>,
+    start: u32,
+    end: u32,
+    depth: u8,
+    /// The type as which the text is decoded, or `None` if it is only parsed.
+    schema: Option<Arc<Schema>>,
+}
+
+impl Source {
+    pub fn text(&self) -> &str {
+        &self.document[self.range()]
+    }
+
+    /// Returns whether the text is what the encoder writes for a value of type `schema`.
+    pub fn has_type(&self, schema: &Schema) -> bool {
+        self.schema.as_deref().is_some_and(|own| std::ptr::eq(own, schema))
+    }
+
+    /// Returns whether the value is exactly its text, zero values included.
+    pub fn is_untyped(&self) -> bool {
+        self.schema.is_none()
+    }
+
+    pub fn members(&self) -> Members {
+        self.parser().members(self.schema.as_ref(), self.depth.into()).unwrap_or_default()
+    }
+
+    pub fn items(&self) -> Vec<Value> {
+        self.parser().items(self.schema.as_ref(), self.depth.into()).unwrap_or_default()
+    }
+
+    fn parser(&self) -> Parser<'_> {
+        Parser::new(&self.document, self.range())
+    }
+
+    fn range(&self) -> Range<usize> {
+        self.start as usize..self.end as usize
+    }
+}
+
+/// Equal sources yield equal values.
+impl PartialEq for Source {
+    fn eq(&self, other: &Source) -> bool {
+        self.schema.as_ref().map(Arc::as_ptr) == other.schema.as_ref().map(Arc::as_ptr) && self.text() == other.text()
+    }
+}
+
+type Type<'s> = Option<&'s Arc<Schema>>;
+
+struct Parser<'d> {
+    document: &'d Arc<str>,
+    /// The position of the reader's text in the document.
+    offset: usize,
+    reader: Reader<'d>,
+}
+
+impl<'d> Parser<'d> {
+    fn new(document: &'d Arc<str>, range: Range<usize>) -> Self {
+        Parser { document, offset: range.start, reader: Reader::new(document.get(range).unwrap_or_default()) }
+    }
+
+    fn value(&mut self, schema: Type<'_>, depth: usize) -> Result<Value, NotJson> {
+        match self.reader.peek() {
+            b'"' => Ok(self.reader.string()?.into()),
+            open @ (b'{' | b'[') => self.container(open, container_type(schema, open), depth),
+            b't' => self.reader.literal("true").map(|()| Value::Bool(true)),
+            b'f' => self.reader.literal("false").map(|()| Value::Bool(false)),
+            b'n' => self.reader.literal("null").map(|()| Value::Null),
+            _ => Ok(Value::Number(untyped_number(self.reader.number()?, false)?)),
+        }
+    }
+
+    fn container(&mut self, open: u8, schema: Type<'_>, depth: usize) -> Result<Value, NotJson> {
+        if depth > DOCUMENT_DEPTH_MAX {
+            return Err(NotJson);
+        }
+        Ok(match (self.skip_container(schema, depth)?, open) {
+            (Some(source), b'{') => Value::Object(Map::stored(source)),
+            (Some(source), _) => Value::Array(Array::stored(source)),
+            (None, b'{') => Value::Object(self.members(schema, depth)?.into()),
+            (None, _) => Value::Array(self.items(schema, depth)?.into()),
+        })
+    }
+
+    /// Skips a list or map and returns its text, unless it is too deep or may turn out to be empty.
+    fn skip_container(&mut self, schema: Type<'_>, depth: usize) -> Result<Option<Source>, NotJson> {
+        let rest = self.reader.rest().as_bytes();
+        if depth > LAZY_DEPTH_MAX || matches!(rest.get(1), Some(b'}' | b']')) {
+            return Ok(None);
+        }
+        let len = skip::container_len(rest).ok_or(NotJson)?;
+        if schema.is_some_and(|schema| schema.as_object().is_some()) && !has_set_field(&rest[..len]) {
+            return Ok(None);
+        }
+        let start = self.offset + self.reader.position();
+        self.reader.advance_by(len);
+        let (start, end) = (start as u32, (start + len) as u32);
+        Ok(Some(Source { document: self.document.clone(), start, end, depth: depth as u8, schema: schema.cloned() }))
+    }
+
+    fn members(&mut self, schema: Type<'_>, depth: usize) -> Result<Members, NotJson> {
+        self.reader.expect(b'{')?;
+        let values = match schema.map(|schema| schema.node()) {
+            Some(Node::Object(object)) => return self.fields(object, depth),
+            Some(Node::Map(map)) => Some(map.values()),
+            _ => None,
+        };
+        let mut members = Members::default();
+        while self.reader.next_element(b'}', members.len() == 0)? {
+            let key = self.reader.key()?;
+            members.insert(key.into(), self.value(values, depth + 1)?);
+        }
+        Ok(members)
+    }
+
+    fn fields(&mut self, object: &Object, depth: usize) -> Result<Members, NotJson> {
+        let mut members = Members::for_fields(object.fields.len());
+        let (mut first, mut next) = (true, 0);
+        while self.reader.next_element(b'}', std::mem::take(&mut first))? {
+            let Some(position) = object.position_from(next, &self.reader.key()?) else {
+                self.reader.skip(depth)?;
+                continue;
+            };
+            next = position + 1;
+            let field = &object.fields[position];
+            let value = self.value(Some(field.schema()), depth + 1)?;
+            set_field(&mut members, field, Some(value), false);
+        }
+        Ok(members)
+    }
+
+    fn items(&mut self, schema: Type<'_>, depth: usize) -> Result<Vec<Value>, NotJson> {
+        self.reader.expect(b'[')?;
+        let schema = schema.and_then(|schema| schema.as_list()).map(|list| list.items());
+        let mut items = Vec::new();
+        while self.reader.next_element(b']', items.is_empty())? {
+            items.push(self.value(schema, depth + 1)?);
+        }
+        Ok(items)
+    }
+}
+
+/// Returns the type of the list or map that begins with `open`, if `schema` gives it one.
+fn container_type(schema: Type<'_>, open: u8) -> Type<'_> {
+    match (schema?.node(), open) {
+        (Node::Object(_) | Node::Map(_), b'{') | (Node::List(_), b'[') => schema,
+        (Node::Union(union), b'{') => Some(union.object()),
+        (Node::Union(union), _) => union.list(),
+        _ => None,
+    }
+}
+
+/// Returns whether the JSON of a struct certainly has a field that is not zero.
+fn has_set_field(json: &[u8]) -> bool {
+    (0..json.len()).any(|at| match json[at..] {
+        [b':', b'"', first, ..] => !matches!(first, b'"' | b'0'),
+        [b':', b'[', first, ..] => first != b']',
+        [b':', first, ..] => matches!(first, b't' | b'1'..=b'9'),
+        _ => false,
+    })
+}
