@@ -95,10 +95,10 @@ mod tests {
         for class in [STORAGE, INGRESS] {
             let cases = [
                 (json!({"spec": {}}), false),
-                (json!({"spec": {class.field: null}}), false),
-                (json!({"spec": {class.field: ""}}), true),
-                (json!({"spec": {class.field: "x"}}), true),
-                (json!({"metadata": {"annotations": {class.annotation: ""}}}), true),
+                (json!({"spec": {(class.field): null}}), false),
+                (json!({"spec": {(class.field): ""}}), true),
+                (json!({"spec": {(class.field): "x"}}), true),
+                (json!({"metadata": {"annotations": {(class.annotation): ""}}}), true),
                 (json!({"metadata": {"annotations": {"other": "x"}}}), false),
             ];
             for (object, expected) in cases {
@@ -111,7 +111,7 @@ mod tests {
     fn every_default_class_contains_the_marker() {
         for class in [STORAGE, INGRESS] {
             for annotation in class.default_annotations {
-                assert!(json!({ *annotation: "true" }).to_string().contains(class.marker));
+                assert!(json!({ annotation: "true" }).to_string().contains(class.marker));
             }
         }
     }

@@ -14,7 +14,7 @@ async fn concurrent_patches_are_all_applied() {
     let patches = (0..50).map(|i| {
         let server = server.clone();
         tokio::spawn(async move {
-            let body = json!({"data": {format!("k{i}"): "v"}});
+            let body = json!({"data": {(format!("k{i}")): "v"}});
             server.patch(&format!("{CONFIG_MAPS}/a"), MERGE, &body).await.is(200);
         })
     });

@@ -56,7 +56,7 @@ async fn concurrent_patches_each_remove_one_owner() {
     let path = format!("{SECRETS}/a");
     let patch = async |server: &Server, index: usize| {
         let removal = json!({"$patch": "delete", "uid": owners[index]["uid"]});
-        let patch = json!({"metadata": {"labels": {format!("l{index}"): "v"}, "ownerReferences": [removal]}});
+        let patch = json!({"metadata": {"labels": {(format!("l{index}")): "v"}, "ownerReferences": [removal]}});
         server.patch(&path, STRATEGIC, &patch).await
     };
     cluster.race(100, 200, patch).await;
@@ -71,7 +71,7 @@ async fn all_write_verbs_succeed_under_contention() {
     const WRITERS: usize = 30;
     let cluster = Cluster::start(2).await;
     let path = format!("{CONFIG_MAPS}/a");
-    let with = |index: usize| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": {format!("k{index}"): "v"}});
+    let with = |index: usize| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": {(format!("k{index}")): "v"}});
     cluster.0[0].post(CONFIG_MAPS, &config_map("a")).await.is(201);
     cluster.race(WRITERS, 200, async |server, index| server.put(&path, &with(index)).await).await;
     cluster.0[0].put(&path, &config_map("a")).await.is(200);

@@ -135,7 +135,7 @@ async fn crd_update_takes_effect_on_every_front_end_immediately() {
         let (field, name) = (format!("f{round}"), format!("w{round}"));
         properties[&field] = json!({"type": "integer", "default": round});
         update_crd_versions(&first, versions(json!({"type": "object", "properties": properties}))).await;
-        let created = second.post(WIDGETS, &widget(&name, json!({&field: 7}))).await.is(201).json();
+        let created = second.post(WIDGETS, &widget(&name, json!({field: 7}))).await.is(201).json();
         assert_eq!(created["spec"][&field], 7, "the newest field is kept");
         let older = first.get(&format!("{WIDGETS}/w0")).await.is(200).json();
         assert_eq!(older["spec"][&field], if round == 0 { 7 } else { round });

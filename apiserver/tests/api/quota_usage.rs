@@ -64,7 +64,7 @@ async fn a_pod_that_enters_a_scope_is_charged() {
 async fn claims_and_pods_share_the_quota_of_an_extended_resource() {
     for name in [EXPLICIT, IMPLICIT] {
         let resource = format!("requests.{name}");
-        let (server, _controllers) = with_quota(json!({"hard": {&resource: "3"}})).await;
+        let (server, _controllers) = with_quota(json!({"hard": {resource: "3"}})).await;
         server.post(CLAIMS, &claim("a", 4)).await.is(403);
         server.post(PODS, &pod("a", json!({name: "4"}))).await.is(403);
         server.post(CLAIMS, &claim("a", 2)).await.is(201);
@@ -79,7 +79,7 @@ async fn claims_and_pods_share_the_quota_of_an_extended_resource() {
 #[tokio::test]
 async fn pod_charge_covers_one_generated_claim() {
     let resource = format!("requests.{EXPLICIT}");
-    let (server, _controllers) = with_quota(json!({"hard": {&resource: "2"}})).await;
+    let (server, _controllers) = with_quota(json!({"hard": {resource: "2"}})).await;
     let created = server.post(PODS, &pod("p", json!({EXPLICIT: "2"}))).await.is(201).json();
     let generated = |name: &str, count: u32, uid: &Value| {
         let mut claim = claim(name, count);
