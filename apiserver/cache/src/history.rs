@@ -9,7 +9,14 @@ use crate::error::StoreError;
 use crate::pinned::Pinned;
 use crate::resource::Resource;
 use crate::snapshot::{Snapshot, SnapshotError};
-use crate::watch::{Event, Filter, Hub, Scope, WatchError, WatchSource, WatchStart, Watcher, watch_selection};
+use crate::watch::{
+    BucketKey, Event, Filter, Hub, Lookup, Scope, WatchError, WatchSource, WatchStart, Watcher, watch_selection,
+};
+
+/// Maximum history that a new watch may load into memory. Beyond this the watch expires and the client relists.
+pub(crate) const HISTORY_BYTES_MAX: usize = 32 << 20;
+/// A watcher that has missed more revisions than this reads the whole range, instead of each of them.
+const SINGLE_READS_MAX: usize = 64;
 
 impl Resource {
     /// Begins a watch of the objects in `scope` for which `filter` holds.
@@ -31,11 +38,12 @@ impl Resource {
             WatchStart::State => u64::MAX,
             WatchStart::After(revision) => revision,
         };
-        let (mut subscription, snapshot) = self.shared.hub.subscribe(&scope, namespaced, after, || self.snapshot());
-        let horizon = subscription.horizon;
-        let initial = matches!(start, WatchStart::State).then(|| self.scope_cursor(&snapshot, &scope));
+        let (mut subscription, (cached, initial)) = self.shared.hub.subscribe(&scope, namespaced, after, || {
+            let snapshot = self.snapshot();
+            (snapshot.state.changed, (start == WatchStart::State).then(|| self.scope_cursor(&snapshot, &scope)))
+        });
+        let (horizon, bucket) = (subscription.horizon, subscription.key.clone());
         // The watcher already has everything up to `skip`, from its initial objects or its start revision.
-        let cached = snapshot.state.changed;
         let skip = if initial.is_some() { cached } else { after };
         let mut selection = watch_selection(scope, filter, namespaced);
         // A watch from a future revision skips events that others get.
@@ -45,7 +53,7 @@ impl Resource {
         if let WatchStart::After(revision) = start
             && revision < horizon
         {
-            let history = self.history(revision, horizon, deadline).await?;
+            let history = self.missed_events(&bucket, revision, horizon, deadline).await?;
             watcher.replay_history(history.into_iter().chain(recent));
         } else {
             watcher.replay_ring(&recent);
@@ -53,15 +61,68 @@ impl Resource {
         Ok(watcher)
     }
 
-    /// Returns a cursor over the objects of a scope: one object, one namespace, or all.
+    /// Returns a cursor over the objects of a scope: one object, one node, one namespace, or all.
     fn scope_cursor(&self, snapshot: &Snapshot, scope: &Scope) -> crate::snapshot::SnapshotCursor {
         let namespace = scope.namespace.as_deref().unwrap_or("");
         let key = match (&scope.name, self.spec().namespaced, namespace) {
             (Some(name), false, _) => name.clone(),
-            (Some(_), true, "") | (None, _, _) => return snapshot.cursor(namespace, ""),
+            (Some(_), true, "") | (None, _, _) => {
+                return self.node_cursor(snapshot, scope, "").unwrap_or_else(|| snapshot.cursor(namespace, ""));
+            }
             (Some(name), true, namespace) => [namespace, "/", name].concat(),
         };
         snapshot.cursor_for_key(&key)
+    }
+
+    /// Reads the events in `(after, up_to]` that may match `bucket` from the store.
+    async fn missed_events(
+        &self,
+        bucket: &BucketKey,
+        after: u64,
+        up_to: u64,
+        deadline: Instant,
+    ) -> Result<Vec<Arc<Event>>, WatchError> {
+        let lookup = || self.shared.hub.past(|past| past.lookup(bucket, after, up_to));
+        let mut found = lookup();
+        if let Lookup::UnknownUpTo(_) = found {
+            let indexing = tokio::time::timeout_at(deadline, self.shared.indexing.lock());
+            let _indexing = indexing.await.map_err(|_| StoreError::Deadline)?;
+            if let Lookup::UnknownUpTo(unknown) = lookup() {
+                let events = self.index_history(after, unknown, deadline).await?;
+                if unknown == up_to {
+                    return Ok(events);
+                }
+            }
+            found = lookup();
+        }
+        // The store may have compacted revisions that are still indexed.
+        let oldest = self.shared.store.upgrade().map_or(0, |store| store.progress.compacted());
+        match found {
+            _ if after < oldest => Err(WatchError::Expired { requested: after, oldest }),
+            Lookup::Refused => Err(WatchError::Expired { requested: after, oldest: up_to }),
+            Lookup::Revisions(revisions) if revisions.len() <= SINGLE_READS_MAX => {
+                let mut events = Vec::new();
+                for revision in revisions {
+                    events.extend(self.history(revision - 1, revision, deadline).await?);
+                    if events.iter().map(|event| event.versions_bytes()).sum::<usize>() > HISTORY_BYTES_MAX {
+                        return Err(WatchError::Expired { requested: after, oldest });
+                    }
+                }
+                Ok(events)
+            }
+            _ => self.history(after, up_to, deadline).await,
+        }
+    }
+
+    /// Like [`Resource::history`], and tells the hub's index the outcome.
+    async fn index_history(&self, after: u64, up_to: u64, deadline: Instant) -> Result<Vec<Arc<Event>>, WatchError> {
+        let events = self.history(after, up_to, deadline).await;
+        self.shared.hub.past(|past| match &events {
+            Ok(events) => past.prepend(after, up_to, events),
+            Err(WatchError::Expired { .. }) => past.refuse(after, up_to),
+            Err(WatchError::Store(_)) => {}
+        });
+        events
     }
 
     /// Reads the events in `(after, up_to]` from the store.

@@ -10,7 +10,7 @@
 //! A module imports only modules that come before it in this list:
 //!
 //! 1. Data: `error`, `key`, `value`, `resource_metrics`, `transform`, `object`, `observer`, `txn`, `object_tree`,
-//!    `snapshot`, `pinned`, `negotiation`.
+//!    `node_index`, `snapshot`, `pinned`, `negotiation`.
 //! 2. One resource: `context`, `watch`, `resource`, `history`, `stats`.
 //! 3. All resources: `inner`, `apply`.
 //! 4. The backends, `memory` and `remote`, and then `store`.
@@ -23,6 +23,7 @@ mod inner;
 mod key;
 mod memory;
 mod negotiation;
+mod node_index;
 mod object;
 mod object_tree;
 mod observer;

@@ -15,14 +15,15 @@ use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::error::StoreError;
+use crate::node_index::NodeIndex;
 use crate::object::{Field, Object};
 use crate::object_tree::ObjectTree;
 use crate::observer::{Change, Observer};
 use crate::pinned::{Account, Pinned};
 use crate::resource_metrics::ResourceMetrics;
-use crate::snapshot::{ResourceState, Snapshot, SnapshotError};
+use crate::snapshot::{ResourceState, Snapshot, SnapshotCursor, SnapshotError};
 use crate::transform::{ENCRYPTED_PREFIX, KeyTag, Unreadable, UnreadableSet};
-use crate::watch::Hub;
+use crate::watch::{Hub, Scope};
 
 /// Describes a resource to cache.
 #[derive(Clone)]
@@ -48,6 +49,8 @@ pub(crate) struct ResourceInner {
     pub hub: Hub,
     pub metrics: ResourceMetrics,
     index: RwLock<HashSet<ByKey>>,
+    /// Changes together with `state`, inside its own write lock.
+    nodes: RwLock<NodeIndex>,
     observers: Observers,
     followers: Observers,
     pins: Account,
@@ -56,6 +59,8 @@ pub(crate) struct ResourceInner {
     loaded: watch::Sender<bool>,
     /// Held while an old revision is read from the store: one such read at a time per resource.
     loading: tokio::sync::Mutex<()>,
+    /// Held while the store's history is read into the hub's index, so that watchers that resume together share a read.
+    pub indexing: tokio::sync::Mutex<()>,
 }
 
 type Observers = RwLock<Vec<Arc<dyn Observer>>>;
@@ -63,7 +68,8 @@ type Observers = RwLock<Vec<Arc<dyn Observer>>>;
 impl Resource {
     pub(crate) fn new(spec: ResourceSpec, store: Weak<Context>, pins: Account) -> Self {
         let shared = ResourceInner {
-            hub: Hub::new(spec.fields.len()),
+            hub: Hub::new(&spec.fields),
+            nodes: RwLock::new(NodeIndex::new(&spec.fields, [])),
             metrics: ResourceMetrics::new(&spec.prefix),
             spec,
             store,
@@ -75,6 +81,7 @@ impl Resource {
             unreadable: UnreadableSet::default(),
             loaded: watch::Sender::new(false),
             loading: tokio::sync::Mutex::default(),
+            indexing: tokio::sync::Mutex::default(),
         };
         Resource { shared: Arc::new(shared) }
     }
@@ -156,6 +163,15 @@ impl Resource {
         let revision = self.current_revision();
         let state = self.shared.state.load_full();
         Snapshot { revision: revision.max(state.changed), state }
+    }
+
+    /// Returns a cursor over the objects of `snapshot` on the scope's node and in its namespace, from the key `start`
+    /// on. Returns `None` if the scope names no node, or if the index has changed since the snapshot.
+    pub fn node_cursor(&self, snapshot: &Snapshot, scope: &Scope, start: &str) -> Option<SnapshotCursor> {
+        let (field, node) = scope.field.as_ref()?;
+        let nodes = self.shared.nodes.read();
+        let objects = nodes.get(*field, node).filter(|_| Arc::ptr_eq(&snapshot.state, &self.shared.state.load()))?;
+        Some(snapshot.cursor_in(&objects, scope.namespace.as_deref().unwrap_or(""), start))
     }
 
     /// Returns all objects at `revision`: from memory if nothing has changed since or a paged list retains that
@@ -281,6 +297,7 @@ impl Resource {
     #[expect(clippy::mutable_key_type, reason = "hash and order are those of the key, which does not change")]
     pub(crate) fn replace(&self, objects: Vec<Arc<Object>>, revision: u64) {
         let index: HashSet<ByKey> = objects.iter().cloned().map(ByKey).collect();
+        let nodes = NodeIndex::new(&self.shared.spec.fields, &objects);
         let state = Arc::new(ResourceState { objects: ObjectTree::from_sorted(objects), changed: revision });
         let replaced = self.shared.state.load_full();
         self.shared.pins.release_all();
@@ -294,8 +311,8 @@ impl Resource {
             };
             notify(&self.shared.observers);
             {
-                let mut current = self.shared.index.write();
-                *current = index;
+                let (mut current, mut current_nodes) = (self.shared.index.write(), self.shared.nodes.write());
+                (*current, *current_nodes) = (index, nodes);
                 self.shared.unreadable.replace();
                 self.shared.state.store(state.clone());
             }
@@ -332,8 +349,9 @@ impl Resource {
         };
         notify(&self.shared.observers);
         {
-            let mut index = self.shared.index.write();
+            let (mut index, mut nodes) = (self.shared.index.write(), self.shared.nodes.write());
             for change in changes {
+                nodes.update(change.before.as_ref(), change.after.as_ref());
                 match (&change.before, &change.after) {
                     (_, Some(object)) => drop(index.replace(ByKey(object.clone()))),
                     (Some(object), None) => drop(index.remove(object.key())),

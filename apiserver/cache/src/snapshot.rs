@@ -59,23 +59,33 @@ impl Snapshot {
 
     /// Returns a cursor over the objects of `namespace` (all namespaces if empty) whose key is not less than `start`.
     pub fn cursor(&self, namespace: &str, start: &str) -> SnapshotCursor {
-        let objects = &self.state.objects;
+        self.cursor_in(&self.state.objects, namespace, start)
+    }
+
+    /// Like [`Snapshot::cursor`], over a subset of the snapshot's objects.
+    pub(crate) fn cursor_in(&self, objects: &ObjectTree, namespace: &str, start: &str) -> SnapshotCursor {
         let (first, end) = match namespace {
             "" => (0, objects.len()),
             // '0' is the character after '/'.
             _ => (objects.rank(&format!("{namespace}/")), objects.rank(&format!("{namespace}0"))),
         };
-        self.cursor_for_ranks(first.max(objects.rank(start))..end)
+        self.cursor_for_ranks(objects, first.max(objects.rank(start))..end)
     }
 
     /// Returns a cursor over the object with this key, which is empty if there is none.
     pub fn cursor_for_key(&self, key: &str) -> SnapshotCursor {
         let rank = self.state.objects.rank(key);
-        self.cursor_for_ranks(rank..rank + usize::from(self.get(key).is_some()))
+        self.cursor_for_ranks(&self.state.objects, rank..rank + usize::from(self.get(key).is_some()))
     }
 
-    fn cursor_for_ranks(&self, ranks: Range<usize>) -> SnapshotCursor {
-        SnapshotCursor { snapshot: self.clone(), ranks, leaf: ObjectTree::default(), leaf_rank: 0 }
+    fn cursor_for_ranks(&self, objects: &ObjectTree, ranks: Range<usize>) -> SnapshotCursor {
+        SnapshotCursor {
+            snapshot: self.clone(),
+            objects: objects.clone(),
+            ranks,
+            leaf: ObjectTree::default(),
+            leaf_rank: 0,
+        }
     }
 }
 
@@ -83,6 +93,8 @@ impl Snapshot {
 #[derive(Clone)]
 pub struct SnapshotCursor {
     snapshot: Snapshot,
+    /// The snapshot's objects, or the subset that an index has selected.
+    objects: ObjectTree,
     ranks: Range<usize>,
     /// The leaf of the last object returned. `leaf_rank` is the rank of that leaf's first object.
     leaf: ObjectTree,
@@ -94,7 +106,7 @@ impl SnapshotCursor {
     pub fn next_object(&mut self) -> Option<&Arc<Object>> {
         let rank = self.ranks.next()?;
         if rank >= self.leaf_rank + self.leaf.len() {
-            let (leaf, within) = self.snapshot.state.objects.leaf(rank);
+            let (leaf, within) = self.objects.leaf(rank);
             (self.leaf, self.leaf_rank) = (leaf.clone(), rank - within);
         }
         self.leaf.at(rank - self.leaf_rank)
@@ -102,7 +114,7 @@ impl SnapshotCursor {
 
     /// Returns the last object of the range.
     pub fn last(&self) -> Option<&Arc<Object>> {
-        self.snapshot.state.objects.at(self.ranks.clone().next_back()?)
+        self.objects.at(self.ranks.clone().next_back()?)
     }
 
     /// How many objects are left.

@@ -6,10 +6,13 @@
 mod bucket;
 mod event;
 mod hub;
+mod past;
 mod watcher;
 
+pub(crate) use bucket::BucketKey;
 pub use event::{Event, EventType};
 pub(crate) use hub::Hub;
+pub(crate) use past::Lookup;
 pub use watcher::{Chunk, ChunkLimits, Format, JsonLines, WatchEnd, Watcher};
 pub(crate) use watcher::{WatchSource, watch_selection};
 

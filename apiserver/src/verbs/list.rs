@@ -192,16 +192,20 @@ pub async fn read_page(
         _ => resource.check_all_readable(namespace),
     };
     readable.map_err(store_error)?;
+    let limit = if limit == 0 { usize::MAX } else { limit };
+    // A page that may be full is scanned, because its continue token depends on all remaining objects.
+    let on_node = resource.node_cursor(&snapshot, &selection.scope, &start).filter(|cursor| cursor.remaining() < limit);
     let (mut cursor, scoped) = match (&selection.scope.namespace, &selection.scope.name) {
         (Some(namespace), Some(name)) => (snapshot.cursor_for_key(&format!("{namespace}/{name}")), true),
         (None, Some(name)) if !resource.spec().namespaced => (snapshot.cursor_for_key(name), true),
-        (namespace, name) => (snapshot.cursor(namespace.as_deref().unwrap_or(""), &start), name.is_none()),
+        (namespace, name) => {
+            (on_node.unwrap_or_else(|| snapshot.cursor(namespace.as_deref().unwrap_or(""), &start)), name.is_none())
+        }
     };
     let converts = selection.needs_conversion(request);
     if converts && selection.reads_served_fields {
         conversion::ensure_converted(request, &Items::Range(cursor.clone()).collect::<Vec<_>>()).await?;
     }
-    let limit = if limit == 0 { usize::MAX } else { limit };
     let (selected, scanned) = if scoped && selection.is_key_range() {
         (None, limit)
     } else {

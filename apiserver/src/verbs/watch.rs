@@ -212,9 +212,13 @@ impl Stream for EventStream {
                 }
                 Poll::Pending => {}
             }
-            let end_signals =
-                [this.timeout.as_mut().poll(cx), this.drain.as_mut().poll(cx), this.schema.as_mut().poll(cx)];
-            if end_signals.iter().any(Poll::is_ready) {
+            if this.drain.as_mut().poll(cx).is_ready() {
+                this.ended = true;
+                // With a last bookmark, the next front-end need not read up to a minute of history for this client.
+                let revision = this.watcher.synced_revision().filter(|_| this.bookmarks.is_some());
+                return Poll::Ready(revision.map(|revision| this.encoder.bookmark(revision, false)));
+            }
+            if this.timeout.as_mut().poll(cx).is_ready() || this.schema.as_mut().poll(cx).is_ready() {
                 this.ended = true;
                 return Poll::Ready(None);
             }

@@ -13,12 +13,11 @@ use tonic::transport::Channel;
 
 use super::{MESSAGE_BYTES_MAX, Remote};
 use crate::error::StoreError;
+use crate::history::HISTORY_BYTES_MAX;
 use crate::object::Object;
 use crate::resource::Resource;
 use crate::snapshot::SnapshotError;
 
-/// Maximum history that a new watch may load into memory. Beyond this the watch expires and the client relists.
-const HISTORY_BYTES_MAX: usize = 32 << 20;
 /// Maximum failed attempts for a historical read.
 const ATTEMPTS_MAX: usize = 3;
 /// How long a failed read waits for the session to notice the same failure and move.

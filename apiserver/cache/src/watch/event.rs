@@ -78,6 +78,11 @@ impl Event {
         self.deleted.get_or_init(|| Arc::new(before.at_revision(self.revision)))
     }
 
+    /// Returns the approximate bytes of both versions, neither of which the cache shares if they come from the store.
+    pub(crate) fn versions_bytes(&self) -> usize {
+        self.before.iter().chain(&self.after).map(|object| object.memory_bytes()).sum()
+    }
+
     /// Returns the approximate bytes that only this event keeps alive. The new version is excluded, because the cache
     /// usually holds it.
     pub(super) fn memory_bytes(&self) -> usize {

@@ -10,6 +10,9 @@ use tokio::time::Instant;
 use super::Scope;
 use super::bucket::{Bucket, BucketKey, Delivery};
 use super::event::Event;
+use super::past::PastEvents;
+use crate::node_index::node_field;
+use crate::object::Field;
 use crate::observer::Change;
 
 /// Maximum events in a resource's ring: enough for a client to reconnect, and for a slow watcher to catch up after a
@@ -29,6 +32,7 @@ struct HubState {
     ring_bytes: usize,
     /// Every event with a greater revision is in the ring.
     horizon: u64,
+    past: PastEvents,
     next_sequence: u64,
     buckets: Buckets,
 }
@@ -44,7 +48,7 @@ struct Buckets {
 
 /// A new watcher's position in its bucket, and its backlog.
 pub(crate) struct Subscription {
-    pub(super) key: BucketKey,
+    pub key: BucketKey,
     pub(super) bucket: Arc<Bucket>,
     pub(super) slot: usize,
     pub(super) position: u64,
@@ -55,9 +59,9 @@ pub(crate) struct Subscription {
 }
 
 impl Hub {
-    pub fn new(fields: usize) -> Self {
-        let mut state = HubState::default();
-        state.buckets.by_field.resize_with(fields, HashMap::new);
+    pub fn new(fields: &[Field]) -> Self {
+        let mut state = HubState { past: PastEvents::new(node_field(fields)), ..HubState::default() };
+        state.buckets.by_field.resize_with(fields.len(), HashMap::new);
         Hub { state: Mutex::new(state) }
     }
 
@@ -105,6 +109,7 @@ impl Hub {
             state.ring.clear();
             state.ring_bytes = 0;
             state.horizon = revision;
+            state.past.reset(revision);
             state.buckets.for_each(|bucket| {
                 bucket.reset();
                 bucket.take_waiting(Instant::now(), &mut woken);
@@ -128,6 +133,11 @@ impl Hub {
         let first = state.ring.partition_point(|event| event.revision() <= after);
         let backlog = state.ring.range(first..).filter(|event| key.matches(event)).cloned().collect();
         (Subscription { key, bucket, slot, position, backlog, horizon: state.horizon }, read_state())
+    }
+
+    /// Reads or extends the index of the events that are older than the ring.
+    pub fn past<T>(&self, access: impl FnOnce(&mut PastEvents) -> T) -> T {
+        access(&mut self.state.lock().past)
     }
 
     /// Counts the watchers of the whole resource, of the namespace, and of the object.
@@ -184,6 +194,7 @@ impl HubState {
             while self.ring.front().is_some_and(|event| event.revision() == revision) {
                 let Some(event) = self.ring.pop_front() else { break };
                 self.ring_bytes -= event.memory_bytes();
+                self.past.push(&event);
                 self.buckets.for_each_matching(&event, |bucket| bucket.evict_through(event.sequence));
             }
             self.horizon = revision;

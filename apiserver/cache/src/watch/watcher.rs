@@ -170,9 +170,7 @@ impl Watcher {
     /// Starts with events read from the store's history, and charges them to the budget for pinned versions.
     pub(crate) fn replay_history(&mut self, events: impl Iterator<Item = Arc<Event>>) {
         self.backlog = events.filter(|event| self.subscription.key.matches(event)).collect();
-        let versions = self.backlog.iter().flat_map(|event| event.before().into_iter().chain(event.after()));
-        let bytes = versions.map(|object| object.memory_bytes()).sum();
-        self.pinned = self.resource.pin_bytes(bytes);
+        self.pinned = self.resource.pin_bytes(self.backlog.iter().map(|event| event.versions_bytes()).sum());
     }
 
     /// Returns a handle that reports when the watch must end because its initial events or history pin too much memory.

@@ -153,7 +153,7 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         let store = Store::memory();
-        let field = Field::new("spec.f", |object| object["spec"]["f"].as_str().unwrap_or("").to_owned());
+        let field = Field::new("spec.nodeName", |object| object["spec"]["f"].as_str().unwrap_or("").to_owned());
         let spec = ResourceSpec { prefix: "/registry/g/things/".into(), namespaced: true, fields: vec![field] };
         let resource = store.register(spec);
         store.start();
@@ -292,6 +292,37 @@ async fn slow_watcher_expires_without_delaying_others() {
     let mut late = fixture.watchers.pop().unwrap();
     while late.read(1000) {}
     assert_eq!(late.seen.len(), 20_000);
+}
+
+#[tokio::test]
+async fn narrow_watchers_resume_from_before_the_ring() {
+    let mut fixture = Fixture::new();
+    let on = |field| Some(Thing { label: 'x', field });
+    for (key, thing) in [("ns0/o1", on('x')), ("ns0/o2", on('z')), ("ns0/o1", on('z')), ("ns0/o2", None)] {
+        fixture.write(vec![(key.into(), thing)]).await;
+    }
+    for _ in 0..20_000 {
+        fixture.write(vec![("ns0/o0".into(), on('y'))]).await;
+    }
+    for field in ['x', 'z'] {
+        fixture.watch(Selection { field: Some(field), ..Selection::default() }, Some(u64::MAX)).await;
+    }
+    let named = Selection { namespace: Some("ns0".into()), name: Some("o2".into()), ..Selection::default() };
+    fixture.watch(named, Some(u64::MAX)).await;
+    assert_eq!(fixture.watchers.iter().map(|watcher| watcher.expected.len()).collect::<Vec<_>>(), [2, 3, 2]);
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn the_node_index_serves_only_the_current_snapshot() {
+    let mut fixture = Fixture::new();
+    let on = |field| Some(Thing { label: 'x', field });
+    fixture.write(vec![("ns0/o0".into(), on('x')), ("ns0/o1".into(), on('y')), ("ns1/o0".into(), on('x'))]).await;
+    let (scope, old) = (Scope { field: Some((0, "x".into())), ..Scope::default() }, fixture.resource.snapshot());
+    assert_eq!(fixture.resource.node_cursor(&old, &scope, "").unwrap().remaining(), 2);
+    fixture.write(vec![("ns0/o0".into(), on('y'))]).await;
+    assert!(fixture.resource.node_cursor(&old, &scope, "").is_none());
+    assert_eq!(fixture.resource.node_cursor(&fixture.resource.snapshot(), &scope, "").unwrap().remaining(), 1);
 }
 
 #[tokio::test]
