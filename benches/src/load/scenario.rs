@@ -25,7 +25,7 @@ use super::{fairness, fanout, kubelets, traffic};
 const CONFLICTS_MAX: u32 = 10_000;
 
 /// Requests in flight while objects are prepared.
-const POPULATE_CONCURRENCY: usize = 64;
+const POPULATE_CONCURRENCY: usize = 128;
 
 /// The counters and latencies of one worker.
 pub struct Tally {

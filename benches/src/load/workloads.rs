@@ -55,7 +55,7 @@ impl PodSpec<'_> {
 
     fn container(&self, name: &str, port: u16) -> Value {
         let env: Vec<_> =
-            (0..9).map(|i| json!({"name": format!("OPTION_{i}"), "value": format!("choice-{i}")})).collect();
+            (0..8).map(|i| json!({"name": format!("OPTION_{i}"), "value": format!("choice-{i}")})).collect();
         json!({
             "name": name, "image": format!("registry.example/{name}:{}", self.image_tag), "env": env,
             "ports": [{"containerPort": port}],
@@ -78,8 +78,8 @@ pub async fn patch_pod_status(client: &mut Client, pod: &str, containers: usize,
         })
     };
     let statuses: Vec<_> = CONTAINERS.iter().take(containers).map(status).collect();
-    let status =
-        json!({"phase": "Running", "podIP": "10.244.0.7", "conditions": conditions, "containerStatuses": statuses});
+    let status = json!({"phase": "Running", "hostIP": "192.0.2.1", "podIP": "10.244.0.7", "startTime": since,
+ "conditions": conditions, "containerStatuses": statuses});
     patch_status(client, pod, status).await
 }
 

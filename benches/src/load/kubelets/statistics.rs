@@ -141,7 +141,7 @@ impl Phase {
             self.requests.iter().map(|(operation, tally)| (operation.title(), tally, Some(operation.objective())));
         let others = [
             ("watch lag", &self.watch_lag, None),
-            ("watch outage", &self.watch_outages, None),
+            ("watch outage, and attempts that failed", &self.watch_outages, None),
             ("time between Lease renewals", &self.lease_gaps, None),
         ];
         requests.chain(others).filter(|(_, tally, _)| tally.done + tally.failed > 0)
