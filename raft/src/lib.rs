@@ -25,6 +25,7 @@ mod peers;
 pub mod ports;
 mod read;
 mod runtime;
+mod saved_vote;
 mod shutdown_log;
 mod snapshot;
 pub mod suite;

@@ -17,8 +17,8 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use crate::{
-    disk_stall::LogWrites,
     log_io::{LogIo, LogIoThread},
+    peers::Peers,
     ports::{LogDisk, LogEntry, LogOp, LogRead},
     tail::{Tail, entry_size},
     types::{Entry, IoFlushed, LogId, Response, TypeConfig, Vote},
@@ -34,7 +34,13 @@ const PROBE_BYTES_MAX: usize = 64 << 10;
 pub(crate) struct LogStore {
     io: LogIo,
     reader: LogReader,
-    writes: Arc<LogWrites>,
+    peers: Arc<Peers>,
+}
+
+impl Drop for LogStore {
+    fn drop(&mut self) {
+        self.peers.saved_vote.close();
+    }
 }
 
 /// Reads the log while it is written. Cheap to clone.
@@ -69,7 +75,7 @@ impl LogStore {
     pub(crate) async fn open(
         mut disk: Box<dyn LogDisk>,
         tail_bytes: usize,
-        writes: Arc<LogWrites>,
+        peers: Arc<Peers>,
         fatal: watch::Sender<Option<String>>,
     ) -> io::Result<(Self, LogIoThread)> {
         let load = move || disk.load().map(|loaded| (disk, loaded));
@@ -89,7 +95,8 @@ impl LogStore {
             replicated_below: None,
         };
         let (io, thread) = LogIo::spawn(disk, fatal)?;
-        Ok((Self { io, reader, writes }, thread))
+        peers.saved_vote.set(loaded.vote.unwrap_or_default().into());
+        Ok((Self { io, reader, peers }, thread))
     }
 
     /// A reader for parts outside of the consensus core.
@@ -115,14 +122,16 @@ impl<R: Response> RaftLogStorage<TypeConfig<R>> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        let _pending = self.writes.begin();
+        let _pending = self.peers.log_writes.begin();
         self.io.write(LogOp::SaveVote((*vote).into())).await?;
         self.state().write().vote = Some(*vote);
+        self.peers.saved_vote.set(*vote);
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.state().write().committed = committed;
+        committed.iter().for_each(|id| self.peers.record_commit(id.index));
         self.io.save_committed(committed.map(Into::into));
         Ok(())
     }
@@ -154,7 +163,7 @@ impl<R: Response> RaftLogStorage<TypeConfig<R>> for LogStore {
             callback.io_completed(Ok(()));
             return Ok(());
         };
-        let (shared, pending) = (self.reader.shared.clone(), self.writes.begin());
+        let (shared, pending) = (self.reader.shared.clone(), self.peers.log_writes.begin());
         let done = move |result: io::Result<()>| {
             drop(pending);
             if result.is_ok() {
@@ -174,7 +183,7 @@ impl<R: Response> RaftLogStorage<TypeConfig<R>> for LogStore {
             state.tail.truncate_after(last.map(|id| id.index));
             state.last = last.or(state.purged);
         }
-        let _pending = self.writes.begin();
+        let _pending = self.peers.log_writes.begin();
         self.io.write(LogOp::TruncateAfter(last.map(Into::into))).await
     }
 

@@ -3,10 +3,10 @@
 pub(crate) mod addresses;
 pub(crate) mod client;
 mod exchange;
+mod pacing;
 mod receiver;
 pub mod server;
 mod snapshot;
-mod window;
 
 use std::time::Duration;
 
@@ -60,6 +60,9 @@ pub mod header {
     pub const FROM_DIRECTORY: &str = "kuorum-from-directory";
     /// The id of the recipient's data directory.
     pub const TO_DIRECTORY: &str = "kuorum-to-directory";
+    /// Marks an append stream whose requests only ask whether the recipient has voted for a newer leader. Releases up
+    /// to 0.2 ignore it and take the requests for heartbeats, whose responses answer the same question.
+    pub const READS: &str = "kuorum-reads";
 }
 
 fn id_to_wire(id: LogId) -> v1::LogId {

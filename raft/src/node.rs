@@ -233,8 +233,7 @@ impl<M: StateMachine> Node<M> {
         let verifier = machine.snapshot_verifier();
         let peers = Arc::new(Peers::new(DiskStatus::new(disk.blocked_flag())));
         let machine = Machine::new(machine, snapshots.clone(), applied_tx, peers.announcements.clone());
-        let (store, log_thread) =
-            LogStore::open(disk, config.tail_bytes, peers.log_writes.clone(), fatal.clone()).await?;
+        let (store, log_thread) = LogStore::open(disk, config.tail_bytes, peers.clone(), fatal.clone()).await?;
         let mut log = store.reader();
         // A vote is persisted before anything is applied and is never removed, so a missing vote means a lost log.
         if has_applied && RaftLogReader::<Config<M>>::read_vote(&mut log).await?.is_none() {
@@ -263,7 +262,7 @@ impl<M: StateMachine> Node<M> {
             transport: transport.clone(),
             election_timeout: config.election_timeout_max,
         };
-        let reads = ReadIndex::spawn(raft.clone(), transport.clone());
+        let reads = ReadIndex::spawn(raft.clone(), transport.clone(), config.election_timeout_max / 2);
         let fatal_rx = fatal.subscribe();
         let (lag_tx, lag) = watch::channel(Lag::default());
         let policy = SnapshotPolicy {

@@ -1,4 +1,4 @@
-//! Peer state observed outside the log: errors, disk pressure, the leader's commit index, and snapshot transfers.
+//! Peer state observed outside the log: errors, disk pressure, the commit index, and snapshot transfers.
 
 use std::{
     collections::HashMap,
@@ -10,12 +10,14 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::{
     announcements::Announcements,
     disk_stall::LogWrites,
     leader_link::LeaderLink,
     ports::{DiskSpace, DiskStatus, LogId, NodeId},
+    saved_vote::SavedVote,
     transfer::Transfers,
 };
 
@@ -28,7 +30,8 @@ pub(crate) struct Peers {
     pub(crate) disk: Arc<DiskStatus>,
     pub(crate) log_writes: Arc<LogWrites>,
     pub(crate) leader: LeaderLink,
-    /// The highest commit index received from a leader, plus one.
+    pub(crate) saved_vote: SavedVote,
+    /// The highest commit index known, plus one. It is raised before this member applies or announces that index.
     committed_below: AtomicU64,
     states: Mutex<HashMap<NodeId, PeerState>>,
 }
@@ -40,6 +43,7 @@ struct PeerState {
     short_of_disk: bool,
     responded_at: Option<Instant>,
     leader_contact: Option<Instant>,
+    reads: Arc<Notify>,
 }
 
 impl Peers {
@@ -47,13 +51,17 @@ impl Peers {
         Self { disk: Arc::new(disk), ..Self::default() }
     }
 
-    /// Records a commit index received from a leader.
     pub(crate) fn record_commit(&self, index: u64) {
         self.committed_below.fetch_max(index + 1, Ordering::Relaxed);
     }
 
     pub(crate) fn committed_below(&self) -> u64 {
         self.committed_below.load(Ordering::Relaxed)
+    }
+
+    /// Returns the signal that a read on the peer waits for the entries that are committed.
+    pub(crate) fn reads(&self, id: NodeId) -> Arc<Notify> {
+        self.states.lock().entry(id).or_default().reads.clone()
     }
 
     /// Records a failure to replicate to the peer.

@@ -1,18 +1,20 @@
 //! Linearizable reads with ReadIndex. Concurrent callers share one round, and a follower forwards to the leader.
+//!
+//! openraft's own ReadIndex is not used. It sends a heartbeat to every member, through the Raft core at both ends. It
+//! would also be unsafe with deferred commit updates, whose responses it cannot tell from those of earlier appends.
+
+mod confirm;
 
 use std::{sync::Arc, time::Duration};
 
 use kuorum_proto::v1;
-use openraft::{
-    Raft, ReadPolicy,
-    async_runtime::watch::WatchReceiver,
-    errors::{ForwardToLeader, LinearizableReadError, RaftError},
-};
+use openraft::{Instant as _, Raft, RaftMetrics, ServerState, async_runtime::watch::WatchReceiver};
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
 };
 
+use self::confirm::Confirmer;
 use crate::{
     machine::Machine,
     network::client::{Transport, with_timeout},
@@ -27,7 +29,7 @@ const WAITING_MAX: usize = 64 * 1024;
 const ROUND_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a ReadIndex request forwarded to the leader.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum wait for a leader change before retrying.
+/// Maximum wait for a change of the Raft state before retrying.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 type Waiter = oneshot::Sender<Result<u64, ReadError>>;
@@ -41,12 +43,19 @@ pub(crate) struct ReadIndex {
 }
 
 impl ReadIndex {
-    /// Starts the two tasks that run the rounds; they end when the last handle is dropped.
-    pub(crate) fn spawn<M: StateMachine>(raft: Raft<Config<M>, Machine<M>>, transport: Arc<Transport>) -> Self {
-        let (any, any_waiting) = mpsc::channel(WAITING_MAX);
-        let (local, local_waiting) = mpsc::channel(WAITING_MAX);
-        tokio::spawn(run_rounds(ReadRound { raft: raft.clone(), forward: Some(transport) }, any_waiting));
-        tokio::spawn(run_rounds(ReadRound::<M> { raft, forward: None }, local_waiting));
+    /// Starts the two tasks that run the rounds; they end when the last handle is dropped. For `lease`, see
+    /// [`ReadRound::lease`].
+    pub(crate) fn spawn<M: StateMachine>(
+        raft: Raft<Config<M>, Machine<M>>,
+        transport: Arc<Transport>,
+        lease: Duration,
+    ) -> Self {
+        let [any, local] = [true, false].map(|forwards| {
+            let (queue, waiting) = mpsc::channel(WAITING_MAX);
+            let round = ReadRound::<M> { raft: raft.clone(), transport: transport.clone(), lease, forwards };
+            tokio::spawn(run_rounds(round, waiting));
+            queue
+        });
         Self { any, local }
     }
 
@@ -69,9 +78,9 @@ async fn wait(queue: &mpsc::Sender<Waiter>) -> Result<u64, ReadError> {
 
 /// Runs rounds sequentially. Each round serves all readers that were queued when it started.
 async fn run_rounds<M: StateMachine>(round: ReadRound<M>, mut queue: mpsc::Receiver<Waiter>) {
-    let mut waiters = Vec::new();
+    let (mut waiters, mut confirmer) = (Vec::new(), None);
     while queue.recv_many(&mut waiters, WAITING_MAX).await > 0 {
-        let outcome = round.run().await;
+        let outcome = round.run(&mut confirmer).await;
         for waiter in waiters.drain(..) {
             let _ = waiter.send(outcome.clone());
         }
@@ -80,55 +89,100 @@ async fn run_rounds<M: StateMachine>(round: ReadRound<M>, mut queue: mpsc::Recei
 
 struct ReadRound<M: StateMachine> {
     raft: Raft<Config<M>, Machine<M>>,
-    /// The transport for forwarding to the leader. If `None`, only local leadership is checked.
-    forward: Option<Arc<Transport>>,
+    transport: Arc<Transport>,
+    /// A leader that no quorum has acknowledged for this long asks nobody. No read relies on this, but a member of an
+    /// earlier release takes the question for a heartbeat, and would never help to elect another leader.
+    lease: Duration,
+    /// Whether a follower forwards to the leader, or fails.
+    forwards: bool,
+}
+
+/// What a member can do for a read.
+enum Role<'a> {
+    Leader(&'a mut Confirmer),
+    /// A leader that has yet to commit an entry of its term, or to regain its quorum.
+    Unready,
+    Follower(NodeId, Member),
 }
 
 impl<M: StateMachine> ReadRound<M> {
-    async fn run(&self) -> Result<u64, ReadError> {
+    async fn run(&self, confirmer: &mut Option<Confirmer>) -> Result<u64, ReadError> {
         let deadline = Instant::now() + ROUND_TIMEOUT;
-        let mut changes = self.raft.server_metrics();
         loop {
-            let _ = changes.borrow_and_update();
-            let reason = match self.attempt().await {
-                Err(ReadError::NoLeader(reason)) => reason,
-                outcome => return outcome,
+            let mut metrics = self.raft.metrics();
+            let role = self.role(&metrics.borrow_and_update(), confirmer);
+            let is_unready = matches!(role, Ok(Role::Unready));
+            let outcome = match role {
+                Ok(Role::Leader(confirmer)) => self.read_as_leader(confirmer, deadline).await,
+                Ok(Role::Unready) => Err(no_quorum()),
+                Ok(Role::Follower(id, leader)) => Box::pin(self.forward(id, &leader)).await,
+                Err(error) => Err(error),
             };
-            if self.forward.is_none() || Instant::now() >= deadline {
-                return Err(ReadError::NoLeader(reason));
+            let retries = matches!(outcome, Err(ReadError::NoLeader(_))) && (self.forwards || is_unready);
+            if !retries || Instant::now() >= deadline {
+                return outcome;
             }
-            let _ = tokio::time::timeout(RETRY_INTERVAL, changes.changed()).await;
+            if let Ok(Err(_)) = tokio::time::timeout(RETRY_INTERVAL, metrics.changed()).await {
+                return Err(ReadError::Stopped);
+            }
         }
     }
 
-    async fn attempt(&self) -> Result<u64, ReadError> {
-        let error = match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
-            Ok(read) => return Ok(read.read_log_id().index()),
-            Err(RaftError::Fatal(_)) => return Err(ReadError::Stopped),
-            Err(RaftError::APIError(error)) => error,
-        };
-        match (&self.forward, error) {
-            (
-                Some(transport),
-                LinearizableReadError::ForwardToLeader(ForwardToLeader {
-                    leader_id: Some(id),
-                    leader_node: Some(leader),
-                    ..
-                }),
-            ) if id != transport.id => {
-                // A frozen leader does not respond, so the request is abandoned as soon as there is a new one.
-                let mut link = transport.peers.leader.subscribe();
-                let replaced = link.wait_for(|link| link.leader.is_some_and(|leader| leader.node_id != id));
-                tokio::select! {
-                    biased;
-                    index = forward_to_leader(transport, id, &leader) => return index,
-                    _ = replaced => {}
-                    () = self.leadership_leaves(id) => {}
-                }
-                Err(ReadError::NoLeader(format!("{} is no longer the leader", leader.name)))
-            }
-            (_, error) => Err(ReadError::NoLeader(error.to_string())),
+    fn role<'a>(
+        &self,
+        metrics: &RaftMetrics<Config<M>>,
+        confirmer: &'a mut Option<Confirmer>,
+    ) -> Result<Role<'a>, ReadError> {
+        let (vote, stored) = (metrics.vote, &metrics.membership_config);
+        confirmer.take_if(|confirmer| !confirmer.is_for(vote, stored));
+        if metrics.running_state.is_err() {
+            return Err(ReadError::Stopped);
         }
+        if self.is_ready_leader(metrics) {
+            metrics.local_committed.iter().for_each(|id| self.transport.peers.record_commit(id.index));
+            let connect = || Confirmer::new(self.transport.clone(), vote, stored.clone());
+            return Ok(Role::Leader(confirmer.get_or_insert_with(connect)));
+        }
+        match self.leader(metrics).and_then(|id| Some((id, stored.get_node(&id)?))) {
+            Some((id, _)) if id == self.transport.id => Ok(Role::Unready),
+            Some((id, leader)) if self.forwards => Ok(Role::Follower(id, leader.clone())),
+            Some((_, leader)) => Err(ReadError::NoLeader(format!("{} is the leader", leader.name))),
+            None => Err(ReadError::NoLeader("no leader is known".to_owned())),
+        }
+    }
+
+    fn leader(&self, metrics: &RaftMetrics<Config<M>>) -> Option<NodeId> {
+        let announced = self.transport.peers.leader.announced(metrics.vote.into());
+        announced.map(|leader| leader.node_id).or(metrics.current_leader)
+    }
+
+    /// Returns whether this member leads, and its commit index covers everything that earlier leaders have committed.
+    fn is_ready_leader(&self, metrics: &RaftMetrics<Config<M>>) -> bool {
+        let id = self.transport.id;
+        let is_alone = || metrics.membership_config.voter_ids().all(|voter| voter == id);
+        metrics.state == ServerState::Leader
+            && self.leader(metrics) == Some(id)
+            && metrics.local_committed.is_some_and(|committed| committed.leader_id == metrics.vote.leader_id)
+            && (metrics.last_quorum_acked.is_none_or(|acked| acked.elapsed() < self.lease) || is_alone())
+    }
+
+    async fn read_as_leader(&self, confirmer: &mut Confirmer, deadline: Instant) -> Result<u64, ReadError> {
+        let index = self.transport.peers.committed_below().saturating_sub(1);
+        let keep_waiting = || Instant::now() < deadline && self.is_ready_leader(&self.raft.metrics().borrow_watched());
+        confirmer.confirm(keep_waiting).await.then_some(index).ok_or_else(no_quorum)
+    }
+
+    async fn forward(&self, id: NodeId, leader: &Member) -> Result<u64, ReadError> {
+        // A frozen leader does not respond, so the request is abandoned as soon as there is a new one.
+        let mut link = self.transport.peers.leader.subscribe();
+        let replaced = link.wait_for(|link| link.leader.is_some_and(|leader| leader.node_id != id));
+        tokio::select! {
+            biased;
+            index = forward_to_leader(&self.transport, id, leader) => return index,
+            _ = replaced => {}
+            () = self.leadership_leaves(id) => {}
+        }
+        Err(ReadError::NoLeader(format!("{} is no longer the leader", leader.name)))
     }
 
     /// Resolves when the Raft core no longer follows `leader`, for example because this member was elected.
@@ -136,6 +190,10 @@ impl<M: StateMachine> ReadRound<M> {
         let mut metrics = self.raft.server_metrics();
         while metrics.borrow_watched().current_leader == Some(leader) && metrics.changed().await.is_ok() {}
     }
+}
+
+fn no_quorum() -> ReadError {
+    ReadError::NoLeader("no quorum has confirmed this member's leadership".to_owned())
 }
 
 async fn forward_to_leader(transport: &Transport, id: NodeId, leader: &Member) -> Result<u64, ReadError> {

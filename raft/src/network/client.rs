@@ -102,21 +102,28 @@ impl<R: Response> RaftNetworkFactory<TypeConfig<R>> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: NodeId, node: &Member) -> Peer {
-        Peer::new(self.0.clone(), target, node.clone())
+        Peer::new(self.0.clone(), target, node.clone(), Traffic::Entries)
     }
 
     async fn new_heartbeat_client(&mut self, target: NodeId, node: &Member) -> Peer {
-        Peer { heartbeat_only: true, ..Peer::new(self.0.clone(), target, node.clone()) }
+        Peer::new(self.0.clone(), target, node.clone(), Traffic::Heartbeats)
     }
 }
 
-/// A client for one peer, owned by one task of the Raft core.
+/// What an append stream carries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Traffic {
+    Entries,
+    Heartbeats,
+    Reads,
+}
+
+/// A client for one peer, owned by one task.
 pub(crate) struct Peer {
     transport: Arc<Transport>,
     id: NodeId,
     member: Member,
-    /// Whether its append stream carries only heartbeats.
-    heartbeat_only: bool,
+    traffic: Traffic,
     /// The append stream, while it is idle.
     stream: Option<AppendStream>,
     /// When the stream may be opened again, if the last attempt failed.
@@ -128,8 +135,27 @@ pub(super) fn unreachable<R: Response>(error: impl std::fmt::Display) -> RPCErro
 }
 
 impl Peer {
-    fn new(transport: Arc<Transport>, id: NodeId, member: Member) -> Self {
-        Self { transport, id, member, heartbeat_only: false, stream: None, reopen_at: None }
+    fn new(transport: Arc<Transport>, id: NodeId, member: Member, traffic: Traffic) -> Self {
+        Self { transport, id, member, traffic, stream: None, reopen_at: None }
+    }
+
+    /// Returns a client for [`Self::confirms`].
+    pub(crate) fn for_reads(transport: Arc<Transport>, id: NodeId, member: Member) -> Self {
+        Self::new(transport, id, member, Traffic::Reads)
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        self.id
+    }
+
+    /// Returns whether the peer responds that it has voted for no newer leader than `vote`.
+    pub(crate) async fn confirms(&mut self, vote: Vote) -> bool {
+        let Ok(mut stream) = self.take_or_open_stream().await else { return false };
+        let request = v1::AppendRequest { vote: Some(vote_to_wire(vote)), ..v1::AppendRequest::default() };
+        let response = stream.call(request).await.map(|response| response.result);
+        let confirms = matches!(response, Ok(Some(v1::append_response::Result::Matched(_))));
+        self.stream = confirms.then_some(stream);
+        confirms
     }
 
     fn control<R: Response>(&self) -> Result<RaftClient<Channel>, RPCError<TypeConfig<R>>> {
@@ -137,7 +163,8 @@ impl Peer {
     }
 
     fn reporter(&self) -> PeerReporter {
-        PeerReporter { peers: self.transport.peers.clone(), id: self.id, carries_entries: !self.heartbeat_only }
+        let carries_entries = self.traffic == Traffic::Entries;
+        PeerReporter { peers: self.transport.peers.clone(), id: self.id, carries_entries }
     }
 
     async fn take_or_open_stream(&mut self) -> Result<AppendStream, String> {
@@ -148,18 +175,26 @@ impl Peer {
             tokio::time::sleep_until(reopen_at).await;
         }
         let announcements = self.transport.peers.announcements.clone();
-        let opened = self.open_stream().await.and_then(|stream| announcements.admit(&stream.release).map(|()| stream));
+        // Boxed, because every read would otherwise allocate room for it.
+        let opened =
+            Box::pin(self.open_stream()).await.and_then(|stream| announcements.admit(&stream.release).map(|()| stream));
         self.reopen_at = opened.is_err().then(|| Instant::now() + REOPEN_PAUSE);
         opened
     }
 
     async fn open_stream(&mut self) -> Result<AppendStream, String> {
-        let client = match self.heartbeat_only {
-            true => self.transport.control(self.id, &self.member),
-            false => self.transport.dedicated(self.id, &self.member),
+        let client = match self.traffic {
+            Traffic::Entries => self.transport.dedicated(self.id, &self.member),
+            Traffic::Heartbeats | Traffic::Reads => self.transport.control(self.id, &self.member),
         };
         let client = client.map_err(|e| e.to_string())?;
-        let open = AppendStream::open(client, |stream| self.transport.request(self.id, &self.member, stream));
+        let open = AppendStream::open(client, |stream| {
+            let mut request = self.transport.request(self.id, &self.member, stream);
+            if self.traffic == Traffic::Reads {
+                request.metadata_mut().insert(header::READS, MetadataValue::from(1));
+            }
+            request
+        });
         match tokio::time::timeout(APPEND_TIMEOUT, open).await {
             Ok(opened) => opened.map_err(|status| status.message().to_owned()),
             Err(_) => Err("timed out opening the append stream".to_owned()),

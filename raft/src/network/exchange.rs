@@ -4,20 +4,24 @@
 //! returned for reuse if a session ends with nothing in flight, and closed otherwise.
 
 use std::{
-    future::Future,
+    collections::VecDeque,
+    future::{Future, poll_fn},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
-use futures_util::{Stream, StreamExt};
+use futures_util::{
+    Stream, StreamExt,
+    stream::{self, BoxStream},
+};
 use kuorum_proto::release::Release;
 use kuorum_proto::v1::{self, append_response::Result as AppendResult, raft_client::RaftClient};
 use openraft::{
     errors::RPCError,
     raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult},
 };
+use prost::Message;
 use tokio::{
     sync::mpsc,
     time::{Instant, Sleep},
@@ -26,20 +30,17 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming, transport::Channel};
 
 use super::{
-    APPEND_WINDOW,
+    APPEND_WINDOW, APPEND_WINDOW_BYTES,
     client::{APPEND_TIMEOUT, unreachable},
-    entry_to_wire, id_from_wire, id_to_wire, vote_from_wire, vote_to_wire,
-    window::InflightWindow,
+    entry_to_wire, id_from_wire, id_to_wire,
+    pacing::Pacer,
+    vote_from_wire, vote_to_wire,
 };
 use crate::{
     peers::Peers,
     ports::NodeId,
     types::{Response, TypeConfig},
 };
-
-/// How long a commit-only update waits to be piggybacked on the next append. Followers apply that much later, but
-/// front-ends read from the leader.
-const COMMIT_UPDATE_DELAY: Duration = Duration::from_millis(5);
 
 /// Records a peer's responses and failures in the peer state and in metrics.
 #[derive(Clone)]
@@ -78,8 +79,8 @@ pub(super) struct AppendStream {
     pub(super) release: Release,
     /// Deadline of the oldest in-flight request.
     deadline: Pin<Box<Sleep>>,
-    /// When the deferred commit update is sent.
-    commit_update: Pin<Box<Sleep>>,
+    /// Wakes the session when a delay of its [`Pacer`] ends.
+    pacing: Pin<Box<Sleep>>,
 }
 
 impl AppendStream {
@@ -95,7 +96,14 @@ impl AppendStream {
         let responses = client.append(into_request(ReceiverStream::new(outgoing))).await?;
         let (release, responses) = (Release::from_metadata(responses.metadata()), responses.into_inner());
         let timer = || Box::pin(tokio::time::sleep(APPEND_TIMEOUT));
-        Ok(Self { requests, responses, release, deadline: timer(), commit_update: timer() })
+        Ok(Self { requests, responses, release, deadline: timer(), pacing: timer() })
+    }
+
+    /// Sends one request and waits for its response. After an error, the stream must not be used again.
+    pub(super) async fn call(&mut self, request: v1::AppendRequest) -> Result<v1::AppendResponse, String> {
+        self.requests.try_send(request).map_err(|error| error.to_string())?;
+        self.deadline.as_mut().reset(Instant::now() + APPEND_TIMEOUT);
+        poll_fn(|cx| self.poll_response(cx, true)).await
     }
 
     /// Polls for the next response. `awaited` is true if a request is in flight.
@@ -130,9 +138,17 @@ pub(super) struct AppendSession<'p, S> {
     /// The Raft core's requests. `None` once they are exhausted.
     input: Option<S>,
     /// Holds at most [`APPEND_WINDOW`] requests, so the stream's send queue never overflows.
-    window: InflightWindow,
+    inflight: VecDeque<InflightRequest>,
+    pacer: Pacer,
+    /// Yields when a read on the follower waits for entries.
+    reads: BoxStream<'static, ()>,
     started: Instant,
     reporter: PeerReporter,
+}
+
+struct InflightRequest {
+    bytes: usize,
+    last_entry: Option<u64>,
 }
 
 impl<'p, S> AppendSession<'p, S> {
@@ -142,47 +158,76 @@ impl<'p, S> AppendSession<'p, S> {
         input: S,
         reporter: PeerReporter,
     ) -> Self {
+        let reads = stream::unfold(reporter.peers.reads(reporter.id), |reads| async {
+            reads.notified().await;
+            Some(((), reads))
+        });
         Self {
             idle_slot,
             stream: Some(stream),
             input: Some(input),
-            window: InflightWindow::default(),
+            inflight: VecDeque::new(),
+            pacer: Pacer::default(),
+            reads: reads.boxed(),
             started: Instant::now(),
             reporter,
         }
     }
 
-    /// Sends the core's pending requests while the window has room.
+    /// Sends the core's pending requests, as far as the window and the pacer allow.
     fn send<R: Response>(&mut self, cx: &mut Context<'_>)
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Unpin,
     {
-        let Some(stream) = &mut self.stream else { return };
-        let was_idle = !self.window.has_inflight();
-        // If `try_send` fails, the request gets no response, which ends the session.
-        while self.window.has_capacity()
+        while self.reporter.carries_entries && self.reads.poll_next_unpin(cx).is_ready() {
+            self.pacer.hurry();
+        }
+        let now = Instant::now();
+        let paused_until = self.pacer.paused_until(now);
+        while paused_until.is_none()
+            && self.has_capacity()
             && let Some(input) = &mut self.input
         {
             match input.poll_next_unpin(cx) {
-                Poll::Pending => break,
+                Poll::Pending => {
+                    self.pacer.record_caught_up(now);
+                    break;
+                }
                 Poll::Ready(None) => self.input = None,
-                Poll::Ready(Some(request)) => match self.window.offer(request_to_wire(request)) {
-                    Some(request) => drop(stream.requests.try_send(request)),
-                    None => stream.commit_update.as_mut().reset(Instant::now() + COMMIT_UPDATE_DELAY),
-                },
+                Poll::Ready(Some(request)) => {
+                    let request = self.pacer.offer(request_to_wire(request), now);
+                    self.transmit(request, now);
+                }
             }
         }
-        if self.window.has_deferred()
-            && (self.input.is_none()
-                || !self.reporter.carries_entries
-                || stream.commit_update.as_mut().poll(cx).is_ready())
-            && let Some(commit_update) = self.window.release()
+        let commit_update = self.pacer.take_commit_update(now, self.input.is_none());
+        self.transmit(commit_update, now);
+        if let Some(wake_at) = paused_until.into_iter().chain(self.pacer.commit_update_due()).min()
+            && let Some(stream) = &mut self.stream
         {
-            drop(stream.requests.try_send(commit_update));
+            stream.pacing.as_mut().reset(wake_at);
+            if stream.pacing.as_mut().poll(cx).is_ready() {
+                cx.waker().wake_by_ref();
+            }
         }
-        if was_idle && self.window.has_inflight() {
-            stream.deadline.as_mut().reset(Instant::now() + APPEND_TIMEOUT);
+    }
+
+    fn has_capacity(&self) -> bool {
+        let bytes: usize = self.inflight.iter().map(|request| request.bytes).sum();
+        self.inflight.len() < APPEND_WINDOW && bytes < APPEND_WINDOW_BYTES
+    }
+
+    fn transmit(&mut self, request: Option<v1::AppendRequest>, now: Instant) {
+        let (Some(request), Some(stream)) = (request, &mut self.stream) else { return };
+        // The follower may apply up to this index before the leader does, so the leader's reads must cover it.
+        request.commit.iter().for_each(|id| self.reporter.peers.record_commit(id.index));
+        if self.inflight.is_empty() {
+            stream.deadline.as_mut().reset(now + APPEND_TIMEOUT);
         }
+        let last_entry = request.entries.last().and_then(|entry| Some(entry.id?.index));
+        self.inflight.push_back(InflightRequest { bytes: request.encoded_len(), last_entry });
+        // If this fails, the request gets no response, which ends the session.
+        let _ = stream.requests.try_send(request);
     }
 }
 
@@ -197,37 +242,38 @@ where
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Item<R>>> {
         let this = self.get_mut();
-        loop {
-            // Checked before every send, because the cluster's level can rise while the stream is open.
-            if let Some(Err(reason)) = this.stream.as_ref().map(|s| this.reporter.peers.announcements.admit(&s.release))
-            {
-                this.reporter.record_failure(&reason);
-                this.stream = None;
-                return Poll::Ready(Some(Err(unreachable(reason))));
-            }
-            this.send(cx);
-            let Some(stream) = &mut this.stream else { return Poll::Ready(None) };
-            if !this.window.has_inflight() && this.input.is_none() {
-                *this.idle_slot = this.stream.take().filter(AppendStream::is_open);
-                return Poll::Ready(None);
-            }
-            let item = match ready!(stream.poll_response(cx, this.window.has_inflight())) {
-                Ok(response) => {
-                    this.reporter.peers.announcements.record(this.reporter.id, &stream.release);
-                    this.reporter.record_response(&response, this.started);
-                    let Some(response) = this.window.on_response(response) else { continue };
-                    response_from_wire(response)
-                }
-                Err(failure) => {
-                    this.reporter.record_failure(&failure);
-                    Err(unreachable(failure))
-                }
-            };
-            if !matches!(item, Ok(Ok(_))) {
-                this.stream = None; // the peer ends the stream after a rejection
-            }
-            return Poll::Ready(Some(item));
+        // Checked before every send, because the cluster's level can rise while the stream is open.
+        if let Some(Err(reason)) = this.stream.as_ref().map(|s| this.reporter.peers.announcements.admit(&s.release)) {
+            this.reporter.record_failure(&reason);
+            this.stream = None;
+            return Poll::Ready(Some(Err(unreachable(reason))));
         }
+        if this.stream.is_some() {
+            this.send(cx);
+        }
+        let Some(stream) = &mut this.stream else { return Poll::Ready(None) };
+        if this.inflight.is_empty() && this.input.is_none() {
+            *this.idle_slot = this.stream.take().filter(AppendStream::is_open);
+            return Poll::Ready(None);
+        }
+        let item = match ready!(stream.poll_response(cx, !this.inflight.is_empty())) {
+            Ok(response) => {
+                this.reporter.peers.announcements.record(this.reporter.id, &stream.release);
+                this.reporter.record_response(&response, this.started);
+                if let Some(index) = this.inflight.pop_front().and_then(|request| request.last_entry) {
+                    this.pacer.record_ack(index < this.reporter.peers.committed_below());
+                }
+                response_from_wire(response)
+            }
+            Err(failure) => {
+                this.reporter.record_failure(&failure);
+                Err(unreachable(failure))
+            }
+        };
+        if !matches!(item, Ok(Ok(_))) {
+            this.stream = None; // the peer ends the stream after a rejection
+        }
+        Poll::Ready(Some(item))
     }
 }
 

@@ -32,6 +32,8 @@ use crate::{
 
 type Config<M> = TypeConfig<<M as StateMachine>::Response>;
 
+type AppendResponses = Pin<Box<dyn Stream<Item = Result<v1::AppendResponse, Status>> + Send>>;
+
 /// How long `LeaderLost` waits for this member's own evidence, which follows the sender's closely if the leader is gone.
 const LEADER_LOST_WAIT: Duration = Duration::from_millis(50);
 
@@ -67,6 +69,16 @@ impl<M: StateMachine> RaftService<M> {
         RaftServer::new(Self { raft, local, release, reads, peers, receiver })
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    /// Accepts an append stream, and announces this member's release.
+    fn announce(
+        &self,
+        responses: impl Stream<Item = Result<v1::AppendResponse, Status>> + Send + 'static,
+    ) -> Response<AppendResponses> {
+        let mut response = Response::<AppendResponses>::new(Box::pin(responses));
+        self.release.announce(response.metadata_mut());
+        response
     }
 
     /// Authenticates the request and returns the sender's member id.
@@ -174,6 +186,21 @@ fn append_from_wire<M: StateMachine>(
     })
 }
 
+/// Serves a stream that is marked with [`header::READS`], until this member stops.
+fn confirm_reads(
+    requests: Streaming<v1::AppendRequest>,
+    from: NodeId,
+    peers: Arc<Peers>,
+) -> impl Stream<Item = Result<v1::AppendResponse, Status>> {
+    requests.take_until(peers.saved_vote.closed()).map(move |request| {
+        let result = match peers.saved_vote.newer_than(sender_vote(request?.vote, from)?).map_err(stopped)? {
+            Some(newer) => AppendResult::HigherVote(vote_to_wire(newer)),
+            None => AppendResult::Matched(v1::append_response::Matched::default()),
+        };
+        Ok(v1::AppendResponse { result: Some(result), ..v1::AppendResponse::default() })
+    })
+}
+
 /// The requests of one append stream.
 struct IncomingAppends {
     input: Streaming<v1::AppendRequest>,
@@ -199,13 +226,16 @@ impl IncomingAppends {
 
 #[tonic::async_trait]
 impl<M: StateMachine> v1::raft_server::Raft for RaftService<M> {
-    type AppendStream = Pin<Box<dyn Stream<Item = Result<v1::AppendResponse, Status>> + Send>>;
+    type AppendStream = AppendResponses;
 
     async fn append(
         &self,
         request: Request<Streaming<v1::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let from = self.authenticate(&request)?;
+        if request.metadata().contains_key(header::READS) {
+            return Ok(self.announce(confirm_reads(request.into_inner(), from, self.peers.clone())));
+        }
         // The core's input stream cannot carry errors. It ends at an invalid message, and the error is sent after the
         // pending responses.
         let (rejected_tx, mut rejected) = tokio::sync::oneshot::channel();
@@ -232,9 +262,7 @@ impl<M: StateMachine> v1::raft_server::Raft for RaftService<M> {
         });
         let rejection =
             futures_util::stream::poll_fn(move |_| std::task::Poll::Ready(rejected.try_recv().ok().map(Err)));
-        let mut response = Response::<Self::AppendStream>::new(Box::pin(responses.chain(rejection)));
-        self.release.announce(response.metadata_mut());
-        Ok(response)
+        Ok(self.announce(responses.chain(rejection)))
     }
 
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
@@ -274,8 +302,9 @@ impl<M: StateMachine> v1::raft_server::Raft for RaftService<M> {
         &self,
         request: Request<v1::ReadIndexRequest>,
     ) -> Result<Response<v1::ReadIndexResponse>, Status> {
-        self.authenticate(&request)?;
+        let from = self.authenticate(&request)?;
         let index = self.reads.local().await.map_err(|e| Status::unavailable(e.to_string()))?;
+        self.peers.reads(from).notify_one();
         Ok(Response::new(v1::ReadIndexResponse { index }))
     }
 

@@ -44,7 +44,10 @@ impl Connector for PlainConnector {
 
 /// Fake TLS layer. Trusts the sender's claimed id unless the test sets [`TEST_IDENTITY`].
 #[derive(Clone)]
-struct FakeTlsLayer;
+struct FakeTlsLayer {
+    /// Hides the mark of a stream for reads, which releases up to 0.2 do not know.
+    is_earlier_release: bool,
+}
 
 impl Interceptor for FakeTlsLayer {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
@@ -53,6 +56,9 @@ impl Interceptor for FakeTlsLayer {
         let name = text(TEST_IDENTITY).or_else(claimed).filter(|name| !name.is_empty());
         if let Some(name) = name {
             request.extensions_mut().insert(PeerIdentity { name });
+        }
+        if self.is_earlier_release {
+            request.metadata_mut().remove(kuorum_raft::network::header::READS);
         }
         Ok(request)
     }
@@ -114,7 +120,8 @@ impl TestMember {
         let connector = Arc::new(PlainConnector { from: self.index, links: self.links.clone() });
         let node = Node::start(config, self.log.clone(), self.machine.clone(), connector).await;
         let node = node.expect("the member starts");
-        let service = tonic::service::interceptor::InterceptedService::new(node.service(), FakeTlsLayer);
+        let tls = FakeTlsLayer { is_earlier_release: self.release != Release::current() };
+        let service = tonic::service::interceptor::InterceptedService::new(node.service(), tls);
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
         // Only a server with a shutdown signal ends its connections when it is dropped, as a killed process does.
         let server =

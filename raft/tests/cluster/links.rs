@@ -85,6 +85,10 @@ impl Links {
         self.0.iter().map(|link| link.refusals.load(Ordering::Relaxed)).sum()
     }
 
+    pub fn restore(&self, from: usize, to: usize) {
+        self.link(from, to).state.send_replace(State::Up);
+    }
+
     pub fn restore_all(&self) {
         for link in &self.0 {
             link.state.send_replace(State::Up);

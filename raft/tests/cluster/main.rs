@@ -7,6 +7,8 @@ mod latency;
 mod links;
 mod membership;
 mod partitions;
+mod reads;
+mod replication;
 mod snapshots;
 
 use std::{collections::BTreeMap, time::Duration};

@@ -1,0 +1,133 @@
+//! Tests of the confirmation of leadership for reads. The election timeout is out of reach in all of them, so that no
+//! lease expires and only the voters' answers keep a read from being stale.
+
+use std::time::Duration;
+
+use kuorum_proto::release::Release;
+
+use crate::harness::{Cluster, TIMEOUT, eventually};
+
+/// Retries until a member gets a read index. An attempt can time out on an overloaded machine.
+async fn read(cluster: &Cluster, member: usize) -> u64 {
+    let retry = async {
+        loop {
+            if let Ok(index) = cluster.member(member).node().read_index().await {
+                return index;
+            }
+        }
+    };
+    tokio::time::timeout(TIMEOUT, retry).await.expect("a read index")
+}
+
+fn isolate(cluster: &Cluster, one: usize, others: &[usize]) {
+    for other in others {
+        cluster.links.cut(one, *other);
+        cluster.links.cut(*other, one);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn either_follower_confirms_a_read_alone() {
+    let cluster = Cluster::start_without_timeouts(3).await;
+    for silent in [1, 2, 1] {
+        cluster.links.restore_all();
+        isolate(&cluster, 0, &[silent]);
+        let (index, _) = cluster.member(0).node().propose("a".into()).await.unwrap().await.unwrap();
+        assert!(read(&cluster, 0).await >= index);
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn five_members_need_two_followers() {
+    let cluster = Cluster::start_without_timeouts(5).await;
+    isolate(&cluster, 0, &[1, 2]);
+    read(&cluster, 0).await;
+    isolate(&cluster, 0, &[3]);
+    cluster.member(0).node().read_index().await.unwrap_err();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_learner_confirms_nothing() {
+    let mut cluster = Cluster::start_without_timeouts(3).await;
+    let learner = cluster.add_member().await;
+    let (id, member) = (cluster.member(learner).id, cluster.member(learner).as_member());
+    cluster.member(0).node().add_learner(id, member).await.unwrap();
+    cluster.converge().await;
+    isolate(&cluster, 0, &[1, 2]);
+    cluster.member(0).node().read_index().await.unwrap_err();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_late_answer_does_not_confirm_a_later_read() {
+    let cluster = Cluster::start_without_timeouts(3).await;
+    let leader = cluster.member(0).node();
+    // Member 1 answers a read, but its answer is held up.
+    isolate(&cluster, 0, &[2]);
+    read(&cluster, 0).await;
+    cluster.links.cut(1, 0);
+    let hedged = async {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        cluster.links.restore(0, 2);
+        cluster.links.restore(2, 0);
+    };
+    tokio::join!(read(&cluster, 0), hedged);
+    // That answer arrives during the next read, which reaches nobody.
+    isolate(&cluster, 0, &[1, 2]);
+    cluster.links.restore(1, 0);
+    leader.read_index().await.unwrap_err();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn voters_deny_a_deposed_leader() {
+    use futures_util::{StreamExt, stream};
+    use kuorum_proto::v1::{AppendRequest, VoteState, append_response::Result, raft_client::RaftClient};
+    use kuorum_raft::network::header;
+
+    let cluster = Cluster::start_without_timeouts(3).await;
+    let (old, new, voter) = (cluster.member(0), cluster.member(1), cluster.member(2));
+    let status = old.node().status();
+    eventually("the status names the leader", || status.borrow().leader == Some(old.id)).await;
+    let vote = Some(VoteState { term: status.borrow().term, node_id: old.id, committed: true });
+    let ask = async || {
+        let mut request = tonic::Request::new(stream::iter([AppendRequest { vote, ..AppendRequest::default() }]));
+        let ids = [(header::CLUSTER, cluster.id), (header::FROM, old.id), (header::TO, voter.id), (header::READS, 1)];
+        ids.into_iter().for_each(|(key, value)| drop(request.metadata_mut().insert(key, value.into())));
+        let mut client = RaftClient::connect(voter.url.clone()).await.unwrap();
+        client.append(request).await.unwrap().into_inner().next().await.unwrap().unwrap().result
+    };
+    assert!(matches!(ask().await, Some(Result::Matched(_))));
+    old.node().transfer_leader(Some(new.id)).await.unwrap();
+    cluster.propose_many("a", 1).await;
+    cluster.converge().await;
+    assert!(matches!(ask().await, Some(Result::HigherVote(vote)) if vote.node_id == new.id));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_stopped_member_confirms_nothing_on_its_open_stream() {
+    let cluster = Cluster::start_without_timeouts(3).await;
+    isolate(&cluster, 0, &[2]);
+    read(&cluster, 0).await;
+    cluster.member(1).node().halt().await;
+    cluster.member(0).node().read_index().await.unwrap_err();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_member_of_an_earlier_release_confirms_reads() {
+    let mut cluster = Cluster::start_without_timeouts(3).await;
+    cluster.kill(1).await;
+    cluster.set_release(1, Release { version: "0.2.0-earlier".into(), ..Release::current() });
+    cluster.restart(1).await;
+    cluster.kill(2).await;
+    for _ in 0..3 {
+        let (index, _) = cluster.member(0).node().propose("a".into()).await.unwrap().await.unwrap();
+        assert!(read(&cluster, 0).await >= index);
+        assert!(read(&cluster, 1).await >= index);
+    }
+    cluster.stop().await;
+}
