@@ -1,6 +1,8 @@
 //! Listeners and connections, over TCP with TLS or an in-process pipe. A slow handshake does not block other
 //! connections.
 
+mod coalesce;
+
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -16,6 +18,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
+use self::coalesce::Coalesced;
 use crate::config::{Address, Config, Serves};
 use crate::error::{Error, Result};
 use crate::expiry::Certificates;
@@ -163,12 +166,12 @@ fn log_failed_handshake(from: SocketAddr, error: &io::Error, rejections: &Thrott
 
 async fn handshake_connection(stream: Box<dyn Stream>, tls: Option<Arc<Tls>>) -> io::Result<Connection> {
     let Some(tls) = tls else {
-        return Ok(Connection { io: stream, identity: Identity::local() });
+        return Ok(Connection { io: Box::new(Coalesced::new(stream)), identity: Identity::local() });
     };
     let stream = BufReader::with_capacity(kuorum_proto::TRANSFER_BYTES as usize, stream);
     let stream = TlsAcceptor::from(tls.server()).accept(stream).await?;
     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let leaf = certificates.first().ok_or_else(|| io::Error::other("no client certificate"))?;
     let identity = tls.identify(leaf).map_err(io::Error::other)?;
-    Ok(Connection { io: Box::new(stream), identity })
+    Ok(Connection { io: Box::new(Coalesced::new(stream)), identity })
 }
