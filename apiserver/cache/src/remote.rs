@@ -1,5 +1,6 @@
 //! The gRPC store backend: an event session, a transaction stream, and historical reads.
 
+mod batching;
 pub mod connect;
 mod contact;
 mod fence;

@@ -1,26 +1,26 @@
 //! Batches fences for linearizable reads. All readers waiting when a fence is sent share it, and later readers share
 //! the next one.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use futures_util::Stream;
 use kuorum_proto::v1;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::time::Instant;
 
+use super::batching::Batcher;
 use super::contact::LeaderContact;
 use crate::error::StoreError;
 
-/// If at least this many readers shared a fence, the next one is sent no sooner than [`BATCH_INTERVAL`] later, so that
-/// more readers share it. Each fence costs a round among the members, which would be a third of all CPU at 20,000 reads
-/// per second.
-const BATCH_READERS_MIN: usize = 16;
+/// How long after a fence the next one may wait for more readers.
 const BATCH_INTERVAL: Duration = Duration::from_millis(2);
+/// If at least this many readers shared a fence, the next one waits for the whole interval. Each fence costs a round
+/// among the members, which would be a third of all CPU at 20,000 reads per second.
+const BATCH_READERS_MIN: usize = 16;
 
 pub(crate) struct Fences {
     state: Mutex<FenceState>,
@@ -35,8 +35,7 @@ struct FenceState {
     /// The id of the fence in flight, or 0.
     in_flight_id: u64,
     last_id: u64,
-    /// When the fence in flight, or the last one, was sent.
-    sent: Option<Instant>,
+    batcher: Batcher,
     /// Since when readers have waited without any fence being acknowledged, across sessions.
     waiting_since: Option<Instant>,
     /// How many readers shared the last acknowledged fence.
@@ -73,6 +72,8 @@ impl Fences {
         let waker = {
             let mut state = self.state.lock();
             state.waiting.push(done);
+            let outstanding = state.waiting.len() + state.in_flight.len();
+            state.batcher.record_arrival(outstanding);
             state.waiting_since.get_or_insert_with(Instant::now);
             if state.in_flight_id == 0 { state.waker.take() } else { None }
         };
@@ -96,7 +97,7 @@ impl Fences {
         state.session += 1;
         state.retry();
         let first = v1::SessionRequest { request: Some(v1::session_request::Request::Open(open)) };
-        SessionRequests { fences: self.clone(), session: state.session, first: Some(first), pause: None }
+        SessionRequests { fences: self.clone(), session: state.session, first: Some(first) }
     }
 
     /// Ends the session. In-flight fences wait for the next one.
@@ -126,7 +127,7 @@ impl Fences {
         self.contact.record();
         let done = std::mem::take(&mut state.in_flight);
         state.last_batch_size = done.len();
-        if let Some(sent) = state.sent {
+        if let Some(sent) = state.batcher.sent_at() {
             metrics::histogram!("kuorum_store_fence_duration_seconds").record(sent.elapsed());
         }
         metrics::counter!("kuorum_store_fenced_reads_total").increment(done.len() as u64);
@@ -144,12 +145,6 @@ impl Fences {
 }
 
 impl FenceState {
-    /// Returns the earliest time for the next fence, or `None` if it can be sent now.
-    fn not_before(&self) -> Option<Instant> {
-        let until = self.sent? + BATCH_INTERVAL;
-        (self.last_batch_size >= BATCH_READERS_MIN && until > Instant::now()).then_some(until)
-    }
-
     /// Requeues the in-flight readers and drops those that timed out.
     fn retry(&mut self) {
         self.in_flight_id = 0;
@@ -165,8 +160,6 @@ pub(crate) struct SessionRequests {
     fences: Arc<Fences>,
     session: u64,
     first: Option<v1::SessionRequest>,
-    /// The delay before the next fence may be sent.
-    pause: Option<Pin<Box<Sleep>>>,
 }
 
 impl Stream for SessionRequests {
@@ -181,25 +174,15 @@ impl Stream for SessionRequests {
         if state.session != this.session {
             return Poll::Ready(None);
         }
-        if state.in_flight_id != 0 || state.waiting.is_empty() {
-            state.waker = Some(cx.waker().clone());
+        state.waker = Some(cx.waker().clone());
+        let readers = state.waiting.len();
+        if state.in_flight_id != 0 || readers == 0 {
             return Poll::Pending;
         }
-        if let Some(pause) = &mut this.pause {
-            if pause.as_mut().poll(cx).is_pending() {
-                state.waker = Some(cx.waker().clone());
-                return Poll::Pending;
-            }
-            this.pause = None;
-        } else if let Some(until) = state.not_before() {
-            let mut pause = Box::pin(sleep_until(until));
-            if pause.as_mut().poll(cx).is_pending() {
-                this.pause = Some(pause);
-                state.waker = Some(cx.waker().clone());
-                return Poll::Pending;
-            }
+        if state.last_batch_size >= BATCH_READERS_MIN || !state.batcher.is_complete(readers) {
+            ready!(state.batcher.poll_elapsed(cx, BATCH_INTERVAL));
         }
-        state.sent = Some(Instant::now());
+        state.batcher.record_send(readers);
         state.last_id += 1;
         state.in_flight_id = state.last_id;
         state.in_flight = std::mem::take(&mut state.waiting);

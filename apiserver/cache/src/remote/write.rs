@@ -23,6 +23,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use super::MESSAGE_BYTES_MAX;
+use super::batching::Batcher;
 use super::contact::{LEADER_TIMEOUT, LeaderContact};
 use super::keyspace::Keyspace;
 use super::members::Members;
@@ -36,6 +37,8 @@ use crate::txn::{CommitOutcome, Txn};
 const BATCH_TXNS_MAX: usize = 1024;
 /// Maximum bytes per message. A larger transaction is sent alone.
 const BATCH_BYTES_MAX: usize = 1 << 20;
+/// How long after a message the next one may wait for more transactions.
+const BATCH_INTERVAL: Duration = Duration::from_millis(4);
 /// Maximum pending transactions; more are rejected immediately. The API server admits fewer concurrent requests, so
 /// this is reached only if the store stalls.
 const PENDING_MAX: usize = 8192;
@@ -67,6 +70,7 @@ struct WriterState {
     /// The stream generation. Request streams of earlier generations end.
     stream: u64,
     waker: Option<Waker>,
+    batcher: Batcher,
     /// When a transaction was last decided.
     decided: Option<Instant>,
     /// When `pending` last ceased to be empty.
@@ -167,6 +171,8 @@ impl TxnWriter {
         state
             .pending
             .insert(seq, PendingTxn { txn, bytes, done, maybe_applied, unknown: false, is_last_attempt: false });
+        let outstanding = state.pending.len();
+        state.batcher.record_arrival(outstanding);
         let waker = state.waker.take();
         drop(state);
         match waker {
@@ -336,6 +342,14 @@ impl Stream for WriteRequests {
             return Poll::Ready(None);
         }
         let state = &mut *state;
+        let unsent = state.pending.range(state.sent_through + 1..).count();
+        if unsent == 0
+            || (!state.batcher.is_complete(unsent) && state.batcher.poll_elapsed(cx, BATCH_INTERVAL).is_pending())
+        {
+            state.waker = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        state.batcher.record_send(state.pending.len());
         let mut txns = Vec::new();
         let mut bytes = 0;
         let mut abandoned = Vec::new();
