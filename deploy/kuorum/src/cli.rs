@@ -123,10 +123,9 @@ fn find_server<'a>(command: &'a clap::Command, arguments: &[OsString]) -> Option
 /// Runs a subcommand to completion.
 pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
     match command {
-        Command::Dev(args) => serve(cores().max(WORKERS_MIN), dev::run(*args, &warnings)),
-        Command::Apiserver(args) => serve(cores().max(WORKERS_MIN), servers::apiserver(*args, &warnings)),
-        // A member's work is a pipeline (log, apply, publish), and moving it between cores costs more than it gains.
-        Command::Storage(args) => serve(cores().div_ceil(STORAGE_CORES_PER_WORKER), servers::storage(*args, &warnings)),
+        Command::Dev(args) => serve(front_end_runtime(), dev::run(*args, &warnings)),
+        Command::Apiserver(args) => serve(front_end_runtime(), servers::apiserver(*args, &warnings)),
+        Command::Storage(args) => serve(member_runtime(), servers::storage(*args, &warnings)),
         Command::Ctl(args) => {
             install_crypto();
             // `ctl` sends one request at a time, so a single thread is enough.
@@ -155,7 +154,7 @@ pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
 /// A store member runs one worker thread per this many cores. RocksDB and the Raft log have their own threads.
 const STORAGE_CORES_PER_WORKER: usize = 4;
 
-/// A busy worker checks for I/O events after this many polls. With tokio's default of 61, a request that competes with
+/// A front-end's busy worker checks for I/O events after this many polls. With tokio's default of 61, a request that competes with
 /// many large responses waits milliseconds for each socket operation.
 const EVENT_INTERVAL: u32 = 7;
 
@@ -163,13 +162,24 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Runs a server on a runtime with `workers` threads.
-fn serve(workers: usize, server: impl Future<Output = Result<()>>) -> Result<()> {
+fn front_end_runtime() -> tokio::runtime::Builder {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(cores().max(WORKERS_MIN)).event_interval(EVENT_INTERVAL);
+    builder
+}
+
+/// A member's work is a pipeline (log, apply, publish), and moving it between cores costs more than it gains.
+fn member_runtime() -> tokio::runtime::Builder {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(cores().div_ceil(STORAGE_CORES_PER_WORKER));
+    builder
+}
+
+/// Runs a server on the runtime that `builder` describes.
+fn serve(mut builder: tokio::runtime::Builder, server: impl Future<Output = Result<()>>) -> Result<()> {
     install_crypto();
     raise_file_limit();
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.event_interval(EVENT_INTERVAL);
-    let runtime = builder.worker_threads(workers).enable_all().build().context("start the runtime")?;
+    let runtime = builder.enable_all().build().context("start the runtime")?;
     let result = runtime.block_on(server);
     // All essential work is done, so a stuck blocking call must not keep the process alive.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
