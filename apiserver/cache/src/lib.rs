@@ -10,7 +10,7 @@
 //! A module imports only modules that come before it in this list:
 //!
 //! 1. Data: `error`, `key`, `value`, `resource_metrics`, `transform`, `object`, `observer`, `txn`, `object_tree`,
-//!    `node_index`, `snapshot`, `pinned`, `negotiation`.
+//!    `node_index`, `snapshot`, `pinned`, `negotiation`, `repoll`.
 //! 2. One resource: `context`, `watch`, `resource`, `history`, `stats`.
 //! 3. All resources: `inner`, `apply`.
 //! 4. The backends, `memory` and `remote`, and then `store`.
@@ -29,6 +29,7 @@ mod object_tree;
 mod observer;
 mod pinned;
 mod remote;
+mod repoll;
 mod resource;
 mod resource_metrics;
 mod snapshot;
@@ -49,6 +50,7 @@ pub use observer::Observer;
 pub use pinned::{Eviction, Pinned, PinnedStats};
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint};
 pub use remote::member_status::MemberState;
+pub use repoll::repolled;
 pub use resource::{Resource, ResourceSpec};
 pub use snapshot::{Snapshot, SnapshotCursor, SnapshotError};
 pub use store::Store;

@@ -80,8 +80,8 @@ impl Remote {
             self.writer.clone(),
         );
         let writes = write::run(self.writer.clone(), self.members.clone());
-        tokio::spawn(self.stop.clone().run_until_cancelled_owned(session));
-        tokio::spawn(self.stop.clone().run_until_cancelled_owned(writes));
+        // A transaction's event and result arrive together. Waking two tasks at once would wake a second thread.
+        tokio::spawn(self.stop.clone().run_until_cancelled_owned(futures_util::future::join(session, writes)));
         let search = leader_search::run(self.members.clone(), self.fences.clone(), self.writer.clone());
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(search));
     }

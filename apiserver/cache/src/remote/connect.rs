@@ -146,6 +146,7 @@ pub fn endpoint(url: &str) -> Result<Endpoint, ConnectError> {
     let endpoint = Endpoint::from_shared(url.to_owned())
         .map_err(|source| ConnectError::Transport { url: url.to_owned(), source })?;
     Ok(endpoint
+        .executor(crate::repoll::Executor)
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
