@@ -1,0 +1,33 @@
+//! Why reading history or planning a recovery failed. Each message says what to do next.
+
+use crate::resources::ObjectId;
+
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{0}")]
+    Source(String),
+    #[error("the store has compacted the history that is needed. Use a backup, with --backup")]
+    Compacted,
+    #[error("the API server cannot be used: {0}. Check --kubeconfig")]
+    Api(String),
+    #[error("{0:?} is not an object: write TYPE/NAME, such as deployment/web")]
+    NotAnObject(String),
+    #[error("no resource is called {0:?}, and no CRD in the history. Check --etcd-prefix, or try --backup")]
+    UnknownResource(String),
+    #[error("{name:?} is ambiguous: write one of {candidates}")]
+    AmbiguousResource { name: String, candidates: String },
+    #[error("cannot read {id}: {cause}")]
+    Unreadable { id: ObjectId, cause: String },
+    #[error("the history has no {0}. Check --namespace and --etcd-prefix. If it was deleted earlier, use --backup")]
+    NoHistory(ObjectId),
+    #[error(
+        "the history has no deletion of {0}. To go back to an earlier moment, give it with --at, such as '10m ago'"
+    )]
+    NotDeleted(ObjectId),
+    #[error("the history has the revisions {known}, but not {revision}. Choose one of those, or use another --backup")]
+    UnknownRevision { revision: u64, known: String },
+    #[error("{id} did not exist at revision {revision}. `kuorum ctl history` shows when it did")]
+    Absent { id: ObjectId, revision: u64 },
+}

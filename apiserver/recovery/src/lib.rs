@@ -1,0 +1,33 @@
+//! The history of an object, and the recovery of deleted objects through the Kubernetes API
+//! (`docs/decisions/0042-recovery-through-the-api.md`).
+//!
+//! - A [`Reader`] decodes the objects of one cluster from a [`Source`], which is the store's history or a backup.
+//! - [`history`] lists the versions of an object, masks them and compares them.
+//! - A recovery has three steps: [`select`] reads the objects, [`Plan::new`] orders them and compares them with the
+//!   running cluster, and [`Plan::apply`] writes them.
+//!
+//! The crate opens no file or socket. Its calls of [`Source`] and [`Api`] block.
+
+mod api;
+mod apply;
+mod error;
+pub mod history;
+mod manifest;
+mod metadata;
+mod plan;
+mod reader;
+mod resources;
+mod rules;
+mod select;
+mod source;
+#[cfg(test)]
+mod tests;
+
+pub use api::{Api, Response};
+pub use apply::Outcome;
+pub use error::{Error, Result};
+pub use plan::{Action, Plan, Step};
+pub use reader::{Reader, Version};
+pub use resources::ObjectId;
+pub use select::{Selection, select};
+pub use source::{Change, Keys, Source, Visit};

@@ -1,0 +1,167 @@
+//! Turns a stored object into what is sent to the API.
+
+use std::collections::HashMap;
+
+use kuorum_kinds::value::equal;
+use kuorum_schema::api::batch_v1::Job;
+use kuorum_schema::api::core_v1::{Pod, Secret, Service};
+use kuorum_schema::api::meta_v1::{ManagedFieldsEntry, ObjectMeta, Status};
+use kuorum_schema::value::{Name, ToValue, name};
+use kuorum_schema::{Value, json};
+
+use crate::api::FIELD_MANAGER;
+use crate::metadata::{is_terminating, metadata, metadata_mut, owner_uids, uid};
+use crate::resources::ObjectId;
+
+/// The UID that each recovered or existing object has now, by the UID that it had.
+pub(crate) type Uids = HashMap<String, String>;
+
+const SET_BY_THE_SERVER: [Name; 7] = [
+    ObjectMeta::UID,
+    ObjectMeta::RESOURCE_VERSION,
+    ObjectMeta::GENERATION,
+    ObjectMeta::CREATION_TIMESTAMP,
+    ObjectMeta::DELETION_TIMESTAMP,
+    ObjectMeta::DELETION_GRACE_PERIOD_SECONDS,
+    ObjectMeta::MANAGED_FIELDS,
+];
+
+/// Removes a claim's references to StatefulSets, so that it is created before them. Their controller would otherwise
+/// create an empty claim in its place. It adds the reference again.
+pub(crate) fn detach_claim(id: &ObjectId, object: &mut Value) {
+    if id.resource == "persistentvolumeclaims" {
+        let owners = metadata_mut(object).owner_references_mut();
+        owners.retain(|owner| (owner.api_version(), owner.kind()) != ("apps/v1", "StatefulSet"));
+    }
+}
+
+/// Returns the object without what the server sets. The server ignores `status` where that is a subresource.
+pub(crate) fn for_update(stored: &Value) -> Value {
+    let mut object = stored.clone();
+    let meta = metadata_mut(&mut object);
+    if is_terminating(stored) {
+        let kept =
+            metadata(stored).finalizers().iter().filter(|name| !matches!(*name, "foregroundDeletion" | "orphan"));
+        meta.finalizers_mut().set(kept.collect::<Value>());
+    }
+    SET_BY_THE_SERVER.into_iter().for_each(|field| meta.set_member(field, Value::Null));
+    object
+}
+
+/// Like [`for_update`], and also without what ties the object to its former UID, or its account's.
+pub(crate) fn for_create(id: &ObjectId, stored: &Value) -> Value {
+    let mut object = for_update(stored);
+    match id.resource.as_str() {
+        "pods" => {
+            let spec = Pod::of_mut(&mut object).spec_mut().or_insert();
+            spec.node_name_mut().remove();
+            spec.priority_mut().remove();
+            spec.ephemeral_containers_mut().remove();
+        }
+        "jobs.batch" if Job::of(stored).spec().manual_selector() != Some(true) => {
+            let job = Job::of_mut(&mut object);
+            job.spec_mut().or_insert().selector_mut().remove();
+            for label in ["controller-uid", "batch.kubernetes.io/controller-uid"] {
+                job.metadata_mut().or_insert().labels_mut().remove_key(label);
+                metadata_mut(job.spec_mut().or_insert().template_mut().or_insert()).labels_mut().remove_key(label);
+            }
+        }
+        "persistentvolumeclaims" => {
+            for annotation in ["pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller"] {
+                metadata_mut(&mut object).annotations_mut().remove_key(annotation);
+            }
+        }
+        "secrets" if Secret::of(stored).r#type() == "kubernetes.io/service-account-token" => {
+            metadata_mut(&mut object).annotations_mut().remove_key("kubernetes.io/service-account.uid");
+            Secret::of_mut(&mut object).data_mut().remove_key("token");
+        }
+        _ => {}
+    }
+    object
+}
+
+/// Returns whether two versions differ in more than status, owners and what the server sets.
+pub(crate) fn differs(id: &ObjectId, a: &Value, b: &Value) -> bool {
+    let [a, b] = [a, b].map(|object| {
+        let mut object = for_create(id, object);
+        object.set_member(name::STATUS, Value::Null);
+        metadata_mut(&mut object).owner_references_mut().remove();
+        object
+    });
+    !equal(&a, &b)
+}
+
+/// Gives the owner references their owners' new UIDs. Removes and describes those whose owner is gone, for which the
+/// garbage collector would delete the object again.
+pub(crate) fn rewrite_owners(object: &mut Value, uids: &Uids) -> Vec<String> {
+    let lost = metadata(object).owner_references().iter().filter(|owner| !uids.contains_key(owner.uid()));
+    let warnings = lost.map(|owner| format!("it has lost its owner {}/{}", owner.kind(), owner.name())).collect();
+    metadata_mut(object).owner_references_mut().retain(|owner| uids.contains_key(owner.uid()));
+    for owner in metadata_mut(object).owner_references_mut().items() {
+        let new = uids[owner.uid()].as_str();
+        owner.uid_mut().set(new);
+    }
+    warnings
+}
+
+/// Removes the cluster IPs or the node port that the API has rejected a Service for, and describes them. Returns `None`
+/// if the rejection has another reason.
+pub(crate) fn release_address(service: &mut Service, status: &Status) -> Option<String> {
+    let spec = service.spec_mut().existing()?;
+    if status.message().contains("failed to allocate requested HealthCheck NodePort") {
+        return Some(format!("health check node port {}", spec.health_check_node_port_mut().remove()?));
+    }
+    let cause = status.details().causes().first()?;
+    if cause.field() == "spec.clusterIPs" && cause.message().contains("failed to allocate IP") {
+        spec.cluster_ips_mut().remove();
+        return Some(format!("cluster IP {}", spec.cluster_ip_mut().remove()?.as_str()?));
+    }
+    let index = cause.field().strip_prefix("spec.ports[")?.strip_suffix("].nodePort")?.parse().ok()?;
+    Some(format!("node port {}", spec.ports_mut().items().nth(index)?.node_port_mut().remove()?))
+}
+
+/// Gives a Service the cluster IPs of the `live` one, since they cannot change. Returns a warning if they differed.
+pub(crate) fn keep_cluster_ips(service: &mut Service, live: &Service) -> Option<String> {
+    let (old, new) = (service.spec().cluster_ip(), live.spec().cluster_ip());
+    if old.is_empty() || new.is_empty() || old == new {
+        return None;
+    }
+    let warning = format!("it keeps the cluster IP {new} instead of {old}, since that cannot change");
+    let spec = service.spec_mut().or_insert();
+    spec.cluster_ip_mut().copy_from(live.spec());
+    spec.cluster_ips_mut().copy_from(live.spec());
+    Some(warning)
+}
+
+/// Returns a merge patch that gives the fields back to their former managers, if the recovery still manages them.
+/// Otherwise their next server-side apply would conflict with it.
+pub(crate) fn former_managers(stored: &Value, live: &Value, uids: &Uids) -> Option<Value> {
+    let is_ours = |entry: &ManagedFieldsEntry| entry.manager() == FIELD_MANAGER;
+    let [former, current] = [stored, live].map(|object| metadata(object).managed_fields().iter());
+    let former = Vec::from_iter(former.filter(|entry| !is_ours(entry) && entry.subresource() != "status"));
+    if former.is_empty() || !current.clone().any(is_ours) {
+        return None;
+    }
+    let is_former = |entry: &ManagedFieldsEntry| former.iter().any(|other| identity(other) == identity(entry));
+    let others = current.filter(|entry| !is_ours(entry) && !is_former(entry)).map(ToValue::to_value);
+    let managers: Value = former.iter().map(|entry| with_new_owners(entry, stored, uids)).chain(others).collect();
+    Some(json!({"metadata": {"uid": uid(live), "managedFields": managers}}))
+}
+
+pub(crate) fn identity(entry: &ManagedFieldsEntry) -> [&str; 3] {
+    [entry.manager(), entry.operation(), entry.subresource()]
+}
+
+/// Managed fields identify an owner reference by its UID.
+fn with_new_owners(entry: &ManagedFieldsEntry, stored: &Value, uids: &Uids) -> Value {
+    let mut entry = entry.to_value();
+    if let Some(owners) = entry.pointer_mut("/fieldsV1/f:metadata/f:ownerReferences").and_then(Value::as_object_mut) {
+        let key = |uid: &str| format!("k:{}", json!({"uid": uid}));
+        for old in owner_uids(stored) {
+            if let Some((fields, new)) = owners.remove(key(old).as_str()).zip(uids.get(old)) {
+                owners.insert(key(new), fields);
+            }
+        }
+    }
+    entry
+}

@@ -1,0 +1,199 @@
+//! Reads the objects of one cluster from a source: maps keys, decrypts, decodes, and bridges the gaps between ranges.
+
+use std::collections::{BTreeSet, HashMap};
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use kuorum_encryption::Reencryptor;
+use kuorum_proto::Prefix;
+use kuorum_proto::prefix::REGISTRY;
+use kuorum_schema::Value;
+
+use crate::error::{Error, Result};
+use crate::metadata::{metadata, metadata_mut};
+use crate::resources::{CRDS, ObjectId, Resources, directory};
+use crate::source::{Change, Keys, Source, Visit};
+
+/// How often a replay starts again because compaction has overtaken it.
+const REPLAY_RETRIES: usize = 3;
+
+pub struct Reader<'a> {
+    pub source: &'a dyn Source,
+    pub prefix: Prefix,
+    pub encryption: Reencryptor,
+}
+
+/// An object as one revision has left it.
+#[derive(Clone, Debug)]
+pub struct Version {
+    pub id: ObjectId,
+    /// `None` after a delete.
+    pub object: Option<Value>,
+    pub revision: u64,
+    pub is_create: bool,
+    /// Unix time on the leader, or 0 if it is unknown.
+    pub time_ms: u64,
+}
+
+impl Reader<'_> {
+    /// Resolves `TYPE/NAME`. The type may be that of a CRD that has been deleted.
+    pub fn resolve(&self, object: &str, namespace: &str) -> Result<ObjectId> {
+        let parts = object.split_once('/').filter(|(kind, name)| !kind.is_empty() && !name.is_empty());
+        let parts = parts.filter(|(_, name)| !name.contains('/'));
+        let (kind, name) = parts.ok_or_else(|| Error::NotAnObject(object.to_owned()))?;
+        let mut resources = Resources::built_in();
+        if resources.find(kind).is_err() {
+            self.replay(&self.directories([(CRDS, "")]), &mut |version| {
+                version.object.iter().for_each(|crd| resources.add_crd(crd));
+                Ok(())
+            })?;
+        }
+        Ok(resources.find(kind)?.id(namespace, name))
+    }
+
+    /// Visits the known versions of an object, oldest first.
+    pub fn versions(&self, id: &ObjectId, visit: &mut dyn FnMut(Version) -> Result<()>) -> Result<()> {
+        let mut is_known = false;
+        self.replay(&self.keys([id]), &mut |version| {
+            is_known = true;
+            visit(version)
+        })?;
+        if is_known { Ok(()) } else { Err(Error::NoHistory(id.clone())) }
+    }
+
+    /// Returns an object as it was at a revision.
+    pub fn object_at(&self, id: &ObjectId, revision: u64) -> Result<Value> {
+        self.get(id, self.locate(id, revision)?)?.ok_or_else(|| Error::Absent { id: id.clone(), revision })
+    }
+
+    /// Returns a known revision at which the object was as at `revision`. The first version of a range is older than
+    /// the range.
+    pub(crate) fn locate(&self, id: &ObjectId, revision: u64) -> Result<u64> {
+        let ranges = self.source.ranges()?;
+        let next = ranges.iter().find(|range| *range.end() >= revision).map(|range| revision.max(*range.start()));
+        let is_unchanged =
+            |object: Value| metadata(&object).resource_version().parse().is_ok_and(|at: u64| at <= revision);
+        match next {
+            Some(next) if next == revision || self.get(id, next)?.is_some_and(is_unchanged) => Ok(next),
+            _ => {
+                let known = Vec::from_iter(ranges.iter().map(|range| format!("{} to {}", range.start(), range.end())));
+                Err(Error::UnknownRevision { revision, known: known.join(", ") })
+            }
+        }
+    }
+
+    pub(crate) fn get(&self, id: &ObjectId, revision: u64) -> Result<Option<Value>> {
+        let mut found = None;
+        self.state(revision, &self.keys([id]), &mut |_, object| object.map(|object| found = Some(object)))?;
+        Ok(found)
+    }
+
+    /// Visits the objects among `keys` at a revision, including those that cannot be read.
+    pub(crate) fn state(
+        &self,
+        revision: u64,
+        keys: &Keys,
+        visit: &mut dyn FnMut(ObjectId, Result<Value>) -> Result<()>,
+    ) -> Result<()> {
+        if keys.single.is_empty() && keys.directories.is_empty() {
+            return Ok(());
+        }
+        self.source.state(revision, keys, &mut |change| match self.id(&change.key).zip(change.value) {
+            Some((id, value)) => {
+                let object = self.decode(&id, &value, change.revision);
+                visit(id, object)
+            }
+            None => Ok(()),
+        })
+    }
+
+    /// Returns the objects that existed at a revision, were deleted later, and pass `filter`.
+    pub(crate) fn deletions(&self, revision: u64, filter: impl Fn(&ObjectId) -> bool) -> Result<BTreeSet<ObjectId>> {
+        let mut deleted = BTreeSet::new();
+        self.source
+            .deletions(revision, self.prefix.key(""), &mut |key| deleted.extend(self.id(&key).filter(&filter)))?;
+        Ok(deleted)
+    }
+
+    /// Visits all known versions of `keys`. Those of one object come in order.
+    pub(crate) fn replay(&self, keys: &Keys, visit: &mut dyn FnMut(Version) -> Result<()>) -> Result<()> {
+        let mut decode = |change: Change| {
+            let Some(id) = self.id(&change.key) else { return Ok(()) };
+            let Change { value, revision, create_revision, time_ms, .. } = change;
+            let object = value.map(|value| self.decode(&id, &value, revision)).transpose()?;
+            visit(Version { id, object, revision, is_create: create_revision == revision, time_ms })
+        };
+        let (mut seen, mut retries) = (Seen::default(), 0);
+        loop {
+            let mut ranges = self.source.ranges()?.into_iter();
+            match ranges.try_for_each(|range| self.replay_range(&range, keys, &mut seen, &mut decode)) {
+                Err(Error::Compacted) if retries < REPLAY_RETRIES => retries += 1,
+                result => return result,
+            }
+        }
+    }
+
+    fn replay_range(&self, range: &RangeInclusive<u64>, keys: &Keys, seen: &mut Seen, visit: Visit<'_>) -> Result<()> {
+        let mut vanished = seen.existing();
+        self.source.state(*range.start(), keys, &mut |change| {
+            vanished.remove(&change.key);
+            seen.pass_if_new(change, visit)
+        })?;
+        // These keys were deleted in the gap before this range.
+        for key in vanished {
+            seen.pass_if_new(
+                Change { key, value: None, revision: *range.start(), create_revision: 0, time_ms: 0 },
+                visit,
+            )?;
+        }
+        self.source.changes(range, keys, &mut |change| seen.pass_if_new(change, visit))
+    }
+
+    pub(crate) fn keys<'a>(&self, ids: impl IntoIterator<Item = &'a ObjectId>) -> Keys {
+        Keys { single: ids.into_iter().map(|id| self.prefix.key(id.key())).collect(), ..Keys::default() }
+    }
+
+    /// Returns the keys of each resource in a namespace, or in all if that is empty.
+    pub(crate) fn directories<'a>(&self, scopes: impl IntoIterator<Item = (&'a str, &'a str)>) -> Keys {
+        let key = |(resource, namespace)| self.prefix.key(ObjectId::new(resource, namespace, "").key());
+        Keys { directories: scopes.into_iter().map(key).collect(), ..Keys::default() }
+    }
+
+    fn id(&self, key: &[u8]) -> Option<ObjectId> {
+        ObjectId::from_key(std::str::from_utf8(key.strip_prefix(self.prefix.as_bytes())?).ok()?)
+    }
+
+    fn decode(&self, id: &ObjectId, stored: &Bytes, revision: u64) -> Result<Value> {
+        let unreadable = |cause: String| Error::Unreadable { id: id.clone(), cause };
+        // Front-ends authenticate the key with the default prefix, whatever their --etcd-prefix.
+        let (resource, key) = (REGISTRY.to_owned() + &directory(&id.resource), REGISTRY.to_owned() + &id.key());
+        let plaintext = self.encryption.decrypt(&resource, key.as_bytes(), stored);
+        let plaintext = plaintext.map_err(|error| unreadable(error.to_string()))?;
+        let (_, json) = kuorum_cache::value::unpack(&plaintext).map_err(|error| unreadable(error.to_string()))?;
+        let mut object: Value = serde_json::from_slice(json).map_err(|error| unreadable(error.to_string()))?;
+        if !object.is_object() {
+            return Err(unreadable("it is not an object".to_owned()));
+        }
+        metadata_mut(&mut object).resource_version_mut().set(revision.to_string());
+        Ok(object)
+    }
+}
+
+/// The last revision of each key that a replay has passed on, and whether it was a put.
+#[derive(Default)]
+struct Seen(HashMap<Bytes, (u64, bool)>);
+
+impl Seen {
+    fn existing(&self) -> BTreeSet<Bytes> {
+        self.0.iter().filter(|(_, (_, exists))| *exists).map(|(key, _)| key.clone()).collect()
+    }
+
+    fn pass_if_new(&mut self, change: Change, visit: Visit<'_>) -> Result<()> {
+        if self.0.get(&change.key).is_some_and(|(revision, _)| *revision >= change.revision) {
+            return Ok(());
+        }
+        // A key that is a slice of a message would keep all of it in memory.
+        self.0.insert(Bytes::copy_from_slice(&change.key), (change.revision, change.value.is_some()));
+        visit(change)
+    }
+}

@@ -1,0 +1,272 @@
+//! Recovers objects from a mock history into a mock API.
+
+mod mocks;
+
+use kuorum_schema::{Value, json};
+
+use self::mocks::{History, MockApi, id, object, owned};
+use crate::history::operation;
+use crate::metadata::owner_uids;
+use crate::{Action, Error, Outcome, Plan, select};
+
+const NAMESPACE: &str = "core/namespaces/shop";
+const CRD: &str = "apiextensions.k8s.io/customresourcedefinitions/databases.example.com";
+const DATABASE: &str = "example.com/databases/shop/orders";
+const PASSWORD: &str = "core/secrets/shop/password";
+const DEPLOYMENT: &str = "apps/deployments/shop/web";
+const SETTINGS: &str = "core/configmaps/shop/settings";
+
+fn crd(group: &str) -> Value {
+    let names = json!({"plural": "databases", "singular": "database", "kind": "Database", "shortNames": ["db"]});
+    let spec = json!({"group": group, "scope": "Namespaced", "names": names, "versions": [{"name": "v1"}]});
+    object(&CRD.replace("example.com", group), "CustomResourceDefinition", json!({"spec": spec}))
+}
+
+/// A namespace with an operator's objects and a workload.
+fn shop() -> History {
+    let mut history = History::default();
+    let database = object(DATABASE, "Database", json!({}));
+    let deployment = object(DEPLOYMENT, "Deployment", json!({}));
+    let replica_set = owned(object("apps/replicasets/shop/web-1", "ReplicaSet", json!({})), &deployment);
+    let pod = owned(object("core/pods/shop/web-1-a", "Pod", json!({})), &replica_set);
+    history.put([
+        crd("example.com"),
+        object(NAMESPACE, "Namespace", json!({})),
+        object(SETTINGS, "ConfigMap", json!({"data": {"a": "1"}})),
+        object("core/configmaps/shop/kube-root-ca.crt", "ConfigMap", json!({})),
+        object("core/configmaps/shop-2/other", "ConfigMap", json!({})),
+        object(
+            "batch/jobs/shop/migrate",
+            "Job",
+            json!({"status": {"conditions": [{"type": "Complete", "status": "True"}]}}),
+        ),
+        owned(object(PASSWORD, "Secret", json!({})), &database),
+        owned(object("core/persistentvolumeclaims/shop/scratch", "PersistentVolumeClaim", json!({})), &pod),
+        database,
+        deployment,
+        replica_set,
+        pod,
+    ]);
+    history
+}
+
+fn plan(history: &History, api: &MockApi, target: &str, revision: Option<u64>, overwrite: bool) -> Plan {
+    Plan::new(select(&history.reader(), &id(target), revision, false).unwrap(), api, overwrite).unwrap()
+}
+
+fn recover(history: &History, api: &MockApi, target: &str) -> Vec<Outcome> {
+    plan(history, api, target, None, false).apply(api)
+}
+
+fn names(plan: &Plan, wanted: impl Fn(&Action) -> bool) -> Vec<&str> {
+    plan.steps.iter().filter(|step| wanted(&step.action)).map(|step| step.id.name.as_str()).collect()
+}
+
+#[test]
+fn names_resolve_as_in_kubectl_even_after_the_crd_is_deleted() {
+    let mut history = shop();
+    history.delete(CRD);
+    let resolve = |history: &History, name: &str| history.reader().resolve(name, "shop");
+    for name in ["deploy/web", "Deployment/web", "deployments.apps/web", "deployment.v1.apps/web"] {
+        assert_eq!(resolve(&history, name).unwrap(), id(DEPLOYMENT), "{name}");
+    }
+    for name in ["db/orders", "database.example/orders", "databases.v1.example.com/orders"] {
+        assert_eq!(resolve(&history, name).unwrap(), id(DATABASE), "{name}");
+    }
+    assert_eq!(resolve(&history, "ns/shop").unwrap(), id(NAMESPACE));
+    assert_eq!(resolve(&history, "events.events.k8s.io/e").unwrap(), id("core/events/shop/e"));
+    assert!(matches!(resolve(&history, "deploy.batch/web"), Err(Error::UnknownResource(_))));
+    assert!(
+        ["web", "/web", "pod/", "pod/a/b"]
+            .iter()
+            .all(|name| matches!(resolve(&history, name), Err(Error::NotAnObject(_))))
+    );
+    history.put([crd("example.com.au")]);
+    assert!(matches!(resolve(&history, "db/orders"), Err(Error::AmbiguousResource { .. })));
+    assert_eq!(resolve(&history, "db.example.com/orders").unwrap(), id(DATABASE));
+}
+
+#[test]
+fn namespace_returns_in_order_without_what_controllers_recreate() {
+    let (mut history, api) = (shop(), MockApi::default());
+    history.terminate(NAMESPACE);
+    history.delete_all("/shop");
+    let plan = plan(&history, &api, NAMESPACE, None, false);
+    assert_eq!(
+        names(&plan, Action::is_write),
+        ["databases.example.com", "shop", "settings", "web", "orders", "password"]
+    );
+    let skipped = names(&plan, |action| matches!(action, Action::Skip(_)));
+    assert_eq!(skipped, ["kube-root-ca.crt", "migrate", "web-1", "web-1-a", "scratch"]);
+    assert_eq!(api.writes(), 0, "planning only reads");
+    plan.apply(&api);
+    assert_eq!(api.get(PASSWORD)["metadata"]["ownerReferences"][0]["uid"], api.get(DATABASE)["metadata"]["uid"]);
+    assert_eq!(api.get(NAMESPACE)["metadata"].get("deletionTimestamp"), None);
+}
+
+#[test]
+fn recovery_resumes_after_an_interruption_at_any_write() {
+    let mut history = shop();
+    history.delete_all("/shop");
+    // Each of six objects takes a create and a patch of its managed fields.
+    for writes in 0..12 {
+        let api = MockApi::default();
+        api.fail_after(writes);
+        assert!(recover(&history, &api, NAMESPACE).iter().any(|outcome| matches!(outcome.action, Action::Blocked(_))));
+        api.fail_after(usize::MAX);
+        assert!(recover(&history, &api, NAMESPACE).iter().all(|outcome| outcome.warnings.is_empty()));
+        assert_eq!(api.writes(), 12);
+        let password = api.get(PASSWORD);
+        assert_eq!(password["metadata"]["ownerReferences"][0]["uid"], api.get(DATABASE)["metadata"]["uid"]);
+        assert_eq!(password["metadata"]["managedFields"], json!([{"manager": "helm"}]));
+        assert!(!plan(&history, &api, NAMESPACE, None, false).has_writes());
+    }
+}
+
+#[test]
+fn object_brings_its_dependents_and_prerequisites_only() {
+    let (mut history, api) = (shop(), MockApi::default());
+    history.delete(CRD);
+    history.delete(DATABASE);
+    history.delete_all("/shop");
+    for target in [CRD, DATABASE] {
+        let plan = plan(&history, &api, target, Some(history.revision_of(CRD) - 1), false);
+        assert_eq!(names(&plan, |_| true), ["databases.example.com", "shop", "orders", "password"], "{target}");
+    }
+    let mut history = shop();
+    history.delete("core/pods/shop/web-1-a");
+    assert_eq!(names(&plan(&history, &api, "core/pods/shop/web-1-a", None, false), Action::is_write), ["shop", "web"]);
+}
+
+#[test]
+fn existing_object_is_overwritten_only_on_request() {
+    let (history, api) = (shop(), MockApi::default());
+    api.insert(SETTINGS, json!({"data": {"a": "2"}}));
+    api.insert(NAMESPACE, json!({"spec": {"finalizers": ["new"]}}));
+    for (overwrite, action, value) in [(false, Action::Keep { differs: true }, "2"), (true, Action::Overwrite, "1")] {
+        let outcomes = plan(&history, &api, SETTINGS, Some(history.revision()), overwrite).apply(&api);
+        assert_eq!([&outcomes[0].action, &outcomes[1].action], [&Action::Keep { differs: false }, &action]);
+        assert_eq!(api.get(SETTINGS)["data"]["a"], value);
+    }
+}
+
+#[test]
+fn object_that_appears_after_the_plan_is_kept_unless_it_is_a_blank_default_account() {
+    let (mut history, api) = (shop(), MockApi::default());
+    let account = "core/serviceaccounts/shop/default";
+    history.put([object(account, "ServiceAccount", json!({"imagePullSecrets": [{"name": "registry"}]}))]);
+    history.delete_all("/shop");
+    let plan = plan(&history, &api, NAMESPACE, None, false);
+    api.insert(account, json!({}));
+    api.insert(SETTINGS, json!({"data": {"a": "2"}}));
+    plan.apply(&api);
+    assert_eq!(api.get(SETTINGS)["data"]["a"], "2");
+    assert_eq!(api.get(account)["imagePullSecrets"], json!([{"name": "registry"}]));
+}
+
+#[test]
+fn terminating_object_returns_as_it_was_before_its_deletion() {
+    let (mut history, api) = (shop(), MockApi::default());
+    let mut settings = object(SETTINGS, "ConfigMap", json!({}));
+    settings["metadata"]["finalizers"] = json!(["example.com/a"]);
+    history.put([settings]);
+    history.terminate(SETTINGS);
+    let before = history.revision();
+    history.terminate(NAMESPACE);
+    history.delete(DEPLOYMENT);
+    let selection = select(&history.reader(), &id(NAMESPACE), Some(history.revision()), false).unwrap();
+    assert_eq!((selection.revision, selection.warnings.len()), (before, 1));
+    Plan::new(selection, &api, false).unwrap().apply(&api);
+    assert_eq!(api.get(SETTINGS)["metadata"]["finalizers"], json!(["example.com/a"]));
+
+    // Without the earlier version, the traces of the deletion are removed.
+    history.ranges = vec![history.revision()..=history.revision()];
+    let api = MockApi::default();
+    recover(&history, &api, NAMESPACE);
+    assert_eq!(api.get(SETTINGS)["metadata"]["finalizers"], json!([]));
+    assert_eq!(api.get(SETTINGS)["metadata"].get("deletionTimestamp"), None);
+}
+
+#[test]
+fn namespace_that_is_still_terminating_blocks_its_contents() {
+    let (mut history, api) = (shop(), MockApi::default());
+    history.terminate(NAMESPACE);
+    api.insert(NAMESPACE, json!({"metadata": {"uid": "u", "deletionTimestamp": "now"}}));
+    assert_eq!(names(&plan(&history, &api, NAMESPACE, None, true), Action::is_write), ["databases.example.com"]);
+}
+
+#[test]
+fn objects_lose_what_ties_them_to_their_former_uid() {
+    let (mut history, api) = (shop(), MockApi::default());
+    let (job, token, claim) =
+        ("batch/jobs/shop/report", "core/secrets/shop/token", "core/persistentvolumeclaims/shop/db-0");
+    let template = json!({"metadata": {"labels": {"controller-uid": "old", "app": "report"}}});
+    let set = object("apps/statefulsets/shop/db", "StatefulSet", json!({}));
+    history.put([
+        object(
+            job,
+            "Job",
+            json!({"spec": {"selector": {"matchLabels": {"controller-uid": "old"}}, "template": template}}),
+        ),
+        object(token, "Secret", json!({"type": "kubernetes.io/service-account-token", "data": {"token": "b2xk"}})),
+        owned(object(claim, "PersistentVolumeClaim", json!({"spec": {"volumeName": "disk"}})), &set),
+        set,
+    ]);
+    history.delete_all("/shop");
+    let holder = json!({"name": "db-0", "uid": claim});
+    api.insert("core/persistentvolumes/disk", json!({"spec": {"claimRef": holder}}));
+    let plan = plan(&history, &api, NAMESPACE, None, false);
+    assert_eq!(
+        names(&plan, Action::is_write).into_iter().filter(|name| name.starts_with("db")).collect::<Vec<_>>(),
+        ["db-0", "db"]
+    );
+    let warnings = Vec::from_iter(plan.apply(&api).into_iter().flat_map(|outcome| outcome.warnings));
+    assert!(matches!(&warnings[..], [warning] if warning.contains("kubectl patch pv disk")), "{warnings:?}");
+    assert_eq!(api.get(job)["spec"], json!({"template": {"metadata": {"labels": {"app": "report"}}}}));
+    assert_eq!(api.get(token)["data"], json!({}));
+}
+
+#[test]
+fn cycle_of_owners_loses_one_reference() {
+    let (mut history, api) = (shop(), MockApi::default());
+    let [a, b] = ["a", "b"].map(|name| object(&format!("core/configmaps/shop/{name}"), "ConfigMap", json!({})));
+    history.put([owned(a.clone(), &b), owned(b, &a)]);
+    history.delete_all("/shop");
+    let warnings = Vec::from_iter(recover(&history, &api, NAMESPACE).into_iter().flat_map(|outcome| outcome.warnings));
+    assert_eq!(warnings, ["it has lost its owner ConfigMap/b"]);
+    assert_eq!(owner_uids(&api.get("core/configmaps/shop/b")).count(), 1);
+}
+
+#[test]
+fn deletion_in_a_gap_of_the_backup_recovers_the_last_known_version() {
+    let mut history = shop();
+    let known = history.revision();
+    history.put([object(SETTINGS, "ConfigMap", json!({"data": {"a": "lost"}}))]);
+    history.delete(SETTINGS);
+    history.ranges = vec![0..=known, history.revision()..=history.revision()];
+    let (mut operations, mut previous) = (Vec::new(), None);
+    let mut visit = |version| {
+        operations.push(operation(previous.as_ref(), &version));
+        previous = Some(version);
+        Ok(())
+    };
+    history.reader().versions(&id(SETTINGS), &mut visit).unwrap();
+    assert_eq!(operations, ["create", "delete"]);
+    assert_eq!(select(&history.reader(), &id(SETTINGS), None, false).unwrap().revision, known);
+    assert!(matches!(history.reader().object_at(&id(SETTINGS), known + 1), Err(Error::UnknownRevision { .. })));
+    assert!(history.reader().object_at(&id(DEPLOYMENT), known + 1).is_ok(), "it has not changed in the gap");
+}
+
+#[test]
+fn errors_tell_a_missing_object_from_one_that_was_not_deleted_or_is_encrypted() {
+    let mut history = shop();
+    let error =
+        |history: &History, target, revision| select(&history.reader(), &id(target), revision, false).err().unwrap();
+    assert!(matches!(error(&history, "core/pods/shop/typo", None), Error::NoHistory(_)));
+    assert!(matches!(error(&history, SETTINGS, None), Error::NotDeleted(_)));
+    assert!(matches!(error(&history, SETTINGS, Some(1)), Error::Absent { .. }));
+    history.write(PASSWORD, Some("k8s:enc:aescbc:v1:key:...".into()));
+    history.delete(NAMESPACE);
+    assert!(error(&history, NAMESPACE, None).to_string().contains("--encryption-provider-config"));
+    assert_eq!(select(&history.reader(), &id(NAMESPACE), None, true).unwrap().warnings.len(), 1);
+}

@@ -1,0 +1,188 @@
+//! A history and an API server in memory. Objects are named by their keys, without the cluster's prefix.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Mutex;
+
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use kuorum_encryption::Reencryptor;
+use kuorum_schema::{Value, json};
+
+use crate::metadata::{metadata, owner_uids, uid};
+use crate::{Api, Change, Error, Keys, ObjectId, Reader, Response, Result, Source, Visit};
+
+const PREFIX: &str = "/tenant/";
+
+pub fn id(key: &str) -> ObjectId {
+    ObjectId::from_key(key).unwrap()
+}
+
+/// Completes an object. Its UID is its key.
+pub fn object(key: &str, kind: &str, mut fields: Value) -> Value {
+    let ObjectId { resource, name, .. } = id(key);
+    fields["apiVersion"] = resource.split_once('.').map_or("v1".to_owned(), |(_, group)| format!("{group}/v1")).into();
+    fields["kind"] = kind.into();
+    fields["metadata"] = json!({"name": name, "uid": key, "managedFields": [{"manager": "helm"}]});
+    fields
+}
+
+pub fn owned(mut object: Value, owner: &Value) -> Value {
+    let (api_version, kind, name) = (&owner["apiVersion"], &owner["kind"], metadata(owner).name());
+    let reference =
+        json!({"apiVersion": api_version, "kind": kind, "name": name, "uid": uid(owner), "controller": true});
+    object["metadata"]["ownerReferences"] = json!([reference]);
+    object
+}
+
+#[derive(Default)]
+pub struct History {
+    changes: Vec<Change>,
+    current: BTreeMap<String, Value>,
+    /// All revisions, if empty.
+    pub ranges: Vec<RangeInclusive<u64>>,
+}
+
+impl History {
+    pub fn reader(&self) -> Reader<'_> {
+        Reader { source: self, prefix: PREFIX.parse().unwrap(), encryption: Reencryptor::without_keys() }
+    }
+
+    pub fn revision(&self) -> u64 {
+        self.changes.len() as u64
+    }
+
+    fn last_change(&self, key: &str) -> Option<&Change> {
+        self.changes.iter().rfind(|change| change.key == PREFIX.to_owned() + key)
+    }
+
+    pub fn revision_of(&self, key: &str) -> u64 {
+        self.last_change(key).unwrap().revision
+    }
+
+    pub fn write(&mut self, key: &str, value: Option<Bytes>) {
+        let revision = self.revision() + 1;
+        let existing = self.last_change(key).filter(|change| change.value.is_some());
+        let create_revision = existing.map_or(revision, |change| change.create_revision);
+        let key = (PREFIX.to_owned() + key).into();
+        self.changes.push(Change { key, value, revision, create_revision, time_ms: revision });
+    }
+
+    pub fn put(&mut self, objects: impl IntoIterator<Item = Value>) {
+        for object in objects {
+            let key = uid(&object).to_owned();
+            self.write(&key, Some(kuorum_cache::value::pack(object.to_string().as_bytes(), 0)));
+            self.current.insert(key, object);
+        }
+    }
+
+    pub fn terminate(&mut self, key: &str) {
+        let mut object = self.current[key].clone();
+        object["metadata"]["deletionTimestamp"] = "now".into();
+        object["metadata"]["finalizers"] = json!(["foregroundDeletion"]);
+        self.put([object]);
+    }
+
+    pub fn delete(&mut self, key: &str) {
+        self.current.remove(key);
+        self.write(key, None);
+    }
+
+    /// Deletes the keys that contain `part`, the shortest first.
+    pub fn delete_all(&mut self, part: &str) {
+        let mut keys = Vec::from_iter(self.current.keys().filter(|key| key.contains(part)).cloned());
+        keys.sort_by_key(String::len);
+        keys.iter().for_each(|key| self.delete(key));
+    }
+}
+
+impl Source for History {
+    fn ranges(&self) -> Result<Vec<RangeInclusive<u64>>> {
+        Ok(if self.ranges.is_empty() { vec![0..=self.revision()] } else { self.ranges.clone() })
+    }
+
+    fn state(&self, revision: u64, keys: &Keys, visit: Visit<'_>) -> Result<()> {
+        assert!(self.ranges()?.iter().any(|range| range.contains(&revision)), "revision {revision} is unknown");
+        let last = BTreeMap::from_iter(self.changes[..revision as usize].iter().map(|change| (&change.key, change)));
+        last.into_values()
+            .filter(|change| change.value.is_some() && keys.contains(&change.key))
+            .cloned()
+            .try_for_each(visit)
+    }
+
+    fn changes(&self, range: &RangeInclusive<u64>, keys: &Keys, visit: Visit<'_>) -> Result<()> {
+        let changes = self.changes[*range.start() as usize..*range.end() as usize].iter();
+        changes.filter(|change| keys.contains(&change.key)).cloned().try_for_each(visit)
+    }
+}
+
+#[derive(Default)]
+pub struct MockApi(Mutex<Cluster>);
+
+#[derive(Default)]
+struct Cluster {
+    /// By the last two segments of the path.
+    objects: BTreeMap<String, Value>,
+    writes: usize,
+    writes_max: Option<usize>,
+}
+
+fn slot(key: &str) -> String {
+    let ObjectId { resource, name, .. } = id(key);
+    format!("{}/{name}", resource.split('.').next().unwrap())
+}
+
+impl MockApi {
+    pub fn get(&self, key: &str) -> Value {
+        self.0.lock().unwrap().objects[&slot(key)].clone()
+    }
+
+    pub fn insert(&self, key: &str, mut object: Value) {
+        if object.get("metadata").is_none() {
+            object["metadata"] = json!({"uid": format!("other {key}")});
+        }
+        self.0.lock().unwrap().objects.insert(slot(key), object);
+    }
+
+    pub fn writes(&self) -> usize {
+        self.0.lock().unwrap().writes
+    }
+
+    pub fn fail_after(&self, writes: usize) {
+        self.0.lock().unwrap().writes_max = Some(writes);
+    }
+}
+
+impl Api for MockApi {
+    fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response> {
+        let mut cluster = self.0.lock().unwrap();
+        let mut segments = Vec::from_iter(path.split('?').next().unwrap().split('/'));
+        segments.extend(body.filter(|_| method == Method::POST).map(|body| metadata(body).name()));
+        let slot = segments[segments.len() - 2..].join("/");
+        let respond = |code, body| Ok(Response { code, body });
+        let (existing, mut object) = match (cluster.objects.get(&slot).cloned(), body) {
+            (Some(existing), None) => return respond(StatusCode::OK, existing),
+            (None, None) => return respond(StatusCode::NOT_FOUND, json!({})),
+            (Some(_), _) if method == Method::POST => {
+                return respond(StatusCode::CONFLICT, json!({"reason": "AlreadyExists"}));
+            }
+            _ if cluster.writes_max == Some(cluster.writes) => return Err(Error::Api("interrupted".to_owned())),
+            (existing, Some(body)) => (existing, body.clone()),
+        };
+        cluster.writes += 1;
+        for owner in owner_uids(&object) {
+            assert!(cluster.objects.values().any(|other| uid(other) == owner), "{slot} has no owner");
+        }
+        let mut managers = json!([{"manager": crate::api::FIELD_MANAGER}]);
+        match existing {
+            Some(existing) if method == Method::PATCH => {
+                (managers, object) = (object["metadata"]["managedFields"].clone(), existing)
+            }
+            Some(existing) => object["metadata"]["uid"] = existing["metadata"]["uid"].clone(),
+            None => object["metadata"]["uid"] = format!("new {slot}").into(),
+        }
+        object["metadata"]["managedFields"] = managers;
+        cluster.objects.insert(slot, object.clone());
+        respond(StatusCode::OK, object)
+    }
+}
