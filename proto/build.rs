@@ -2,8 +2,14 @@
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");
-    let files =
-        ["proto/store.proto", "proto/raft.proto", "proto/cluster.proto", "proto/prefixes.proto", "proto/inspect.proto"];
+    let files = [
+        "proto/store.proto",
+        "proto/raft.proto",
+        "proto/cluster.proto",
+        "proto/prefixes.proto",
+        "proto/inspect.proto",
+        "proto/backup.proto",
+    ];
     let descriptors = protox::compile(files, ["proto"])?;
     tonic_prost_build::configure().bytes(".").codec_path("crate::codec::Codec").compile_fds(descriptors)?;
     Ok(())

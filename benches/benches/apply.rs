@@ -34,7 +34,7 @@ fn bench(c: &mut Criterion) {
                 n += size;
                 let mut applier = Applier::new(&engine, &mut state, &mut cache);
                 let body = v1::command::Body::Batch(v1::command::Batch { txns });
-                applier.apply(v1::Command { time_ms: n, body: Some(body) }).expect("a valid command");
+                applier.apply(v1::Command { time_ms: n, wall_time_ms: n, body: Some(body) }).expect("a valid command");
                 let (batch, events) = applier.finish(b"bench");
                 engine.write(batch).expect("the memory engine writes");
                 events.len()

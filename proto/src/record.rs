@@ -2,7 +2,7 @@
 
 use prost::bytes::Bytes;
 
-use crate::v1::StoredRecord;
+use crate::v1::{Change, StoredRecord};
 
 /// A key as it exists at one revision, without its history.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -26,5 +26,20 @@ impl From<StoredRecord> for Record {
 impl From<Record> for StoredRecord {
     fn from(Record { key, value, create_revision, mod_revision, version, ttl_seconds }: Record) -> Self {
         Self { key, value, create_revision, mod_revision, version, ttl_seconds }
+    }
+}
+
+impl Change {
+    pub fn is_delete(&self) -> bool {
+        self.version == 0
+    }
+
+    /// Returns the key that a put has left, with the time to live that remains at `time_ms`.
+    pub fn into_record(self, time_ms: u64) -> Record {
+        let Self { key, value, revision, create_revision, version, expires_at_ms, .. } = self;
+        // A key that is overdue must still expire.
+        let remaining_seconds = expires_at_ms.saturating_sub(time_ms).div_ceil(1000).max(1);
+        let ttl_seconds = if expires_at_ms == 0 { 0 } else { remaining_seconds };
+        Record { key, value, create_revision, mod_revision: revision, version, ttl_seconds }
     }
 }

@@ -9,6 +9,11 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 
+/// Returns the milliseconds since the Unix epoch, and never 0, which stands for an unknown time.
+pub fn wall_clock_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64).max(1)
+}
+
 /// One member's view of the store's time.
 #[derive(Debug)]
 pub struct Clock(Mutex<Anchor>);
@@ -35,7 +40,6 @@ impl Anchor {
 impl Clock {
     /// Continues from the persisted time. An empty store starts at the wall clock time, to keep the values readable.
     pub fn new(time_ms: u64) -> Self {
-        let wall_clock_ms = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |since| since.as_millis() as u64);
         let offset_ms = if time_ms == 0 { wall_clock_ms() } else { 0 };
         Self(Mutex::new(Anchor { offset_ms, ..Anchor::starting_now(time_ms) }))
     }

@@ -10,7 +10,7 @@ use crate::tls::Identity;
 
 /// A confined front-end's organization is this, followed by its prefix. Release 0.1 sees no role in it.
 pub const ORGANIZATION: &str = "kuorum:front-end:";
-const UNCONFINED: [&str; 3] = ["kuorum:front-end", "kuorum:peer", "kuorum:operator"];
+const UNCONFINED: [&str; 4] = ["kuorum:front-end", "kuorum:peer", "kuorum:operator", "kuorum:backup"];
 
 /// A subject that may have been meant to confine the certificate, and does not say clearly to what.
 #[derive(Debug, PartialEq, Eq)]

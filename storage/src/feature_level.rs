@@ -18,6 +18,9 @@ use crate::machine::Machine;
 /// with the name would reject it as a leader.
 pub const NAMELESS_MEMBER_LEVEL: u64 = 2;
 
+/// The committed level from which commands carry the leader's wall clock, and event rows hold it.
+pub const WALL_TIME_LEVEL: u64 = 2;
+
 /// What must hold before the leader proposes a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Requirement {

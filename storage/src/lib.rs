@@ -45,6 +45,7 @@ mod tls;
 pub mod watch;
 
 pub use self::metrics::METRICS_TABLE;
+pub use clock::wall_clock_ms;
 pub use config::Config;
 pub use data_dir::DataDir;
 pub use embedded::{Connector, Embedded};

@@ -223,6 +223,17 @@ impl Store {
         })
     }
 
+    /// See [`mvcc::revision_at`].
+    ///
+    /// # Errors
+    /// Storage failures.
+    pub fn revision_at(&self, time_ms: u64) -> mvcc::Result<Option<(u64, u64)>> {
+        self.read(|view| {
+            let (newest, compacted) = revisions(view)?;
+            mvcc::revision_at(view, time_ms, newest, compacted)
+        })
+    }
+
     /// Reads the history's row. Unlike [`Store::counters`], it is never older than the data of an earlier read.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
+use kuorum_proto::v1::backup_server::BackupServer;
 use kuorum_proto::v1::bootstrap_server::BootstrapServer;
 use kuorum_proto::v1::cluster_server::ClusterServer;
 use kuorum_proto::v1::inspect_server::InspectServer;
@@ -174,6 +175,7 @@ impl Member {
             quota_bytes: config.quota_backend_bytes,
             saves: directory.saves(),
             front_ends: store_service.front_ends.clone(),
+            backups: store_service.backups.clone(),
             certificates: Certificates::default(),
             defragmenting: Arc::default(),
         };
@@ -197,14 +199,16 @@ impl Member {
         let calls =
             Routes::new(store).add_service(prefixes).add_service(ClusterServer::new(self.cluster_service.clone()));
         let calls = calls.add_service(InspectServer::new(self.store_service.clone()));
+        let calls = calls.add_service(BackupServer::new(self.store_service.clone()));
         let calls = calls.into_axum_router().merge(etcd_routes(self.cluster_service.clone()));
         let routes = metrics::grpc::with_metrics(calls).merge(self.http_routes()).fallback(not_found);
         server().accept_http1(true).max_concurrent_streams(self.streams_max).add_routes(routes.into())
     }
 
     fn http_routes(&self) -> axum::Router {
-        let ClusterService { node, store, fences, quota_bytes, certificates, .. } = self.cluster_service.clone();
-        metrics::routes(MetricsSource { node, store, fences, quota_bytes, certificates })
+        let ClusterService { node, store, fences, quota_bytes, certificates, backups, .. } =
+            self.cluster_service.clone();
+        metrics::routes(MetricsSource { node, store, fences, quota_bytes, certificates, backups })
     }
 
     /// Returns the services for other members.

@@ -21,6 +21,7 @@ use crate::expiry::Certificates;
 use crate::fence::Fences;
 use crate::housekeeping::ticks;
 use crate::machine::{Machine, Store};
+use crate::service::Backups;
 
 /// Latency buckets in seconds, from a fast SSD's fsync to a failing disk.
 const FSYNC_BUCKETS: &[f64] =
@@ -81,6 +82,7 @@ pub struct MetricsSource {
     pub fences: Fences,
     pub quota_bytes: u64,
     pub certificates: Certificates,
+    pub backups: Backups,
 }
 
 /// Returns the routes, which use etcd's paths.
@@ -150,6 +152,9 @@ async fn render(State(source): State<MetricsSource>) -> String {
     metrics::gauge!("kuorum_feature_level").set(counters.feature_level as f64);
     metrics::gauge!("kuorum_supported_feature_level").set(SUPPORTED_LEVEL as f64);
     metrics::gauge!("kuorum_version_info", "version" => VERSION).set(1.0);
+    for backup in source.backups.list() {
+        metrics::gauge!("kuorum_backup_lag_seconds", "backup" => backup.name).set(backup.lag_ms as f64 / 1000.0);
+    }
     render_progress(&source.node);
     metrics_process::Collector::default().collect();
     recorder().run_upkeep();

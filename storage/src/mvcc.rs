@@ -27,7 +27,7 @@ pub use clients::{CLIENT_ID_BYTES, CLIENT_IDLE_MS, ClientTable, RecordedOutcome,
 pub use compact::{CLEAN_EVENTS_MAX, clean, compaction_target};
 pub use footprint::{Footprint, deletions, footprints};
 pub use hash::hash_at;
-pub use history::{HistoryReader, prefix_end};
+pub use history::{HistoryReader, prefix_end, revision_at};
 pub use history_row::HistoryRow;
 pub use key_cache::KeyCache;
 pub use range::{Bounds, RangeReader};

@@ -11,7 +11,8 @@ use kuorum_raft::{Node, Proposal, ProposeError};
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use crate::feature_level::Requirement;
+use crate::clock::wall_clock_ms;
+use crate::feature_level::{Requirement, WALL_TIME_LEVEL};
 use crate::machine::{Machine, Store};
 use crate::mvcc::CommandResult;
 use crate::quota::Quota;
@@ -193,8 +194,7 @@ impl ProposeWorker {
         let bytes: usize = group.iter().filter(|p| p.puts).map(|p| p.bytes).sum();
         let (txns, replies): (Vec<_>, Vec<_>) = group.into_iter().map(|p| (p.txn, (p.seq, p.reply))).unzip();
         let time_ms = self.store.clock().now_ms();
-        let command = v1::Command { time_ms, body: Some(command::Body::Batch(command::Batch { txns })) };
-        let command = Bytes::from(command.encode_to_vec());
+        let command = encode(&self.node, time_ms, command::Body::Batch(command::Batch { txns }));
         let proposal = match self.node.propose(command.clone()).await {
             Ok(proposal) => proposal,
             Err(error) => return send_replies(replies, Err(error)),
@@ -294,7 +294,11 @@ pub async fn propose_at(
     if !requirement.is_met(node) {
         return Err(ProposeError::FeatureLevel(requirement.to_string()));
     }
-    let command = v1::Command { time_ms, body: Some(body) };
-    let (_, applied) = node.propose(command.encode_to_vec().into()).await?.await?;
+    let (_, applied) = node.propose(encode(node, time_ms, body)).await?.await?;
     Ok(applied)
+}
+
+fn encode(node: &Node<Machine>, time_ms: u64, body: command::Body) -> Bytes {
+    let wall_time_ms = if node.feature_level() >= WALL_TIME_LEVEL { wall_clock_ms() } else { 0 };
+    v1::Command { time_ms, wall_time_ms, body: Some(body) }.encode_to_vec().into()
 }

@@ -2,6 +2,7 @@
 //! part of etcd's API. They translate requests and contain no storage logic.
 
 mod access;
+mod backup;
 mod bootstrap;
 mod changes;
 mod cluster;
@@ -21,6 +22,7 @@ mod tenants;
 mod write;
 
 pub use access::{peer_interceptor, require_role};
+pub use backup::Backups;
 pub use bootstrap::{authorize_meet, is_forwarded};
 pub use cluster::ClusterService;
 pub use etcd::{ETCD_API_VERSION, ETCD_VERSION, etcd_routes};

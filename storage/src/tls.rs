@@ -33,6 +33,8 @@ pub enum Role {
     Peer,
     /// An operator, who may call the `Cluster` service.
     Operator,
+    /// A continuous backup, which may read all keys and change nothing.
+    Backup,
     /// A client whose certificate has no role, if that is allowed. It has both front-end and operator permissions.
     Client,
     /// A peer whose certificate has no role, if that is allowed. As in etcd, it may act as any member, because
@@ -72,6 +74,7 @@ impl Identity {
             "kuorum:front-end" => Some(Role::FrontEnd),
             "kuorum:peer" => Some(Role::Peer),
             "kuorum:operator" => Some(Role::Operator),
+            "kuorum:backup" => Some(Role::Backup),
             _ => None,
         });
         let (role, prefix) =

@@ -193,6 +193,7 @@ impl MemoryData {
             version: kv.version,
             prev_revision: prev.as_ref().map_or(0, |kv| kv.mod_revision),
             prev_value: prev.map(|kv| kv.value).unwrap_or_default(),
+            ..Default::default()
         };
         self.current.insert(put.key, kv);
         event
@@ -209,6 +210,7 @@ impl MemoryData {
             version: 0,
             prev_revision: prev.mod_revision,
             prev_value: prev.value,
+            ..Default::default()
         })
     }
 }

@@ -78,6 +78,19 @@ impl History {
         }
     }
 
+    /// Like [`History::admit`] after a fence, for a caller that may only read. It never begins a new history.
+    ///
+    /// # Errors
+    /// If the caller has seen another history, or that cannot be ruled out now.
+    pub async fn admit_reader(&self, position: Option<&Position>) -> Result<HistoryIdentity, Refusal> {
+        self.wait_for_restore().await?;
+        self.fences.read().await.map_err(undecided)?;
+        match position {
+            Some(position) => self.compare(position, &[]).await,
+            None => Ok(self.identity()),
+        }
+    }
+
     async fn wait_for_restore(&self) -> Result<(), Refusal> {
         if !self.row().is_unstarted_restore() {
             return Ok(());

@@ -31,9 +31,9 @@ async fn count(request: Request, next: Next) -> Response {
 fn labels(path: &str) -> Vec<Label> {
     let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
     let kind = match method {
-        "Session" | "Write" => "bidi_stream",
+        "Session" | "Write" | "Follow" => "bidi_stream",
         "Range" if service == "etcdserverpb.KV" => "unary",
-        "Range" | "History" | "Snapshot" | "Save" | "Remove" | "Usage" | "Deletions" => "server_stream",
+        "Range" | "History" | "Snapshot" | "Save" | "Remove" | "Usage" | "Deletions" | "Base" => "server_stream",
         "Restore" => "client_stream",
         _ => "unary",
     };

@@ -47,6 +47,8 @@ pub struct Applier<'a> {
     events: Vec<RevisionEvents>,
     /// The value of `history_bytes` after each revision of this batch.
     history_marks: Vec<(u64, u64)>,
+    /// The leader's wall clock in the command that is being applied.
+    wall_time_ms: u64,
     alarms_changed: bool,
     scratch: Vec<u8>,
 }
@@ -67,6 +69,7 @@ impl<'a> Applier<'a> {
             overlay: HashMap::new(),
             events: Vec::new(),
             history_marks: Vec::new(),
+            wall_time_ms: 0,
             alarms_changed: false,
             scratch: Vec::new(),
         }
@@ -74,6 +77,7 @@ impl<'a> Applier<'a> {
 
     pub fn apply(&mut self, command: v1::Command) -> Result<CommandResult> {
         self.state.time_ms = self.state.time_ms.max(command.time_ms);
+        self.wall_time_ms = command.wall_time_ms;
         match command.body {
             Some(command::Body::Batch(batch)) => {
                 let blocked = self.blocked();
@@ -202,7 +206,7 @@ impl<'a> Applier<'a> {
                     None => continue,
                 },
             };
-            events.push(event);
+            events.push(v1::Event { time_ms: self.wall_time_ms, ..event });
         }
         if events.is_empty() {
             return Ok(self.state.revision);
@@ -239,6 +243,7 @@ impl<'a> Applier<'a> {
             revision,
             create_revision: meta.create_revision,
             version: meta.version,
+            expires_ms,
             ..Default::default()
         })
     }
@@ -282,6 +287,7 @@ impl<'a> Applier<'a> {
             version: new_meta.map_or(0, |m| m.version),
             prev_revision,
             history_bytes: self.state.history_bytes,
+            time_ms: self.wall_time_ms,
             key: key.to_vec(),
         };
         row.encode(&mut self.scratch);

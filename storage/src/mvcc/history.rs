@@ -69,13 +69,16 @@ impl<'a> HistoryReader<'a> {
     }
 
     fn event(&self, revision: u64, row: EventRow) -> Result<Event> {
-        let value = if row.delete { Bytes::new() } else { self.value_at(&row.key, revision)? };
+        let written = if row.delete { None } else { Some(self.object_at(&row.key, revision)?) };
+        let (expires_ms, value) = written.map_or((0, Bytes::new()), |object| (object.meta.expires_ms, object.value));
         let mut event = Event {
             kind: if row.delete { event::Kind::Delete } else { event::Kind::Put } as i32,
             value,
             revision,
             create_revision: row.create_revision,
             version: row.version,
+            time_ms: row.time_ms,
+            expires_ms,
             ..Default::default()
         };
         if self.with_previous && row.prev_revision != 0 {
@@ -88,16 +91,36 @@ impl<'a> HistoryReader<'a> {
         Ok(event)
     }
 
-    /// Returns the value that a put wrote, from the current row or from the undo row of the key's next change.
-    fn value_at(&self, user_key: &[u8], revision: u64) -> Result<Bytes> {
+    /// Returns what a put wrote, from the current row or from the undo row of the key's next change.
+    fn object_at(&self, user_key: &[u8], revision: u64) -> Result<Object> {
         let row = self.view.get(&key::current(user_key))?.and_then(Object::decode);
         if let Some(object) = row.filter(|o| o.meta.mod_revision == revision) {
-            return Ok(object.value);
+            return Ok(object);
         }
         let next = self.view.first(&key::undo(user_key, revision + 1), &key::undo(user_key, u64::MAX))?;
         let object = next.and_then(|(_, row)| Object::decode(row)).filter(|o| o.meta.mod_revision == revision);
-        Ok(object.ok_or_else(|| missing(user_key, revision))?.value)
+        object.ok_or_else(|| missing(user_key, revision))
     }
+}
+
+/// Returns the revision and the time of the last change at or before `time_ms`, or else of the oldest change after
+/// `compacted`. Where a leader's clock was set back, it is one of the changes that are followed by a later time.
+pub fn revision_at(view: &dyn Read, time_ms: u64, newest: u64, compacted: u64) -> Result<Option<(u64, u64)>> {
+    let first_change = |from: u64, to: u64| -> Result<_> {
+        let Some((row_key, row)) = view.first(&key::event(from, 0), &key::event(to + 1, 0))? else { return Ok(None) };
+        let change = key::event_revision(&row_key).zip(EventRow::decode(&row).map(|row| row.time_ms));
+        Ok(Some(change.ok_or_else(|| EngineError::bad_row("event", &row_key))?))
+    };
+    let Some(mut found) = first_change(compacted + 1, newest)? else { return Ok(None) };
+    let mut high = newest;
+    while found.0 < high {
+        let middle = found.0.midpoint(high + 1);
+        match first_change(middle, high)? {
+            Some(change) if change.1 <= time_ms => found = change,
+            _ => high = middle - 1,
+        }
+    }
+    Ok(Some(found))
 }
 
 fn missing(user_key: &[u8], revision: u64) -> Error {

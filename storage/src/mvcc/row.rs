@@ -71,33 +71,43 @@ pub struct EventRow {
     /// Cumulative bytes of history written, including this row. Subtracting two rows gives the history size between
     /// them.
     pub history_bytes: u64,
+    /// The leader's wall clock, in milliseconds since the Unix epoch; 0 if unknown.
+    pub time_ms: u64,
     pub key: Vec<u8>,
 }
 
 const EVENT_BYTES: usize = 33;
+/// The bits of an event row's first byte. A time precedes the key only from feature level 2.
+const IS_DELETE: u8 = 1;
+const HAS_TIME: u8 = 2;
 
 impl EventRow {
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.clear();
-        out.push(u8::from(self.delete));
+        out.push(if self.delete { IS_DELETE } else { 0 } | if self.time_ms != 0 { HAS_TIME } else { 0 });
         for number in [self.create_revision, self.version, self.prev_revision, self.history_bytes] {
             out.extend_from_slice(&number.to_le_bytes());
+        }
+        if self.time_ms != 0 {
+            out.extend_from_slice(&self.time_ms.to_le_bytes());
         }
         out.extend_from_slice(&self.key);
     }
 
     pub fn decode(row: &[u8]) -> Option<Self> {
+        let flags = row.first().filter(|flags| **flags & !(IS_DELETE | HAS_TIME) == 0)?;
+        let (time_ms, key_offset) = match flags & HAS_TIME {
+            0 => (0, EVENT_BYTES),
+            _ => (read_u64(row, EVENT_BYTES)?, EVENT_BYTES + size_of::<u64>()),
+        };
         Some(Self {
-            delete: match row.first()? {
-                0 => false,
-                1 => true,
-                _ => return None,
-            },
+            delete: flags & IS_DELETE != 0,
             create_revision: read_u64(row, 1)?,
             version: read_u64(row, 9)?,
             prev_revision: read_u64(row, 17)?,
             history_bytes: read_u64(row, 25)?,
-            key: row.get(EVENT_BYTES..)?.to_vec(),
+            time_ms,
+            key: row.get(key_offset..)?.to_vec(),
         })
     }
 }
@@ -123,12 +133,18 @@ mod tests {
             version: 0,
             prev_revision: 4,
             history_bytes: 77,
+            time_ms: 0,
             key: b"/a".to_vec(),
         };
         event.encode(&mut row);
+        assert_eq!((row[0], row.len()), (1, 35), "without a time, the row is that of release 0.1");
+        assert_eq!(EventRow::decode(&row), Some(event.clone()));
+        let event = EventRow { time_ms: 1_800_000_000_000, ..event };
+        event.encode(&mut row);
         assert_eq!(EventRow::decode(&row), Some(event));
+        assert_eq!(EventRow::decode(&row[..40]), None);
         assert_eq!(EventRow::decode(&row[..32]), None);
-        row[0] = 2;
+        row[0] = 4;
         assert_eq!(EventRow::decode(&row), None);
     }
 }

@@ -31,7 +31,7 @@ impl Fixture {
 
     fn apply(&mut self, time_ms: u64, bodies: Vec<command::Body>) -> Vec<CommandResult> {
         let mut applier = Applier::new(self.engine.as_ref(), &mut self.state, &mut self.cache);
-        let command = |body| v1::Command { time_ms, body: Some(body) };
+        let command = |body| v1::Command { time_ms, wall_time_ms: time_ms, body: Some(body) };
         let applied = bodies.into_iter().map(|b| applier.apply(command(b)).unwrap()).collect();
         let (batch, events) = applier.finish(b"consensus");
         self.engine.write(batch).unwrap();

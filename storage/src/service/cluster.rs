@@ -15,6 +15,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use super::access::require_role;
+use super::backup::Backups;
 use super::bootstrap::is_forwarded;
 use super::front_ends::FrontEnds;
 use super::status::{LEADERSHIP_CHANGING, NO_LEADER, from_admin, from_join, from_mvcc, from_propose, from_read};
@@ -56,6 +57,7 @@ pub struct ClusterService {
     /// Where snapshots are built for sending.
     pub saves: std::path::PathBuf,
     pub front_ends: FrontEnds,
+    pub backups: Backups,
     pub certificates: Certificates,
     /// Held while the database is rewritten.
     pub defragmenting: Arc<tokio::sync::Mutex<()>>,
@@ -150,6 +152,7 @@ impl ClusterService {
             alarms: counters.alarms.iter().map(|a| format!("{}:{}", a.member_id, a.kind)).collect(),
             errors,
             certificates: self.certificates.to_wire(),
+            backups: self.backups.list(),
             ..Default::default()
         };
         super::progress::fill_status(&self.node, &mut response);
@@ -316,7 +319,7 @@ macro_rules! handle_or_forward {
 #[tonic::async_trait]
 impl Cluster for ClusterService {
     async fn status(&self, request: Request<v1::StatusRequest>) -> Result<Response<v1::StatusResponse>, Status> {
-        require_role(&request, &[Role::Operator, Role::Peer, Role::FrontEnd, Role::Confined])?;
+        require_role(&request, &[Role::Operator, Role::Peer, Role::FrontEnd, Role::Confined, Role::Backup])?;
         let mut status = self.local_status().await;
         let confinement = Confinement::of(&request);
         status.front_ends.retain(|front_end| confinement.check_key(front_end.prefix.as_bytes()).is_ok());
@@ -327,7 +330,7 @@ impl Cluster for ClusterService {
         &self,
         request: Request<v1::MemberListRequest>,
     ) -> Result<Response<v1::MemberListResponse>, Status> {
-        require_role(&request, &[Role::Operator, Role::Peer, Role::FrontEnd, Role::Confined])?;
+        require_role(&request, &[Role::Operator, Role::Peer, Role::FrontEnd, Role::Confined, Role::Backup])?;
         let list = self.members();
         if list.members.is_empty() {
             return Err(Status::unavailable("this member has not received the membership yet"));

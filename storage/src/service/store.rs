@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::access::require_role;
+use super::backup::Backups;
 use super::front_ends::FrontEnds;
 use super::inspect::RecentRevisions;
 use super::tenants::Tenants;
@@ -45,6 +46,7 @@ pub struct StoreService {
     pub(super) member_id: u64,
     pub(super) reads: Arc<Semaphore>,
     pub(crate) front_ends: FrontEnds,
+    pub(crate) backups: Backups,
     pub(super) tenants: Tenants,
     pub(super) recent_revisions: RecentRevisions,
     /// See [`changes::watch`].
@@ -75,6 +77,7 @@ impl StoreService {
             member_id,
             reads,
             front_ends,
+            backups: Backups::default(),
             tenants,
             recent_revisions,
             changes,

@@ -26,6 +26,7 @@ pub struct Builder {
     engine: RocksEngine,
     batch: Batch,
     batch_bytes: usize,
+    source: String,
     // Declared last, because the database must be closed before its files are deleted.
     scratch: Scratch,
 }
@@ -38,7 +39,13 @@ impl Builder {
     pub fn beside(target: &Path) -> Result<Self> {
         let scratch = Scratch::beside(target)?;
         let engine = RocksEngine::open(&scratch.path().join("database"))?;
-        Ok(Self { batch: engine.batch(), batch_bytes: 0, engine, scratch })
+        Ok(Self { batch: engine.batch(), batch_bytes: 0, source: String::new(), engine, scratch })
+    }
+
+    /// Names where the records come from, if their times to live depend on that. The state's hash does not cover those,
+    /// so members that are restored from different sources reject each other.
+    pub fn set_source(&mut self, source: String) {
+        self.source = source;
     }
 
     /// Checks a record as [`Self::put`] does, for a dry run.
@@ -108,12 +115,13 @@ impl Builder {
     ///
     /// # Errors
     /// Those of [`RestoreOptions::check`], and storage failures.
-    pub fn restore(self, revision: u64, options: &RestoreOptions) -> Result<SnapshotInfo> {
+    pub fn restore(mut self, revision: u64, options: &RestoreOptions) -> Result<SnapshotInfo> {
         options.check()?;
+        let source = std::mem::take(&mut self.source);
         let (database, scratch) = self.finish(revision)?;
         let (mut info, _) = describe(&database)?;
         info.size_bytes = database_files(&database)?.iter().map(|file| file.size).sum();
-        restore::install(&database, &info, &scratch, options)?;
+        restore::install(&database, &info, &source, &scratch, options)?;
         Ok(info)
     }
 

@@ -48,19 +48,25 @@ pub fn restore(file: &Path, options: &RestoreOptions) -> Result<SnapshotInfo> {
     let scratch = Scratch::beside(&options.data_dir)?;
     let database = scratch.subdirectory("database")?;
     let info = unpack(file, Some(&database))?;
-    install(&database, &info, &scratch, options)?;
+    install(&database, &info, "", &scratch, options)?;
     Ok(info)
 }
 
 /// Builds a member around the closed database that `info` describes. It is moved to its place only when it is complete.
-pub(super) fn install(database: &Path, info: &SnapshotInfo, scratch: &Scratch, options: &RestoreOptions) -> Result<()> {
+pub(super) fn install(
+    database: &Path,
+    info: &SnapshotInfo,
+    source: &str,
+    scratch: &Scratch,
+    options: &RestoreOptions,
+) -> Result<()> {
     let directory = DataDir::open(&scratch.path().join("member"))?;
     directory.format_file().require(SUPPORTED_LEVEL)?;
     let cluster_id = kuorum_raft::cluster_id(&options.initial_cluster_token);
     let id_of = |name: &str| kuorum_raft::member_id(cluster_id, name, 0);
     // Directory ids are deterministic, so that every member has the others' ids and a wiped directory matches none.
     // They depend on the snapshot, so that members restored from different files reject each other.
-    let origin = format!("restored from {:016x} at index {}", info.hash, info.applied_index);
+    let origin = format!("restored from {:016x} at index {}{source}", info.hash, info.applied_index);
     let directory_of = |name: &str| id_of(&format!("{name}, {origin}"));
     let members = options.initial_cluster.iter().map(|(name, urls)| {
         let directory_id = directory_of(name);

@@ -71,7 +71,7 @@ fn entry(index: u64, command: Vec<u8>) -> LogEntry {
 }
 
 fn encode(body: command::Body) -> Vec<u8> {
-    v1::Command { time_ms: 0, body: Some(body) }.encode_to_vec()
+    v1::Command { body: Some(body), ..Default::default() }.encode_to_vec()
 }
 
 fn format(directory: &Path) -> String {

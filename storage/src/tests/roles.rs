@@ -1,6 +1,7 @@
 //! Certificates are authorized by role.
 
 use kuorum_proto::v1;
+use kuorum_proto::v1::backup_client::BackupClient;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::raft_client::RaftClient;
 use kuorum_proto::v1::store_client::StoreClient;
@@ -47,10 +48,22 @@ async fn calls_are_authorized_by_role() {
         Code::PermissionDenied
     );
     admin.status(v1::StatusRequest {}).await.expect("front-ends may read the status");
-    for organization in ["kuorum:operator", "kuorum:peer", ""] {
+    for organization in ["kuorum:operator", "kuorum:peer", "kuorum:backup", ""] {
         let mut store = StoreClient::new(cluster.pki.channel(client_url, "o", organization));
         let denied = store.write(tokio_stream::empty()).await.unwrap_err();
         assert_eq!(denied.code(), Code::PermissionDenied, "{organization}");
+    }
+
+    // A backup reads everything and administrates nothing. Nobody below an operator reads as a backup.
+    let channel = cluster.pki.channel(client_url, "b", "kuorum:backup");
+    BackupClient::new(channel.clone()).base(v1::BaseRequest {}).await.expect("backups may read");
+    let mut admin = ClusterClient::new(channel);
+    admin.member_list(v1::MemberListRequest {}).await.expect("backups must find the leader");
+    assert_eq!(admin.compact(v1::CompactRequest { revision: 1 }).await.unwrap_err().code(), Code::PermissionDenied);
+    for organization in ["kuorum:front-end", "kuorum:front-end:/a", "kuorum:peer", ""] {
+        let mut backup = BackupClient::new(cluster.pki.channel(client_url, "f", organization));
+        assert_eq!(backup.base(v1::BaseRequest {}).await.unwrap_err().code(), Code::PermissionDenied);
+        assert_eq!(backup.follow(tokio_stream::empty()).await.unwrap_err().code(), Code::PermissionDenied);
     }
 
     // Certificates from another CA fail the handshake.

@@ -211,7 +211,17 @@ impl ClusterState {
             let prev_revision = prev.as_ref().map_or(0, |kv| kv.mod_revision);
             let prev_value = prev.map(|kv| kv.value).unwrap_or_default();
             let kind = v1::event::Kind::Put.into();
-            let event = v1::Event { kind, key, value, revision, create_revision, version, prev_value, prev_revision };
+            let event = v1::Event {
+                kind,
+                key,
+                value,
+                revision,
+                create_revision,
+                version,
+                prev_value,
+                prev_revision,
+                ..Default::default()
+            };
             self.log.push(event);
         }
         Outcome::Committed(revision)
