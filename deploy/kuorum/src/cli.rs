@@ -36,7 +36,7 @@ pub enum Command {
     /// Run a member of the Raft store
     Storage(Box<servers::StorageArgs>),
     /// Inspect and maintain the store: members, leadership, alarms and snapshots
-    Ctl(ctl::CtlArgs),
+    Ctl(Box<ctl::CtlArgs>),
     /// Create, list and rotate certificates
     Pki(pki::PkiArgs),
     /// Write a kubeconfig file, or merge into an existing one
@@ -130,7 +130,7 @@ pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
             install_crypto();
             // `ctl` sends one request at a time, so a single thread is enough.
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            runtime.context("start the runtime")?.block_on(ctl::run(args))
+            runtime.context("start the runtime")?.block_on(ctl::run(*args))
         }
         Command::Assets(args) => assets::run(args),
         Command::Man(args) => manual::run(&args, self::command()),

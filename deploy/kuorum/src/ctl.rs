@@ -1,5 +1,6 @@
 //! `kuorum ctl`: administers the store through its `Cluster` service, with etcdctl's commands and output columns.
 
+mod backup;
 mod client;
 mod cluster;
 mod feature_level;
@@ -92,6 +93,9 @@ enum CtlCommand {
     /// Save, restore or inspect snapshots
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
+    /// Write, list or verify a continuous backup
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     /// List, restore or drop the clusters that share the store
     #[command(subcommand)]
     Prefix(prefix::PrefixCommand),
@@ -164,6 +168,7 @@ pub async fn run(args: CtlArgs) -> Result<()> {
     let command = match args.command {
         // Snapshot commands can run offline, so they create their own client if they need one.
         CtlCommand::Snapshot(command) => return snapshot::run(command, &args.connection, out).await,
+        CtlCommand::Backup(command) => return backup::run(command, &args.connection, out).await,
         command => command,
     };
     let client = client::Client::new(&args.connection)?;
@@ -188,7 +193,7 @@ pub async fn run(args: CtlArgs) -> Result<()> {
         CtlCommand::FeatureLevel(command) => feature_level::run(command, &client, out).await,
         CtlCommand::Prefix(command) => prefix::run(command, &client, out).await,
         CtlCommand::Usage(args) => usage::run(args, &client, out).await,
-        CtlCommand::Snapshot(_) => Ok(()),
+        CtlCommand::Snapshot(_) | CtlCommand::Backup(_) => Ok(()),
     }
 }
 

@@ -34,6 +34,8 @@ pub const ROLE_PEER: &str = "kuorum:peer";
 pub const ROLE_FRONT_END: &str = "kuorum:front-end";
 /// See [`ROLE_PEER`].
 pub const ROLE_OPERATOR: &str = "kuorum:operator";
+/// See [`ROLE_PEER`].
+pub const ROLE_BACKUP: &str = "kuorum:backup";
 
 /// Ten years, as in kubeadm. CAs are rotated manually and rarely.
 const CA_DAYS: u32 = 3650;
@@ -221,6 +223,10 @@ pub fn init(layout: &Layout, spec: &PkiSpec, overwrite: bool) -> Result<Vec<Path
         (&store, layout.front_end(), client_leaf("front-end", ROLE_FRONT_END)),
         (&store, layout.operator(), client_leaf("operator", ROLE_OPERATOR)),
     ];
+    // A member may have had that name before there were backups.
+    if spec.members.iter().all(|member| layout.member(&member.name).cert != layout.backup().cert) {
+        leaves.push((&store, layout.backup(), client_leaf("backup", ROLE_BACKUP)));
+    }
     for member in &spec.members {
         let hosts = with_loopback(member.hosts.iter().map(String::as_str));
         let leaf = Leaf {

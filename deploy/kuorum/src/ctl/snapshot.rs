@@ -4,6 +4,7 @@ mod conversion;
 mod etcd;
 mod export;
 mod import;
+mod moment;
 mod report;
 mod restore;
 mod save;
@@ -36,7 +37,7 @@ pub(super) enum SnapshotCommand {
         /// Snapshot file written by `snapshot save` or by etcd
         file: PathBuf,
     },
-    /// Create the data directory for a member of a new cluster from a snapshot
+    /// Create the data directory for a member of a new cluster from a snapshot or a continuous backup
     ///
     /// Run this once for each member, with the same file, --initial-cluster and --initial-cluster-token. When the
     /// cluster starts, its revision is raised above all earlier ones, so that clients cannot resume a watch on history

@@ -108,6 +108,11 @@ impl Layout {
         CertKeyPaths::in_dir(&self.store_dir(), &format!("front-end-{name}"))
     }
 
+    /// The read-only client certificate of `kuorum ctl backup run` for the store.
+    pub fn backup(&self) -> CertKeyPaths {
+        CertKeyPaths::in_dir(&self.store_dir(), "backup")
+    }
+
     /// The client certificate of `kuorum ctl` for the store.
     pub fn operator(&self) -> CertKeyPaths {
         CertKeyPaths::in_dir(&self.store_dir(), "operator")

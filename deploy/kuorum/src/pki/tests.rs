@@ -22,7 +22,7 @@ fn init_creates_everything_once() {
     let dir = tempfile::tempdir().unwrap();
     let layout = Layout::new(dir.path().join("pki"));
     let first = init(&layout, &spec(), false).unwrap();
-    assert_eq!(first.len(), 24, "three CAs, eight leaves, two files each, and the service-account pair");
+    assert_eq!(first.len(), 26, "three CAs, nine leaves, two files each, and the service-account pair");
     assert!(init(&layout, &spec(), false).unwrap().is_empty(), "a second run keeps everything");
 
     let serving = hosts(&layout.apiserver().cert);
@@ -51,7 +51,7 @@ fn rotate_keeps_names_and_cas_and_changes_keys() {
     let before = hosts(&layout.apiserver().cert);
 
     assert!(rotate(&layout, Some(7), 365).unwrap().is_empty(), "nothing expires within a week");
-    assert_eq!(rotate(&layout, Some(31), 365).unwrap().len(), 16, "eight leaves, two files each");
+    assert_eq!(rotate(&layout, Some(31), 365).unwrap().len(), 18, "nine leaves, two files each");
     let front_proxy = inspect::inspect(&read(&layout.front_proxy_client().cert).unwrap()).unwrap();
     assert_eq!(front_proxy.issuer, "front-proxy-ca");
     assert_eq!(read(&layout.ca().cert).unwrap(), ca);

@@ -1,17 +1,19 @@
-//! `ctl snapshot restore`: creates a member's data directory from a snapshot of kuorum, or from etcd's data.
+//! `ctl snapshot restore`: creates a member's data directory from a snapshot or a backup, or from etcd's data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
+use kuorum_backup::When;
 use kuorum_storage::snapshot::{self, RestoreOptions};
 
 use super::conversion::ConversionArgs;
 use super::etcd::{is_etcd_file, is_url};
 use super::import::{Job, Target};
+use super::moment::{self, MomentArgs};
 use super::print_info;
-use crate::ctl::{ConnectionArgs, Output};
+use crate::ctl::{ConnectionArgs, Output, backup};
 use crate::settings::{COMMAND_LINE_ONLY, CONVERSION_HEADING};
 
 /// A member's default peer URL.
@@ -19,7 +21,8 @@ const DEFAULT_PEER_URL: &str = "http://127.0.0.1:2380";
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// Snapshot of kuorum or etcd, a copy of etcd's member/snap/db, or the URL of a running etcd or kine
+    /// Snapshot of kuorum or etcd, directory or s3:// URL of a continuous backup, a copy of etcd's member/snap/db, or
+    /// the URL of a running etcd or kine
     file: PathBuf,
     /// Data directory to create. It must not contain data
     #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
@@ -37,6 +40,8 @@ pub struct RestoreArgs {
     #[arg(long = "initial-advertise-peer-urls", id = COMMAND_LINE_ONLY, value_name = "URL", value_delimiter = ',')]
     peer_urls: Vec<String>,
     #[command(flatten)]
+    moment: MomentArgs,
+    #[command(flatten)]
     conversion: ConversionArgs,
     /// Do not warn that a copied database has no hash. The hash of a snapshot is always verified
     #[arg(long, help_heading = CONVERSION_HEADING)]
@@ -53,13 +58,22 @@ pub async fn run(args: RestoreArgs, connection: &ConnectionArgs, out: Output) ->
         initial_cluster_token: args.initial_cluster_token,
     });
     let source = args.file.display().to_string();
+    let etcd_flag = args.conversion.any_given().or(args.skip_hash_check.then_some("--skip-hash-check"));
+    if args.moment.when().is_some() || backup::is_backup(&source) {
+        ensure!(!args.file.is_file(), "--at and --revision need a continuous backup, and {source} is a single file");
+        if let Some(flag) = etcd_flag {
+            bail!("{flag} applies only to etcd's data, and not to a continuous backup");
+        }
+        let when = args.moment.when().unwrap_or(When::Latest);
+        return moment::restore(&source, when, &options.context("--data-dir is required")?, out).await;
+    }
     if is_url(&source) || args.file.is_dir() || is_etcd_file(&args.file).with_context(|| source.clone())? {
         options.as_ref().map(RestoreOptions::check).transpose()?;
         let (target, expect_hash) = (options.map(Target::Member), !args.skip_hash_check);
         let job = Job { source, target, for_several_members, expect_hash, conversion: args.conversion };
         return job.run(connection, out).await;
     }
-    if let Some(flag) = args.conversion.any_given().or(args.skip_hash_check.then_some("--skip-hash-check")) {
+    if let Some(flag) = etcd_flag {
         // A damaged file of etcd's ends up here too.
         snapshot::status(&args.file).with_context(|| format!("{source} is not a snapshot of etcd"))?;
         bail!("{flag} applies only to etcd's data, and {source} is a snapshot of kuorum");

@@ -1,0 +1,57 @@
+//! The errors of reading and writing backups.
+
+use kuorum_proto::error::failure_reason;
+
+use crate::moment::{Moment, When};
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The backup's directory or bucket, or a temporary file, failed.
+    #[error("{operation} {path}: {reason}")]
+    Io { operation: &'static str, path: String, reason: String },
+    #[error("{0} has no restorable backup: check the location, or wait for `kuorum ctl backup run` to write a base")]
+    Empty(String),
+    #[error("{when} is outside the ranges that `kuorum ctl backup list` shows{}", advice(Some(nearest)))]
+    Outside { when: When, nearest: Moment },
+    #[error("several ranges have revision {0}, because the store has had several histories: use --at")]
+    Ambiguous(u64),
+    #[error("{file} {problem}{}", advice(nearest.as_ref()))]
+    Damaged { file: String, problem: String, nearest: Option<Moment> },
+    #[error("{}", failure_reason(.0))]
+    Store(Box<tonic::Status>),
+    #[error(transparent)]
+    Restore(#[from] kuorum_storage::engine::Error),
+}
+
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+fn advice(nearest: Option<&Moment>) -> String {
+    let advise = |moment: &Moment| format!(". The nearest good moment is {moment}: use --revision {}", moment.revision);
+    nearest.map(advise).unwrap_or_default()
+}
+
+impl Error {
+    pub(crate) fn io<E: ToString>(operation: &'static str, path: impl ToString) -> impl FnOnce(E) -> Self {
+        move |error| Self::Io { operation, path: path.to_string(), reason: error.to_string() }
+    }
+
+    pub(crate) fn damaged(file: impl ToString, problem: impl ToString, nearest: Option<Moment>) -> Self {
+        Self::Damaged { file: file.to_string(), problem: problem.to_string(), nearest }
+    }
+}
+
+impl From<tonic::Status> for Error {
+    fn from(status: tonic::Status) -> Self {
+        Self::Store(Box::new(status))
+    }
+}
+
+/// Runs `work` on a blocking thread. A panic continues in the caller.
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await.map_err(|error| error.try_into_panic()) {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down, and drops the caller.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}

@@ -1,0 +1,81 @@
+//! The names of a backup's files. A name says what its file covers, so one listing gives the restorable ranges.
+
+use std::fmt;
+
+use crate::moment::Moment;
+
+/// The changes after one moment, up to another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Segment {
+    pub start: Moment,
+    pub end: Moment,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Content {
+    /// The manifest of a base, which is written after its parts.
+    Base(Moment),
+    Part(Moment, u32),
+    Segment(Segment),
+    /// The manifest of the chain.
+    Chain,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Name {
+    pub chain: u32,
+    pub content: Content,
+}
+
+impl Name {
+    /// Returns `None` for any file that a backup would not have written, which is then never read or deleted.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut words = text.rsplit_once('.')?.0.split('-');
+        let (chain, kind) = (words.next()?.parse().ok()?, words.next()?);
+        let numbers: Vec<u64> = words.map(|word| word.parse().ok()).collect::<Option<_>>()?;
+        let moment = |revision, time_ms| Moment { revision, time_ms };
+        let content = match (kind, &numbers[..]) {
+            ("chain", []) => Content::Chain,
+            ("base", &[revision, time]) => Content::Base(moment(revision, time)),
+            ("base", &[revision, time, part]) => Content::Part(moment(revision, time), part.try_into().ok()?),
+            ("changes", &[after, start, up_to, end]) => {
+                Content::Segment(Segment { start: moment(after, start), end: moment(up_to, end) })
+            }
+            _ => return None,
+        };
+        Some(Self { chain, content }).filter(|name| name.to_string() == text)
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let numbers = |moment: Moment| format!("{:016}-{:013}", moment.revision, moment.time_ms);
+        write!(f, "{:06}-", self.chain)?;
+        match self.content {
+            Content::Chain => write!(f, "chain.json"),
+            Content::Base(base) => write!(f, "base-{}.json", numbers(base)),
+            Content::Part(base, part) => write!(f, "base-{}-{part:06}.part", numbers(base)),
+            Content::Segment(Segment { start, end }) => {
+                write!(f, "changes-{}-{}.segment", numbers(start), numbers(end))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_round_trip_and_other_files_are_ignored() {
+        let (start, end) = (Moment { revision: 7, time_ms: 1 }, Moment { revision: u64::MAX, time_ms: u64::MAX });
+        let segment = Content::Segment(Segment { start, end });
+        for content in [Content::Chain, Content::Base(start), Content::Part(end, 3), segment] {
+            let name = Name { chain: 2, content };
+            assert_eq!(Name::parse(&name.to_string()), Some(name));
+        }
+        for other in ["", "notes.txt", "1-chain.json", "000001-chain.bak", "000001-base-7-1.json", "000001-chain"] {
+            assert_eq!(Name::parse(other), None, "{other}");
+        }
+    }
+}

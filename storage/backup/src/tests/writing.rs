@@ -1,0 +1,269 @@
+//! What a writer leaves through crashes, gaps, full disks and retention.
+
+use std::fmt;
+use std::os::unix::fs::PermissionsExt;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use kuorum_proto::v1::{CompactRequest, HistoryRequest};
+use kuorum_storage::suite::delete;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::*;
+use crate::location::Files;
+use crate::name::Content;
+use crate::{Error, catalog, frame};
+
+async fn write_randomly(fixture: &Fixture, rng: &mut StdRng, transactions: usize) {
+    for _ in 0..transactions {
+        let first: usize = rng.random_range(0..12);
+        let keys = (first..first + rng.random_range(1..4)).map(|number| format!("/key/{number}"));
+        let ops = keys.map(|key| match rng.random_range(0..4) {
+            0 => delete(&key),
+            _ => put(&key, vec![rng.random::<u8>(); rng.random_range(0..300)]),
+        });
+        fixture.client.commit(vec![], ops.collect()).await.unwrap();
+    }
+}
+
+async fn every_revision_survives_crashes(fixture: &Fixture) {
+    let mut rng = StdRng::seed_from_u64(27);
+    write_randomly(fixture, &mut rng, 10).await;
+    fixture.with_writer(options(), fixture.base()).await;
+    for round in 0..4 {
+        write_randomly(fixture, &mut rng, 5).await;
+        let new_base = round % 2 == 1;
+        let body = async {
+            // Enough segments for a merge, and changes that the crash finds unwritten.
+            for _ in 0..4 {
+                write_randomly(fixture, &mut rng, 3).await;
+                fixture.caught_up().await;
+            }
+            if new_base {
+                fixture.base().await;
+            }
+            write_randomly(fixture, &mut rng, 3).await;
+        };
+        fixture.with_writer(Options { new_base, ..options() }, body).await;
+    }
+    let backup = fixture.with_writer(options(), fixture.caught_up()).await;
+
+    let [range] = backup.ranges() else { panic!("{:?}", backup.ranges()) };
+    assert_eq!((range.bases.len(), &range.gap), (3, &None));
+    assert_eq!(problems(&backup).await, [""; 0]);
+    let (after_revision, up_to_revision) = (range.first.revision + 1, range.last.revision - 1);
+    for revision in range.first.revision..=range.last.revision {
+        fixture.assert_state(&backup, revision).await;
+    }
+    let request = HistoryRequest { prefix: "/key/1".into(), after_revision, up_to_revision, position: None };
+    let events = fixture.client.history(0, request).await.unwrap();
+    let mut changes = backup.changes(range, after_revision, up_to_revision, |key| key.starts_with(b"/key/1"));
+    let mut found = Vec::new();
+    while let Some(batch) = changes.next().await.unwrap() {
+        found.extend(batch.into_iter().map(|c| (c.key, c.value, c.revision, c.version, c.time_ms)));
+    }
+    assert_eq!(found, Vec::from_iter(events.into_iter().map(|e| (e.key, e.value, e.revision, e.version, e.time_ms))));
+    fixture.restore(When::Revision(up_to_revision), "restored").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_directory_has_every_revision_and_is_private() {
+    let fixture = Fixture::start().await;
+    every_revision_survives_crashes(&fixture).await;
+    let mode = |path: PathBuf| path.metadata().map(|metadata| metadata.permissions().mode() & 0o777).ok();
+    assert_eq!(mode(fixture.path("backup")), Some(0o700));
+    let files = fixture.path("backup").read_dir().unwrap();
+    assert!(files.filter_map(|file| mode(file.unwrap().path())).all(|mode| mode == 0o600));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bucket_has_every_revision() {
+    every_revision_survives_crashes(&Fixture::in_memory().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_bases_have_parts_and_a_reader_follows_merged_segments() {
+    let fixture = Fixture::in_memory().await;
+    for number in 0..6_u8 {
+        fixture.client.commit(vec![], vec![put(&format!("/large/{number}"), vec![number; 1 << 20])]).await.unwrap();
+    }
+    let body = async {
+        fixture.base().await;
+        let in_unmerged_segment = async || {
+            let (revision, backup) = (fixture.put("/small").await, fixture.caught_up().await);
+            let segment = *backup.ranges()[0].segments.iter().find(|segment| segment.end.revision == revision)?;
+            let name = backup.ranges()[0].name(Content::Segment(segment));
+            let mut rest = fixture.location.get(name).await.unwrap()?;
+            frame::decode(&mut rest).unwrap();
+            rest.is_empty().then_some((revision, backup, name))
+        };
+        let (revision, backup, name) = until(in_unmerged_segment).await;
+        until(async || fixture.location.get(name).await.unwrap().is_none().then_some(())).await;
+        fixture.assert_state(&backup, revision).await;
+        assert!(backup.state(&backup.ranges()[0].start(), |_| true).await.unwrap().progress().total > 1);
+    };
+    fixture.with_writer(options(), body).await;
+}
+
+/// Lets a writer find a gap, and returns the reason that the new range records.
+async fn gap(fixture: &Fixture) -> String {
+    let body = async {
+        fixture.base().await;
+        fixture.put_durably("/after-the-gap").await
+    };
+    let revision = fixture.with_writer(options(), body).await;
+    let backup = fixture.open().await;
+    assert_eq!(problems(&backup).await, [""; 0]);
+    let range = backup.ranges().last().unwrap();
+    assert_eq!(records(&backup, &range.end(), |key| key == b"/after-the-gap").await[0].mod_revision, revision);
+    range.gap.clone().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn compaction_and_a_restore_start_new_ranges() {
+    let fixture = Fixture::start().await;
+    let kept = fixture
+        .with_writer(options(), async {
+            fixture.base().await;
+            fixture.put_durably("/a").await
+        })
+        .await;
+    let (missed, revision) = (fixture.put("/b").await, fixture.put("/c").await);
+    ClusterClient::new(fixture.store.channel()).compact(CompactRequest { revision }).await.unwrap();
+    assert_eq!(gap(&fixture).await, "the backup fell behind compaction");
+    let backup = fixture.open().await;
+    let outside = backup.resolve(When::Revision(missed)).await;
+    assert!(matches!(outside, Err(Error::Outside { nearest, .. }) if nearest.revision == kept), "{outside:?}");
+
+    fixture.restore(When::Latest, "restored").await.unwrap();
+    let fixture = fixture.switch_to("restored", |_| ()).await;
+    assert_eq!(gap(&fixture).await, "the cluster was restored or replaced");
+    assert_eq!(fixture.open().await.ranges().len(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_that_reuses_revisions_starts_a_new_range_and_is_left_alone() {
+    let copy = |root: &std::path::Path| {
+        assert!(
+            std::process::Command::new("cp")
+                .args(["-a", "store", "copy"])
+                .current_dir(root)
+                .status()
+                .unwrap()
+                .success()
+        );
+    };
+    let fixture = Fixture::start().await.switch_to("store", copy).await;
+    let lost = fixture
+        .with_writer(options(), async {
+            fixture.base().await;
+            fixture.put_durably("/lost").await
+        })
+        .await;
+    let history = fixture.status().await.history;
+    let fixture = fixture.switch_to("copy", |_| ()).await;
+    assert_eq!(fixture.put("/other").await, lost);
+    assert_eq!(gap(&fixture).await, "the store has gone back in time");
+    assert_eq!(fixture.status().await.history, history, "a reader must not begin a new history");
+    assert!(matches!(fixture.open().await.resolve(When::Revision(lost)).await, Err(Error::Ambiguous(_))));
+}
+
+struct FullDisk(Location, AtomicBool);
+
+impl fmt::Display for FullDisk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+#[async_trait]
+impl Files for FullDisk {
+    async fn prepare(&self) -> Result<()> {
+        self.0.0.prepare().await
+    }
+
+    async fn list(&self) -> Result<Vec<(String, u64)>> {
+        self.0.0.list().await
+    }
+
+    async fn get(&self, name: String) -> Result<Option<Bytes>> {
+        self.0.0.get(name).await
+    }
+
+    async fn put(&self, name: String, content: Bytes) -> Result<()> {
+        match self.1.load(Ordering::Relaxed) {
+            true => Err(Error::io("write", name)("no space")),
+            false => self.0.0.put(name, content).await,
+        }
+    }
+
+    async fn delete(&self, names: Vec<String>) -> Result<()> {
+        self.0.0.delete(names).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_disk_shows_as_lag_and_leaves_no_gap() {
+    let fixture = Fixture::start().await;
+    let disk = Arc::new(FullDisk(fixture.location.clone(), AtomicBool::new(false)));
+    let fixture = Fixture { location: Location(disk.clone()), ..fixture };
+    let body = async {
+        fixture.base().await;
+        let before = fixture.put_durably("/before").await;
+        disk.1.store(true, Ordering::Relaxed);
+        let during = fixture.put("/during").await;
+        fixture.event(|event| matches!(event, Event::Retrying { error } if error.contains("no space"))).await;
+        until(async || (fixture.status().await.backups[0].lag_ms > 3000).then_some(())).await;
+        assert_eq!(fixture.restore(When::Latest, "restored").await.unwrap().info.revision, before);
+
+        disk.1.store(false, Ordering::Relaxed);
+        let backup = fixture.caught_up().await;
+        assert_eq!(backup.ranges().len(), 1);
+        fixture.assert_state(&backup, during).await;
+        until(async || (fixture.status().await.backups[0].lag_ms < 3000).then_some(())).await;
+    };
+    fixture.with_writer(options(), body).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retention_keeps_one_intact_range_and_foreign_files() {
+    let fixture = Fixture::start().await;
+    std::fs::create_dir(fixture.path("backup")).unwrap();
+    std::fs::write(fixture.path("backup/notes.txt"), "").unwrap();
+    let second = Duration::from_secs(1);
+    let body = async {
+        fixture.base().await;
+        let first = fixture.put_durably("/a").await;
+        let revision = fixture.put("/b").await;
+        until(async || (fixture.caught_up().await.ranges()[0].first.revision > first).then_some(())).await;
+        fixture.event(|event| matches!(event, Event::Expired { .. })).await;
+        revision
+    };
+    let revision = fixture.with_writer(Options { base_interval: second, retention: second, ..options() }, body).await;
+    fixture.assert_state(&fixture.open().await, revision).await;
+    assert_eq!(catalog::load(&fixture.location).await.unwrap().len(), 1);
+    assert!(fixture.path("backup/notes.txt").exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_writer_waits_for_the_first() {
+    let fixture = Fixture::start().await;
+    let waits = |event: &Event| matches!(event, Event::Retrying { error } if error.contains("is running"));
+    let (started, is_started) = tokio::sync::oneshot::channel();
+    let first = fixture.with_writer(options(), async {
+        fixture.base().await;
+        started.send(()).unwrap();
+        fixture.event(waits).await;
+        fixture.put("/a").await
+    });
+    let second = async {
+        is_started.await.unwrap();
+        let has_key = |backup: &Backup| backup.ranges()[0].last.revision > backup.ranges()[0].first.revision;
+        fixture.with_writer(options(), until(async || Some(fixture.open().await).filter(has_key))).await
+    };
+    let (revision, backup) = tokio::join!(first, second);
+    assert_eq!(backup.ranges().len(), 1);
+    fixture.assert_state(&backup, revision).await;
+}
