@@ -7,7 +7,8 @@
 #
 #   docker compose -f deploy/compose.yaml exec store-1 kuorum ctl status --cluster
 #
-# The service `snapshot` saves and restores backups; see docs/operations/backup-and-restore.md.
+# The service `backup` writes a continuous backup, and `snapshot` saves snapshots and restores both; see
+# docs/operations/backup-and-restore.md.
 #
 # KUORUM_PORT (6443) is the load balancer's port on the host, KUORUM_OUT (deploy/out) is the directory for the
 # kubeconfig, and KUORUM_IMAGE (kuorum:latest) is the image.
@@ -97,6 +98,7 @@ services:
       - certs-store-2:/certs/store-2
       - certs-store-3:/certs/store-3
       - certs-apiserver:/certs/apiserver
+      - certs-backup:/certs/backup
       - ${KUORUM_OUT:-./out}:/out
     healthcheck: {disable: true}
 
@@ -118,6 +120,17 @@ services:
     environment: *store-flags
     volumes: ["certs-store-3:/certs:ro", "data-3:/data"]
 
+  backup:
+    <<: *store
+    command: ["ctl", "backup", "run", "/data"]
+    environment:
+      KUORUM_ENDPOINTS: https://store-1:2379,https://store-2:2379,https://store-3:2379
+      KUORUM_CACERT: /certs/ca.crt
+      KUORUM_CERT: /certs/backup.crt
+      KUORUM_KEY: /certs/backup.key
+    volumes: ["certs-backup:/certs:ro", "backup:/data"]
+    healthcheck: {disable: true}
+
   # The profile keeps `up` from starting this service.
   snapshot:
     image: ${KUORUM_IMAGE:-kuorum:latest}
@@ -136,6 +149,7 @@ services:
       - data-1:/data/store-1
       - data-2:/data/store-2
       - data-3:/data/store-3
+      - backup:/backup:ro
     healthcheck: {disable: true}
 
   apiserver-1:
@@ -159,6 +173,8 @@ volumes:
   certs-store-2:
   certs-store-3:
   certs-apiserver:
+  certs-backup:
+  backup:
   data-1:
   data-2:
   data-3:

@@ -37,6 +37,22 @@ groups:
     annotations:
       summary: A member's disk does not complete an fsync.
       description: Member {{ $labels.instance }} cannot store writes, and no longer counts toward the quorum. Check its disk.
+  - alert: KuorumBackupBehind
+    # Former leaders have outdated reports.
+    expr: min without (instance, pod) (kuorum_backup_lag_seconds) > 60
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: A continuous backup has stopped or cannot keep up.
+      description: Backup {{ $labels.backup }} lacks the last {{ $value | humanizeDuration }}. The output of `kuorum ctl backup run` has the reason.
+  - alert: KuorumBackupMissing
+    # Members forget a backup when they restart.
+    expr: count without (instance, pod) (last_over_time(kuorum_backup_lag_seconds[1d])) unless count without (instance, pod) (kuorum_backup_lag_seconds)
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: No member knows of a continuous backup that ran within the last day.
+      description: Backup {{ $labels.backup }} has not connected since the members restarted. Start `kuorum ctl backup run`.
   - alert: KuorumFrontEndWithoutStore
     expr: kubernetes_healthcheck{name="etcd", type="readyz"} == 0
     for: 1m

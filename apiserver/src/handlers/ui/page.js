@@ -6,11 +6,12 @@
  * @typedef {{name: string, role: string, problems: string[], data?: Data}} Member
  * @typedef {{address: string, host: string, readiness: string, silentSeconds: number}} FrontEnd
  * @typedef {{owner: string, name: string, secondsLeft: number, isDue: boolean}} Certificate
+ * @typedef {{name: string, lagMs: number, isConnected: boolean, isBehind: boolean}} Backup
  * @typedef {{count: number, failed: number, seconds: number, buckets: Record<string, number>}} Requests
  * @typedef {{name: string, objects: number, bytes: number}} Kind
  * @typedef {{version: string, address: string, storeAvailable: boolean, members: Member[], frontEnds: FrontEnd[],
  *   faultTolerance: number, certificates: Certificate[], requests: Record<string, Requests>, kinds: Kind[],
- *   at: number}} State
+ *   backups: Backup[], at: number}} State
  * @typedef {Kind & {historyBytes: number, writesPerMinute: number | null}} Share
  * @typedef {{resources: Share[], namespaces: Share[], problem?: string}} Usage
  * @typedef {{cells: string[], tone?: string}} Row
@@ -75,6 +76,10 @@ function expiry({ owner, name, secondsLeft }) {
   return `${owner}: the ${name} certificate ${secondsLeft < 0 ? "has expired" : when}`;
 }
 
+/** @type {(backup: Backup) => string} */
+const backupLag = ({ name, lagMs, isConnected }) =>
+  `Backup ${name} is ${duration(lagMs / 1000)} behind${isConnected ? "" : ", and not connected"}`;
+
 /** @type {(verb: string, now: Requests, before: Requests, seconds: number) => Row} */
 function requestRow(verb, now, before, seconds) {
   const count = now.count - before.count;
@@ -112,12 +117,14 @@ function judge(verdict, problems) {
 function draw(state) {
   const problems = state.members.flatMap(({ name, problems }) => problems.map((problem) => `${name}: ${problem}`));
   problems.push(...state.certificates.filter(({ isDue }) => isDue).map(expiry));
+  problems.push(...state.backups.filter(({ isBehind }) => isBehind).map(backupLag));
   if (state.storeAvailable) judge(problems.length ? "Needs attention" : "Healthy", problems);
   else judge("No quorum", ["No leader answers this front-end: it refuses writes and consistent reads.", ...problems]);
   find("#server").textContent = `${state.address} · ${state.version}`;
   fill("#members", state.members.map(memberRow));
   find("#tolerance").textContent = state.members.length ? tolerance(state.faultTolerance) : "";
   fill("#front-ends", state.frontEnds.map(frontEndRow));
+  find("#backups").textContent = state.backups.map(backupLag).join(" · ") || "No continuous backup is running";
   const first = state.certificates.at(0);
   find("#certificates").textContent = first ? `Next expiry · ${expiry(first)}` : "";
   fill("#kinds", state.kinds.map(({ name, objects, bytes }) => ({ cells: [name, number(objects), size(bytes)] })));

@@ -18,6 +18,8 @@ use crate::status::ApiError;
 use crate::tls::expiry::WARNING_SECONDS;
 
 const LARGEST_KINDS: usize = 6;
+/// The lag of a backup that needs attention, as in `deploy/monitoring/rules.yaml`.
+const BACKUP_LAG_MAX_MS: u64 = 60_000;
 /// Three missed renewals of a front-end's Lease.
 const SILENT_SECONDS: i64 = 30;
 
@@ -35,6 +37,7 @@ pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
             "frontEnds": front_ends(&app, &members)?,
             "certificates": certificates(&app, &members),
             "requests": kuorum_schema::value::to_value(request_stats(&monitoring::render())).map_err(ApiError::internal)?,
+            "backups": backups(&members),
             "kinds": largest_kinds(&app),
         }))
     });
@@ -92,6 +95,20 @@ fn certificates(app: &App, members: &[MemberState]) -> Value {
         json!({"owner": owner, "name": name, "secondsLeft": left, "isDue": left < WARNING_SECONDS})
     };
     all.into_iter().map(entry).collect()
+}
+
+/// Lists the continuous backups. Former leaders have outdated reports, so the lowest lag counts.
+fn backups(members: &[MemberState]) -> Value {
+    let mut lags = BTreeMap::new();
+    for backup in members.iter().flat_map(|member| &member.status).flat_map(|status| &status.backups) {
+        let (lag_ms, connected) = lags.entry(backup.name.as_str()).or_insert((backup.lag_ms, false));
+        (*lag_ms, *connected) = (backup.lag_ms.min(*lag_ms), *connected || backup.connected);
+    }
+    let entry = |(name, (lag_ms, connected)): (&str, (u64, bool))| {
+        let is_behind = lag_ms > BACKUP_LAG_MAX_MS;
+        json!({"name": name, "lagMs": lag_ms, "isConnected": connected, "isBehind": is_behind})
+    };
+    lags.into_iter().map(entry).collect()
 }
 
 /// Lists the front-ends from their identity Leases.
