@@ -15,7 +15,7 @@ ARGS ?=
 
 .PHONY: help
 help: ## List the targets
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
+	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
 
 .PHONY: run
 run: build ## Build and start `kuorum dev`: an API server with a one-member store
@@ -85,6 +85,12 @@ upgrade-test: setup-build setup-test ## Upgrade from the previous release and ro
 	previous=$${KUORUM_PREVIOUS_BIN:-$$(deploy/scripts/previous-release)}; \
 	  cargo build --release --workspace --bin kuorum --bin torture; \
 	  KUORUM_BIN=$(BIN) $(dir $(BIN))torture --upgrade-from "$$previous" $(ARGS)
+
+.PHONY: s3-test
+s3-test: setup-build setup-test ## Back up to and restore from a real S3 server; needs micromamba, or KUORUM_WEED
+	$(if $(KUORUM_WEED),,deploy/scripts/setup s3)
+	KUORUM_WEED=$(or $(KUORUM_WEED),$(KUORUM_TOOLS)/seaweedfs/bin/weed) \
+	  deploy/scripts/test --test e2e backup:: -- --ignored
 
 # Built like the tests, with debug assertions and overflow checks.
 .PHONY: simulate

@@ -88,6 +88,14 @@ class Alerts(Case):
         run(KUORUM, "pki", "rotate", "--dir", cluster.dir / "pki")
         until("the end of these alerts", lambda: not any(name.startswith("KuorumCertificate") for name in alerts()))
 
+        store, backup = cluster.dir / "pki/store", self.dir / "backup"
+        process = self.start(KUORUM, "ctl", "backup", "run", backup, f"--endpoints=https://127.0.0.1:{BALANCER + 101}",
+                             f"--cacert={store}/ca.crt", f"--cert={store}/backup.crt", f"--key={store}/backup.key")
+        [behind] = [rule["query"] for rule in rules() if rule["name"] == "KuorumBackupBehind"]
+        until("a current backup", lambda: query(behind.replace("> 60", "< 3")))
+        process.kill()
+        until("the alert's condition, with a lower threshold", lambda: query(behind.replace("> 60", "> 4")))
+
         followers = [int(series["metric"]["instance"].split(":")[1]) - BALANCER - 100 for series in query("etcd_server_is_leader == 0")]
         os.kill(cluster.pid(f"storage-{followers[0]}"), signal.SIGKILL)
         self.expect({"KuorumFollowerFails"}, {"etcdMembersDown"})

@@ -101,6 +101,10 @@ class Package(unittest.TestCase):
         wait_for(f"{CTL} hashkv --cluster")
         self.assertEqual(inside("stat -c %U:%a /var/lib/kuorum/*").split(), ["kuorum-storage:700"] * 3)
 
+        inside("cp /usr/share/kuorum/backup.yaml /etc/kuorum; systemctl enable --now kuorum-backup")
+        wait_for("kuorum ctl backup verify /var/lib/kuorum-backup")
+        self.assertEqual(inside("stat -Lc %a /var/lib/kuorum-backup").strip(), "700")
+
         for change in "true", "umask 077; kuorum pki rotate --dir /etc/kuorum/pki":
             inside(change)
             self.assertEqual(self.keys_of("kuorum"), FRONT_END_KEYS)

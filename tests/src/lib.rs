@@ -3,6 +3,7 @@
 //! The harness treats the servers as black boxes. Tests wait for conditions, never for a fixed time, and stop only the
 //! processes that they started, by PID.
 
+pub mod backup;
 pub mod cluster;
 pub mod compose;
 pub mod dev;
@@ -18,6 +19,7 @@ pub mod ports;
 pub mod process;
 pub mod runbook;
 pub mod script;
+pub mod seaweedfs;
 pub mod torture;
 pub mod transcript;
 pub mod wait;

@@ -5,10 +5,12 @@
 //! - [`load`]: workers that use the cluster and record the responses.
 //! - [`faults`], [`inject`], [`membership`], [`disasters`], [`disks`]: the fault plan and its injection.
 //! - [`cluster`], [`network`], [`relay`], [`clock`], [`sandbox`]: the processes, their virtual hosts and their cleanup.
+//! - [`backup`]: a continuous backup that runs throughout, and whose restores must match the model.
 //! - [`defects`]: deliberate bugs, each of which the checks must detect.
 //! - [`upgrade`]: an upgrade and a rollback under the same workload and checks.
 
 pub mod api;
+pub mod backup;
 pub mod clock;
 pub mod cluster;
 pub mod defects;
@@ -36,6 +38,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 
 use api::Api;
+use backup::Backup;
 use cluster::{Cluster, ClusterSize};
 use disasters::IdleCluster;
 use faults::{Fault, FaultPlan, FaultStep, PlanLimits};
@@ -147,6 +150,12 @@ fn run_plan(
     let injector = Injector { cluster: cluster.clone(), recorder: recorder.clone(), runtime: runtime.handle().clone() };
     let start =
         |epoch| runtime.block_on(Load::start(api.clone(), recorder.clone(), settings.load_size, epoch, settings.seed));
+    let finish = |load: Load, backup: &mut Backup| {
+        let registers = load.registers();
+        let contents = finish(cluster, recorder, runtime, load)?;
+        backup.check_restores(&registers).map(|()| contents)
+    };
+    let mut backup = Backup::start(cluster, recorder, settings.seed)?;
     let mut epoch = 0;
     let mut load = start(epoch)?;
     let end = Instant::now() + settings.duration;
@@ -156,7 +165,7 @@ fn run_plan(
         }
         if let [fault @ Fault::Disaster(disaster)] = step.faults[..] {
             epoch += 1;
-            let contents = finish(cluster, recorder, runtime, load)?;
+            let contents = finish(load, &mut backup)?;
             recorder.record_fault(fault.kind());
             recorder.log(fault.to_string());
             IdleCluster { cluster, api: &api, recorder, runtime }.survive(disaster, epoch, &contents)?;
@@ -164,8 +173,10 @@ fn run_plan(
             continue;
         }
         run_step(&injector, &step)?;
+        backup.maybe_crash()?;
     }
-    finish(cluster, recorder, runtime, load).map(drop)
+    finish(load, &mut backup)?;
+    backup.verify()
 }
 
 fn run_step(injector: &Injector, step: &FaultStep) -> Result<()> {

@@ -100,6 +100,11 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
         id
     }
 
+    /// Returns the revision of the initial list.
+    pub fn first(&self) -> u64 {
+        self.initial.0
+    }
+
     /// Returns the last revision with a known change.
     pub fn last(&self) -> u64 {
         self.observations.last_key_value().map_or(self.initial.0, |(revision, _)| *revision)

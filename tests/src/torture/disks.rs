@@ -40,14 +40,22 @@ fn copy_tree(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Opens the database in a data directory that no member uses.
+///
+/// # Errors
+/// If it cannot be opened.
+pub fn open_state(data_dir: &std::path::Path) -> Result<rocksdb::DB> {
+    let states = data_dir.join("state");
+    let current = std::fs::read_to_string(states.join("CURRENT-STATE"))?;
+    Ok(rocksdb::DB::open(&rocksdb::Options::default(), states.join(current.trim()))?)
+}
+
 /// Flips a bit in a stopped member's stored value for the object called `name`.
 ///
 /// # Errors
 /// If the database cannot be written or has no such object.
 pub fn corrupt(cluster: &Cluster, member: &str, name: &str) -> Result<()> {
-    let states = cluster.data(member).join("state");
-    let current = std::fs::read_to_string(states.join("CURRENT-STATE"))?;
-    let database = rocksdb::DB::open(&rocksdb::Options::default(), states.join(current.trim()))?;
+    let database = open_state(&cluster.data(member))?;
     let mut corrupted = false;
     for entry in database.iterator(rocksdb::IteratorMode::Start) {
         let (key, mut value) = entry?;

@@ -116,6 +116,11 @@ impl Load {
         })
     }
 
+    /// Returns the history of the registers, which is complete after [`Load::finish`].
+    pub fn registers(&self) -> Arc<History<RegisterObject>> {
+        self.registers.clone()
+    }
+
     /// Adds a watcher that starts at the workload's first revision.
     pub fn add_late_watcher(&mut self, runtime: &tokio::runtime::Runtime, seed: u64) {
         let watcher = Watcher::new(

@@ -37,6 +37,8 @@ pub enum Counter {
     Undecided,
     /// Requests through the load balancer that got no response during a graceful restart.
     CutOff,
+    /// Restores of the continuous backup that were compared with the state at their revision.
+    Restores,
 }
 
 /// Collects the results of all workers and checks.

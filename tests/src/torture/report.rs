@@ -29,6 +29,9 @@ pub fn summary(seed: u64, recorder: &Recorder) -> String {
         count(Counter::Resumed),
         count(Counter::Expired)
     );
+    if count(Counter::Restores) > 0 {
+        text += &format!("restores of the backup: {} checked\n", count(Counter::Restores));
+    }
     let faults: Vec<String> = recorder.faults().iter().map(|(kind, number)| format!("{number} {kind}")).collect();
     text += &format!("faults: {}\n", if faults.is_empty() { "none".to_owned() } else { faults.join(", ") });
     for (kind, mut pauses) in recorder.failover_times().pauses().clone() {

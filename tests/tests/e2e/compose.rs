@@ -7,7 +7,8 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::compose::{self, Compose};
 use kuorum_tests::kubectl::Kubectl;
-use kuorum_tests::{lock_machine, paths, runbook, script, wait};
+use kuorum_tests::{backup, lock_machine, paths, runbook, script, wait};
+use serde_json::Value;
 
 /// The number of writes between two faults.
 const WRITES: usize = 20;
@@ -75,6 +76,8 @@ fn run_faults(cluster: &Compose) -> Result<()> {
     write(&k, "rebooted", &mut acknowledged)?;
     back_up_and_restore(cluster, &k)?;
     write(&k, "restored", &mut acknowledged)?;
+    restore_a_moment(cluster, &k)?;
+    write(&k, "undone", &mut acknowledged)?;
     ensure!(k.fails(&["get", "cm", "after-the-backup"])?.contains("NotFound"));
     wait_for_equal_hashes(cluster)?;
     check_all_present(&k, &acknowledged)?;
@@ -113,7 +116,7 @@ fn replace_lost_volume(cluster: &Compose) -> Result<()> {
 
 /// Runs the manual's commands, with a write between the backup and the restore.
 fn back_up_and_restore(cluster: &Compose, k: &Kubectl) -> Result<()> {
-    let [save, restore] = runbook::steps("backup-and-restore.md", "Docker Compose")?;
+    let [save, restore, _] = runbook::steps("backup-and-restore.md", "Docker Compose")?;
     let run = |command: &String| {
         let arguments = command.strip_prefix("docker compose -f deploy/compose.yaml ").context("a Compose command")?;
         cluster.run(&arguments.split(' ').collect::<Vec<_>>()).map(drop)
@@ -123,6 +126,27 @@ fn back_up_and_restore(cluster: &Compose, k: &Kubectl) -> Result<()> {
     let too_early = run(&restore[1]);
     ensure!(too_early.is_err_and(|error| error.to_string().contains("stop all members first")));
     restore.iter().try_for_each(run)
+}
+
+/// Undoes a write with the service `backup`, which has run through all faults.
+fn restore_a_moment(cluster: &Compose, k: &Kubectl) -> Result<()> {
+    let last_range = || -> Result<Value> {
+        let list = ["exec", "-T", "backup", "kuorum", "ctl", "backup", "list", "/data", "--write-out=json"];
+        Ok(backup::last_range(&serde_json::from_str(&cluster.run(&list)?)?))
+    };
+    let follows_restored_cluster = |range: &Value| range["gap"].as_str().is_some_and(|gap| gap.contains("restored"));
+    wait::until("a base of the restored cluster", || Ok(Some(last_range()?).filter(follows_restored_cluster)))?;
+    let revision = backup::create(k, "kept")?;
+    backup::create(k, "undone")?;
+    wait::until("the writes in the backup", || {
+        Ok((last_range()?["last"]["revision"].as_u64() > Some(revision)).then_some(()))
+    })?;
+    cluster.run(&["stop", "store-1", "store-2", "store-3"])?;
+    cluster.run(&["run", "--rm", "snapshot", "restore", "/backup", "--revision", &revision.to_string()])?;
+    cluster.run(&["start", "store-1", "store-2", "store-3"])?;
+    wait::until("the restored cluster", || Ok(k.run(&["get", "cm", "kept", "--request-timeout=10s"]).ok()))?;
+    ensure!(k.fails(&["get", "cm", "undone"])?.contains("NotFound"));
+    Ok(())
 }
 
 /// Simulates a reboot: all containers are killed at once and restarted in the reverse of their dependency order.

@@ -5,6 +5,7 @@ mod admission;
 mod audit;
 mod authorization;
 mod backends;
+mod backup;
 mod certificate_expiry;
 mod clients;
 mod cluster;
