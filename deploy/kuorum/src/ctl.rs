@@ -3,11 +3,13 @@
 mod backup;
 mod client;
 mod cluster;
+mod confirmation;
 mod feature_level;
 mod history;
 mod prefix;
 mod snapshot;
 mod status;
+mod undo;
 mod usage;
 
 use std::path::PathBuf;
@@ -99,6 +101,13 @@ enum CtlCommand {
     /// List, restore or drop the clusters that share the store
     #[command(subcommand)]
     Prefix(prefix::PrefixCommand),
+    /// List the revisions of an object, with their times, field managers and diffs
+    History(undo::history::HistoryArgs),
+    /// Bring back a deleted object or namespace, through the Kubernetes API
+    ///
+    /// The command shows its plan and asks. Without --at or --revision, the objects return as they were just before
+    /// the deletion began. After an interruption, run the command again.
+    Recover(undo::recover::RecoverArgs),
     /// Show which resources, namespaces and objects fill the store, and which are written most
     Usage(usage::UsageArgs),
 }
@@ -169,6 +178,8 @@ pub async fn run(args: CtlArgs) -> Result<()> {
         // Snapshot commands can run offline, so they create their own client if they need one.
         CtlCommand::Snapshot(command) => return snapshot::run(command, &args.connection, out).await,
         CtlCommand::Backup(command) => return backup::run(command, &args.connection, out).await,
+        CtlCommand::History(history) => return undo::history::run(history, &args.connection, out).await,
+        CtlCommand::Recover(recover) => return undo::recover::run(recover, &args.connection, out).await,
         command => command,
     };
     let client = client::Client::new(&args.connection)?;
@@ -193,7 +204,7 @@ pub async fn run(args: CtlArgs) -> Result<()> {
         CtlCommand::FeatureLevel(command) => feature_level::run(command, &client, out).await,
         CtlCommand::Prefix(command) => prefix::run(command, &client, out).await,
         CtlCommand::Usage(args) => usage::run(args, &client, out).await,
-        CtlCommand::Snapshot(_) | CtlCommand::Backup(_) => Ok(()),
+        CtlCommand::Snapshot(_) | CtlCommand::History(_) | CtlCommand::Recover(_) | CtlCommand::Backup(_) => Ok(()),
     }
 }
 

@@ -2,10 +2,8 @@
 
 mod restore;
 
-use std::io::{IsTerminal, stdin};
-
-use anyhow::{Context, Result, anyhow, bail, ensure};
-use clap::{Args, Subcommand};
+use anyhow::{Context, Result, anyhow, bail};
+use clap::Subcommand;
 use kuorum_proto::Prefix;
 use kuorum_proto::v1::prefixes_client::PrefixesClient;
 use kuorum_proto::v1::{ListPrefixesRequest, PrefixProgress, PrefixRequest, PrefixUsage, StatusResponse};
@@ -16,6 +14,7 @@ use tonic::{Code, Status};
 
 use super::client::{Client, rpc_error};
 use super::cluster::{fetch_statuses, print_json};
+use super::confirmation::Confirmation;
 use super::snapshot::progress_bar;
 use super::status::format_bytes;
 use super::{Output, history};
@@ -41,30 +40,10 @@ pub(super) enum PrefixCommand {
     },
 }
 
-#[derive(Clone, Copy, Debug, Args)]
-pub(super) struct Confirmation {
-    /// Delete without asking. This flag is never taken from the environment
-    #[arg(long = "yes", short = 'y', id = "command_line_only_yes")]
-    yes: bool,
-}
-
-impl Confirmation {
-    /// Asks before the objects of `cluster` are deleted.
-    async fn ask(self, cluster: &PrefixUsage) -> Result<()> {
-        if self.yes {
-            return Ok(());
-        }
-        let warning =
-            format!("deletes the cluster {} ({} keys, {})", cluster.prefix, cluster.keys, format_bytes(cluster.bytes));
-        ensure!(stdin().is_terminal(), "this {warning}: confirm it with --yes");
-        eprint!("This {warning}. Continue? [y/N] ");
-        // Not one of the runtime's threads, for which the process would wait after a signal.
-        let (sender, line) = tokio::sync::oneshot::channel();
-        std::thread::spawn(move || sender.send(stdin().lines().next()));
-        let line = line.await?.transpose()?.unwrap_or_default();
-        ensure!(matches!(line.trim().to_lowercase().as_str(), "y" | "yes"), "canceled");
-        Ok(())
-    }
+/// Asks before the objects of `cluster` are deleted.
+async fn confirm_deletion(confirmation: Confirmation, cluster: &PrefixUsage) -> Result<()> {
+    let size = format_bytes(cluster.bytes);
+    confirmation.ask(&format!("deletes the cluster {} ({} keys, {size})", cluster.prefix, cluster.keys)).await
 }
 
 /// The clusters in the store, and a connection to the leader that has listed them.
@@ -149,7 +128,7 @@ async fn drop_cluster(client: &Client, prefix: &Prefix, confirmation: Confirmati
              cluster's front-ends."
         );
     }
-    confirmation.ask(cluster).await?;
+    confirm_deletion(confirmation, cluster).await?;
     let (bar, mut leader) = (progress_bar(cluster.keys)?, overview.leader);
     let dropping = async {
         let mut reports = leader.client.remove(PrefixRequest { prefix: prefix.to_string() }).await?.into_inner();

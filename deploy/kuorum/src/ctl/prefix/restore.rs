@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{Confirmation, Overview, check_no_front_ends, member_statuses, progress_bar, unfinished};
+use super::{Confirmation, Overview, check_no_front_ends, confirm_deletion, member_statuses, progress_bar, unfinished};
 use crate::ctl::Output;
 use crate::ctl::client::Client;
 use crate::ctl::cluster::print_json;
@@ -148,7 +148,7 @@ pub async fn run(args: RestoreArgs, client: &Client, out: Output) -> Result<()> 
     check_no_front_ends(&statuses, to)?;
     check_room(&statuses, bytes.saturating_sub(existing.map_or(0, |cluster| cluster.bytes)))?;
     if let Some(cluster) = complete {
-        args.confirmation.ask(cluster).await?;
+        confirm_deletion(args.confirmation, cluster).await?;
     }
 
     let source_revision = source.contents.info().revision;
