@@ -32,5 +32,6 @@ mod runbooks;
 mod startup;
 mod status_page;
 mod torture;
+mod undo;
 mod unknown_entries;
 mod upgrades;

@@ -148,7 +148,7 @@ fn corrupt_member() -> Result<()> {
 
 #[test]
 fn nospace() -> Result<()> {
-    let [status, delete] = steps("NOSPACE")?;
+    let [status, usage, delete] = steps("NOSPACE")?;
     survive_with(&[("KUORUM_QUOTA_BACKEND_BYTES", "4000000")], |_, operator| {
         // An object above a tenth of the quota would be rejected without an alarm.
         let fill = "head -c 200000 /dev/urandom >blob; kubectl create cm large-$(date +%s%N) --from-file=blob";
@@ -156,6 +156,9 @@ fn nospace() -> Result<()> {
             Ok(operator.shell(fill, "").err().filter(|error| error.to_string().contains("database space exceeded")))
         })?;
         wait::until("the alarm", || Ok(operator.run(&status, "")?.contains("NOSPACE").then_some(())))?;
+        expect_failure(operator, fill, "", &["Warning: the store is full: `kuorum ctl usage`"])?;
+        let usage = operator.run(&usage, "")?;
+        ensure!(usage.contains("| configmaps/large-") && usage.contains("| default "), "{usage}");
         operator.set("NAMESPACE", "default");
         operator.run(&delete, "").map(drop)
     })
@@ -360,21 +363,6 @@ fn restore_from_a_backup() -> Result<()> {
         create(operator, "too-late")?;
         restore(cluster, operator)?;
         ensure!(operator.kubectl().fails(&["get", "cm", "too-late", "-n", NAMESPACE])?.contains("NotFound"));
-        Ok(())
-    })
-}
-
-#[test]
-fn deleted_objects_are_readable_at_an_earlier_revision() -> Result<()> {
-    let [read] = steps("Read deleted objects")?;
-    survive(|_, operator| {
-        let k = operator.kubectl().clone();
-        k.run(&["create", "namespace", "shop"])?;
-        let created = k.json(&["create", "cm", "prices", "-n", "shop", "--from-literal=tea=three"])?;
-        k.run(&["delete", "namespace", "shop"])?;
-        operator.set("NAMESPACE", "shop");
-        operator.set("REVISION", created["metadata"]["resourceVersion"].as_str().context("a resourceVersion")?);
-        ensure!(operator.run(&read, "")?.contains(r#""tea":"three""#));
         Ok(())
     })
 }
