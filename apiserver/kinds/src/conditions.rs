@@ -3,12 +3,12 @@
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::Condition;
 
 use crate::field::{Errors, FieldError};
 use crate::metadata::validate_label_name;
 use crate::path::Path;
 use crate::validators::one_of;
-use crate::value::{int, is_set, text};
 
 const REASON_MAX: usize = 1024;
 const MESSAGE_MAX: usize = 32 * 1024;
@@ -20,23 +20,24 @@ const REASON: &str = "a condition reason must start with alphabetic character, o
 /// Validates the conditions at `path`. Upstream: `ValidateConditions`.
 pub fn validate(conditions: &[Value], path: &Path, errors: &mut Errors) {
     let mut seen: HashSet<&str> = HashSet::new();
-    for (i, condition) in conditions.iter().enumerate() {
+    for (i, condition) in conditions.iter().map(Condition::of).enumerate() {
         let path = path.index(i);
-        let kind = text(condition, "type");
+        let kind = condition.r#type();
         if !seen.insert(kind) {
             errors.push(FieldError::duplicate(path.child("type"), &kind.into()));
         }
         validate_label_name(kind, &path.child("type"), errors);
-        one_of(condition, "status", &["False", "True", "Unknown"], &path, errors);
-        if let Some(generation) = int(condition, "observedGeneration").filter(|generation| *generation < 0) {
+        one_of(condition, Condition::STATUS, &["False", "True", "Unknown"], &path, errors);
+        let generation = condition.observed_generation();
+        if generation < 0 {
             let detail = "must be greater than or equal to zero";
             errors.push(FieldError::invalid(path.child("observedGeneration"), &generation.into(), detail));
         }
-        if !is_set(condition, "lastTransitionTime") {
+        if condition.last_transition_time().is_empty() {
             errors.push(FieldError::required(path.child("lastTransitionTime"), ""));
         }
-        validate_reason(text(condition, "reason"), &path.child("reason"), errors);
-        if text(condition, "message").len() > MESSAGE_MAX {
+        validate_reason(condition.reason(), &path.child("reason"), errors);
+        if condition.message().len() > MESSAGE_MAX {
             errors.push(FieldError::too_long(path.child("message"), MESSAGE_MAX));
         }
     }

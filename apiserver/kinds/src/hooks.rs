@@ -12,8 +12,7 @@ use kuorum_schema::Value;
 
 use crate::descriptions;
 use crate::field::Errors;
-use crate::metadata::Pass;
-use crate::value::int;
+use crate::metadata::{Pass, object_meta};
 
 /// The request data that hooks receive in addition to the objects.
 #[derive(Clone, Copy, Debug, Default)]
@@ -181,7 +180,7 @@ impl Hooks {
         warnings: None,
         early_warnings: None,
         status_warnings: None,
-        template_revision: |object| int(object, "metadata.generation").unwrap_or(0),
+        template_revision: |object| object_meta(object).generation(),
         fill_zero_values: None,
         table: None,
         validate_name: crate::field::name_is_dns_subdomain,

@@ -8,6 +8,8 @@ use std::fmt::Write;
 use std::sync::LazyLock;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::value::Name;
 
 use crate::value::get;
 
@@ -174,11 +176,11 @@ impl Printer {
                 _ => {}
             }
             let value = match field.wire.split_at_checked(1) {
-                Some(("^", key)) => get(parent, key),
+                Some(("^", key)) => &parent[key],
                 Some(("?", form)) => select_form(form, object),
-                _ => object.get(&field.wire).unwrap_or(&Value::Null),
+                _ => &object[&field.wire],
             };
-            if field.omit_empty && !crate::value::is_set(object, &field.wire) {
+            if field.omit_empty && !object[&field.wire].is_set() {
                 continue;
             }
             self.write_key(field.go_name, first);
@@ -188,26 +190,26 @@ impl Printer {
 
     /// `metav1.ObjectMeta` keeps its JSON names in internal types and omits unset fields.
     fn write_metadata(&mut self, meta: &Value, first: &mut bool) {
-        const FIELDS: [&str; 15] = [
-            "name",
-            "generateName",
-            "namespace",
-            "selfLink",
-            "uid",
-            "resourceVersion",
-            "generation",
-            "creationTimestamp",
-            "deletionTimestamp",
-            "deletionGracePeriodSeconds",
-            "labels",
-            "annotations",
-            "ownerReferences",
-            "finalizers",
-            "managedFields",
+        const FIELDS: [Name; 15] = [
+            ObjectMeta::NAME,
+            ObjectMeta::GENERATE_NAME,
+            ObjectMeta::NAMESPACE,
+            ObjectMeta::SELF_LINK,
+            ObjectMeta::UID,
+            ObjectMeta::RESOURCE_VERSION,
+            ObjectMeta::GENERATION,
+            ObjectMeta::CREATION_TIMESTAMP,
+            ObjectMeta::DELETION_TIMESTAMP,
+            ObjectMeta::DELETION_GRACE_PERIOD_SECONDS,
+            ObjectMeta::LABELS,
+            ObjectMeta::ANNOTATIONS,
+            ObjectMeta::OWNER_REFERENCES,
+            ObjectMeta::FINALIZERS,
+            ObjectMeta::MANAGED_FIELDS,
         ];
-        for field in FIELDS.into_iter().filter(|field| crate::value::is_set(meta, field)) {
-            self.write_key(field, first);
-            self.write_json(get(meta, field));
+        for field in FIELDS.into_iter().filter(|field| meta[field].is_set()) {
+            self.write_key(field.as_str(), first);
+            self.write_json(&meta[field]);
         }
     }
 

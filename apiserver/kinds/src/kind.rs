@@ -7,6 +7,9 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::value::Key;
+use kuorum_schema::value::name::{API_VERSION, KIND, METADATA, SPEC, STATUS};
 use kuorum_schema::{Schema, Verb};
 use sha2::{Digest, Sha256};
 
@@ -118,12 +121,12 @@ impl Kind {
     /// The caller sets the name, namespace, UID and creation timestamp.
     pub fn prepare_create(&self, object: &mut Value, context: &Context) {
         if self.descriptor.has_status() && !self.descriptor.hooks.keeps_status {
-            value::remove(object, "status");
+            object.set_member(STATUS, Value::Null);
         }
-        if let Some(meta) = value::existing(object, "metadata") {
-            for key in ["selfLink", "deletionTimestamp", "deletionGracePeriodSeconds"] {
-                value::remove(meta, key);
-            }
+        if let Some(meta) = PartialObjectMetadata::of_mut(object).metadata_mut().existing() {
+            meta.self_link_mut().remove();
+            meta.deletion_timestamp_mut().remove();
+            meta.deletion_grace_period_seconds_mut().remove();
         }
         disabled::drop_from_template(object, self.descriptor.hooks.pod_template, None);
         if let Some(prepare) = self.descriptor.hooks.prepare_create {
@@ -140,11 +143,11 @@ impl Kind {
         if self.custom.is_some() {
             return custom::prepare_update(&self.descriptor, new, old, context);
         }
-        let old_generation = value::int(old, "metadata.generation").unwrap_or(0);
+        let old_generation = metadata::object_meta(old).generation();
         metadata::prepare_update(new, old);
         match context.subresource {
             "status" => keep_all_but_status(new, old),
-            "" if self.descriptor.has_status() => value::copy_field(new, old, "status"),
+            "" if self.descriptor.has_status() => new.set_member(STATUS, old[STATUS].clone()),
             _ => {}
         }
         disabled::drop_from_template(new, self.descriptor.hooks.pod_template, Some(old));
@@ -156,7 +159,7 @@ impl Kind {
         if self.descriptor.generation && context.subresource != "binding" {
             let changed = |old: &Value| match self.descriptor.hooks.desired_state_changed {
                 Some(changed) => changed(new, old),
-                None => !value::deep_equal(value::get(new, "spec"), value::get(old, "spec")),
+                None => !value::deep_equal(&new[SPEC], &old[SPEC]),
             };
             let changed =
                 changed(old) && quantities::align_spelling(&self.schema, old, new).is_none_or(|old| changed(&old));
@@ -321,21 +324,16 @@ impl Kind {
 }
 
 fn set_generation(object: &mut Value, generation: i64) {
-    if let Some(meta) = value::child(object, "metadata") {
-        if generation == 0 {
-            value::remove(meta, "generation");
-        } else {
-            value::set(meta, "generation", generation);
-        }
-    }
+    metadata::object_meta_mut(object).generation_mut().set((generation != 0).then_some(generation));
 }
 
 /// A write to `status` changes status and metadata only.
 fn keep_all_but_status(new: &mut Value, old: &Value) {
     let (Some(new), Some(old)) = (new.as_object_mut(), old.as_object()) else { return };
-    new.retain(|key, _| matches!(key.as_str(), "apiVersion" | "kind" | "metadata" | "status"));
+    let is_writable = |key: &Key| [API_VERSION, KIND, METADATA, STATUS].iter().any(|name| key == name);
+    new.retain(|key, _| is_writable(key));
     for (key, value) in old {
-        if !matches!(key.as_str(), "apiVersion" | "kind" | "metadata" | "status") {
+        if !is_writable(key) {
             new.insert(key.clone(), value.clone());
         }
     }

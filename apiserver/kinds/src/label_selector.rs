@@ -3,21 +3,21 @@
 use std::fmt::Write;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::{LabelSelector, LabelSelectorRequirement};
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::value::{entries, get, items, text};
 
 /// The selector in query notation, requirements sorted by key: `app=web,tier in (a,b),!old`.
 pub fn to_string(selector: &Value) -> String {
-    let mut parts: Vec<(&str, String)> = entries(selector, "matchLabels")
-        .map(|(key, value)| (key, format!("{key}={}", value.as_str().unwrap_or(""))))
-        .collect();
-    for expression in items(selector, "matchExpressions") {
-        let key = text(expression, "key");
-        let mut values: Vec<&str> = items(expression, "values").iter().filter_map(Value::as_str).collect();
+    let selector = LabelSelector::of(selector);
+    let mut parts: Vec<(&str, String)> =
+        selector.match_labels().iter().map(|(key, value)| (key, format!("{key}={value}"))).collect();
+    for expression in selector.match_expressions() {
+        let key = expression.key();
+        let mut values: Vec<&str> = expression.values().iter().collect();
         values.sort_unstable();
-        let rendered = match text(expression, "operator") {
+        let rendered = match expression.operator() {
             "In" => format!("{key} in ({})", values.join(",")),
             "NotIn" => format!("{key} notin ({})", values.join(",")),
             "Exists" => key.to_owned(),
@@ -35,12 +35,13 @@ pub fn to_string(selector: &Value) -> String {
 
 /// Returns whether `labels` (an object or null) match the selector. An empty selector matches everything.
 pub fn matches(selector: &Value, labels: &Value) -> bool {
+    let selector = LabelSelector::of(selector);
     let label = |key: &str| labels.get(key).and_then(Value::as_str);
-    entries(selector, "matchLabels").all(|(key, value)| label(key) == value.as_str())
-        && items(selector, "matchExpressions").iter().all(|expression| {
-            let have = label(text(expression, "key"));
-            let listed = || items(expression, "values").iter().any(|v| v.as_str() == have);
-            match text(expression, "operator") {
+    selector.match_labels().iter().all(|(key, value)| label(key) == Some(value))
+        && selector.match_expressions().iter().all(|expression| {
+            let have = label(expression.key());
+            let listed = || expression.values().iter().any(|v| Some(v) == have);
+            match expression.operator() {
                 "In" => have.is_some() && listed(),
                 "NotIn" => have.is_none() || !listed(),
                 "Exists" => have.is_some(),
@@ -52,24 +53,27 @@ pub fn matches(selector: &Value, labels: &Value) -> bool {
 
 /// Whether the selector has no requirement at all.
 pub fn is_empty(selector: &Value) -> bool {
-    entries(selector, "matchLabels").next().is_none() && items(selector, "matchExpressions").is_empty()
+    let selector = LabelSelector::of(selector);
+    selector.match_labels().is_empty() && selector.match_expressions().is_empty()
 }
 
 /// Renders the selector as Go's JSON, in struct field order, or `null` if it is unset.
 pub fn render(selector: &Value) -> String {
+    let selector = LabelSelector::of(selector);
     if !selector.is_object() {
         return "null".to_owned();
     }
     let mut parts = Vec::new();
-    if entries(selector, "matchLabels").next().is_some() {
-        parts.push(format!("\"matchLabels\":{}", get(selector, "matchLabels")));
+    if !selector.match_labels().is_empty() {
+        parts.push(format!("\"matchLabels\":{}", selector.match_labels().raw()));
     }
-    let expressions: Vec<String> = items(selector, "matchExpressions")
+    let expressions: Vec<String> = selector
+        .match_expressions()
         .iter()
         .map(|e| {
-            let values = items(e, "values");
-            let values = if values.is_empty() { String::new() } else { format!(",\"values\":{}", get(e, "values")) };
-            format!("{{\"key\":{:?},\"operator\":{:?}{values}}}", text(e, "key"), text(e, "operator"))
+            let values = e.values();
+            let values = if values.is_empty() { String::new() } else { format!(",\"values\":{}", e.values().raw()) };
+            format!("{{\"key\":{:?},\"operator\":{:?}{values}}}", e.key(), e.operator())
         })
         .collect();
     if !expressions.is_empty() {
@@ -87,12 +91,13 @@ pub fn is_valid(selector: &Value) -> bool {
 
 /// Validates the selector at `field`. Upstream: `ValidateLabelSelector`.
 pub fn validate(selector: &Value, field: &Path, errors: &mut Errors) {
-    crate::metadata::validate_labels(get(selector, "matchLabels"), &field.child("matchLabels"), errors);
+    let selector = LabelSelector::of(selector);
+    crate::metadata::validate_labels(selector.match_labels().raw(), &field.child("matchLabels"), errors);
     let list = field.child("matchExpressions");
-    for (i, expression) in items(selector, "matchExpressions").iter().enumerate() {
+    for (i, expression) in selector.match_expressions().iter().enumerate() {
         let field_path = list.index(i);
         if !validate_value_count(expression, &field_path, errors) {
-            let rendered = get(expression, "operator");
+            let rendered = &expression[LabelSelectorRequirement::OPERATOR];
             errors.push(FieldError::invalid(field_path.child("operator"), rendered, "not a valid selector operator"));
         }
         validate_key_and_values(expression, &field_path, errors);
@@ -101,8 +106,9 @@ pub fn validate(selector: &Value, field: &Path, errors: &mut Errors) {
 
 /// Checks the number of values against the operator. Returns `false` if the operator is unknown.
 pub fn validate_value_count(requirement: &Value, path: &Path, errors: &mut Errors) -> bool {
-    let (field_path, any) = (path.child("values"), !items(requirement, "values").is_empty());
-    match text(requirement, "operator") {
+    let requirement = LabelSelectorRequirement::of(requirement);
+    let (field_path, any) = (path.child("values"), !requirement.values().is_empty());
+    match requirement.operator() {
         "In" | "NotIn" if !any => {
             errors.push(FieldError::required(field_path, "must be specified when `operator` is 'In' or 'NotIn'"));
         }
@@ -118,11 +124,12 @@ pub fn validate_value_count(requirement: &Value, path: &Path, errors: &mut Error
 
 /// Validates a requirement's label key and values.
 pub fn validate_key_and_values(requirement: &Value, path: &Path, errors: &mut Errors) {
-    crate::metadata::validate_label_name(text(requirement, "key"), &path.child("key"), errors);
+    let requirement = LabelSelectorRequirement::of(requirement);
+    crate::metadata::validate_label_name(requirement.key(), &path.child("key"), errors);
     let list = path.child("values");
-    for (i, value) in items(requirement, "values").iter().enumerate() {
-        for msg in kuorum_schema::names::validate_label_value(value.as_str().unwrap_or("")) {
-            errors.push(FieldError::invalid(list.index(i), value, &msg));
+    for (i, value) in requirement.values().iter().enumerate() {
+        for msg in kuorum_schema::names::validate_label_value(value) {
+            errors.push(FieldError::invalid(list.index(i), &value.into(), &msg));
         }
     }
 }

@@ -4,11 +4,13 @@
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::meta_v1::{ManagedFieldsEntry, ObjectMeta, OwnerReference, PartialObjectMetadata};
+use kuorum_schema::value::ToValue;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
 use crate::path::Path;
-use crate::value::{self, entries, get, is_set, items, text};
 
 /// Maximum total size of annotation keys and values, which keeps watch caches small. Upstream:
 /// `TotalAnnotationSizeLimitB`.
@@ -38,9 +40,19 @@ pub enum Pass {
     ObjectUpdate,
 }
 
+/// Returns the metadata of an object of any kind.
+pub fn object_meta(object: &Value) -> &ObjectMeta {
+    PartialObjectMetadata::of(object).metadata()
+}
+
+/// Returns the metadata for writing. It is created if it is absent.
+pub fn object_meta_mut(object: &mut Value) -> &mut ObjectMeta {
+    PartialObjectMetadata::of_mut(object).metadata_mut().or_insert()
+}
+
 /// Validates a new object's metadata with its kind's name and finalizer rules. Upstream: `ValidateObjectMeta`.
 pub fn validate(object: &Value, namespaced: bool, hooks: &Hooks, errors: &mut Errors) {
-    let meta = get(object, "metadata");
+    let meta = object_meta(object);
     validate_at(meta, &Path::new("metadata"), namespaced, hooks.validate_name, errors);
     if !hooks.allow_any_finalizer {
         validate_standard_finalizers(meta, errors);
@@ -56,18 +68,19 @@ pub fn validate_generic(object: &Value, namespaced: bool, errors: &mut Errors) {
             kuorum_schema::names::validate_path_segment_name(name)
         }
     };
-    validate_at(get(object, "metadata"), &Path::new("metadata"), namespaced, rule, errors);
+    validate_at(object_meta(object), &Path::new("metadata"), namespaced, rule, errors);
 }
 
 /// Like [`validate`], for metadata at any path. Upstream: `ValidateObjectMetaAccessor`.
 pub fn validate_at(meta: &Value, field: &Path, namespaced: bool, name_rule: NameRule, errors: &mut Errors) {
-    let prefix = text(meta, "generateName");
+    let meta = ObjectMeta::of(meta);
+    let prefix = meta.generate_name();
     if !prefix.is_empty() {
         for msg in name_rule(prefix, true) {
             errors.push(FieldError::invalid(field.child("generateName"), &prefix.into(), &msg));
         }
     }
-    let name = text(meta, "name");
+    let name = meta.name();
     if name.is_empty() {
         errors.push(FieldError::required(field.child("name"), "name or generateName is required"));
     } else {
@@ -75,7 +88,7 @@ pub fn validate_at(meta: &Value, field: &Path, namespaced: bool, name_rule: Name
             errors.push(FieldError::invalid(field.child("name"), &name.into(), &msg));
         }
     }
-    let namespace = text(meta, "namespace");
+    let namespace = meta.namespace();
     if namespaced {
         if namespace.is_empty() {
             errors.push(FieldError::required(field.child("namespace"), ""));
@@ -87,15 +100,15 @@ pub fn validate_at(meta: &Value, field: &Path, namespaced: bool, name_rule: Name
     } else if !namespace.is_empty() {
         errors.push(FieldError::forbidden(field.child("namespace"), "not allowed on this type"));
     }
-    if value::int(meta, "generation").is_some_and(|g| g < 0) {
-        let rendered = get(meta, "generation");
+    if meta.generation() < 0 {
+        let rendered = &meta.generation().into();
         errors.push(FieldError::invalid(field.child("generation"), rendered, "must be greater than or equal to 0"));
     }
-    validate_labels(get(meta, "labels"), &field.child("labels"), errors);
-    validate_annotations(get(meta, "annotations"), &field.child("annotations"), errors);
-    validate_owner_references(items(meta, "ownerReferences"), &field.child("ownerReferences"), errors);
-    validate_finalizers(get(meta, "finalizers"), &field.child("finalizers"), errors);
-    validate_managed_fields(items(meta, "managedFields"), &field.child("managedFields"), errors);
+    validate_labels(meta.labels().raw(), &field.child("labels"), errors);
+    validate_annotations(meta.annotations().raw(), &field.child("annotations"), errors);
+    validate_owner_references(meta.owner_references(), &field.child("ownerReferences"), errors);
+    validate_finalizers(meta.finalizers(), &field.child("finalizers"), errors);
+    validate_managed_fields(meta.managed_fields(), &field.child("managedFields"), errors);
 }
 
 /// Like [`validate_update`], but also rejects unknown unqualified finalizers if the kind does. Upstream:
@@ -103,31 +116,37 @@ pub fn validate_at(meta: &Value, field: &Path, namespaced: bool, name_rule: Name
 pub fn validate_kind_update(new: &Value, old: &Value, hooks: &Hooks, errors: &mut Errors) {
     validate_update(new, old, errors);
     if !hooks.allow_any_finalizer {
-        validate_standard_finalizers(get(new, "metadata"), errors);
+        validate_standard_finalizers(object_meta(new), errors);
     }
 }
 
 /// Validates the metadata of an object that replaces `old`. Upstream: `ValidateObjectMetaAccessorUpdate`.
 pub fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
-    let (new, old) = (get(new, "metadata"), get(old, "metadata"));
-    if is_set(old, "deletionTimestamp") {
+    let (new, old) = (object_meta(new), object_meta(old));
+    if old.deletion_timestamp().is_some() {
         validate_no_new_finalizers(new, old, errors);
     }
-    let generation = |meta| value::int(meta, "generation").unwrap_or(0);
-    if generation(new) < generation(old) {
-        let rendered = generation(new).into();
+    if new.generation() < old.generation() {
+        let rendered = new.generation().into();
         errors.push(FieldError::invalid("metadata.generation", &rendered, "must not be decremented"));
     }
-    for key in ["name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"] {
-        let (new, old) = (get(new, key), get(old, key));
+    for key in [
+        ObjectMeta::NAME,
+        ObjectMeta::NAMESPACE,
+        ObjectMeta::UID,
+        ObjectMeta::CREATION_TIMESTAMP,
+        ObjectMeta::DELETION_TIMESTAMP,
+        ObjectMeta::DELETION_GRACE_PERIOD_SECONDS,
+    ] {
+        let (new, old) = (&new[key], &old[key]);
         if new != old {
             errors.push(FieldError::invalid(format!("metadata.{key}"), new, "field is immutable"));
         }
     }
-    validate_labels(get(new, "labels"), &Path::new("metadata.labels"), errors);
-    validate_annotations(get(new, "annotations"), &Path::new("metadata.annotations"), errors);
-    validate_owner_references(items(new, "ownerReferences"), &Path::new("metadata.ownerReferences"), errors);
-    validate_managed_fields(items(new, "managedFields"), &Path::new("metadata.managedFields"), errors);
+    validate_labels(new.labels().raw(), &Path::new("metadata.labels"), errors);
+    validate_annotations(new.annotations().raw(), &Path::new("metadata.annotations"), errors);
+    validate_owner_references(new.owner_references(), &Path::new("metadata.ownerReferences"), errors);
+    validate_managed_fields(new.managed_fields(), &Path::new("metadata.managedFields"), errors);
 }
 
 /// Upstream: `ValidateLabels`.
@@ -168,10 +187,10 @@ pub fn validate_annotations(annotations: &Value, field: &Path, errors: &mut Erro
 }
 
 /// Upstream: `ValidateOwnerReferences`.
-fn validate_owner_references(owners: &[Value], field: &Path, errors: &mut Errors) {
+fn validate_owner_references(owners: Items<&OwnerReference>, field: &Path, errors: &mut Errors) {
     let mut controller: Option<String> = None;
     for owner in owners {
-        let api_version = text(owner, "apiVersion");
+        let api_version = owner.api_version();
         let (group, version) = match api_version.split_once('/') {
             Some((_, version)) if version.contains('/') => ("", ""),
             Some((group, version)) => (group, version),
@@ -181,18 +200,18 @@ fn validate_owner_references(owners: &[Value], field: &Path, errors: &mut Errors
             let rendered = api_version.into();
             errors.push(FieldError::invalid(field.child("apiVersion"), &rendered, "version must not be empty"));
         }
-        for key in ["kind", "name", "uid"] {
-            if !is_set(owner, key) {
+        for (key, value) in [("kind", owner.kind()), ("name", owner.name()), ("uid", owner.uid())] {
+            if value.is_empty() {
                 errors.push(FieldError::invalid(field.child(key), &"".into(), "must not be empty"));
             }
         }
-        let kind = text(owner, "kind");
+        let kind = owner.kind();
         if group.is_empty() && version == "v1" && kind == "Event" {
             let detail = format!("{group}/{version}, Kind={kind} is disallowed from being an owner");
             errors.push(FieldError::invalid_rendered(field, &render_owner(owner), &detail));
         }
-        if value::flag(owner, "controller") {
-            let this = format!("{kind}/{}", text(owner, "name"));
+        if owner.controller() == Some(true) {
+            let this = format!("{kind}/{}", owner.name());
             match &controller {
                 Some(_) if errors.is_full() => return,
                 Some(first) => {
@@ -209,15 +228,15 @@ fn validate_owner_references(owners: &[Value], field: &Path, errors: &mut Errors
 }
 
 /// Renders an owner reference as Go's JSON.
-fn render_owner(owner: &Value) -> String {
+fn render_owner(owner: &OwnerReference) -> String {
     let mut parts = Vec::new();
     for (key, always) in [
-        ("apiVersion", true),
-        ("kind", true),
-        ("name", true),
-        ("uid", true),
-        ("controller", false),
-        ("blockOwnerDeletion", false),
+        (OwnerReference::API_VERSION, true),
+        (OwnerReference::KIND, true),
+        (OwnerReference::NAME, true),
+        (OwnerReference::UID, true),
+        (OwnerReference::CONTROLLER, false),
+        (OwnerReference::BLOCK_OWNER_DELETION, false),
     ] {
         match owner.get(key) {
             Some(value) => parts.push(format!("\"{key}\":{value}")),
@@ -229,24 +248,22 @@ fn render_owner(owner: &Value) -> String {
 }
 
 /// Upstream: `ValidateFinalizers`.
-fn validate_finalizers(finalizers: &Value, field: &Path, errors: &mut Errors) {
-    let names = || finalizers.as_array().into_iter().flatten().filter_map(Value::as_str);
-    for name in names() {
+fn validate_finalizers(finalizers: Items<&str>, field: &Path, errors: &mut Errors) {
+    for name in finalizers {
         for msg in kuorum_schema::names::validate_qualified_name(name) {
             errors.push(FieldError::invalid(field, &name.into(), &msg));
         }
     }
-    if names().any(|n| n == "orphan") && names().any(|n| n == "foregroundDeletion") {
+    if finalizers.contains("orphan") && finalizers.contains("foregroundDeletion") {
         let detail = "finalizer orphan and foregroundDeletion cannot be both set";
-        errors.push(FieldError::invalid(field, finalizers, detail));
+        errors.push(FieldError::invalid(field, finalizers.raw(), detail));
     }
 }
 
 /// Warns about unqualified finalizers that were added to a custom resource.
 pub fn finalizer_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
-    let before: HashSet<&Value> = old.into_iter().flat_map(|old| items(old, "metadata.finalizers")).collect();
-    let added = items(new, "metadata.finalizers").iter().filter(|name| !before.contains(name));
-    let mut names: Vec<&str> = added.filter_map(Value::as_str).collect();
+    let before: HashSet<&str> = old.into_iter().flat_map(|old| object_meta(old).finalizers()).collect();
+    let mut names: Vec<&str> = object_meta(new).finalizers().iter().filter(|name| !before.contains(name)).collect();
     names.retain(|name| !name.contains('/') && !STANDARD_FINALIZERS.contains(name));
     names.sort_unstable();
     let advice = "prefer a domain-qualified finalizer name including a path (/) to avoid accidental conflicts with other \
@@ -255,9 +272,9 @@ pub fn finalizer_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 /// Requires an unqualified finalizer to be a standard one. Upstream: `validateKubeFinalizerName`.
-fn validate_standard_finalizers(meta: &Value, errors: &mut Errors) {
+fn validate_standard_finalizers(meta: &ObjectMeta, errors: &mut Errors) {
     let field = Path::new("metadata.finalizers");
-    for (i, name) in items(meta, "finalizers").iter().filter_map(Value::as_str).enumerate() {
+    for (i, name) in meta.finalizers().iter().enumerate() {
         if !name.contains('/') && !STANDARD_FINALIZERS.contains(&name) {
             let detail = "name is neither a standard finalizer name nor is it fully qualified";
             errors.push(FieldError::invalid(field.index(i), &name.into(), detail));
@@ -266,19 +283,19 @@ fn validate_standard_finalizers(meta: &Value, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateManagedFields`.
-fn validate_managed_fields(entries: &[Value], field: &Path, errors: &mut Errors) {
+fn validate_managed_fields(entries: Items<&ManagedFieldsEntry>, field: &Path, errors: &mut Errors) {
     for (i, entry) in entries.iter().enumerate() {
         let field = field.index(i);
-        let operation = text(entry, "operation");
+        let operation = entry.operation();
         if !matches!(operation, "Apply" | "Update") {
             let detail = "must be `Apply` or `Update`";
             errors.push(FieldError::invalid(field.child("operation"), &operation.into(), detail));
         }
-        let kind = text(entry, "fieldsType");
+        let kind = entry.fields_type();
         if !matches!(kind, "" | "FieldsV1") {
             errors.push(FieldError::invalid(field.child("fieldsType"), &kind.into(), "must be `FieldsV1`"));
         }
-        let manager = text(entry, "manager");
+        let manager = entry.manager();
         if manager.len() > MANAGER_BYTES_MAX {
             errors.push(FieldError::too_long(field.child("manager"), MANAGER_BYTES_MAX));
         }
@@ -286,17 +303,16 @@ fn validate_managed_fields(entries: &[Value], field: &Path, errors: &mut Errors)
             let detail = format!("invalid character U+{:04X} (at position {offset})", c as u32);
             FieldError::invalid(field.child("manager"), &manager.into(), &detail)
         }));
-        if text(entry, "subresource").len() > SUBRESOURCE_BYTES_MAX {
+        if entry.subresource().len() > SUBRESOURCE_BYTES_MAX {
             errors.push(FieldError::too_long(field.child("subresource"), SUBRESOURCE_BYTES_MAX));
         }
     }
 }
 
 /// Upstream: `ValidateNoNewFinalizers`.
-fn validate_no_new_finalizers(new: &Value, old: &Value, errors: &mut Errors) {
-    let before: HashSet<&Value> = items(old, "finalizers").iter().collect();
-    let mut added: Vec<&str> =
-        items(new, "finalizers").iter().filter(|f| !before.contains(f)).filter_map(Value::as_str).collect();
+fn validate_no_new_finalizers(new: &ObjectMeta, old: &ObjectMeta, errors: &mut Errors) {
+    let before: HashSet<&str> = old.finalizers().iter().collect();
+    let mut added: Vec<&str> = new.finalizers().iter().filter(|f| !before.contains(f)).collect();
     if !added.is_empty() {
         added.sort_unstable();
         let list: Vec<String> = added.iter().map(|f| format!("{f:?}")).collect();
@@ -310,47 +326,50 @@ fn validate_no_new_finalizers(new: &Value, old: &Value, errors: &mut Errors) {
 
 /// Restores the system-owned metadata that a request omitted or may not change.
 pub fn prepare_update(new: &mut Value, old: &Value) {
-    let before = get(old, "metadata");
-    let Some(meta) = value::child(new, "metadata") else { return };
-    value::copy_field(meta, before, "generation");
-    value::copy_field(meta, before, "creationTimestamp");
-    if !is_set(meta, "uid") {
-        value::copy_field(meta, before, "uid");
+    let before = object_meta(old);
+    let meta = object_meta_mut(new);
+    meta.generation_mut().copy_from(before);
+    meta.creation_timestamp_mut().copy_from(before);
+    if meta.uid().is_empty() {
+        meta.uid_mut().copy_from(before);
     }
-    if is_set(before, "deletionTimestamp") {
-        value::copy_field(meta, before, "deletionTimestamp");
+    if before.deletion_timestamp().is_some() {
+        meta.deletion_timestamp_mut().copy_from(before);
     }
-    if is_set(before, "deletionGracePeriodSeconds") && !is_set(meta, "deletionGracePeriodSeconds") {
-        value::copy_field(meta, before, "deletionGracePeriodSeconds");
+    if before.deletion_grace_period_seconds().is_some() && meta.deletion_grace_period_seconds().is_none() {
+        meta.deletion_grace_period_seconds_mut().copy_from(before);
     }
-    value::remove(meta, "selfLink");
+    meta.self_link_mut().remove();
 }
 
 /// Restores labels, annotations, owners and finalizers on a status update. Upstream: `ResetObjectMetaForStatus`.
 pub fn reset_for_status(new: &mut Value, old: &Value) {
-    let before = get(old, "metadata");
-    if let Some(meta) = value::child(new, "metadata") {
-        for key in
-            ["deletionTimestamp", "generation", "selfLink", "labels", "annotations", "finalizers", "ownerReferences"]
-        {
-            value::copy_field(meta, before, key);
-        }
+    let (meta, before) = (object_meta_mut(new), object_meta(old));
+    for key in [
+        ObjectMeta::DELETION_TIMESTAMP,
+        ObjectMeta::GENERATION,
+        ObjectMeta::SELF_LINK,
+        ObjectMeta::LABELS,
+        ObjectMeta::ANNOTATIONS,
+        ObjectMeta::FINALIZERS,
+        ObjectMeta::OWNER_REFERENCES,
+    ] {
+        meta.set_member(key, before[key].clone());
     }
 }
 
 /// Removes exact duplicates from the owner references and returns their UIDs, formatted for a warning. Upstream:
 /// `dedupOwnerReferences`.
 pub fn dedup_owner_references(object: &mut Value) -> Option<String> {
-    if items(object, "metadata.ownerReferences").len() < 2 {
+    if object_meta(object).owner_references().len() < 2 {
         return None;
     }
-    let Some(Value::Array(owners)) = value::get_mut(object, "metadata.ownerReferences") else { return None };
     let mut repeated = Vec::new();
     let mut seen: HashSet<Value> = HashSet::new();
-    owners.retain(|owner| {
-        let is_new = seen.insert(owner.clone());
+    object_meta_mut(object).owner_references_mut().retain(|owner| {
+        let is_new = seen.insert(owner.to_value());
         if !is_new {
-            repeated.push(text(owner, "uid").to_owned());
+            repeated.push(owner.uid().to_owned());
         }
         is_new
     });
@@ -359,7 +378,7 @@ pub fn dedup_owner_references(object: &mut Value) -> Option<String> {
 
 /// Compares labels, for kinds whose generation depends on them.
 pub fn labels_equal(a: &Value, b: &Value) -> bool {
-    entries(a, "metadata.labels").eq(entries(b, "metadata.labels"))
+    object_meta(a).labels() == object_meta(b).labels()
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! The table printer for the `autoscaling/v1` Scale subresource.
 
+use kuorum_schema::api::autoscaling_v1::Scale;
+
 use crate::hooks::{Column, TablePrinter};
 use crate::table::{self, AGE, NAME};
 
@@ -14,10 +16,11 @@ pub const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |scale, now| {
+        let scale = Scale::of(scale);
         vec![
             table::name(scale),
-            table::count(scale, "spec.replicas"),
-            table::count(scale, "status.replicas"),
+            scale.spec().replicas().into(),
+            scale.status().replicas().into(),
             table::age(scale, now),
         ]
     },

@@ -6,6 +6,7 @@ use kuorum_schema::Value;
 use kuorum_schema::time::{Timestamp, human_duration};
 
 use crate::hooks::{Column, Doc, TablePrinter};
+use crate::metadata::object_meta;
 use crate::value::{entries, get, items, text};
 
 /// The OpenAPI definition that describes the common columns.
@@ -36,7 +37,7 @@ pub struct ColumnDefinition<'a> {
 
 /// The printer for kinds that define no columns.
 pub const DEFAULT: TablePrinter = TablePrinter::new(&[NAME, CREATED_AT], |object, _| {
-    vec![name(object), text(object, "metadata.creationTimestamp").into()]
+    vec![name(object), object_meta(object).creation_timestamp().into()]
 });
 
 /// For kinds whose only columns are their name and age.
@@ -75,12 +76,12 @@ pub const CONTAINERS: Column = column("Containers", "string", "Names of each con
 pub const IMAGES: Column = column("Images", "string", "Images referenced by each container in the template.").wide();
 
 pub fn name(object: &Value) -> Value {
-    text(object, "metadata.name").into()
+    object_meta(object).name().into()
 }
 
 /// The time since the object's creation.
 pub fn age(object: &Value, now_unix: i64) -> Value {
-    since(text(object, "metadata.creationTimestamp"), now_unix).into()
+    since(object_meta(object).creation_timestamp(), now_unix).into()
 }
 
 /// Formats the time since an RFC 3339 timestamp. Upstream: `translateTimestampSince`.

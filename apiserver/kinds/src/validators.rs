@@ -2,10 +2,10 @@
 
 use kuorum_schema::Value;
 use kuorum_schema::names;
+use kuorum_schema::value::AsKey;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::value::{get, int, text};
 
 /// Reports each message as an "Invalid value" error at `path`.
 pub fn invalid_each(path: Path, value: &str, messages: Vec<String>, errors: &mut Errors) {
@@ -33,41 +33,41 @@ pub fn validate_domain_prefixed_path(path: Path, value: &str, errors: &mut Error
 }
 
 /// Requires an integer field, if set, to be non-negative. Upstream: `ValidateNonnegativeField`.
-pub fn non_negative(object: &Value, key: &str, path: &Path, errors: &mut Errors) {
-    if int(object, key).is_some_and(|n| n < 0) {
+pub fn non_negative(object: &Value, key: impl AsKey, path: &Path, errors: &mut Errors) {
+    if object[&key].as_i64().is_some_and(|n| n < 0) {
         let detail = "must be greater than or equal to 0";
-        errors.push(FieldError::invalid(path.child(key), get(object, key), detail));
+        errors.push(FieldError::invalid(path.child(key.text()), &object[&key], detail));
     }
 }
 
 /// Requires a string field to be one of `allowed`.
-pub fn one_of(object: &Value, key: &str, allowed: &[&str], path: &Path, errors: &mut Errors) {
-    let value = text(object, key);
+pub fn one_of(object: &Value, key: impl AsKey, allowed: &[&str], path: &Path, errors: &mut Errors) {
+    let value = object[&key].as_str().unwrap_or_default();
     if !allowed.contains(&value) {
-        errors.push(FieldError::not_supported(path.child(key), &value.into(), allowed));
+        errors.push(FieldError::not_supported(path.child(key.text()), &value.into(), allowed));
     }
 }
 
 /// Like [`one_of`], but reports an unset field as "Required value".
-pub fn required_one_of(object: &Value, key: &str, allowed: &[&str], path: &Path, errors: &mut Errors) {
-    if text(object, key).is_empty() {
-        errors.push(FieldError::required(path.child(key), ""));
+pub fn required_one_of(object: &Value, key: impl AsKey, allowed: &[&str], path: &Path, errors: &mut Errors) {
+    if !object[&key].is_set() {
+        errors.push(FieldError::required(path.child(key.text()), ""));
     } else {
         one_of(object, key, allowed, path, errors);
     }
 }
 
 /// Like [`one_of`], but allows an unset field.
-pub fn optional_one_of(object: &Value, key: &str, allowed: &[&str], path: &Path, errors: &mut Errors) {
-    if !get(object, key).is_null() {
+pub fn optional_one_of(object: &Value, key: impl AsKey, allowed: &[&str], path: &Path, errors: &mut Errors) {
+    if !object[&key].is_null() {
         one_of(object, key, allowed, path, errors);
     }
 }
 
 /// Requires a string field to be non-empty.
-pub fn required(object: &Value, key: &str, path: &Path, errors: &mut Errors) {
-    if text(object, key).is_empty() {
-        errors.push(FieldError::required(path.child(key), ""));
+pub fn required(object: &Value, key: impl AsKey, path: &Path, errors: &mut Errors) {
+    if !object[&key].is_set() {
+        errors.push(FieldError::required(path.child(key.text()), ""));
     }
 }
 

@@ -1,11 +1,12 @@
 //! Properties in which built-in and custom kinds differ.
 
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::codec;
 use kuorum_schema::{Value, json};
 
 use super::Kind;
+use crate::custom;
 use crate::descriptor::Scope;
-use crate::{custom, value};
 
 impl Kind {
     /// Returns whether objects have no Go type in kube-apiserver. Such objects are stored as sent, carry their own
@@ -42,14 +43,14 @@ impl Kind {
 
     /// Returns the kind to name in a 422 response: the storage kind, or an unstructured object's own `kind`.
     pub fn name_in_errors<'a>(&self, object: &'a Value) -> &'a str {
-        if self.is_unstructured() { value::text(object, "kind") } else { self.descriptor.storage_kind().2 }
+        if self.is_unstructured() { PartialObjectMetadata::of(object).kind() } else { self.descriptor.storage_kind().2 }
     }
 
     /// Sets `apiVersion` and `kind` on a decoded object, unless it is unstructured.
     pub fn set_type_meta(&self, object: &mut Value) {
         if !self.is_unstructured() {
-            value::set(object, "apiVersion", self.api_version.as_str());
-            value::set(object, "kind", self.descriptor.kind);
+            PartialObjectMetadata::of_mut(object).api_version_mut().set(self.api_version.as_str());
+            PartialObjectMetadata::of_mut(object).kind_mut().set(self.descriptor.kind);
         }
     }
 
@@ -81,7 +82,7 @@ impl Kind {
     pub fn convert_for_field_manager(&self, from: &Kind, object: &mut Value) {
         if self.is_unstructured() {
             // Fields that this version lacks are reported, not dropped.
-            value::set(object, "apiVersion", self.api_version.as_str());
+            PartialObjectMetadata::of_mut(object).api_version_mut().set(self.api_version.as_str());
         } else if self.api_version != from.api_version {
             from.to_storage(object);
             self.from_storage(object);

@@ -3,6 +3,7 @@
 use super::*;
 use crate::hooks::Context;
 use crate::registry::Registry;
+use crate::value::items;
 use kuorum_schema::json;
 
 /// Returns the errors' field paths, separated by spaces.

@@ -127,7 +127,7 @@ fn validate_backend(spec: &Value, path: &Path, errors: &mut Errors) {
     let insecure_path = path.child("insecureSkipTLSVerify");
     if !service.is_object() {
         if is_set(spec, "caBundle") {
-            let bytes = crate::builtin::core_v1::data::decoded_len(get(spec, "caBundle"));
+            let bytes = crate::builtin::core_v1::data::decoded_len(text(spec, "caBundle"));
             let rendered = format!("{bytes} bytes").into();
             let detail = "local APIServices may not have a caBundle";
             errors.push(FieldError::invalid(path.child("caBundle"), &rendered, detail));

@@ -3,44 +3,48 @@
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
 use crate::table::{self, AGE, NAME};
-use crate::value::text;
 use kuorum_schema::Value;
+use kuorum_schema::api::coordination_v1::{Lease, LeaseSpec};
 
 pub const HOOKS: Hooks = Hooks {
-    prepare_create: Some(|lease, _| drop_disabled(lease, &Value::Null)),
-    prepare_update: Some(|new, old, _| drop_disabled(new, old)),
-    validate_create: Some(|lease, _| validate(lease)),
-    validate_update: Some(|new, _, _| validate(new)),
+    prepare_create: Some(|lease, _| drop_disabled(Lease::of_mut(lease), Lease::of(&Value::Null))),
+    prepare_update: Some(|new, old, _| drop_disabled(Lease::of_mut(new), Lease::of(old))),
+    validate_create: Some(|lease, _| validate(Lease::of(lease))),
+    validate_update: Some(|new, _, _| validate(Lease::of(new))),
     table: Some(TABLE),
     ..Hooks::NONE
 };
 
 const TABLE: TablePrinter = TablePrinter::new(
     &[NAME, table::field("Holder", "string", "io.k8s.api.coordination.v1.LeaseSpec", "holderIdentity"), AGE],
-    |lease, now| vec![table::name(lease), text(lease, "spec.holderIdentity").into(), table::age(lease, now)],
+    |lease, now| {
+        vec![
+            table::name(lease),
+            Lease::of(lease).spec().holder_identity().unwrap_or_default().into(),
+            table::age(lease, now),
+        ]
+    },
 );
 
 /// Drops the fields of coordinated leader election, whose feature gate is off.
-fn drop_disabled(lease: &mut Value, old: &Value) {
-    let Some(spec) = crate::value::existing(lease, "spec") else { return };
-    for key in ["strategy", "preferredHolder"] {
-        if crate::value::get(crate::value::get(old, "spec"), key).is_null() {
-            crate::value::remove(spec, key);
+fn drop_disabled(lease: &mut Lease, old: &Lease) {
+    for key in [LeaseSpec::STRATEGY, LeaseSpec::PREFERRED_HOLDER] {
+        if !lease.spec()[key].is_null() && old.spec()[key].is_null() {
+            lease.spec_mut().or_insert().set_member(key, Value::Null);
         }
     }
 }
 
 /// Upstream: `ValidateLeaseSpec`.
-fn validate(lease: &Value) -> Errors {
+fn validate(lease: &Lease) -> Errors {
     let mut errors = Errors::new();
-    let spec = crate::value::get(lease, "spec");
-    let int = |key: &str| crate::value::int(spec, key);
-    if let Some(seconds) = int("leaseDurationSeconds")
+    let spec = lease.spec();
+    if let Some(seconds) = spec.lease_duration_seconds()
         && seconds <= 0
     {
         errors.push(FieldError::invalid("spec.leaseDurationSeconds", &seconds.into(), "must be greater than 0"));
     }
-    if let Some(count) = int("leaseTransitions")
+    if let Some(count) = spec.lease_transitions()
         && count < 0
     {
         let detail = "must be greater than or equal to 0";

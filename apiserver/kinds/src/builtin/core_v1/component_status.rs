@@ -1,10 +1,10 @@
 //! Table printer and warning for ComponentStatus, which is computed per request and never stored.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::ComponentStatus;
 
 use crate::hooks::{Hooks, TablePrinter};
 use crate::table::{self, NAME};
-use crate::value::{items, text};
 
 pub const HOOKS: Hooks = Hooks { warnings: Some(warnings), table: Some(TABLE), ..Hooks::NONE };
 
@@ -17,10 +17,10 @@ const TABLE: TablePrinter = TablePrinter::new(
     ],
     |component, _| {
         let mut cells: Vec<Value> = vec![table::name(component), "Unknown".into(), "".into(), "".into()];
-        for condition in items(component, "conditions").iter().filter(|c| text(c, "type") == "Healthy") {
-            cells[1] = if text(condition, "status") == "True" { "Healthy".into() } else { "Unhealthy".into() };
-            cells[2] = text(condition, "message").into();
-            cells[3] = text(condition, "error").into();
+        for condition in ComponentStatus::of(component).conditions().iter().filter(|c| c.r#type() == "Healthy") {
+            cells[1] = if condition.status() == "True" { "Healthy".into() } else { "Unhealthy".into() };
+            cells[2] = condition.message().into();
+            cells[3] = condition.error().into();
         }
         cells
     },

@@ -1,13 +1,13 @@
 //! Validation and table printer for ConfigMap.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::ConfigMap;
 
 use super::data;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::table::{self, AGE, NAME};
-use crate::value::{entries, flag, get};
 
 pub const HOOKS: Hooks = Hooks {
     validate_create: Some(validate),
@@ -20,24 +20,26 @@ pub const HOOKS: Hooks = Hooks {
 const TABLE: TablePrinter = TablePrinter::new(
     &[NAME, table::field("Data", "string", "io.k8s.api.core.v1.ConfigMap", "data"), AGE],
     |map, now| {
-        let count = entries(map, "data").count() + entries(map, "binaryData").count();
+        let map = ConfigMap::of(map);
+        let count = map.data().len() + map.binary_data().len();
         vec![table::name(map), count.into(), table::age(map, now)]
     },
 );
 
 /// Upstream: `ValidateConfigMap`.
 fn validate(map: &Value, _: &Context) -> Errors {
+    let map = ConfigMap::of(map);
     let mut errors = Errors::new();
     let mut bytes = 0;
-    for (key, value) in entries(map, "data") {
+    for (key, value) in map.data().iter() {
         data::validate_key(key, "data", &mut errors);
-        if get(map, "binaryData").get(key).is_some() {
+        if map.binary_data().contains_key(key) {
             let detail = "duplicate of key present in binaryData";
             errors.push(FieldError::invalid(format!("data[{key}]"), &key.into(), detail));
         }
-        bytes += value.as_str().map_or(0, str::len);
+        bytes += value.len();
     }
-    for (key, value) in entries(map, "binaryData") {
+    for (key, value) in map.binary_data().iter() {
         data::validate_key(key, "binaryData", &mut errors);
         bytes += data::decoded_len(value);
     }
@@ -49,13 +51,16 @@ fn validate(map: &Value, _: &Context) -> Errors {
 
 /// Upstream: `ValidateConfigMapUpdate`.
 fn validate_update(new: &Value, old: &Value, _: &Context) -> Errors {
+    let (new, old) = (ConfigMap::of(new), ConfigMap::of(old));
     let mut errors = Errors::new();
-    if flag(old, "immutable") {
-        if !flag(new, "immutable") {
+    if old.immutable() == Some(true) {
+        if new.immutable() != Some(true) {
             errors.push(FieldError::forbidden("immutable", "field is immutable when `immutable` is set"));
         }
-        for key in ["data", "binaryData"] {
-            if !entries(new, key).eq(entries(old, key)) {
+        for (key, is_changed) in
+            [("data", new.data() != old.data()), ("binaryData", new.binary_data() != old.binary_data())]
+        {
+            if is_changed {
                 errors.push(FieldError::forbidden(key, "field is immutable when `immutable` is set"));
             }
         }

@@ -1,7 +1,5 @@
 //! Key validation and the size limit that ConfigMaps and Secrets share.
 
-use kuorum_schema::Value;
-
 use crate::field::{Errors, FieldError};
 
 /// Maximum total size of the values, which is below the store's entry limit. Upstream: `MaxSecretSize`.
@@ -15,7 +13,6 @@ pub fn validate_key(key: &str, field: &str, errors: &mut Errors) {
 }
 
 /// Returns the decoded length of a base64 value.
-pub fn decoded_len(value: &Value) -> usize {
-    let text = value.as_str().unwrap_or("").trim_end_matches('=');
-    text.len() * 3 / 4
+pub fn decoded_len(value: &str) -> usize {
+    value.trim_end_matches('=').len() * 3 / 4
 }

@@ -1,6 +1,8 @@
 //! Defaulting, validation, warnings and table printer for Endpoints, the predecessor of EndpointSlice.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::core_v1::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints};
 
 use super::service::validate::validate_endpoint_ip;
 use crate::field::{Errors, FieldError};
@@ -9,13 +11,12 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 use crate::validators::{invalid_each, required_one_of, validate_port};
-use crate::value::{get, items, items_mut, set_default_text, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
     warnings: Some(warnings),
-    validate_create: Some(|endpoints, _| validate(endpoints)),
-    validate_update: Some(|new, _, _| validate(new)),
+    validate_create: Some(|endpoints, _| validate(Endpoints::of(endpoints))),
+    validate_update: Some(|new, _, _| validate(Endpoints::of(new))),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
     ..Hooks::NONE
@@ -29,19 +30,21 @@ const MANAGED_BY: (&str, &str) = ("endpoints.kubernetes.io/managed-by", "endpoin
 
 const TABLE: TablePrinter = TablePrinter::new(
     &[NAME, table::field("Endpoints", "string", "io.k8s.api.core.v1.Endpoints", "subsets"), AGE],
-    |endpoints, now| vec![table::name(endpoints), format_endpoints(endpoints).into(), table::age(endpoints, now)],
+    |endpoints, now| {
+        vec![table::name(endpoints), format_endpoints(Endpoints::of(endpoints)).into(), table::age(endpoints, now)]
+    },
 );
 
 /// Upstream: `formatEndpoints`.
-fn format_endpoints(endpoints: &Value) -> String {
+fn format_endpoints(endpoints: &Endpoints) -> String {
     let mut all = Vec::new();
-    for subset in items(endpoints, "subsets") {
-        let ips = || items(subset, "addresses").iter().map(|a| text(a, "ip"));
-        if items(subset, "ports").is_empty() {
+    for subset in endpoints.subsets() {
+        let ips = || subset.addresses().iter().map(|a| a.ip());
+        if subset.ports().is_empty() {
             all.extend(ips().map(str::to_owned));
         }
-        for port in items(subset, "ports") {
-            let number = get(port, "port");
+        for port in subset.ports() {
+            let number = port.port();
             all.extend(
                 ips().map(|ip| if ip.contains(':') { format!("[{ip}]:{number}") } else { format!("{ip}:{number}") }),
             );
@@ -55,23 +58,32 @@ fn format_endpoints(endpoints: &Value) -> String {
 
 /// Upstream: `SetDefaults_Endpoints`.
 fn default(endpoints: &mut Value) {
-    for subset in items_mut(endpoints, "subsets") {
-        for port in items_mut(subset, "ports") {
-            set_default_text(port, "protocol", "TCP");
+    let endpoints = Endpoints::of_mut(endpoints);
+    if endpoints.subsets().raw().is_stored() {
+        return;
+    }
+    for subset in endpoints.subsets_mut().items() {
+        for port in subset.ports_mut().items() {
+            port.protocol_mut().set_default("TCP");
         }
     }
 }
 
+fn address_lists(subset: &EndpointSubset) -> [(&'static str, Items<'_, &EndpointAddress>); 2] {
+    [("addresses", subset.addresses()), ("notReadyAddresses", subset.not_ready_addresses())]
+}
+
 fn warnings(endpoints: &Value, _: Option<&Value>) -> Vec<String> {
+    let endpoints = Endpoints::of(endpoints);
     let mut warnings = vec!["v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice".to_owned()];
-    if get(endpoints, "metadata.labels").get(MANAGED_BY.0).is_some_and(|by| by == MANAGED_BY.1) {
+    if endpoints.metadata().labels().get(MANAGED_BY.0) == Some(MANAGED_BY.1) {
         return warnings;
     }
-    for (i, subset) in items(endpoints, "subsets").iter().enumerate() {
-        for key in ["addresses", "notReadyAddresses"] {
-            for (j, entry) in items(subset, key).iter().enumerate() {
+    for (i, subset) in endpoints.subsets().iter().enumerate() {
+        for (key, addresses) in address_lists(subset) {
+            for (j, entry) in addresses.iter().enumerate() {
                 let path = format!("subsets[{i}].{key}[{j}].ip");
-                warnings.extend(crate::pod_template::warnings::ip_warning(text(entry, "ip"), &Path::new(&path)));
+                warnings.extend(crate::pod_template::warnings::ip_warning(entry.ip(), &Path::new(&path)));
             }
         }
     }
@@ -79,22 +91,22 @@ fn warnings(endpoints: &Value, _: Option<&Value>) -> Vec<String> {
 }
 
 /// Upstream: `validateEndpointSubsets`.
-fn validate(endpoints: &Value) -> Errors {
+fn validate(endpoints: &Endpoints) -> Errors {
     let mut errors = Errors::new();
     let list = Path::new("subsets");
-    for (i, subset) in items(endpoints, "subsets").iter().enumerate() {
+    for (i, subset) in endpoints.subsets().iter().enumerate() {
         let path = list.index(i);
-        if items(subset, "addresses").is_empty() && items(subset, "notReadyAddresses").is_empty() {
+        if subset.addresses().is_empty() && subset.not_ready_addresses().is_empty() {
             errors.push(FieldError::required(path, "must specify `addresses` or `notReadyAddresses`"));
         }
-        for key in ["addresses", "notReadyAddresses"] {
+        for (key, addresses) in address_lists(subset) {
             let list = path.child(key);
-            for (j, entry) in items(subset, key).iter().enumerate() {
+            for (j, entry) in addresses.iter().enumerate() {
                 validate_address(entry, &list.index(j), &mut errors);
             }
         }
         let list = path.child("ports");
-        let ports = items(subset, "ports");
+        let ports = subset.ports();
         for (j, entry) in ports.iter().enumerate() {
             validate_endpoint_port(entry, ports.len() > 1, &list.index(j), &mut errors);
         }
@@ -103,30 +115,30 @@ fn validate(endpoints: &Value) -> Errors {
 }
 
 /// Upstream: `validateEndpointAddress`.
-fn validate_address(entry: &Value, path: &Path, errors: &mut Errors) {
-    let ip = text(entry, "ip");
+fn validate_address(entry: &EndpointAddress, path: &Path, errors: &mut Errors) {
+    let ip = entry.ip();
     invalid_each(path.child("ip"), ip, kuorum_schema::names::validate_ip_strict(ip), errors);
-    let host = text(entry, "hostname");
+    let host = entry.hostname();
     if !host.is_empty() {
         invalid_each(path.child("hostname"), host, kuorum_schema::names::validate_dns1123_label(host), errors);
     }
-    if let Some(node) = get(entry, "nodeName").as_str() {
+    if let Some(node) = entry.node_name() {
         invalid_each(path.child("nodeName"), node, kuorum_schema::names::validate_dns1123_subdomain(node), errors);
     }
     validate_endpoint_ip(ip, path.child("ip"), errors);
 }
 
 /// Upstream: `validateEndpointPort`.
-fn validate_endpoint_port(entry: &Value, require_name: bool, path: &Path, errors: &mut Errors) {
-    let name = text(entry, "name");
+fn validate_endpoint_port(entry: &EndpointPort, require_name: bool, path: &Path, errors: &mut Errors) {
+    let name = entry.name();
     if !name.is_empty() {
         invalid_each(path.child("name"), name, kuorum_schema::names::validate_dns1123_label(name), errors);
     } else if require_name {
         errors.push(FieldError::required(path.child("name"), ""));
     }
-    validate_port(get(entry, "port"), path.child("port"), errors);
-    required_one_of(entry, "protocol", &["SCTP", "TCP", "UDP"], path, errors);
-    if let Some(protocol) = get(entry, "appProtocol").as_str() {
+    validate_port(&entry.port().into(), path.child("port"), errors);
+    required_one_of(entry, EndpointPort::PROTOCOL, &["SCTP", "TCP", "UDP"], path, errors);
+    if let Some(protocol) = entry.app_protocol() {
         invalid_each(
             path.child("appProtocol"),
             protocol,

@@ -1,17 +1,20 @@
 //! The core Event, which is the storage version and table format of both event APIs.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Event, ObjectReference};
+use kuorum_schema::api::events_v1;
+use kuorum_schema::value::Name;
 
 use crate::descriptor::SelectableField;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Column, Doc, Hooks, TablePrinter};
 use crate::internal;
 use crate::table::{self, NAME};
-use crate::value::{equal, get, int, is_set, text};
+use crate::value::equal;
 
 pub const HOOKS: Hooks = Hooks {
-    validate_create: Some(|event, _| validate(event, "reportingComponent")),
-    validate_update: Some(|new, _, _| validate(new, "reportingComponent")),
+    validate_create: Some(|event, _| validate(Event::of(event), "reportingComponent")),
+    validate_update: Some(|new, _, _| validate(Event::of(new), "reportingComponent")),
     table: Some(TABLE),
     // The core API skips metadata validation for backward compatibility.
     validates_create_metadata: false,
@@ -39,39 +42,42 @@ pub const TABLE: TablePrinter = TablePrinter::new(COLUMNS, cells);
 
 /// Returns the table cells of a core Event. Upstream: `printEvent`.
 fn cells(event: &Value, now: i64) -> Vec<Value> {
-    let first = if is_set(event, "firstTimestamp") { text(event, "firstTimestamp") } else { text(event, "eventTime") };
+    let event = Event::of(event);
+    let first = or(event.first_timestamp(), event.event_time());
     let first = table::since(first, now);
     let mut last =
-        if is_set(event, "lastTimestamp") { table::since(text(event, "lastTimestamp"), now) } else { first.clone() };
-    let mut count = int(event, "count").unwrap_or(0);
-    if event.get("series").is_some_and(Value::is_object) {
-        last = table::since(text(event, "series.lastObservedTime"), now);
-        count = int(event, "series.count").unwrap_or(0);
+        if !event.last_timestamp().is_empty() { table::since(event.last_timestamp(), now) } else { first.clone() };
+    let mut count = event.count();
+    if event.series().is_object() {
+        last = table::since(event.series().last_observed_time(), now);
+        count = event.series().count();
     } else if count == 0 {
         count = 1;
     }
-    let kind = text(event, "involvedObject.kind").to_lowercase();
-    let target = match text(event, "involvedObject.name") {
+    let kind = event.involved_object().kind().to_lowercase();
+    let target = match event.involved_object().name() {
         "" => kind,
         name => format!("{kind}/{name}"),
     };
     vec![
         last.into(),
-        text(event, "type").into(),
-        text(event, "reason").into(),
+        event.r#type().into(),
+        event.reason().into(),
         target.into(),
-        text(event, "involvedObject.fieldPath").into(),
+        event.involved_object().field_path().into(),
         format_source(event).into(),
-        text(event, "message").trim().into(),
+        event.message().trim().into(),
         first.into(),
         count.into(),
         table::name(event),
     ]
 }
 
-fn format_source(event: &Value) -> String {
-    let or = |path, other| if is_set(event, path) { text(event, path) } else { text(event, other) };
-    match (or("source.component", "reportingComponent"), or("source.host", "reportingInstance")) {
+fn format_source(event: &Event) -> String {
+    match (
+        or(event.source().component(), event.reporting_component()),
+        or(event.source().host(), event.reporting_instance()),
+    ) {
         (component, "") => component.to_owned(),
         ("", instance) => instance.to_owned(),
         (component, instance) => format!("{component}, {instance}"),
@@ -79,58 +85,47 @@ fn format_source(event: &Value) -> String {
 }
 
 /// Returns the involved object of an event in either API version. The watch cache holds the storage version.
-fn involved_object(event: &Value) -> &Value {
-    match event.get("regarding") {
-        Some(object) => object,
-        None => get(event, "involvedObject"),
-    }
+fn involved_object(event: &Value) -> &ObjectReference {
+    events_v1::Event::of(event).regarding().present().unwrap_or_else(|| Event::of(event).involved_object())
 }
 
-fn reporter(event: &Value) -> String {
-    let name = text(event, "reportingController");
-    if name.is_empty() { text(event, "reportingComponent").to_owned() } else { name.to_owned() }
+fn reporter(event: &Event) -> &str {
+    or(events_v1::Event::of(event).reporting_controller(), event.reporting_component())
 }
 
-fn source_component(event: &Value) -> String {
-    let component = text(event, "source.component");
-    if component.is_empty() { reporter(event) } else { component.to_owned() }
+fn or<'a>(text: &'a str, fallback: &'a str) -> &'a str {
+    if text.is_empty() { fallback } else { text }
 }
 
-macro_rules! about_fields {
-    ($($prefix:literal),* => $more:expr) => {
+macro_rules! selectable_fields {
+    ($prefix:literal, $($more:expr),*) => {
         &[
-            $(
-                SelectableField { name: concat!($prefix, ".kind"), value: |e| text(involved_object(e), "kind").to_owned() },
-                SelectableField { name: concat!($prefix, ".namespace"), value: |e| text(involved_object(e), "namespace").to_owned() },
-                SelectableField { name: concat!($prefix, ".name"), value: |e| text(involved_object(e), "name").to_owned() },
-                SelectableField { name: concat!($prefix, ".uid"), value: |e| text(involved_object(e), "uid").to_owned() },
-                SelectableField { name: concat!($prefix, ".apiVersion"), value: |e| text(involved_object(e), "apiVersion").to_owned() },
-                SelectableField {
-                    name: concat!($prefix, ".resourceVersion"),
-                    value: |e| text(involved_object(e), "resourceVersion").to_owned(),
-                },
-                SelectableField { name: concat!($prefix, ".fieldPath"), value: |e| text(involved_object(e), "fieldPath").to_owned() },
-            )*
-            SelectableField { name: "reason", value: |e| text(e, "reason").to_owned() },
-            SelectableField { name: "type", value: |e| text(e, "type").to_owned() },
-            $more[0],
-            $more[1],
+            SelectableField { name: concat!($prefix, ".kind"), value: |e| involved_object(e).kind().into() },
+            SelectableField { name: concat!($prefix, ".namespace"), value: |e| involved_object(e).namespace().into() },
+            SelectableField { name: concat!($prefix, ".name"), value: |e| involved_object(e).name().into() },
+            SelectableField { name: concat!($prefix, ".uid"), value: |e| involved_object(e).uid().into() },
+            SelectableField { name: concat!($prefix, ".apiVersion"), value: |e| involved_object(e).api_version().into() },
+            SelectableField {
+                name: concat!($prefix, ".resourceVersion"),
+                value: |e| involved_object(e).resource_version().into(),
+            },
+            SelectableField { name: concat!($prefix, ".fieldPath"), value: |e| involved_object(e).field_path().into() },
+            SelectableField { name: "reason", value: |e| Event::of(e).reason().into() },
+            SelectableField { name: "type", value: |e| Event::of(e).r#type().into() },
+            $($more),*
         ]
     };
 }
 
-const REPORTERS: [SelectableField; 2] = [
-    SelectableField { name: "reportingComponent", value: reporter },
-    SelectableField { name: "source", value: source_component },
-];
-const EVENTS_V1_REPORTERS: [SelectableField; 2] = [
-    SelectableField { name: "reportingController", value: reporter },
-    SelectableField { name: "reportingComponent", value: reporter },
-];
+const REPORTER: SelectableField =
+    SelectableField { name: "reportingComponent", value: |e| reporter(Event::of(e)).into() };
+const SOURCE: SelectableField =
+    SelectableField { name: "source", value: |e| or(Event::of(e).source().component(), reporter(Event::of(e))).into() };
 
-pub const FIELDS: &[SelectableField] = about_fields!("involvedObject" => REPORTERS);
+pub const FIELDS: &[SelectableField] = selectable_fields!("involvedObject", REPORTER, SOURCE);
 /// The selectable fields of events.k8s.io.
-pub const EVENTS_V1_FIELDS: &[SelectableField] = about_fields!("regarding" => EVENTS_V1_REPORTERS);
+pub const EVENTS_V1_FIELDS: &[SelectableField] =
+    selectable_fields!("regarding", SelectableField { name: "reportingController", ..REPORTER }, REPORTER);
 
 /// Maximum lengths in bytes of the reporting instance, action and reason, and of the note.
 const NAME_BYTES_MAX: usize = 128;
@@ -138,11 +133,11 @@ const NOTE_BYTES_MAX: usize = 1024;
 
 /// Validates a core-form event for both APIs. An event with `eventTime` needs more fields. `reporter` is this API's
 /// name for the reporting controller field. Upstream: `legacyValidateEvent`.
-pub fn validate(event: &Value, reporter: &'static str) -> Errors {
+pub fn validate(event: &Event, reporter: &'static str) -> Errors {
     let mut errors = Errors::new();
     // An event must be in its object's namespace, or in a system namespace if the object is cluster-scoped.
-    let (namespace, object_namespace) = (text(event, "metadata.namespace"), text(event, "involvedObject.namespace"));
-    let new_style = is_set(event, "eventTime");
+    let (namespace, object_namespace) = (event.metadata().namespace(), event.involved_object().namespace());
+    let new_style = !event.event_time().is_empty();
     let valid = match (object_namespace.is_empty(), new_style) {
         (true, true) => matches!(namespace, "default" | "kube-system"),
         (true, false) => matches!(namespace, "" | "default"),
@@ -159,22 +154,23 @@ pub fn validate(event: &Value, reporter: &'static str) -> Errors {
     errors
 }
 
-fn validate_reporting_fields(event: &Value, reporter: &'static str, errors: &mut Errors) {
-    let controller = text(event, "reportingComponent");
+fn validate_reporting_fields(event: &Event, reporter: &'static str, errors: &mut Errors) {
+    let controller = event.reporting_component();
     if controller.is_empty() {
         errors.push(FieldError::required(reporter, ""));
     }
     let messages = kuorum_schema::names::validate_qualified_name(controller);
     crate::validators::invalid_each(crate::path::Path::new(reporter), controller, messages, errors);
-    for key in ["reportingInstance", "action", "reason"] {
-        let value = text(event, key);
+    for (key, value) in
+        [("reportingInstance", event.reporting_instance()), ("action", event.action()), ("reason", event.reason())]
+    {
         if value.is_empty() {
             errors.push(FieldError::required(key, ""));
         } else if value.len() > NAME_BYTES_MAX {
             errors.push(too_many_characters(key, NAME_BYTES_MAX));
         }
     }
-    if text(event, "message").len() > NOTE_BYTES_MAX {
+    if event.message().len() > NOTE_BYTES_MAX {
         errors.push(too_many_characters("message", NOTE_BYTES_MAX));
     }
 }
@@ -184,78 +180,78 @@ fn too_many_characters(field: &str, max: usize) -> FieldError {
 }
 
 /// The additional create validation of events.k8s.io. Errors use the core field names. Upstream: `ValidateEventCreate`.
-pub fn validate_events_v1_create(event: &Value) -> Errors {
+pub fn validate_events_v1_create(event: &Event) -> Errors {
     let mut errors = Errors::new();
     validate_series(event, &mut errors);
-    if !is_set(event, "eventTime") {
+    if event.event_time().is_empty() {
         errors.push(FieldError::required("eventTime", ""));
     }
-    if !matches!(text(event, "type"), "Normal" | "Warning") {
-        let detail = format!("has invalid value: {}", text(event, "type"));
+    if !matches!(event.r#type(), "Normal" | "Warning") {
+        let detail = format!("has invalid value: {}", event.r#type());
         errors.push(FieldError::invalid("type", &"".into(), &detail));
     }
-    for key in ["firstTimestamp", "lastTimestamp", "count", "source"] {
-        if !equal(get(event, key), &Value::Null) && int(event, key) != Some(0) {
-            errors.push(FieldError::invalid(key, &"".into(), "needs to be unset"));
+    for key in [Event::FIRST_TIMESTAMP, Event::LAST_TIMESTAMP, Event::COUNT, Event::SOURCE] {
+        if !equal(&event[key], &Value::Null) && event[key] != 0 {
+            errors.push(FieldError::invalid(key.as_str(), &"".into(), "needs to be unset"));
         }
     }
     errors
 }
 
 /// Upstream: `validateV1EventSeries`.
-fn validate_series(event: &Value, errors: &mut Errors) {
-    if !get(event, "series").is_object() {
+fn validate_series(event: &Event, errors: &mut Errors) {
+    if !event.series().is_object() {
         return;
     }
-    if int(event, "series.count").unwrap_or(0) < 2 {
+    if event.series().count() < 2 {
         errors.push(FieldError::invalid("series.count", &"".into(), "should be at least 2"));
     }
-    if !is_set(event, "series.lastObservedTime") {
+    if event.series().last_observed_time().is_empty() {
         errors.push(FieldError::required("series.lastObservedTime", ""));
     }
 }
 
 /// The fields that an update through events.k8s.io may not change: all except `series` and `metadata`.
-const IMMUTABLE_FIELDS: [&str; 14] = [
-    "involvedObject",
-    "reason",
-    "message",
-    "source",
-    "firstTimestamp",
-    "lastTimestamp",
-    "count",
+const IMMUTABLE_FIELDS: [Name; 14] = [
+    Event::INVOLVED_OBJECT,
+    Event::REASON,
+    Event::MESSAGE,
+    Event::SOURCE,
+    Event::FIRST_TIMESTAMP,
+    Event::LAST_TIMESTAMP,
+    Event::COUNT,
     // kube-apiserver checks `reason` twice.
-    "reason",
-    "type",
-    "eventTime",
-    "action",
-    "related",
-    "reportingComponent",
-    "reportingInstance",
+    Event::REASON,
+    Event::TYPE,
+    Event::EVENT_TIME,
+    Event::ACTION,
+    Event::RELATED,
+    Event::REPORTING_COMPONENT,
+    Event::REPORTING_INSTANCE,
 ];
 
 /// The additional update validation of events.k8s.io, on the core form. Upstream: `ValidateEventUpdate`.
-pub fn validate_events_v1_update(new: &Value, old: &Value) -> Errors {
+pub fn validate_events_v1_update(new: &Event, old: &Event) -> Errors {
     let mut errors = Errors::new();
-    if !equal(get(new, "series"), get(old, "series")) {
+    if !equal(new.series(), old.series()) {
         validate_series(new, &mut errors);
     }
     for key in IMMUTABLE_FIELDS {
-        let (after, before) = (get(new, key), get(old, key));
+        let (after, before) = (&new[key], &old[key]);
         if equal(after, before) {
             continue;
         }
-        let reported_field = if key == "reportingComponent" { "reportingController" } else { key };
+        let reported_field = if key == Event::REPORTING_COMPONENT { "reportingController" } else { key.as_str() };
         errors.push(match key {
-            "involvedObject" | "related" => {
+            Event::INVOLVED_OBJECT | Event::RELATED => {
                 let object = internal::render("ObjectReference", after);
                 FieldError::invalid_rendered(reported_field, &object, "field is immutable")
             }
-            "source" => {
+            Event::SOURCE => {
                 let source = internal::render("EventSource", after);
                 FieldError::invalid_rendered(reported_field, &source, "field is immutable")
             }
-            "count" => FieldError::invalid(reported_field, &int(new, key).unwrap_or(0).into(), "field is immutable"),
+            Event::COUNT => FieldError::invalid(reported_field, &new.count().into(), "field is immutable"),
             _ => FieldError::invalid(reported_field, after, "field is immutable"),
         });
     }
@@ -277,11 +273,12 @@ mod tests {
 
     #[test]
     fn events_v1_rejects_deprecated_fields() {
-        assert!(validate_events_v1_create(&event()).is_empty());
+        assert!(validate_events_v1_create(Event::of(&event())).is_empty());
         let mut old = event();
         old["source"]["host"] = "h".into();
         old["count"] = 1.into();
-        let fields: Vec<String> = validate_events_v1_create(&old).into_iter().map(|error| error.field).collect();
+        let fields: Vec<String> =
+            validate_events_v1_create(Event::of(&old)).into_iter().map(|error| error.field).collect();
         assert_eq!(fields, ["count", "source"]);
     }
 
@@ -290,8 +287,10 @@ mod tests {
         let mut new = event();
         new["reason"] = "S".into();
         new["type"] = "Warning".into();
-        let fields: Vec<String> =
-            validate_events_v1_update(&new, &event()).into_iter().map(|error| error.field).collect();
+        let fields: Vec<String> = validate_events_v1_update(Event::of(&new), Event::of(&event()))
+            .into_iter()
+            .map(|error| error.field)
+            .collect();
         assert_eq!(fields, ["reason", "reason", "type"]);
     }
 }

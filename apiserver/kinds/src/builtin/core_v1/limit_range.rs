@@ -3,7 +3,10 @@
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Entries;
+use kuorum_schema::api::core_v1::{LimitRange, LimitRangeItem};
 use kuorum_schema::quantity::Quantity;
+use kuorum_schema::value::Name;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
@@ -12,57 +15,56 @@ use crate::path::Path;
 use crate::pod_template::resources::{quantity, round_up};
 use crate::pod_template::validate::{is_overcommitable, validate_resource_name};
 use crate::validators::invalid_each;
-use crate::value::{child, entries, existing, get, is_set, items, items_mut, set, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
-    prepare_create: Some(|range, _| name_if_unnamed(range)),
-    validate_create: Some(|range, _| validate(range)),
-    validate_update: Some(|new, _, _| validate(new)),
+    prepare_create: Some(|range, _| name_if_unnamed(LimitRange::of_mut(range))),
+    validate_create: Some(|range, _| validate(LimitRange::of(range))),
+    validate_update: Some(|new, _, _| validate(LimitRange::of(new))),
     update_passes: &[Pass::MetadataCreate],
     ..Hooks::NONE
 };
 
 /// The resource lists of a `LimitRangeItem`.
-const LISTS: [&str; 5] = ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"];
+const LISTS: [Name; 5] = [
+    LimitRangeItem::MAX,
+    LimitRangeItem::MIN,
+    LimitRangeItem::DEFAULT,
+    LimitRangeItem::DEFAULT_REQUEST,
+    LimitRangeItem::MAX_LIMIT_REQUEST_RATIO,
+];
 
 /// Upstream: `SetDefaults_LimitRangeItem`.
 fn default(range: &mut Value) {
-    let Some(spec) = existing(range, "spec") else { return };
-    for limit in items_mut(spec, "limits") {
+    let Some(spec) = LimitRange::of_mut(range).spec_mut().existing() else { return };
+    for limit in spec.limits_mut().items() {
         for list in LISTS {
-            round_up(existing(limit, list));
+            round_up(limit.get_mut(list));
         }
-        if text(limit, "type") == "Container" {
+        if limit.r#type() == "Container" {
             // The default limit falls back to the maximum. The default request falls back to the default limit, then to
             // the minimum.
-            copy_missing(limit, "max", "default");
-            copy_missing(limit, "default", "defaultRequest");
-            copy_missing(limit, "min", "defaultRequest");
+            copy_missing(limit, LimitRangeItem::MAX, LimitRangeItem::DEFAULT);
+            copy_missing(limit, LimitRangeItem::DEFAULT, LimitRangeItem::DEFAULT_REQUEST);
+            copy_missing(limit, LimitRangeItem::MIN, LimitRangeItem::DEFAULT_REQUEST);
         }
     }
 }
 
 /// Names an unnamed LimitRange after its UID.
-fn name_if_unnamed(range: &mut Value) {
-    if !is_set(range, "metadata.name")
-        && let Some(meta) = existing(range, "metadata")
+fn name_if_unnamed(range: &mut LimitRange) {
+    if range.metadata().name().is_empty()
+        && let Some(meta) = range.metadata_mut().existing()
     {
-        let uid = text(meta, "uid").to_owned();
-        set(meta, "name", uid);
+        let uid = meta.uid().to_owned();
+        meta.name_mut().set(uid);
     }
 }
 
-fn copy_missing(limit: &mut Value, from: &str, to: &str) {
-    let missing: Vec<(String, Value)> = entries(limit, from)
-        .filter(|(name, _)| get(limit, to).get(name).is_none())
-        .map(|(name, value)| (name.to_owned(), value.clone()))
-        .collect();
-    if !missing.is_empty()
-        && let Some(target) = child(limit, to)
-    {
-        for (name, value) in missing {
-            set(target, &name, value);
+fn copy_missing(limit: &mut LimitRangeItem, from: Name, to: Name) {
+    for (name, value) in limit[from].as_object().cloned().unwrap_or_default() {
+        if limit[to].get(&name).is_none() {
+            limit[to][name] = value;
         }
     }
 }
@@ -70,13 +72,13 @@ fn copy_missing(limit: &mut Value, from: &str, to: &str) {
 const TYPES: [&str; 3] = ["Pod", "Container", "PersistentVolumeClaim"];
 
 /// Upstream: `ValidateLimitRange`.
-fn validate(range: &Value) -> Errors {
+fn validate(range: &LimitRange) -> Errors {
     let mut errors = Errors::new();
     let list = Path::new("spec.limits");
     let mut seen: HashSet<&str> = HashSet::new();
-    for (i, limit) in items(range, "spec.limits").iter().enumerate() {
+    for (i, limit) in range.spec().limits().iter().enumerate() {
         let path = list.index(i);
-        let kind = text(limit, "type");
+        let kind = limit.r#type();
         let messages = kuorum_schema::names::validate_qualified_name(kind);
         let named = messages.is_empty();
         invalid_each(path.child("type"), kind, messages, &mut errors);
@@ -92,30 +94,33 @@ fn validate(range: &Value) -> Errors {
     errors
 }
 
-fn validate_item(limit: &Value, kind: &str, path: &Path, errors: &mut Errors) {
+fn validate_item(limit: &LimitRangeItem, kind: &str, path: &Path, errors: &mut Errors) {
+    let is_forbidden =
+        |list| kind == "Pod" && matches!(list, LimitRangeItem::DEFAULT | LimitRangeItem::DEFAULT_REQUEST);
+    let names_in = |list: Name| Entries::<&str>::of(&limit[list]).keys();
     for list in LISTS {
-        let field_path = path.child(list);
-        if list == "maxLimitRequestRatio" && kind == "PersistentVolumeClaim" {
-            let given = |list: &str| get(limit, list).get("storage").is_some();
-            if !given("min") && !given("max") {
-                let detail = "either minimum or maximum storage value is required, but neither was provided";
-                errors.push(FieldError::required(path.child("limits"), detail));
-            }
+        let field_path = path.child(list.as_str());
+        if list == LimitRangeItem::MAX_LIMIT_REQUEST_RATIO
+            && kind == "PersistentVolumeClaim"
+            && !limit.min().contains_key("storage")
+            && !limit.max().contains_key("storage")
+        {
+            let detail = "either minimum or maximum storage value is required, but neither was provided";
+            errors.push(FieldError::required(path.child("limits"), detail));
         }
-        if kind == "Pod" && matches!(list, "default" | "defaultRequest") {
-            if is_set(limit, list) {
+        if is_forbidden(list) {
+            if limit[list].is_set() {
                 errors.push(FieldError::forbidden(field_path, "may not be specified when `type` is 'Pod'"));
             }
             continue;
         }
-        for (name, _) in entries(limit, list) {
+        for name in names_in(list) {
             validate_resource_name(name, matches!(kind, "Container" | "Pod"), &field_path.key(name), errors);
         }
     }
     // Forbidden lists are not compared.
-    let lists = LISTS.iter().copied().filter(|list| kind != "Pod" || !matches!(*list, "default" | "defaultRequest"));
-    let lists: Vec<&str> = lists.collect();
-    let mut names: Vec<&str> = lists.iter().flat_map(|list| entries(limit, list).map(|(name, _)| name)).collect();
+    let lists: Vec<Name> = LISTS.into_iter().filter(|list| !is_forbidden(*list)).collect();
+    let mut names: Vec<&str> = lists.iter().copied().flat_map(names_in).collect();
     names.sort_unstable();
     names.dedup();
     for name in names {
@@ -124,10 +129,9 @@ fn validate_item(limit: &Value, kind: &str, path: &Path, errors: &mut Errors) {
 }
 
 /// Requires min ≤ defaultRequest ≤ default ≤ max for the values that `lists` define.
-fn validate_bounds(limit: &Value, lists: &[&str], name: &str, path: &Path, errors: &mut Errors) {
-    let value_in = |list: &str| get(limit, list).get(name).filter(|_| lists.contains(&list)).and_then(quantity);
-    let (min, max, default, request) =
-        (value_in("min"), value_in("max"), value_in("default"), value_in("defaultRequest"));
+fn validate_bounds(limit: &LimitRangeItem, lists: &[Name], name: &str, path: &Path, errors: &mut Errors) {
+    let value_in = |list: Name| limit[list].get(name).filter(|_| lists.contains(&list)).and_then(quantity);
+    let [max, min, default, request, ratio] = LISTS.map(value_in);
     let mut order =
         |list: &str, small: Option<Quantity>, large: Option<Quantity>, nouns: (&str, &str), report_large: bool| {
             if let (Some(small), Some(large)) = (small, large)
@@ -145,7 +149,7 @@ fn validate_bounds(limit: &Value, lists: &[&str], name: &str, path: &Path, error
     order("defaultRequest", request, default, ("default request", "default limit"), false);
     order("default", min, default, ("min", "default"), false);
     order("default", default, max, ("default", "max"), true);
-    if let Some(ratio) = value_in("maxLimitRequestRatio") {
+    if let Some(ratio) = ratio {
         let rendered = ratio.to_string();
         let field_path = path.child("maxLimitRequestRatio");
         let mut add_error = |cause: &str| {
@@ -178,6 +182,7 @@ fn validate_bounds(limit: &Value, lists: &[&str], name: &str, path: &Path, error
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::value::text;
     use kuorum_schema::json;
 
     #[test]
@@ -191,7 +196,7 @@ mod tests {
             ),
             (json!({"type": "Pod", "max": {"cpu": "1"}, "default": {"cpu": "2"}}), vec!["spec.limits[0].default"]),
         ] {
-            let errors = validate(&json!({"spec": {"limits": [limit]}}));
+            let errors = validate(LimitRange::of(&json!({"spec": {"limits": [limit]}})));
             assert_eq!(errors.iter().map(|error| error.field.as_str()).collect::<Vec<_>>(), fields, "{limit}");
         }
     }
@@ -200,7 +205,7 @@ mod tests {
     fn missing_name_defaults_to_uid() {
         for (given, name) in [(json!({"uid": "u"}), "u"), (json!({"uid": "u", "name": "n"}), "n")] {
             let mut range = json!({"metadata": given});
-            name_if_unnamed(&mut range);
+            name_if_unnamed(LimitRange::of_mut(&mut range));
             assert_eq!(text(&range, "metadata.name"), name);
         }
     }

@@ -1,5 +1,6 @@
 //! Defaulting, validation and strategy hooks for Namespace: its name label, finalizer and phase.
 
+use kuorum_schema::api::core_v1::Namespace;
 use kuorum_schema::{Value, json};
 
 use crate::descriptor::SelectableField;
@@ -8,7 +9,6 @@ use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::metadata::{Pass, STANDARD_FINALIZERS};
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
-use crate::value::{child, copy_field, get, is_set, items, set, text};
 
 /// The label that carries a namespace's own name, for selectors.
 const NAME_LABEL: &str = "kubernetes.io/metadata.name";
@@ -20,74 +20,69 @@ pub const HOOKS: Hooks = Hooks {
     prepare_create: Some(prepare_create),
     prepare_update: Some(prepare_update),
     validate_update: Some(validate_update),
-    validate_create: Some(|namespace, _| validate_create(namespace)),
+    validate_create: Some(|namespace, _| validate_create(Namespace::of(namespace))),
     table: Some(TABLE),
     validate_name: crate::field::name_is_dns_label,
     update_passes: &[Pass::MetadataCreate, Pass::MetadataUpdate],
     ..Hooks::NONE
 };
 
-pub const FIELDS: &[SelectableField] =
-    &[SelectableField { name: "status.phase", value: |namespace| text(namespace, "status.phase").to_owned() }];
+pub const FIELDS: &[SelectableField] = &[SelectableField {
+    name: "status.phase",
+    value: |namespace| Namespace::of(namespace).status().phase().to_owned(),
+}];
 
 const TABLE: TablePrinter = TablePrinter::new(
     &[NAME, table::column("Status", "string", "The status of the namespace"), AGE],
-    |namespace, now| vec![table::name(namespace), text(namespace, "status.phase").into(), table::age(namespace, now)],
+    |namespace, now| {
+        vec![table::name(namespace), Namespace::of(namespace).status().phase().into(), table::age(namespace, now)]
+    },
 );
 
-fn set_name_label(namespace: &mut Value) {
-    let name = text(namespace, "metadata.name").to_owned();
-    if !name.is_empty()
-        && let Some(meta) = child(namespace, "metadata")
-        && let Some(labels) = child(meta, "labels")
-        && labels.get(NAME_LABEL).and_then(Value::as_str) != Some(&name)
-    {
-        set(labels, NAME_LABEL, name);
+fn set_name_label(namespace: &mut Namespace) {
+    let meta = namespace.metadata();
+    if !meta.name().is_empty() && meta.labels().get(NAME_LABEL) != Some(meta.name()) {
+        let name = Value::from(meta.name());
+        namespace.metadata_mut().or_insert().labels_mut().insert(NAME_LABEL, name);
     }
 }
 
 /// Upstream: `SetDefaults_Namespace`, `SetDefaults_NamespaceStatus`.
 fn default(namespace: &mut Value) {
+    let namespace = Namespace::of_mut(namespace);
     set_name_label(namespace);
-    if !is_set(namespace, "status.phase")
-        && let Some(status) = child(namespace, "status")
-    {
-        set(status, "phase", "Active");
+    if namespace.status().phase().is_empty() {
+        namespace.status_mut().or_insert().phase_mut().set("Active");
     }
 }
 
 fn prepare_create(namespace: &mut Value, _: &Context) {
+    let namespace = Namespace::of_mut(namespace);
     // A generated name was not yet known during defaulting.
     set_name_label(namespace);
-    set(namespace, "status", json!({"phase": "Active"}));
-    if let Some(spec) = child(namespace, "spec") {
-        let mut finalizers = items(spec, "finalizers").to_vec();
-        if !finalizers.iter().any(|f| f == FINALIZER) {
-            finalizers.push(FINALIZER.into());
-        }
-        set(spec, "finalizers", finalizers);
+    namespace.status_mut().set(json!({"phase": "Active"}));
+    if !namespace.spec().finalizers().contains(FINALIZER) {
+        namespace.spec_mut().or_insert().finalizers_mut().push(FINALIZER);
     }
 }
 
 fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
+    let (new, old) = (Namespace::of_mut(new), Namespace::of(old));
     match context.subresource {
-        "" => {
-            // Finalizers change through /finalize only.
-            if let Some(spec) = child(new, "spec") {
-                copy_field(spec, get(old, "spec"), "finalizers");
-            }
-        }
-        "finalize" => copy_field(new, old, "status"),
+        // Finalizers change through /finalize only.
+        "" => new.spec_mut().or_insert().finalizers_mut().copy_from(old.spec()),
+        "finalize" => new.status_mut().copy_from(old),
         _ => {}
     }
 }
 
 /// Upstream: `ValidateNamespaceStatusUpdate`, `ValidateNamespaceFinalizeUpdate`.
 fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
+    let new = Namespace::of(new);
     let mut errors = Errors::new();
     if context.subresource == "status" {
-        let phase = text(new, "status.phase");
-        let deleted = is_set(old, "metadata.deletionTimestamp");
+        let phase = new.status().phase();
+        let deleted = Namespace::of(old).metadata().deletion_timestamp().is_some();
         let (wrong, detail) = if deleted {
             (phase != "Terminating", "may only be 'Terminating' if `deletionTimestamp` is not empty")
         } else {
@@ -98,7 +93,7 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
         }
     }
     if context.subresource == "finalize" {
-        for (i, finalizer) in items(new, "spec.finalizers").iter().enumerate() {
+        for (i, finalizer) in new.spec().finalizers().iter().enumerate() {
             let list = Path::new("spec.finalizers");
             validate_finalizer_name(finalizer, list.index(i), &mut errors);
         }
@@ -107,20 +102,19 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
 }
 
 /// Upstream: `ValidateNamespace`.
-fn validate_create(namespace: &Value) -> Errors {
+fn validate_create(namespace: &Namespace) -> Errors {
     let mut errors = Errors::new();
-    for finalizer in items(namespace, "spec.finalizers") {
+    for finalizer in namespace.spec().finalizers() {
         validate_finalizer_name(finalizer, Path::new("spec.finalizers"), &mut errors);
     }
     errors
 }
 
 /// Upstream: `validateFinalizerName`.
-fn validate_finalizer_name(finalizer: &Value, path: Path, errors: &mut Errors) {
-    let name = finalizer.as_str().unwrap_or("");
+fn validate_finalizer_name(name: &str, path: Path, errors: &mut Errors) {
     crate::validators::invalid_each(path, name, kuorum_schema::names::validate_qualified_name(name), errors);
     if !name.contains('/') && !STANDARD_FINALIZERS.contains(&name) {
         let detail = "name is neither a standard finalizer name nor is it fully qualified";
-        errors.push(FieldError::invalid(path, finalizer, detail));
+        errors.push(FieldError::invalid(path, &name.into(), detail));
     }
 }

@@ -3,6 +3,8 @@
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::core_v1::{Node, NodeSwapStatus, Taint};
 use kuorum_schema::names;
 
 use super::node_annotations;
@@ -15,14 +17,13 @@ use crate::path::Path;
 use crate::pod_template::resources;
 use crate::table::{self, AGE, NAME};
 use crate::validators::{invalid_each, non_negative, required_one_of};
-use crate::value::{entries, flag, get, is_set, items, set, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
     prepare_update: Some(prepare_update),
     keeps_status: true,
-    prepare_create: Some(|node, _| drop_config_source(node, None)),
-    validate_create: Some(|node, _| validate(node)),
+    prepare_create: Some(|node, _| drop_config_source(Node::of_mut(node), None)),
+    validate_create: Some(|node, _| validate(Node::of(node))),
     validate_update: Some(validate_update),
     warnings: Some(warnings),
     table: Some(TABLE),
@@ -31,7 +32,7 @@ pub const HOOKS: Hooks = Hooks {
 };
 
 pub const FIELDS: &[SelectableField] =
-    &[SelectableField { name: "spec.unschedulable", value: |node| flag(node, "spec.unschedulable").to_string() }];
+    &[SelectableField { name: "spec.unschedulable", value: |node| Node::of(node).spec().unschedulable().to_string() }];
 
 const INFO: &str = "io.k8s.api.core.v1.NodeSystemInfo";
 const STATUS: &str = "io.k8s.api.core.v1.NodeStatus";
@@ -54,10 +55,12 @@ const TABLE: TablePrinter = TablePrinter::new(
 
 /// Upstream: `printNode`.
 fn cells(node: &Value, now: i64) -> Vec<Value> {
+    let node = Node::of(node);
+    let info = node.status().node_info();
     let or_unknown = |value: &str| if value.is_empty() { "<unknown>".to_owned() } else { value.to_owned() };
-    let mut kernel = or_unknown(text(node, "status.nodeInfo.kernelVersion"));
-    let architecture = text(node, "status.nodeInfo.architecture");
-    if is_set(node, "status.nodeInfo.kernelVersion") && !architecture.is_empty() {
+    let mut kernel = or_unknown(info.kernel_version());
+    let architecture = info.architecture();
+    if !info.kernel_version().is_empty() && !architecture.is_empty() {
         kernel = format!("{kernel} ({architecture})");
     }
     vec![
@@ -65,35 +68,38 @@ fn cells(node: &Value, now: i64) -> Vec<Value> {
         format_status(node).into(),
         format_roles(node).into(),
         table::age(node, now),
-        text(node, "status.nodeInfo.kubeletVersion").into(),
+        info.kubelet_version().into(),
         format_address(node, "InternalIP"),
         format_address(node, "ExternalIP"),
-        or_unknown(text(node, "status.nodeInfo.osImage")).into(),
+        or_unknown(info.os_image()).into(),
         kernel.into(),
-        or_unknown(text(node, "status.nodeInfo.containerRuntimeVersion")).into(),
+        or_unknown(info.container_runtime_version()).into(),
     ]
 }
 
-fn format_status(node: &Value) -> String {
-    let ready = items(node, "status.conditions").iter().rfind(|c| text(c, "type") == "Ready");
-    let mut rendered = match ready.map(|c| text(c, "status")) {
+fn format_status(node: &Node) -> String {
+    let ready = node.status().conditions().iter().rfind(|c| c.r#type() == "Ready");
+    let mut rendered = match ready.map(|c| c.status()) {
         Some("True") => "Ready",
         Some(_) => "NotReady",
         None => "Unknown",
     }
     .to_owned();
-    if flag(node, "spec.unschedulable") {
+    if node.spec().unschedulable() {
         rendered.push_str(",SchedulingDisabled");
     }
     rendered
 }
 
 /// Upstream: `findNodeRoles`.
-fn format_roles(node: &Value) -> String {
-    let mut roles: Vec<&str> = entries(node, "metadata.labels")
+fn format_roles(node: &Node) -> String {
+    let mut roles: Vec<&str> = node
+        .metadata()
+        .labels()
+        .iter()
         .filter_map(|(key, value)| match key.strip_prefix("node-role.kubernetes.io/") {
             Some(role) => Some(role),
-            None if key == "kubernetes.io/role" => value.as_str(),
+            None if key == "kubernetes.io/role" => Some(value),
             None => None,
         })
         .filter(|role| !role.is_empty())
@@ -103,86 +109,95 @@ fn format_roles(node: &Value) -> String {
     if roles.is_empty() { "<none>".to_owned() } else { roles.join(",") }
 }
 
-fn format_address(node: &Value, kind: &str) -> Value {
-    let address = items(node, "status.addresses").iter().find(|a| text(a, "type") == kind);
-    table::or_none(address.map_or("", |a| text(a, "address")))
+fn format_address(node: &Node, kind: &str) -> Value {
+    let address = node.status().addresses().iter().find(|a| a.r#type() == kind);
+    table::or_none(address.map_or("", |a| a.address()))
 }
 
 fn default(node: &mut Value) {
+    let node = Node::of_mut(node);
     // `podCIDR` mirrors the first of `podCIDRs`. If they differ, `podCIDR` wins, because old clients set only that
     // field.
-    if let Some(spec) = crate::value::existing(node, "spec") {
-        let single = text(spec, "podCIDR").to_owned();
-        match items(spec, "podCIDRs").first().cloned() {
-            Some(first) if single.is_empty() => set(spec, "podCIDR", first),
-            first if !single.is_empty() && first.as_ref() != Some(&Value::from(single.as_str())) => {
-                set(spec, "podCIDRs", vec![Value::from(single)]);
-            }
-            _ => {}
+    match (node.spec().pod_cidr(), node.spec().pod_cidrs().first()) {
+        ("", None) => {}
+        ("", Some(first)) => {
+            let first = Value::from(first);
+            node.spec_mut().or_insert().pod_cidr_mut().set(first);
         }
+        (single, first) if first != Some(single) => {
+            let all = Value::from(vec![single]);
+            node.spec_mut().or_insert().pod_cidrs_mut().set(all);
+        }
+        _ => {}
     }
-    if let Some(status) = crate::value::existing(node, "status") {
-        resources::round_up(crate::value::existing(status, "capacity"));
-        resources::round_up(crate::value::existing(status, "allocatable"));
-        if !is_set(status, "allocatable") && is_set(status, "capacity") {
-            let capacity = get(status, "capacity").clone();
-            set(status, "allocatable", capacity);
+    if !node.status().is_stored()
+        && let Some(status) = node.status_mut().existing()
+    {
+        resources::round_up(status.capacity_mut().raw());
+        resources::round_up(status.allocatable_mut().raw());
+        if status.allocatable().is_empty() && !status.capacity().is_empty() {
+            let capacity = status.capacity().raw().clone();
+            status.allocatable_mut().set(capacity);
         }
     }
 }
 
 fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
     if matches!(context.subresource, "" | "status") {
-        drop_config_source(new, Some(old));
+        drop_config_source(Node::of_mut(new), Some(Node::of(old)));
     }
 }
 
 /// Dynamic kubelet configuration can only be removed, not set. Upstream: `dropDisabledFields`.
-fn drop_config_source(node: &mut Value, old: Option<&Value>) {
-    for (part, key) in [("spec", "configSource"), ("status", "config")] {
-        if old.is_none_or(|old| !is_set(get(old, part), key))
-            && let Some(parent) = crate::value::existing(node, part)
-        {
-            crate::value::remove(parent, key);
-        }
+fn drop_config_source(node: &mut Node, old: Option<&Node>) {
+    if !node.spec().config_source().is_null() && old.is_none_or(|old| !old.spec().config_source().is_set()) {
+        node.spec_mut().or_insert().config_source_mut().remove();
+    }
+    if !node.status().config().is_null() && old.is_none_or(|old| !old.status().config().is_set()) {
+        node.status_mut().or_insert().config_mut().remove();
     }
 }
 
 /// Warns about removed fields and non-canonical CIDRs.
 fn warnings(node: &Value, _: Option<&Value>) -> Vec<String> {
+    let node = Node::of(node);
     let mut warnings = Vec::new();
-    if !get(node, "spec.configSource").is_null() {
+    if !node.spec().config_source().is_null() {
         warnings.push("spec.configSource: the feature is removed".to_owned());
     }
-    if is_set(node, "spec.externalID") {
+    if !node.spec().external_id().is_empty() {
         warnings.push("spec.externalID: this field is deprecated, and is unused by Kubernetes".to_owned());
     }
-    for (i, cidr) in items(node, "spec.podCIDRs").iter().filter_map(Value::as_str).enumerate() {
+    for (i, cidr) in node.spec().pod_cidrs().iter().enumerate() {
         warnings.extend(names::cidr_warnings(cidr).into_iter().map(|warning| format!("spec.podCIDRs[{i}]: {warning}")));
     }
     warnings
 }
 
 /// Upstream: `ValidateNode`.
-fn validate(node: &Value) -> Errors {
+fn validate(node: &Node) -> Errors {
     let mut errors = Errors::new();
     node_annotations::validate(node, validate_taints, &mut errors);
     validate_spec_taints(node, &mut errors);
     validate_resources(node, &mut errors);
-    non_negative(get(node, "status.nodeInfo.swap"), "capacity", &Path::new("metadata.nodeSwapStatus"), &mut errors);
+    non_negative(
+        node.status().node_info().swap(),
+        NodeSwapStatus::CAPACITY,
+        &Path::new("metadata.nodeSwapStatus"),
+        &mut errors,
+    );
     validate_declared_features(node, &mut errors);
     validate_pod_cidrs(node, &mut errors);
     errors
 }
 
 /// Requires the kubelet's declared features (`MyFeature`, `MyFeature/part`) to be well-formed, unique and sorted.
-fn validate_declared_features(node: &Value, errors: &mut Errors) {
+fn validate_declared_features(node: &Node, errors: &mut Errors) {
     const NAME_BYTES_MAX: usize = 253;
     let list = Path::new("status.declaredFeatures");
-    let features = items(node, "status.declaredFeatures");
+    let features = node.status().declared_features();
     let word = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric());
-    for (i, feature) in features.iter().enumerate() {
-        let name = feature.as_str().unwrap_or("");
+    for (i, name) in features.iter().enumerate() {
         let detail = if name.len() > NAME_BYTES_MAX {
             Some(format!("invalid feature name {name:?}: must be no more than {NAME_BYTES_MAX} characters"))
         } else if !name.starts_with(|c: char| c.is_ascii_uppercase()) || !name.split('/').all(word) {
@@ -192,38 +207,38 @@ fn validate_declared_features(node: &Value, errors: &mut Errors) {
         } else {
             None
         };
-        errors.extend(detail.map(|detail| FieldError::invalid(list.index(i), feature, &detail)));
+        errors.extend(detail.map(|detail| FieldError::invalid(list.index(i), &name.into(), &detail)));
         let Some(next) = features.get(i + 1) else { continue };
-        if feature == next {
-            errors.push(FieldError::duplicate(list.index(i + 1), next));
-        } else if Some(name) > next.as_str() {
-            errors.push(FieldError::invalid(list.index(i + 1), next, "list must be sorted alphabetically"));
+        if name == next {
+            errors.push(FieldError::duplicate(list.index(i + 1), &next.into()));
+        } else if name > next {
+            errors.push(FieldError::invalid(list.index(i + 1), &next.into(), "list must be sorted alphabetically"));
         }
     }
 }
 
 /// Upstream: `ValidateNodeUpdate`.
 fn validate_update(new: &Value, old: &Value, _: &Context) -> Errors {
+    let (new, old) = (Node::of(new), Node::of(old));
     let mut errors = Errors::new();
     node_annotations::validate(new, validate_taints, &mut errors);
     validate_resources(new, &mut errors);
     validate_declared_features(new, &mut errors);
     let list = Path::new("status.addresses");
     let mut seen: HashSet<&Value> = HashSet::new();
-    for (i, address) in items(new, "status.addresses").iter().enumerate().filter(|(_, address)| !seen.insert(*address))
-    {
+    for (i, address) in new.status().addresses().iter().enumerate().filter(|(_, address)| !seen.insert(address)) {
         errors.push(FieldError::duplicate_rendered(list.index(i), &internal::render("NodeAddress", address)));
     }
     validate_set_once_fields(new, old, &mut errors);
     validate_spec_taints(new, &mut errors);
-    if text(new, "spec.externalID") != text(old, "spec.externalID") {
+    if new.spec().external_id() != old.spec().external_id() {
         errors.push(FieldError::forbidden("spec.externalID", "may not be updated"));
     }
     errors
 }
 
-fn validate_set_once_fields(new: &Value, old: &Value, errors: &mut Errors) {
-    let (after, before) = (items(new, "spec.podCIDRs"), items(old, "spec.podCIDRs"));
+fn validate_set_once_fields(new: &Node, old: &Node, errors: &mut Errors) {
+    let (after, before) = (new.spec().pod_cidrs(), old.spec().pod_cidrs());
     let cidr_changed =
         || FieldError::forbidden("spec.podCIDRs", "node updates may not change podCIDR except from \"\" to valid");
     if !before.is_empty() && after.len() != before.len() {
@@ -231,42 +246,42 @@ fn validate_set_once_fields(new: &Value, old: &Value, errors: &mut Errors) {
     } else {
         errors.extend(before.iter().zip(after).filter(|(before, after)| before != after).map(|_| cidr_changed()));
     }
-    let provider = text(old, "spec.providerID");
-    if !provider.is_empty() && provider != text(new, "spec.providerID") {
+    let provider = old.spec().provider_id();
+    if !provider.is_empty() && provider != new.spec().provider_id() {
         let detail = "node updates may not change providerID except from \"\" to valid";
         errors.push(FieldError::forbidden("spec.providerID", detail));
     }
 }
 
 /// Upstream: `ValidateNodeResources`.
-fn validate_resources(node: &Value, errors: &mut Errors) {
-    for list in ["capacity", "allocatable"] {
-        let path = Path::new("status");
-        let path = path.child(list);
-        for (name, value) in entries(get(node, "status"), list) {
+fn validate_resources(node: &Node, errors: &mut Errors) {
+    let status = node.status();
+    for (path, list) in [("status.capacity", status.capacity()), ("status.allocatable", status.allocatable())] {
+        let path = Path::new(path);
+        for (name, value) in list.raw().as_object().into_iter().flatten() {
             crate::pod_template::validate::validate_quantity(name, value, &path.child(name), errors);
         }
     }
 }
 
-fn validate_spec_taints(node: &Value, errors: &mut Errors) {
+fn validate_spec_taints(node: &Node, errors: &mut Errors) {
     // kube-apiserver reports these errors under `metadata`.
-    validate_taints(items(node, "spec.taints"), &Path::new("metadata.taints"), errors);
+    validate_taints(node.spec().taints(), &Path::new("metadata.taints"), errors);
 }
 
 /// Upstream: `validateNodeTaints`.
-fn validate_taints(taints: &[Value], list: &Path, errors: &mut Errors) {
+fn validate_taints(taints: Items<&Taint>, list: &Path, errors: &mut Errors) {
     let mut seen: HashSet<(&str, &str)> = HashSet::new();
     for (i, taint) in taints.iter().enumerate() {
         let path = list.index(i);
-        crate::metadata::validate_label_name(text(taint, "key"), &path.child("key"), errors);
-        let value = text(taint, "value");
+        crate::metadata::validate_label_name(taint.key(), &path.child("key"), errors);
+        let value = taint.value();
         let messages = names::validate_label_value(value);
         if !messages.is_empty() {
             errors.push(FieldError::invalid(path.child("value"), &value.into(), &messages.join(";")));
         }
-        required_one_of(taint, "effect", &["NoSchedule", "PreferNoSchedule", "NoExecute"], &path, errors);
-        if !seen.insert((text(taint, "key"), text(taint, "effect"))) {
+        required_one_of(taint, Taint::EFFECT, &["NoSchedule", "PreferNoSchedule", "NoExecute"], &path, errors);
+        if !seen.insert((taint.key(), taint.effect())) {
             let rendered = internal::render("Taint", taint);
             let detail = "taints must be unique by key and effect pair";
             errors.push(FieldError::duplicate_with_detail(path, &rendered, detail));
@@ -274,34 +289,33 @@ fn validate_taints(taints: &[Value], list: &Path, errors: &mut Errors) {
     }
 }
 
-fn validate_pod_cidrs(node: &Value, errors: &mut Errors) {
+fn validate_pod_cidrs(node: &Node, errors: &mut Errors) {
     let list = Path::new("spec.podCIDRs");
-    let cidrs = items(node, "spec.podCIDRs");
-    for (i, cidr) in cidrs.iter().enumerate() {
-        let text = cidr.as_str().unwrap_or("");
+    let cidrs = node.spec().pod_cidrs();
+    for (i, text) in cidrs.iter().enumerate() {
         invalid_each(list.index(i), text, names::validate_cidr_strict(text), errors);
     }
     if cidrs.len() < 2 {
         return;
     }
-    let malformed = cidrs.iter().position(|cidr| cidr.as_str().and_then(names::ip::parse_cidr_sloppy).is_none());
-    if let Some(i) = malformed {
-        let text = cidrs[i].as_str().unwrap_or("");
+    let malformed = cidrs.iter().enumerate().find(|(_, cidr)| names::ip::parse_cidr_sloppy(cidr).is_none());
+    if let Some((i, text)) = malformed {
         let detail = format!(
             "invalid PodCIDRs. failed to check with dual stack with error:invalid CIDR[{i}]: <nil> (invalid CIDR address: {text})"
         );
         errors.push(FieldError::internal(list, &detail));
     }
-    let is_v6 = |cidr: &Value| cidr.as_str().is_some_and(|c| c.contains(':'));
-    if malformed.is_some() || cidrs.len() > 2 || is_v6(&cidrs[0]) == is_v6(&cidrs[1]) {
+    let is_v6 = |i| cidrs.get(i).is_some_and(|c| c.contains(':'));
+    if malformed.is_some() || cidrs.len() > 2 || is_v6(0) == is_v6(1) {
         let detail = "may specify no more than one CIDR for each IP family";
-        errors.push(FieldError::invalid(list, get(node, "spec.podCIDRs"), detail));
+        errors.push(FieldError::invalid(list, cidrs.raw(), detail));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::value::{get, text};
     use kuorum_schema::json;
 
     #[test]
@@ -343,7 +357,7 @@ mod tests {
             (json!(["10.0.0.0/24", "x"]), vec!["spec.podCIDRs[1]", "spec.podCIDRs", "spec.podCIDRs"]),
         ] {
             let mut errors = Errors::new();
-            validate_pod_cidrs(&json!({"spec": {"podCIDRs": cidrs}}), &mut errors);
+            validate_pod_cidrs(Node::of(&json!({"spec": {"podCIDRs": cidrs}})), &mut errors);
             assert_eq!(errors.iter().map(|error| error.field.as_str()).collect::<Vec<_>>(), fields, "{cidrs}");
         }
     }

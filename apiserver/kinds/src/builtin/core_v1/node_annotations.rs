@@ -1,23 +1,25 @@
 //! Validation of legacy node annotations. They have no effect, but kube-apiserver still rejects malformed values.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::core_v1::{Node, Taint};
+use kuorum_schema::api::meta_v1::OwnerReference;
 use kuorum_schema::codec;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::value::{get, items};
 
 const TAINTS: &str = "scheduler.alpha.kubernetes.io/taints";
 const AVOID_PODS: &str = "scheduler.alpha.kubernetes.io/preferAvoidPods";
 
 /// `taints` validates a list of taints. Upstream: `ValidateNodeSpecificAnnotations`.
-pub fn validate(node: &Value, taints: fn(&[Value], &Path, &mut Errors), errors: &mut Errors) {
+pub fn validate(node: &Node, taints: fn(Items<&Taint>, &Path, &mut Errors), errors: &mut Errors) {
     let path = Path::new("metadata.annotations");
-    let annotation = |key: &str| get(node, "metadata.annotations").get(key).and_then(Value::as_str).unwrap_or("");
+    let annotation = |key: &str| node.metadata().annotations().get(key).unwrap_or("");
     match annotation(TAINTS) {
         "" => {}
         list => match serde_json::from_str::<Vec<Value>>(list) {
-            Ok(list) => taints(&list, &path.child(TAINTS), errors),
+            Ok(list) => taints(Items::of(&list.into()), &path.child(TAINTS), errors),
             Err(error) => errors.push(FieldError::invalid(path, &TAINTS.into(), &error.to_string())),
         },
     }
@@ -36,13 +38,14 @@ fn validate_avoid_pods(avoid_pods: &str, path: &Path, errors: &mut Errors) {
     }
     let avoid_pods: Value = serde_json::from_str(avoid_pods).unwrap_or_default();
     let list = path.child(AVOID_PODS);
-    for (i, entry) in items(&avoid_pods, "preferAvoidPods").iter().enumerate() {
+    // `AvoidPods` is no API type, so it has no accessors.
+    for (i, entry) in Items::<&Value>::of(&avoid_pods["preferAvoidPods"]).iter().enumerate() {
         let entry_path = list.index(i);
         let signature = entry_path.child("PodSignature");
-        let owner = get(entry, "podSignature.podController");
+        let owner = OwnerReference::of(&entry["podSignature"]["podController"]);
         if !owner.is_object() {
             errors.push(FieldError::required(signature, ""));
-        } else if get(owner, "controller") == &Value::Bool(false) {
+        } else if owner.controller() == Some(false) {
             let field_path = signature.child("PodController.Controller");
             errors.push(FieldError::invalid(field_path, &false.into(), "must point to a controller"));
         }
@@ -79,10 +82,10 @@ mod tests {
         ] {
             let node = json!({"metadata": {"annotations": {key: value}}});
             let mut errors = Errors::new();
-            let taints = |list: &[Value], path: &Path, errors: &mut Errors| {
+            let taints = |list: Items<&Taint>, path: &Path, errors: &mut Errors| {
                 errors.extend(list.iter().map(|_| FieldError::required(path, "")));
             };
-            validate(&node, taints, &mut errors);
+            validate(Node::of(&node), taints, &mut errors);
             assert_eq!(errors.first().map(|error| error.field.as_str()), field, "{node}");
         }
     }

@@ -1,9 +1,9 @@
 //! Deprecated node labels, and warnings for selectors that still use them.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::NodeSelectorTerm;
 
 use crate::path::Path;
-use crate::value::{items, text};
 
 /// Deprecated labels and their replacements.
 pub const RENAMED: [(&str, &str); 5] = [
@@ -35,15 +35,13 @@ pub fn deprecation_message(label: &str) -> Option<String> {
 /// `GetWarningsForNodeSelectorTerm`.
 pub fn term_warnings(term: &Value, check_values: bool, path: &Path, warnings: &mut Vec<String>) {
     let list = path.child("matchExpressions");
-    for (i, expression) in items(term, "matchExpressions").iter().enumerate() {
+    for (i, expression) in NodeSelectorTerm::of(term).match_expressions().iter().enumerate() {
         let field_path = list.index(i);
-        let key = text(expression, "key");
+        let key = expression.key();
         if let Some(message) = deprecation_message(key) {
             warnings.push(format!("{}: {key} is {message}", field_path.child("key")));
         }
-        let checked_values = if check_values { items(expression, "values") } else { &[] };
-        for (j, value) in checked_values.iter().enumerate() {
-            let value = value.as_str().unwrap_or("");
+        for (j, value) in expression.values().iter().enumerate().filter(|_| check_values) {
             for msg in kuorum_schema::names::validate_label_value(value) {
                 warnings.push(format!("{}: {value} is invalid, {msg}", field_path.child("values").index(j)));
             }

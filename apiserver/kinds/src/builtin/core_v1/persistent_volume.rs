@@ -4,6 +4,8 @@ mod validate;
 
 pub use validate::validate_inline_spec;
 
+use kuorum_schema::api::core_v1::PersistentVolume;
+use kuorum_schema::api::core_v1::PersistentVolumeSpec as Spec;
 use kuorum_schema::{Value, json};
 
 use super::{node_labels, storage};
@@ -12,7 +14,6 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::{resources, volumes};
 use crate::table::{self, AGE, NAME};
-use crate::value::{child, copy_field, existing, get, is_set, items, set, set_default, set_default_text, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -48,86 +49,87 @@ const TABLE: TablePrinter = TablePrinter::new(
 
 /// Upstream: `printPersistentVolume`.
 fn cells(volume: &Value, now: i64) -> Vec<Value> {
-    let claim = get(volume, "spec.claimRef");
-    let claim =
-        if claim.is_object() { format!("{}/{}", text(claim, "namespace"), text(claim, "name")) } else { String::new() };
-    let phase = if is_set(volume, "metadata.deletionTimestamp") { "Terminating" } else { text(volume, "status.phase") };
+    let volume = PersistentVolume::of(volume);
+    let claim = volume.spec().claim_ref();
+    let claim = if claim.is_object() { format!("{}/{}", claim.namespace(), claim.name()) } else { String::new() };
+    let phase = if volume.metadata().deletion_timestamp().is_some() { "Terminating" } else { volume.status().phase() };
     vec![
         table::name(volume),
-        table::quantity(get(volume, "spec.capacity.storage")).into(),
-        storage::format_access_modes(volume, "spec.accessModes").into(),
-        text(volume, "spec.persistentVolumeReclaimPolicy").into(),
+        table::quantity(&volume.spec().capacity().raw()["storage"]).into(),
+        storage::format_access_modes(volume.spec().access_modes()).into(),
+        volume.spec().persistent_volume_reclaim_policy().into(),
         phase.into(),
         claim.into(),
         storage::class(volume).into(),
-        table::or_unset(text(volume, "spec.volumeAttributesClassName")),
-        text(volume, "status.reason").into(),
+        table::or_unset(volume.spec().volume_attributes_class_name().unwrap_or_default()),
+        volume.status().reason().into(),
         table::age(volume, now),
-        table::or_unset(text(volume, "spec.volumeMode")),
+        table::or_unset(volume.spec().volume_mode().unwrap_or_default()),
     ]
 }
 
 /// Upstream: `SetDefaults_PersistentVolume`.
 fn default(volume: &mut Value) {
-    if let Some(spec) = child(volume, "spec") {
-        set_default_text(spec, "persistentVolumeReclaimPolicy", "Retain");
-        set_default(spec, "volumeMode", "Filesystem");
-        resources::round_up(existing(spec, "capacity"));
-        for source in ["hostPath", "iscsi", "rbd", "azureDisk", "scaleIO"] {
-            if let Some(volume_source) = existing(spec, source) {
-                volumes::default_persistent_source(source, volume_source);
-            }
+    let volume = PersistentVolume::of_mut(volume);
+    let spec = volume.spec_mut().or_insert();
+    spec.persistent_volume_reclaim_policy_mut().set_default("Retain");
+    spec.volume_mode_mut().set_default("Filesystem");
+    resources::round_up(spec.capacity_mut().raw());
+    for source in [Spec::HOST_PATH, Spec::ISCSI, Spec::RBD, Spec::AZURE_DISK, Spec::SCALE_IO] {
+        if let Some(volume_source) = spec.get_mut(source).filter(|source| source.is_object()) {
+            volumes::default_persistent_source(source.as_str(), volume_source);
         }
     }
-    if !is_set(volume, "status.phase")
-        && let Some(status) = child(volume, "status")
-    {
-        set(status, "phase", "Pending");
+    if volume.status().phase().is_empty() {
+        volume.status_mut().or_insert().phase_mut().set("Pending");
     }
 }
 
 fn prepare_create(volume: &mut Value, context: &Context) {
-    set(volume, "status", json!({"phase": "Pending", "lastPhaseTransitionTime": context.now}));
+    PersistentVolume::of_mut(volume)
+        .status_mut()
+        .set(json!({"phase": "Pending", "lastPhaseTransitionTime": context.now}));
 }
 
 /// Maintains `lastPhaseTransitionTime` unless the client sets a new value.
 fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
-    const TIME: &str = "lastPhaseTransitionTime";
-    let (before, same_phase) = (get(old, "status"), text(new, "status.phase") == text(old, "status.phase"));
-    let Some(status) = existing(new, "status").filter(|_| context.subresource == "status") else { return };
-    let given = get(status, TIME);
-    if same_phase && given.is_null() {
-        copy_field(status, before, TIME);
-    } else if !same_phase && (given.is_null() || given == get(before, TIME)) {
-        set(status, TIME, context.now);
+    let (new, old) = (PersistentVolume::of_mut(new), PersistentVolume::of(old));
+    let (before, same_phase) = (old.status(), new.status().phase() == old.status().phase());
+    let Some(status) = new.status_mut().existing().filter(|_| context.subresource == "status") else { return };
+    let given = status.last_phase_transition_time();
+    if same_phase && given.is_none() {
+        status.last_phase_transition_time_mut().copy_from(before);
+    } else if !same_phase && (given.is_none() || given == before.last_phase_transition_time()) {
+        status.last_phase_transition_time_mut().set(context.now);
     }
 }
 
 /// Warns about deprecated annotations, policies, labels and volume plugins. Upstream: `GetWarningsForPersistentVolume`.
 fn warnings(new: &Value, _: Option<&Value>) -> Vec<String> {
+    let new = PersistentVolume::of(new);
     let mut warnings: Vec<String> = storage::class_annotation_warning(new).into_iter().collect();
-    if get(new, "metadata.annotations").get(validate::MOUNT_OPTIONS_ANNOTATION).is_some() {
+    if new.metadata().annotations().contains_key(validate::MOUNT_OPTIONS_ANNOTATION) {
         let key = validate::MOUNT_OPTIONS_ANNOTATION;
         warnings.push(format!(
             "metadata.annotations[{key}]: deprecated since v1.31; use \"mountOptions\" attribute instead"
         ));
     }
-    if text(new, "spec.persistentVolumeReclaimPolicy") == "Recycle" {
+    if new.spec().persistent_volume_reclaim_policy() == "Recycle" {
         warnings.push("spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic provisioning.".to_owned());
     }
     let terms = Path::new("spec.nodeAffinity.required.nodeSelectorTerms");
-    for (i, term) in items(new, "spec.nodeAffinity.required.nodeSelectorTerms").iter().enumerate() {
+    for (i, term) in new.spec().node_affinity().required().node_selector_terms().iter().enumerate() {
         node_labels::term_warnings(term, false, &terms.index(i), &mut warnings);
     }
     for (source, path_name, text) in [
-        ("cephfs", "cephfs", "deprecated in v1.28, non-functional in v1.31+"),
-        ("photonPersistentDisk", "photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
-        ("scaleIO", "scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
-        ("storageos", "storageOS", "deprecated in v1.22, non-functional in v1.25+"),
-        ("glusterfs", "glusterfs", "deprecated in v1.25, non-functional in v1.26+"),
-        ("rbd", "rbd", "deprecated in v1.28, non-functional in v1.31+"),
+        (Spec::CEPHFS, "cephfs", "deprecated in v1.28, non-functional in v1.31+"),
+        (Spec::PHOTON_PERSISTENT_DISK, "photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
+        (Spec::SCALE_IO, "scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
+        (Spec::STORAGEOS, "storageOS", "deprecated in v1.22, non-functional in v1.25+"),
+        (Spec::GLUSTERFS, "glusterfs", "deprecated in v1.25, non-functional in v1.26+"),
+        (Spec::RBD, "rbd", "deprecated in v1.28, non-functional in v1.31+"),
     ] {
-        if !get(get(new, "spec"), source).is_null() {
+        if !new.spec()[source].is_null() {
             warnings.push(format!("spec.{path_name}: {text}"));
         }
     }
@@ -137,6 +139,7 @@ fn warnings(new: &Value, _: Option<&Value>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::value::text;
 
     #[test]
     fn phase_change_updates_the_transition_time() {

@@ -4,6 +4,8 @@ mod validate;
 
 pub use validate::validate_spec;
 
+use kuorum_schema::api::core_v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec};
+use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, json};
 
 use super::storage;
@@ -13,7 +15,6 @@ use crate::path::Path;
 use crate::pod_template::warnings::warn_fractional_bytes;
 use crate::pod_template::{resources, volumes};
 use crate::table::{self, AGE, NAME};
-use crate::value::{child, existing, get, is_set, set, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -47,112 +48,118 @@ const TABLE: TablePrinter = TablePrinter::new(
 
 /// Upstream: `printPersistentVolumeClaim`.
 fn cells(claim: &Value, now: i64) -> Vec<Value> {
-    let bound = is_set(claim, "spec.volumeName");
-    let phase = if is_set(claim, "metadata.deletionTimestamp") { "Terminating" } else { text(claim, "status.phase") };
-    let capacity = get(claim, "status.capacity.storage");
+    let claim = PersistentVolumeClaim::of(claim);
+    let bound = !claim.spec().volume_name().is_empty();
+    let phase = if claim.metadata().deletion_timestamp().is_some() { "Terminating" } else { claim.status().phase() };
+    let capacity = &claim.status().capacity().raw()["storage"];
     vec![
         table::name(claim),
         phase.into(),
-        text(claim, "spec.volumeName").into(),
+        claim.spec().volume_name().into(),
         if bound { table::quantity(capacity).into() } else { "".into() },
-        if bound { storage::format_access_modes(claim, "status.accessModes").into() } else { "".into() },
+        if bound { storage::format_access_modes(claim.status().access_modes()).into() } else { "".into() },
         storage::class(claim).into(),
-        table::or_unset(text(claim, "spec.volumeAttributesClassName")),
+        table::or_unset(claim.spec().volume_attributes_class_name().unwrap_or_default()),
         table::age(claim, now),
-        table::or_unset(text(claim, "spec.volumeMode")),
+        table::or_unset(claim.spec().volume_mode().unwrap_or_default()),
     ]
 }
 
 /// Defaults a claim or a StatefulSet's claim template. Upstream: `SetDefaults_PersistentVolumeClaim`.
 pub fn default(claim: &mut Value) {
-    if let Some(spec) = child(claim, "spec") {
-        volumes::default_claim_spec(spec);
-        if let Some(requirements) = existing(spec, "resources") {
-            resources::round_up(existing(requirements, "limits"));
-            resources::round_up(existing(requirements, "requests"));
-        }
+    let claim = PersistentVolumeClaim::of_mut(claim);
+    let spec = claim.spec_mut().or_insert();
+    volumes::default_claim_spec(spec);
+    if let Some(requirements) = spec.resources_mut().existing() {
+        resources::round_up(requirements.limits_mut().raw());
+        resources::round_up(requirements.requests_mut().raw());
     }
-    if let Some(status) = existing(claim, "status") {
-        resources::round_up(existing(status, "capacity"));
-        resources::round_up(existing(status, "allocatedResources"));
+    if let Some(status) = claim.status_mut().existing() {
+        resources::round_up(status.capacity_mut().raw());
+        resources::round_up(status.allocated_resources_mut().raw());
     }
-    if !is_set(claim, "status.phase")
-        && let Some(status) = child(claim, "status")
-    {
-        set(status, "phase", "Pending");
+    if claim.status().phase().is_empty() {
+        claim.status_mut().or_insert().phase_mut().set("Pending");
     }
 }
 
 fn prepare_create(claim: &mut Value, _: &Context) {
-    set(claim, "status", json!({"phase": "Pending"}));
-    let Some(spec) = existing(claim, "spec") else { return };
+    let claim = PersistentVolumeClaim::of_mut(claim);
+    claim.status_mut().set(json!({"phase": "Pending"}));
+    let Some(spec) = claim.spec_mut().existing() else { return };
     drop_cross_namespace_source(spec);
-    drop_unsupported_source(spec, &Value::Null);
+    drop_unsupported_source(spec, PersistentVolumeClaimSpec::of(&Value::Null));
     normalize_data_sources(spec);
 }
 
 fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
+    let old = PersistentVolumeClaim::of(old);
     if context.subresource.is_empty()
-        && let Some(spec) = existing(new, "spec")
+        && let Some(spec) = PersistentVolumeClaim::of_mut(new).spec_mut().existing()
     {
-        if !is_set(old, "spec.dataSourceRef.namespace") {
+        if old.spec().data_source_ref().namespace().unwrap_or_default().is_empty() {
             drop_cross_namespace_source(spec);
         }
-        drop_unsupported_source(spec, get(old, "spec"));
+        drop_unsupported_source(spec, old.spec());
         normalize_data_sources(spec);
     }
 }
 
 /// Drops a cross-namespace data source, whose feature gate is off.
-fn drop_cross_namespace_source(spec: &mut Value) {
-    if is_set(spec, "dataSourceRef.namespace") {
-        crate::value::remove(spec, "dataSourceRef");
+fn drop_cross_namespace_source(spec: &mut PersistentVolumeClaimSpec) {
+    if !spec.data_source_ref().namespace().unwrap_or_default().is_empty() {
+        spec.data_source_ref_mut().remove();
     }
 }
 
 /// Drops a `dataSource` that is neither a claim nor a snapshot. Other kinds belong in `dataSourceRef`. Upstream:
 /// `EnforceDataSourceBackwardsCompatibility`.
-fn drop_unsupported_source(spec: &mut Value, old_spec: &Value) {
+fn drop_unsupported_source(spec: &mut PersistentVolumeClaimSpec, old_spec: &PersistentVolumeClaimSpec) {
     // An existing source is immutable, and a client that sets `dataSourceRef` expects validation of both fields.
-    if is_set(old_spec, "dataSource") || is_set(old_spec, "dataSourceRef") || spec.get("dataSourceRef").is_some() {
+    if old_spec.data_source().is_set() || old_spec.data_source_ref().is_set() || !spec.data_source_ref().is_null() {
         return;
     }
-    let Some(source) = existing(spec, "dataSource") else { return };
+    let Some(source) = spec.data_source_mut().existing() else { return };
     let is_supported = matches!(
-        (text(source, "apiGroup"), text(source, "kind")),
+        (source.api_group().unwrap_or_default(), source.kind()),
         ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot")
     );
     if !is_supported {
-        crate::value::remove(spec, "dataSource");
+        spec.data_source_mut().remove();
     }
 }
 
 /// Mirrors `dataSource` and `dataSourceRef` unless the latter has a namespace. Upstream: `NormalizeDataSources`.
 pub fn normalize_data_sources(spec: &mut Value) {
-    match (spec.get("dataSource").cloned(), spec.get("dataSourceRef").cloned()) {
-        (Some(source), None) => set(spec, "dataSourceRef", source),
-        (None, Some(reference)) if !is_set(&reference, "namespace") => set(spec, "dataSource", reference),
-        _ => {}
+    let spec = PersistentVolumeClaimSpec::of_mut(spec);
+    let (source, reference) = (spec.data_source().to_value(), spec.data_source_ref().to_value());
+    if reference.is_null() {
+        spec.data_source_ref_mut().set(source);
+    } else if source.is_null() && spec.data_source_ref().namespace().unwrap_or_default().is_empty() {
+        spec.data_source_mut().set(reference);
     }
 }
 
 fn warnings(new: &Value, _: Option<&Value>) -> Vec<String> {
+    let new = PersistentVolumeClaim::of(new);
     let mut warnings: Vec<String> = storage::class_annotation_warning(new).into_iter().collect();
-    spec_warnings(get(new, "spec"), &Path::new("spec"), &mut warnings);
+    spec_warnings(new.spec(), &Path::new("spec"), &mut warnings);
     warnings
 }
 
 /// Upstream: `GetWarningsForPersistentVolumeClaimSpec`.
 pub fn spec_warnings(spec: &Value, path: &Path, warnings: &mut Vec<String>) {
+    let spec = PersistentVolumeClaimSpec::of(spec);
     let resources = path.child("resources");
-    for list in ["requests", "limits"] {
-        warn_fractional_bytes(get(get(spec, "resources"), list), "storage", &resources.child(list), warnings);
+    for (key, list) in [("requests", spec.resources().requests()), ("limits", spec.resources().limits())] {
+        warn_fractional_bytes(list.raw(), "storage", &resources.child(key), warnings);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::value::is_set;
 
     #[test]
     fn an_unsupported_data_source_is_dropped_only_for_legacy_clients() {
@@ -165,7 +172,10 @@ mod tests {
             (json!({"dataSource": source}), json!({"dataSource": source}), true),
             (json!({"dataSource": source}), json!({"dataSourceRef": source}), true),
         ] {
-            drop_unsupported_source(&mut spec, &old_spec);
+            drop_unsupported_source(
+                PersistentVolumeClaimSpec::of_mut(&mut spec),
+                PersistentVolumeClaimSpec::of(&old_spec),
+            );
             assert_eq!(is_set(&spec, "dataSource"), is_kept, "{spec} {old_spec}");
         }
     }

@@ -3,6 +3,7 @@
 use std::iter::repeat_n;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{ResourceQuota, ResourceQuotaSpec};
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
@@ -12,11 +13,10 @@ use crate::pod_template::resources;
 use crate::pod_template::validate::{validate_quantity, validate_resource_name};
 use crate::resource_names::{CLAIM_RESOURCES, COMPUTE, is_quota_resource};
 use crate::table::{self, AGE, NAME};
-use crate::value::{entries, existing, get, items, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
-    validate_create: Some(|quota, _| validate(quota)),
+    validate_create: Some(|quota, _| validate(ResourceQuota::of(quota))),
     validate_update: Some(validate_update),
     table: Some(TABLE),
     ..Hooks::NONE
@@ -38,9 +38,10 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |quota, now| {
+        let quota = ResourceQuota::of(quota);
         let (mut requests, mut limits) = (Vec::new(), Vec::new());
-        for (name, hard) in entries(quota, "status.hard") {
-            let used = get(quota, "status.used").get(name).unwrap_or(&Value::Null);
+        for (name, hard) in quota.status().hard().raw().as_object().into_iter().flatten() {
+            let used = &quota.status().used().raw()[name];
             let line = format!("{name}: {}/{}", table::quantity(used), table::quantity(hard));
             if name.starts_with("limits.") { limits.push(line) } else { requests.push(line) }
         }
@@ -49,12 +50,13 @@ const TABLE: TablePrinter = TablePrinter::new(
 );
 
 fn default(quota: &mut Value) {
-    if let Some(spec) = existing(quota, "spec") {
-        resources::round_up(existing(spec, "hard"));
+    let quota = ResourceQuota::of_mut(quota);
+    if let Some(spec) = quota.spec_mut().existing() {
+        resources::round_up(spec.hard_mut().raw());
     }
-    if let Some(status) = existing(quota, "status") {
-        resources::round_up(existing(status, "hard"));
-        resources::round_up(existing(status, "used"));
+    if let Some(status) = quota.status_mut().existing() {
+        resources::round_up(status.hard_mut().raw());
+        resources::round_up(status.used_mut().raw());
     }
 }
 
@@ -80,9 +82,9 @@ fn is_valid_for_scope(scope: &str, resource: &str) -> bool {
 
 /// Returns a lookup of how many hard limits are invalid for a scope. Counts are computed once per scope, however often
 /// the quota names it.
-fn invalid_resource_counts(spec: &Value) -> impl Fn(&str) -> usize {
+fn invalid_resource_counts(spec: &ResourceQuotaSpec) -> impl Fn(&str) -> usize {
     let count = |scope: &str| {
-        entries(spec, "hard").filter(|(name, _)| is_quota_resource(name) && !is_valid_for_scope(scope, name)).count()
+        spec.hard().keys().filter(|name| is_quota_resource(name) && !is_valid_for_scope(scope, name)).count()
     };
     let counts = SCOPES.map(count);
     move |scope| SCOPES.iter().position(|candidate| *candidate == scope).map_or(0, |index| counts[index])
@@ -95,11 +97,11 @@ fn count_conflicts(scopes: &[&str]) -> usize {
 }
 
 /// Upstream: `ValidateResourceQuotaSpec`.
-fn validate(quota: &Value) -> Errors {
+fn validate(quota: &ResourceQuota) -> Errors {
     let mut errors = Errors::new();
-    let spec = get(quota, "spec");
+    let spec = quota.spec();
     let path = Path::new("spec");
-    validate_resource_list(get(spec, "hard"), &path.child("hard"), &mut errors);
+    validate_resource_list(spec.hard().raw(), &path.child("hard"), &mut errors);
     validate_scopes(spec, &path, &mut errors);
     validate_scope_selector(spec, &path, &mut errors);
     errors
@@ -107,23 +109,22 @@ fn validate(quota: &Value) -> Errors {
 
 /// Upstream: `ValidateResourceQuotaUpdate`, `ValidateResourceQuotaStatusUpdate`.
 fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
+    let new = ResourceQuota::of(new);
     if context.subresource == "status" {
         let mut errors = Errors::new();
-        for list in ["hard", "used"] {
-            let path = Path::new("status");
-            validate_resource_list(get(get(new, "status"), list), &path.child(list), &mut errors);
-        }
+        validate_resource_list(new.status().hard().raw(), &Path::new("status.hard"), &mut errors);
+        validate_resource_list(new.status().used().raw(), &Path::new("status.used"), &mut errors);
         return errors;
     }
     let mut errors = validate(new);
-    let sorted = |quota: &Value| {
-        let mut scopes: Vec<&str> = items(quota, "spec.scopes").iter().filter_map(Value::as_str).collect();
+    let sorted = |quota: &ResourceQuota| {
+        let mut scopes: Vec<&str> = quota.spec().scopes().iter().collect();
         scopes.sort_unstable();
         scopes.dedup();
         scopes.join(",")
     };
-    if sorted(new) != sorted(old) {
-        errors.push(FieldError::invalid("spec.scopes", get(new, "spec.scopes"), "field is immutable"));
+    if sorted(new) != sorted(ResourceQuota::of(old)) {
+        errors.push(FieldError::invalid("spec.scopes", new.spec().scopes().raw(), "field is immutable"));
     }
     errors
 }
@@ -144,8 +145,8 @@ fn validate_resource_list(list: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateResourceQuotaScopes`.
-fn validate_scopes(spec: &Value, path: &Path, errors: &mut Errors) {
-    let list: Vec<&str> = items(spec, "scopes").iter().filter_map(Value::as_str).collect();
+fn validate_scopes(spec: &ResourceQuotaSpec, path: &Path, errors: &mut Errors) {
+    let list: Vec<&str> = spec.scopes().iter().collect();
     let field_path = path.child("scopes");
     let invalid_count = invalid_resource_counts(spec);
     let details = list.iter().flat_map(|scope| {
@@ -153,21 +154,21 @@ fn validate_scopes(spec: &Value, path: &Path, errors: &mut Errors) {
         unknown.into_iter().chain(repeat_n("unsupported scope applied to resource", invalid_count(scope)))
     });
     let details = details.chain(repeat_n("conflicting scopes", count_conflicts(&list)));
-    errors.extend(details.map(|detail| FieldError::invalid(field_path, get(spec, "scopes"), detail)));
+    errors.extend(details.map(|detail| FieldError::invalid(field_path, spec.scopes().raw(), detail)));
 }
 
 /// Upstream: `validateScopeSelector`.
-fn validate_scope_selector(spec: &Value, path: &Path, errors: &mut Errors) {
+fn validate_scope_selector(spec: &ResourceQuotaSpec, path: &Path, errors: &mut Errors) {
     let field_path = path.child("scopeSelector.matchExpressions");
     let invalid_count = invalid_resource_counts(spec);
-    for requirement in items(spec, "scopeSelector.matchExpressions") {
-        let (scope, operator) = (text(requirement, "scopeName"), text(requirement, "operator"));
-        let values = items(requirement, "values");
+    for requirement in spec.scope_selector().match_expressions() {
+        let (scope, operator) = (requirement.scope_name(), requirement.operator());
+        let values = requirement.values();
         if !SCOPES.contains(&scope) {
             errors.push(FieldError::invalid(field_path.child("scopeName"), &scope.into(), "unsupported scope"));
         }
         errors.extend((0..invalid_count(scope)).map(|_| {
-            let rendered = internal::render("ScopeSelector", get(spec, "scopeSelector"));
+            let rendered = internal::render("ScopeSelector", spec.scope_selector());
             FieldError::invalid_rendered(field_path, &rendered, "unsupported scope applied to resource")
         }));
         if ["Terminating", "NotTerminating", "BestEffort", "NotBestEffort", "CrossNamespacePodAffinity"]
@@ -184,7 +185,7 @@ fn validate_scope_selector(spec: &Value, path: &Path, errors: &mut Errors) {
             }
             "Exists" | "DoesNotExist" if !values.is_empty() => {
                 let detail = "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector";
-                errors.push(FieldError::invalid(field_path.child("values"), get(requirement, "values"), detail));
+                errors.push(FieldError::invalid(field_path.child("values"), requirement.values().raw(), detail));
             }
             "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
             other => {
@@ -193,11 +194,9 @@ fn validate_scope_selector(spec: &Value, path: &Path, errors: &mut Errors) {
             }
         }
     }
-    let scopes: Vec<&str> = items(spec, "scopeSelector.matchExpressions")
-        .iter()
-        .map(|requirement| text(requirement, "scopeName"))
-        .collect();
+    let scopes: Vec<&str> =
+        spec.scope_selector().match_expressions().iter().map(|requirement| requirement.scope_name()).collect();
     for _ in 0..count_conflicts(&scopes) {
-        errors.push(FieldError::invalid(field_path, get(spec, "scopes"), "conflicting scopes"));
+        errors.push(FieldError::invalid(field_path, spec.scopes().raw(), "conflicting scopes"));
     }
 }

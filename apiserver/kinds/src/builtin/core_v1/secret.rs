@@ -2,8 +2,9 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use kuorum_certificates::pem;
-use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::Secret;
 use kuorum_schema::codec;
+use kuorum_schema::{Map, Value};
 
 use super::{data, key_pair};
 use crate::descriptor::SelectableField;
@@ -11,7 +12,6 @@ use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::table::{self, AGE, NAME};
-use crate::value::{child, entries, flag, get, remove, set, set_default_text, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -25,7 +25,7 @@ pub const HOOKS: Hooks = Hooks {
 };
 
 pub const FIELDS: &[SelectableField] =
-    &[SelectableField { name: "type", value: |secret| text(secret, "type").to_owned() }];
+    &[SelectableField { name: "type", value: |secret| Secret::of(secret).r#type().to_owned() }];
 
 const TABLE: TablePrinter = TablePrinter::new(
     &[
@@ -35,44 +35,48 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |secret, now| {
-        let count = entries(secret, "data").count();
-        vec![table::name(secret), text(secret, "type").into(), count.into(), table::age(secret, now)]
+        let secret = Secret::of(secret);
+        let count = secret.data().len();
+        vec![table::name(secret), secret.r#type().into(), count.into(), table::age(secret, now)]
     },
 );
 
 /// Defaults the type and merges `stringData` into `data`. Upstream: `SetDefaults_Secret`.
 fn default(secret: &mut Value) {
-    set_default_text(secret, "type", "Opaque");
-    if let Some(Value::Object(strings)) = remove(secret, "stringData")
-        && let Some(data) = child(secret, "data")
-    {
+    let secret = Secret::of_mut(secret);
+    secret.type_mut().set_default("Opaque");
+    if let Some(Value::Object(strings)) = secret.string_data_mut().remove() {
+        secret.data_mut().set_default(Map::new());
         for (key, value) in strings {
-            set(data, &key, STANDARD.encode(value.as_str().unwrap_or("")));
+            secret.data_mut().insert(key, STANDARD.encode(value.as_str().unwrap_or("")));
         }
     }
 }
 
 /// An omitted type keeps its old value. Validation rejects a different type.
 fn prepare_update(new: &mut Value, old: &Value, _: &Context) {
-    if text(new, "type").is_empty() {
-        crate::value::copy_field(new, old, "type");
+    let new = Secret::of_mut(new);
+    if new.r#type().is_empty() {
+        new.type_mut().copy_from(Secret::of(old));
     }
 }
 
 /// Warns if a TLS Secret does not hold a valid key pair.
 fn warnings(secret: &Value, _: Option<&Value>) -> Vec<String> {
-    if text(secret, "type") != "kubernetes.io/tls" {
+    let secret = Secret::of(secret);
+    if secret.r#type() != "kubernetes.io/tls" {
         return Vec::new();
     }
-    let file = |key: &str| pem::decoded(get(secret, "data").get(key).and_then(Value::as_str).unwrap_or(""));
+    let file = |key: &str| pem::decoded(secret.data().get(key).unwrap_or(""));
     key_pair::check(&file("tls.crt"), &file("tls.key")).err().into_iter().collect()
 }
 
 /// Upstream: `ValidateSecret`.
 fn validate(secret: &Value, _: &Context) -> Errors {
+    let secret = Secret::of(secret);
     let mut errors = Errors::new();
     let mut bytes = 0;
-    for (key, value) in entries(secret, "data") {
+    for (key, value) in secret.data().iter() {
         data::validate_key(key, "data", &mut errors);
         bytes += data::decoded_len(value);
     }
@@ -83,15 +87,15 @@ fn validate(secret: &Value, _: &Context) -> Errors {
     errors
 }
 
-fn validate_type(secret: &Value, errors: &mut Errors) {
-    let has = |key: &str| get(secret, "data").get(key).is_some();
+fn validate_type(secret: &Secret, errors: &mut Errors) {
+    let has = |key: &str| secret.data().contains_key(key);
     let require = |key: &str, errors: &mut Errors| {
         if !has(key) {
             errors.push(FieldError::required(format!("data[{key}]"), ""));
         }
     };
     let json_in = |key: &str, errors: &mut Errors| {
-        let Some(encoded) = get(secret, "data").get(key).and_then(Value::as_str) else {
+        let Some(encoded) = secret.data().get(key) else {
             errors.push(FieldError::required(format!("data[{key}]"), ""));
             return;
         };
@@ -100,10 +104,10 @@ fn validate_type(secret: &Value, errors: &mut Errors) {
             errors.push(FieldError::invalid(format!("data[{key}]"), &"<secret contents redacted>".into(), &cause));
         }
     };
-    match text(secret, "type") {
+    match secret.r#type() {
         "kubernetes.io/service-account-token" => {
             let name = "kubernetes.io/service-account.name";
-            if get(secret, "metadata.annotations").get(name).and_then(Value::as_str).unwrap_or("").is_empty() {
+            if secret.metadata().annotations().get(name).unwrap_or("").is_empty() {
                 errors.push(FieldError::required(format!("metadata.annotations[{name}]"), ""));
             }
         }
@@ -114,7 +118,7 @@ fn validate_type(secret: &Value, errors: &mut Errors) {
             errors.push(FieldError::required("data[password]", ""));
         }
         "kubernetes.io/ssh-auth" => {
-            let empty = get(secret, "data").get("ssh-privatekey").and_then(Value::as_str).unwrap_or("").is_empty();
+            let empty = secret.data().get("ssh-privatekey").unwrap_or("").is_empty();
             if empty {
                 errors.push(FieldError::required("data[ssh-privatekey]", ""));
             }
@@ -129,15 +133,16 @@ fn validate_type(secret: &Value, errors: &mut Errors) {
 
 /// Upstream: `ValidateSecretUpdate`.
 fn validate_update(new: &Value, old: &Value, _: &Context) -> Errors {
+    let (new, old) = (Secret::of(new), Secret::of(old));
     let mut errors = Errors::new();
-    if get(new, "type") != get(old, "type") {
-        errors.push(FieldError::invalid("type", get(new, "type"), "field is immutable"));
+    if new.r#type() != old.r#type() {
+        errors.push(FieldError::invalid("type", &new[Secret::TYPE], "field is immutable"));
     }
-    if flag(old, "immutable") {
-        if !flag(new, "immutable") {
+    if old.immutable() == Some(true) {
+        if new.immutable() != Some(true) {
             errors.push(FieldError::forbidden("immutable", "field is immutable when `immutable` is set"));
         }
-        if !entries(new, "data").eq(entries(old, "data")) {
+        if new.data() != old.data() {
             errors.push(FieldError::forbidden("data", "field is immutable when `immutable` is set"));
         }
     }

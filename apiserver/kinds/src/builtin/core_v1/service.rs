@@ -8,14 +8,14 @@ pub mod validate;
 
 use std::collections::HashSet;
 
+use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::core_v1::{Service, ServicePort, ServiceSpec};
 use kuorum_schema::names;
-use kuorum_schema::{Value, json};
+use kuorum_schema::value::Name;
 
 use crate::descriptor::SelectableField;
 use crate::hooks::{Context, Hooks};
-use crate::value::{
-    child, existing, get, int, is_set, items, items_mut, remove, set, set_default, set_default_text, text,
-};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -31,186 +31,204 @@ pub const HOOKS: Hooks = Hooks {
 };
 
 pub const FIELDS: &[SelectableField] = &[
-    SelectableField { name: "spec.clusterIP", value: |service| text(service, "spec.clusterIP").to_owned() },
-    SelectableField { name: "spec.type", value: |service| text(service, "spec.type").to_owned() },
+    SelectableField { name: "spec.clusterIP", value: |service| Service::of(service).spec().cluster_ip().to_owned() },
+    SelectableField { name: "spec.type", value: |service| Service::of(service).spec().r#type().to_owned() },
 ];
 
 /// Default timeout for `sessionAffinity: ClientIP`, in seconds.
 const AFFINITY_SECONDS: i64 = 10800;
 
 /// Returns whether the Service has a cluster IP (`None` for a headless Service).
-fn needs_cluster_ip(service: &Value) -> bool {
-    text(service, "spec.type") != "ExternalName"
+fn needs_cluster_ip(service: &Service) -> bool {
+    service.spec().r#type() != "ExternalName"
 }
 
 /// Upstream: `NeedsHealthCheck`.
 pub fn needs_health_check_port(service: &Value) -> bool {
-    text(service, "spec.type") == "LoadBalancer" && text(service, "spec.externalTrafficPolicy") == "Local"
+    let service = Service::of(service);
+    service.spec().r#type() == "LoadBalancer" && service.spec().external_traffic_policy() == "Local"
 }
 
 /// Returns whether Services of this type open ports on every node.
 pub fn has_external_traffic(service: &Value) -> bool {
-    matches!(text(service, "spec.type"), "NodePort" | "LoadBalancer")
+    matches!(Service::of(service).spec().r#type(), "NodePort" | "LoadBalancer")
 }
 
 /// Upstream: `ExternallyAccessible`.
-fn is_externally_accessible(service: &Value) -> bool {
-    has_external_traffic(service) || (text(service, "spec.type") == "ClusterIP" && is_set(service, "spec.externalIPs"))
+fn is_externally_accessible(service: &Service) -> bool {
+    has_external_traffic(service)
+        || (service.spec().r#type() == "ClusterIP" && !service.spec().external_ips().is_empty())
 }
 
 /// Upstream: `SetDefaults_Service`.
 fn default(service: &mut Value) {
-    if text(service, "spec.type") == "LoadBalancer"
-        && let Some(load_balancer) = existing(service, "status").and_then(|status| existing(status, "loadBalancer"))
+    let service = Service::of_mut(service);
+    if service.spec().r#type() == "LoadBalancer"
+        && let Some(load_balancer) =
+            service.status_mut().existing().and_then(|status| status.load_balancer_mut().existing())
     {
-        for ingress in items_mut(load_balancer, "ingress") {
-            if is_set(ingress, "ip") {
-                set_default(ingress, "ipMode", "VIP");
+        for ingress in load_balancer.ingress_mut().items() {
+            if !ingress.ip().is_empty() {
+                ingress.ip_mode_mut().set_default("VIP");
             }
         }
     }
-    let Some(spec) = child(service, "spec") else { return };
-    set_default_text(spec, "sessionAffinity", "None");
-    match text(spec, "sessionAffinity") {
+    if service.spec().is_stored() {
+        return;
+    }
+    let spec = service.spec_mut().or_insert();
+    spec.session_affinity_mut().set_default("None");
+    match spec.session_affinity() {
         "None" => {
-            remove(spec, "sessionAffinityConfig");
+            spec.session_affinity_config_mut().remove();
         }
         "ClientIP" => {
-            if let Some(client) = child(spec, "sessionAffinityConfig").and_then(|config| child(config, "clientIP")) {
-                set_default(client, "timeoutSeconds", AFFINITY_SECONDS);
-            }
+            let client = spec.session_affinity_config_mut().or_insert().client_ip_mut().or_insert();
+            client.timeout_seconds_mut().set_default(AFFINITY_SECONDS);
         }
         _ => {}
     }
-    set_default_text(spec, "type", "ClusterIP");
-    for port in items_mut(spec, "ports") {
-        set_default_text(port, "protocol", "TCP");
-        let target = get(port, "targetPort");
-        if target.is_null() || target == &json!(0) || target == &json!("") {
-            let number = int(port, "port").unwrap_or(0);
-            set(port, "targetPort", number);
+    spec.type_mut().set_default("ClusterIP");
+    for port in spec.ports_mut().items() {
+        port.protocol_mut().set_default("TCP");
+        let target = port.target_port();
+        if !target.is_set() || *target == 0 {
+            let number = port.port();
+            port.target_port_mut().set(number);
         }
     }
-    let kind = text(spec, "type").to_owned();
-    if matches!(kind.as_str(), "NodePort" | "LoadBalancer") || (kind == "ClusterIP" && is_set(spec, "externalIPs")) {
-        set_default_text(spec, "externalTrafficPolicy", "Cluster");
+    let kind = spec.r#type().to_owned();
+    if matches!(kind.as_str(), "NodePort" | "LoadBalancer") || (kind == "ClusterIP" && !spec.external_ips().is_empty())
+    {
+        spec.external_traffic_policy_mut().set_default("Cluster");
     }
     if matches!(kind.as_str(), "ClusterIP" | "NodePort" | "LoadBalancer") {
-        set_default(spec, "internalTrafficPolicy", "Cluster");
+        spec.internal_traffic_policy_mut().set_default("Cluster");
     }
     if kind == "LoadBalancer" {
-        set_default(spec, "allocateLoadBalancerNodePorts", true);
+        spec.allocate_load_balancer_node_ports_mut().set_default(true);
     }
 }
 
 fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
+    let new = Service::of_mut(new);
     if context.subresource == "status" {
         return;
     }
     // Conditions are kept, because they are not specific to load balancers.
-    if text(new, "spec.type") != "LoadBalancer"
-        && is_set(new, "status.loadBalancer")
-        && let Some(status) = existing(new, "status")
+    if new.spec().r#type() != "LoadBalancer"
+        && new.status().load_balancer().is_set()
+        && let Some(status) = new.status_mut().existing()
     {
-        remove(status, "loadBalancer");
+        status.load_balancer_mut().remove();
     }
-    drop_type_dependent_fields(new, old);
+    drop_type_dependent_fields(new, Service::of(old));
     drop_unused_traffic_policy(new);
 }
 
 /// Upstream accepts `internalTrafficPolicy` in an ExternalName Service, but drops it from every response
 /// (`defaultOnReadInternalTrafficPolicy`). An unsupported value stays, so that validation reports it.
 pub fn drop_unused_traffic_policy(service: &mut Value) {
+    let service = Service::of_mut(service);
     if !needs_cluster_ip(service)
-        && matches!(text(service, "spec.internalTrafficPolicy"), "Cluster" | "Local")
-        && let Some(spec) = existing(service, "spec")
+        && matches!(service.spec().internal_traffic_policy().unwrap_or_default(), "Cluster" | "Local")
+        && let Some(spec) = service.spec_mut().existing()
     {
-        remove(spec, "internalTrafficPolicy");
+        spec.internal_traffic_policy_mut().remove();
     }
 }
 
 /// On a type change, clears the old type's fields that the update left untouched. Upstream: `dropTypeDependentFields`.
-fn drop_type_dependent_fields(new: &mut Value, old: &Value) {
-    let same = |new: &Value, field: &str| get(new, "spec").get(field) == get(old, "spec").get(field);
-    let mut drop: Vec<&str> = Vec::new();
+fn drop_type_dependent_fields(new: &mut Service, old: &Service) {
+    let same = |field: &Name| new.spec().get(field) == old.spec().get(field);
+    let mut drop = Vec::new();
     if needs_cluster_ip(old) && !needs_cluster_ip(new) {
-        if same(new, "clusterIP") && same(new, "clusterIPs") {
-            drop.extend(["clusterIP", "clusterIPs"]);
+        if same(&ServiceSpec::CLUSTER_IP) && same(&ServiceSpec::CLUSTER_IPS) {
+            drop.extend([ServiceSpec::CLUSTER_IP, ServiceSpec::CLUSTER_IPS]);
         }
-        drop.extend(["ipFamilies", "ipFamilyPolicy"].into_iter().filter(|f| same(new, f)));
-        drop.extend(["internalTrafficPolicy"].into_iter().filter(|f| same(new, f)));
+        drop.extend(
+            [ServiceSpec::IP_FAMILIES, ServiceSpec::IP_FAMILY_POLICY, ServiceSpec::INTERNAL_TRAFFIC_POLICY]
+                .into_iter()
+                .filter(same),
+        );
     }
-    if needs_health_check_port(old) && !needs_health_check_port(new) && same(new, "healthCheckNodePort") {
-        drop.push("healthCheckNodePort");
+    if needs_health_check_port(old) && !needs_health_check_port(new) && same(&ServiceSpec::HEALTH_CHECK_NODE_PORT) {
+        drop.push(ServiceSpec::HEALTH_CHECK_NODE_PORT);
     }
-    if is_externally_accessible(old) && !is_externally_accessible(new) && same(new, "externalTrafficPolicy") {
-        drop.push("externalTrafficPolicy");
+    if is_externally_accessible(old) && !is_externally_accessible(new) && same(&ServiceSpec::EXTERNAL_TRAFFIC_POLICY) {
+        drop.push(ServiceSpec::EXTERNAL_TRAFFIC_POLICY);
     }
-    if text(old, "spec.type") == "LoadBalancer" && text(new, "spec.type") != "LoadBalancer" {
-        drop.extend(["allocateLoadBalancerNodePorts", "loadBalancerClass"].into_iter().filter(|f| same(new, f)));
+    if old.spec().r#type() == "LoadBalancer" && new.spec().r#type() != "LoadBalancer" {
+        drop.extend(
+            [ServiceSpec::ALLOCATE_LOAD_BALANCER_NODE_PORTS, ServiceSpec::LOAD_BALANCER_CLASS].into_iter().filter(same),
+        );
     }
-    let node_ports =
-        |s: &Value| -> HashSet<i64> { items(s, "spec.ports").iter().filter_map(|p| int(p, "nodePort")).collect() };
+    let node_ports = |s: &Service| -> HashSet<i64> {
+        s.spec().ports().iter().map(ServicePort::node_port).filter(|port| *port != 0).collect()
+    };
     // Ports may be added, removed or changed, as long as no node port is new.
     let drop_node_ports =
         has_external_traffic(old) && !has_external_traffic(new) && node_ports(new).is_subset(&node_ports(old));
-    let Some(spec) = existing(new, "spec") else { return };
+    let Some(spec) = new.spec_mut().existing() else { return };
     for field in drop {
-        remove(spec, field);
+        spec.set_member(field, Value::Null);
     }
     if drop_node_ports {
-        for port in items_mut(spec, "ports") {
-            remove(port, "nodePort");
+        for port in spec.ports_mut().items() {
+            port.node_port_mut().remove();
         }
     }
 }
 
 /// Upstream: `GetWarningsForService`.
 fn warnings(service: &Value, _: Option<&Value>) -> Vec<String> {
+    let service = Service::of(service);
     let mut warnings = Vec::new();
     let mut warn = |text: &str| warnings.push(text.to_owned());
-    let spec = get(service, "spec");
-    let external_name = text(spec, "type") == "ExternalName";
-    let headless = text(spec, "clusterIP") == "None";
-    let ip_warnings = |field: &str| -> Vec<String> {
-        let texts = items(spec, field).iter().filter_map(Value::as_str).enumerate();
-        texts.filter_map(|(i, ip)| Some(format!("spec.{field}[{i}]: {}", names::ip_warning(ip)?))).collect()
+    let spec = service.spec();
+    let external_name = spec.r#type() == "ExternalName";
+    let headless = spec.cluster_ip() == "None";
+    let ip_warnings = |field: &str, ips: Items<&str>| -> Vec<String> {
+        ips.iter()
+            .enumerate()
+            .filter_map(|(i, ip)| Some(format!("spec.{field}[{i}]: {}", names::ip_warning(ip)?)))
+            .collect()
     };
-    if !get(service, "metadata.annotations").get(validate::TOPOLOGY_HINTS).unwrap_or(&Value::Null).is_null() {
+    if service.metadata().annotations().contains_key(validate::TOPOLOGY_HINTS) {
         let (old, new) = (validate::TOPOLOGY_HINTS, validate::TOPOLOGY_MODE);
         warn(&format!("annotation {old} is deprecated, please use {new} instead"));
     }
-    ip_warnings("clusterIPs").iter().for_each(|text| warn(text));
+    ip_warnings("clusterIPs", spec.cluster_ips()).iter().for_each(|text| warn(text));
     if headless {
-        if is_set(spec, "loadBalancerIP") {
+        if !spec.load_balancer_ip().is_empty() {
             warn("spec.loadBalancerIP is ignored for headless services");
         }
-        if is_set(spec, "externalIPs") {
+        if !spec.external_ips().is_empty() {
             warn("spec.externalIPs is ignored for headless services");
         }
-        if text(spec, "sessionAffinity") != "None" {
+        if spec.session_affinity() != "None" {
             warn("spec.SessionAffinity is ignored for headless services");
         }
     }
-    ip_warnings("externalIPs").iter().for_each(|text| warn(text));
-    if is_set(spec, "externalIPs") && !headless && !external_name {
+    ip_warnings("externalIPs", spec.external_ips()).iter().for_each(|text| warn(text));
+    if !spec.external_ips().is_empty() && !headless && !external_name {
         warn("spec.externalIPs is deprecated and may no longer be implemented in some clusters");
     }
-    if let Some(warning) = names::ip_warning(text(spec, "loadBalancerIP")) {
+    if let Some(warning) = names::ip_warning(spec.load_balancer_ip()) {
         warn(&format!("spec.loadBalancerIP: {warning}"));
     }
-    for (i, range) in items(spec, "loadBalancerSourceRanges").iter().filter_map(Value::as_str).enumerate() {
+    for (i, range) in spec.load_balancer_source_ranges().iter().enumerate() {
         for warning in names::cidr_warnings(range) {
             warn(&format!("spec.loadBalancerSourceRanges[{i}]: {warning}"));
         }
     }
-    if external_name && is_set(spec, "externalIPs") {
+    if external_name && !spec.external_ips().is_empty() {
         warn("spec.externalIPs is ignored when spec.type is \"ExternalName\"");
     }
-    if !external_name && is_set(spec, "externalName") {
+    if !external_name && !spec.external_name().is_empty() {
         warn("spec.externalName is ignored when spec.type is not \"ExternalName\"");
     }
-    if text(spec, "trafficDistribution") == "PreferClose" {
+    if spec.traffic_distribution() == Some("PreferClose") {
         warn("spec.trafficDistribution: \"PreferClose\" is deprecated; use \"PreferSameZone\"");
     }
     warnings

@@ -1,15 +1,15 @@
 //! Strategy hooks and warnings for ServiceAccount.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{ObjectReference, ServiceAccount};
 
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::table;
-use crate::value::{get, items_mut};
 
 pub const HOOKS: Hooks = Hooks {
-    prepare_create: Some(|account, _| clean_secret_references(account)),
-    prepare_update: Some(|new, _, _| clean_secret_references(new)),
+    prepare_create: Some(|account, _| clean_secret_references(ServiceAccount::of_mut(account))),
+    prepare_update: Some(|new, _, _| clean_secret_references(ServiceAccount::of_mut(new))),
     table: Some(table::NAME_AND_AGE),
     warnings: Some(warnings),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
@@ -21,17 +21,18 @@ const MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
 
 /// Reduces each Secret reference to its name, since the Secrets are in the account's namespace. Upstream:
 /// `cleanSecretReferences`.
-fn clean_secret_references(account: &mut Value) {
-    for secret in items_mut(account, "secrets") {
+fn clean_secret_references(account: &mut ServiceAccount) {
+    for secret in account.secrets_mut().items() {
         if let Some(reference) = secret.as_object_mut() {
-            reference.retain(|key, _| key == "name");
+            reference.retain(|key, _| *key == ObjectReference::NAME);
         }
     }
 }
 
 fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
-    let has = |account: &Value| get(account, "metadata.annotations").get(MOUNTABLE_SECRETS).is_some();
-    if !has(new) || old.is_some_and(has) {
+    let new = ServiceAccount::of(new);
+    let has = |account: &ServiceAccount| account.metadata().annotations().contains_key(MOUNTABLE_SECRETS);
+    if !has(new) || old.map(ServiceAccount::of).is_some_and(has) {
         return Vec::new();
     }
     vec![format!(
@@ -48,7 +49,7 @@ mod tests {
     fn secrets_are_listed_by_name() {
         let mut account = json!({"secrets": [{"kind": "Secret", "namespace": "n", "name": "a", "uid": "u"}, {}],
                                  "imagePullSecrets": [{"name": "b"}]});
-        clean_secret_references(&mut account);
+        clean_secret_references(ServiceAccount::of_mut(&mut account));
         assert_eq!(account, json!({"secrets": [{"name": "a"}, {}], "imagePullSecrets": [{"name": "b"}]}));
     }
 }

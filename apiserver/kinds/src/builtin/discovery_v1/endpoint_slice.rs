@@ -3,6 +3,8 @@
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::discovery_v1::{Endpoint, EndpointHints, EndpointPort, EndpointSlice};
 use kuorum_schema::names;
 
 use crate::builtin::core_v1::service::validate::validate_external_ip;
@@ -12,20 +14,20 @@ use crate::metadata::{Pass, labels_equal};
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 use crate::validators::{invalid_each, one_of, validate_immutable};
-use crate::value::{deep_equal, get, int, items, items_mut, remove, set_default, text};
+use crate::value::deep_equal;
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
-    prepare_create: Some(|slice, _| drop_topology(slice)),
+    prepare_create: Some(|slice, _| drop_topology(EndpointSlice::of_mut(slice))),
     prepare_update: Some(|new, old, _| {
-        if !deep_equal(get(new, "endpoints"), get(old, "endpoints")) {
-            drop_topology(new);
+        if !deep_equal(EndpointSlice::of(new).endpoints().raw(), EndpointSlice::of(old).endpoints().raw()) {
+            drop_topology(EndpointSlice::of_mut(new));
         }
     }),
     desired_state_changed: Some(desired_state_changed),
     warnings: Some(warnings),
-    validate_create: Some(|slice, _| validate(slice, None)),
-    validate_update: Some(|new, old, _| validate_update(new, old)),
+    validate_create: Some(|slice, _| validate(EndpointSlice::of(slice), None)),
+    validate_update: Some(|new, old, _| validate_update(EndpointSlice::of(new), EndpointSlice::of(old))),
     update_passes: &[Pass::MetadataCreate],
     table: Some(TABLE),
     ..Hooks::NONE
@@ -44,18 +46,20 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |slice, now| {
-        let ports: Vec<String> = items(slice, "ports")
+        let slice = EndpointSlice::of(slice);
+        let ports: Vec<String> = slice
+            .ports()
             .iter()
-            .map(|port| match int(port, "port") {
+            .map(|port| match port.port() {
                 Some(number) => number.to_string(),
-                None => port.get("name").map_or("*", |n| n.as_str().unwrap_or("*")).to_owned(),
+                None => port.name().unwrap_or("*").to_owned(),
             })
             .collect();
         let ports = table::abbreviated(ports.iter().map(String::as_str), TABLE_ITEMS_MAX);
-        let addresses = items(slice, "endpoints").iter().flat_map(|e| items(e, "addresses")).filter_map(Value::as_str);
+        let addresses = slice.endpoints().iter().flat_map(Endpoint::addresses);
         vec![
             table::name(slice),
-            text(slice, "addressType").into(),
+            slice.address_type().into(),
             table::or_unset(&ports),
             table::or_unset(&table::abbreviated(addresses, TABLE_ITEMS_MAX)),
             table::age(slice, now),
@@ -64,23 +68,26 @@ const TABLE: TablePrinter = TablePrinter::new(
 );
 
 fn default(slice: &mut Value) {
-    for port in items_mut(slice, "ports") {
-        set_default(port, "name", "");
-        set_default(port, "protocol", "TCP");
+    for port in EndpointSlice::of_mut(slice).ports_mut().items() {
+        port.name_mut().set_default("");
+        port.protocol_mut().set_default("TCP");
     }
 }
 
 /// Drops `deprecatedTopology`, which v1 replaces with dedicated fields. Upstream: `dropTopologyOnV1`.
-fn drop_topology(slice: &mut Value) {
-    for endpoint in items_mut(slice, "endpoints") {
-        remove(endpoint, "deprecatedTopology");
+fn drop_topology(slice: &mut EndpointSlice) {
+    for endpoint in slice.endpoints_mut().items() {
+        endpoint.deprecated_topology_mut().remove();
     }
 }
 
 /// Any change bumps the generation, including labels, which identify the owning Service.
 fn desired_state_changed(new: &Value, old: &Value) -> bool {
-    let differs = |key: &str| !deep_equal(get(new, key), get(old, key));
-    differs("addressType") || differs("endpoints") || differs("ports") || !labels_equal(new, old)
+    let (new, old) = (EndpointSlice::of(new), EndpointSlice::of(old));
+    new.address_type() != old.address_type()
+        || !deep_equal(new.endpoints().raw(), old.endpoints().raw())
+        || !deep_equal(new.ports().raw(), old.ports().raw())
+        || !labels_equal(new, old)
 }
 
 /// The label that names a slice's manager, and the built-in controllers, which write canonical addresses.
@@ -88,16 +95,17 @@ const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 const CONTROLLERS: [&str; 2] = ["endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"];
 
 fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
+    let new = EndpointSlice::of(new);
     let mut warnings = Vec::new();
-    if old.is_none() && text(new, "addressType") == "FQDN" {
+    if old.is_none() && new.address_type() == "FQDN" {
         warnings.push("spec.addressType: FQDN endpoints are deprecated".to_owned());
     }
-    let manager = get(new, "metadata.labels").get(MANAGED_BY).and_then(Value::as_str).unwrap_or("");
+    let manager = new.metadata().labels().get(MANAGED_BY).unwrap_or("");
     if CONTROLLERS.contains(&manager) {
         return warnings;
     }
-    for (i, endpoint) in items(new, "endpoints").iter().enumerate() {
-        for (j, address) in items(endpoint, "addresses").iter().filter_map(Value::as_str).enumerate() {
+    for (i, endpoint) in new.endpoints().iter().enumerate() {
+        for (j, address) in endpoint.addresses().iter().enumerate() {
             let warning = names::ip_warning(address);
             warnings.extend(warning.map(|warning| format!("endpoints[{i}].addresses[{j}]: {warning}")));
         }
@@ -112,25 +120,25 @@ const PORTS_MAX: usize = 20_000;
 const HINTS_MAX: usize = 8;
 
 /// Endpoints that an update leaves unchanged are not revalidated. Upstream: `ValidateEndpointSlice`.
-fn validate(slice: &Value, old: Option<&Value>) -> Errors {
+fn validate(slice: &EndpointSlice, old: Option<&EndpointSlice>) -> Errors {
     let mut errors = Errors::new();
-    let kind = text(slice, "addressType");
+    let kind = slice.address_type();
     if kind.is_empty() {
         errors.push(FieldError::required("addressType", ""));
     } else if !matches!(kind, "FQDN" | "IPv4" | "IPv6") {
         errors.push(FieldError::not_supported("addressType", &kind.into(), &["FQDN", "IPv4", "IPv6"]));
     }
     validate_ports(slice, &mut errors);
-    if !old.is_some_and(|old| deep_equal(get(slice, "endpoints"), get(old, "endpoints"))) {
+    if !old.is_some_and(|old| deep_equal(slice.endpoints().raw(), old.endpoints().raw())) {
         validate_endpoints(slice, kind, &mut errors);
     }
     errors
 }
 
 /// Upstream: `validateEndpoints`.
-fn validate_endpoints(slice: &Value, kind: &str, errors: &mut Errors) {
+fn validate_endpoints(slice: &EndpointSlice, kind: &str, errors: &mut Errors) {
     let list = Path::new("endpoints");
-    let endpoints = items(slice, "endpoints");
+    let endpoints = slice.endpoints();
     if endpoints.len() > ENDPOINTS_MAX {
         errors.push(FieldError::too_many(list, endpoints.len(), ENDPOINTS_MAX));
         return;
@@ -138,22 +146,22 @@ fn validate_endpoints(slice: &Value, kind: &str, errors: &mut Errors) {
     for (i, endpoint) in endpoints.iter().enumerate() {
         let path = list.index(i);
         let field_path = path.child("addresses");
-        let addresses = items(endpoint, "addresses");
+        let addresses = endpoint.addresses();
         if addresses.is_empty() {
             errors.push(FieldError::required(field_path, "must contain at least 1 address"));
         } else if addresses.len() > ADDRESSES_MAX {
             errors.push(FieldError::too_many(field_path, addresses.len(), ADDRESSES_MAX));
         }
         for (j, address) in addresses.iter().enumerate() {
-            validate_address(address.as_str().unwrap_or(""), kind, &field_path, j, errors);
+            validate_address(address, kind, &field_path, j, errors);
         }
-        if let Some(node) = get(endpoint, "nodeName").as_str() {
+        if let Some(node) = endpoint.node_name() {
             invalid_each(path.child("nodeName"), node, names::validate_dns1123_subdomain(node), errors);
         }
-        if let Some(host) = get(endpoint, "hostname").as_str() {
+        if let Some(host) = endpoint.hostname() {
             invalid_each(path.child("hostname"), host, names::validate_dns1123_label(host), errors);
         }
-        validate_hints(get(endpoint, "hints"), &path.child("hints"), errors);
+        validate_hints(endpoint.hints(), &path.child("hints"), errors);
     }
 }
 
@@ -183,18 +191,18 @@ fn validate_address(address: &str, kind: &str, list: &Path, index: usize, errors
 }
 
 /// Upstream: `validateHints`.
-fn validate_hints(hints: &Value, path: &Path, errors: &mut Errors) {
-    for key in ["forZones", "forNodes"] {
+fn validate_hints(hints: &EndpointHints, path: &Path, errors: &mut Errors) {
+    // Both kinds of hint have only a name.
+    for (key, entries) in [("forZones", hints.for_zones()), ("forNodes", Items::of(hints.for_nodes().raw()))] {
         let list = path.child(key);
-        let entries = items(hints, key);
         if entries.len() > HINTS_MAX {
             errors.push(FieldError::too_many(list, entries.len(), HINTS_MAX));
             return;
         }
         for (i, hint) in entries.iter().enumerate() {
             let path = list.index(i);
-            let name = text(hint, "name");
-            if entries[..i].iter().any(|earlier| text(earlier, "name") == name) {
+            let name = hint.name();
+            if entries.iter().take(i).any(|earlier| earlier.name() == name) {
                 errors.push(FieldError::duplicate(path.child("name"), &name.into()));
             }
             let messages = if key == "forNodes" {
@@ -208,9 +216,9 @@ fn validate_hints(hints: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validatePorts`.
-fn validate_ports(slice: &Value, errors: &mut Errors) {
+fn validate_ports(slice: &EndpointSlice, errors: &mut Errors) {
     let list = Path::new("ports");
-    let ports = items(slice, "ports");
+    let ports = slice.ports();
     if ports.len() > PORTS_MAX {
         errors.push(FieldError::too_many(list, ports.len(), PORTS_MAX));
         return;
@@ -218,24 +226,29 @@ fn validate_ports(slice: &Value, errors: &mut Errors) {
     let mut seen = HashSet::new();
     for (i, port) in ports.iter().enumerate() {
         let path = list.index(i);
-        let name = text(port, "name");
+        let name = port.name().unwrap_or_default();
         if !name.is_empty() {
             invalid_each(path.child("name"), name, names::validate_dns1123_label(name), errors);
         }
         if !seen.insert(name) {
             errors.push(FieldError::duplicate(path.child("name"), &name.into()));
         }
-        one_of(port, "protocol", &["SCTP", "TCP", "UDP"], &path, errors);
-        if let Some(protocol) = get(port, "appProtocol").as_str() {
+        one_of(port, EndpointPort::PROTOCOL, &["SCTP", "TCP", "UDP"], &path, errors);
+        if let Some(protocol) = port.app_protocol() {
             invalid_each(path.child("appProtocol"), protocol, names::validate_qualified_name(protocol), errors);
         }
     }
 }
 
 /// Upstream: `ValidateEndpointSliceUpdate`.
-fn validate_update(new: &Value, old: &Value) -> Errors {
+fn validate_update(new: &EndpointSlice, old: &EndpointSlice) -> Errors {
     let mut errors = validate(new, Some(old));
-    validate_immutable(get(new, "addressType"), get(old, "addressType"), Path::new("addressType"), &mut errors);
+    validate_immutable(
+        &new[EndpointSlice::ADDRESS_TYPE],
+        &old[EndpointSlice::ADDRESS_TYPE],
+        Path::new("addressType"),
+        &mut errors,
+    );
     errors
 }
 
@@ -260,7 +273,7 @@ mod tests {
             ),
             ("FQDN", "", Some("Required value")),
         ] {
-            let errors = validate(&slice(kind, address), None);
+            let errors = validate(EndpointSlice::of(&slice(kind, address)), None);
             assert_eq!(errors.len(), usize::from(msg.is_some()), "{errors:?}");
             assert!(errors.iter().all(|error| error.message.ends_with(msg.unwrap_or(""))), "{errors:?}");
         }

@@ -1,6 +1,9 @@
 //! Validation, warnings and table printer for Ingress.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::core_v1::{LoadBalancerIngress, LoadBalancerStatus, TypedLocalObjectReference};
+use kuorum_schema::api::networking_v1::{HTTPIngressPath, Ingress, IngressBackend, IngressRule, IngressServiceBackend};
 
 use crate::builtin::core_v1::service::table::format_load_balancer;
 use crate::builtin::core_v1::service::validate::{load_balancer_warnings, validate_load_balancer_ingress};
@@ -10,10 +13,9 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 use crate::validators::invalid_each;
-use crate::value::{get, is_set, items, text};
 
 pub const HOOKS: Hooks = Hooks {
-    validate_create: Some(|ingress, _| validate_create(ingress)),
+    validate_create: Some(|ingress, _| validate_create(Ingress::of(ingress))),
     validate_update: Some(validate_update),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
     warnings: Some(warnings),
@@ -39,20 +41,21 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |ingress, now| {
+        let ingress = Ingress::of(ingress);
         vec![
             table::name(ingress),
-            table::or_none(text(ingress, "spec.ingressClassName")),
-            format_hosts(items(ingress, "spec.rules")).into(),
-            format_load_balancer(ingress, "status.loadBalancer.ingress").into(),
-            if is_set(ingress, "spec.tls") { "80, 443".into() } else { "80".into() },
+            table::or_none(ingress.spec().ingress_class_name().unwrap_or_default()),
+            format_hosts(ingress.spec().rules()).into(),
+            format_load_balancer(LoadBalancerStatus::of(ingress.status().load_balancer())).into(),
+            if !ingress.spec().tls().is_empty() { "80, 443".into() } else { "80".into() },
             table::age(ingress, now),
         ]
     },
 );
 
 /// Formats the first hosts. A later rule without a host still counts toward "more". Upstream: `formatHosts`.
-fn format_hosts(rules: &[Value]) -> String {
-    let named = rules.iter().map(|rule| text(rule, "host")).enumerate().filter(|(_, host)| !host.is_empty());
+fn format_hosts(rules: Items<&IngressRule>) -> String {
+    let named = rules.iter().map(|rule| rule.host()).enumerate().filter(|(_, host)| !host.is_empty());
     let named: Vec<(usize, &str)> = named.take(TABLE_HOSTS_MAX).collect();
     let rendered = table::join(named.iter().map(|(_, host)| *host));
     match named.last() {
@@ -69,15 +72,14 @@ const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
 /// Returns the Ingress's class. The legacy annotation takes precedence over the field.
 pub fn class(ingress: &Value) -> &str {
-    match get(ingress, "metadata.annotations").get(CLASS_ANNOTATION) {
-        Some(class) => class.as_str().unwrap_or(""),
-        None => text(ingress, "spec.ingressClassName"),
-    }
+    let ingress = Ingress::of(ingress);
+    ingress.metadata().annotations().get(CLASS_ANNOTATION).or(ingress.spec().ingress_class_name()).unwrap_or_default()
 }
 
 fn warnings(ingress: &Value, old: Option<&Value>) -> Vec<String> {
-    let annotated = get(ingress, "metadata.annotations").get(CLASS_ANNOTATION).is_some();
-    if old.is_none() && annotated && get(ingress, "spec.ingressClassName").is_null() {
+    let ingress = Ingress::of(ingress);
+    let annotated = ingress.metadata().annotations().contains_key(CLASS_ANNOTATION);
+    if old.is_none() && annotated && ingress.spec().ingress_class_name().is_none() {
         vec![format!("annotation {CLASS_ANNOTATION:?} is deprecated, please use 'spec.ingressClassName' instead")]
     } else {
         Vec::new()
@@ -85,26 +87,27 @@ fn warnings(ingress: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 /// Upstream: `ValidateIngressCreate`.
-fn validate_create(ingress: &Value) -> Errors {
+fn validate_create(ingress: &Ingress) -> Errors {
     let mut errors = Errors::new();
     validate(ingress, &mut errors);
-    let annotated = get(ingress, "metadata.annotations").get(CLASS_ANNOTATION);
-    if let (Some(annotated), Some(named)) = (annotated, get(ingress, "spec.ingressClassName").as_str())
+    let annotated = ingress.metadata().annotations().get(CLASS_ANNOTATION);
+    if let (Some(annotated), Some(named)) = (annotated, ingress.spec().ingress_class_name())
         && annotated != named
     {
         let detail = "must match `ingressClassName` when both are specified";
-        errors.push(FieldError::invalid("annotations.kubernetes.io/ingress.class", annotated, detail));
+        errors.push(FieldError::invalid("annotations.kubernetes.io/ingress.class", &annotated.into(), detail));
     }
     errors
 }
 
 /// Upstream: `ValidateIngressUpdate`, `ValidateIngressStatusUpdate`.
 fn validate_update(new: &Value, _: &Value, context: &Context) -> Errors {
+    let new = Ingress::of(new);
     let mut errors = Errors::new();
     if context.subresource == "status" {
         let list = Path::new("status.loadBalancer.ingress");
-        for (i, entry) in items(new, "status.loadBalancer.ingress").iter().enumerate() {
-            validate_load_balancer_ingress(entry, &list.index(i), &mut errors);
+        for (i, entry) in new.status().load_balancer().ingress().iter().enumerate() {
+            validate_load_balancer_ingress(LoadBalancerIngress::of(entry), &list.index(i), &mut errors);
         }
         return errors;
     }
@@ -113,21 +116,21 @@ fn validate_update(new: &Value, _: &Value, context: &Context) -> Errors {
 }
 
 /// Upstream: `ValidateIngressSpec`.
-fn validate(ingress: &Value, errors: &mut Errors) {
-    let spec = get(ingress, "spec");
+fn validate(ingress: &Ingress, errors: &mut Errors) {
+    let spec = ingress.spec();
     let path = Path::new("spec");
-    let default = get(spec, "defaultBackend");
-    if !is_set(spec, "rules") && !default.is_object() {
+    let default = spec.default_backend();
+    if spec.rules().is_empty() && !default.is_object() {
         let detail = "either `defaultBackend` or `rules` must be specified";
-        errors.push(FieldError::invalid(path, get(spec, "rules"), detail));
+        errors.push(FieldError::invalid(path, spec.rules().raw(), detail));
     }
     if default.is_object() {
         validate_backend(default, &path.child("defaultBackend"), errors);
     }
     let rules = path.child("rules");
-    for (i, rule) in items(spec, "rules").iter().enumerate() {
+    for (i, rule) in spec.rules().iter().enumerate() {
         let path = rules.index(i);
-        let host = text(rule, "host");
+        let host = rule.host();
         if !host.is_empty() {
             if kuorum_schema::names::validate_ip(host).is_empty() {
                 let detail = "must be a DNS name, not an IP address";
@@ -136,8 +139,8 @@ fn validate(ingress: &Value, errors: &mut Errors) {
             validate_host(host, path.child("host"), errors);
         }
         let paths = path.child("http.paths");
-        let list = items(rule, "http.paths");
-        if get(rule, "http").is_object() && list.is_empty() {
+        let list = rule.http().paths();
+        if rule.http().is_object() && list.is_empty() {
             errors.push(FieldError::required(paths, ""));
         }
         for (j, http_path) in list.iter().enumerate() {
@@ -145,12 +148,12 @@ fn validate(ingress: &Value, errors: &mut Errors) {
         }
     }
     let list = path.child("tls");
-    for (i, tls) in items(spec, "tls").iter().enumerate() {
+    for (i, tls) in spec.tls().iter().enumerate() {
         let path = list.index(i);
-        for (j, host) in items(tls, "hosts").iter().enumerate() {
-            validate_host(host.as_str().unwrap_or(""), path.child("hosts").index(j), errors);
+        for (j, host) in tls.hosts().iter().enumerate() {
+            validate_host(host, path.child("hosts").index(j), errors);
         }
-        let secret = text(tls, "secretName");
+        let secret = tls.secret_name();
         if !secret.is_empty() {
             invalid_each(
                 path.child("secretName"),
@@ -160,7 +163,7 @@ fn validate(ingress: &Value, errors: &mut Errors) {
             );
         }
     }
-    if let Some(class) = get(spec, "ingressClassName").as_str() {
+    if let Some(class) = spec.ingress_class_name() {
         let messages = kuorum_schema::names::validate_dns1123_subdomain(class);
         invalid_each(path.child("ingressClassName"), class, messages, errors);
     }
@@ -176,14 +179,14 @@ fn validate_host(host: &str, path: Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateHTTPIngressPath`.
-fn validate_http_path(http_path: &Value, path: &Path, errors: &mut Errors) {
-    let value = text(http_path, "path");
+fn validate_http_path(http_path: &HTTPIngressPath, path: &Path, errors: &mut Errors) {
+    let value = http_path.path();
     let field_path = path.child("path");
-    if get(http_path, "pathType").is_null() {
+    if http_path.path_type().is_none() {
         errors.push(FieldError::required(path.child("pathType"), "pathType must be specified"));
         return;
     }
-    match text(http_path, "pathType") {
+    match http_path.path_type().unwrap_or_default() {
         "Exact" | "Prefix" => {
             if !value.starts_with('/') {
                 errors.push(FieldError::invalid(field_path, &value.into(), "must be an absolute path"));
@@ -219,12 +222,12 @@ fn validate_http_path(http_path: &Value, path: &Path, errors: &mut Errors) {
             errors.push(FieldError::not_supported(path.child("pathType"), &other.into(), &supported));
         }
     }
-    validate_backend(get(http_path, "backend"), &path.child("backend"), errors);
+    validate_backend(http_path.backend(), &path.child("backend"), errors);
 }
 
 /// Upstream: `validateIngressBackend`.
-fn validate_backend(backend: &Value, path: &Path, errors: &mut Errors) {
-    let (resource, service) = (get(backend, "resource"), get(backend, "service"));
+fn validate_backend(backend: &IngressBackend, path: &Path, errors: &mut Errors) {
+    let (resource, service) = (backend.resource(), backend.service());
     match (resource.is_object(), service.is_object()) {
         (true, true) => {
             let detail = "cannot set both resource and service backends";
@@ -239,12 +242,11 @@ fn validate_backend(backend: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateIngressTypedLocalObjectReference`.
-fn validate_typed_reference(reference: &Value, path: &Path, errors: &mut Errors) {
-    if let Some(group) = get(reference, "apiGroup").as_str() {
+pub fn validate_typed_reference(reference: &TypedLocalObjectReference, path: &Path, errors: &mut Errors) {
+    if let Some(group) = reference.api_group() {
         invalid_each(path.child("apiGroup"), group, kuorum_schema::names::validate_dns1123_subdomain(group), errors);
     }
-    for key in ["kind", "name"] {
-        let value = text(reference, key);
+    for (key, value) in [("kind", reference.kind()), ("name", reference.name())] {
         if value.is_empty() {
             errors.push(FieldError::required(path.child(key), ""));
         } else {
@@ -253,16 +255,16 @@ fn validate_typed_reference(reference: &Value, path: &Path, errors: &mut Errors)
     }
 }
 
-fn validate_service_backend(service: &Value, path: &Path, errors: &mut Errors) {
+fn validate_service_backend(service: &IngressServiceBackend, path: &Path, errors: &mut Errors) {
     let field_path = path.child("service");
-    let name = text(service, "name");
+    let name = service.name();
     if name.is_empty() {
         errors.push(FieldError::required(field_path.child("name"), ""));
     } else {
         invalid_each(field_path.child("name"), name, kuorum_schema::names::validate_dns1123_label(name), errors);
     }
-    let port_name = text(service, "port.name");
-    let number = get(service, "port.number").as_i64().unwrap_or(0);
+    let port_name = service.port().name();
+    let number = service.port().number();
     match (port_name.is_empty(), number) {
         (false, 0) => {
             let messages = kuorum_schema::names::validate_port_name(port_name);
@@ -270,9 +272,7 @@ fn validate_service_backend(service: &Value, path: &Path, errors: &mut Errors) {
         }
         (false, _) => errors.push(FieldError::invalid(path, &"".into(), "cannot set both port name & port number")),
         (true, 0) => errors.push(FieldError::required(path, "port name or number is required")),
-        (true, _) => {
-            crate::validators::validate_port(get(service, "port.number"), field_path.child("port.number"), errors)
-        }
+        (true, _) => crate::validators::validate_port(&number.into(), field_path.child("port.number"), errors),
     }
 }
 
@@ -293,14 +293,14 @@ mod tests {
         ];
         for (rules, expected) in table {
             let rules: Vec<Value> = rules.iter().map(|host| json!({"host": host})).collect();
-            assert_eq!(format_hosts(&rules), expected);
+            assert_eq!(format_hosts(Items::of(&rules.into())), expected);
         }
     }
 
     #[test]
     fn missing_rules_are_reported_as_sent() {
         for (spec, rendered) in [(json!({}), "null"), (json!({"rules": []}), "[]")] {
-            let errors = validate_create(&json!({"spec": spec}));
+            let errors = validate_create(Ingress::of(&json!({"spec": spec})));
             let detail = "either `defaultBackend` or `rules` must be specified";
             assert_eq!(errors[0].message, format!("Invalid value: {rendered}: {detail}"));
         }

@@ -1,6 +1,7 @@
 //! Validation and table printer for IPAddress.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::networking_v1::IPAddress;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
@@ -8,11 +9,10 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, NAME};
 use crate::validators::invalid_each;
-use crate::value::{get, text};
 
 pub const HOOKS: Hooks = Hooks {
-    validate_create: Some(|address, _| validate(address)),
-    validate_update: Some(|new, old, _| validate_update(new, old)),
+    validate_create: Some(|address, _| validate(IPAddress::of(address))),
+    validate_update: Some(|new, old, _| validate_update(IPAddress::of(new), IPAddress::of(old))),
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
     table: Some(TABLE),
     // An IPAddress is named by the address.
@@ -23,39 +23,40 @@ pub const HOOKS: Hooks = Hooks {
 /// kube-apiserver also declares two columns but returns three cells. Clients ignore the third.
 const TABLE: TablePrinter = TablePrinter::new(
     &[NAME, table::field("ParentRef", "string", "io.k8s.api.networking.v1.IPAddressSpec", "parentRef")],
-    |address, now| vec![table::name(address), format_parent(address).into(), table::age(address, now)],
+    |address, now| vec![table::name(address), format_parent(IPAddress::of(address)).into(), table::age(address, now)],
 );
 
-fn format_parent(address: &Value) -> String {
-    let reference = get(address, "spec.parentRef");
+fn format_parent(address: &IPAddress) -> String {
+    let reference = address.spec().parent_ref();
     if !reference.is_object() {
         return "<none>".to_owned();
     }
-    let mut rendered = text(reference, "resource").to_owned();
-    for part in [text(reference, "group")].into_iter().filter(|p| !p.is_empty()) {
+    let mut rendered = reference.resource().to_owned();
+    for part in [reference.group()].into_iter().filter(|p| !p.is_empty()) {
         rendered = format!("{rendered}.{part}");
     }
-    for part in [text(reference, "namespace"), text(reference, "name")].into_iter().filter(|p| !p.is_empty()) {
+    for part in [reference.namespace(), reference.name()].into_iter().filter(|p| !p.is_empty()) {
         rendered = format!("{rendered}/{part}");
     }
     rendered
 }
 
 /// Upstream: `validateIPAddressParentReference`.
-fn validate(address: &Value) -> Errors {
+fn validate(address: &IPAddress) -> Errors {
     let mut errors = Errors::new();
-    let reference = get(address, "spec.parentRef");
+    let reference = address.spec().parent_ref();
     let path = Path::new("spec.parentRef");
     if !reference.is_object() {
         errors.push(FieldError::required(path, ""));
         return errors;
     }
-    let group = text(reference, "group");
+    let group = reference.group();
     if !group.is_empty() {
         invalid_each(path.child("group"), group, kuorum_schema::names::validate_dns1123_subdomain(group), &mut errors);
     }
-    for key in ["resource", "name", "namespace"] {
-        let part = text(reference, key);
+    for (key, part) in
+        [("resource", reference.resource()), ("name", reference.name()), ("namespace", reference.namespace())]
+    {
         if part.is_empty() && key != "namespace" {
             errors.push(FieldError::required(path.child(key), ""));
         } else {
@@ -66,17 +67,16 @@ fn validate(address: &Value) -> Errors {
 }
 
 /// Upstream: `ValidateIPAddressUpdate`.
-fn validate_update(new: &Value, old: &Value) -> Errors {
+fn validate_update(new: &IPAddress, old: &IPAddress) -> Errors {
     let mut errors = Errors::new();
-    let reference = get(new, "spec.parentRef");
-    if !crate::value::equal(reference, get(old, "spec.parentRef")) {
-        let quoted = |key: &str| Value::from(text(reference, key));
+    let reference = new.spec().parent_ref();
+    if !crate::value::equal(reference, old.spec().parent_ref()) {
         let rendered = format!(
             "{{\"Group\":{},\"Resource\":{},\"Namespace\":{},\"Name\":{}}}",
-            quoted("group"),
-            quoted("resource"),
-            quoted("namespace"),
-            quoted("name"),
+            Value::from(reference.group()),
+            Value::from(reference.resource()),
+            Value::from(reference.namespace()),
+            Value::from(reference.name()),
         );
         errors.push(FieldError::invalid_rendered("spec.parentRef", &rendered, "field is immutable"));
     }

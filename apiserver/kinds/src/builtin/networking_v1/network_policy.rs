@@ -3,8 +3,14 @@
 use std::collections::HashSet;
 use std::net::IpAddr;
 
+use kuorum_schema::api::Items;
+use kuorum_schema::api::networking_v1::{
+    IPBlock, NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
+    NetworkPolicySpec,
+};
 use kuorum_schema::names::ip::{mask, parse_cidr_sloppy};
 use kuorum_schema::names::{cidr_warnings, validate_cidr_strict};
+use kuorum_schema::value::Name;
 use kuorum_schema::{Value, json};
 
 use crate::field::{Errors, FieldError};
@@ -13,13 +19,12 @@ use crate::label_selector;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 use crate::validators::{invalid_each, one_of, validate_port, validate_port_or_name};
-use crate::value::{child, get, is_set, items, items_mut, set, set_default, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
-    validate_create: Some(|policy, _| validate(policy, &Value::Null)),
-    validate_update: Some(|new, old, _| validate(new, old)),
-    warnings: Some(|policy, _| warnings(policy)),
+    validate_create: Some(|policy, _| validate(NetworkPolicy::of(policy), NetworkPolicy::of(&Value::Null))),
+    validate_update: Some(|new, old, _| validate(NetworkPolicy::of(new), NetworkPolicy::of(old))),
+    warnings: Some(|policy, _| warnings(NetworkPolicy::of(policy))),
     table: Some(TABLE),
     ..Hooks::NONE
 };
@@ -34,33 +39,32 @@ const TABLE: TablePrinter = TablePrinter::new(
 
 /// Upstream: `SetDefaults_NetworkPolicy`.
 fn default(policy: &mut Value) {
-    let Some(spec) = child(policy, "spec") else { return };
-    for direction in ["ingress", "egress"] {
-        for rule in items_mut(spec, direction) {
-            for port in items_mut(rule, "ports") {
-                set_default(port, "protocol", "TCP");
-            }
-        }
-    }
-    if !is_set(spec, "policyTypes") {
-        let types = if is_set(spec, "egress") { json!(["Ingress", "Egress"]) } else { json!(["Ingress"]) };
-        set(spec, "policyTypes", types);
+    let spec = NetworkPolicy::of_mut(policy).spec_mut().or_insert();
+    let default_port = |port: &mut NetworkPolicyPort| port.protocol_mut().set_default("TCP");
+    spec.ingress_mut().items().flat_map(|rule| rule.ports_mut().items()).for_each(default_port);
+    spec.egress_mut().items().flat_map(|rule| rule.ports_mut().items()).for_each(default_port);
+    if spec.policy_types().is_empty() {
+        let types = if !spec.egress().is_empty() { json!(["Ingress", "Egress"]) } else { json!(["Ingress"]) };
+        spec.policy_types_mut().set(types);
     }
 }
 
 /// Each rule direction and its peer field.
-const DIRECTIONS: [(&str, &str); 2] = [("ingress", "from"), ("egress", "to")];
+const DIRECTIONS: [(Name, Name); 2] = [
+    (NetworkPolicySpec::INGRESS, NetworkPolicyIngressRule::FROM),
+    (NetworkPolicySpec::EGRESS, NetworkPolicyEgressRule::TO),
+];
 
 /// Returns every CIDR in the policy with its field path.
-fn address_blocks(policy: &Value) -> Vec<(String, &str)> {
+fn address_blocks(policy: &NetworkPolicy) -> Vec<(String, &str)> {
     let mut blocks = Vec::new();
     for (direction, peers) in DIRECTIONS {
-        for (i, rule) in items(get(policy, "spec"), direction).iter().enumerate() {
-            for (j, peer) in items(rule, peers).iter().enumerate() {
+        for (i, rule) in Items::<&Value>::of(&policy.spec()[direction]).iter().enumerate() {
+            for (j, peer) in Items::<&NetworkPolicyPeer>::of(&rule[peers]).iter().enumerate() {
                 let path = format!("spec.{direction}[{i}].{peers}[{j}].ipBlock");
-                let cidr = get(peer, "ipBlock.cidr").as_str();
+                let cidr = Some(peer.ip_block().cidr()).filter(|cidr| !cidr.is_empty());
                 blocks.extend(cidr.map(|cidr| (format!("{path}.cidr"), cidr)));
-                let excepts = items(peer, "ipBlock.except").iter().filter_map(Value::as_str).enumerate();
+                let excepts = peer.ip_block().except().iter().enumerate();
                 blocks.extend(excepts.map(|(k, except)| (format!("{path}.except[{k}]"), except)));
             }
         }
@@ -68,7 +72,7 @@ fn address_blocks(policy: &Value) -> Vec<(String, &str)> {
     blocks
 }
 
-fn warnings(policy: &Value) -> Vec<String> {
+fn warnings(policy: &NetworkPolicy) -> Vec<String> {
     let blocks = address_blocks(policy).into_iter();
     blocks
         .flat_map(|(path, cidr)| cidr_warnings(cidr).into_iter().map(move |warning| format!("{path}: {warning}")))
@@ -76,45 +80,45 @@ fn warnings(policy: &Value) -> Vec<String> {
 }
 
 /// The format of CIDRs that `old` already has is not revalidated. Upstream: `ValidateNetworkPolicySpec`.
-fn validate(policy: &Value, old: &Value) -> Errors {
+fn validate(policy: &NetworkPolicy, old: &NetworkPolicy) -> Errors {
     let mut errors = Errors::new();
     let path = Path::new("spec");
-    let spec = get(policy, "spec");
+    let spec = policy.spec();
     let old_cidrs: HashSet<&str> = address_blocks(old).into_iter().map(|(_, cidr)| cidr).collect();
-    label_selector::validate(get(spec, "podSelector"), &path.child("podSelector"), &mut errors);
+    label_selector::validate(spec.pod_selector(), &path.child("podSelector"), &mut errors);
     for (direction, peers) in DIRECTIONS {
-        let list = path.child(direction);
-        for (i, rule) in items(spec, direction).iter().enumerate() {
+        let list = path.child(direction.as_str());
+        for (i, rule) in Items::<&NetworkPolicyIngressRule>::of(&spec[direction]).iter().enumerate() {
             let path = list.index(i);
             let ports = path.child("ports");
-            for (j, entry) in items(rule, "ports").iter().enumerate() {
+            for (j, entry) in rule.ports().iter().enumerate() {
                 validate_policy_port(entry, &ports.index(j), &mut errors);
             }
-            let list = path.child(peers);
-            for (j, entry) in items(rule, peers).iter().enumerate() {
+            let list = path.child(peers.as_str());
+            for (j, entry) in Items::<&NetworkPolicyPeer>::of(&rule[peers]).iter().enumerate() {
                 validate_peer(entry, &old_cidrs, &list.index(j), &mut errors);
             }
         }
     }
-    let types = items(spec, "policyTypes");
+    let types = spec.policy_types();
     if types.len() > 2 {
         let detail = "may not specify more than two policyTypes";
-        errors.push(FieldError::invalid(path.child("policyTypes"), get(spec, "policyTypes"), detail));
+        errors.push(FieldError::invalid(path.child("policyTypes"), spec.policy_types().raw(), detail));
         return errors;
     }
     for (i, kind) in types.iter().enumerate() {
         if kind != "Ingress" && kind != "Egress" {
             let list = path.child("policyTypes");
-            errors.push(FieldError::not_supported(list.index(i), kind, &["Ingress", "Egress"]));
+            errors.push(FieldError::not_supported(list.index(i), &kind.into(), &["Ingress", "Egress"]));
         }
     }
     errors
 }
 
 /// Upstream: `ValidateNetworkPolicyPort`.
-fn validate_policy_port(entry: &Value, path: &Path, errors: &mut Errors) {
-    one_of(entry, "protocol", &["TCP", "UDP", "SCTP"], path, errors);
-    let (first, last) = (get(entry, "port"), get(entry, "endPort"));
+fn validate_policy_port(entry: &NetworkPolicyPort, path: &Path, errors: &mut Errors) {
+    one_of(entry, NetworkPolicyPort::PROTOCOL, &["TCP", "UDP", "SCTP"], path, errors);
+    let (first, last) = (entry.port(), &entry[NetworkPolicyPort::END_PORT]);
     let field_path = path.child("endPort");
     match first {
         Value::Null if !last.is_null() => {
@@ -141,15 +145,15 @@ fn validate_policy_port(entry: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateNetworkPolicyPeer`.
-fn validate_peer(peer: &Value, old_cidrs: &HashSet<&str>, path: &Path, errors: &mut Errors) {
+fn validate_peer(peer: &NetworkPolicyPeer, old_cidrs: &HashSet<&str>, path: &Path, errors: &mut Errors) {
     let mut count = 0;
-    for key in ["podSelector", "namespaceSelector"] {
-        if get(peer, key).is_object() {
+    for (key, selector) in [("podSelector", peer.pod_selector()), ("namespaceSelector", peer.namespace_selector())] {
+        if selector.is_object() {
             count += 1;
-            label_selector::validate(get(peer, key), &path.child(key), errors);
+            label_selector::validate(selector, &path.child(key), errors);
         }
     }
-    let block = get(peer, "ipBlock");
+    let block = peer.ip_block();
     if block.is_object() {
         validate_ip_block(block, old_cidrs, &path.child("ipBlock"), errors);
     }
@@ -161,9 +165,9 @@ fn validate_peer(peer: &Value, old_cidrs: &HashSet<&str>, path: &Path, errors: &
 }
 
 /// Upstream: `ValidateIPBlock`.
-fn validate_ip_block(block: &Value, old_cidrs: &HashSet<&str>, path: &Path, errors: &mut Errors) {
+fn validate_ip_block(block: &IPBlock, old_cidrs: &HashSet<&str>, path: &Path, errors: &mut Errors) {
     let format_errors = |cidr: &str| if old_cidrs.contains(cidr) { Vec::new() } else { validate_cidr_strict(cidr) };
-    let cidr = text(block, "cidr");
+    let cidr = block.cidr();
     if cidr.is_empty() {
         errors.push(FieldError::required(path.child("cidr"), ""));
         return;
@@ -171,31 +175,32 @@ fn validate_ip_block(block: &Value, old_cidrs: &HashSet<&str>, path: &Path, erro
     invalid_each(path.child("cidr"), cidr, format_errors(cidr), errors);
     let Some((network, length)) = parse_cidr_sloppy(cidr) else { return };
     let list = path.child("except");
-    for (i, except) in items(block, "except").iter().enumerate() {
-        let text = except.as_str().unwrap_or("");
+    for (i, text) in block.except().iter().enumerate() {
         invalid_each(list.index(i), text, format_errors(text), errors);
         let inside = |(address, except_length): (IpAddr, u8)| {
             except_length > length && mask(address, length) == mask(network, length)
         };
         if parse_cidr_sloppy(text).is_some_and(|except| !inside(except)) {
-            errors.push(FieldError::invalid(list.index(i), except, "must be a strict subset of `cidr`"));
+            errors.push(FieldError::invalid(list.index(i), &text.into(), "must be a strict subset of `cidr`"));
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{validate, warnings};
-    use kuorum_schema::{Value, json};
+    use super::*;
 
     #[test]
     fn existing_cidrs_are_not_revalidated() {
         let policy = |cidr: &str, except: &str| json!({"spec": {"podSelector": {}, "egress": [{"to": [{"ipBlock": {"cidr": cidr, "except": [except]}}]}]}});
         let non_strict = policy("10.0.0.1/8", "10.1.0.0/16");
-        assert_eq!(validate(&non_strict, &Value::Null)[0].field, "spec.egress[0].to[0].ipBlock.cidr");
-        assert!(validate(&non_strict, &non_strict).is_empty());
         assert_eq!(
-            warnings(&policy("FD00::/8", "fd00:0::/16")),
+            validate(NetworkPolicy::of(&non_strict), NetworkPolicy::of(&Value::Null))[0].field,
+            "spec.egress[0].to[0].ipBlock.cidr"
+        );
+        assert!(validate(NetworkPolicy::of(&non_strict), NetworkPolicy::of(&non_strict)).is_empty());
+        assert_eq!(
+            warnings(NetworkPolicy::of(&policy("FD00::/8", "fd00:0::/16"))),
             [
                 r#"spec.egress[0].to[0].ipBlock.cidr: IPv6 CIDR value "FD00::/8" should be in RFC 5952 canonical format ("fd00::/8")"#,
                 r#"spec.egress[0].to[0].ipBlock.except[0]: IPv6 CIDR value "fd00:0::/16" should be in RFC 5952 canonical format ("fd00::/16")"#,
@@ -217,7 +222,7 @@ mod tests {
             (port(Value::Null, 90.into()), Some("may not be specified when `port` is not specified")),
         ] {
             let policy = json!({"spec": {"podSelector": {}, "ingress": [rule]}});
-            let errors = validate(&policy, &Value::Null);
+            let errors = validate(NetworkPolicy::of(&policy), NetworkPolicy::of(&Value::Null));
             assert_eq!(errors.len(), usize::from(msg.is_some()), "{policy}: {errors:?}");
             assert!(errors.iter().all(|error| error.message.ends_with(msg.unwrap_or(""))), "{errors:?}");
         }

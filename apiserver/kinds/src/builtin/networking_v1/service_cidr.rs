@@ -1,6 +1,7 @@
 //! Validation and table printer for ServiceCIDR.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::networking_v1::ServiceCIDR;
 use kuorum_schema::names;
 
 use crate::field::{Errors, FieldError};
@@ -8,11 +9,10 @@ use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 use crate::validators::invalid_each;
-use crate::value::{get, items};
 
 pub const HOOKS: Hooks = Hooks {
     prepare_update: Some(prepare_update),
-    validate_create: Some(|cidr, _| validate(cidr)),
+    validate_create: Some(|cidr, _| validate(ServiceCIDR::of(cidr))),
     validate_update: Some(validate_update),
     table: Some(TABLE),
     ..Hooks::NONE
@@ -21,7 +21,7 @@ pub const HOOKS: Hooks = Hooks {
 const TABLE: TablePrinter = TablePrinter::new(
     &[NAME, table::field("CIDRs", "string", "io.k8s.api.networking.v1.ServiceCIDRSpec", "cidrs"), AGE],
     |cidr, now| {
-        let list = table::join(items(cidr, "spec.cidrs").iter().filter_map(Value::as_str));
+        let list = table::join(ServiceCIDR::of(cidr).spec().cidrs().iter());
         vec![table::name(cidr), list.into(), table::age(cidr, now)]
     },
 );
@@ -33,11 +33,11 @@ fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
 }
 
 /// Upstream: `ValidateServiceCIDR`.
-fn validate(cidr: &Value) -> Errors {
+fn validate(cidr: &ServiceCIDR) -> Errors {
     let mut errors = Errors::new();
-    let list = items(cidr, "spec.cidrs");
+    let list = cidr.spec().cidrs();
     let path = Path::new("spec.cidrs");
-    let all = get(cidr, "spec.cidrs");
+    let all = list.raw();
     if list.is_empty() {
         errors.push(FieldError::required(path, "at least one CIDR required"));
         return errors;
@@ -47,18 +47,12 @@ fn validate(cidr: &Value) -> Errors {
         errors.push(FieldError::invalid_rendered(path, &rendered, "may only hold up to 2 values"));
         return errors;
     }
-    for (i, item) in list.iter().enumerate() {
-        let text = item.as_str().unwrap_or("");
+    for (i, text) in list.iter().enumerate() {
         invalid_each(path.index(i), text, names::validate_cidr_canonical(text), &mut errors);
     }
     // An invalid CIDR has no family.
-    let is_v6 = |text: &Value| {
-        text.as_str().filter(|text| names::validate_cidr(text).is_empty()).map(|text| text.contains(':'))
-    };
-    if let [first, second] = list
-        && is_v6(first).is_some()
-        && is_v6(first) == is_v6(second)
-    {
+    let is_v6 = |i| list.get(i).filter(|text| names::validate_cidr(text).is_empty()).map(|text| text.contains(':'));
+    if is_v6(0).is_some() && is_v6(0) == is_v6(1) {
         let detail = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
         errors.push(FieldError::invalid(path, all, detail));
     }
@@ -67,20 +61,21 @@ fn validate(cidr: &Value) -> Errors {
 
 /// A second family may be added, but existing CIDRs are immutable. Upstream: `ValidateServiceCIDRUpdate`.
 fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
+    let (new, old) = (ServiceCIDR::of(new), ServiceCIDR::of(old));
     let mut errors = Errors::new();
     if context.subresource == "status" {
         return errors;
     }
-    let (after, before) = (items(new, "spec.cidrs"), items(old, "spec.cidrs"));
+    let (after, before) = (new.spec().cidrs(), old.spec().cidrs());
     let path = Path::new("spec.cidrs");
     let grows = before.len() == 1 && after.len() == 2;
     if after.len() != before.len() && !grows {
-        errors.push(FieldError::invalid(path, get(new, "spec.cidrs"), "field is immutable"));
+        errors.push(FieldError::invalid(path, new.spec().cidrs().raw(), "field is immutable"));
         return errors;
     }
     for (i, (new, old)) in after.iter().zip(before).enumerate() {
         if new != old {
-            errors.push(FieldError::invalid(path.index(i), new, "field is immutable"));
+            errors.push(FieldError::invalid(path.index(i), &new.into(), "field is immutable"));
         }
     }
     if grows {

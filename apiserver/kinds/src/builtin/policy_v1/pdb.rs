@@ -1,19 +1,23 @@
 //! Validation and table printer for PodDisruptionBudget.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::policy_v1::{PodDisruptionBudget, PodDisruptionBudgetSpec, PodDisruptionBudgetStatus};
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 use crate::validators::{non_negative, optional_one_of, validate_int_or_percent, validate_max_100_percent};
-use crate::value::{get, items};
 
 pub const HOOKS: Hooks = Hooks {
-    validate_create: Some(|budget, _| validate(budget)),
-    validate_update: Some(
-        |new, _, context: &Context| if context.subresource == "status" { validate_status(new) } else { validate(new) },
-    ),
+    validate_create: Some(|budget, _| validate(PodDisruptionBudget::of(budget))),
+    validate_update: Some(|new, _, context: &Context| {
+        if context.subresource == "status" {
+            validate_status(PodDisruptionBudget::of(new))
+        } else {
+            validate(PodDisruptionBudget::of(new))
+        }
+    }),
     table: Some(TABLE),
     // Upstream's strategy validates only the spec.
     validates_create_metadata: false,
@@ -35,56 +39,62 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |budget, now| {
-        let bound = |path: &str| match get(budget, path) {
+        let budget = PodDisruptionBudget::of(budget);
+        let bound = |value: &Value| match value {
             Value::Null => "N/A".to_owned(),
             value => table::scalar(value),
         };
         vec![
             table::name(budget),
-            bound("spec.minAvailable").into(),
-            bound("spec.maxUnavailable").into(),
-            table::count(budget, "status.disruptionsAllowed"),
+            bound(budget.spec().min_available()).into(),
+            bound(budget.spec().max_unavailable()).into(),
+            budget.status().disruptions_allowed().into(),
             table::age(budget, now),
         ]
     },
 );
 
 /// Upstream: `ValidatePodDisruptionBudgetSpec`.
-fn validate(budget: &Value) -> Errors {
+fn validate(budget: &PodDisruptionBudget) -> Errors {
     let mut errors = Errors::new();
-    let spec = get(budget, "spec");
+    let spec = budget.spec();
     let path = Path::new("spec");
-    let both = ["minAvailable", "maxUnavailable"];
-    if both.iter().all(|key| !get(spec, key).is_null()) {
+    let both = [("minAvailable", spec.min_available()), ("maxUnavailable", spec.max_unavailable())];
+    if both.iter().all(|(_, bound)| !bound.is_null()) {
         let rendered = format!(
             "{{\"MinAvailable\":{},\"Selector\":{},\"MaxUnavailable\":{},\"UnhealthyPodEvictionPolicy\":{}}}",
-            get(spec, "minAvailable"),
-            crate::label_selector::render(get(spec, "selector")),
-            get(spec, "maxUnavailable"),
-            get(spec, "unhealthyPodEvictionPolicy"),
+            spec.min_available(),
+            crate::label_selector::render(spec.selector()),
+            spec.max_unavailable(),
+            Value::from(spec.unhealthy_pod_eviction_policy()),
         );
         let detail = "minAvailable and maxUnavailable cannot be both set";
         errors.push(FieldError::invalid_rendered(path, &rendered, detail));
     }
-    for key in both {
-        validate_int_or_percent(get(spec, key), path.child(key), &mut errors);
-        validate_max_100_percent(get(spec, key), path.child(key), &mut errors);
+    for (key, bound) in both {
+        validate_int_or_percent(bound, path.child(key), &mut errors);
+        validate_max_100_percent(bound, path.child(key), &mut errors);
     }
-    if get(spec, "selector").is_object() {
-        crate::label_selector::validate(get(spec, "selector"), &path.child("selector"), &mut errors);
+    if spec.selector().is_object() {
+        crate::label_selector::validate(spec.selector(), &path.child("selector"), &mut errors);
     }
     let policies = ["AlwaysAllow", "IfHealthyBudget"];
-    optional_one_of(spec, "unhealthyPodEvictionPolicy", &policies, &path, &mut errors);
+    optional_one_of(spec, PodDisruptionBudgetSpec::UNHEALTHY_POD_EVICTION_POLICY, &policies, &path, &mut errors);
     errors
 }
 
 /// Upstream: `ValidatePodDisruptionBudgetStatusUpdate`.
-fn validate_status(budget: &Value) -> Errors {
+fn validate_status(budget: &PodDisruptionBudget) -> Errors {
     let mut errors = Errors::new();
     let path = Path::new("status");
-    crate::conditions::validate(items(budget, "status.conditions"), &path.child("conditions"), &mut errors);
-    for key in ["disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods"] {
-        non_negative(get(budget, "status"), key, &path, &mut errors);
+    crate::conditions::validate(budget.status().conditions().as_slice(), &path.child("conditions"), &mut errors);
+    for key in [
+        PodDisruptionBudgetStatus::DISRUPTIONS_ALLOWED,
+        PodDisruptionBudgetStatus::CURRENT_HEALTHY,
+        PodDisruptionBudgetStatus::DESIRED_HEALTHY,
+        PodDisruptionBudgetStatus::EXPECTED_PODS,
+    ] {
+        non_negative(budget.status(), key, &path, &mut errors);
     }
     errors
 }

@@ -1,11 +1,11 @@
 //! Defaulting, validation and table printer for PriorityClass.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::scheduling_v1::PriorityClass;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::table::{self, AGE, NAME};
-use crate::value::{flag, set_default, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -28,19 +28,20 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::field("PreemptionPolicy", "string", CLASS, "preemptionPolicy"),
     ],
     |class, now| {
+        let class = PriorityClass::of(class);
         vec![
             table::name(class),
-            table::count(class, "value"),
-            flag(class, "globalDefault").into(),
+            class.value().into(),
+            class.global_default().into(),
             table::age(class, now),
-            text(class, "preemptionPolicy").into(),
+            class.preemption_policy().unwrap_or_default().into(),
         ]
     },
 );
 
 /// Upstream: `SetDefaults_PriorityClass`.
 fn default(class: &mut Value) {
-    set_default(class, "preemptionPolicy", "PreemptLowerPriority");
+    PriorityClass::of_mut(class).preemption_policy_mut().set_default("PreemptLowerPriority");
 }
 
 /// The built-in priority classes and their values.
@@ -50,25 +51,24 @@ const VALUE_MAX: i64 = 1_000_000_000;
 
 /// Upstream: `ValidatePriorityClass`.
 fn validate_create(class: &Value, _: &Context) -> Errors {
+    let class = PriorityClass::of(class);
     let mut errors = Errors::new();
-    let name = text(class, "metadata.name");
+    let name = class.metadata().name();
     if name.starts_with("system-") {
-        let value = crate::value::int(class, "value").unwrap_or(0);
+        let value = class.value();
         let error = match SYSTEM.iter().find(|(system_name, _)| *system_name == name) {
             None => Some(format!("{name} is not a known system priority class")),
             Some((_, system_value)) if value != *system_value => {
                 Some(format!("value of {name} PriorityClass must be {system_value}"))
             }
-            Some(_) if flag(class, "globalDefault") => {
-                Some(format!("globalDefault of {name} PriorityClass must be false"))
-            }
+            Some(_) if class.global_default() => Some(format!("globalDefault of {name} PriorityClass must be false")),
             Some(_) => None,
         };
         if let Some(error) = error {
             let detail = "priority class names with 'system-' prefix are reserved for system use only. error: ";
             errors.push(FieldError::forbidden("metadata.name", &format!("{detail}{error}")));
         }
-    } else if crate::value::int(class, "value").unwrap_or(0) > VALUE_MAX {
+    } else if class.value() > VALUE_MAX {
         let detail = format!("maximum allowed value of a user defined priority is {VALUE_MAX}");
         errors.push(FieldError::forbidden("value", &detail));
     }
@@ -76,9 +76,9 @@ fn validate_create(class: &Value, _: &Context) -> Errors {
     errors
 }
 
-fn validate_preemption_policy(class: &Value, errors: &mut Errors) {
+fn validate_preemption_policy(class: &PriorityClass, errors: &mut Errors) {
     let supported = ["PreemptLowerPriority", "Never"];
-    match text(class, "preemptionPolicy") {
+    match class.preemption_policy().unwrap_or_default() {
         "" => errors.push(FieldError::required("preemptionPolicy", "")),
         policy if supported.contains(&policy) => {}
         policy => errors.push(FieldError::not_supported("preemptionPolicy", &policy.into(), &supported)),
@@ -87,12 +87,13 @@ fn validate_preemption_policy(class: &Value, errors: &mut Errors) {
 
 /// Upstream: `ValidatePriorityClassUpdate`.
 fn validate_update(new: &Value, old: &Value, _: &Context) -> Errors {
+    let (new, old) = (PriorityClass::of(new), PriorityClass::of(old));
     let mut errors = Errors::new();
-    if crate::value::int(new, "value").unwrap_or(0) != crate::value::int(old, "value").unwrap_or(0) {
+    if new.value() != old.value() {
         errors.push(FieldError::forbidden("value", "may not be changed in an update."));
     }
-    if text(new, "preemptionPolicy") != text(old, "preemptionPolicy") {
-        let rendered = crate::value::get(new, "preemptionPolicy");
+    if new.preemption_policy().unwrap_or_default() != old.preemption_policy().unwrap_or_default() {
+        let rendered = &new.preemption_policy().into();
         errors.push(FieldError::invalid("preemptionPolicy", rendered, "field is immutable"));
     }
     errors

@@ -1,7 +1,13 @@
 //! Validation of PersistentVolume, which has exactly one immutable volume source.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{
+    AzureFilePersistentVolumeSource, CSIPersistentVolumeSource, CinderPersistentVolumeSource,
+    GlusterfsPersistentVolumeSource, NodeSelectorRequirement, PersistentVolume, PersistentVolumeSpec as Spec,
+    VolumeNodeAffinity,
+};
 use kuorum_schema::names;
+use kuorum_schema::value::{Name, ToValue};
 
 use super::super::{node_labels, storage};
 use crate::field::{Errors, FieldError};
@@ -10,55 +16,56 @@ use crate::path::Path;
 use crate::pod_template::resources;
 use crate::pod_template::validate::volumes;
 use crate::validators::{invalid_each, optional_one_of, validate_immutable};
-use crate::value::{entries, equal, existing, get, is_set, items, items_mut, text};
+use crate::value::equal;
 use crate::{diff, internal};
 
 /// The volume sources in upstream's validation order, each with its name in field paths.
-const SOURCES: [(&str, &str); 22] = [
-    ("hostPath", "hostPath"),
-    ("gcePersistentDisk", "persistentDisk"),
-    ("awsElasticBlockStore", "awsElasticBlockStore"),
-    ("glusterfs", "glusterfs"),
-    ("flocker", "flocker"),
-    ("nfs", "nfs"),
-    ("rbd", "rbd"),
-    ("quobyte", "quobyte"),
-    ("cephfs", "cephfs"),
-    ("iscsi", "iscsi"),
-    ("cinder", "cinder"),
-    ("fc", "fc"),
-    ("flexVolume", "flexVolume"),
-    ("azureFile", "azureFile"),
-    ("vsphereVolume", "vsphereVolume"),
-    ("photonPersistentDisk", "photonPersistentDisk"),
-    ("portworxVolume", "portworxVolume"),
-    ("azureDisk", "azureDisk"),
-    ("scaleIO", "scaleIO"),
-    ("local", "local"),
-    ("storageos", "storageos"),
-    ("csi", "csi"),
+const SOURCES: [(Name, &str); 22] = [
+    (Spec::HOST_PATH, "hostPath"),
+    (Spec::GCE_PERSISTENT_DISK, "persistentDisk"),
+    (Spec::AWS_ELASTIC_BLOCK_STORE, "awsElasticBlockStore"),
+    (Spec::GLUSTERFS, "glusterfs"),
+    (Spec::FLOCKER, "flocker"),
+    (Spec::NFS, "nfs"),
+    (Spec::RBD, "rbd"),
+    (Spec::QUOBYTE, "quobyte"),
+    (Spec::CEPHFS, "cephfs"),
+    (Spec::ISCSI, "iscsi"),
+    (Spec::CINDER, "cinder"),
+    (Spec::FC, "fc"),
+    (Spec::FLEX_VOLUME, "flexVolume"),
+    (Spec::AZURE_FILE, "azureFile"),
+    (Spec::VSPHERE_VOLUME, "vsphereVolume"),
+    (Spec::PHOTON_PERSISTENT_DISK, "photonPersistentDisk"),
+    (Spec::PORTWORX_VOLUME, "portworxVolume"),
+    (Spec::AZURE_DISK, "azureDisk"),
+    (Spec::SCALE_IO, "scaleIO"),
+    (Spec::LOCAL, "local"),
+    (Spec::STORAGEOS, "storageos"),
+    (Spec::CSI, "csi"),
 ];
 
 /// The sources that support the mount options annotation.
-const MOUNT_OPTIONS: [&str; 13] = [
-    "gcePersistentDisk",
-    "awsElasticBlockStore",
-    "glusterfs",
-    "nfs",
-    "rbd",
-    "quobyte",
-    "iscsi",
-    "cinder",
-    "cephfs",
-    "azureFile",
-    "vsphereVolume",
-    "azureDisk",
-    "photonPersistentDisk",
+const MOUNT_OPTIONS: [Name; 13] = [
+    Spec::GCE_PERSISTENT_DISK,
+    Spec::AWS_ELASTIC_BLOCK_STORE,
+    Spec::GLUSTERFS,
+    Spec::NFS,
+    Spec::RBD,
+    Spec::QUOBYTE,
+    Spec::ISCSI,
+    Spec::CINDER,
+    Spec::CEPHFS,
+    Spec::AZURE_FILE,
+    Spec::VSPHERE_VOLUME,
+    Spec::AZURE_DISK,
+    Spec::PHOTON_PERSISTENT_DISK,
 ];
 pub const MOUNT_OPTIONS_ANNOTATION: &str = "volume.beta.kubernetes.io/mount-options";
 
 /// Upstream: `ValidatePersistentVolume`.
 pub fn create(volume: &Value, _: &Context) -> Errors {
+    let volume = PersistentVolume::of(volume);
     let mut errors = Errors::new();
     validate_spec(volume, &mut errors);
     validate_mount_options(volume, &mut errors);
@@ -67,87 +74,89 @@ pub fn create(volume: &Value, _: &Context) -> Errors {
 
 /// Upstream: `ValidatePersistentVolumeUpdate`.
 pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
+    let new = PersistentVolume::of(new);
     let mut errors = Errors::new();
     if context.subresource.is_empty() {
         // kube-apiserver validates the whole volume a second time on update.
         validate_spec(new, &mut errors);
-        validate_immutable_fields(new, old, &mut errors);
+        validate_immutable_fields(new, PersistentVolume::of(old), &mut errors);
     }
     errors
 }
 
-fn validate_spec(volume: &Value, errors: &mut Errors) {
-    validate_spec_at(get(volume, "spec"), text(volume, "metadata.name"), &Path::new("spec"), errors);
+fn validate_spec(volume: &PersistentVolume, errors: &mut Errors) {
+    validate_spec_at(volume.spec(), volume.metadata().name(), &Path::new("spec"), errors);
 }
 
 /// Upstream: `ValidatePersistentVolumeSpec`.
-fn validate_spec_at(spec: &Value, name: &str, path: &Path, errors: &mut Errors) {
+fn validate_spec_at(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
     validate_access_modes(spec, path, errors);
     validate_capacity(spec, &path.child("capacity"), errors);
-    optional_one_of(spec, "persistentVolumeReclaimPolicy", &["Delete", "Recycle", "Retain"], path, errors);
-    let affinity = get(spec, "nodeAffinity");
+    optional_one_of(spec, Spec::PERSISTENT_VOLUME_RECLAIM_POLICY, &["Delete", "Recycle", "Retain"], path, errors);
+    let affinity = spec.node_affinity();
     if affinity.is_object() {
         let field_path = path.child("nodeAffinity.required");
-        if get(affinity, "required").is_object() {
-            crate::pod_template::validate::validate_node_selector(get(affinity, "required"), &field_path, errors);
+        if affinity.required().is_object() {
+            crate::pod_template::validate::validate_node_selector(affinity.required(), &field_path, errors);
         } else {
             errors.push(FieldError::required(field_path, "must specify required node constraints"));
         }
     }
     validate_sources(spec, name, path, errors);
-    let class = text(spec, "storageClassName");
+    let class = spec.storage_class_name();
     if !class.is_empty() {
         invalid_each(path.child("storageClassName"), class, names::validate_dns1123_subdomain(class), errors);
     }
-    optional_one_of(spec, "volumeMode", &["Block", "Filesystem"], path, errors);
+    optional_one_of(spec, Spec::VOLUME_MODE, &["Block", "Filesystem"], path, errors);
     validate_attributes_class(spec, path, errors);
 }
 
 /// Validates a VolumeAttachment's `inlineVolumeSpec`, which may hold only the fields that a CSI driver needs.
 pub fn validate_inline_spec(spec: &Value, path: &Path, errors: &mut Errors) {
-    let forbid = |key: &str, errors: &mut Errors| {
-        if is_set(spec, key) {
+    let spec = Spec::of(spec);
+    let forbid = |key: Name, errors: &mut Errors| {
+        if spec[key].is_set() {
             let detail = "may not be specified in the context of inline volumes";
-            errors.push(FieldError::forbidden(path.child(key), detail));
+            errors.push(FieldError::forbidden(path.child(key.as_str()), detail));
         }
     };
-    forbid("claimRef", errors);
-    forbid("capacity", errors);
-    if !get(spec, "csi").is_object() {
+    forbid(Spec::CLAIM_REF, errors);
+    forbid(Spec::CAPACITY, errors);
+    if !spec.csi().is_object() {
         errors.push(FieldError::required(path.child("csi"), "has to be specified in the context of inline volumes"));
     }
     validate_access_modes(spec, path, errors);
-    if !matches!(text(spec, "persistentVolumeReclaimPolicy"), "" | "Retain") {
+    if !matches!(spec.persistent_volume_reclaim_policy(), "" | "Retain") {
         let detail = "may only be Retain in the context of inline volumes";
         errors.push(FieldError::forbidden(path.child("persistentVolumeReclaimPolicy"), detail));
     }
-    forbid("nodeAffinity", errors);
+    forbid(Spec::NODE_AFFINITY, errors);
     validate_sources(spec, "", path, errors);
-    forbid("storageClassName", errors);
-    if !matches!(text(spec, "volumeMode"), "" | "Filesystem") {
+    forbid(Spec::STORAGE_CLASS_NAME, errors);
+    if !matches!(spec.volume_mode().unwrap_or_default(), "" | "Filesystem") {
         let detail = "may not specify volumeMode other than Filesystem in the context of inline volumes";
         errors.push(FieldError::forbidden(path.child("volumeMode"), detail));
     }
     validate_attributes_class(spec, path, errors);
 }
 
-fn validate_access_modes(spec: &Value, path: &Path, errors: &mut Errors) {
-    let modes = items(spec, "accessModes");
+fn validate_access_modes(spec: &Spec, path: &Path, errors: &mut Errors) {
+    let modes = spec.access_modes();
     if modes.is_empty() {
         errors.push(FieldError::required(path.child("accessModes"), ""));
     }
     storage::validate_access_modes(modes, path, errors);
 }
 
-fn validate_attributes_class(spec: &Value, path: &Path, errors: &mut Errors) {
-    let Some(class) = get(spec, "volumeAttributesClassName").as_str() else { return };
+fn validate_attributes_class(spec: &Spec, path: &Path, errors: &mut Errors) {
+    let Some(class) = spec.volume_attributes_class_name() else { return };
     let field_path = path.child("volumeAttributesClassName");
     if class.is_empty() {
         errors.push(FieldError::required(field_path, "an empty string is disallowed"));
     } else {
         invalid_each(field_path, class, names::validate_dns1123_subdomain(class), errors);
     }
-    if !get(spec, "csi").is_object() {
+    if !spec.csi().is_object() {
         let detail = "has to be specified when using volumeAttributesClassName";
         errors.push(FieldError::required(path.child("csi"), detail));
     }
@@ -167,23 +176,23 @@ fn is_root(path: &str) -> bool {
 }
 
 /// Upstream: `checkMountOption`.
-fn validate_mount_options(volume: &Value, errors: &mut Errors) {
-    let has = get(volume, "metadata.annotations").get(MOUNT_OPTIONS_ANNOTATION).is_some();
-    if has && !MOUNT_OPTIONS.iter().any(|source| get(get(volume, "spec"), source).is_object()) {
+fn validate_mount_options(volume: &PersistentVolume, errors: &mut Errors) {
+    let has = volume.metadata().annotations().contains_key(MOUNT_OPTIONS_ANNOTATION);
+    if has && !MOUNT_OPTIONS.iter().any(|source| volume.spec()[source].is_object()) {
         let field = format!("metadata.annotations.{MOUNT_OPTIONS_ANNOTATION}");
         errors.push(FieldError::forbidden(field, "may not specify mount options for this volume type"));
     }
 }
 
-fn validate_capacity(spec: &Value, path: &Path, errors: &mut Errors) {
-    let list = get(spec, "capacity");
-    if !is_set(spec, "capacity") {
+fn validate_capacity(spec: &Spec, path: &Path, errors: &mut Errors) {
+    let list = spec.capacity();
+    if list.is_empty() {
         errors.push(FieldError::required(path, ""));
     }
-    if list.get("storage").is_none() || list.as_object().is_some_and(|l| l.len() > 1) {
-        errors.push(FieldError::not_supported(path, list, &["storage"]));
+    if !list.contains_key("storage") || list.len() > 1 {
+        errors.push(FieldError::not_supported(path, list.raw(), &["storage"]));
     }
-    for (name, size) in entries(spec, "capacity") {
+    for (name, size) in list.raw().as_object().into_iter().flatten() {
         let Some(size) = resources::quantity(size) else { continue };
         if size.sign() < 0 {
             let detail = "must be a valid resource quantity";
@@ -196,32 +205,32 @@ fn validate_capacity(spec: &Value, path: &Path, errors: &mut Errors) {
     }
 }
 
-fn validate_sources(spec: &Value, name: &str, path: &Path, errors: &mut Errors) {
+fn validate_sources(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
     let mut count = 0;
     for (source, path_name) in SOURCES {
-        let volume_source = get(spec, source);
+        let volume_source = &spec[source];
         if !volume_source.is_object() {
             continue;
         }
         count += 1;
         // kube-apiserver does not apply the single-source check to `flexVolume`.
-        if count > 1 && source != "flexVolume" {
+        if count > 1 && source != Spec::FLEX_VOLUME {
             let detail = "may not specify more than 1 volume type";
-            let path_name = if source == "cephfs" { "cephFS" } else { source };
+            let path_name = if source == Spec::CEPHFS { "cephFS" } else { source.as_str() };
             errors.push(FieldError::forbidden(path.child(path_name), detail));
             continue;
         }
         let field_path = path.child(path_name);
         match source {
-            "csi" => validate_csi_source(volume_source, &field_path, errors),
-            "local" => {
-                let local = text(volume_source, "path");
+            Spec::CSI => validate_csi_source(spec.csi(), &field_path, errors),
+            Spec::LOCAL => {
+                let local = spec.local().path();
                 if local.is_empty() {
                     errors.push(FieldError::required(field_path.child("path"), ""));
                 } else if local.split('/').any(|part| part == "..") {
                     errors.push(FieldError::invalid(field_path.child("path"), &local.into(), "must not contain '..'"));
                 }
-                if !get(spec, "nodeAffinity").is_object() {
+                if !spec.node_affinity().is_object() {
                     let detail = "Local volume requires node affinity";
                     errors.push(FieldError::required(path.child("nodeAffinity"), detail));
                 }
@@ -234,31 +243,32 @@ fn validate_sources(spec: &Value, name: &str, path: &Path, errors: &mut Errors) 
     if count == 0 {
         errors.push(FieldError::required(path, "must specify a volume type"));
     }
-    if text(spec, "persistentVolumeReclaimPolicy") == "Recycle" && is_root(text(spec, "hostPath.path")) {
+    if spec.persistent_volume_reclaim_policy() == "Recycle" && is_root(spec.host_path().path()) {
         let detail = "may not be 'recycle' for a hostPath mount of '/'";
         errors.push(FieldError::forbidden(path.child("persistentVolumeReclaimPolicy"), detail));
     }
 }
 
 /// Validates a source that pods can also use, plus the namespace fields that only its persistent form has.
-fn validate_shared_source(kind: &str, source: &Value, volume: &str, path: &Path, errors: &mut Errors) {
-    if kind == "iscsi" {
+fn validate_shared_source(kind: Name, source: &Value, volume: &str, path: &Path, errors: &mut Errors) {
+    if kind == Spec::ISCSI {
         volumes::validate_persistent_iscsi(source, volume, path, errors);
         return;
     }
-    volumes::validate_source(kind, source, path, errors);
-    let secret = get(source, "secretRef");
+    volumes::validate_source(kind.as_str(), source, path, errors);
+    // Cinder and StorageOS have the same `secretRef`.
+    let secret = CinderPersistentVolumeSource::of(source).secret_ref();
     let secret_path = path.child("secretRef");
     match kind {
-        "cinder" | "storageos" if secret.is_object() && !is_set(secret, "namespace") => {
+        Spec::CINDER | Spec::STORAGEOS if secret.is_object() && secret.namespace().is_empty() => {
             errors.push(FieldError::required(secret_path.child("namespace"), ""));
         }
-        "azureFile" if get(source, "secretNamespace").as_str() == Some("") => {
+        Spec::AZURE_FILE if AzureFilePersistentVolumeSource::of(source).secret_namespace() == Some("") => {
             errors.push(FieldError::required(path.child("secretNamespace"), ""));
         }
-        "glusterfs" => {
+        Spec::GLUSTERFS => {
             let field_path = path.child("endpointsNamespace");
-            match get(source, "endpointsNamespace").as_str() {
+            match GlusterfsPersistentVolumeSource::of(source).endpoints_namespace() {
                 Some("") => {
                     let detail = "if the endpointnamespace is set, it must be a valid namespace name";
                     errors.push(FieldError::invalid(field_path, &"".into(), detail));
@@ -274,25 +284,26 @@ fn validate_shared_source(kind: &str, source: &Value, volume: &str, path: &Path,
 }
 
 /// Upstream: `validateCSIPersistentVolumeSource`.
-fn validate_csi_source(source: &Value, path: &Path, errors: &mut Errors) {
-    let driver = text(source, "driver");
+fn validate_csi_source(source: &CSIPersistentVolumeSource, path: &Path, errors: &mut Errors) {
+    let driver = source.driver();
     volumes::validate_csi_driver_name(driver, path.child("driver"), errors);
-    if text(source, "volumeHandle").is_empty() {
+    if source.volume_handle().is_empty() {
         errors.push(FieldError::required(path.child("volumeHandle"), ""));
     }
-    for key in
-        ["controllerPublishSecretRef", "controllerExpandSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"]
-    {
-        let reference = get(source, key);
+    for (key, reference) in [
+        ("controllerPublishSecretRef", source.controller_publish_secret_ref()),
+        ("controllerExpandSecretRef", source.controller_expand_secret_ref()),
+        ("nodePublishSecretRef", source.node_publish_secret_ref()),
+        ("nodeExpandSecretRef", source.node_expand_secret_ref()),
+    ] {
         if !reference.is_object() {
             continue;
         }
         let path = path.child(key);
-        for (field, rule) in [
-            ("name", names::validate_dns1123_subdomain as fn(&str) -> Vec<String>),
-            ("namespace", names::validate_dns1123_label),
+        for (field, value, rule) in [
+            ("name", reference.name(), names::validate_dns1123_subdomain as fn(&str) -> Vec<String>),
+            ("namespace", reference.namespace(), names::validate_dns1123_label),
         ] {
-            let value = text(reference, field);
             if value.is_empty() {
                 errors.push(FieldError::required(path.child(field), ""));
             } else {
@@ -303,56 +314,56 @@ fn validate_csi_source(source: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Rejects changes to the source, volume mode and node affinity.
-fn validate_immutable_fields(new: &Value, old: &Value, errors: &mut Errors) {
-    let before = get(old, "spec");
-    let mut after = get(new, "spec").clone();
+fn validate_immutable_fields(new: &PersistentVolume, old: &PersistentVolume, errors: &mut Errors) {
+    let before = old.spec();
+    let mut copy = new.spec().to_value();
+    let after = Spec::of_mut(&mut copy);
     // The expansion secret may be added after creation.
-    let expand_secret_key = "controllerExpandSecretRef";
-    if get(before, "csi").is_object()
-        && get(get(before, "csi"), expand_secret_key).is_null()
-        && let Some(csi) = existing(&mut after, "csi")
+    if before.csi().is_object()
+        && before.csi().controller_expand_secret_ref().is_null()
+        && let Some(csi) = after.csi_mut().existing()
     {
-        crate::value::remove(csi, expand_secret_key);
+        csi.controller_expand_secret_ref_mut().remove();
     }
-    if SOURCES.iter().any(|(source, _)| !equal(get(&after, source), get(before, source))) {
+    if SOURCES.iter().any(|(source, _)| !equal(&after[source], &before[source])) {
         let changes = diff::unified(
             &internal::render_indented("PersistentVolumeSource", before),
-            &internal::render_indented("PersistentVolumeSource", &after),
+            &internal::render_indented("PersistentVolumeSource", after),
         );
         let detail = format!("spec.persistentvolumesource is immutable after creation\n{changes}");
         errors.push(FieldError::forbidden("spec.persistentvolumesource", &detail));
     }
-    validate_immutable(get(&after, "volumeMode"), get(before, "volumeMode"), Path::new("volumeMode"), errors);
-    let (affinity, old_affinity) = (get(&after, "nodeAffinity"), get(before, "nodeAffinity"));
+    validate_immutable(&after.volume_mode().into(), &before.volume_mode().into(), Path::new("volumeMode"), errors);
+    let (affinity, old_affinity) = (after.node_affinity(), before.node_affinity());
     if old_affinity.is_object() && !equal(affinity, old_affinity) && !only_renamed_labels(affinity, old_affinity) {
         let rendered = internal::render("VolumeNodeAffinity", affinity);
         let detail = "field is immutable, except for updating from beta label to GA";
         errors.push(FieldError::invalid_rendered("nodeAffinity", &rendered, detail));
     }
-    if is_set(before, "volumeAttributesClassName") && get(&after, "volumeAttributesClassName").is_null() {
+    if !before.volume_attributes_class_name().unwrap_or_default().is_empty()
+        && after.volume_attributes_class_name().is_none()
+    {
         let detail = "update from non-nil value to nil is forbidden";
         errors.push(FieldError::forbidden("spec.volumeAttributesClassName", detail));
     }
 }
 
 /// Returns whether two affinities differ only by replacing beta labels with their GA names.
-fn only_renamed_labels(after: &Value, before: &Value) -> bool {
-    let mut renamed = before.clone();
-    let terms = |affinity: &Value| items(affinity, "required.nodeSelectorTerms").len();
-    if terms(after) != terms(before) {
+fn only_renamed_labels(after: &VolumeNodeAffinity, before: &VolumeNodeAffinity) -> bool {
+    let new_terms = after.required().node_selector_terms();
+    if new_terms.len() != before.required().node_selector_terms().len() {
         return false;
     }
-    let Some(required) = existing(&mut renamed, "required") else { return false };
-    let new_terms = items(after, "required.nodeSelectorTerms");
-    for (term, new_term) in items_mut(required, "nodeSelectorTerms").iter_mut().zip(new_terms) {
-        for list in ["matchExpressions", "matchFields"] {
-            for (requirement, new) in items_mut(term, list).iter_mut().zip(items(new_term, list)) {
-                let pair = (text(requirement, "key"), text(new, "key"));
-                if node_labels::RENAMED.contains(&pair) {
-                    crate::value::copy_field(requirement, new, "key");
-                }
-            }
+    let mut renamed = before.to_value();
+    let Some(required) = VolumeNodeAffinity::of_mut(&mut renamed).required_mut().existing() else { return false };
+    let rename = |(old, new): (&mut NodeSelectorRequirement, &NodeSelectorRequirement)| {
+        if node_labels::RENAMED.contains(&(old.key(), new.key())) {
+            old.key_mut().copy_from(new);
         }
+    };
+    for (term, new_term) in required.node_selector_terms_mut().items().zip(new_terms) {
+        term.match_expressions_mut().items().zip(new_term.match_expressions()).for_each(rename);
+        term.match_fields_mut().items().zip(new_term.match_fields()).for_each(rename);
     }
     equal(after, &renamed)
 }

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use kuorum_schema::api::core_v1::{Service, ServicePort};
 use kuorum_schema::{Value, json};
-
-use crate::value as json;
 
 /// The labels of allocated IPAddresses, as in kube-apiserver.
 pub const MANAGED_BY: (&str, &str) = ("ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io");
@@ -16,15 +15,16 @@ pub const NODE_PORTS_PREFIX: &str = "/registry/kuorum/nodeports/";
 
 /// Returns a Service's cluster IPs.
 pub fn cluster_ips(service: &Value) -> Vec<IpAddr> {
-    json::items(service, "spec.clusterIPs").iter().filter_map(|ip| ip.as_str()?.parse().ok()).collect()
+    Service::of(service).spec().cluster_ips().iter().filter_map(|ip| ip.parse().ok()).collect()
 }
 
 /// Builds an IPAddress's `parentRef` for a Service.
 pub fn parent_ref(service: &Value) -> Value {
+    let service = Service::of(service);
     json!({
         "resource": "services",
-        "namespace": json::text(service, "metadata.namespace"),
-        "name": json::text(service, "metadata.name"),
+        "namespace": service.metadata().namespace(),
+        "name": service.metadata().name(),
     })
 }
 
@@ -44,17 +44,20 @@ pub fn ip_address_object(address: IpAddr, parent: Value) -> Value {
 
 /// Returns a Service's distinct node ports.
 pub fn node_ports(service: &Value) -> BTreeSet<i64> {
-    let mut ports: BTreeSet<i64> =
-        json::items(service, "spec.ports").iter().filter_map(|p| json::int(p, "nodePort")).collect();
-    ports.extend(json::int(service, "spec.healthCheckNodePort"));
-    ports.remove(&0);
-    ports
+    let spec = Service::of(service).spec();
+    spec.ports()
+        .iter()
+        .map(ServicePort::node_port)
+        .chain([spec.health_check_node_port()])
+        .filter(|port| *port != 0)
+        .collect()
 }
 
 /// Returns the JSON under a node port's key, which names the owning Service for debugging, and the offset at which its
 /// `resourceVersion` belongs.
 pub fn node_port_json(port: i64, service: &Value) -> (String, u32) {
+    let service = Service::of(service);
     let head = r#"{"metadata":{"#;
-    let owner = format!("{}/{}", json::text(service, "metadata.namespace"), json::text(service, "metadata.name"));
+    let owner = format!("{}/{}", service.metadata().namespace(), service.metadata().name());
     (format!("{head}\"name\":\"{port}\"}},\"service\":{}}}", Value::from(owner)), head.len() as u32)
 }

@@ -3,14 +3,15 @@
 //!
 //! kube-apiserver does this before validation, so these errors are reported on their own.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::core_v1::{Service, ServicePort, ServiceSpec};
 
 use super::validate::addresses;
 use super::{has_external_traffic, needs_cluster_ip, needs_health_check_port};
 use crate::field::{Errors, FieldError};
-use crate::value::{child, copy_field, existing, get, index_by, int, is_set, items, items_mut, remove, set, text};
 
 const POLICY: &str = "spec.ipFamilyPolicy";
 
@@ -18,51 +19,49 @@ const POLICY: &str = "spec.ipFamilyPolicy";
 /// primary first.
 pub fn resolve_address_fields(service: &mut Value, old: Option<&Value>, families: &[&str]) -> Errors {
     if let Some(old) = old {
-        keep_allocated(service, old);
+        keep_allocated(Service::of_mut(service), Service::of(old));
     }
     normalize_cluster_ips(service, old);
-    init_ip_families(service, old, families)
+    init_ip_families(Service::of_mut(service), old.map(Service::of), families)
 }
 
 /// Restores allocated values that an update omits, so that a client can resend its original manifest. Upstream:
 /// `patchAllocatedValues`.
-fn keep_allocated(new: &mut Value, old: &Value) {
+fn keep_allocated(new: &mut Service, old: &Service) {
     let node_ports = needs_node_ports(old) && needs_node_ports(new);
     let health = needs_health_check_port(old) && needs_health_check_port(new);
     let addresses = needs_cluster_ip(old) && needs_cluster_ip(new);
-    let Some(spec) = child(new, "spec") else { return };
-    let before = get(old, "spec");
-    for (key, needed) in [("clusterIP", addresses), ("clusterIPs", addresses), ("healthCheckNodePort", health)] {
-        let omitted = !is_set(spec, key) || get(spec, key) == &Value::from(0);
-        if needed && omitted {
-            copy_field(spec, before, key);
-        }
+    let spec = new.spec_mut().or_insert();
+    let before = old.spec();
+    if addresses && spec.cluster_ip().is_empty() {
+        spec.cluster_ip_mut().copy_from(before);
+    }
+    if addresses && spec.cluster_ips().is_empty() {
+        spec.cluster_ips_mut().copy_from(before);
+    }
+    if health && spec.health_check_node_port() == 0 {
+        spec.health_check_node_port_mut().copy_from(before);
     }
     if !node_ports {
         return;
     }
-    let old_ports: HashSet<i64> = items(before, "ports").iter().filter_map(|port| int(port, "nodePort")).collect();
-    let kept: HashSet<i64> = items(spec, "ports")
-        .iter()
-        .filter_map(|port| int(port, "nodePort"))
-        .filter(|number| old_ports.contains(number))
-        .collect();
-    let previous = index_by(items(before, "ports").iter().rev(), "name");
-    for port in items_mut(spec, "ports") {
-        if int(port, "nodePort").unwrap_or(0) == 0
-            && let Some(number) = previous.get(text(port, "name")).and_then(|port| int(port, "nodePort"))
+    let used: HashSet<i64> = spec.ports().iter().map(ServicePort::node_port).collect();
+    let previous: HashMap<&str, i64> = before.ports().iter().map(|port| (port.name(), port.node_port())).collect();
+    for port in spec.ports_mut().items() {
+        if port.node_port() == 0
+            && let Some(&number) = previous.get(port.name())
             && number != 0
-            && !kept.contains(&number)
+            && !used.contains(&number)
         {
-            set(port, "nodePort", number);
+            port.node_port_mut().set(number);
         }
     }
 }
 
 /// Returns whether node ports are allocated for the Service.
-fn needs_node_ports(service: &Value) -> bool {
-    match text(service, "spec.type") {
-        "LoadBalancer" => get(service, "spec.allocateLoadBalancerNodePorts") != &Value::Bool(false),
+fn needs_node_ports(service: &Service) -> bool {
+    match service.spec().r#type() {
+        "LoadBalancer" => service.spec().allocate_load_balancer_node_ports() != Some(false),
         _ => has_external_traffic(service),
     }
 }
@@ -70,68 +69,71 @@ fn needs_node_ports(service: &Value) -> bool {
 /// Keeps `clusterIP` equal to the first of `clusterIPs`. Older clients set only `clusterIP`. Upstream:
 /// `normalizeClusterIPs`.
 pub fn normalize_cluster_ips(service: &mut Value, old: Option<&Value>) {
-    let single = text(service, "spec.clusterIP").to_owned();
-    let Some(spec) = existing(service, "spec") else { return };
+    let (service, old) = (Service::of_mut(service), old.map(Service::of));
+    let single = service.spec().cluster_ip().to_owned();
+    let Some(spec) = service.spec_mut().existing() else { return };
     let Some(old) = old else {
-        if !single.is_empty() && !is_set(spec, "clusterIPs") {
-            set(spec, "clusterIPs", vec![single]);
+        if !single.is_empty() && spec.cluster_ips().is_empty() {
+            spec.cluster_ips_mut().set(vec![single]);
         }
         return;
     };
-    let before = get(old, "spec");
-    let same_single = text(before, "clusterIP") == single;
-    if same_single && !is_set(spec, "clusterIPs") {
-        copy_field(spec, before, "clusterIPs");
+    let before = old.spec();
+    let same_single = before.cluster_ip() == single;
+    if same_single && spec.cluster_ips().is_empty() {
+        spec.cluster_ips_mut().copy_from(before);
     }
-    if !same_single && items(spec, "clusterIPs") == items(before, "clusterIPs") {
-        remove(spec, "clusterIPs");
+    if !same_single && spec.cluster_ips() == before.cluster_ips() {
+        spec.cluster_ips_mut().remove();
         if !single.is_empty() {
-            set(spec, "clusterIPs", vec![single]);
+            spec.cluster_ips_mut().set(vec![single]);
         }
     }
 }
 
 /// Upstream: `initIPFamilyFields`.
-fn init_ip_families(service: &mut Value, old: Option<&Value>, cluster: &[&str]) -> Errors {
+fn init_ip_families(service: &mut Service, old: Option<&Service>, cluster: &[&str]) -> Errors {
     let mut errors = Errors::new();
     if !needs_cluster_ip(service) || old.is_some_and(|old| is_unchanged_prefer_dual_stack(service, old)) {
         return errors;
     }
     // A headless Service without a selector has manually managed endpoints, which may use any family.
-    let headless_selectorless = text(service, "spec.clusterIP") == "None" && !is_set(service, "spec.selector");
-    let Some(spec) = child(service, "spec") else { return errors };
-    if get(spec, "ipFamilyPolicy").is_null() {
-        let policy = match old.map_or("", |old| text(old, POLICY)) {
+    let headless_selectorless = service.spec().cluster_ip() == "None" && service.spec().selector().is_empty();
+    let spec = service.spec_mut().or_insert();
+    if spec.ip_family_policy().is_none() {
+        let policy = match old.map_or("", |old| old.spec().ip_family_policy().unwrap_or_default()) {
             "" if headless_selectorless => "RequireDualStack",
             "" => "SingleStack",
             kept => kept,
         };
-        set(spec, "ipFamilyPolicy", policy);
+        spec.ip_family_policy_mut().set(policy);
     }
     addresses::validate_cluster_ips(spec, old, &mut errors);
     if !errors.is_empty() {
         return errors;
     }
-    let policy = text(spec, "ipFamilyPolicy").to_owned();
+    let policy = spec.ip_family_policy().unwrap_or_default().to_owned();
     let single = policy == "SingleStack";
     if let Some(old) = old {
-        release_secondary(spec, get(old, "spec"), &policy, &mut errors);
+        release_secondary(spec, old.spec(), &policy, &mut errors);
     }
-    for (key, noun) in [("clusterIPs", "cluster IPs"), ("ipFamilies", "IP families")] {
-        if single && items(spec, key).len() == 2 {
+    for (list, noun) in [(spec.cluster_ips(), "cluster IPs"), (spec.ip_families(), "IP families")] {
+        if single && list.len() == 2 {
             let detail = format!("must be 'RequireDualStack' or 'PreferDualStack' when multiple {noun} are specified");
             errors.push(FieldError::invalid(POLICY, &policy.as_str().into(), &detail));
         }
     }
-    let mut families = items(spec, "ipFamilies").to_vec();
-    for (i, ip) in items(spec, "clusterIPs").iter().enumerate().skip(families.len()) {
-        let Some(ip) = ip.as_str().filter(|ip| *ip != "None") else { break };
+    let mut families: Vec<&str> = spec.ip_families().iter().collect();
+    for (i, ip) in spec.cluster_ips().iter().enumerate().skip(families.len()) {
+        if ip == "None" {
+            break;
+        }
         let family = addresses::family(ip);
         if cluster.contains(&family) {
-            families.push(family.into());
+            families.push(family);
         } else {
             let detail = format!("{family} is not configured on this cluster");
-            errors.push(FieldError::invalid(format!("spec.clusterIPs[{i}]"), get(spec, "clusterIPs"), &detail));
+            errors.push(FieldError::invalid(format!("spec.clusterIPs[{i}]"), spec.cluster_ips().raw(), &detail));
         }
     }
     if !errors.is_empty() {
@@ -143,9 +145,9 @@ fn init_ip_families(service: &mut Value, old: Option<&Value>, cluster: &[&str]) 
             errors.push(FieldError::invalid(POLICY, &policy.as_str().into(), detail));
         }
         for (i, family) in families.iter().enumerate() {
-            if !cluster.iter().any(|configured| family == configured) {
+            if !cluster.contains(family) {
                 let path = format!("spec.ipFamilies[{i}]");
-                errors.push(FieldError::invalid(path, family, "not configured on this cluster"));
+                errors.push(FieldError::invalid(path, &(*family).into(), "not configured on this cluster"));
             }
         }
         if !errors.is_empty() {
@@ -153,34 +155,35 @@ fn init_ip_families(service: &mut Value, old: Option<&Value>, cluster: &[&str]) 
         }
     }
     if families.is_empty() {
-        families.extend(cluster.first().map(|family| Value::from(*family)));
+        families.extend(cluster.first().copied());
     }
     if !single && families.len() == 1 && (headless_selectorless || cluster.len() == 2) {
-        families.push(if families[0] == "IPv4" { "IPv6" } else { "IPv4" }.into());
+        families.push(if families[0] == "IPv4" { "IPv6" } else { "IPv4" });
     }
-    set(spec, "ipFamilies", families);
+    let families = Value::from(families);
+    spec.ip_families_mut().set(families);
     errors
 }
 
 /// An unchanged `PreferDualStack` Service keeps its families when the cluster gains or loses one. Upstream:
 /// `isMatchingPreferDualStackClusterIPFields`.
-fn is_unchanged_prefer_dual_stack(new: &Value, old: &Value) -> bool {
-    let prefers = |policy: &Value| policy == "PreferDualStack";
-    let before = get(old, POLICY);
-    text(new, "spec.type") == text(old, "spec.type")
-        && prefers(get(new, POLICY))
-        && (before.is_null() || prefers(before))
-        && ["spec.clusterIPs", "spec.ipFamilies"].iter().all(|list| items(new, list) == items(old, list))
+fn is_unchanged_prefer_dual_stack(new: &Service, old: &Service) -> bool {
+    let (new, old) = (new.spec(), old.spec());
+    new.r#type() == old.r#type()
+        && new.ip_family_policy() == Some("PreferDualStack")
+        && matches!(old.ip_family_policy(), None | Some("PreferDualStack"))
+        && new.cluster_ips() == old.cluster_ips()
+        && new.ip_families() == old.ip_families()
 }
 
 /// Switching to `SingleStack` releases the secondary address and family. Shortening the lists without it is rejected.
-fn release_secondary(spec: &mut Value, before: &Value, policy: &str, errors: &mut Errors) {
-    for (key, noun) in [("clusterIPs", "cluster IP"), ("ipFamilies", "IP family")] {
-        let (new_list, old_list) = (items(spec, key), items(before, key));
+fn release_secondary(spec: &mut ServiceSpec, before: &ServiceSpec, policy: &str, errors: &mut Errors) {
+    for (key, noun) in [(ServiceSpec::CLUSTER_IPS, "cluster IP"), (ServiceSpec::IP_FAMILIES, "IP family")] {
+        let (new_list, old_list) = (Items::<&str>::of(&spec[key]), Items::<&str>::of(&before[key]));
         if policy == "SingleStack" {
             if new_list.len() > 1 && new_list == old_list {
-                let first = new_list[..1].to_vec();
-                set(spec, key, first);
+                let first = Value::from(&new_list.as_slice()[..1]);
+                spec.set_member(key, first);
             }
         } else if !new_list.is_empty() && new_list.len() < old_list.len() {
             let detail = format!("must be 'SingleStack' to release the secondary {noun}");
@@ -194,6 +197,7 @@ mod tests {
     use kuorum_schema::json;
 
     use super::*;
+    use crate::value::{int, items, text};
 
     const BOTH: &[&str] = &["IPv4", "IPv6"];
 

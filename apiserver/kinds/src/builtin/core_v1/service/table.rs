@@ -1,10 +1,10 @@
 //! The table printer for Service. Upstream: `printService`.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{LoadBalancerStatus, Service};
 
 use crate::hooks::TablePrinter;
 use crate::table::{self, AGE, NAME};
-use crate::value::{get, int, items, text};
 
 const SPEC: &str = "io.k8s.api.core.v1.ServiceSpec";
 
@@ -19,10 +19,11 @@ pub const TABLE: TablePrinter = TablePrinter::new(
         table::field("Selector", "string", SPEC, "selector").wide(),
     ],
     |service, now| {
+        let service = Service::of(service);
         vec![
             table::name(service),
-            text(service, "spec.type").into(),
-            table::or_none(text(service, "spec.clusterIP")),
+            service.spec().r#type().into(),
+            table::or_none(service.spec().cluster_ip()),
             format_external_ip(service).into(),
             format_ports(service),
             table::age(service, now),
@@ -32,27 +33,28 @@ pub const TABLE: TablePrinter = TablePrinter::new(
 );
 
 /// Upstream: `getServiceExternalIP`.
-fn format_external_ip(service: &Value) -> String {
-    let external = table::join(items(service, "spec.externalIPs").iter().filter_map(Value::as_str));
-    match text(service, "spec.type") {
+fn format_external_ip(service: &Service) -> String {
+    let external = table::join(service.spec().external_ips().iter());
+    match service.spec().r#type() {
         "ClusterIP" | "NodePort" if external.is_empty() => "<none>".to_owned(),
         "ClusterIP" | "NodePort" => external,
-        "LoadBalancer" => match (format_load_balancer(service, "status.loadBalancer.ingress"), external) {
+        "LoadBalancer" => match (format_load_balancer(service.status().load_balancer()), external) {
             (ingress, external) if ingress.is_empty() && external.is_empty() => "<pending>".to_owned(),
             (ingress, external) if ingress.is_empty() => external,
             (ingress, external) if external.is_empty() => ingress,
             (ingress, external) => format!("{ingress},{external}"),
         },
-        "ExternalName" => text(service, "spec.externalName").to_owned(),
+        "ExternalName" => service.spec().external_name().to_owned(),
         _ => "<unknown>".to_owned(),
     }
 }
 
 /// Formats a load balancer's sorted addresses or host names. Upstream: `loadBalancerStatusStringer`.
-pub fn format_load_balancer(object: &Value, path: &str) -> String {
-    let mut addresses: Vec<&str> = items(object, path)
+pub fn format_load_balancer(status: &LoadBalancerStatus) -> String {
+    let mut addresses: Vec<&str> = status
+        .ingress()
         .iter()
-        .map(|entry| if text(entry, "ip").is_empty() { text(entry, "hostname") } else { text(entry, "ip") })
+        .map(|entry| if entry.ip().is_empty() { entry.hostname() } else { entry.ip() })
         .filter(|entry| !entry.is_empty())
         .collect();
     addresses.sort_unstable();
@@ -60,12 +62,14 @@ pub fn format_load_balancer(object: &Value, path: &str) -> String {
     addresses.join(",")
 }
 
-fn format_ports(service: &Value) -> Value {
-    let rendered: Vec<String> = items(service, "spec.ports")
+fn format_ports(service: &Service) -> Value {
+    let rendered: Vec<String> = service
+        .spec()
+        .ports()
         .iter()
-        .map(|port| match int(port, "nodePort").unwrap_or(0) {
-            0 => format!("{}/{}", get(port, "port"), text(port, "protocol")),
-            node_port => format!("{}:{node_port}/{}", get(port, "port"), text(port, "protocol")),
+        .map(|port| match port.node_port() {
+            0 => format!("{}/{}", port.port(), port.protocol()),
+            node_port => format!("{}:{node_port}/{}", port.port(), port.protocol()),
         })
         .collect();
     table::or_none(&rendered.join(","))

@@ -5,6 +5,8 @@ pub mod addresses;
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{LoadBalancerIngress, Service, ServicePort, ServiceSpec};
+use kuorum_schema::api::{Entries, Items};
 use kuorum_schema::names;
 
 use super::{is_externally_accessible, needs_health_check_port};
@@ -13,7 +15,6 @@ use crate::hooks::Context;
 use crate::metadata;
 use crate::path::Path;
 use crate::validators::{invalid_each, one_of, optional_one_of, required_one_of, validate_port, validate_port_or_name};
-use crate::value::{get, int, is_set, items, text, text_set};
 
 const SPEC: Path = Path::new("spec");
 const TYPES: [&str; 4] = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
@@ -29,27 +30,28 @@ const AFFINITY_SECONDS_MAX: i64 = 86400;
 /// Upstream: `ValidateServiceCreate`.
 pub fn create(service: &Value, _: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate(service, None, &mut errors);
+    validate(Service::of(service), None, &mut errors);
     errors
 }
 
 /// Upstream: `ValidateServiceUpdate`, `ValidateServiceStatusUpdate`.
 pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
+    let (new, old) = (Service::of(new), Service::of(old));
     let mut errors = Errors::new();
     if context.subresource == "status" {
         validate_load_balancer_status(new, old, &mut errors);
         return errors;
     }
-    addresses::validate_upgrade_downgrade(new, old, &mut errors);
-    let is_load_balancer = |service: &Value| text(service, "spec.type") == "LoadBalancer";
-    let class = get(new, "spec.loadBalancerClass");
-    if is_load_balancer(new) && is_load_balancer(old) && class != get(old, "spec.loadBalancerClass") {
-        errors.push(FieldError::invalid("spec.loadBalancerClass", class, "may not change once set"));
+    addresses::validate_upgrade_downgrade(new.spec(), old.spec(), &mut errors);
+    let is_load_balancer = |service: &Service| service.spec().r#type() == "LoadBalancer";
+    let class = new.spec().load_balancer_class();
+    if is_load_balancer(new) && is_load_balancer(old) && class != old.spec().load_balancer_class() {
+        errors.push(FieldError::invalid("spec.loadBalancerClass", &class.into(), "may not change once set"));
     }
-    validate_load_balancer_class(get(new, "spec"), &mut errors);
+    validate_load_balancer_class(new.spec(), &mut errors);
     if needs_health_check_port(old)
         && needs_health_check_port(new)
-        && get(new, "spec.healthCheckNodePort") != get(old, "spec.healthCheckNodePort")
+        && new.spec().health_check_node_port() != old.spec().health_check_node_port()
     {
         errors.push(FieldError::forbidden("spec.healthCheckNodePort", "field is immutable"));
     }
@@ -57,32 +59,31 @@ pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
     errors
 }
 
-fn is_headless(service: &Value) -> bool {
-    addresses::is_headless(get(service, "spec"))
+fn is_headless(service: &Service) -> bool {
+    addresses::is_headless(service.spec())
 }
 
-fn validate(service: &Value, old: Option<&Value>, errors: &mut Errors) {
-    let spec = get(service, "spec");
-    let kind = text(spec, "type");
-    validate_topology_annotations(get(service, "metadata.annotations"), errors);
-    if !is_set(spec, "ports") && !is_headless(service) && kind != "ExternalName" {
+fn validate(service: &Service, old: Option<&Service>, errors: &mut Errors) {
+    let spec = service.spec();
+    let kind = spec.r#type();
+    validate_topology_annotations(service.metadata().annotations(), errors);
+    if spec.ports().is_empty() && !is_headless(service) && kind != "ExternalName" {
         errors.push(FieldError::required(SPEC.child("ports"), ""));
     }
     validate_type_specific_fields(service, kind, errors);
-    validate_ports(items(spec, "ports"), errors);
-    metadata::validate_labels(get(spec, "selector"), &SPEC.child("selector"), errors);
+    validate_ports(spec.ports(), errors);
+    metadata::validate_labels(spec.selector().raw(), &SPEC.child("selector"), errors);
     validate_session_affinity(spec, errors);
     addresses::validate_cluster_ips(spec, old, errors);
-    let old_ips: HashSet<&Value> = old.into_iter().flat_map(|old| items(old, "spec.externalIPs")).collect();
-    for (i, ip) in items(spec, "externalIPs").iter().enumerate() {
+    let old_ips: HashSet<&str> = old.into_iter().flat_map(|old| old.spec().external_ips()).collect();
+    for (i, ip) in spec.external_ips().iter().enumerate() {
         let path = SPEC.child("externalIPs");
-        validate_external_ip(ip.as_str().unwrap_or(""), old_ips.contains(ip), path.index(i), errors);
+        validate_external_ip(ip, old_ips.contains(ip), path.index(i), errors);
     }
-    required_one_of(spec, "type", &TYPES, &SPEC, errors);
+    required_one_of(spec, ServiceSpec::TYPE, &TYPES, &SPEC, errors);
     validate_port_conflicts(spec, kind, errors);
     validate_source_ranges(service, old, errors);
-    let allocates = get(spec, "allocateLoadBalancerNodePorts");
-    if !allocates.is_null() && kind != "LoadBalancer" {
+    if spec.allocate_load_balancer_node_ports().is_some() && kind != "LoadBalancer" {
         errors.push(FieldError::forbidden(SPEC.child("allocateLoadBalancerNodePorts"), LOAD_BALANCER_ONLY));
     }
     validate_load_balancer_class(spec, errors);
@@ -90,9 +91,8 @@ fn validate(service: &Value, old: Option<&Value>, errors: &mut Errors) {
 }
 
 /// Requires the current and deprecated topology annotations to agree.
-fn validate_topology_annotations(annotations: &Value, errors: &mut Errors) {
-    let value = |key: &str| annotations.get(key).and_then(Value::as_str);
-    if let (Some(mode), Some(hints)) = (value(TOPOLOGY_MODE), value(TOPOLOGY_HINTS))
+fn validate_topology_annotations(annotations: Entries<&str>, errors: &mut Errors) {
+    if let (Some(mode), Some(hints)) = (annotations.get(TOPOLOGY_MODE), annotations.get(TOPOLOGY_HINTS))
         && mode != hints
     {
         let detail = format!("must match annotations[{TOPOLOGY_HINTS}] when both are specified");
@@ -101,15 +101,16 @@ fn validate_topology_annotations(annotations: &Value, errors: &mut Errors) {
     }
 }
 
-fn validate_type_specific_fields(service: &Value, kind: &str, errors: &mut Errors) {
-    let spec = get(service, "spec");
+fn validate_type_specific_fields(service: &Service, kind: &str, errors: &mut Errors) {
+    let spec = service.spec();
     if kind == "ExternalName" {
-        for key in ["clusterIPs", "ipFamilies", "ipFamilyPolicy"] {
-            if is_set(spec, key) {
-                errors.push(FieldError::forbidden(SPEC.child(key), "may not be set for ExternalName services"));
+        for key in [ServiceSpec::CLUSTER_IPS, ServiceSpec::IP_FAMILIES, ServiceSpec::IP_FAMILY_POLICY] {
+            if spec[key].is_set() {
+                errors
+                    .push(FieldError::forbidden(SPEC.child(key.as_str()), "may not be set for ExternalName services"));
             }
         }
-        let name = text(spec, "externalName");
+        let name = spec.external_name();
         let name = name.strip_suffix('.').unwrap_or(name);
         if name.is_empty() {
             errors.push(FieldError::required(SPEC.child("externalName"), ""));
@@ -124,12 +125,12 @@ fn validate_type_specific_fields(service: &Value, kind: &str, errors: &mut Error
 }
 
 /// Upstream: `validateServicePort`.
-fn validate_ports(list: &[Value], errors: &mut Errors) {
+fn validate_ports(list: Items<&ServicePort>, errors: &mut Errors) {
     let path = SPEC.child("ports");
     let mut seen: HashSet<&str> = HashSet::new();
     for (i, entry) in list.iter().enumerate() {
         let path = path.index(i);
-        let name = text(entry, "name");
+        let name = entry.name();
         if name.is_empty() {
             if list.len() > 1 {
                 errors.push(FieldError::required(path.child("name"), ""));
@@ -140,22 +141,22 @@ fn validate_ports(list: &[Value], errors: &mut Errors) {
                 errors.push(FieldError::duplicate(path.child("name"), &name.into()));
             }
         }
-        validate_port(get(entry, "port"), path.child("port"), errors);
-        required_one_of(entry, "protocol", &["SCTP", "TCP", "UDP"], &path, errors);
-        validate_port_or_name(get(entry, "targetPort"), path.child("targetPort"), errors);
-        if let Some(protocol) = get(entry, "appProtocol").as_str() {
+        validate_port(&entry.port().into(), path.child("port"), errors);
+        required_one_of(entry, ServicePort::PROTOCOL, &["SCTP", "TCP", "UDP"], &path, errors);
+        validate_port_or_name(entry.target_port(), path.child("targetPort"), errors);
+        if let Some(protocol) = entry.app_protocol() {
             invalid_each(path.child("appProtocol"), protocol, names::validate_qualified_name(protocol), errors);
         }
     }
 }
 
-fn validate_session_affinity(spec: &Value, errors: &mut Errors) {
-    required_one_of(spec, "sessionAffinity", &["ClientIP", "None"], &SPEC, errors);
-    let config = get(spec, "sessionAffinityConfig");
+fn validate_session_affinity(spec: &ServiceSpec, errors: &mut Errors) {
+    required_one_of(spec, ServiceSpec::SESSION_AFFINITY, &["ClientIP", "None"], &SPEC, errors);
+    let config = spec.session_affinity_config();
     let path = SPEC.child("sessionAffinityConfig");
-    match text(spec, "sessionAffinity") {
+    match spec.session_affinity() {
         "ClientIP" => {
-            let seconds = int(config, "clientIP.timeoutSeconds").unwrap_or(0);
+            let seconds = config.client_ip().timeout_seconds().unwrap_or(0);
             if !(1..=AFFINITY_SECONDS_MAX).contains(&seconds) {
                 let detail = format!("must be greater than 0 and less than {AFFINITY_SECONDS_MAX}");
                 errors.push(FieldError::invalid(path.child("clientIP.timeoutSeconds"), &seconds.into(), &detail));
@@ -200,29 +201,29 @@ pub fn validate_endpoint_ip(text: &str, path: Path, errors: &mut Errors) {
 }
 
 /// Rejects node ports on a ClusterIP Service, and duplicate ports or node ports.
-fn validate_port_conflicts(spec: &Value, kind: &str, errors: &mut Errors) {
+fn validate_port_conflicts(spec: &ServiceSpec, kind: &str, errors: &mut Errors) {
     let path = SPEC.child("ports");
-    let list = items(spec, "ports");
+    let list = spec.ports();
     for (i, entry) in list.iter().enumerate() {
         let path = path.index(i);
-        if kind == "ClusterIP" && int(entry, "nodePort").unwrap_or(0) != 0 {
+        if kind == "ClusterIP" && entry.node_port() != 0 {
             let detail = "may not be used when `type` is 'ClusterIP'";
             errors.push(FieldError::forbidden(path.child("nodePort"), detail));
         }
     }
-    let mut seen: HashSet<(Option<i64>, &str)> = HashSet::new();
-    for (i, entry) in list.iter().enumerate().filter(|(_, entry)| int(entry, "nodePort").unwrap_or(0) != 0) {
-        if !seen.insert((int(entry, "nodePort"), text(entry, "protocol"))) {
-            errors.push(FieldError::duplicate(path.index(i).child("nodePort"), get(entry, "nodePort")));
+    let mut seen: HashSet<(i64, &str)> = HashSet::new();
+    for (i, entry) in list.iter().enumerate().filter(|(_, entry)| entry.node_port() != 0) {
+        if !seen.insert((entry.node_port(), entry.protocol())) {
+            errors.push(FieldError::duplicate(path.index(i).child("nodePort"), &entry.node_port().into()));
         }
     }
     seen.clear();
     for (i, entry) in list.iter().enumerate() {
-        if !seen.insert((int(entry, "port"), text(entry, "protocol"))) {
+        if !seen.insert((entry.port(), entry.protocol())) {
             let rendered = format!(
                 "{{\"Name\":\"\",\"Protocol\":{},\"AppProtocol\":null,\"Port\":{},\"TargetPort\":0,\"NodePort\":0}}",
-                get(entry, "protocol"),
-                get(entry, "port"),
+                entry[ServicePort::PROTOCOL],
+                entry[ServicePort::PORT],
             );
             errors.push(FieldError::duplicate_rendered(path.index(i), &rendered));
         }
@@ -231,33 +232,31 @@ fn validate_port_conflicts(spec: &Value, kind: &str, errors: &mut Errors) {
 
 /// Validates the source ranges in the field or, if that is empty, in the annotation. Surrounding whitespace is allowed,
 /// and existing values are not revalidated.
-fn validate_source_ranges(service: &Value, old: Option<&Value>, errors: &mut Errors) {
-    let is_load_balancer = text(service, "spec.type") == "LoadBalancer";
-    let ranges = items(service, "spec.loadBalancerSourceRanges");
+fn validate_source_ranges(service: &Service, old: Option<&Service>, errors: &mut Errors) {
+    let is_load_balancer = service.spec().r#type() == "LoadBalancer";
+    let ranges = service.spec().load_balancer_source_ranges();
     if !ranges.is_empty() {
         let path = SPEC.child("LoadBalancerSourceRanges");
         if !is_load_balancer {
             errors.push(FieldError::forbidden(path, LOAD_BALANCER_ONLY));
         }
-        let trimmed = |range: &Value| range.as_str().unwrap_or("").trim().to_owned();
-        let before = old.map_or(&[][..], |old| items(old, "spec.loadBalancerSourceRanges"));
-        let old_ranges: HashSet<String> = before.iter().map(trimmed).collect();
-        for (i, range) in ranges.iter().map(trimmed).enumerate() {
-            if !old_ranges.contains(&range) {
-                invalid_each(path.index(i), &range, names::validate_cidr_strict(&range), errors);
+        let before = old.into_iter().flat_map(|old| old.spec().load_balancer_source_ranges());
+        let old_ranges: HashSet<&str> = before.map(str::trim).collect();
+        for (i, range) in ranges.iter().map(str::trim).enumerate() {
+            if !old_ranges.contains(range) {
+                invalid_each(path.index(i), range, names::validate_cidr_strict(range), errors);
             }
         }
         return;
     }
-    let annotation = |service: &Value| get(service, "metadata.annotations").get(SOURCE_RANGES).cloned();
-    let Some(value) = annotation(service) else { return };
+    let Some(value) = service.metadata().annotations().get(SOURCE_RANGES) else { return };
     let annotations = Path::new("metadata.annotations");
     let path = annotations.key(SOURCE_RANGES);
     if !is_load_balancer {
         errors.push(FieldError::forbidden(path, LOAD_BALANCER_ONLY));
     }
-    let text = value.as_str().unwrap_or("").trim();
-    if !text.is_empty() && old.and_then(annotation).as_ref() != Some(&value) {
+    let text = value.trim();
+    if !text.is_empty() && old.and_then(|old| old.metadata().annotations().get(SOURCE_RANGES)) != Some(value) {
         for range in text.split(',').map(str::trim) {
             invalid_each(path, range, names::validate_cidr_strict(range), errors);
         }
@@ -265,10 +264,10 @@ fn validate_source_ranges(service: &Value, old: Option<&Value>, errors: &mut Err
 }
 
 /// Upstream: `validateLoadBalancerClassField`.
-fn validate_load_balancer_class(spec: &Value, errors: &mut Errors) {
-    let Some(class) = get(spec, "loadBalancerClass").as_str() else { return };
+fn validate_load_balancer_class(spec: &ServiceSpec, errors: &mut Errors) {
+    let Some(class) = spec.load_balancer_class() else { return };
     let path = SPEC.child("loadBalancerClass");
-    if text(spec, "type") == "LoadBalancer" {
+    if spec.r#type() == "LoadBalancer" {
         invalid_each(path, class, names::validate_qualified_name(class), errors);
     } else {
         errors.push(FieldError::forbidden(path, LOAD_BALANCER_ONLY));
@@ -276,17 +275,17 @@ fn validate_load_balancer_class(spec: &Value, errors: &mut Errors) {
 }
 
 /// Upstream: `validateServiceExternalTrafficPolicy`, `validateServiceTrafficDistribution`.
-fn validate_traffic_policies(service: &Value, errors: &mut Errors) {
-    let spec = get(service, "spec");
-    let external = text(spec, "externalTrafficPolicy");
+fn validate_traffic_policies(service: &Service, errors: &mut Errors) {
+    let spec = service.spec();
+    let external = spec.external_traffic_policy();
     if is_externally_accessible(service) {
-        required_one_of(spec, "externalTrafficPolicy", &["Cluster", "Local"], &SPEC, errors);
+        required_one_of(spec, ServiceSpec::EXTERNAL_TRAFFIC_POLICY, &["Cluster", "Local"], &SPEC, errors);
     } else if !external.is_empty() {
         let detail = "may only be set for externally-accessible services";
         errors.push(FieldError::invalid(SPEC.child("externalTrafficPolicy"), &external.into(), detail));
     }
     let path = SPEC.child("healthCheckNodePort");
-    match (needs_health_check_port(service), int(spec, "healthCheckNodePort").unwrap_or(0)) {
+    match (needs_health_check_port(service), spec.health_check_node_port()) {
         (false, 0) => {}
         (false, check) => {
             let detail = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
@@ -295,52 +294,52 @@ fn validate_traffic_policies(service: &Value, errors: &mut Errors) {
         (true, 0) => errors.push(FieldError::required(path, "")),
         (true, check) => validate_port(&check.into(), path, errors),
     }
-    optional_one_of(spec, "internalTrafficPolicy", &["Cluster", "Local"], &SPEC, errors);
+    optional_one_of(spec, ServiceSpec::INTERNAL_TRAFFIC_POLICY, &["Cluster", "Local"], &SPEC, errors);
     let distributions = ["PreferClose", "PreferSameZone", "PreferSameNode"];
-    if !get(spec, "trafficDistribution").is_null() {
-        one_of(spec, "trafficDistribution", &distributions, &SPEC, errors);
+    if spec.traffic_distribution().is_some() {
+        one_of(spec, ServiceSpec::TRAFFIC_DISTRIBUTION, &distributions, &SPEC, errors);
     }
 }
 
 /// Addresses that `old` already has are not revalidated. Upstream: `ValidateLoadBalancerStatus`.
-fn validate_load_balancer_status(service: &Value, old: &Value, errors: &mut Errors) {
+fn validate_load_balancer_status(service: &Service, old: &Service, errors: &mut Errors) {
     let path = Path::new("status.loadBalancer.ingress");
-    let ingresses = items(service, "status.loadBalancer.ingress");
-    if !ingresses.is_empty() && text(service, "spec.type") != "LoadBalancer" {
+    let ingresses = service.status().load_balancer().ingress();
+    if !ingresses.is_empty() && service.spec().r#type() != "LoadBalancer" {
         errors.push(FieldError::forbidden(path, "may only be used when `spec.type` is 'LoadBalancer'"));
         return;
     }
-    let old_ips = text_set(items(old, "status.loadBalancer.ingress"), "ip");
+    let old_ips: HashSet<&str> = old.status().load_balancer().ingress().iter().map(LoadBalancerIngress::ip).collect();
     for (i, ingress) in ingresses.iter().enumerate() {
         let path = path.index(i);
-        let ip = text(ingress, "ip");
+        let ip = ingress.ip();
         if !old_ips.contains(ip) {
             validate_ingress_ip(ip, &path, errors);
         }
-        match (ip, get(ingress, "ipMode")) {
-            ("", Value::Null) => {}
+        match (ip, ingress.ip_mode()) {
+            ("", None) => {}
             ("", _) => {
                 errors.push(FieldError::forbidden(path.child("ipMode"), "may not be specified when `ip` is not set"));
             }
-            (_, Value::Null) => {
+            (_, None) => {
                 errors.push(FieldError::required(path.child("ipMode"), "must be specified when `ip` is set"));
             }
-            _ => one_of(ingress, "ipMode", &["Proxy", "VIP"], &path, errors),
+            _ => one_of(ingress, LoadBalancerIngress::IP_MODE, &["Proxy", "VIP"], &path, errors),
         }
-        validate_ingress_hostname(text(ingress, "hostname"), &path, errors);
+        validate_ingress_hostname(ingress.hostname(), &path, errors);
     }
 }
 
 /// Validates one load balancer entry in an Ingress status.
-pub fn validate_load_balancer_ingress(ingress: &Value, path: &Path, errors: &mut Errors) {
-    validate_ingress_ip(text(ingress, "ip"), path, errors);
-    validate_ingress_hostname(text(ingress, "hostname"), path, errors);
+pub fn validate_load_balancer_ingress(ingress: &LoadBalancerIngress, path: &Path, errors: &mut Errors) {
+    validate_ingress_ip(ingress.ip(), path, errors);
+    validate_ingress_hostname(ingress.hostname(), path, errors);
 }
 
 /// Warns about non-canonical load balancer addresses in a Service or Ingress status.
 pub fn load_balancer_warnings(object: &Value) -> Vec<String> {
-    let ingresses = items(object, "status.loadBalancer.ingress").iter().enumerate();
-    let warning = ingresses.filter_map(|(i, ingress)| Some((i, names::ip_warning(text(ingress, "ip"))?)));
+    let ingresses = Service::of(object).status().load_balancer().ingress().iter().enumerate();
+    let warning = ingresses.filter_map(|(i, ingress)| Some((i, names::ip_warning(ingress.ip())?)));
     warning.map(|(i, warning)| format!("status.loadBalancer.ingress[{i}]: {warning}")).collect()
 }
 

@@ -3,11 +3,12 @@
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::core_v1::{Service, ServiceSpec};
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::validators::{invalid_each, optional_one_of};
-use crate::value::{get, items, text};
 
 const SPEC: Path = Path::new("spec");
 const IMMUTABLE_DETAIL: &str = "may not change once set";
@@ -18,20 +19,20 @@ pub fn family(ip: &str) -> &'static str {
 }
 
 /// Returns whether `clusterIPs` is exactly `["None"]`.
-pub fn is_headless(spec: &Value) -> bool {
-    matches!(items(spec, "clusterIPs"), [only] if only == "None")
+pub fn is_headless(spec: &ServiceSpec) -> bool {
+    matches!(spec.cluster_ips().as_slice(), [only] if only == "None")
 }
 
 /// Validates the address fields independently of the cluster's configuration. Addresses in `old` are not revalidated.
 /// Upstream: `ValidateServiceClusterIPsRelatedFields`.
-pub fn validate_cluster_ips(spec: &Value, old: Option<&Value>, errors: &mut Errors) {
-    if text(spec, "type") == "ExternalName" {
+pub fn validate_cluster_ips(spec: &ServiceSpec, old: Option<&Service>, errors: &mut Errors) {
+    if spec.r#type() == "ExternalName" {
         return;
     }
-    let ips = items(spec, "clusterIPs");
+    let ips = spec.cluster_ips();
     let path = SPEC.child("clusterIPs");
-    let all = get(spec, "clusterIPs");
-    match (ips.first(), text(spec, "clusterIP")) {
+    let all = ips.raw();
+    match (ips.first(), spec.cluster_ip()) {
         (None, "") => {}
         (None, _) => errors.push(FieldError::required(path, "")),
         (Some(_), "") => {
@@ -42,20 +43,19 @@ pub fn validate_cluster_ips(spec: &Value, old: Option<&Value>, errors: &mut Erro
         }
         _ => {}
     }
-    let mut seen: HashSet<&Value> = HashSet::new();
-    for (i, family) in items(spec, "ipFamilies").iter().enumerate() {
+    let mut seen: HashSet<&str> = HashSet::new();
+    for (i, family) in spec.ip_families().iter().enumerate() {
         let field_path = SPEC.child("ipFamilies");
         if family != "IPv4" && family != "IPv6" {
-            errors.push(FieldError::not_supported(field_path.index(i), family, &["IPv4", "IPv6"]));
+            errors.push(FieldError::not_supported(field_path.index(i), &family.into(), &["IPv4", "IPv6"]));
         }
         if !seen.insert(family) {
-            errors.push(FieldError::duplicate(field_path.index(i), family));
+            errors.push(FieldError::duplicate(field_path.index(i), &family.into()));
         }
     }
     let policies = ["PreferDualStack", "RequireDualStack", "SingleStack"];
-    optional_one_of(spec, "ipFamilyPolicy", &policies, &SPEC, errors);
+    optional_one_of(spec, ServiceSpec::IP_FAMILY_POLICY, &policies, &SPEC, errors);
 
-    let old_ips = old.map_or(&[][..], |old| items(old, "spec.clusterIPs"));
     let mut valid = true;
     for (i, ip) in ips.iter().enumerate() {
         if i == 0 && ip == "None" {
@@ -65,8 +65,7 @@ pub fn validate_cluster_ips(spec: &Value, old: Option<&Value>, errors: &mut Erro
             }
             continue;
         }
-        if !old_ips.contains(ip) {
-            let ip = ip.as_str().unwrap_or("");
+        if !old.is_some_and(|old| old.spec().cluster_ips().contains(ip)) {
             let messages = kuorum_schema::names::validate_ip_strict(ip);
             valid &= messages.is_empty();
             invalid_each(path.index(i), ip, messages, errors);
@@ -78,7 +77,7 @@ pub fn validate_cluster_ips(spec: &Value, old: Option<&Value>, errors: &mut Erro
     if !valid {
         return;
     }
-    let family_at = |i: usize| ips.get(i).and_then(Value::as_str).map(family);
+    let family_at = |i: usize| ips.get(i).map(family);
     // Multiple addresses must cover both families.
     if ips.len() > 1 && (1..ips.len()).all(|i| family_at(i) == family_at(0)) {
         errors.push(FieldError::invalid(path, all, "may specify no more than one IP for each IP family"));
@@ -86,27 +85,25 @@ pub fn validate_cluster_ips(spec: &Value, old: Option<&Value>, errors: &mut Erro
     if is_headless(spec) {
         return;
     }
-    for (i, (ip, expected)) in ips.iter().zip(items(spec, "ipFamilies")).enumerate() {
-        let expected = expected.as_str().unwrap_or("");
+    for (i, (ip, expected)) in ips.iter().zip(spec.ip_families()).enumerate() {
         if matches!(expected, "IPv4" | "IPv6") && family_at(i) != Some(expected) {
             let detail = format!("expected an {expected} value as indicated by `ipFamilies[{i}]`");
-            errors.push(FieldError::invalid(path.index(i), ip, &detail));
+            errors.push(FieldError::invalid(path.index(i), &ip.into(), &detail));
         }
     }
 }
 
 /// A secondary address or family may be added or removed. The primary is immutable unless the type changes to or from
 /// ExternalName. Upstream: `validateUpgradeDowngradeClusterIPs`, `validateUpgradeDowngradeIPFamilies`.
-pub fn validate_upgrade_downgrade(new: &Value, old: &Value, errors: &mut Errors) {
-    let (new, old) = (get(new, "spec"), get(old, "spec"));
-    let external = |spec: &Value| text(spec, "type") == "ExternalName";
+pub fn validate_upgrade_downgrade(new: &ServiceSpec, old: &ServiceSpec, errors: &mut Errors) {
+    let external = |spec: &ServiceSpec| spec.r#type() == "ExternalName";
     if external(new) || external(old) || (is_headless(new) && is_headless(old)) {
         return;
     }
-    let ips = get(new, "clusterIPs");
-    let (new_list, old_list) = (items(new, "clusterIPs"), items(old, "clusterIPs"));
+    let ips = new.cluster_ips().raw();
+    let (new_list, old_list) = (new.cluster_ips(), old.cluster_ips());
     if new_list.len() == old_list.len() {
-        for i in (0..new_list.len()).filter(|i| new_list[*i] != old_list[*i]) {
+        for i in (0..new_list.len()).filter(|i| new_list.get(*i) != old_list.get(*i)) {
             errors.push(FieldError::invalid(SPEC.child("clusterIPs").index(i), ips, IMMUTABLE_DETAIL));
         }
     } else {
@@ -117,10 +114,10 @@ pub fn validate_upgrade_downgrade(new: &Value, old: &Value, errors: &mut Errors)
         return;
     }
     let families_path = SPEC.child("ipFamilies");
-    let (new_list, old_list) = (items(new, "ipFamilies"), items(old, "ipFamilies"));
+    let (new_list, old_list) = (new.ip_families(), old.ip_families());
     if new_list.len() == old_list.len() {
         for _ in new_list.iter().zip(old_list).filter(|(new_family, old_family)| new_family != old_family) {
-            errors.push(FieldError::invalid(families_path.index(0), get(new, "ipFamilies"), IMMUTABLE_DETAIL));
+            errors.push(FieldError::invalid(families_path.index(0), new.ip_families().raw(), IMMUTABLE_DETAIL));
         }
     } else {
         // kube-apiserver reports the addresses here, not the families.
@@ -132,8 +129,8 @@ pub fn validate_upgrade_downgrade(new: &Value, old: &Value, errors: &mut Errors)
 fn validate_primary_unchanged(
     list: &str,
     noun: &str,
-    new_list: &[Value],
-    old_list: &[Value],
+    new_list: Items<&str>,
+    old_list: Items<&str>,
     rendered: &Value,
     errors: &mut Errors,
 ) {
@@ -150,9 +147,15 @@ fn validate_primary_unchanged(
     }
 }
 
-fn validate_secondary_release(spec: &Value, noun: &str, new_list: &[Value], old_list: &[Value], errors: &mut Errors) {
-    if new_list.len() == 1 && old_list.len() > 1 && text(spec, "ipFamilyPolicy") != "SingleStack" {
+fn validate_secondary_release(
+    spec: &ServiceSpec,
+    noun: &str,
+    new_list: Items<&str>,
+    old_list: Items<&str>,
+    errors: &mut Errors,
+) {
+    if new_list.len() == 1 && old_list.len() > 1 && spec.ip_family_policy() != Some("SingleStack") {
         let detail = format!("must be set to 'SingleStack' when releasing the secondary {noun}");
-        errors.push(FieldError::invalid(SPEC.child("ipFamilyPolicy"), get(spec, "ipFamilyPolicy"), &detail));
+        errors.push(FieldError::invalid(SPEC.child("ipFamilyPolicy"), &spec.ip_family_policy().into(), &detail));
     }
 }
