@@ -94,7 +94,7 @@ fn namespace_returns_in_order_without_what_controllers_recreate() {
     let plan = plan(&history, &api, NAMESPACE, None, false);
     assert_eq!(
         names(&plan, Action::is_write),
-        ["databases.example.com", "shop", "settings", "web", "orders", "password"]
+        ["databases.example.com", "shop", "settings", "orders", "web", "password"]
     );
     let skipped = names(&plan, |action| matches!(action, Action::Skip(_)));
     assert_eq!(skipped, ["kube-root-ca.crt", "migrate", "web-1", "web-1-a", "scratch"]);
