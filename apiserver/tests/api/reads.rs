@@ -261,6 +261,18 @@ fn packed(i: usize) -> bytes::Bytes {
 }
 
 #[tokio::test]
+async fn a_drain_sends_a_last_bookmark() {
+    let server = Server::start().await;
+    let mut watch = WatchStream::start(&server, "resourceVersion=0&allowWatchBookmarks=true", "*/*").await;
+    server.app.drain.cancel();
+    let mut last = None;
+    while let Some(event) = watch.next().await {
+        last = Some(event);
+    }
+    assert_eq!(last.unwrap()["type"], "BOOKMARK");
+}
+
+#[tokio::test]
 async fn a_drain_ends_watches_cleanly() {
     let server = Server::start().await;
     let mut watch = WatchStream::start(&server, "resourceVersion=0", "*/*").await;

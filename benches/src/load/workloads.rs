@@ -17,7 +17,7 @@ pub const CUSTOM_GROUP: &str = "load.kuorum.dev";
 
 /// What differs between Pods.
 pub struct PodSpec<'a> {
-    /// A Pod with two containers has 7.4 kB once it runs. Before that, one with three has as much, and one with four has
+    /// A Pod with two containers has 7.4 kB once it runs. Before that, one with three has 7.9 kB, and one with four has
     /// 10 kB.
     pub containers: usize,
     pub image_tag: &'a str,
