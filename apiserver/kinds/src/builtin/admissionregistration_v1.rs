@@ -8,9 +8,9 @@ mod webhook;
 pub mod webhook_client;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
-use crate::value::text;
 
 /// Name suffix reserved for configurations that are loaded from static manifests at startup.
 const RESERVED_SUFFIX: &str = ".static.k8s.io";
@@ -23,7 +23,7 @@ fn reserved_name_warnings(object: &Value, _: Option<&Value>) -> Vec<String> {
              and cannot be managed via the API"
         )
     };
-    text(object, "metadata.name").ends_with(RESERVED_SUFFIX).then(warning).into_iter().collect()
+    PartialObjectMetadata::of(object).metadata().name().ends_with(RESERVED_SUFFIX).then(warning).into_iter().collect()
 }
 
 const CLUSTER: ResourceDescriptor = ResourceDescriptor {

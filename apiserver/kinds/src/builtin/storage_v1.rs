@@ -7,11 +7,10 @@ pub mod storage_class;
 mod volume_attachment;
 mod volume_attributes_class;
 
-use kuorum_schema::Value;
+use kuorum_schema::api::Entries;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
 use crate::field::{Errors, FieldError};
-use crate::value::entries;
 
 const NAMESPACED: ResourceDescriptor =
     ResourceDescriptor { group: "storage.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
@@ -81,18 +80,17 @@ const PARAMETERS_MAX: usize = 512;
 const PARAMETERS_BYTES_MAX: usize = 256 * 1024;
 
 /// Validates the parameters of a StorageClass or VolumeAttributesClass. Upstream: `validateParameters`.
-fn validate_parameters(class: &Value, errors: &mut Errors) {
-    let count = entries(class, "parameters").count();
-    if count > PARAMETERS_MAX {
+fn validate_parameters(parameters: Entries<&str>, errors: &mut Errors) {
+    if parameters.len() > PARAMETERS_MAX {
         errors.push(FieldError::too_long("parameters", PARAMETERS_MAX));
         return;
     }
     let mut bytes = 0;
-    for (key, value) in entries(class, "parameters") {
+    for (key, value) in parameters.iter() {
         if key.is_empty() {
             errors.push(FieldError::invalid("parameters", &key.into(), "field can not be empty."));
         }
-        bytes += key.len() + value.as_str().map_or(0, str::len);
+        bytes += key.len() + value.len();
     }
     if bytes > PARAMETERS_BYTES_MAX {
         errors.push(FieldError::too_long("parameters", PARAMETERS_BYTES_MAX));

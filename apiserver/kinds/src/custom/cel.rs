@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use kuorum_cel::{Budget, Error, Program, Schema, Value as Cel};
 use kuorum_schema::Value;
+use kuorum_schema::api::apiextensions_v1::{JSONSchemaProps, ValidationRule};
 use kuorum_schema::patch::gofmt::quote;
 
 use super::openapi::{NIL_PATH, SchemaNode, ValuePath};
+use crate::builtin::apiextensions_v1::structural::subschema;
 use crate::field::{ErrorKind, Errors, FieldError};
 use crate::path::Path;
-use crate::value::{flag, items, text};
 
 /// Runtime cost limits per rule and per request. Upstream: `PerCallLimit`, `RuntimeCELCostBudget`.
 const RULE_COST_MAX: u64 = 1_000_000;
@@ -61,35 +62,31 @@ pub fn rules_skipped_error() -> FieldError {
 
 impl CelValidator {
     /// Compiles the rules of a root schema. Returns `None` if it has none.
-    pub fn compile(schema: &Value) -> Option<CelValidator> {
+    pub fn compile(schema: &JSONSchemaProps) -> Option<CelValidator> {
         Self::compile_node(schema, None, true)
     }
 
     /// `types` is this node's CEL type, if it was already derived from an enclosing schema.
-    fn compile_node(schema: &Value, types: Option<Arc<Schema>>, root: bool) -> Option<CelValidator> {
+    fn compile_node(schema: &JSONSchemaProps, types: Option<Arc<Schema>>, root: bool) -> Option<CelValidator> {
         if !has_rules(schema) {
             return None;
         }
-        let combined = self::items(schema, "allOf").iter().flat_map(|schema| self::items(schema, RULES));
-        let rules: Vec<&Value> = self::items(schema, RULES).iter().chain(combined).collect();
+        let rules: Vec<&ValidationRule> = own_rules(schema).collect();
         // Types are derived only for nodes that have rules.
         let types = if rules.is_empty() { types } else { types.or_else(|| Schema::from_openapi(schema, root)) };
         let inner = types.as_ref().and_then(|types| types.inner().cloned());
-        let compile_child = |key: &str| {
-            let schema = schema.get(key).filter(|schema| schema.is_object())?;
-            Self::compile_node(schema, inner.clone(), false).map(Box::new)
-        };
-        let property = |(name, schema): (&kuorum_schema::value::Key, &Value)| {
+        let compile_child = |child: &Value| Self::compile_node(subschema(child)?, inner.clone(), false).map(Box::new);
+        let property = |(name, schema): (&str, &JSONSchemaProps)| {
             let types = types.as_ref().and_then(|types| types.field(name).cloned());
-            Some((name.to_string(), Self::compile_node(schema, types, false)?))
+            Some((name.to_owned(), Self::compile_node(schema, types, false)?))
         };
-        let properties = schema["properties"].as_object().into_iter().flatten().filter_map(property).collect();
-        let (additional, items) = (compile_child("additionalProperties"), compile_child("items"));
+        let properties = schema.properties().iter().filter_map(property).collect();
+        let (additional, items) = (compile_child(schema.additional_properties()), compile_child(schema.items()));
         let types = types.filter(|_| !rules.is_empty()).unwrap_or_else(Schema::dynamic);
         Some(CelValidator {
             rules: rules.into_iter().filter_map(|rule| Rule::compile(rule, &types)).collect(),
             schema: types,
-            kind: text(schema, "type").to_owned(),
+            kind: schema.r#type().to_owned(),
             properties,
             additional,
             items,
@@ -102,7 +99,7 @@ impl CelValidator {
     }
 
     /// Validates a schema's default value, which is at `path`.
-    pub fn validate_default(schema: &Value, default: &Value, path: &Path) -> Errors {
+    pub fn validate_default(schema: &JSONSchemaProps, default: &Value, path: &Path) -> Errors {
         let Some(validator) = Self::compile_node(schema, None, false) else { return Errors::new() };
         // The node is used only for correlation, and there is no old value.
         CelEvaluation::run(
@@ -119,32 +116,34 @@ impl CelValidator {
     }
 }
 
-const RULES: &str = "x-kubernetes-validations";
+/// Yields the rules of a schema and of its `allOf`.
+fn own_rules(schema: &JSONSchemaProps) -> impl Iterator<Item = &ValidationRule> {
+    std::iter::once(schema).chain(schema.all_of()).flat_map(JSONSchemaProps::x_kubernetes_validations)
+}
 
 /// Returns whether a schema has rules at any depth.
-fn has_rules(schema: &Value) -> bool {
-    !items(schema, RULES).is_empty()
-        || items(schema, "allOf").iter().any(|schema| !items(schema, RULES).is_empty())
-        || ["items", "additionalProperties"].iter().any(|key| schema.get(key).is_some_and(has_rules))
-        || schema["properties"].as_object().is_some_and(|properties| properties.values().any(has_rules))
+fn has_rules(schema: &JSONSchemaProps) -> bool {
+    own_rules(schema).next().is_some()
+        || [schema.items(), schema.additional_properties()].into_iter().filter_map(subschema).any(has_rules)
+        || schema.properties().iter().any(|(_, property)| has_rules(property))
 }
 
 impl Rule {
     /// Returns `None` for an invalid rule, which CRD validation has already rejected.
-    fn compile(rule: &Value, schema: &Arc<Schema>) -> Option<Rule> {
-        let optional_old = flag(rule, "optionalOldSelf");
+    fn compile(rule: &ValidationRule, schema: &Arc<Schema>) -> Option<Rule> {
+        let optional_old = rule.optional_old_self().unwrap_or(false);
         let program = |source: &str| Program::parse_rule(source, schema, optional_old).ok();
-        let message_expression = text(rule, "messageExpression");
+        let message_expression = rule.message_expression();
         let message_program = Some(message_expression).filter(|source| !source.is_empty()).and_then(program);
-        let program = program(text(rule, "rule"))?;
+        let program = program(rule.rule())?;
         Some(Rule {
             is_transition: program.uses("oldSelf"),
             program,
-            source: text(rule, "rule").trim().to_owned(),
-            message: text(rule, "message").trim().to_owned(),
+            source: rule.rule().trim().to_owned(),
+            message: rule.message().trim().to_owned(),
             message_program,
-            field_path: text(rule, "fieldPath").to_owned(),
-            reason: match text(rule, "reason") {
+            field_path: rule.field_path().to_owned(),
+            reason: match rule.reason().unwrap_or_default() {
                 "FieldValueForbidden" => ErrorKind::Forbidden,
                 "FieldValueRequired" => ErrorKind::Required,
                 "FieldValueDuplicate" => ErrorKind::Duplicate,
@@ -348,7 +347,10 @@ mod tests {
     fn rules(a_schema: Value) -> (CelValidator, SchemaNode) {
         let schema = json!({"type": "object", "properties": {"spec": {"type": "object", "properties": {
             "a": a_schema, "b": {"type": "integer"}}}}});
-        (CelValidator::compile(&schema).unwrap(), SchemaNode::compile(&schema))
+        (
+            CelValidator::compile(JSONSchemaProps::of(&schema)).unwrap(),
+            SchemaNode::compile(JSONSchemaProps::of(&schema)),
+        )
     }
 
     fn check(a_schema: &Value, new: Value, old: Option<Value>) -> Vec<String> {

@@ -1,5 +1,6 @@
 //! A CRD's `additionalPrinterColumns`. Upstream: `customresource/tableconvertor`.
 
+use kuorum_schema::api::apiextensions_v1::{CustomResourceColumnDefinition, CustomResourceDefinitionVersion};
 use kuorum_schema::codec;
 use kuorum_schema::patch::gofmt;
 use kuorum_schema::time::{Timestamp, human_duration};
@@ -20,33 +21,32 @@ pub struct PrinterColumn {
 }
 
 /// Compiles the columns of a CRD version that follow the name column.
-pub fn compile(version: &Value) -> Vec<PrinterColumn> {
-    let declared = version["additionalPrinterColumns"].as_array().map_or(&[][..], Vec::as_slice);
+pub fn compile(version: &CustomResourceDefinitionVersion) -> Vec<PrinterColumn> {
+    let declared = version.additional_printer_columns();
     if !declared.is_empty() {
         // An invalid JSONPath drops that column and all later ones.
         return declared.iter().map_while(PrinterColumn::compile).collect();
     }
     let age = json!({"name": "Age", "type": "date", "description": table::AGE.description(),
         "jsonPath": ".metadata.creationTimestamp"});
-    PrinterColumn::compile(&age).into_iter().collect()
+    PrinterColumn::compile(CustomResourceColumnDefinition::of(&age)).into_iter().collect()
 }
 
 impl PrinterColumn {
     /// Returns `None` if the JSONPath is invalid.
-    fn compile(column: &Value) -> Option<PrinterColumn> {
-        let text = |key: &str| column[key].as_str().unwrap_or_default().to_owned();
-        let path = text("jsonPath");
-        let description = match text("description") {
-            none if none.is_empty() => format!("Custom resource definition column (in JSONPath format): {path}"),
-            given => given,
+    fn compile(column: &CustomResourceColumnDefinition) -> Option<PrinterColumn> {
+        let path = column.json_path();
+        let description = match column.description() {
+            "" => format!("Custom resource definition column (in JSONPath format): {path}"),
+            given => given.to_owned(),
         };
         Some(PrinterColumn {
-            path: JsonPath::parse(&path).ok()?,
-            name: text("name"),
-            kind: text("type"),
-            format: text("format"),
+            path: JsonPath::parse(path).ok()?,
+            name: column.name().to_owned(),
+            kind: column.r#type().to_owned(),
+            format: column.format().to_owned(),
             description,
-            priority: column["priority"].as_i64().and_then(|priority| i32::try_from(priority).ok()).unwrap_or(0),
+            priority: i32::try_from(column.priority()).unwrap_or(0),
         })
     }
 
@@ -120,7 +120,10 @@ mod tests {
             ("date", ".s", json!("<invalid>")),
             ("string", ".none", json!(null)),
         ] {
-            let column = PrinterColumn::compile(&json!({"name": "X", "type": kind, "jsonPath": path})).unwrap();
+            let column = PrinterColumn::compile(CustomResourceColumnDefinition::of(
+                &json!({"name": "X", "type": kind, "jsonPath": path}),
+            ))
+            .unwrap();
             assert_eq!(column.cell(&object, 40), cell, "{kind} {path}");
         }
     }
@@ -128,14 +131,15 @@ mod tests {
     #[test]
     fn invalid_path_drops_the_remaining_columns() {
         let column = |name: &str, path: &str| json!({"name": name, "type": "string", "jsonPath": path});
-        let columns =
-            compile(&json!({"additionalPrinterColumns": [column("a", ".a"), column("b", ".b[x]"), column("c", ".c")]}));
+        let columns = compile(CustomResourceDefinitionVersion::of(
+            &json!({"additionalPrinterColumns": [column("a", ".a"), column("b", ".b[x]"), column("c", ".c")]}),
+        ));
         assert_eq!(columns.iter().map(|column| column.name.as_str()).collect::<Vec<_>>(), ["a"]);
     }
 
     #[test]
     fn default_column_is_age() {
-        let columns = compile(&json!({"name": "v1"}));
+        let columns = compile(CustomResourceDefinitionVersion::of(&json!({"name": "v1"})));
         let head = columns[0].definition();
         assert_eq!((columns.len(), head.name, head.kind), (1, "Age", "date"));
         assert!(head.description.starts_with("CreationTimestamp is a timestamp"));

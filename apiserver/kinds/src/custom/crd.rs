@@ -7,8 +7,11 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
-use kuorum_schema::Value;
-use kuorum_schema::{Schema, codec, custom};
+use kuorum_schema::api::apiextensions_v1::{
+    CustomResourceDefinition, CustomResourceDefinitionVersion as Version, JSONSchemaProps as Props,
+};
+use kuorum_schema::value::ToValue;
+use kuorum_schema::{Map, Schema, Value, codec, custom};
 use sha2::{Digest, Sha256};
 
 use super::cel::CelValidator;
@@ -17,9 +20,6 @@ use super::interner::intern;
 use super::openapi::SchemaNode;
 use crate::builtin::apiextensions_v1::structural;
 use crate::path::Path;
-use crate::value::{flag, get, items, set, text};
-
-const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 
 /// A CRD, shared by the kinds of its versions.
 pub struct Crd {
@@ -52,18 +52,19 @@ pub(super) struct CompiledSchema {
 impl Crd {
     /// `crd` is the parsed form of `text`.
     pub(super) fn new(crd: &Value, text: Bytes) -> Arc<Self> {
-        let preserves_unknown_fields = flag(crd, "spec.preserveUnknownFields");
-        let version = |version: &Value| VersionSchema {
-            name: intern(self::text(version, "name")),
-            digest: Sha256::digest(format!("{preserves_unknown_fields}{}", schema_of(version))).into(),
+        let crd = CustomResourceDefinition::of(crd);
+        let preserves_unknown_fields = crd.spec().preserve_unknown_fields();
+        let version = |version: &Version| VersionSchema {
+            name: intern(version.name()),
+            digest: Sha256::digest(format!("{preserves_unknown_fields}{}", **schema_of(version))).into(),
             compiled: OnceLock::new(),
         };
         Arc::new(Crd {
             text: Mutex::new(text),
-            group: intern(self::text(crd, "spec.group")),
-            kind: intern(self::text(crd, "status.acceptedNames.kind")),
+            group: intern(crd.spec().group()),
+            kind: intern(crd.status().accepted_names().kind()),
             preserves_unknown_fields,
-            versions: items(crd, "spec.versions").iter().map(version).collect(),
+            versions: crd.spec().versions().iter().map(version).collect(),
         })
     }
 
@@ -75,17 +76,18 @@ impl Crd {
     /// Returns the `openAPIV3Schema` of the version at `index` for the OpenAPI documents, or `null` if it has none that
     /// is structural.
     pub fn open_api(&self, index: usize) -> Value {
-        let mut schema = schema_of(&self.version(index)).clone();
+        let mut published = schema_of(&self.version(index)).to_value();
         if self.preserves_unknown_fields {
+            let schema = Props::of_mut(&mut published);
             // Clients reject the whole document if one schema is not structural.
-            if structural::conversion_error(&schema).is_some()
-                || !structural::validate(&schema, &Path::new("")).is_empty()
+            if structural::conversion_error(schema).is_some()
+                || !structural::validate(schema, &Path::new("")).is_empty()
             {
                 return Value::Null;
             }
-            set(&mut schema, PRESERVE, true);
+            schema.x_kubernetes_preserve_unknown_fields_mut().set(true);
         }
-        schema
+        published
     }
 
     /// Returns a digest of the schema of the version at `index`.
@@ -117,7 +119,7 @@ impl Crd {
                 schema: custom::compile(self.group, self.versions[index].name, self.kind, structure),
                 openapi: SchemaNode::compile(schema),
                 cel: CelValidator::compile(schema),
-                columns: columns::compile(&version),
+                columns: columns::compile(Version::of(&version)),
             }
         })
     }
@@ -126,26 +128,26 @@ impl Crd {
         let text = self.text.lock().unwrap_or_else(PoisonError::into_inner).clone();
         // The text parsed successfully when the kinds were built.
         let crd = codec::parse(&text).unwrap_or_default();
-        items(&crd, "spec.versions").get(index).cloned().unwrap_or_default()
+        CustomResourceDefinition::of(&crd).spec().versions().get(index).to_value()
     }
 }
 
-fn schema_of(version: &Value) -> &Value {
-    get(version, "schema.openAPIV3Schema")
+fn schema_of(version: &Value) -> &Props {
+    Version::of(version).schema().open_apiv3_schema()
 }
 
 /// Returns a schema that keeps unknown fields and `null` at every level. `schema` may be absent or not structural.
 fn without_pruning(schema: &Value) -> Value {
     fn keep_everything(schema: &mut Value) {
-        let Value::Object(keywords) = schema else { return };
-        keywords.extend([PRESERVE, "nullable"].map(|name| (name, true.into())));
-        for (name, inner) in keywords {
-            match (name.as_str(), inner) {
-                ("properties", Value::Object(properties)) => properties.values_mut().for_each(keep_everything),
-                ("items" | "additionalProperties", inner) => keep_everything(inner),
-                _ => {}
-            }
+        if !schema.is_object() {
+            return;
         }
+        let schema = Props::of_mut(schema);
+        schema.x_kubernetes_preserve_unknown_fields_mut().set(true);
+        schema.nullable_mut().set(true);
+        schema.properties_mut().existing().into_iter().flat_map(Map::values_mut).for_each(keep_everything);
+        schema.items_mut().raw().into_iter().for_each(keep_everything);
+        schema.additional_properties_mut().raw().into_iter().for_each(keep_everything);
     }
     let mut schema = Value::Object(schema.as_object().cloned().unwrap_or_default());
     keep_everything(&mut schema);
@@ -181,7 +183,7 @@ mod tests {
         for (schema, published) in [
             (json!(null), json!(null)),
             (json!({"type": "object", "properties": {"list": {"type": "array"}}}), json!(null)),
-            (json!({"type": "object"}), json!({"type": "object", PRESERVE: true})),
+            (json!({"type": "object"}), json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})),
         ] {
             let versions = json!([{"name": "v1", "schema": {"openAPIV3Schema": schema}}]);
             let crd = json!({"spec": {"preserveUnknownFields": true, "versions": versions}});

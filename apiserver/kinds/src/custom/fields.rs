@@ -1,9 +1,9 @@
 //! The field paths that a CRD declares: selectable fields and the scale subresource's fields.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::apiextensions_v1::{CustomResourceSubresourceScale, JSONSchemaProps};
 
 use super::json_path::JsonPath;
-use crate::value;
 
 /// A field that field selectors may use.
 #[derive(Clone)]
@@ -20,10 +20,10 @@ impl SelectableField {
     /// added since objects were stored. Returns `None` for an invalid path.
     pub(super) fn parse(path: &str, schema: &Value, revised: bool) -> Option<Self> {
         let name = path.trim_start_matches('.').to_owned();
-        let mut current = schema;
+        let mut current = JSONSchemaProps::of(schema);
         let has_default = name.split('.').any(|part| {
-            current = &current["properties"][part];
-            !current["default"].is_null()
+            current = JSONSchemaProps::of(&current.properties().raw()[part]);
+            !current.default().is_null()
         });
         // Status defaults are not stored either.
         let as_stored = !has_default || !(revised || name.starts_with("status."));
@@ -51,11 +51,11 @@ pub struct ScalePaths {
 impl ScalePaths {
     /// Parses `subresources.scale`, if present.
     pub(super) fn parse(scale: &Value) -> Option<Self> {
-        let path = |key: &str| FieldPath::parse(value::text(scale, key));
+        let scale = CustomResourceSubresourceScale::of(scale);
         scale.is_object().then(|| ScalePaths {
-            replicas: path("specReplicasPath"),
-            status_replicas: path("statusReplicasPath"),
-            selector: value::is_set(scale, "labelSelectorPath").then(|| path("labelSelectorPath")),
+            replicas: FieldPath::parse(scale.spec_replicas_path()),
+            status_replicas: FieldPath::parse(scale.status_replicas_path()),
+            selector: scale.label_selector_path().filter(|path| !path.is_empty()).map(FieldPath::parse),
         })
     }
 }
@@ -80,10 +80,11 @@ impl FieldPath {
 
     /// Sets the field, creating missing parent objects.
     pub fn set(&self, object: &mut Value, value: Value) {
-        let Some((last, parents)) = self.0.split_last() else { return };
-        let parent = parents.iter().try_fold(object, |current, name| value::child(current, name));
-        if let Some(parent) = parent {
-            value::set(parent, last, value);
+        // A parent that holds anything but an object is left as it is.
+        let is_writable = |parent: &Value| parent.is_object() || parent.is_null();
+        let field = self.0.iter().try_fold(object, |parent, name| is_writable(parent).then(|| &mut parent[name]));
+        if let Some(field) = field {
+            *field = value;
         }
     }
 }

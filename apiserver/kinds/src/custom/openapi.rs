@@ -11,10 +11,13 @@ mod ratcheting;
 
 use std::collections::BTreeMap;
 
+use kuorum_schema::api::Items;
+use kuorum_schema::api::apiextensions_v1::JSONSchemaProps;
 use kuorum_schema::{Map, Value};
 use kuorum_schema::{formats, pattern};
 use regex::Regex;
 
+use crate::builtin::apiextensions_v1::structural::subschema;
 use crate::field::Errors;
 use crate::path::Path;
 pub use check::{NIL_PATH, ValuePath};
@@ -71,50 +74,49 @@ enum ListKind {
 
 impl SchemaNode {
     /// Compiles an `openAPIV3Schema`, or a part of one.
-    pub fn compile(schema: &Value) -> SchemaNode {
-        let text = |key: &str| schema[key].as_str().unwrap_or_default().to_owned();
-        let count = |key: &str| schema[key].as_u64();
-        let list = |key: &str| schema[key].as_array().into_iter().flatten();
-        let strings = |key: &str| list(key).filter_map(Value::as_str).map(str::to_owned).collect::<Vec<_>>();
-        let compile_child = |key: &str| schema[key].is_object().then(|| Box::new(SchemaNode::compile(&schema[key])));
-        let types = match schema["x-kubernetes-int-or-string"] == true {
-            true => vec!["integer".to_owned(), "string".to_owned()],
-            false => Some(text("type")).filter(|name| !name.is_empty()).into_iter().collect(),
+    pub fn compile(schema: &JSONSchemaProps) -> SchemaNode {
+        let bounds = |min: Option<i64>, max: Option<i64>| {
+            let [min, max] = [min, max].map(|bound| u64::try_from(bound?).ok());
+            Bounds { min, max }
         };
-        let format = text("format");
+        let strings = |list: Items<&str>| list.iter().map(str::to_owned).collect::<Vec<_>>();
+        let compile_each = |list: Items<&JSONSchemaProps>| list.iter().map(SchemaNode::compile).collect();
+        let compile_child = |child: &Value| subschema(child).map(SchemaNode::compile).map(Box::new);
+        let types = match schema.r#type() {
+            _ if schema.x_kubernetes_int_or_string() => vec!["integer".to_owned(), "string".to_owned()],
+            "" => Vec::new(),
+            name => vec![name.to_owned()],
+        };
+        let format = schema.format();
+        let is_known_format = formats::validator(format).is_some() || numbers::is_format(format);
         SchemaNode {
-            numbers: NumberConstraints::compile(schema, &types, &format),
-            format: if formats::validator(&format).is_some() || numbers::is_format(&format) {
-                format
-            } else {
-                String::new()
-            },
+            numbers: NumberConstraints::compile(schema, &types, format),
+            format: if is_known_format { format.to_owned() } else { String::new() },
             types,
-            nullable: schema["nullable"] == true,
-            length: Bounds { min: count("minLength"), max: count("maxLength") },
-            pattern: Some(text("pattern")).filter(|source| !source.is_empty()).map(Pattern::compile),
-            items_count: Bounds { min: count("minItems"), max: count("maxItems") },
-            properties_count: Bounds { min: count("minProperties"), max: count("maxProperties") },
-            allowed: list("enum").cloned().collect(),
-            required: strings("required"),
-            properties: schema["properties"]
-                .as_object()
-                .into_iter()
-                .flatten()
-                .map(|(name, property)| (name.to_string(), SchemaNode::compile(property)))
+            nullable: schema.nullable(),
+            length: bounds(schema.min_length(), schema.max_length()),
+            pattern: Some(schema.pattern().to_owned()).filter(|source| !source.is_empty()).map(Pattern::compile),
+            items_count: bounds(schema.min_items(), schema.max_items()),
+            properties_count: bounds(schema.min_properties(), schema.max_properties()),
+            allowed: schema.r#enum().as_slice().to_vec(),
+            required: strings(schema.required()),
+            properties: schema
+                .properties()
+                .iter()
+                .map(|(name, property)| (name.to_owned(), SchemaNode::compile(property)))
                 .collect(),
-            additional: compile_child("additionalProperties"),
-            items: compile_child("items"),
-            all_of: list("allOf").map(SchemaNode::compile).collect(),
-            any_of: list("anyOf").map(SchemaNode::compile).collect(),
-            one_of: list("oneOf").map(SchemaNode::compile).collect(),
-            not: compile_child("not"),
-            list: match schema["x-kubernetes-list-type"].as_str() {
+            additional: compile_child(schema.additional_properties()),
+            items: compile_child(schema.items()),
+            all_of: compile_each(schema.all_of()),
+            any_of: compile_each(schema.any_of()),
+            one_of: compile_each(schema.one_of()),
+            not: compile_child(schema.not()),
+            list: match schema.x_kubernetes_list_type() {
                 Some("set") => ListKind::Set,
-                Some("map") => ListKind::Map(strings("x-kubernetes-list-map-keys")),
+                Some("map") => ListKind::Map(strings(schema.x_kubernetes_list_map_keys())),
                 _ => ListKind::Atomic,
             },
-            embedded: schema["x-kubernetes-embedded-resource"] == true,
+            embedded: schema.x_kubernetes_embedded_resource(),
         }
     }
 

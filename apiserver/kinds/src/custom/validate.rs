@@ -1,6 +1,8 @@
 //! Validation and warnings for custom resources. Upstream: `registry/customresource/validator.go`.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::value::name;
 
 use super::cel;
 use super::{CrdVersion, FieldPath};
@@ -9,7 +11,6 @@ use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::kind::Kind;
 use crate::metadata;
-use crate::value::{get, text};
 
 impl CrdVersion {
     /// [`Kind::validate_create`] for custom resources.
@@ -19,7 +20,7 @@ impl CrdVersion {
             return errors;
         }
         let namespaced = kind.descriptor.scope == Scope::Namespaced;
-        let meta = get(object, "metadata");
+        let meta = PartialObjectMetadata::of(object).metadata();
         let path = crate::path::Path::new("metadata");
         metadata::validate_at(meta, &path, namespaced, crate::field::name_is_dns_subdomain, &mut errors);
         errors.append(&mut self.compiled().openapi.validate(object, None, ""));
@@ -42,8 +43,8 @@ impl CrdVersion {
         }
         metadata::validate_update(new, old, &mut errors);
         if context.subresource == "status" {
-            if let (Some(status), Some(rules)) = (new.get("status"), self.compiled().openapi.property("status")) {
-                errors.append(&mut rules.validate(status, old.get("status"), "status"));
+            if let (Some(status), Some(rules)) = (new.get(name::STATUS), self.compiled().openapi.property("status")) {
+                errors.append(&mut rules.validate(status, old.get(name::STATUS), "status"));
             }
             self.validate_scale_status(new, &mut errors);
         } else {
@@ -132,8 +133,10 @@ fn accessor_error(path: &FieldPath, actual: &Value, expected: &str) -> String {
 
 /// Requires `kind` and `apiVersion` to match. A mismatch ends validation. Upstream: `ValidateTypeMeta`.
 fn validate_type_meta(kind: &Kind, object: &Value) -> Errors {
-    for (key, expected) in [("kind", kind.descriptor.kind), ("apiVersion", kind.api_version.as_str())] {
-        let given = text(object, key);
+    let object = PartialObjectMetadata::of(object);
+    for (key, given, expected) in
+        [("kind", object.kind(), kind.descriptor.kind), ("apiVersion", object.api_version(), kind.api_version.as_str())]
+    {
         if given != expected {
             return FieldError::invalid(key, &given.into(), &format!("must be {expected}")).into();
         }

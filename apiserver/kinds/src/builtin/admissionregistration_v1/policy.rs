@@ -1,16 +1,19 @@
 //! Defaulting, strategy hooks and table printers for ValidatingAdmissionPolicy, MutatingAdmissionPolicy and their
-//! bindings.
+//! bindings. The fields that both kinds have are accessed through the validating one.
 
 use std::fmt::Write;
 
+use kuorum_schema::api::admissionregistration_v1::{
+    MatchResources, MutatingAdmissionPolicy, ValidatingAdmissionPolicy as Policy,
+    ValidatingAdmissionPolicyBinding as Binding,
+};
+use kuorum_schema::api::meta_v1::LabelSelector;
 use kuorum_schema::{Value, json};
 
 use super::policy_validation;
-use super::webhook::default_rules;
 use crate::hooks::{Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::table::{self, AGE, NAME};
-use crate::value::{child, entries, existing, get, items, set_default, text};
 
 const POLICY: Hooks = Hooks {
     default: Some(default_policy),
@@ -21,7 +24,7 @@ const POLICY: Hooks = Hooks {
     }),
     validate_create: Some(policy_validation::validate_policy),
     validate_update: Some(|new, _, context| match context.subresource {
-        "status" => policy_validation::validate_status(new),
+        "status" => policy_validation::validate_status(Policy::of(new)),
         _ => policy_validation::validate_policy(new, context),
     }),
     warnings: Some(super::reserved_name_warnings),
@@ -55,8 +58,8 @@ const VALIDATING_TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |policy, now| {
-        let count = items(policy, "spec.validations").len();
-        vec![table::name(policy), count.into(), format_param_kind(policy).into(), table::age(policy, now)]
+        let count = Policy::of(policy).spec().validations().len();
+        vec![table::name(policy), count.into(), format_param_kind(Policy::of(policy)).into(), table::age(policy, now)]
     },
 );
 
@@ -72,8 +75,8 @@ const MUTATING_TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |policy, now| {
-        let count = items(policy, "spec.mutations").len();
-        vec![table::name(policy), count.into(), format_param_kind(policy).into(), table::age(policy, now)]
+        let count = MutatingAdmissionPolicy::of(policy).spec().mutations().len();
+        vec![table::name(policy), count.into(), format_param_kind(Policy::of(policy)).into(), table::age(policy, now)]
     },
 );
 
@@ -91,24 +94,24 @@ const BINDING_TABLE: TablePrinter = TablePrinter::new(
     |binding, now| {
         vec![
             table::name(binding),
-            text(binding, "spec.policyName").into(),
-            format_param_ref(binding).into(),
+            Binding::of(binding).spec().policy_name().into(),
+            format_param_ref(Binding::of(binding)).into(),
             table::age(binding, now),
         ]
     },
 );
 
-fn format_param_kind(policy: &Value) -> String {
-    let kind = get(policy, "spec.paramKind");
-    if kind.is_object() { format!("{}/{}", text(kind, "apiVersion"), text(kind, "kind")) } else { "<unset>".to_owned() }
+fn format_param_kind(policy: &Policy) -> String {
+    let kind = policy.spec().param_kind();
+    if kind.is_object() { format!("{}/{}", kind.api_version(), kind.kind()) } else { "<unset>".to_owned() }
 }
 
 /// Formats a binding's `paramRef`. The scope of the parameter kind is unknown here, so a missing namespace prints as
 /// `*`.
-fn format_param_ref(binding: &Value) -> String {
-    let reference = get(binding, "spec.paramRef");
-    match (text(reference, "namespace"), text(reference, "name")) {
-        (_, "") if get(reference, "selector").is_object() => format_go_selector(get(reference, "selector")),
+fn format_param_ref(binding: &Binding) -> String {
+    let reference = binding.spec().param_ref();
+    match (reference.namespace(), reference.name()) {
+        (_, "") if reference.selector().is_object() => format_go_selector(reference.selector()),
         (_, "") => "<unset>".to_owned(),
         ("", name) => format!("*/{name}"),
         (namespace, name) => format!("{namespace}/{name}"),
@@ -116,14 +119,12 @@ fn format_param_ref(binding: &Value) -> String {
 }
 
 /// Formats a label selector like Go's generated `LabelSelector.String`.
-fn format_go_selector(selector: &Value) -> String {
-    let labels: String = entries(selector, "matchLabels")
-        .map(|(key, value)| format!("{key}: {},", value.as_str().unwrap_or("")))
-        .collect();
+fn format_go_selector(selector: &LabelSelector) -> String {
+    let labels: String = selector.match_labels().iter().map(|(key, value)| format!("{key}: {value},")).collect();
     let mut expressions = String::new();
-    for expression in items(selector, "matchExpressions") {
-        let values: Vec<&str> = items(expression, "values").iter().filter_map(Value::as_str).collect();
-        let (key, operator) = (text(expression, "key"), text(expression, "operator"));
+    for expression in selector.match_expressions() {
+        let values: Vec<&str> = expression.values().iter().collect();
+        let (key, operator) = (expression.key(), expression.operator());
         let _ = write!(
             expressions,
             "LabelSelectorRequirement{{Key:{key},Operator:{operator},Values:[{}],}},",
@@ -138,27 +139,27 @@ fn format_go_selector(selector: &Value) -> String {
 
 /// Upstream: `SetDefaults_ValidatingAdmissionPolicySpec`.
 fn default_policy(policy: &mut Value) {
-    let Some(spec) = child(policy, "spec") else { return };
-    set_default(spec, "failurePolicy", "Fail");
-    if let Some(constraints) = existing(spec, "matchConstraints") {
+    let spec = Policy::of_mut(policy).spec_mut().or_insert();
+    spec.failure_policy_mut().set_default("Fail");
+    if let Some(constraints) = spec.match_constraints_mut().existing() {
         default_match_resources(constraints);
     }
 }
 
 fn default_binding(binding: &mut Value) {
-    let Some(spec) = child(binding, "spec") else { return };
-    if let Some(resources) = existing(spec, "matchResources") {
+    let spec = Binding::of_mut(binding).spec_mut().or_insert();
+    if let Some(resources) = spec.match_resources_mut().existing() {
         default_match_resources(resources);
     }
 }
 
 /// Upstream: `SetDefaults_MatchResources`.
-fn default_match_resources(resources: &mut Value) {
-    set_default(resources, "matchPolicy", "Equivalent");
-    set_default(resources, "namespaceSelector", json!({}));
-    set_default(resources, "objectSelector", json!({}));
-    default_rules(resources, "resourceRules");
-    default_rules(resources, "excludeResourceRules");
+fn default_match_resources(resources: &mut MatchResources) {
+    resources.match_policy_mut().set_default("Equivalent");
+    resources.namespace_selector_mut().set_default(json!({}));
+    resources.object_selector_mut().set_default(json!({}));
+    resources.resource_rules_mut().items().for_each(|rule| rule.scope_mut().set_default("*"));
+    resources.exclude_resource_rules_mut().items().for_each(|rule| rule.scope_mut().set_default("*"));
 }
 
 #[cfg(test)]
@@ -179,7 +180,7 @@ mod tests {
                  {LabelSelectorRequirement{Key:c,Operator:In,Values:[d e],},},}",
             ),
         ] {
-            assert_eq!(format_param_ref(&json!({"spec": {"paramRef": reference}})), rendered);
+            assert_eq!(format_param_ref(Binding::of(&json!({"spec": {"paramRef": reference}}))), rendered);
         }
     }
 }

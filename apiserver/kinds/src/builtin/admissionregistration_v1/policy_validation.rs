@@ -4,8 +4,15 @@ use std::collections::HashSet;
 
 use kuorum_cel::check::{Scope, Type, Variables};
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::admissionregistration_v1::{
+    ExpressionWarning, JSONPatch, MatchResources, MutatingAdmissionPolicySpec as MutatingSpec, Mutation, ParamKind,
+    ParamRef, RuleWithOperations, ValidatingAdmissionPolicy as Policy, ValidatingAdmissionPolicyBinding as Binding,
+    ValidatingAdmissionPolicySpec as PolicySpec, Validation, Variable,
+};
 use kuorum_schema::messages::abbreviate;
 use kuorum_schema::names;
+use kuorum_schema::value::Name;
 
 use super::{rules, variables};
 use crate::field::{Errors, FieldError};
@@ -13,7 +20,6 @@ use crate::hooks::Context;
 use crate::internal;
 use crate::path::Path;
 use crate::validators::{invalid_each, invalid_joined, optional_one_of, required, required_one_of};
-use crate::value::{get, items, text};
 
 const FAILURE_POLICIES: [&str; 2] = ["Fail", "Ignore"];
 const REINVOCATION_POLICIES: [&str; 2] = ["IfNeeded", "Never"];
@@ -23,18 +29,19 @@ const ANNOTATION_BYTES_MAX: usize = 5 * 1024;
 
 /// Upstream: `validateValidatingAdmissionPolicySpec`, `validateMutatingAdmissionPolicySpec`.
 pub fn validate_policy(policy: &Value, _: &Context) -> Errors {
+    let policy = Policy::of(policy);
     let mut errors = Errors::new();
-    let mutating = text(policy, "kind") == "MutatingAdmissionPolicy";
-    let (spec, path) = (get(policy, "spec"), Path::new("spec"));
-    required_one_of(spec, "failurePolicy", &FAILURE_POLICIES, &path, &mut errors);
-    let has_params = get(spec, "paramKind").is_object();
+    let mutating = policy.kind() == "MutatingAdmissionPolicy";
+    let (spec, path) = (policy.spec(), Path::new("spec"));
+    required_one_of(spec, PolicySpec::FAILURE_POLICY, &FAILURE_POLICIES, &path, &mut errors);
+    let has_params = spec.param_kind().is_object();
     if has_params {
-        validate_param_kind(get(spec, "paramKind"), &path.child("paramKind"), &mut errors);
+        validate_param_kind(spec.param_kind(), &path.child("paramKind"), &mut errors);
     }
-    if get(spec, "matchConstraints").is_object() {
-        let (constraints, path) = (get(spec, "matchConstraints"), path.child("matchConstraints"));
+    if spec.match_constraints().is_object() {
+        let (constraints, path) = (spec.match_constraints(), path.child("matchConstraints"));
         validate_match_resources(constraints, &path, &mut errors);
-        if items(constraints, "resourceRules").is_empty() {
+        if constraints.resource_rules().is_empty() {
             errors.push(FieldError::required(path.child("resourceRules"), ""));
         }
         if mutating {
@@ -43,19 +50,14 @@ pub fn validate_policy(policy: &Value, _: &Context) -> Errors {
     } else {
         errors.push(FieldError::required(path.child("matchConstraints"), ""));
     }
-    rules::validate_match_conditions(
-        items(spec, "matchConditions"),
-        has_params,
-        &path.child("matchConditions"),
-        &mut errors,
-    );
+    rules::validate_match_conditions(spec.match_conditions(), has_params, &path.child("matchConditions"), &mut errors);
 
     let names = variables::untyped(has_params);
-    let declared = self::validate_variables(items(spec, "variables"), names, &path.child("variables"), &mut errors);
+    let declared = self::validate_variables(spec.variables(), names, &path.child("variables"), &mut errors);
     let scope = Scope { names, typed: variables::typed(true), variables: Some(&declared), ..Scope::default() };
     if mutating {
-        validate_mutations(items(spec, "mutations"), &scope, &path.child("mutations"), &mut errors);
-        required_one_of(spec, "reinvocationPolicy", &REINVOCATION_POLICIES, &path, &mut errors);
+        validate_mutations(MutatingSpec::of(spec).mutations(), &scope, &path.child("mutations"), &mut errors);
+        required_one_of(spec, MutatingSpec::REINVOCATION_POLICY, &REINVOCATION_POLICIES, &path, &mut errors);
     } else {
         validate_validations_and_annotations(policy, &scope, &path, &mut errors);
     }
@@ -63,22 +65,22 @@ pub fn validate_policy(policy: &Value, _: &Context) -> Errors {
 }
 
 /// Upstream: `validateValidatingAdmissionPolicyStatus`.
-pub fn validate_status(policy: &Value) -> Errors {
+pub fn validate_status(policy: &Policy) -> Errors {
     let mut errors = Errors::new();
-    let (status, path) = (get(policy, "status"), Path::new("status"));
+    let (status, path) = (policy.status(), Path::new("status"));
     let list = path.child("typeChecking.expressionWarnings");
-    for (i, warning) in items(status, "typeChecking.expressionWarnings").iter().enumerate() {
+    for (i, warning) in status.type_checking().expression_warnings().iter().enumerate() {
         let path = list.index(i);
-        required(warning, "warning", &path, &mut errors);
-        required(warning, "fieldRef", &path, &mut errors);
+        required(warning, ExpressionWarning::WARNING, &path, &mut errors);
+        required(warning, ExpressionWarning::FIELD_REF, &path, &mut errors);
     }
-    crate::conditions::validate(items(status, "conditions"), &path.child("conditions"), &mut errors);
+    crate::conditions::validate(status.conditions().as_slice(), &path.child("conditions"), &mut errors);
     errors
 }
 
 /// Upstream: `validateParamKind`.
-fn validate_param_kind(kind: &Value, path: &Path, errors: &mut Errors) {
-    let (api_version, field_path) = (text(kind, "apiVersion"), path.child("apiVersion"));
+fn validate_param_kind(kind: &ParamKind, path: &Path, errors: &mut Errors) {
+    let (api_version, field_path) = (kind.api_version(), path.child("apiVersion"));
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     if api_version.is_empty() {
         errors.push(FieldError::required(field_path, ""));
@@ -95,7 +97,7 @@ fn validate_param_kind(kind: &Value, path: &Path, errors: &mut Errors) {
             invalid_joined(field_path, version, names::validate_dns1035_label(version), errors);
         }
     }
-    let (name, field_path) = (text(kind, "kind"), path.child("kind"));
+    let (name, field_path) = (kind.kind(), path.child("kind"));
     if name.is_empty() {
         errors.push(FieldError::required(field_path, ""));
         return;
@@ -108,45 +110,46 @@ fn validate_param_kind(kind: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateMatchResources`.
-fn validate_match_resources(resources: &Value, path: &Path, errors: &mut Errors) {
-    optional_one_of(resources, "matchPolicy", &["Equivalent", "Exact"], path, errors);
-    for key in ["namespaceSelector", "objectSelector"] {
-        if get(resources, key).is_object() {
-            rules::validate_selector(resources, key, path, errors);
+fn validate_match_resources(resources: &MatchResources, path: &Path, errors: &mut Errors) {
+    optional_one_of(resources, MatchResources::MATCH_POLICY, &["Equivalent", "Exact"], path, errors);
+    for (key, selector) in
+        [("namespaceSelector", resources.namespace_selector()), ("objectSelector", resources.object_selector())]
+    {
+        if selector.is_object() {
+            crate::label_selector::validate(selector, &path.child(key), errors);
         } else {
             errors.push(FieldError::required(path.child(key), ""));
         }
     }
-    for key in ["resourceRules", "excludeResourceRules"] {
+    for (key, rules) in
+        [("resourceRules", resources.resource_rules()), ("excludeResourceRules", resources.exclude_resource_rules())]
+    {
         let list = path.child(key);
-        for (i, rule) in items(resources, key).iter().enumerate() {
+        for (i, rule) in rules.iter().enumerate() {
             let path = list.index(i);
-            validate_resource_names(items(rule, "resourceNames"), &path.child("resourceNames"), errors);
-            rules::validate_rule_with_operations(rule, &path, errors);
+            validate_resource_names(rule.resource_names(), &path.child("resourceNames"), errors);
+            rules::validate_rule_with_operations(RuleWithOperations::of(rule), &path, errors);
         }
     }
 }
 
-fn validate_resource_names(list: &[Value], path: &Path, errors: &mut Errors) {
+fn validate_resource_names(list: Items<&str>, path: &Path, errors: &mut Errors) {
     let mut seen = HashSet::new();
     for (i, name) in list.iter().enumerate() {
-        let segment = name.as_str().unwrap_or("");
-        for msg in names::validate_path_segment_name(segment) {
-            errors.push(FieldError::invalid(path.index(i), name, &msg));
-        }
+        invalid_each(path.index(i), name, names::validate_path_segment_name(name), errors);
         if !seen.insert(name) {
-            errors.push(FieldError::duplicate(path.index(i), name));
+            errors.push(FieldError::duplicate(path.index(i), &name.into()));
         }
     }
 }
 
 /// Validates a policy's variables and returns their types. Each variable may reference the earlier ones. Upstream:
 /// `validateVariable`.
-fn validate_variables(list: &[Value], names: &[&str], path: &Path, errors: &mut Errors) -> Variables {
+fn validate_variables(list: Items<&Variable>, names: &[&str], path: &Path, errors: &mut Errors) -> Variables {
     let mut declared = Variables::default();
     for (i, variable) in list.iter().enumerate() {
         let path = path.index(i);
-        let name = text(variable, "name");
+        let name = variable.name();
         if name.trim().is_empty() {
             errors.push(FieldError::required(path.child("name"), "name is not specified"));
         } else if !is_cel_identifier(name) {
@@ -154,7 +157,7 @@ fn validate_variables(list: &[Value], names: &[&str], path: &Path, errors: &mut 
             errors.push(FieldError::invalid(path.child("name"), &name.into(), detail));
         }
         let scope = Scope { names, typed: variables::typed(true), variables: Some(&declared), ..Scope::default() };
-        let cel_type = validate_expression_field(variable, &scope, &[], &path, errors);
+        let cel_type = validate_expression_field(variable.expression(), &scope, &[], &path, errors);
         declared.declare(name, cel_type);
     }
     declared
@@ -191,15 +194,9 @@ fn is_cel_identifier(name: &str) -> bool {
         && name != "while"
 }
 
-/// Type-checks the required `expression` field of `object` and returns its type. An empty `expected` allows any type.
-fn validate_expression_field(
-    object: &Value,
-    scope: &Scope,
-    expected: &[Type],
-    path: &Path,
-    errors: &mut Errors,
-) -> Type {
-    let (source, field_path) = (text(object, "expression"), path.child("expression"));
+/// Type-checks the required `expression` field below `path` and returns its type. An empty `expected` allows any type.
+fn validate_expression_field(source: &str, scope: &Scope, expected: &[Type], path: &Path, errors: &mut Errors) -> Type {
+    let field_path = path.child("expression");
     if source.trim().is_empty() {
         errors.push(FieldError::required(field_path, "expression is not specified"));
         return Type::Unchecked;
@@ -207,9 +204,9 @@ fn validate_expression_field(
     rules::validate_expression(source, scope, expected, field_path, errors)
 }
 
-fn validate_validations_and_annotations(policy: &Value, scope: &Scope, path: &Path, errors: &mut Errors) {
-    let spec = get(policy, "spec");
-    let (validations, annotations) = (items(spec, "validations"), items(spec, "auditAnnotations"));
+fn validate_validations_and_annotations(policy: &Policy, scope: &Scope, path: &Path, errors: &mut Errors) {
+    let spec = policy.spec();
+    let (validations, annotations) = (spec.validations(), spec.audit_annotations());
     if validations.is_empty() && annotations.is_empty() {
         let detail = "validations or auditAnnotations must contain at least one item";
         errors.push(FieldError::required(path.child("validations"), detail));
@@ -222,22 +219,17 @@ fn validate_validations_and_annotations(policy: &Value, scope: &Scope, path: &Pa
     }
     let list = path.child("auditAnnotations");
     if annotations.len() > ANNOTATIONS_MAX {
-        let rendered = internal::render_list("AuditAnnotation", get(spec, "auditAnnotations"));
+        let rendered = internal::render_list("AuditAnnotation", spec.audit_annotations().raw());
         let detail = format!("must not have more than {ANNOTATIONS_MAX} auditAnnotations");
         errors.push(FieldError::invalid_rendered(list, &rendered, &detail));
     }
     let mut seen = HashSet::new();
     for (i, annotation) in annotations.iter().enumerate() {
         let path = list.index(i);
-        let key = text(annotation, "key");
-        let qualified_key = format!("{}/{key}", abbreviate(text(policy, "metadata.name")));
+        let key = annotation.key();
+        let qualified_key = format!("{}/{key}", abbreviate(policy.metadata().name()));
         invalid_each(path.child("key"), &qualified_key, names::validate_qualified_name(&qualified_key), errors);
-        validate_value_expression(
-            text(annotation, "valueExpression").trim(),
-            scope,
-            path.child("valueExpression"),
-            errors,
-        );
+        validate_value_expression(annotation.value_expression().trim(), scope, path.child("valueExpression"), errors);
         if !seen.insert(key) {
             errors.push(FieldError::duplicate(path.child("key"), &key.into()));
         }
@@ -256,9 +248,9 @@ fn validate_value_expression(source: &str, scope: &Scope, path: Path, errors: &m
 }
 
 /// Upstream: `validateValidation`.
-fn validate_validation(validation: &Value, scope: &Scope, path: &Path, errors: &mut Errors) {
-    validate_expression_field(validation, scope, &[Type::Bool], path, errors);
-    let message = text(validation, "messageExpression");
+fn validate_validation(validation: &Validation, scope: &Scope, path: &Path, errors: &mut Errors) {
+    validate_expression_field(validation.expression(), scope, &[Type::Bool], path, errors);
+    let message = validation.message_expression();
     if !message.is_empty() && message.trim().is_empty() {
         let detail = "must be non-empty if specified";
         errors.push(FieldError::invalid(path.child("messageExpression"), &message.into(), detail));
@@ -266,7 +258,7 @@ fn validate_validation(validation: &Value, scope: &Scope, path: &Path, errors: &
         let scope = Scope { typed: variables::typed(false), ..*scope };
         rules::validate_expression(message, &scope, &[Type::String], path.child("messageExpression"), errors);
     }
-    let message = text(validation, "message");
+    let message = validation.message();
     let msg = match message.trim() {
         "" if !message.is_empty() => Some("must be non-empty if specified"),
         trimmed if trimmed.contains(['\n', '\r']) => Some("must not contain line breaks"),
@@ -275,28 +267,30 @@ fn validate_validation(validation: &Value, scope: &Scope, path: &Path, errors: &
     if let Some(detail) = msg {
         errors.push(FieldError::invalid(path.child("message"), &message.into(), detail));
     }
-    optional_one_of(validation, "reason", &REASONS, path, errors);
+    optional_one_of(validation, Validation::REASON, &REASONS, path, errors);
 }
 
 /// Each `patchType` and the field that holds its patch.
-const PATCH_TYPES: [(&str, &str); 2] = [("ApplyConfiguration", "applyConfiguration"), ("JSONPatch", "jsonPatch")];
+const PATCH_TYPES: [(&str, Name); 2] =
+    [("ApplyConfiguration", Mutation::APPLY_CONFIGURATION), ("JSONPatch", Mutation::JSON_PATCH)];
 
 /// Upstream: `validateMutation`.
-fn validate_mutations(list: &[Value], scope: &Scope, path: &Path, errors: &mut Errors) {
+fn validate_mutations(list: Items<&Mutation>, scope: &Scope, path: &Path, errors: &mut Errors) {
     if list.is_empty() {
         errors.push(FieldError::required(path, "mutations must contain at least one item"));
     }
     for (i, mutation) in list.iter().enumerate() {
         let path = path.index(i);
-        let patch_type = text(mutation, "patchType");
+        let patch_type = mutation.patch_type();
         let Some((_, field)) = PATCH_TYPES.iter().find(|(name, _)| *name == patch_type) else {
-            required_one_of(mutation, "patchType", &PATCH_TYPES.map(|(name, _)| name), &path, errors);
+            required_one_of(mutation, Mutation::PATCH_TYPE, &PATCH_TYPES.map(|(name, _)| name), &path, errors);
             continue;
         };
-        let (patch, field_path) = (get(mutation, field), path.child(field));
+        let (patch, field_path) = (JSONPatch::of(&mutation[field]), path.child(field.as_str()));
         if patch.is_object() {
-            let expected = if *field == "jsonPatch" { Type::List(Box::new(Type::Patch)) } else { Type::Object };
-            match text(patch, "expression").trim() {
+            let expected =
+                if *field == Mutation::JSON_PATCH { Type::List(Box::new(Type::Patch)) } else { Type::Object };
+            match patch.expression().trim() {
                 "" => errors.push(FieldError::required(field_path.child("expression"), "")),
                 source => {
                     rules::validate_expression(source, scope, &[expected], field_path.child("expression"), errors);
@@ -306,10 +300,10 @@ fn validate_mutations(list: &[Value], scope: &Scope, path: &Path, errors: &mut E
             errors.push(FieldError::required(field_path, &format!("must be specified when patchType is {patch_type}")));
         }
         for (_, other) in PATCH_TYPES.iter().filter(|(name, _)| *name != patch_type) {
-            if get(mutation, other).is_object() {
+            if mutation[other].is_object() {
                 let rendered = format!("{{{other}}}");
                 let detail = format!("must not be specified when patchType is {patch_type}");
-                errors.push(FieldError::invalid(path.child(other), &rendered.into(), &detail));
+                errors.push(FieldError::invalid(path.child(other.as_str()), &rendered.into(), &detail));
             }
         }
     }
@@ -317,19 +311,20 @@ fn validate_mutations(list: &[Value], scope: &Scope, path: &Path, errors: &mut E
 
 /// Upstream: `validateValidatingAdmissionPolicyBindingSpec`, `validateMutatingAdmissionPolicyBindingSpec`.
 pub fn validate_binding(binding: &Value, _: &Context) -> Errors {
+    let binding = Binding::of(binding);
     let mut errors = Errors::new();
-    let (spec, path) = (get(binding, "spec"), Path::new("spec"));
-    let name = text(spec, "policyName");
+    let (spec, path) = (binding.spec(), Path::new("spec"));
+    let name = spec.policy_name();
     if name.is_empty() {
         errors.push(FieldError::required(path.child("policyName"), ""));
     } else {
         invalid_each(path.child("policyName"), name, names::validate_dns1123_subdomain(name), &mut errors);
     }
-    if get(spec, "paramRef").is_object() {
-        validate_param_ref(get(spec, "paramRef"), &path.child("paramRef"), &mut errors);
+    if spec.param_ref().is_object() {
+        validate_param_ref(spec.param_ref(), &path.child("paramRef"), &mut errors);
     }
-    let (resources, field_path) = (get(spec, "matchResources"), path.child("matchResources"));
-    let validating = text(binding, "kind") == "ValidatingAdmissionPolicyBinding";
+    let (resources, field_path) = (spec.match_resources(), path.child("matchResources"));
+    let validating = binding.kind() == "ValidatingAdmissionPolicyBinding";
     if resources.is_object() {
         validate_match_resources(resources, &field_path, &mut errors);
         if !validating {
@@ -337,14 +332,14 @@ pub fn validate_binding(binding: &Value, _: &Context) -> Errors {
         }
     }
     if validating {
-        validate_validation_actions(items(spec, "validationActions"), &path.child("validationActions"), &mut errors);
+        validate_validation_actions(spec.validation_actions(), &path.child("validationActions"), &mut errors);
     }
     errors
 }
 
 /// Upstream: `validateParamRef`.
-fn validate_param_ref(reference: &Value, path: &Path, errors: &mut Errors) {
-    let (name, selector) = (text(reference, "name"), get(reference, "selector").is_object());
+fn validate_param_ref(reference: &ParamRef, path: &Path, errors: &mut Errors) {
+    let (name, selector) = (reference.name(), reference.selector().is_object());
     let exclusive = |key: &str| FieldError::forbidden(path.child(key), "name and selector are mutually exclusive");
     if !name.is_empty() {
         invalid_each(path.child("name"), name, names::validate_path_segment_name(name), errors);
@@ -352,35 +347,33 @@ fn validate_param_ref(reference: &Value, path: &Path, errors: &mut Errors) {
             errors.push(exclusive("name"));
         }
     }
-    rules::validate_selector(reference, "selector", path, errors);
+    rules::validate_selector(reference.selector(), &path.child("selector"), errors);
     match (name.is_empty(), selector) {
         (false, true) => errors.push(exclusive("selector")),
         (true, false) => errors.push(FieldError::required(path, "one of name or selector must be specified")),
         _ => {}
     }
-    required_one_of(reference, "parameterNotFoundAction", &["Deny", "Allow"], path, errors);
+    required_one_of(reference, ParamRef::PARAMETER_NOT_FOUND_ACTION, &["Deny", "Allow"], path, errors);
 }
 
 /// Upstream: `validateValidationActions`.
-fn validate_validation_actions(actions: &[Value], path: &Path, errors: &mut Errors) {
+fn validate_validation_actions(actions: Items<&str>, path: &Path, errors: &mut Errors) {
     const ACTIONS: [&str; 3] = ["Audit", "Deny", "Warn"];
     if actions.is_empty() {
         errors.push(FieldError::required(path, "at least one validation action is required"));
     }
     let mut seen = HashSet::new();
     for (i, action) in actions.iter().enumerate() {
-        if !ACTIONS.contains(&action.as_str().unwrap_or("")) {
-            errors.push(FieldError::not_supported(path.index(i), action, &ACTIONS));
+        if !ACTIONS.contains(&action) {
+            errors.push(FieldError::not_supported(path.index(i), &action.into(), &ACTIONS));
         }
         if !seen.insert(action) {
-            errors.push(FieldError::duplicate(path.index(i), action));
+            errors.push(FieldError::duplicate(path.index(i), &action.into()));
         }
     }
-    let has = |expected: &str| actions.iter().any(|action| action == expected);
-    if has("Deny") && has("Warn") {
+    if actions.contains("Deny") && actions.contains("Warn") {
         let detail = "must not contain both Deny and Warn (repeating the same validation failure information in the \
                       API response and headers serves no purpose)";
-        let rendered = actions.to_vec().into();
-        errors.push(FieldError::invalid(path, &rendered, detail));
+        errors.push(FieldError::invalid(path, actions.raw(), detail));
     }
 }

@@ -3,14 +3,15 @@
 use std::collections::HashSet;
 
 use kuorum_cel::check::{self, Scope, Type};
-use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::admissionregistration_v1::{MatchCondition, MatchResources, RuleWithOperations};
+use kuorum_schema::api::meta_v1::LabelSelector;
 
 use super::variables;
 use crate::field::{Errors, FieldError};
 use crate::label_selector;
 use crate::path::Path;
 use crate::validators::{invalid_each, optional_one_of};
-use crate::value::{get, items, text};
 
 const OPERATIONS: [&str; 5] = ["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
 const SCOPES: [&str; 3] = ["*", "Cluster", "Namespaced"];
@@ -19,60 +20,61 @@ const CONDITIONS_MAX: usize = 64;
 const MUTATING_OPERATIONS: [&str; 4] = ["*", "CONNECT", "CREATE", "UPDATE"];
 
 /// Upstream: `validateRuleWithOperations`.
-pub fn validate_rule_with_operations(rule: &Value, path: &Path, errors: &mut Errors) {
-    let operations = items(rule, "operations");
+pub fn validate_rule_with_operations(rule: &RuleWithOperations, path: &Path, errors: &mut Errors) {
+    let operations = rule.operations();
     let field_path = path.child("operations");
     if operations.is_empty() {
         errors.push(FieldError::required(field_path, ""));
     }
     validate_wildcard_is_alone(operations, "operations", &field_path, errors);
     for (i, operation) in operations.iter().enumerate() {
-        if !OPERATIONS.contains(&operation.as_str().unwrap_or("")) {
-            errors.push(FieldError::not_supported(field_path.index(i), operation, &OPERATIONS));
+        if !OPERATIONS.contains(&operation) {
+            errors.push(FieldError::not_supported(field_path.index(i), &operation.into(), &OPERATIONS));
         }
     }
-    for (key, noun) in [("apiGroups", "API groups"), ("apiVersions", "API versions")] {
+    for (key, list, noun) in
+        [("apiGroups", rule.api_groups(), "API groups"), ("apiVersions", rule.api_versions(), "API versions")]
+    {
         let field_path = path.child(key);
-        if items(rule, key).is_empty() {
+        if list.is_empty() {
             errors.push(FieldError::required(field_path, ""));
         }
-        validate_wildcard_is_alone(items(rule, key), noun, &field_path, errors);
+        validate_wildcard_is_alone(list, noun, &field_path, errors);
     }
     let versions = path.child("apiVersions");
-    for (i, _) in items(rule, "apiVersions").iter().enumerate().filter(|(_, version)| *version == "") {
+    for (i, _) in rule.api_versions().iter().enumerate().filter(|(_, version)| version.is_empty()) {
         errors.push(FieldError::required(versions.index(i), ""));
     }
-    validate_resources(items(rule, "resources"), &path.child("resources"), errors);
-    optional_one_of(rule, "scope", &SCOPES, path, errors);
+    validate_resources(rule.resources(), &path.child("resources"), errors);
+    optional_one_of(rule, RuleWithOperations::SCOPE, &SCOPES, path, errors);
 }
 
 /// Validates the operations in the `resourceRules` of a mutating policy or binding.
-pub fn validate_mutating_operations(resources: &Value, path: &Path, errors: &mut Errors) {
-    for operation in items(resources, "resourceRules").iter().flat_map(|rule| items(rule, "operations")) {
-        if !MUTATING_OPERATIONS.contains(&operation.as_str().unwrap_or("")) {
+pub fn validate_mutating_operations(resources: &MatchResources, path: &Path, errors: &mut Errors) {
+    for operation in resources.resource_rules().iter().flat_map(|rule| rule.operations()) {
+        if !MUTATING_OPERATIONS.contains(&operation) {
             let field_path = path.child("resourceRules.operations");
-            errors.push(FieldError::not_supported(field_path, operation, &MUTATING_OPERATIONS));
+            errors.push(FieldError::not_supported(field_path, &operation.into(), &MUTATING_OPERATIONS));
         }
     }
 }
 
 /// Rejects a list that contains `*` along with other entries.
-fn validate_wildcard_is_alone(list: &[Value], noun: &str, path: &Path, errors: &mut Errors) {
-    if list.len() > 1 && list.iter().any(|item| item == "*") {
+fn validate_wildcard_is_alone(list: Items<&str>, noun: &str, path: &Path, errors: &mut Errors) {
+    if list.len() > 1 && list.contains("*") {
         let detail = format!("if '*' is present, must not specify other {noun}");
-        errors.push(FieldError::invalid(path, &list.to_vec().into(), &detail));
+        errors.push(FieldError::invalid(path, list.raw(), &detail));
     }
 }
 
 /// Validates resources and subresources. No entry may also be covered by a wildcard. Upstream: `validateResources`.
-fn validate_resources(list: &[Value], path: &Path, errors: &mut Errors) {
+fn validate_resources(list: Items<&str>, path: &Path, errors: &mut Errors) {
     if list.is_empty() {
         errors.push(FieldError::required(path, ""));
     }
     let (mut wildcard_subresources, mut wildcard_resources): (HashSet<&str>, HashSet<&str>) = Default::default();
     let mut has_plain_resource = false;
-    for (i, resource) in list.iter().enumerate() {
-        let name = resource.as_str().unwrap_or("");
+    for (i, name) in list.iter().enumerate() {
         if name.is_empty() {
             errors.push(FieldError::required(path.index(i), ""));
             continue;
@@ -97,21 +99,20 @@ fn validate_resources(list: &[Value], path: &Path, errors: &mut Errors) {
             wildcard_resources.insert(subresource);
         }
     }
-    let has = |wildcard: &str| list.iter().any(|item| item == wildcard);
-    if list.len() > 1 && has("*/*") {
+    if list.len() > 1 && list.contains("*/*") {
         let detail = "if '*/*' is present, must not specify other resources";
-        errors.push(FieldError::invalid(path, &list.to_vec().into(), detail));
+        errors.push(FieldError::invalid(path, list.raw(), detail));
     }
-    if has("*") && has_plain_resource {
+    if list.contains("*") && has_plain_resource {
         let detail = "if '*' is present, must not specify other resources without subresources";
-        errors.push(FieldError::invalid(path, &list.to_vec().into(), detail));
+        errors.push(FieldError::invalid(path, list.raw(), detail));
     }
 }
 
-/// Validates the label selector at `key`, if set.
-pub fn validate_selector(object: &Value, key: &str, path: &Path, errors: &mut Errors) {
-    if get(object, key).is_object() {
-        label_selector::validate(get(object, key), &path.child(key), errors);
+/// Validates a label selector, if set.
+pub fn validate_selector(selector: &LabelSelector, path: &Path, errors: &mut Errors) {
+    if selector.is_object() {
+        label_selector::validate(selector, path, errors);
     }
 }
 
@@ -124,7 +125,7 @@ pub fn validate_expression(source: &str, scope: &Scope, expected: &[Type], path:
 }
 
 /// Upstream: `validateMatchConditions`.
-pub fn validate_match_conditions(list: &[Value], has_params: bool, path: &Path, errors: &mut Errors) {
+pub fn validate_match_conditions(list: Items<&MatchCondition>, has_params: bool, path: &Path, errors: &mut Errors) {
     if list.len() > CONDITIONS_MAX {
         errors.push(FieldError::too_many(path, list.len(), CONDITIONS_MAX));
     }
@@ -132,13 +133,13 @@ pub fn validate_match_conditions(list: &[Value], has_params: bool, path: &Path, 
     let mut seen = HashSet::new();
     for (i, condition) in list.iter().enumerate() {
         let path = path.index(i);
-        match text(condition, "expression").trim() {
+        match condition.expression().trim() {
             "" => errors.push(FieldError::required(path.child("expression"), "")),
             source => {
                 validate_expression(source, &scope, &[Type::Bool], path.child("expression"), errors);
             }
         }
-        let name = text(condition, "name");
+        let name = condition.name();
         if name.is_empty() {
             errors.push(FieldError::required(path.child("name"), ""));
         } else {

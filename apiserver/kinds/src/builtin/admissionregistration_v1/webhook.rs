@@ -1,7 +1,10 @@
 //! Defaulting, validation and table printer for ValidatingWebhookConfiguration and MutatingWebhookConfiguration.
+//! Both are accessed as the latter, which only adds `reinvocationPolicy`.
 
 use std::collections::HashSet;
 
+use kuorum_schema::api::Items;
+use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration as Configuration};
 use kuorum_schema::{Value, json};
 
 use super::{rules, webhook_client};
@@ -11,13 +14,15 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 use crate::validators::optional_one_of;
-use crate::value::{equal, existing, get, int, items, items_mut, set_default, text, text_set};
+use crate::value::equal;
 
 pub const VALIDATING: Hooks = Hooks {
     default: Some(default_validating),
-    desired_state_changed: Some(|new, old| !equal(get(new, "webhooks"), get(old, "webhooks"))),
-    validate_create: Some(|config, _| validate(config, &[])),
-    validate_update: Some(|new, old, _| validate(new, items(old, "webhooks"))),
+    desired_state_changed: Some(|new, old| {
+        !equal(Configuration::of(new).webhooks().raw(), Configuration::of(old).webhooks().raw())
+    }),
+    validate_create: Some(|config, _| validate(Configuration::of(config), Items::of(&Value::Null))),
+    validate_update: Some(|new, old, _| validate(Configuration::of(new), Configuration::of(old).webhooks())),
     warnings: Some(super::reserved_name_warnings),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate],
@@ -35,41 +40,34 @@ const TABLE: TablePrinter = TablePrinter::new(
         ),
         AGE,
     ],
-    |config, now| vec![table::name(config), items(config, "webhooks").len().into(), table::age(config, now)],
+    |config, now| vec![table::name(config), Configuration::of(config).webhooks().len().into(), table::age(config, now)],
 );
 
 fn default_validating(config: &mut Value) {
-    for webhook in items_mut(config, "webhooks") {
+    for webhook in Configuration::of_mut(config).webhooks_mut().items() {
         default_webhook(webhook);
     }
 }
 
 /// Upstream: `SetDefaults_MutatingWebhook`.
 fn default_mutating(config: &mut Value) {
-    for webhook in items_mut(config, "webhooks") {
+    for webhook in Configuration::of_mut(config).webhooks_mut().items() {
         default_webhook(webhook);
-        set_default(webhook, "reinvocationPolicy", "Never");
+        webhook.reinvocation_policy_mut().set_default("Never");
     }
 }
 
 /// Upstream: `SetDefaults_ValidatingWebhook`.
-fn default_webhook(webhook: &mut Value) {
-    set_default(webhook, "failurePolicy", "Fail");
-    set_default(webhook, "matchPolicy", "Equivalent");
-    set_default(webhook, "namespaceSelector", json!({}));
-    set_default(webhook, "objectSelector", json!({}));
-    set_default(webhook, "timeoutSeconds", 10);
-    if let Some(service) = existing(webhook, "clientConfig").and_then(|client| existing(client, "service")) {
-        set_default(service, "port", 443);
+fn default_webhook(webhook: &mut MutatingWebhook) {
+    webhook.failure_policy_mut().set_default("Fail");
+    webhook.match_policy_mut().set_default("Equivalent");
+    webhook.namespace_selector_mut().set_default(json!({}));
+    webhook.object_selector_mut().set_default(json!({}));
+    webhook.timeout_seconds_mut().set_default(10);
+    if let Some(service) = webhook.client_config_mut().existing().and_then(|client| client.service_mut().existing()) {
+        service.port_mut().set_default(443);
     }
-    default_rules(webhook, "rules");
-}
-
-/// Defaults the scope of each rule to `*`. Upstream: `SetDefaults_Rule`.
-pub fn default_rules(object: &mut Value, key: &str) {
-    for rule in items_mut(object, key) {
-        set_default(rule, "scope", "*");
-    }
+    webhook.rules_mut().items().for_each(|rule| rule.scope_mut().set_default("*"));
 }
 
 /// Side effect classes that are safe for dry runs.
@@ -80,20 +78,21 @@ const V1BETA1_SIDE_EFFECTS: [&str; 4] = ["None", "NoneOnDryRun", "Some", "Unknow
 ///
 /// v1beta1 allowed side effects and repeated names. An imported configuration whose `old` webhooks have them may keep
 /// them.
-fn validate(config: &Value, old: &[Value]) -> Errors {
-    let had_side_effects = old.iter().any(|webhook| !SIDE_EFFECTS.contains(&text(webhook, "sideEffects")));
+fn validate(config: &Configuration, old: Items<&MutatingWebhook>) -> Errors {
+    let had_side_effects =
+        old.iter().any(|webhook| !SIDE_EFFECTS.contains(&webhook.side_effects().unwrap_or_default()));
     let side_effects: &[&str] = if had_side_effects { &V1BETA1_SIDE_EFFECTS } else { &SIDE_EFFECTS };
-    let had_unique_names = text_set(old, "name").len() == old.len();
+    let had_unique_names = old.iter().map(MutatingWebhook::name).collect::<HashSet<_>>().len() == old.len();
     let mut errors = Errors::new();
     let list = Path::new("webhooks");
-    let webhooks = items(config, "webhooks");
+    let webhooks = config.webhooks();
     let mut seen = HashSet::new();
     for (i, webhook) in webhooks.iter().enumerate() {
         let path = list.index(i);
         validate_webhook(webhook, side_effects, &path, &mut errors);
-        let versions = get(webhook, "admissionReviewVersions");
+        let versions = webhook.admission_review_versions();
         webhook_client::validate_review_versions(versions, &path.child("admissionReviewVersions"), &mut errors);
-        let name = text(webhook, "name");
+        let name = webhook.name();
         if had_unique_names && !name.is_empty() && !seen.insert(name) {
             errors.push(FieldError::duplicate(path.child("name"), &name.into()));
         }
@@ -102,8 +101,8 @@ fn validate(config: &Value, old: &[Value]) -> Errors {
 }
 
 /// Upstream: `validateValidatingWebhook`, `validateMutatingWebhook`.
-fn validate_webhook(webhook: &Value, side_effects: &[&str], path: &Path, errors: &mut Errors) {
-    let name = text(webhook, "name");
+fn validate_webhook(webhook: &MutatingWebhook, side_effects: &[&str], path: &Path, errors: &mut Errors) {
+    let name = webhook.name();
     if name.is_empty() {
         errors.push(FieldError::required(path.child("name"), ""));
     } else {
@@ -111,26 +110,26 @@ fn validate_webhook(webhook: &Value, side_effects: &[&str], path: &Path, errors:
         crate::validators::invalid_each(path.child("name"), name, messages, errors);
     }
     let rules_path = path.child("rules");
-    for (i, rule) in items(webhook, "rules").iter().enumerate() {
+    for (i, rule) in webhook.rules().iter().enumerate() {
         rules::validate_rule_with_operations(rule, &rules_path.index(i), errors);
     }
-    optional_one_of(webhook, "failurePolicy", &["Fail", "Ignore"], path, errors);
-    optional_one_of(webhook, "matchPolicy", &["Equivalent", "Exact"], path, errors);
-    if get(webhook, "sideEffects").is_null() {
+    optional_one_of(webhook, MutatingWebhook::FAILURE_POLICY, &["Fail", "Ignore"], path, errors);
+    optional_one_of(webhook, MutatingWebhook::MATCH_POLICY, &["Equivalent", "Exact"], path, errors);
+    if webhook.side_effects().is_none() {
         let detail = format!("must specify one of {}", side_effects.join(", "));
         errors.push(FieldError::required(path.child("sideEffects"), &detail));
     } else {
-        optional_one_of(webhook, "sideEffects", side_effects, path, errors);
+        optional_one_of(webhook, MutatingWebhook::SIDE_EFFECTS, side_effects, path, errors);
     }
-    if let Some(seconds) = int(webhook, "timeoutSeconds").filter(|seconds| !(1..=30).contains(seconds)) {
+    if let Some(seconds) = webhook.timeout_seconds().filter(|seconds| !(1..=30).contains(seconds)) {
         let detail = "the timeout value must be between 1 and 30 seconds";
         errors.push(FieldError::invalid(path.child("timeoutSeconds"), &seconds.into(), detail));
     }
-    rules::validate_selector(webhook, "namespaceSelector", path, errors);
-    rules::validate_selector(webhook, "objectSelector", path, errors);
-    optional_one_of(webhook, "reinvocationPolicy", &["IfNeeded", "Never"], path, errors);
-    webhook_client::validate(get(webhook, "clientConfig"), &path.child("clientConfig"), errors);
-    rules::validate_match_conditions(items(webhook, "matchConditions"), false, &path.child("matchConditions"), errors);
+    rules::validate_selector(webhook.namespace_selector(), &path.child("namespaceSelector"), errors);
+    rules::validate_selector(webhook.object_selector(), &path.child("objectSelector"), errors);
+    optional_one_of(webhook, MutatingWebhook::REINVOCATION_POLICY, &["IfNeeded", "Never"], path, errors);
+    webhook_client::validate(webhook.client_config(), &path.child("clientConfig"), errors);
+    rules::validate_match_conditions(webhook.match_conditions(), false, &path.child("matchConditions"), errors);
 }
 
 #[cfg(test)]
@@ -142,9 +141,13 @@ mod tests {
         let webhook = json!({"name": "a.example.com", "sideEffects": "Unknown", "admissionReviewVersions": ["v1beta1"],
             "clientConfig": {"url": "https://example.com"}});
         let config = json!({"webhooks": [webhook, webhook]});
-        let fields =
-            |old: &[Value]| validate(&config, old).iter().map(|error| error.field.to_string()).collect::<Vec<_>>();
-        assert_eq!(fields(items(&config, "webhooks")), [""; 0]);
-        assert_eq!(fields(&[]), ["webhooks[0].sideEffects", "webhooks[1].sideEffects", "webhooks[1].name"]);
+        let fields = |old: &Value| {
+            validate(Configuration::of(&config), Items::of(old))
+                .iter()
+                .map(|error| error.field.to_string())
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(fields(&config["webhooks"]), [""; 0]);
+        assert_eq!(fields(&Value::Null), ["webhooks[0].sideEffects", "webhooks[1].sideEffects", "webhooks[1].name"]);
     }
 }

@@ -2,22 +2,22 @@
 
 use std::collections::HashSet;
 
-use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::admissionregistration_v1::{ServiceReference, WebhookClientConfig};
 use kuorum_schema::names;
 use kuorum_schema::url::Url;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::validators::invalid_each;
-use crate::value::{get, int, is_set, text};
 
 const FORMAT_HINT: &str = "; desired format: https://host[/path]";
 
 /// Validates the client configuration at `path`.
-pub fn validate(client: &Value, path: &Path, errors: &mut Errors) {
-    match (get(client, "url").as_str(), get(client, "service")) {
-        (Some(url), Value::Null) => validate_url(url, path.child("url"), errors),
-        (None, service @ Value::Object(_)) => validate_service(service, &path.child("service"), errors),
+pub fn validate(client: &WebhookClientConfig, path: &Path, errors: &mut Errors) {
+    match (client.url(), client.service().present()) {
+        (Some(url), None) => validate_url(url, path.child("url"), errors),
+        (None, Some(service)) => validate_service(service, &path.child("service"), errors),
         _ => errors.push(FieldError::required(path, "exactly one of url or service is required")),
     }
 }
@@ -59,20 +59,20 @@ fn validate_url(url: &str, path: Path, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateWebhookService`.
-fn validate_service(service: &Value, path: &Path, errors: &mut Errors) {
+fn validate_service(service: &ServiceReference, path: &Path, errors: &mut Errors) {
     // kube-apiserver swaps these two field paths.
-    for (key, reported_field) in [("namespace", "name"), ("name", "namespace")] {
-        if !is_set(service, key) {
+    for (value, reported_field) in [(service.namespace(), "name"), (service.name(), "namespace")] {
+        if value.is_empty() {
             errors.push(FieldError::required(path.child(reported_field), ""));
         }
     }
-    let port = int(service, "port").unwrap_or(443);
+    let port = service.port().unwrap_or(443);
     let messages = names::validate_port_number(port);
     if !messages.is_empty() {
         let detail = format!("port is not valid: {}", messages.join(", "));
         errors.push(FieldError::invalid(path.child("port"), &port.into(), &detail));
     }
-    validate_url_path(text(service, "path"), path.child("path"), errors);
+    validate_url_path(service.path().unwrap_or_default(), path.child("path"), errors);
 }
 
 fn validate_url_path(url: &str, path: Path, errors: &mut Errors) {
@@ -103,25 +103,23 @@ fn validate_url_path(url: &str, path: Path, errors: &mut Errors) {
 const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 
 /// Upstream: `validateAdmissionReviewVersions`.
-pub fn validate_review_versions(versions: &Value, path: &Path, errors: &mut Errors) {
-    let list = versions.as_array().map_or(&[] as &[Value], Vec::as_slice);
-    if list.is_empty() {
+pub fn validate_review_versions(versions: Items<&str>, path: &Path, errors: &mut Errors) {
+    if versions.is_empty() {
         let detail = format!("must specify one of {}", REVIEW_VERSIONS.join(", "));
         errors.push(FieldError::required(path, &detail));
         return;
     }
     let mut seen = HashSet::new();
-    for (i, version) in list.iter().enumerate() {
-        let name = version.as_str().unwrap_or("");
+    for (i, version) in versions.iter().enumerate() {
         if !seen.insert(version) {
-            errors.push(FieldError::invalid(path.index(i), version, "duplicate version"));
+            errors.push(FieldError::invalid(path.index(i), &version.into(), "duplicate version"));
         } else {
-            invalid_each(path.index(i), name, names::validate_dns1035_label(name), errors);
+            invalid_each(path.index(i), version, names::validate_dns1035_label(version), errors);
         }
     }
-    if !list.iter().any(|version| REVIEW_VERSIONS.contains(&version.as_str().unwrap_or(""))) {
+    if !versions.iter().any(|version| REVIEW_VERSIONS.contains(&version)) {
         let detail = format!("must include at least one of {}", REVIEW_VERSIONS.join(", "));
-        errors.push(FieldError::invalid(path, versions, &detail));
+        errors.push(FieldError::invalid(path, versions.raw(), &detail));
     }
 }
 
@@ -151,7 +149,7 @@ mod tests {
             (json!({"url": "https://a b/"}), vec!["c.url"]),
         ] {
             let mut errors = Errors::new();
-            validate(&client, &Path::new("c"), &mut errors);
+            validate(WebhookClientConfig::of(&client), &Path::new("c"), &mut errors);
             assert_eq!(errors.iter().map(|e| e.field.as_str()).collect::<Vec<_>>(), fields, "{client}");
         }
     }

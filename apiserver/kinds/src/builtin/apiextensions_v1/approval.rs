@@ -1,8 +1,7 @@
 //! The `api-approved.kubernetes.io` annotation, which CRDs in Kubernetes-owned groups must carry.
 
 use kuorum_schema::Value;
-
-use crate::value::get;
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 
 const ANNOTATION: &str = "api-approved.kubernetes.io";
 const SEE_ALSO: &str = "see https://github.com/kubernetes/enhancements/pull/1111";
@@ -32,7 +31,7 @@ pub fn field_path() -> String {
 
 /// Returns the annotation's value, or an empty string if it is missing.
 pub fn annotation(crd: &Value) -> &str {
-    get(crd, "metadata.annotations").get(ANNOTATION).and_then(Value::as_str).unwrap_or("")
+    PartialObjectMetadata::of(crd).metadata().annotations().get(ANNOTATION).unwrap_or_default()
 }
 
 /// Upstream: `GetAPIApprovalState`.

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use kuorum_cel::check::Type;
 use kuorum_cel::{Rule, Schema};
 use kuorum_schema::Value;
+use kuorum_schema::api::apiextensions_v1::{JSONSchemaProps as Props, ValidationRule};
+use kuorum_schema::value::Name;
 
 use super::schema_validation::RULES;
+use super::structural::subschema;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::value::{entries, flag, get, items, text};
 
 const REASONS: [&str; 4] = ["FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"];
 /// Cost limits for one expression (over all values it applies to) and for a whole schema. Upstream:
@@ -21,46 +23,46 @@ const REPORTED_MAX: usize = 4;
 const REPORTED_COST_MIN: u64 = SCHEMA_COST_MAX / 100;
 
 /// Validates the fields of one schema's rules without compiling them.
-pub fn validate_rule_fields(schema: &Value, path: &Path, errors: &mut Errors) {
-    let list = path.child(RULES);
-    for (i, rule) in items(schema, RULES).iter().enumerate() {
+pub fn validate_rule_fields(schema: &Props, path: &Path, errors: &mut Errors) {
+    let list = path.child(RULES.as_str());
+    for (i, rule) in schema.x_kubernetes_validations().iter().enumerate() {
         let path = list.index(i);
-        let (source, message) = (text(rule, "rule").trim(), text(rule, "message"));
-        let invalid = |key: &str, detail: &str| FieldError::invalid(path.child(key), get(rule, key), detail);
+        let (source, message) = (rule.rule().trim(), rule.message());
+        let invalid = |key: Name, detail: &str| FieldError::invalid(path.child(key.as_str()), &rule[key], detail);
         if source.is_empty() {
             errors.push(FieldError::required(path.child("rule"), "rule is not specified"));
         } else if !message.is_empty() && message.trim().is_empty() {
-            errors.push(invalid("message", "must be non-empty if specified"));
+            errors.push(invalid(ValidationRule::MESSAGE, "must be non-empty if specified"));
         } else if message.trim().contains('\n') {
-            errors.push(invalid("message", "must not contain line breaks"));
+            errors.push(invalid(ValidationRule::MESSAGE, "must not contain line breaks"));
         } else if source.contains('\n') && message.is_empty() {
             let detail = "message must be specified if rule contains line breaks";
             errors.push(FieldError::required(path.child("message"), detail));
         }
-        let expression = text(rule, "messageExpression");
+        let expression = rule.message_expression();
         if !expression.is_empty() && expression.trim().is_empty() {
             let detail = "messageExpression must be non-empty if specified";
             errors.push(FieldError::required(path.child("messageExpression"), detail));
         }
-        let reason = text(rule, "reason");
+        let reason = rule.reason().unwrap_or_default();
         if !reason.is_empty() && !REASONS.contains(&reason) {
             errors.push(FieldError::not_supported(path.child("reason"), &reason.into(), &REASONS));
         }
-        let field = text(rule, "fieldPath");
+        let field = rule.field_path();
         if !field.is_empty() && field.trim().is_empty() {
-            errors.push(invalid("fieldPath", "must be non-empty if specified"));
+            errors.push(invalid(ValidationRule::FIELD_PATH, "must be non-empty if specified"));
         }
         if field.contains(['\n', '\r']) {
-            errors.push(invalid("fieldPath", "must not contain line breaks"));
+            errors.push(invalid(ValidationRule::FIELD_PATH, "must not contain line breaks"));
         }
         if !field.is_empty() && resolve_field_path(schema, field).is_err() {
-            errors.push(invalid("fieldPath", "must be a valid path"));
+            errors.push(invalid(ValidationRule::FIELD_PATH, "must be a valid path"));
         }
     }
 }
 
 /// Returns the schema of the field at `path` (`.a.b` or `.a['b']`). Upstream: `ValidFieldPath`.
-pub fn resolve_field_path<'s>(schema: &'s Value, path: &str) -> Result<&'s Value, String> {
+pub fn resolve_field_path<'s>(schema: &'s Props, path: &str) -> Result<&'s Props, String> {
     let (mut current, mut rest) = (schema, path);
     while !rest.is_empty() {
         let name = if let Some(quoted) = rest.strip_prefix("['") {
@@ -74,18 +76,15 @@ pub fn resolve_field_path<'s>(schema: &'s Value, path: &str) -> Result<&'s Value
         } else {
             return Err(format!("expected [ or . but got: {rest}"));
         };
-        current = match (get(current, "properties").get(name), get(current, "additionalProperties")) {
-            (Some(property), _) => property,
-            (None, additional @ Value::Object(_)) => additional,
-            _ => return Err("does not refer to a valid field".to_owned()),
-        };
+        let field = current.properties().get(name).or_else(|| subschema(current.additional_properties()));
+        current = field.ok_or("does not refer to a valid field")?;
     }
     Ok(current)
 }
 
 /// Compiles and cost-checks all rules of a structural schema. Rules are skipped wherever `schema_errors` holds an error
 /// for their schema.
-pub fn validate(schema: &Value, path: &Path, schema_errors: &[FieldError], errors: &mut Errors) {
+pub fn validate(schema: &Props, path: &Path, schema_errors: &[FieldError], errors: &mut Errors) {
     let mut error_paths: Vec<&str> = schema_errors.iter().map(|error| error.field.as_str()).collect();
     error_paths.sort_unstable();
     let mut checker = RuleChecker { error_paths, errors, total: 0, expensive: Vec::new() };
@@ -133,7 +132,7 @@ struct CelContext {
 }
 
 impl CelContext {
-    fn types(&self, schema: &Value) -> Option<Arc<Schema>> {
+    fn types(&self, schema: &Props) -> Option<Arc<Schema>> {
         self.types.clone().or_else(|| Schema::from_openapi(schema, self.root))
     }
 }
@@ -155,23 +154,23 @@ struct RuleChecker<'e> {
 }
 
 impl RuleChecker<'_> {
-    fn check_schema(&mut self, schema: &Value, path: &Path, context: &CelContext) {
-        let rules = items(schema, RULES);
+    fn check_schema(&mut self, schema: &Props, path: &Path, context: &CelContext) {
+        let rules = schema.x_kubernetes_validations();
         // The types derived for a schema also cover all of its subschemas.
         let types = if rules.is_empty() { context.types.clone() } else { context.types(schema) };
-        let child_context = |limit: &str, correlation: Correlation, types: Option<Arc<Schema>>| {
-            let max_len = get(schema, limit).as_i64().map(|max_len| u64::try_from(max_len).unwrap_or(0));
+        let child_context = |limit: Option<i64>, correlation: Correlation, types: Option<Arc<Schema>>| {
+            let max_len = limit.map(|max_len| u64::try_from(max_len).unwrap_or(0));
             let max_cardinality =
                 context.max_cardinality.zip(max_len).map(|(count, max_len)| count.saturating_mul(max_len));
             CelContext { root: false, max_cardinality, correlation, types }
         };
         let inner = types.as_ref().and_then(|types| types.inner().cloned());
-        if get(schema, "additionalProperties").is_object() {
-            let context = child_context("maxProperties", context.correlation.clone(), inner.clone());
-            self.check_schema(get(schema, "additionalProperties"), &path.child("additionalProperties"), &context);
+        if let Some(additional) = subschema(schema.additional_properties()) {
+            let context = child_context(schema.max_properties(), context.correlation.clone(), inner.clone());
+            self.check_schema(additional, &path.child("additionalProperties"), &context);
         }
         let properties = path.child("properties");
-        for (name, property) in entries(schema, "properties") {
+        for (name, property) in schema.properties().iter() {
             let types = types.as_ref().and_then(|types| types.field(name).cloned());
             let context = CelContext {
                 root: false,
@@ -181,22 +180,18 @@ impl RuleChecker<'_> {
             };
             self.check_schema(property, &properties.key(name), &context);
         }
-        if get(schema, "items").is_object() {
-            let correlation = match (&context.correlation, text(schema, "x-kubernetes-list-type")) {
+        if let Some(item) = subschema(schema.items()) {
+            let correlation = match (&context.correlation, schema.x_kubernetes_list_type().unwrap_or_default()) {
                 (Correlation::Correlatable, "map") => Correlation::Correlatable,
                 (Correlation::Correlatable, _) => Correlation::Uncorrelatable(path.to_string()),
                 (inherited, _) => inherited.clone(),
             };
-            self.check_schema(
-                get(schema, "items"),
-                &path.child("items"),
-                &child_context("maxItems", correlation, inner),
-            );
+            self.check_schema(item, &path.child("items"), &child_context(schema.max_items(), correlation, inner));
         }
         if rules.is_empty() || self.has_errors_under(path) {
             return;
         }
-        let list = path.child(RULES);
+        let list = path.child(RULES.as_str());
         let Some(types) = types else {
             let cause = "internal error: failed to construct type information for x-kubernetes-validations rules: unable to \
                        convert structural schema to CEL declarations";
@@ -220,19 +215,19 @@ impl RuleChecker<'_> {
             || has_prefix(format!("{path}["))
     }
 
-    fn check_rule(&mut self, rule: &Value, types: &Arc<Schema>, path: &Path, context: &CelContext) {
-        let optional = flag(rule, "optionalOldSelf");
+    fn check_rule(&mut self, rule: &ValidationRule, types: &Arc<Schema>, path: &Path, context: &CelContext) {
+        let optional = rule.optional_old_self().unwrap_or(false);
         let count = context.max_cardinality.unwrap_or_else(|| types.max_cardinality());
         let invalid =
             |key: &str, detail: &str| FieldError::invalid_rendered(path.child(key), &format_rule(rule), detail);
-        let source = text(rule, "rule");
+        let source = rule.rule();
         let mut uses_old = false;
         match Rule::check(source, types, optional) {
             Err(compile_error) => self.errors.push(invalid("rule", &compile_error)),
             Ok(Rule { returns: Type::Bool, cost, uses_old_self: uses }) => {
                 uses_old = uses;
                 self.record_cost("estimated rule cost", cost.saturating_mul(count), &path.child("rule"));
-                self.check_message_expression(text(rule, "messageExpression"), types, optional, path, &invalid);
+                self.check_message_expression(rule.message_expression(), types, optional, path, &invalid);
             }
             Ok(_) => self.errors.push(invalid("rule", "cel expression must evaluate to a bool")),
         }
@@ -242,7 +237,7 @@ impl RuleChecker<'_> {
                     format!("oldSelf cannot be used on the uncorrelatable portion of the schema within {list}");
                 self.errors.push(FieldError::invalid(path.child("rule"), &source.into(), &detail));
             }
-            (false, _) if rule.get("optionalOldSelf").is_some_and(|given| !given.is_null()) => {
+            (false, _) if rule.optional_old_self().is_some() => {
                 let detail = "may not be set if oldSelf is not used in rule";
                 self.errors.push(FieldError::invalid(path.child("optionalOldSelf"), &optional.into(), detail));
             }
@@ -287,20 +282,18 @@ impl RuleChecker<'_> {
 }
 
 /// Formats a rule as the JSON encoding of Go's `ValidationRule`.
-fn format_rule(rule: &Value) -> String {
-    let value = |key: &str| match get(rule, key) {
-        Value::Null if matches!(key, "reason" | "optionalOldSelf") => "null".to_owned(),
-        Value::Null => "\"\"".to_owned(),
-        given => given.to_string().replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026"),
+fn format_rule(rule: &ValidationRule) -> String {
+    let text = |text: &str| {
+        Value::from(text).to_string().replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026")
     };
     format!(
         r#"{{"Rule":{},"Message":{},"MessageExpression":{},"Reason":{},"FieldPath":{},"OptionalOldSelf":{}}}"#,
-        value("rule"),
-        value("message"),
-        value("messageExpression"),
-        value("reason"),
-        value("fieldPath"),
-        value("optionalOldSelf")
+        text(rule.rule()),
+        text(rule.message()),
+        text(rule.message_expression()),
+        rule.reason().map_or_else(|| "null".to_owned(), text),
+        text(rule.field_path()),
+        Value::from(rule.optional_old_self())
     )
 }
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use kuorum_schema::api::apiextensions_v1::{CustomResourceDefinition as Crd, JSONSchemaProps as Props};
 use kuorum_schema::formats;
 use kuorum_schema::{Value, json};
 
-use super::validate;
+use super::{structural, validate};
 use crate::hooks::{Context, Hooks};
-use crate::value::{child, entries, existing, flag, get, is_set, items, set, set_default, set_default_text, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -15,48 +15,52 @@ pub const HOOKS: Hooks = Hooks {
     prepare_update: Some(prepare_update),
     validate_create: Some(validate::create),
     validate_update: Some(validate::update),
-    warnings: Some(warnings),
+    warnings: Some(|new, old| warnings(Crd::of(new), old.map(Crd::of))),
     allow_any_finalizer: true,
     ..Hooks::NONE
 };
 
 /// Upstream: `SetDefaults_CustomResourceDefinition`.
 fn default(crd: &mut Value) {
-    if !is_set(crd, "status.storedVersions") {
+    let crd = Crd::of_mut(crd);
+    if crd.status().stored_versions().is_empty() {
         let stored = storage_versions(crd);
-        if let (Some(status), false) = (existing(crd, "status"), stored.is_empty()) {
-            set(status, "storedVersions", stored);
+        if let (Some(status), false) = (crd.status_mut().existing(), stored.is_empty()) {
+            status.stored_versions_mut().set(stored);
         }
     }
-    let Some(spec) = child(crd, "spec") else { return };
-    if let Some(names) = child(spec, "names") {
-        let kind = text(names, "kind").to_owned();
-        if !kind.is_empty() {
-            set_default_text(names, "singular", &kind.to_lowercase());
-            set_default_text(names, "listKind", &format!("{kind}List"));
-        }
+    let spec = crd.spec_mut().or_insert();
+    let names = spec.names_mut().or_insert();
+    let kind = names.kind().to_owned();
+    if !kind.is_empty() {
+        names.singular_mut().set_default(kind.to_lowercase());
+        names.list_kind_mut().set_default(format!("{kind}List"));
     }
     // Only an absent `conversion` is defaulted. An empty one keeps its missing strategy.
-    set_default(spec, "conversion", json!({"strategy": "None"}));
-    if let Some(service) = existing(spec, "conversion")
-        .and_then(|conversion| existing(conversion, "webhook"))
-        .and_then(|webhook| existing(webhook, "clientConfig"))
-        .and_then(|client| existing(client, "service"))
+    spec.conversion_mut().set_default(json!({"strategy": "None"}));
+    if let Some(service) = spec
+        .conversion_mut()
+        .existing()
+        .and_then(|conversion| conversion.webhook_mut().existing())
+        .and_then(|webhook| webhook.client_config_mut().existing())
+        .and_then(|client| client.service_mut().existing())
     {
-        set_default(service, "port", 443);
+        service.port_mut().set_default(443);
     }
 }
 
 fn prepare_create(crd: &mut Value, _: &Context) {
-    set(crd, "status", json!({"storedVersions": storage_versions(crd)}));
+    let crd = Crd::of_mut(crd);
+    let status = json!({"storedVersions": storage_versions(crd)});
+    crd.status_mut().set(status);
 }
 
 /// Warns about newly added unrecognized formats, which are allowed but not enforced.
-fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
-    let formats = |crd: &Value| {
+fn warnings(new: &Crd, old: Option<&Crd>) -> Vec<String> {
+    let formats = |crd: &Crd| {
         let mut unknown = BTreeSet::new();
-        for version in items(crd, "spec.versions") {
-            collect_unknown_formats(get(version, "schema.openAPIV3Schema"), &mut unknown);
+        for version in crd.spec().versions() {
+            collect_unknown_formats(version.schema().open_apiv3_schema(), &mut unknown);
         }
         unknown
     };
@@ -64,42 +68,33 @@ fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     formats(new).difference(&old_formats).map(|format| format!("unrecognized format {format:?}")).collect()
 }
 
-fn collect_unknown_formats(schema: &Value, unknown: &mut BTreeSet<String>) {
-    let format = text(schema, "format");
-    if !format.is_empty() && text(schema, "type") == "string" && formats::validator(format).is_none() {
+fn collect_unknown_formats(schema: &Props, unknown: &mut BTreeSet<String>) {
+    let format = schema.format();
+    if !format.is_empty() && schema.r#type() == "string" && formats::validator(format).is_none() {
         unknown.insert(format.to_owned());
     }
-    for key in ["items", "additionalProperties", "not"] {
-        if get(schema, key).is_object() {
-            collect_unknown_formats(get(schema, key), unknown);
-        }
-    }
-    entries(schema, "properties").for_each(|(_, property)| collect_unknown_formats(property, unknown));
-    for key in ["allOf", "anyOf", "oneOf"] {
-        items(schema, key).iter().for_each(|part| collect_unknown_formats(part, unknown));
-    }
+    structural::subschemas(schema).for_each(|inner| collect_unknown_formats(inner, unknown));
 }
 
 /// Adds the current storage version to `status.storedVersions`. Upstream: `PrepareForUpdate`.
 fn prepare_update(new: &mut Value, _: &Value, context: &Context) {
+    let new = Crd::of_mut(new);
     // A status update may also change metadata, which is how the cleanup finalizer is removed.
     if context.subresource == "status" {
         return;
     }
-    let mut stored = items(new, "status.storedVersions").to_vec();
+    let mut stored = new.status().stored_versions().as_slice().to_vec();
     for version in storage_versions(new) {
         if !stored.contains(&version) {
             stored.push(version);
         }
     }
-    if let Some(status) = child(new, "status") {
-        set(status, "storedVersions", stored);
-    }
+    new.status_mut().or_insert().stored_versions_mut().set(stored);
 }
 
-fn storage_versions(crd: &Value) -> Vec<Value> {
-    let stored = items(crd, "spec.versions").iter().filter(|v| flag(v, "storage"));
-    stored.map(|v| get(v, "name").clone()).filter(|name| is_set(&json!({"n": name}), "n")).collect()
+fn storage_versions(crd: &Crd) -> Vec<Value> {
+    let stored = crd.spec().versions().iter().filter(|version| version.storage() && !version.name().is_empty());
+    stored.map(|version| version.name().into()).collect()
 }
 
 #[cfg(test)]
@@ -134,7 +129,7 @@ mod tests {
         ] {
             let mut crd = json!({"spec": {"conversion": conversion}});
             default(&mut crd);
-            assert_eq!(get(&crd, "spec.conversion"), &expected);
+            assert_eq!(crd["spec"]["conversion"], expected);
         }
     }
 }

@@ -3,49 +3,59 @@
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::apiextensions_v1::JSONSchemaProps as Props;
+use kuorum_schema::value::{Key, Name};
 
-use super::{cel_validation, structural};
+use super::cel_validation;
+use super::structural::{self, subschema};
 use crate::custom::cel::CelValidator;
 use crate::custom::openapi::SchemaNode;
 use crate::field::{Errors, FieldError};
 use crate::internal;
 use crate::path::Path;
 use crate::validators::one_of;
-use crate::value::{entries, flag, get, is_set, items, text};
 
 const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
-pub const LIST_TYPE: &str = "x-kubernetes-list-type";
-pub const LIST_KEYS: &str = "x-kubernetes-list-map-keys";
-pub const MAP_TYPE: &str = "x-kubernetes-map-type";
-pub const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
-pub const EMBEDDED: &str = "x-kubernetes-embedded-resource";
-pub const INT_OR_STRING: &str = "x-kubernetes-int-or-string";
-pub const RULES: &str = "x-kubernetes-validations";
+pub const LIST_TYPE: Name = Props::X_KUBERNETES_LIST_TYPE;
+pub const LIST_KEYS: Name = Props::X_KUBERNETES_LIST_MAP_KEYS;
+pub const MAP_TYPE: Name = Props::X_KUBERNETES_MAP_TYPE;
+pub const PRESERVE: Name = Props::X_KUBERNETES_PRESERVE_UNKNOWN_FIELDS;
+pub const EMBEDDED: Name = Props::X_KUBERNETES_EMBEDDED_RESOURCE;
+pub const INT_OR_STRING: Name = Props::X_KUBERNETES_INT_OR_STRING;
+pub const RULES: Name = Props::X_KUBERNETES_VALIDATIONS;
 /// OpenAPI keywords that CRDs do not support.
-const UNSUPPORTED: [&str; 6] = ["id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"];
+const UNSUPPORTED: [Name; 6] = [
+    Props::ID,
+    Props::ADDITIONAL_ITEMS,
+    Props::PATTERN_PROPERTIES,
+    Props::DEFINITIONS,
+    Props::DEPENDENCIES,
+    Props::REF_,
+];
 /// Keywords allowed at the schema root when the status subresource is enabled, with their Go field names. Upstream:
 /// `allowedFieldsAtRootSchema`.
-const AT_ROOT_WITH_STATUS: [(&str, &str); 22] = [
-    ("description", "Description"),
-    ("type", "Type"),
-    ("format", "Format"),
-    ("title", "Title"),
-    ("maximum", "Maximum"),
-    ("exclusiveMaximum", "ExclusiveMaximum"),
-    ("minimum", "Minimum"),
-    ("exclusiveMinimum", "ExclusiveMinimum"),
-    ("maxLength", "MaxLength"),
-    ("minLength", "MinLength"),
-    ("pattern", "Pattern"),
-    ("maxItems", "MaxItems"),
-    ("minItems", "MinItems"),
-    ("uniqueItems", "UniqueItems"),
-    ("multipleOf", "MultipleOf"),
-    ("required", "Required"),
-    ("items", "Items"),
-    ("properties", "Properties"),
-    ("externalDocs", "ExternalDocs"),
-    ("example", "Example"),
+const AT_ROOT_WITH_STATUS: [(Name, &str); 22] = [
+    (Props::DESCRIPTION, "Description"),
+    (Props::TYPE, "Type"),
+    (Props::FORMAT, "Format"),
+    (Props::TITLE, "Title"),
+    (Props::MAXIMUM, "Maximum"),
+    (Props::EXCLUSIVE_MAXIMUM, "ExclusiveMaximum"),
+    (Props::MINIMUM, "Minimum"),
+    (Props::EXCLUSIVE_MINIMUM, "ExclusiveMinimum"),
+    (Props::MAX_LENGTH, "MaxLength"),
+    (Props::MIN_LENGTH, "MinLength"),
+    (Props::PATTERN, "Pattern"),
+    (Props::MAX_ITEMS, "MaxItems"),
+    (Props::MIN_ITEMS, "MinItems"),
+    (Props::UNIQUE_ITEMS, "UniqueItems"),
+    (Props::MULTIPLE_OF, "MultipleOf"),
+    (Props::REQUIRED, "Required"),
+    (Props::ITEMS, "Items"),
+    (Props::PROPERTIES, "Properties"),
+    (Props::EXTERNAL_DOCS, "ExternalDocs"),
+    (Props::EXAMPLE, "Example"),
     (PRESERVE, "XPreserveUnknownFields"),
     (RULES, "XValidations"),
 ];
@@ -58,12 +68,12 @@ pub enum CelRules {
 }
 
 /// Validates the schema at `path`. Upstream: `validateCustomResourceDefinitionValidation`.
-pub fn validate(schema: &Value, with_status: bool, rules: CelRules, path: &Path, errors: &mut Errors) {
+pub fn validate(schema: &Props, with_status: bool, rules: CelRules, path: &Path, errors: &mut Errors) {
     let error_count = errors.len();
     if with_status {
         validate_root_with_status(schema, path, errors);
     }
-    if flag(schema, "nullable") {
+    if schema.nullable() {
         errors.push(FieldError::forbidden(path.child("nullable"), "nullable cannot be true at the root"));
     }
     let conversion_error = structural::conversion_error(schema);
@@ -99,7 +109,7 @@ impl SchemaPosition {
     const ROOT: SchemaPosition = SchemaPosition { root: true, in_meta: false, no_default_reason: "" };
 
     /// Returns the position of property `name` of `schema`.
-    fn property(self, schema: &Value, name: &str) -> SchemaPosition {
+    fn property(self, schema: &Props, name: &str) -> SchemaPosition {
         let child = SchemaPosition { root: false, ..self };
         let no_default_reason = match name {
             "apiVersion" => "in top-level apiVersion",
@@ -107,7 +117,7 @@ impl SchemaPosition {
             "metadata" => "in top-level metadata",
             _ => return child,
         };
-        match (self.root, flag(schema, EMBEDDED)) {
+        match (self.root, schema.x_kubernetes_embedded_resource()) {
             (true, _) => SchemaPosition { in_meta: true, no_default_reason, ..child },
             (false, true) => SchemaPosition { in_meta: true, ..child },
             (false, false) => child,
@@ -116,8 +126,8 @@ impl SchemaPosition {
 }
 
 /// Validates each default against its own schema. Upstream: `ValidateDefaults`.
-fn validate_defaults(schema: &Value, position: SchemaPosition, path: &Path, errors: &mut Errors) {
-    let default = get(schema, "default");
+fn validate_defaults(schema: &Props, position: SchemaPosition, path: &Path, errors: &mut Errors) {
+    let default = schema.default();
     if !default.is_null() {
         let field_path = path.child("default");
         if !position.in_meta && has_unknown_fields(default, schema) {
@@ -134,51 +144,46 @@ fn validate_defaults(schema: &Value, position: SchemaPosition, path: &Path, erro
         }
         errors.append(&mut default_errors);
     }
-    if get(schema, "items").is_object() {
-        validate_defaults(
-            get(schema, "items"),
-            SchemaPosition { root: false, ..position },
-            &path.child("items"),
-            errors,
-        );
+    if let Some(item) = subschema(schema.items()) {
+        validate_defaults(item, SchemaPosition { root: false, ..position }, &path.child("items"), errors);
     }
     let properties = path.child("properties");
-    for (name, inner) in entries(schema, "properties") {
+    for (name, inner) in schema.properties().iter() {
         validate_defaults(inner, position.property(schema, name), &properties.key(name), errors);
     }
 }
 
 /// Returns whether pruning would remove anything from `value`.
-fn has_unknown_fields(value: &Value, schema: &Value) -> bool {
-    match (value, get(schema, "items")) {
-        (Value::Array(list), item @ Value::Object(_)) => list.iter().any(|value| has_unknown_fields(value, item)),
+fn has_unknown_fields(value: &Value, schema: &Props) -> bool {
+    match (value, subschema(schema.items())) {
+        (Value::Array(list), Some(item)) => list.iter().any(|value| has_unknown_fields(value, item)),
         (Value::Object(members), _) => members.iter().any(|(name, value)| {
-            let is_meta_field = flag(schema, EMBEDDED) && matches!(name.as_str(), "apiVersion" | "kind" | "metadata");
-            match (get(schema, "properties").get(name), get(schema, "additionalProperties")) {
+            let is_meta_field =
+                schema.x_kubernetes_embedded_resource() && matches!(name.as_str(), "apiVersion" | "kind" | "metadata");
+            match (schema.properties().get(name), schema.additional_properties()) {
                 _ if is_meta_field => false,
-                (Some(inner), _) | (None, inner @ Value::Object(_)) => has_unknown_fields(value, inner),
+                (Some(inner), _) => has_unknown_fields(value, inner),
+                (None, inner @ Value::Object(_)) => has_unknown_fields(value, Props::of(inner)),
                 (None, Value::Bool(true)) => false,
-                _ => !flag(schema, PRESERVE),
+                _ => schema.x_kubernetes_preserve_unknown_fields() != Some(true),
             }
         }),
         _ => false,
     }
 }
 
-fn validate_root_with_status(schema: &Value, path: &Path, errors: &mut Errors) {
-    let kind = text(schema, "type");
+fn validate_root_with_status(schema: &Props, path: &Path, errors: &mut Errors) {
+    let kind = schema.r#type();
     if !kind.is_empty() && kind != "object" {
         let detail =
             "only \"object\" is allowed as the type at the root of the schema if the status subresource is enabled";
         errors.push(FieldError::invalid(path.child("type"), &kind.into(), detail));
         return;
     }
-    let allowed = |key: &str| AT_ROOT_WITH_STATUS.iter().any(|(keyword, _)| *keyword == key);
-    let is_used = |key: &str| match get(schema, key) {
-        Value::Bool(on) => *on || key == "additionalProperties",
-        _ => is_set(schema, key),
-    };
-    if schema.as_object().into_iter().flatten().any(|(key, _)| !allowed(key) && is_used(key)) {
+    let allowed = |key: &Key| AT_ROOT_WITH_STATUS.iter().any(|(keyword, _)| key == keyword);
+    let is_used =
+        |key: &Key, value: &Value| value.is_set() && (*value != false || *key == Props::ADDITIONAL_PROPERTIES);
+    if schema.as_object().into_iter().flatten().any(|(key, value)| !allowed(key) && is_used(key, value)) {
         let names = AT_ROOT_WITH_STATUS.map(|(_, name)| name).join(" ");
         let detail =
             format!("only [{names}] fields are allowed at the root of the schema if the status subresource is enabled");
@@ -187,10 +192,10 @@ fn validate_root_with_status(schema: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateCustomResourceDefinitionOpenAPISchema`.
-fn validate_openapi_schema(schema: &Value, position: SchemaPosition, path: &Path, errors: &mut Errors) {
+fn validate_openapi_schema(schema: &Props, position: SchemaPosition, path: &Path, errors: &mut Errors) {
     validate_keywords(schema, position, path, errors);
-    let (child, additional) = (SchemaPosition { root: false, ..position }, get(schema, "additionalProperties"));
-    if additional.is_object() {
+    let child = SchemaPosition { root: false, ..position };
+    if let Some(additional) = subschema(schema.additional_properties()) {
         let no_default_reason = if position.in_meta {
             "inside additionalProperties applying to object metadata"
         } else {
@@ -204,25 +209,25 @@ fn validate_openapi_schema(schema: &Value, position: SchemaPosition, path: &Path
         );
     }
     let properties = path.child("properties");
-    for (name, inner) in entries(schema, "properties") {
+    for (name, inner) in schema.properties().iter() {
         validate_openapi_schema(inner, position.property(schema, name), &properties.key(name), errors);
     }
-    if get(schema, "not").is_object() {
-        validate_openapi_schema(get(schema, "not"), child, &path.child("not"), errors);
+    if schema.not().is_object() {
+        validate_openapi_schema(schema.not(), child, &path.child("not"), errors);
     }
-    for key in ["allOf", "oneOf", "anyOf", "items"] {
-        let list = path.child(key);
-        for (i, inner) in items(schema, key).iter().enumerate() {
+    for key in [Props::ALL_OF, Props::ONE_OF, Props::ANY_OF, Props::ITEMS] {
+        let list = path.child(key.as_str());
+        for (i, inner) in Items::<&Props>::of(&schema[key]).iter().enumerate() {
             validate_openapi_schema(inner, child, &list.index(i), errors);
         }
     }
-    if get(schema, "items").is_object() {
-        validate_openapi_schema(get(schema, "items"), child, &path.child("items"), errors);
+    if let Some(item) = subschema(schema.items()) {
+        validate_openapi_schema(item, child, &path.child("items"), errors);
     }
-    if get(schema, PRESERVE) == &Value::Bool(false) {
-        errors.push(FieldError::invalid(path.child(PRESERVE), &false.into(), "must be true or undefined"));
+    if schema.x_kubernetes_preserve_unknown_fields() == Some(false) {
+        errors.push(FieldError::invalid(path.child(PRESERVE.as_str()), &false.into(), "must be true or undefined"));
     }
-    if is_set(schema, MAP_TYPE) {
+    if schema[MAP_TYPE].is_set() {
         require_type(schema, "object", "must be object if x-kubernetes-map-type is specified", path, errors);
         one_of(schema, MAP_TYPE, &["atomic", "granular"], path, errors);
     }
@@ -231,45 +236,44 @@ fn validate_openapi_schema(schema: &Value, position: SchemaPosition, path: &Path
 }
 
 /// Validates a schema's own keywords without recursing. Upstream: `specStandardValidatorV3.validate`.
-fn validate_keywords(schema: &Value, position: SchemaPosition, path: &Path, errors: &mut Errors) {
-    let kind = text(schema, "type");
+fn validate_keywords(schema: &Props, position: SchemaPosition, path: &Path, errors: &mut Errors) {
+    let kind = schema.r#type();
     if !kind.is_empty() && !TYPES.contains(&kind) {
         errors.push(FieldError::not_supported(path.child("type"), &kind.into(), &TYPES));
     }
-    if !position.no_default_reason.is_empty() && !get(schema, "default").is_null() {
+    if !position.no_default_reason.is_empty() && !schema.default().is_null() {
         let detail = format!("must not be set {}", position.no_default_reason);
         errors.push(FieldError::forbidden(path.child("default"), &detail));
     }
     for key in UNSUPPORTED {
-        // Looked up directly, because keys such as `$ref` are not dotted paths.
-        if schema.get(key).is_some_and(|value| !value.is_null() && *value != "") {
-            errors.push(FieldError::forbidden(path.child(key), &format!("{key} is not supported")));
+        if !schema[key].is_null() && schema[key] != "" {
+            errors.push(FieldError::forbidden(path.child(key.as_str()), &format!("{key} is not supported")));
         }
     }
     if kind == "null" {
         let detail = "type cannot be set to null, use nullable as an alternative";
         errors.push(FieldError::forbidden(path.child("type"), detail));
     }
-    if get(schema, "items").is_array() {
+    if schema.items().is_array() {
         errors.push(FieldError::forbidden(path.child("items"), "items must be a schema object and not an array"));
     }
-    if position.in_meta && flag(schema, EMBEDDED) {
-        errors.push(FieldError::forbidden(path.child(EMBEDDED), "must not be used inside of resource meta"));
+    if position.in_meta && schema.x_kubernetes_embedded_resource() {
+        errors.push(FieldError::forbidden(path.child(EMBEDDED.as_str()), "must not be used inside of resource meta"));
     }
-    if flag(schema, "uniqueItems") {
+    if schema.unique_items() {
         let detail = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic";
         errors.push(FieldError::forbidden(path.child("uniqueItems"), detail));
     }
-    let additional = get(schema, "additionalProperties");
-    if is_set(schema, "properties") && (additional.is_object() || *additional == Value::Bool(false)) {
+    let additional = schema.additional_properties();
+    if !schema.properties().is_empty() && (additional.is_object() || *additional == Value::Bool(false)) {
         let detail = "additionalProperties and properties are mutual exclusive";
         errors.push(FieldError::forbidden(path.child("additionalProperties"), detail));
     }
 }
 
 /// Requires the schema's `type` to be `kind`.
-pub fn require_type(schema: &Value, kind: &str, detail: &str, path: &Path, errors: &mut Errors) {
-    match text(schema, "type") {
+pub fn require_type(schema: &Props, kind: &str, detail: &str, path: &Path, errors: &mut Errors) {
+    match schema.r#type() {
         "" => errors.push(FieldError::required(path.child("type"), detail)),
         given if given != kind => errors.push(FieldError::invalid(path.child("type"), &given.into(), detail)),
         _ => {}
@@ -277,18 +281,19 @@ pub fn require_type(schema: &Value, kind: &str, detail: &str, path: &Path, error
 }
 
 /// Validates `x-kubernetes-list-type` and the constraints that it places on the items.
-fn validate_list_type(schema: &Value, path: &Path, errors: &mut Errors) {
-    let (list_type, keys) = (text(schema, LIST_TYPE), items(schema, LIST_KEYS));
-    let (item, items_path) = (get(schema, "items"), path.child("items"));
+fn validate_list_type(schema: &Props, path: &Path, errors: &mut Errors) {
+    let (list_type, keys) = (schema.x_kubernetes_list_type().unwrap_or_default(), schema.x_kubernetes_list_map_keys());
+    let (item, items_path) = (Props::of(schema.items()), path.child("items"));
     if !list_type.is_empty() {
         require_type(schema, "array", "must be array if x-kubernetes-list-type is specified", path, errors);
-        if list_type == "set" && text(schema, "type") == "array" {
+        if list_type == "set" && schema.r#type() == "array" {
             validate_set_items(item, &items_path, errors);
         }
         one_of(schema, LIST_TYPE, &["atomic", "set", "map"], path, errors);
     }
     if !keys.is_empty() && list_type != "map" {
-        let (field_path, detail) = (path.child(LIST_TYPE), "must be map if x-kubernetes-list-map-keys is non-empty");
+        let (field_path, detail) =
+            (path.child(LIST_TYPE.as_str()), "must be map if x-kubernetes-list-map-keys is non-empty");
         errors.push(match list_type {
             "" => FieldError::required(field_path, detail),
             list_type => FieldError::invalid(field_path, &list_type.into(), detail),
@@ -297,7 +302,7 @@ fn validate_list_type(schema: &Value, path: &Path, errors: &mut Errors) {
     if list_type == "map" {
         validate_map_list_items(item, keys, path, errors);
     }
-    if matches!(list_type, "set" | "map") && flag(item, "nullable") {
+    if matches!(list_type, "set" | "map") && item.nullable() {
         let detail = format!("cannot be nullable when x-kubernetes-list-type is {list_type}");
         errors.push(FieldError::forbidden(items_path.child("nullable"), &detail));
     }
@@ -306,23 +311,23 @@ fn validate_list_type(schema: &Value, path: &Path, errors: &mut Errors) {
     }
 }
 
-fn validate_set_items(item: &Value, path: &Path, errors: &mut Errors) {
-    let (extension, default_type) = match text(item, "type") {
+fn validate_set_items(item: &Props, path: &Path, errors: &mut Errors) {
+    let (extension, default_type) = match item.r#type() {
         "array" => (LIST_TYPE, "atomic"),
         "object" => (MAP_TYPE, "granular"),
         _ => return,
     };
-    let topology = if is_set(item, extension) { text(item, extension) } else { default_type };
+    let topology = item[extension].as_str().filter(|given| !given.is_empty()).unwrap_or(default_type);
     if topology != "atomic" {
         // kube-apiserver reports the list type even for maps.
         let detail = "must be atomic as item of a list with x-kubernetes-list-type=set";
-        errors.push(FieldError::invalid(path.child(extension), get(item, LIST_TYPE), detail));
+        errors.push(FieldError::invalid(path.child(extension.as_str()), &item[LIST_TYPE], detail));
     }
 }
 
 /// Requires the items of a map list to be objects whose keys are scalar properties.
-fn validate_map_list_items(item: &Value, keys: &[Value], path: &Path, errors: &mut Errors) {
-    let (field_path, items_path) = (path.child(LIST_KEYS), path.child("items"));
+fn validate_map_list_items(item: &Props, keys: Items<&str>, path: &Path, errors: &mut Errors) {
+    let (field_path, items_path) = (path.child(LIST_KEYS.as_str()), path.child("items"));
     if keys.is_empty() {
         errors.push(FieldError::required(field_path, "must not be empty if x-kubernetes-list-type is map"));
     }
@@ -330,50 +335,47 @@ fn validate_map_list_items(item: &Value, keys: &[Value], path: &Path, errors: &m
         errors.push(FieldError::required(items_path, "must have a schema if x-kubernetes-list-type is map"));
         return;
     }
-    let kind = text(item, "type");
+    let kind = item.r#type();
     if kind != "object" {
         let detail = "must be object if parent array's x-kubernetes-list-type is map";
         errors.push(FieldError::invalid(items_path.child("type"), &kind.into(), detail));
         return;
     }
-    let rendered: Value = keys.to_vec().into();
     let properties_path = items_path.child("properties");
     let mut seen = HashSet::new();
     for key in keys {
         if errors.is_full() {
             return;
         }
-        let name = key.as_str().unwrap_or("");
-        match get(item, "properties").get(name) {
+        match item.properties().get(key) {
             None => {
-                errors.push(FieldError::invalid(field_path, &rendered, "entries must all be names of item properties"))
+                errors.push(FieldError::invalid(field_path, keys.raw(), "entries must all be names of item properties"))
             }
-            Some(property) if matches!(text(property, "type"), "object" | "array") => {
+            Some(property) if matches!(property.r#type(), "object" | "array") => {
                 // kube-apiserver reports the type of the items, not of the property.
                 let detail = "must be a scalar type if parent array's x-kubernetes-list-type is map";
-                errors.push(FieldError::invalid(properties_path.key(name).child("type"), &kind.into(), detail));
+                errors.push(FieldError::invalid(properties_path.key(key).child("type"), &kind.into(), detail));
             }
             Some(_) => {}
         }
         if !seen.insert(key) {
-            errors.push(FieldError::invalid(field_path, &rendered, "must not contain duplicate entries"));
+            errors.push(FieldError::invalid(field_path, keys.raw(), "must not contain duplicate entries"));
         }
     }
 }
 
 /// Requires each map key to be required or defaulted, and not nullable. Upstream: `validateMapListKeysMapSet`.
-fn validate_map_list_keys(item: &Value, keys: &[Value], path: &Path, errors: &mut Errors) {
-    let required: HashSet<&Value> = items(item, "required").iter().collect();
+fn validate_map_list_keys(item: &Props, keys: Items<&str>, path: &Path, errors: &mut Errors) {
+    let required: HashSet<&str> = item.required().iter().collect();
     for key in keys {
-        let name = key.as_str().unwrap_or("");
-        let Some(property) = get(item, "properties").get(name) else { continue };
-        let field_path = path.key(name);
-        if get(property, "default").is_null() && !required.contains(key) {
+        let Some(property) = item.properties().get(key) else { continue };
+        let field_path = path.key(key);
+        if property.default().is_null() && !required.contains(key) {
             let detail = "this property is in x-kubernetes-list-map-keys, so it must have a default or be a required \
                           property";
             errors.push(FieldError::required(field_path.child("default"), detail));
         }
-        if flag(property, "nullable") {
+        if property.nullable() {
             let detail = "this property is in x-kubernetes-list-map-keys, so it cannot be nullable";
             errors.push(FieldError::forbidden(field_path.child("nullable"), detail));
         }
@@ -387,7 +389,7 @@ mod tests {
 
     fn error_messages(schema: &Value, with_status: bool) -> Vec<String> {
         let mut errors = Errors::new();
-        validate(schema, with_status, CelRules::New, &Path::new("s"), &mut errors);
+        validate(Props::of(schema), with_status, CelRules::New, &Path::new("s"), &mut errors);
         errors.iter().map(FieldError::full_message).collect()
     }
 

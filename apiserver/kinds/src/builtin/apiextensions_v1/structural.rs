@@ -2,24 +2,26 @@
 //! defaulted. Upstream: `apiextensions-apiserver/pkg/apiserver/schema`.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::apiextensions_v1::JSONSchemaProps as Props;
+use kuorum_schema::api::{Entries, Items};
 use kuorum_schema::pattern;
+use kuorum_schema::value::Name;
 
 use super::schema_validation::{
     EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, RULES, require_type,
 };
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::value::{entries, flag, get, is_set, items, text};
 
 /// Keywords that a structural schema cannot represent, with their names in error messages.
-const UNSUPPORTED: [(&str, &str); 7] = [
-    ("id", "id"),
-    ("$schema", "schema"),
-    ("$ref", "$ref"),
-    ("patternProperties", "patternProperties"),
-    ("dependencies", "dependencies"),
-    ("additionalItems", "additionalItems"),
-    ("definitions", "definitions"),
+const UNSUPPORTED: [(Name, &str); 7] = [
+    (Props::ID, "id"),
+    (Props::SCHEMA_, "schema"),
+    (Props::REF_, "$ref"),
+    (Props::PATTERN_PROPERTIES, "patternProperties"),
+    (Props::DEPENDENCIES, "dependencies"),
+    (Props::ADDITIONAL_ITEMS, "additionalItems"),
+    (Props::DEFINITIONS, "definitions"),
 ];
 
 /// The position of a subschema in the object.
@@ -31,7 +33,7 @@ enum Level {
 }
 
 /// Returns the errors sorted by message. Upstream: `ValidateStructural`.
-pub fn validate(schema: &Value, path: &Path) -> Errors {
+pub fn validate(schema: &Props, path: &Path) -> Errors {
     let mut errors = Errors::new();
     validate_invariants(schema, Level::Root, path, &mut errors);
     validate_completeness(schema, schema, [path, path], &mut errors);
@@ -40,82 +42,91 @@ pub fn validate(schema: &Value, path: &Path) -> Errors {
 }
 
 /// Returns the reason that a schema cannot be converted to a structural one, if any. Upstream: `NewStructural`.
-pub fn conversion_error(schema: &Value) -> Option<String> {
+pub fn conversion_error(schema: &Props) -> Option<String> {
     for (key, display_name) in UNSUPPORTED {
-        if is_set(schema, key) {
+        if schema[key].is_set() {
             return Some(format!("OpenAPIV3Schema '{display_name}' is not supported"));
         }
     }
-    if get(schema, "items").is_array() {
+    if schema.items().is_array() {
         return Some("OpenAPIV3Schema 'items' must be a schema, but is an array".to_owned());
     }
-    if get(schema, PRESERVE) == &Value::Bool(false) {
+    if schema.x_kubernetes_preserve_unknown_fields() == Some(false) {
         return Some(format!("internal error: '{PRESERVE}' must be true or undefined"));
     }
-    let combined = ["allOf", "anyOf", "oneOf"].into_iter().flat_map(|key| items(schema, key));
-    let single = ["not", "items", "additionalProperties"].into_iter().map(|key| get(schema, key));
-    let properties = entries(schema, "properties").map(|(_, property)| property);
-    combined.chain(single.filter(|inner| inner.is_object())).chain(properties).find_map(conversion_error)
+    subschemas(schema).find_map(conversion_error)
+}
+
+/// Returns `value` if it is one schema. `items` may also be a list, and `additionalProperties` a boolean.
+pub fn subschema(value: &Value) -> Option<&Props> {
+    value.is_object().then(|| Props::of(value))
+}
+
+/// Yields the schemas that are directly nested in `schema`.
+pub fn subschemas(schema: &Props) -> impl Iterator<Item = &Props> {
+    let combined = combinators(schema).into_iter().flat_map(|(_, list)| list);
+    let single =
+        [Props::NOT, Props::ITEMS, Props::ADDITIONAL_PROPERTIES].into_iter().filter_map(|key| subschema(&schema[key]));
+    combined.chain(single).chain(schema.properties().iter().map(|(_, property)| property))
+}
+
+fn combinators(schema: &Props) -> [(&'static str, Items<'_, &Props>); 3] {
+    [("allOf", schema.all_of()), ("anyOf", schema.any_of()), ("oneOf", schema.one_of())]
 }
 
 /// Upstream: `validateStructuralInvariants`.
-fn validate_invariants(schema: &Value, level: Level, path: &Path, errors: &mut Errors) {
-    let (kind, item, additional) = (text(schema, "type"), get(schema, "items"), get(schema, "additionalProperties"));
+fn validate_invariants(schema: &Props, level: Level, path: &Path, errors: &mut Errors) {
+    let (kind, item, additional) = (schema.r#type(), schema.items(), schema.additional_properties());
     if kind == "array" && item.is_null() {
         errors.push(FieldError::required(path.child("items"), "must be specified"));
     }
-    if item.is_object() {
+    if let Some(item) = subschema(item) {
         self::validate_invariants(item, Level::Item, &path.child("items"), errors);
     }
     let properties = path.child("properties");
-    for (name, inner) in entries(schema, "properties") {
+    for (name, inner) in schema.properties().iter() {
         self::validate_invariants(inner, Level::Field, &properties.key(name), errors);
     }
     if !additional.is_null() && level == Level::Root {
         errors.push(FieldError::forbidden(path.child("additionalProperties"), "must not be used at the root"));
     }
-    if additional.is_object() {
+    if let Some(additional) = subschema(additional) {
         self::validate_invariants(additional, Level::Field, &path.child("additionalProperties"), errors);
     }
     for extension in [PRESERVE, EMBEDDED] {
-        if flag(schema, INT_OR_STRING) && flag(schema, extension) {
+        if schema.x_kubernetes_int_or_string() && schema[extension] == true {
             let detail = "must be false if x-kubernetes-int-or-string is true";
-            errors.push(FieldError::invalid(path.child(extension), &true.into(), detail));
+            errors.push(FieldError::invalid(path.child(extension.as_str()), &true.into(), detail));
         }
     }
-    let first = items(schema, "allOf").first().map_or(&[][..], |first| items(first, "anyOf"));
-    validate_value_validation(
-        schema,
-        [is_int_or_string(items(schema, "anyOf")), is_int_or_string(first)],
-        path,
-        errors,
-    );
+    let in_all_of = schema.all_of().first().is_some_and(|first| is_int_or_string(first.any_of()));
+    validate_value_validation(schema, [is_int_or_string(schema.any_of()), in_all_of], path, errors);
     validate_type(schema, level, path, errors);
-    let embedded = flag(schema, EMBEDDED);
+    let embedded = schema.x_kubernetes_embedded_resource();
     if embedded && !additional.is_null() {
         let detail = "must not be used if x-kubernetes-embedded-resource is set";
         errors.push(FieldError::forbidden(path.child("additionalProperties"), detail));
     }
-    if embedded && !flag(schema, PRESERVE) && !is_set(schema, "properties") {
+    if embedded && schema[PRESERVE] != true && schema.properties().is_empty() {
         let detail = "must not be empty if x-kubernetes-embedded-resource is true without \
                       x-kubernetes-preserve-unknown-fields";
         errors.push(FieldError::required(properties, detail));
     }
     if embedded || level == Level::Root {
-        validate_meta_field_types(get(schema, "properties"), &properties, errors);
+        validate_meta_field_types(schema.properties(), &properties, errors);
     }
-    let metadata = get(schema, "properties.metadata");
-    if level == Level::Root && !metadata.is_null() && !constrains_only_names(metadata) {
+    let metadata = schema.properties().get("metadata").and_then(Props::present);
+    if level == Level::Root && metadata.is_some_and(|metadata| !constrains_only_names(metadata)) {
         let detail = "must not specify anything other than name and generateName, but metadata is implicitly specified";
         errors.push(FieldError::forbidden(properties.key("metadata"), detail));
     }
 }
 
-fn validate_type(schema: &Value, level: Level, path: &Path, errors: &mut Errors) {
-    let kind = text(schema, "type");
-    if flag(schema, EMBEDDED) && kind != "object" {
+fn validate_type(schema: &Props, level: Level, path: &Path, errors: &mut Errors) {
+    let kind = schema.r#type();
+    if schema.x_kubernetes_embedded_resource() && kind != "object" {
         require_type(schema, "object", "must be object if x-kubernetes-embedded-resource is true", path, errors);
-    } else if kind.is_empty() && !flag(schema, INT_OR_STRING) && !flag(schema, PRESERVE) {
+    } else if kind.is_empty() && !schema.x_kubernetes_int_or_string() && schema[PRESERVE] != true {
         let location = match level {
             Level::Root => "at the root",
             Level::Field => "for specified object fields",
@@ -129,9 +140,9 @@ fn validate_type(schema: &Value, level: Level, path: &Path, errors: &mut Errors)
 }
 
 /// Requires `kind`, `apiVersion` and `metadata` to have their standard types.
-fn validate_meta_field_types(properties: &Value, path: &Path, errors: &mut Errors) {
+fn validate_meta_field_types(properties: Entries<&Props>, path: &Path, errors: &mut Errors) {
     for (name, kind) in [("kind", "string"), ("apiVersion", "string"), ("metadata", "object")] {
-        if let Some(given) = properties.get(name).map(|property| text(property, "type"))
+        if let Some(given) = properties.get(name).map(Props::r#type)
             && given != kind
         {
             let detail = format!("must be {kind}");
@@ -141,39 +152,40 @@ fn validate_meta_field_types(properties: &Value, path: &Path, errors: &mut Error
 }
 
 /// Returns whether the `metadata` schema constrains only `name` and `generateName`.
-fn constrains_only_names(metadata: &Value) -> bool {
+fn constrains_only_names(metadata: &Props) -> bool {
     metadata.as_object().is_some_and(|fields| {
-        fields.iter().all(|(key, value)| match key.as_str() {
-            "type" | "default" => true,
-            "properties" => entries(metadata, "properties").all(|(name, _)| name == "name" || name == "generateName"),
-            _ => *value == Value::Bool(false) || !is_set(metadata, key),
+        fields.iter().all(|(key, value)| {
+            if *key == Props::PROPERTIES {
+                return metadata.properties().keys().all(|name| name == "name" || name == "generateName");
+            }
+            *key == Props::TYPE || *key == Props::DEFAULT || *value == false || !value.is_set()
         })
     })
 }
 
 /// Returns whether an `anyOf` is exactly the integer-or-string pair that `x-kubernetes-int-or-string` permits.
-fn is_int_or_string(any: &[Value]) -> bool {
-    let only = |schema: &Value, kind: &str| {
-        text(schema, "type") == kind && schema.as_object().is_some_and(|fields| fields.len() == 1)
+fn is_int_or_string(any: Items<&Props>) -> bool {
+    let only = |schema: &Props, kind: &str| {
+        schema.r#type() == kind && schema.as_object().is_some_and(|fields| fields.len() == 1)
     };
-    matches!(any, [a, b] if only(a, "integer") && only(b, "string"))
+    matches!(any.as_slice(), [a, b] if only(Props::of(a), "integer") && only(Props::of(b), "string"))
 }
 
 /// Checks `allOf`, `anyOf`, `oneOf` and `not`, which may constrain values but not declare structure. `skipped` exempts
 /// the top-level `anyOf` and the `anyOf` of the first `allOf` entry. Upstream: `validateValueValidation`.
-fn validate_value_validation(schema: &Value, skipped: [bool; 2], path: &Path, errors: &mut Errors) {
-    for key in ["allOf", "anyOf", "oneOf"] {
+fn validate_value_validation(schema: &Props, skipped: [bool; 2], path: &Path, errors: &mut Errors) {
+    for (key, schemas) in combinators(schema) {
         let list = path.child(key);
-        for (i, inner) in items(schema, key).iter().enumerate() {
+        for (i, inner) in schemas.iter().enumerate() {
             if key != "anyOf" || !skipped[0] {
                 validate_nested_value_validation(inner, key == "allOf" && i == 0 && skipped[1], &list.index(i), errors);
             }
         }
     }
-    if get(schema, "not").is_object() {
-        validate_nested_value_validation(get(schema, "not"), false, &path.child("not"), errors);
+    if schema.not().is_object() {
+        validate_nested_value_validation(schema.not(), false, &path.child("not"), errors);
     }
-    let source = text(schema, "pattern");
+    let source = schema.pattern();
     if let Err(cause) = pattern::check(source) {
         let detail = format!("must be a valid regular expression, but isn't: {cause}");
         errors.push(FieldError::invalid(path.child("pattern"), &source.into(), &detail));
@@ -181,13 +193,13 @@ fn validate_value_validation(schema: &Value, skipped: [bool; 2], path: &Path, er
 }
 
 /// Upstream: `validateNestedValueValidation`.
-fn validate_nested_value_validation(schema: &Value, skip_any: bool, path: &Path, errors: &mut Errors) {
+fn validate_nested_value_validation(schema: &Props, skip_any: bool, path: &Path, errors: &mut Errors) {
     validate_value_validation(schema, [skip_any, false], path, errors);
-    if get(schema, "items").is_object() {
-        validate_nested_value_validation(get(schema, "items"), false, &path.child("items"), errors);
+    if let Some(item) = subschema(schema.items()) {
+        validate_nested_value_validation(item, false, &path.child("items"), errors);
     }
     let properties = path.child("properties");
-    for (name, inner) in entries(schema, "properties") {
+    for (name, inner) in schema.properties().iter() {
         validate_nested_value_validation(inner, false, &properties.key(name), errors);
         if name == "metadata" {
             let detail = "must not be specified in a nested context";
@@ -195,46 +207,46 @@ fn validate_nested_value_validation(schema: &Value, skip_any: bool, path: &Path,
         }
     }
     for (detail, keys) in [
-        ("must be empty to be structural", &["type", "title", "description", LIST_KEYS, RULES][..]),
-        ("must be undefined to be structural", &["default", "additionalProperties", LIST_TYPE, MAP_TYPE]),
-        ("must be false to be structural", &["nullable", EMBEDDED, INT_OR_STRING, PRESERVE]),
+        ("must be empty to be structural", &[Props::TYPE, Props::TITLE, Props::DESCRIPTION, LIST_KEYS, RULES][..]),
+        ("must be undefined to be structural", &[Props::DEFAULT, Props::ADDITIONAL_PROPERTIES, LIST_TYPE, MAP_TYPE]),
+        ("must be false to be structural", &[Props::NULLABLE, EMBEDDED, INT_OR_STRING, PRESERVE]),
     ] {
-        for key in keys.iter().filter(|key| is_set(schema, key) && get(schema, key) != &Value::Bool(false)) {
-            errors.push(FieldError::forbidden(path.child(key), detail));
+        for key in keys.iter().filter(|key| schema[key].is_set() && schema[key] != false) {
+            errors.push(FieldError::forbidden(path.child(key.as_str()), detail));
         }
     }
 }
 
 /// Requires value validations to mention only fields that the schema specifies. `paths` holds the schema's path and the
 /// validation's path. Upstream: `validateValueValidationCompleteness`.
-fn validate_completeness(conditions: &Value, schema: &Value, paths: [&Path; 2], errors: &mut Errors) {
+fn validate_completeness(conditions: &Props, schema: &Props, paths: [&Path; 2], errors: &mut Errors) {
     let [schema_path, path] = paths;
-    if get(conditions, "not").is_object() {
-        validate_nested_completeness(get(conditions, "not"), schema, [schema_path, &path.child("not")], errors);
+    if conditions.not().is_object() {
+        validate_nested_completeness(conditions.not(), schema, [schema_path, &path.child("not")], errors);
     }
-    for key in ["allOf", "anyOf", "oneOf"] {
+    for (key, schemas) in combinators(conditions) {
         let list = path.child(key);
-        for (i, inner) in items(conditions, key).iter().enumerate() {
+        for (i, inner) in schemas.iter().enumerate() {
             validate_nested_completeness(inner, schema, [schema_path, &list.index(i)], errors);
         }
     }
 }
 
 /// Upstream: `validateNestedValueValidationCompleteness`.
-fn validate_nested_completeness(condition: &Value, schema: &Value, paths: [&Path; 2], errors: &mut Errors) {
+fn validate_nested_completeness(condition: &Props, schema: &Props, paths: [&Path; 2], errors: &mut Errors) {
     let [schema_path, path] = paths;
     if !schema.is_object() {
         errors.push(FieldError::required(schema_path, &format!("because it is defined in {path}")));
         return;
     }
     validate_completeness(condition, schema, paths, errors);
-    if get(condition, "items").is_object() {
+    if let Some(item) = subschema(condition.items()) {
         let paths = [&schema_path.child("items"), &path.child("items")];
-        validate_nested_completeness(get(condition, "items"), get(schema, "items"), paths, errors);
+        validate_nested_completeness(item, Props::of(schema.items()), paths, errors);
     }
     let (schema_properties, validation_properties) = (schema_path.child("properties"), path.child("properties"));
-    for (name, inner) in entries(condition, "properties") {
-        let property_schema = get(schema, "properties").get(name).unwrap_or(&Value::Null);
+    for (name, inner) in condition.properties().iter() {
+        let property_schema = Props::of(&schema.properties().raw()[name]);
         validate_nested_completeness(
             inner,
             property_schema,
@@ -290,7 +302,8 @@ mod tests {
                 vec!["s.properties[a]: Required value: because it is defined in s.anyOf[0].properties[a]"],
             ),
         ] {
-            let actual: Vec<String> = validate(&schema, &Path::new("s")).iter().map(FieldError::full_message).collect();
+            let actual: Vec<String> =
+                validate(Props::of(&schema), &Path::new("s")).iter().map(FieldError::full_message).collect();
             assert_eq!(actual.len(), messages.len(), "{schema}: {actual:?}");
             assert!(
                 actual.iter().zip(&messages).all(|(actual, expected)| actual.contains(expected)),
@@ -308,7 +321,7 @@ mod tests {
             (json!({"$schema": "x"}), Some("OpenAPIV3Schema 'schema' is not supported")),
             (json!({"items": [{}]}), Some("OpenAPIV3Schema 'items' must be a schema, but is an array")),
         ] {
-            assert_eq!(conversion_error(&inside(schema)).as_deref(), cause);
+            assert_eq!(conversion_error(Props::of(&inside(schema))).as_deref(), cause);
         }
     }
 }

@@ -1,9 +1,17 @@
 //! Validation of a CRD, except for its schemas. Upstream: `apiextensions-apiserver/pkg/apis/apiextensions/validation`.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::admissionregistration_v1;
+use kuorum_schema::api::apiextensions_v1::{
+    CustomResourceConversion, CustomResourceDefinition as Crd, CustomResourceDefinitionNames as Names,
+    CustomResourceDefinitionSpec as CrdSpec, CustomResourceDefinitionVersion as Version,
+    CustomResourceSubresourceScale as Scale,
+};
 use kuorum_schema::names;
+use kuorum_schema::value::Name;
 
 use super::approval::{self, Approval};
 use super::ca_bundle;
@@ -15,19 +23,20 @@ use crate::hooks::Context;
 use crate::internal;
 use crate::path::Path;
 use crate::validators::{invalid_joined, required_one_of, validate_immutable};
-use crate::value::{equal, flag, get, index_by, is_set, items, text, text_set};
+use crate::value::equal;
 
 const WARNING_MAX: usize = 256;
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
 const COLUMN_FORMATS: [&str; 8] = ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
 /// The required fields of `spec.names`.
-const NAMES: [&str; 4] = ["plural", "singular", "kind", "listKind"];
+const NAMES: [Name; 4] = [Names::PLURAL, Names::SINGULAR, Names::KIND, Names::LIST_KIND];
 
 /// Upstream: `ValidateCustomResourceDefinition`.
 pub fn create(crd: &Value, _: &Context) -> Errors {
+    let crd = Crd::of(crd);
     let mut errors = Errors::new();
-    let name = text(crd, "metadata.name");
-    let expected = format!("{}.{}", text(crd, "spec.names.plural"), text(crd, "spec.group"));
+    let name = crd.metadata().name();
+    let expected = format!("{}.{}", crd.spec().names().plural(), crd.spec().group());
     if !name.is_empty() && name != expected {
         errors.push(FieldError::invalid("metadata.name", &name.into(), "must be spec.names.plural+\".\"+spec.group"));
     }
@@ -41,29 +50,24 @@ pub fn create(crd: &Value, _: &Context) -> Errors {
 
 /// Upstream: `ValidateCustomResourceDefinitionUpdate`.
 pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
+    let (new, old) = (Crd::of(new), Crd::of(old));
     let mut errors = Errors::new();
     if context.subresource == "status" {
         validate_status(new, &mut errors);
         return errors;
     }
     validate_spec(new, Some(old), &mut errors);
-    let (new_spec, old_spec, path) = (get(new, "spec"), get(old, "spec"), Path::new("spec"));
-    let established =
-        items(old, "status.conditions").iter().any(|c| text(c, "type") == "Established" && text(c, "status") == "True");
-    if established {
+    let (new_spec, old_spec, path) = (new.spec(), old.spec(), Path::new("spec"));
+    let spec_field = |key: Name| (&new_spec[key], &old_spec[key]);
+    let name_field = |key: Name| (&new_spec.names()[key], &old_spec.names()[key]);
+    let immutable = |(new, old), field, errors: &mut Errors| validate_immutable(new, old, path.child(field), errors);
+    if old.status().conditions().iter().any(|c| c.r#type() == "Established" && c.status() == "True") {
         validate_ca_bundle(new_spec, old_spec, &path, &mut errors);
-        validate_immutable(get(new_spec, "scope"), get(old_spec, "scope"), path.child("scope"), &mut errors);
-        let kind = path.child("names");
-        validate_immutable(get(new_spec, "names.kind"), get(old_spec, "names.kind"), kind.child("kind"), &mut errors);
+        immutable(spec_field(CrdSpec::SCOPE), "scope", &mut errors);
+        immutable(name_field(Names::KIND), "names.kind", &mut errors);
     }
-    validate_immutable(get(new_spec, "group"), get(old_spec, "group"), path.child("group"), &mut errors);
-    let plural = path.child("names");
-    validate_immutable(
-        get(new_spec, "names.plural"),
-        get(old_spec, "names.plural"),
-        plural.child("plural"),
-        &mut errors,
-    );
+    immutable(spec_field(CrdSpec::GROUP), "group", &mut errors);
+    immutable(name_field(Names::PLURAL), "names.plural", &mut errors);
     validate_status(new, &mut errors);
     validate_stored_versions(new, &mut errors);
     validate_api_approval(new, Some(old), &mut errors);
@@ -72,39 +76,39 @@ pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
 }
 
 /// Upstream: `validateCustomResourceDefinitionSpec`.
-fn validate_spec(crd: &Value, old: Option<&Value>, errors: &mut Errors) {
-    let (spec, path) = (get(crd, "spec"), Path::new("spec"));
-    validate_group(text(spec, "group"), path.child("group"), errors);
-    required_one_of(spec, "scope", &["Cluster", "Namespaced"], &path, errors);
+fn validate_spec(crd: &Crd, old: Option<&Crd>, errors: &mut Errors) {
+    let (spec, path) = (crd.spec(), Path::new("spec"));
+    validate_group(spec.group(), path.child("group"), errors);
+    required_one_of(spec, CrdSpec::SCOPE, &["Cluster", "Namespaced"], &path, errors);
 
-    let list = items(spec, "versions");
-    let shared = |key: &str| list.first().filter(|first| list.iter().all(|v| equal(get(v, key), get(first, key))));
-    let schema = shared("schema").filter(|version| get(version, "schema.openAPIV3Schema").is_object());
-    let (subresources, columns) = (shared("subresources"), shared("additionalPrinterColumns"));
-    let selectable = shared("selectableFields");
+    let list = spec.versions();
+    let shared = |key: Name| list.first().filter(|first| list.iter().all(|v| equal(&v[key], &first[key])));
+    let schema = shared(Version::SCHEMA).filter(|version| version.schema().open_apiv3_schema().is_object());
+    let (subresources, columns) = (shared(Version::SUBRESOURCES), shared(Version::ADDITIONAL_PRINTER_COLUMNS));
+    let selectable = shared(Version::SELECTABLE_FIELDS);
     let versions_path = path.child("versions");
-    let previous = index_by(old.into_iter().flat_map(|old| items(old, "spec.versions")), "name");
-    let before = |version: &Value| previous.get(text(version, "name")).copied();
+    // Reversed, so that the first of several versions with one name wins.
+    let old_versions = old.into_iter().flat_map(|old| old.spec().versions()).rev();
+    let previous: HashMap<_, _> = old_versions.map(|version| (version.name(), version)).collect();
+    let before = |version: &Version| previous.get(version.name()).copied();
     // A CRD from v1beta1 may keep a schema that is absent or not structural, as long as its objects are not pruned.
-    let is_exempt = |version: &Value| {
-        flag(spec, "preserveUnknownFields")
-            && before(version).is_some_and(|before| get(before, "schema") == get(version, "schema"))
+    let is_exempt = |version: &Version| {
+        spec.preserve_unknown_fields() && before(version).is_some_and(|before| before.schema() == version.schema())
     };
     for (i, version) in list.iter().enumerate() {
-        if !get(version, "schema.openAPIV3Schema").is_object() && !is_exempt(version) {
-            let (field_path, key) = (versions_path.index(i), "schema");
-            errors.push(FieldError::required(field_path.child(key).child("openAPIV3Schema"), ""));
+        if !version.schema().open_apiv3_schema().is_object() && !is_exempt(version) {
+            errors.push(FieldError::required(versions_path.index(i).child("schema.openAPIV3Schema"), ""));
         }
     }
     for (i, version) in list.iter().enumerate() {
-        let (path, name) = (versions_path.index(i), text(version, "name"));
+        let (path, name) = (versions_path.index(i), version.name());
         validate_dns_label(name, path.child("name"), errors);
         validate_deprecation_warning(version, &path, errors);
         if schema.is_none() && !is_exempt(version) {
             self::validate_schema(version, has_status(version), before(version), &path.child("schema"), errors);
         }
         if subresources.is_none() {
-            validate_scale(get(version, "subresources.scale"), &path.child("subresources"), errors);
+            validate_scale(version.subresources().scale(), &path.child("subresources"), errors);
         }
         if columns.is_none() {
             self::validate_columns(version, &path, errors);
@@ -114,38 +118,33 @@ fn validate_spec(crd: &Value, old: Option<&Value>, errors: &mut Errors) {
             validate_selectable_fields(version, schema.is_some().then_some(without), &path, errors);
         }
     }
-    let rendered = || match list {
-        [] => get(spec, "versions").to_string(),
-        list => format_versions(
-            list,
-            [
-                ("schema", schema.is_some()),
-                ("subresources", subresources.is_some()),
-                ("additionalPrinterColumns", columns.is_some()),
-            ],
-        ),
-    };
-    if text_set(list, "name").len() < list.len() {
+    let hoisted = [
+        (Version::SCHEMA, schema),
+        (Version::SUBRESOURCES, subresources),
+        (Version::ADDITIONAL_PRINTER_COLUMNS, columns),
+    ];
+    let rendered = || format_versions(list, hoisted.map(|(key, shared)| (key, shared.is_some())));
+    if list.iter().map(Version::name).collect::<HashSet<_>>().len() < list.len() {
         errors.push(FieldError::invalid_rendered(versions_path, &rendered(), "must contain unique version names"));
     }
-    if list.iter().filter(|version| flag(version, "storage")).count() != 1 {
+    if list.iter().filter(|version| version.storage()).count() != 1 {
         let detail = "must have exactly one version marked as storage version";
         errors.push(FieldError::invalid_rendered(versions_path, &rendered(), detail));
     }
-    if let Some(first) = list.first().filter(|first| is_set(first, "name")) {
-        validate_dns_label(text(first, "name"), path.child("version"), errors);
+    if let Some(first) = list.first().filter(|first| !first.name().is_empty()) {
+        validate_dns_label(first.name(), path.child("version"), errors);
     }
 
     let names_path = path.child("names");
-    for key in NAMES.into_iter().filter(|key| !is_set(get(spec, "names"), key)) {
-        errors.push(FieldError::required(names_path.child(key), ""));
+    for key in NAMES.into_iter().filter(|key| !spec.names()[key].is_set()) {
+        errors.push(FieldError::required(names_path.child(key.as_str()), ""));
     }
-    validate_names(get(spec, "names"), &names_path, errors);
+    validate_names(spec.names(), &names_path, errors);
     if let Some(version) = schema.filter(|version| !is_exempt(version)) {
         self::validate_schema(version, list.iter().any(has_status), before(version), &path.child("validation"), errors);
     }
     if let Some(version) = subresources {
-        validate_scale(get(version, "subresources.scale"), &path.child("subresources"), errors);
+        validate_scale(version.subresources().scale(), &path.child("subresources"), errors);
     }
     if let Some(version) = columns {
         self::validate_columns(version, &path, errors);
@@ -154,21 +153,19 @@ fn validate_spec(crd: &Value, old: Option<&Value>, errors: &mut Errors) {
         let without = "may only be set when validations.schema is included";
         validate_selectable_fields(version, schema.is_none().then_some(without), &path, errors);
     }
-    validate_conversion(get(spec, "conversion"), &path.child("conversion"), errors);
+    validate_conversion(spec.conversion(), &path.child("conversion"), errors);
 }
 
 /// Formats the versions like Go's internal type, which hoists the fields that all versions share into the spec.
-fn format_versions(list: &[Value], shared_keys: [(&str, bool); 3]) -> String {
-    let mut list = list.to_vec();
-
-    for version in &mut list {
-        for (key, shared) in shared_keys {
-            if shared && let Some(fields) = version.as_object_mut() {
-                fields.remove(key);
-            }
-        }
+fn format_versions(list: Items<&Version>, shared_keys: [(Name, bool); 3]) -> String {
+    if list.is_empty() {
+        return list.raw().to_string();
     }
-    internal::render_list("CustomResourceDefinitionVersion", &Value::from(list))
+    let mut list = list.as_slice().to_vec();
+    for (key, _) in shared_keys.into_iter().filter(|(_, shared)| *shared) {
+        list.iter_mut().for_each(|version| version.set_member(key, Value::Null));
+    }
+    internal::render_list("CustomResourceDefinitionVersion", &list.into())
 }
 
 fn validate_dns_label(label: &str, path: Path, errors: &mut Errors) {
@@ -189,12 +186,12 @@ fn validate_group(group: &str, path: Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateDeprecationWarning`.
-fn validate_deprecation_warning(version: &Value, path: &Path, errors: &mut Errors) {
-    let Some(warning) = get(version, "deprecationWarning").as_str() else { return };
+fn validate_deprecation_warning(version: &Version, path: &Path, errors: &mut Errors) {
+    let Some(warning) = version.deprecation_warning() else { return };
     let mut add_error = |detail: &str| {
         errors.push(FieldError::invalid(path.child("deprecationWarning"), &warning.into(), detail));
     };
-    if !flag(version, "deprecated") {
+    if !version.deprecated() {
         return add_error("can only be set for deprecated versions");
     }
     let unprintable = warning.char_indices().find(|(_, c)| c.is_control() || (c.is_whitespace() && *c != ' '));
@@ -208,32 +205,37 @@ fn validate_deprecation_warning(version: &Value, path: &Path, errors: &mut Error
     messages.into_iter().flatten().for_each(|msg| add_error(&msg));
 }
 
-fn has_status(version: &Value) -> bool {
-    get(version, "subresources.status").is_object()
+fn has_status(version: &Version) -> bool {
+    version.subresources().status().is_object()
 }
 
-fn validate_schema(version: &Value, with_status: bool, before: Option<&Value>, path: &Path, errors: &mut Errors) {
-    let schema = get(version, "schema.openAPIV3Schema");
+fn validate_schema(version: &Version, with_status: bool, before: Option<&Version>, path: &Path, errors: &mut Errors) {
+    let schema = version.schema().open_apiv3_schema();
     if schema.is_object() {
         // CEL rules that were accepted once are not recompiled, even if a later release would reject them.
-        let unchanged = before.is_some_and(|before| get(before, "schema.openAPIV3Schema") == schema);
+        let unchanged = before.is_some_and(|before| before.schema().open_apiv3_schema() == schema);
         let expressions = if unchanged { CelRules::Accepted } else { CelRules::New };
         schema_validation::validate(schema, with_status, expressions, &path.child("openAPIV3Schema"), errors);
     }
 }
 
 /// Upstream: `ValidateCustomResourceDefinitionSubresources`.
-fn validate_scale(scale: &Value, path: &Path, errors: &mut Errors) {
+fn validate_scale(scale: &Scale, path: &Path, errors: &mut Errors) {
     if !scale.is_object() {
         return;
     }
     let path = path.child("scale");
     for (key, roots, is_required, detail) in [
-        ("specReplicasPath", &[".spec."] as &[&str], true, "should be a json path under .spec"),
-        ("statusReplicasPath", &[".status."], true, "should be a json path under .status"),
-        ("labelSelectorPath", &[".spec.", ".status."], false, "should be a json path under either .spec or .status"),
+        (Scale::SPEC_REPLICAS_PATH, &[".spec."] as &[&str], true, "should be a json path under .spec"),
+        (Scale::STATUS_REPLICAS_PATH, &[".status."], true, "should be a json path under .status"),
+        (
+            Scale::LABEL_SELECTOR_PATH,
+            &[".spec.", ".status."],
+            false,
+            "should be a json path under either .spec or .status",
+        ),
     ] {
-        let (json_path, field_path) = (text(scale, key), path.child(key));
+        let (json_path, field_path) = (scale[key].as_str().unwrap_or_default(), path.child(key.as_str()));
         if json_path.is_empty() {
             if is_required {
                 errors.push(FieldError::required(field_path, ""));
@@ -251,28 +253,28 @@ fn validate_scale(scale: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateCustomResourceColumnDefinition`.
-fn validate_columns(version: &Value, path: &Path, errors: &mut Errors) {
+fn validate_columns(version: &Version, path: &Path, errors: &mut Errors) {
     let list = path.child("additionalPrinterColumns");
-    for (i, column) in items(version, "additionalPrinterColumns").iter().enumerate() {
+    for (i, column) in version.additional_printer_columns().iter().enumerate() {
         let path = list.index(i);
-        if !is_set(column, "name") {
+        if column.name().is_empty() {
             errors.push(FieldError::required(path.child("name"), ""));
         }
         let detail = format!("must be one of {}", COLUMN_TYPES.join(","));
-        match text(column, "type") {
+        match column.r#type() {
             "" => errors.push(FieldError::required(path.child("type"), &detail)),
             kind if !COLUMN_TYPES.contains(&kind) => {
                 errors.push(FieldError::invalid(path.child("type"), &kind.into(), &detail));
             }
             _ => {}
         }
-        let format = text(column, "format");
+        let format = column.format();
         if !format.is_empty() && !COLUMN_FORMATS.contains(&format) {
             let detail = format!("must be one of {}", COLUMN_FORMATS.join(","));
             errors.push(FieldError::invalid(path.child("format"), &format.into(), &detail));
         }
         let field_path = path.child("JSONPath");
-        match text(column, "jsonPath") {
+        match column.json_path() {
             "" => errors.push(FieldError::required(field_path, "")),
             json_path if !json_path.starts_with('.') => {
                 errors.push(FieldError::invalid(
@@ -291,16 +293,16 @@ const SELECTABLE_MAX: usize = 8;
 
 /// Fields are resolved in the schema at the same level, shared or per version. `forbidden_detail` is set if that level
 /// has no schema. Upstream: `ValidateCustomResourceSelectableFields`.
-fn validate_selectable_fields(version: &Value, forbidden_detail: Option<&str>, path: &Path, errors: &mut Errors) {
+fn validate_selectable_fields(version: &Version, forbidden_detail: Option<&str>, path: &Path, errors: &mut Errors) {
     let list = path.child("selectableFields");
-    if let (Some(detail), true) = (forbidden_detail, is_set(version, "selectableFields")) {
+    if let (Some(detail), true) = (forbidden_detail, !version.selectable_fields().is_empty()) {
         errors.push(FieldError::invalid(list, &"".into(), detail));
         return;
     }
-    let schema = get(version, "schema.openAPIV3Schema");
+    let schema = version.schema().open_apiv3_schema();
     let mut seen = HashSet::new();
-    for (i, field) in items(version, "selectableFields").iter().enumerate() {
-        let (json_path, item) = (text(field, "jsonPath"), list.index(i));
+    for (i, field) in version.selectable_fields().iter().enumerate() {
+        let (json_path, item) = (field.json_path(), list.index(i));
         let field_path = item.child("jsonPath");
         if json_path.is_empty() {
             errors.push(FieldError::required(field_path, ""));
@@ -320,7 +322,7 @@ fn validate_selectable_fields(version: &Value, forbidden_detail: Option<&str>, p
         if json_path == ".metadata" || json_path.starts_with(".metadata.") {
             errors.push(FieldError::invalid(field_path, &json_path.into(), "must not point to fields in metadata"));
         }
-        if !matches!(text(field_schema, "type"), "string" | "boolean" | "integer") {
+        if !matches!(field_schema.r#type(), "string" | "boolean" | "integer") {
             let detail = "must point to a field of type string, boolean or integer. Enum string fields and strings with \
                           formats are allowed.";
             errors.push(FieldError::invalid(field_path, &json_path.into(), detail));
@@ -335,31 +337,29 @@ fn validate_selectable_fields(version: &Value, forbidden_detail: Option<&str>, p
 }
 
 /// Upstream: `validateCustomResourceConversion`.
-fn validate_conversion(conversion: &Value, path: &Path, errors: &mut Errors) {
+fn validate_conversion(conversion: &CustomResourceConversion, path: &Path, errors: &mut Errors) {
     if !conversion.is_object() {
         return;
     }
-    required_one_of(conversion, "strategy", &["None", "Webhook"], path, errors);
-    let client = get(conversion, "webhook.clientConfig");
-    let versions = get(conversion, "webhook.conversionReviewVersions");
+    required_one_of(conversion, CustomResourceConversion::STRATEGY, &["None", "Webhook"], path, errors);
+    let (client, versions) = (conversion.webhook().client_config(), conversion.webhook().conversion_review_versions());
     let (client_path, versions_path) = (path.child("webhookClientConfig"), path.child("conversionReviewVersions"));
-    let no_versions = items(conversion, "webhook.conversionReviewVersions").is_empty();
-    if text(conversion, "strategy") != "Webhook" {
+    if conversion.strategy() != "Webhook" {
         let detail = "should not be set when strategy is not set to Webhook";
         if client.is_object() {
             errors.push(FieldError::forbidden(client_path, detail));
         }
-        if !no_versions {
+        if !versions.is_empty() {
             errors.push(FieldError::forbidden(versions_path, detail));
         }
         return;
     }
     if client.is_object() {
-        webhook_client::validate(client, &client_path, errors);
+        webhook_client::validate(admissionregistration_v1::WebhookClientConfig::of(client), &client_path, errors);
     } else {
         errors.push(FieldError::required(client_path, "required when strategy is set to Webhook"));
     }
-    if no_versions {
+    if versions.is_empty() {
         errors.push(FieldError::required(versions_path, ""));
     } else {
         webhook_client::validate_review_versions(versions, &versions_path, errors);
@@ -367,85 +367,84 @@ fn validate_conversion(conversion: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Validates the conversion webhook's CA bundle, unless the old bundle was already invalid.
-fn validate_ca_bundle(spec: &Value, before: &Value, path: &Path, errors: &mut Errors) {
-    let bundle = |spec| text(get(spec, "conversion"), "webhook.clientConfig.caBundle");
+fn validate_ca_bundle(spec: &CrdSpec, before: &CrdSpec, path: &Path, errors: &mut Errors) {
+    let [bundle, old_bundle] = [spec, before].map(|spec| spec.conversion().webhook().client_config().ca_bundle());
     let bundle_error = |bundle: &str| if bundle.is_empty() { None } else { ca_bundle::no_certificate(bundle) };
-    let webhook = text(spec, "conversion.strategy") == "Webhook";
-    if let (true, Some(cause), None) = (webhook, bundle_error(bundle(spec)), bundle_error(bundle(before))) {
+    let webhook = spec.conversion().strategy() == "Webhook";
+    if let (true, Some(cause), None) = (webhook, bundle_error(bundle), bundle_error(old_bundle)) {
         let detail = format!("unable to load root certificates: {cause}");
         let field_path = path.child("conversion.webhookClientConfig.caBundle");
-        errors.push(FieldError::invalid(field_path, &bundle(spec).into(), &detail));
+        errors.push(FieldError::invalid(field_path, &bundle.into(), &detail));
     }
 }
 
 /// Upstream: `ValidateCustomResourceDefinitionNames`.
-fn validate_names(given: &Value, path: &Path, errors: &mut Errors) {
+fn validate_names(given: &Names, path: &Path, errors: &mut Errors) {
     for key in NAMES {
-        let name = text(given, key);
+        let name = given[key].as_str().unwrap_or_default();
         if name.is_empty() {
             continue;
         }
-        let mixed = key == "kind" || key == "listKind";
+        let mixed = key == Names::KIND || key == Names::LIST_KIND;
         let messages = names::validate_dns1035_label(&if mixed { name.to_lowercase() } else { name.to_owned() });
         if !messages.is_empty() {
             let start = if mixed { "may have mixed case, but should otherwise match: " } else { "" };
             let detail = format!("{start}{}", messages.join(","));
-            errors.push(FieldError::invalid(path.child(key), &name.into(), &detail));
+            errors.push(FieldError::invalid(path.child(key.as_str()), &name.into(), &detail));
         }
     }
-    validate_dns_labels(given, "shortNames", path, errors);
-    let kind = text(given, "kind");
-    if !kind.is_empty() && kind == text(given, "listKind") {
+    validate_dns_labels(given.short_names(), &path.child("shortNames"), errors);
+    let kind = given.kind();
+    if !kind.is_empty() && kind == given.list_kind() {
         let detail = "kind and listKind may not be the same";
         errors.push(FieldError::invalid(path.child("listKind"), &kind.into(), detail));
     }
-    validate_dns_labels(given, "categories", path, errors);
+    validate_dns_labels(given.categories(), &path.child("categories"), errors);
 }
 
-fn validate_dns_labels(given: &Value, key: &str, path: &Path, errors: &mut Errors) {
-    let list = path.child(key);
-    for (i, name) in items(given, key).iter().enumerate() {
-        validate_dns_label(name.as_str().unwrap_or(""), list.index(i), errors);
+fn validate_dns_labels(labels: Items<&str>, path: &Path, errors: &mut Errors) {
+    for (i, label) in labels.iter().enumerate() {
+        validate_dns_label(label, path.index(i), errors);
     }
 }
 
 /// Upstream: `ValidateCustomResourceDefinitionStatus`.
-fn validate_status(crd: &Value, errors: &mut Errors) {
+fn validate_status(crd: &Crd, errors: &mut Errors) {
     let path = Path::new("status");
-    validate_names(get(crd, "status.acceptedNames"), &path.child("acceptedNames"), errors);
+    validate_names(crd.status().accepted_names(), &path.child("acceptedNames"), errors);
 }
 
 /// Upstream: `ValidateCustomResourceDefinitionStoredVersions`.
-fn validate_stored_versions(crd: &Value, errors: &mut Errors) {
-    let stored = items(crd, "status.storedVersions");
+fn validate_stored_versions(crd: &Crd, errors: &mut Errors) {
+    let stored = crd.status().stored_versions();
     let path = Path::new("status");
     let path = path.child("storedVersions");
     if stored.is_empty() {
         errors.push(FieldError::invalid_rendered(path, "null", "must have at least one stored version"));
         return;
     }
-    let versions = items(crd, "spec.versions");
-    let (declared, listed) = (text_set(versions, "name"), stored.iter().collect::<HashSet<_>>());
-    let unlisted = versions.iter().filter(|v| flag(v, "storage") && !listed.contains(get(v, "name")));
+    let versions = crd.spec().versions();
+    let declared: HashSet<&str> = versions.iter().map(Version::name).collect();
+    let listed: HashSet<&str> = stored.iter().collect();
+    let unlisted = versions.iter().filter(|version| version.storage() && !listed.contains(version.name()));
     errors.extend(unlisted.map(|version| {
-        let detail = format!("must have the storage version {}", text(version, "name"));
-        FieldError::invalid_rendered(path, &get(crd, "status.storedVersions").to_string(), &detail)
+        let detail = format!("must have the storage version {}", version.name());
+        FieldError::invalid_rendered(path, &stored.raw().to_string(), &detail)
     }));
-    for (i, name) in stored.iter().enumerate().filter(|(_, name)| !declared.contains(name.as_str().unwrap_or(""))) {
-        let version_name = name.as_str().unwrap_or_default();
+    for (i, name) in stored.iter().enumerate().filter(|(_, name)| !declared.contains(name)) {
         let detail = format!(
-            "missing from spec.versions; {version_name} was previously a storage version, and must remain in spec.versions \
-             until a storage migration ensures no data remains persisted in {version_name} and removes {version_name} from \
+            "missing from spec.versions; {name} was previously a storage version, and must remain in spec.versions \
+             until a storage migration ensures no data remains persisted in {name} and removes {name} from \
              status.storedVersions"
         );
-        errors.push(FieldError::invalid(path.index(i), name, &detail));
+        errors.push(FieldError::invalid(path.index(i), &name.into(), &detail));
     }
 }
 
 /// Upstream: `validateAPIApproval`.
-fn validate_api_approval(crd: &Value, old: Option<&Value>, errors: &mut Errors) {
+fn validate_api_approval(crd: &Crd, old: Option<&Crd>, errors: &mut Errors) {
     let state = approval::approval_state(crd);
-    let protected = approval::is_protected(text(crd, "spec.group"));
+    let protected = approval::is_protected(crd.spec().group());
     // An unchanged approval state is always accepted.
     if !protected || old.is_some_and(|old| approval::approval_state(old) == state) {
         return;
@@ -461,8 +460,8 @@ fn validate_api_approval(crd: &Value, old: Option<&Value>, errors: &mut Errors) 
 }
 
 /// Upstream: `validatePreserveUnknownFields`.
-fn validate_preserve_unknown_fields(crd: &Value, old: Option<&Value>, errors: &mut Errors) {
-    let preserves = |crd: &Value| flag(crd, "spec.preserveUnknownFields");
+fn validate_preserve_unknown_fields(crd: &Crd, old: Option<&Crd>, errors: &mut Errors) {
+    let preserves = |crd: &Crd| crd.spec().preserve_unknown_fields();
     if preserves(crd) && !old.is_some_and(preserves) {
         let detail = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in \
                       spec.versions[*].schema instead";

@@ -1,5 +1,6 @@
 //! Defaulting, validation, strategy hooks and table printer for APIService.
 
+use kuorum_schema::api::apiregistration_v1::{APIService, APIServiceCondition, APIServiceSpec, ServiceReference};
 use kuorum_schema::{Value, json};
 
 use crate::field::{Errors, FieldError};
@@ -8,7 +9,6 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 use crate::validators::{invalid_each, one_of, required};
-use crate::value::{existing, flag, get, int, is_set, items, set, set_default, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -18,10 +18,14 @@ pub const HOOKS: Hooks = Hooks {
             crate::metadata::reset_for_status(new, old);
         }
     }),
-    validate_create: Some(|service, _| validate(service)),
-    validate_update: Some(
-        |new, _, context| if context.subresource.is_empty() { validate(new) } else { validate_status(new) },
-    ),
+    validate_create: Some(|service, _| validate(APIService::of(service))),
+    validate_update: Some(|new, _, context| {
+        if context.subresource.is_empty() {
+            validate(APIService::of(new))
+        } else {
+            validate_status(APIService::of(new))
+        }
+    }),
     table: Some(TABLE),
     validate_name: |name, _| kuorum_schema::names::validate_path_segment_name(name),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
@@ -39,9 +43,10 @@ const TABLE: TablePrinter = TablePrinter {
             AGE,
         ],
         |service, now| {
-            let backend = get(service, "spec.service");
+            let service = APIService::of(service);
+            let backend = service.spec().service();
             let backend = if backend.is_object() {
-                format!("{}/{}", text(backend, "namespace"), text(backend, "name"))
+                format!("{}/{}", backend.namespace(), backend.name())
             } else {
                 "Local".to_owned()
             };
@@ -50,29 +55,32 @@ const TABLE: TablePrinter = TablePrinter {
     )
 };
 
-fn format_availability(service: &Value) -> String {
-    let condition = items(service, "status.conditions").iter().find(|c| text(c, "type") == "Available");
+fn format_availability(service: &APIService) -> String {
+    let condition = service.status().conditions().iter().find(|c| c.r#type() == "Available");
     match condition {
         None => "Unknown".to_owned(),
-        Some(c) if text(c, "status") == "True" => "True".to_owned(),
-        Some(c) => format!("{} ({})", text(c, "status"), text(c, "reason")),
+        Some(c) if c.status() == "True" => "True".to_owned(),
+        Some(c) => format!("{} ({})", c.status(), c.reason()),
     }
 }
 
 fn default(service: &mut Value) {
-    if let Some(backend) = existing(service, "spec").and_then(|spec| existing(spec, "service")) {
-        set_default(backend, "port", 443);
+    if let Some(backend) =
+        APIService::of_mut(service).spec_mut().existing().and_then(|spec| spec.service_mut().existing())
+    {
+        backend.port_mut().set_default(443);
     }
 }
 
 /// Resets the status. A local APIService is available immediately. Upstream: `PrepareForCreate`.
 fn prepare_create(service: &mut Value, context: &Context) {
+    let service = APIService::of_mut(service);
     let mut status = json!({});
-    if !get(service, "spec.service").is_object() {
+    if !service.spec().service().is_object() {
         status = json!({"conditions": [{"type": "Available", "status": "True", "lastTransitionTime": context.now,
             "reason": "Local", "message": "Local APIServices are always available"}]});
     }
-    set(service, "status", status);
+    service.status_mut().set(status);
 }
 
 /// Upper bounds for `groupPriorityMinimum` and `versionPriority`.
@@ -80,13 +88,13 @@ const GROUP_PRIORITY_MAX: i64 = 20_000;
 const VERSION_PRIORITY_MAX: i64 = 1_000;
 
 /// Upstream: `ValidateAPIService`.
-fn validate(service: &Value) -> Errors {
+fn validate(service: &APIService) -> Errors {
     let mut errors = Errors::new();
-    let spec = get(service, "spec");
+    let spec = service.spec();
     let path = Path::new("spec");
-    let (group, version) = (text(spec, "group"), text(spec, "version"));
+    let (group, version) = (spec.group(), spec.version());
     let expected = format!("{version}.{group}");
-    let name = text(service, "metadata.name");
+    let name = service.metadata().name();
     if name != expected && !name.is_empty() && kuorum_schema::names::validate_path_segment_name(name).is_empty() {
         let detail = format!("must be `spec.version+\".\"+spec.group`: {expected:?}");
         errors.push(FieldError::invalid("metadata.name", &name.into(), &detail));
@@ -100,8 +108,10 @@ fn validate(service: &Value) -> Errors {
         invalid_each(path.child("group"), group, kuorum_schema::names::validate_dns1123_subdomain(group), &mut errors);
     }
     invalid_each(path.child("version"), version, kuorum_schema::names::validate_dns1035_label(version), &mut errors);
-    for (key, max) in [("groupPriorityMinimum", GROUP_PRIORITY_MAX), ("versionPriority", VERSION_PRIORITY_MAX)] {
-        let priority = int(spec, key).unwrap_or(0);
+    for (key, priority, max) in [
+        ("groupPriorityMinimum", spec.group_priority_minimum(), GROUP_PRIORITY_MAX),
+        ("versionPriority", spec.version_priority(), VERSION_PRIORITY_MAX),
+    ] {
         if !(1..=max).contains(&priority) {
             let detail = format!("must be positive and less than {max}");
             errors.push(FieldError::invalid(path.child(key), &priority.into(), &detail));
@@ -112,22 +122,22 @@ fn validate(service: &Value) -> Errors {
 }
 
 /// Upstream: `ValidateAPIServiceStatus`.
-fn validate_status(service: &Value) -> Errors {
+fn validate_status(service: &APIService) -> Errors {
     let mut errors = Errors::new();
     let list = Path::new("status.conditions");
-    for (i, condition) in items(service, "status.conditions").iter().enumerate() {
-        one_of(condition, "status", &["True", "False", "Unknown"], &list.index(i), &mut errors);
+    for (i, condition) in service.status().conditions().iter().enumerate() {
+        one_of(condition, APIServiceCondition::STATUS, &["True", "False", "Unknown"], &list.index(i), &mut errors);
     }
     errors
 }
 
-fn validate_backend(spec: &Value, path: &Path, errors: &mut Errors) {
-    let service = get(spec, "service");
-    let insecure = flag(spec, "insecureSkipTLSVerify");
+fn validate_backend(spec: &APIServiceSpec, path: &Path, errors: &mut Errors) {
+    let service = spec.service();
+    let insecure = spec.insecure_skip_tls_verify();
     let insecure_path = path.child("insecureSkipTLSVerify");
     if !service.is_object() {
-        if is_set(spec, "caBundle") {
-            let bytes = crate::builtin::core_v1::data::decoded_len(text(spec, "caBundle"));
+        if !spec.ca_bundle().is_empty() {
+            let bytes = crate::builtin::core_v1::data::decoded_len(spec.ca_bundle());
             let rendered = format!("{bytes} bytes").into();
             let detail = "local APIServices may not have a caBundle";
             errors.push(FieldError::invalid(path.child("caBundle"), &rendered, detail));
@@ -139,15 +149,15 @@ fn validate_backend(spec: &Value, path: &Path, errors: &mut Errors) {
         return;
     }
     let path = path.child("service");
-    required(service, "namespace", &path, errors);
-    required(service, "name", &path, errors);
-    let port = int(service, "port").unwrap_or(0);
+    required(service, ServiceReference::NAMESPACE, &path, errors);
+    required(service, ServiceReference::NAME, &path, errors);
+    let port = service.port().unwrap_or(0);
     let messages = kuorum_schema::names::validate_port_number(port);
     if !messages.is_empty() {
         let detail = format!("port is not valid: {}", messages.join(", "));
         errors.push(FieldError::invalid(path.child("port"), &port.into(), &detail));
     }
-    if insecure && is_set(spec, "caBundle") {
+    if insecure && !spec.ca_bundle().is_empty() {
         errors.push(FieldError::invalid(insecure_path, &true.into(), "may not be true if caBundle is present"));
     }
 }
@@ -179,7 +189,7 @@ mod tests {
             let mut service = json!({"metadata": {"name": name}, "spec": {
                 "group": "a.io", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1}});
             service["spec"].as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
-            let actual: Vec<String> = validate(&service).iter().map(FieldError::full_message).collect();
+            let actual: Vec<String> = validate(APIService::of(&service)).iter().map(FieldError::full_message).collect();
             assert_eq!(actual.len(), messages.len(), "{name} {change}: {actual:?}");
             assert!(
                 actual.iter().zip(messages).all(|(actual, expected)| actual.contains(expected)),
@@ -191,9 +201,9 @@ mod tests {
     #[test]
     fn conditions_are_true_false_or_unknown() {
         let with = |state: &str| json!({"status": {"conditions": [{"type": "Available", "status": state}]}});
-        assert!(validate_status(&with("Unknown")).is_empty());
+        assert!(validate_status(APIService::of(&with("Unknown"))).is_empty());
         assert_eq!(
-            validate_status(&with("Yes")).first().map(FieldError::full_message).unwrap_or_default(),
+            validate_status(APIService::of(&with("Yes"))).first().map(FieldError::full_message).unwrap_or_default(),
             "status.conditions[0].status: Unsupported value: \"Yes\": supported values: \"True\", \"False\", \"Unknown\""
         );
     }

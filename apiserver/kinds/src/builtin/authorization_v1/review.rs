@@ -1,20 +1,23 @@
 //! Validation of access reviews. The front-end's authorizers evaluate them.
 
+use kuorum_schema::api::authorization_v1::{LabelSelectorAttributes, SubjectAccessReview};
+use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::value::Key;
 use kuorum_schema::{Value, json};
 
 use crate::field::{Errors, FieldError};
 use crate::label_selector;
 use crate::path::Path;
-use crate::value::{get, is_set, items, text};
 
 /// Validates an access review of the given kind. `metadata` renders the metadata for error messages. Upstream:
 /// `ValidateSubjectAccessReview`, `ValidateSelfSubjectAccessReview`, `ValidateLocalSubjectAccessReview`.
 pub fn validate(kind: &str, review: &Value, metadata: impl FnOnce() -> String) -> Errors {
+    let review = SubjectAccessReview::of(review);
     let mut errors = Errors::new();
-    let spec = get(review, "spec");
-    let (resource, non_resource) = (get(spec, "resourceAttributes"), get(spec, "nonResourceAttributes"));
+    let spec = review.spec();
+    let (resource, non_resource) = (spec.resource_attributes(), spec.non_resource_attributes());
     let non_resource_error = |detail: &str| {
-        let rendered = json!({"Path": text(non_resource, "path"), "Verb": text(non_resource, "verb")});
+        let rendered = json!({"Path": non_resource.path(), "Verb": non_resource.verb()});
         FieldError::invalid("spec.nonResourceAttributes", &rendered, detail)
     };
     if !resource.is_null() && !non_resource.is_null() {
@@ -24,25 +27,25 @@ pub fn validate(kind: &str, review: &Value, metadata: impl FnOnce() -> String) -
         let detail = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
         errors.push(FieldError::invalid("spec.resourceAttributes", &Value::Null, detail));
     }
-    if kind != "SelfSubjectAccessReview" && !is_set(spec, "user") && !is_set(spec, "groups") {
+    if kind != "SelfSubjectAccessReview" && spec.user().is_empty() && spec.groups().is_empty() {
         let detail = "at least one of user or group must be specified";
         errors.push(FieldError::invalid("spec.user", &"".into(), detail));
     }
     let path = Path::new("spec.resourceAttributes");
-    for key in ["fieldSelector", "labelSelector"] {
-        validate_selector(get(resource, key), key == "labelSelector", &path.child(key), &mut errors);
-    }
+    let field_selector = LabelSelectorAttributes::of(resource.field_selector());
+    validate_selector(field_selector, false, &path.child("fieldSelector"), &mut errors);
+    validate_selector(resource.label_selector(), true, &path.child("labelSelector"), &mut errors);
 
     let local = kind == "LocalSubjectAccessReview";
-    let meta = get(review, "metadata");
-    let unexpected = |key: &str| key != "managedFields" && !(local && key == "namespace") && is_set(meta, key);
-    if meta.as_object().is_some_and(|meta| meta.keys().any(|key| unexpected(key))) {
+    let meta = review.metadata();
+    let allowed = |key: &Key| *key == ObjectMeta::MANAGED_FIELDS || (local && *key == ObjectMeta::NAMESPACE);
+    if meta.as_object().into_iter().flatten().any(|(key, value)| !allowed(key) && value.is_set()) {
         let detail = if local { "must be empty except for namespace" } else { "must be empty" };
         errors.push(FieldError::invalid_rendered("metadata", &metadata(), detail));
     }
-    if local && !resource.is_null() && text(resource, "namespace") != text(meta, "namespace") {
+    if local && !resource.is_null() && resource.namespace() != meta.namespace() {
         let field = "spec.resourceAttributes.namespace";
-        errors.push(FieldError::invalid(field, &text(resource, "namespace").into(), "must match metadata.namespace"));
+        errors.push(FieldError::invalid(field, &resource.namespace().into(), "must match metadata.namespace"));
     }
     if local && !non_resource.is_null() {
         errors.push(non_resource_error("disallowed on this kind of request"));
@@ -51,15 +54,15 @@ pub fn validate(kind: &str, review: &Value, metadata: impl FnOnce() -> String) -
 }
 
 /// Upstream: `validateFieldSelectorAttributes`, `validateLabelSelectorAttributes`.
-fn validate_selector(selector: &Value, is_label_selector: bool, path: &Path, errors: &mut Errors) {
+fn validate_selector(selector: &LabelSelectorAttributes, is_label_selector: bool, path: &Path, errors: &mut Errors) {
     if selector.is_null() {
         return;
     }
     let list = path.child("requirements");
-    match (is_set(selector, "rawSelector"), is_set(selector, "requirements")) {
+    match (!selector.raw_selector().is_empty(), !selector.requirements().is_empty()) {
         (true, true) => {
             let detail = "may not specified at the same time as requirements";
-            errors.push(FieldError::invalid(path.child("rawSelector"), get(selector, "rawSelector"), detail));
+            errors.push(FieldError::invalid(path.child("rawSelector"), &selector.raw_selector().into(), detail));
         }
         (false, false) => {
             let detail = format!("when {path} is specified, requirements or rawSelector is required");
@@ -67,9 +70,9 @@ fn validate_selector(selector: &Value, is_label_selector: bool, path: &Path, err
         }
         _ => {}
     }
-    for (i, requirement) in items(selector, "requirements").iter().enumerate() {
+    for (i, requirement) in selector.requirements().iter().enumerate() {
         let path = list.index(i);
-        if !is_label_selector && text(requirement, "key").is_empty() {
+        if !is_label_selector && requirement.key().is_empty() {
             errors.push(FieldError::required(path.child("key"), "must be specified"));
         }
         // Unknown operators are allowed, because ignoring a requirement only broadens the access being checked.

@@ -1,23 +1,29 @@
 //! The autoscaling/v1 view of HorizontalPodAutoscaler. CPU utilization is a field, and all newer features are
 //! annotations.
 
+use kuorum_schema::api::autoscaling_v1::{
+    HorizontalPodAutoscalerSpec as V1Spec, HorizontalPodAutoscalerStatus as V1Status,
+};
+use kuorum_schema::api::autoscaling_v2::{
+    HorizontalPodAutoscaler as Hpa, HorizontalPodAutoscalerBehavior as Behavior, MetricSpec, MetricStatus,
+};
+use kuorum_schema::value::name;
 use kuorum_schema::{Value, json};
 
 use super::annotations;
 use super::go_json::{self, GoType};
 use crate::builtin::autoscaling_v2::{hpa as v2, validate};
 use crate::hooks::{Context, Hooks};
-use crate::value::{child, copy_field, existing, get, remove, set, set_default, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
     prepare_update: Some(prepare_update),
     from_storage: Some(from_v2),
     to_storage: Some(to_v2),
-    validate_create: Some(|hpa, _| validate::validate_autoscaler(&as_stored(hpa), None)),
+    validate_create: Some(|hpa, _| validate::validate_autoscaler(Hpa::of(&as_stored(hpa)), None)),
     validate_update: Some(|new, old, context| match context.subresource {
-        "status" => validate::validate_status(&as_stored(new)),
-        _ => validate::validate_autoscaler(&as_stored(new), Some(&as_stored(old))),
+        "status" => validate::validate_status(Hpa::of(&as_stored(new))),
+        _ => validate::validate_autoscaler(Hpa::of(&as_stored(new)), Some(Hpa::of(&as_stored(old)))),
     }),
     table: Some(v2::TABLE),
     ..Hooks::NONE
@@ -33,9 +39,7 @@ fn as_stored(hpa: &Value) -> Value {
 
 /// Also round-trips through v2, as every read does, so that the generated annotations get a field manager.
 fn default(hpa: &mut Value) {
-    if let Some(spec) = child(hpa, "spec") {
-        set_default(spec, "minReplicas", 1);
-    }
+    Hpa::of_mut(hpa).spec_mut().or_insert().min_replicas_mut().set_default(1);
     convert_to_v2(hpa);
     from_v2(hpa);
 }
@@ -43,66 +47,65 @@ fn default(hpa: &mut Value) {
 /// Restores the part that the request may not change, which is partly held in annotations that the client may have
 /// omitted.
 fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
-    let kept = if context.subresource == "status" { "spec" } else { "status" };
+    let kept = if context.subresource == "status" { Hpa::SPEC } else { Hpa::STATUS };
     convert_to_v2(new);
-    copy_field(new, &as_stored(old), kept);
+    new.set_member(kept, as_stored(old)[kept].clone());
     from_v2(new);
 }
 
 fn is_cpu(metric: &Value) -> bool {
-    text(metric, "type") == "Resource" && text(metric, "resource.name") == "cpu"
+    let metric = MetricSpec::of(metric);
+    metric.r#type() == "Resource" && metric.resource().name() == "cpu"
 }
 
 /// Upstream: `Convert_autoscaling_HorizontalPodAutoscaler_To_v1_HorizontalPodAutoscaler`.
 fn from_v2(hpa: &mut Value) {
-    set(hpa, "apiVersion", "autoscaling/v1");
+    let hpa = Hpa::of_mut(hpa);
+    hpa.api_version_mut().set("autoscaling/v1");
     let mut annotation_values: Vec<(&str, String)> = Vec::new();
-    if let Some(spec) = existing(hpa, "spec") {
-        if let Some(Value::Array(metrics)) = remove(spec, "metrics") {
+    if let Some(spec) = hpa.spec_mut().existing() {
+        if let Some(Value::Array(metrics)) = spec.metrics_mut().remove() {
             // Only CPU utilization has a v1 field. An absolute CPU value is annotated like any other metric.
-            let utilization = |metric: &Value| get(metric, "resource.target.averageUtilization").clone();
-            let has_field = |metric: &&Value| is_cpu(metric) && !utilization(metric).is_null();
+            let utilization = |metric: &Value| MetricSpec::of(metric).resource().target().average_utilization();
+            let has_field = |metric: &&Value| is_cpu(metric) && utilization(metric).is_some();
             if let Some(metric) = metrics.iter().find(has_field) {
-                set(spec, "targetCPUUtilizationPercentage", utilization(metric));
+                V1Spec::of_mut(spec).target_cpu_utilization_percentage_mut().set(utilization(metric));
             }
             let others = metrics.iter().filter(|metric| !has_field(metric));
-            let others: Vec<Value> = others.map(|metric| annotations::metric_to_v1(metric, "target")).collect();
+            let others: Vec<Value> = others.map(|metric| annotations::metric_to_v1(metric, name::TARGET)).collect();
             if !others.is_empty() {
                 annotation_values.push((annotations::METRICS, go_json::encode(&others.into(), &go_json::METRIC_SPECS)));
             }
         }
-        if let Some(behavior) = remove(spec, "behavior") {
-            annotation_values.push((annotations::BEHAVIOR, annotations::behavior_to_text(&behavior)));
+        if let Some(behavior) = spec.behavior_mut().remove() {
+            annotation_values.push((annotations::BEHAVIOR, annotations::behavior_to_text(Behavior::of(&behavior))));
         }
     }
-    if let Some(status) = existing(hpa, "status") {
-        if let Some(Value::Array(metrics)) = remove(status, "currentMetrics") {
+    if let Some(status) = hpa.status_mut().existing() {
+        if let Some(Value::Array(metrics)) = status.current_metrics_mut().remove() {
             let cpu = metrics.iter().filter(|metric| is_cpu(metric));
-            let mut percent = cpu.map(|metric| get(metric, "resource.current.averageUtilization"));
-            if let Some(percent) = percent.rfind(|percent| !percent.is_null()) {
-                set(status, "currentCPUUtilizationPercentage", percent.clone());
+            let mut percent =
+                cpu.filter_map(|metric| MetricStatus::of(metric).resource().current().average_utilization());
+            if let Some(percent) = percent.next_back() {
+                V1Status::of_mut(status).current_cpu_utilization_percentage_mut().set(percent);
             }
             // CPU is included, because the v1 field holds the utilization but not the raw value.
             if !metrics.is_empty() {
-                let all: Value = metrics.iter().map(|metric| annotations::metric_to_v1(metric, "current")).collect();
+                let all: Value =
+                    metrics.iter().map(|metric| annotations::metric_to_v1(metric, name::CURRENT)).collect();
                 annotation_values
                     .push((annotations::CURRENT_METRICS, go_json::encode(&all, &go_json::METRIC_STATUSES)));
             }
         }
-        if let Some(Value::Array(conditions)) = remove(status, "conditions")
+        if let Some(Value::Array(conditions)) = status.conditions_mut().remove()
             && !conditions.is_empty()
         {
             annotation_values
-                .push((annotations::CONDITIONS, go_json::encode(&conditions.into(), &go_json::CONDITIONS)));
+                .push((annotations::CONDITIONS, go_json::encode(&Value::Array(conditions), &go_json::CONDITIONS)));
         }
     }
-    if !annotation_values.is_empty()
-        && let Some(meta) = child(hpa, "metadata")
-        && let Some(existing) = child(meta, "annotations")
-    {
-        for (key, text) in annotation_values {
-            set(existing, key, text);
-        }
+    for (key, text) in annotation_values {
+        hpa.metadata_mut().or_insert().annotations_mut().insert(key, text);
     }
 }
 
@@ -113,40 +116,44 @@ fn to_v2(hpa: &mut Value) {
 
 /// Converts without defaulting. Upstream: `Convert_v1_HorizontalPodAutoscaler_To_autoscaling_HorizontalPodAutoscaler`.
 pub fn convert_to_v2(hpa: &mut Value) {
-    set(hpa, "apiVersion", "autoscaling/v2");
-    let annotation_values = get(hpa, "metadata.annotations").clone();
+    let hpa = Hpa::of_mut(hpa);
+    hpa.api_version_mut().set("autoscaling/v2");
+    let annotation_values = hpa.metadata().annotations().raw().clone();
     let decode_annotation =
         |key: &str, go_type: &GoType| go_json::decode(annotation_values.get(key)?.as_str()?, go_type);
-    if let Some(spec) = existing(hpa, "spec") {
+    if let Some(spec) = hpa.spec_mut().existing() {
         let mut metrics = Vec::new();
         if let Some(Value::Array(others)) = decode_annotation(annotations::METRICS, &go_json::METRIC_SPECS) {
-            metrics.extend(others.iter().map(|m| annotations::metric_to_v2(m, "target")));
+            metrics.extend(others.iter().map(|m| annotations::metric_to_v2(m, name::TARGET)));
         }
-        if let Some(percent) = remove(spec, "targetCPUUtilizationPercentage").filter(|p| !p.is_null()) {
-            metrics.push(annotations::cpu_metric("target", &percent));
+        if let Some(percent) =
+            V1Spec::of_mut(spec).target_cpu_utilization_percentage_mut().remove().filter(|p| !p.is_null())
+        {
+            metrics.push(annotations::cpu_metric(name::TARGET, &percent));
         }
         if metrics.is_empty() {
             // The v1 default is applied here, where all metrics are known.
-            metrics.push(annotations::cpu_metric("target", &v2::CPU_PERCENT.into()));
+            metrics.push(annotations::cpu_metric(name::TARGET, &v2::CPU_PERCENT.into()));
         }
-        set(spec, "metrics", metrics);
+        spec.metrics_mut().set(metrics);
         let behavior = decode_annotation(annotations::BEHAVIOR, &go_json::BEHAVIOR);
         if let Some(behavior) = behavior.filter(|behavior| behavior != &json!({})) {
-            set(spec, "behavior", behavior);
+            spec.behavior_mut().set(behavior);
         }
     }
-    if let Some(status) = existing(hpa, "status") {
-        let percent = remove(status, "currentCPUUtilizationPercentage").filter(|p| !p.is_null());
+    if let Some(status) = hpa.status_mut().existing() {
+        let percent =
+            V1Status::of_mut(status).current_cpu_utilization_percentage_mut().remove().filter(|p| !p.is_null());
         // The annotation is complete, so it takes precedence over the field.
         let metrics: Vec<Value> = match decode_annotation(annotations::CURRENT_METRICS, &go_json::METRIC_STATUSES) {
-            Some(Value::Array(all)) => all.iter().map(|m| annotations::metric_to_v2(m, "current")).collect(),
-            _ => percent.iter().map(|percent| annotations::cpu_metric("current", percent)).collect(),
+            Some(Value::Array(all)) => all.iter().map(|m| annotations::metric_to_v2(m, name::CURRENT)).collect(),
+            _ => percent.iter().map(|percent| annotations::cpu_metric(name::CURRENT, percent)).collect(),
         };
         if !metrics.is_empty() {
-            set(status, "currentMetrics", metrics);
+            status.current_metrics_mut().set(metrics);
         }
         if let Some(conditions) = decode_annotation(annotations::CONDITIONS, &go_json::CONDITIONS) {
-            set(status, "conditions", conditions);
+            status.conditions_mut().set(conditions);
         }
     }
     v2::drop_round_trip_annotations(hpa);
@@ -164,12 +171,12 @@ mod tests {
         let mut old = json!({"metadata": {}, "spec": {"minReplicas": 1, "maxReplicas": 2, "behavior": behavior}, "status": status});
         from_v2(&mut old);
         for (subresource, kept, value) in
-            [("status", "spec.behavior", &behavior), ("", "status.conditions", &status["conditions"])]
+            [("status", "/spec/behavior", &behavior), ("", "/status/conditions", &status["conditions"])]
         {
             let mut new = old.clone();
-            remove(&mut new, "metadata");
+            Hpa::of_mut(&mut new).metadata_mut().remove();
             prepare_update(&mut new, &old, &Context { subresource, ..Context::default() });
-            assert_eq!(get(&as_stored(&new), kept), value, "{new}");
+            assert_eq!(as_stored(&new).pointer(kept), Some(value), "{new}");
         }
     }
 
@@ -179,12 +186,12 @@ mod tests {
         let mut hpa = json!({"metadata": {}, "spec": {"maxReplicas": 2, "metrics": [cpu_metric]}});
         from_v2(&mut hpa);
         assert_eq!(hpa["spec"], json!({"maxReplicas": 2}));
-        set(&mut hpa["spec"], "targetCPUUtilizationPercentage", 33);
+        hpa["spec"]["targetCPUUtilizationPercentage"] = 33.into();
         default(&mut hpa);
         assert_eq!(hpa["spec"]["targetCPUUtilizationPercentage"], 33);
         assert_eq!(
             as_stored(&hpa)["spec"]["metrics"],
-            json!([cpu_metric, annotations::cpu_metric("target", &33.into())])
+            json!([cpu_metric, annotations::cpu_metric(name::TARGET, &33.into())])
         );
     }
 
@@ -233,7 +240,7 @@ mod tests {
             (r#"{"ScaleUp":null,"ScaleDown":null}"#, None),
             ("no JSON", None),
         ] {
-            let errors = validate::validate_autoscaler(&as_stored(&hpa(behavior)), None);
+            let errors = validate::validate_autoscaler(Hpa::of(&as_stored(&hpa(behavior))), None);
             assert_eq!(errors.first().map(|error| &*error.field), field, "{behavior}");
         }
         let mut empty = hpa("{}");

@@ -1,18 +1,20 @@
 //! Defaulting and table printer for HorizontalPodAutoscaler in its storage version.
 
+use kuorum_schema::api::autoscaling_v2::{
+    HPAScalingRules, HorizontalPodAutoscaler as Hpa, MetricSpec, MetricStatus, MetricTarget,
+};
 use kuorum_schema::{Value, json};
 
 use super::validate;
 use crate::hooks::{Column, Hooks, TablePrinter};
 use crate::table::{self, AGE, NAME};
-use crate::value::{child, existing, get, int, is_set, items, remove, set_default, set_default_if_empty, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
-    validate_create: Some(|hpa, _| validate::validate_autoscaler(hpa, None)),
+    validate_create: Some(|hpa, _| validate::validate_autoscaler(Hpa::of(hpa), None)),
     validate_update: Some(|new, old, context| match context.subresource {
-        "status" => validate::validate_status(new),
-        _ => validate::validate_autoscaler(new, Some(old)),
+        "status" => validate::validate_status(Hpa::of(new)),
+        _ => validate::validate_autoscaler(Hpa::of(new), Some(Hpa::of(old))),
     }),
     table: Some(TABLE),
     ..Hooks::NONE
@@ -39,23 +41,24 @@ pub const TABLE: TablePrinter = TablePrinter::new(COLUMNS, cells);
 
 /// Upstream: `printHorizontalPodAutoscaler`.
 fn cells(hpa: &Value, now: i64) -> Vec<Value> {
-    let reference = format!("{}/{}", text(hpa, "spec.scaleTargetRef.kind"), text(hpa, "spec.scaleTargetRef.name"));
-    let min_replicas = int(hpa, "spec.minReplicas").map_or_else(|| "<unset>".to_owned(), |n| n.to_string());
+    let hpa = Hpa::of(hpa);
+    let reference = format!("{}/{}", hpa.spec().scale_target_ref().kind(), hpa.spec().scale_target_ref().name());
+    let min_replicas = hpa.spec().min_replicas().map_or_else(|| "<unset>".to_owned(), |n| n.to_string());
     vec![
         table::name(hpa),
         reference.into(),
         format_metrics(hpa).into(),
         min_replicas.into(),
-        table::count(hpa, "spec.maxReplicas"),
-        table::count(hpa, "status.currentReplicas"),
+        hpa.spec().max_replicas().into(),
+        hpa.status().current_replicas().into(),
         table::age(hpa, now),
     ]
 }
 
 /// Upstream: `formatHPAMetrics`.
-fn format_metrics(hpa: &Value) -> String {
-    let specs = items(hpa, "spec.metrics");
-    let statuses = items(hpa, "status.currentMetrics");
+fn format_metrics(hpa: &Hpa) -> String {
+    let specs = hpa.spec().metrics();
+    let statuses = hpa.status().current_metrics();
     if specs.is_empty() {
         return "<none>".to_owned();
     }
@@ -63,7 +66,7 @@ fn format_metrics(hpa: &Value) -> String {
         .iter()
         .enumerate()
         .take(TABLE_METRICS_MAX)
-        .map(|(i, spec)| format_metric(spec, statuses.get(i).unwrap_or(&Value::Null)))
+        .map(|(i, spec)| format_metric(spec, statuses.get(i).unwrap_or(MetricStatus::of(&Value::Null))))
         .collect();
     let rendered = rendered.join(", ");
     match specs.len().saturating_sub(TABLE_METRICS_MAX) {
@@ -73,36 +76,32 @@ fn format_metrics(hpa: &Value) -> String {
 }
 
 /// Formats one metric as `current/target`.
-fn format_metric(spec: &Value, status: &Value) -> String {
-    let (field, named) = match text(spec, "type") {
-        "External" => ("external", false),
-        "Pods" => ("pods", false),
-        "Object" => ("object", false),
-        "Resource" => ("resource", true),
-        "ContainerResource" => ("containerResource", true),
+fn format_metric(spec: &MetricSpec, status: &MetricStatus) -> String {
+    let (name, target, current) = match spec.r#type() {
+        "External" => (None, spec.external().target(), status.external().current()),
+        "Pods" => (None, spec.pods().target(), status.pods().current()),
+        "Object" => (None, spec.object().target(), status.object().current()),
+        "Resource" => (Some(spec.resource().name()), spec.resource().target(), status.resource().current()),
+        "ContainerResource" => {
+            let source = spec.container_resource();
+            (Some(source.name()), source.target(), status.container_resource().current())
+        }
         _ => return "<unknown type>".to_owned(),
     };
-    let source = get(spec, field);
-    let current = get(get(status, field), "current");
-    let target = get(source, "target");
     let format_value = |value: &Value| if value.is_null() { "<unknown>".to_owned() } else { table::quantity(value) };
-    if named {
-        let name = text(source, "name");
-        if is_set(target, "averageValue") {
-            return format!(
-                "{name}: {}/{}",
-                format_value(get(current, "averageValue")),
-                format_value(get(target, "averageValue"))
-            );
+    let average = target.average_value().is_some();
+    let key = if average { MetricTarget::AVERAGE_VALUE } else { MetricTarget::VALUE };
+    let values = format!("{}/{}", format_value(&current[key]), format_value(&target[key]));
+    match name {
+        Some(name) if average => format!("{name}: {values}"),
+        Some(name) => {
+            let percent = |value: Option<i64>, unset: &str| value.map_or_else(|| unset.to_owned(), |n| format!("{n}%"));
+            let now = percent(current.average_utilization(), "<unknown>");
+            format!("{name}: {now}/{}", percent(target.average_utilization(), "<auto>"))
         }
-        let percent = |value: &Value, unset: &str| value.as_i64().map_or_else(|| unset.to_owned(), |n| format!("{n}%"));
-        let now = percent(get(current, "averageUtilization"), "<unknown>");
-        return format!("{name}: {now}/{}", percent(get(target, "averageUtilization"), "<auto>"));
+        None if average && spec.r#type() != "Pods" => format!("{values} (avg)"),
+        None => values,
     }
-    let average = is_set(target, "averageValue");
-    let key = if average { "averageValue" } else { "value" };
-    let suffix = if average && field != "pods" { " (avg)" } else { "" };
-    format!("{}/{}{suffix}", format_value(get(current, key)), format_value(get(target, key)))
 }
 
 /// Annotations in which older versions carry the fields they lack. v2 needs none of them.
@@ -117,37 +116,38 @@ const ROUND_TRIP_ANNOTATIONS: [&str; 6] = [
 
 /// Upstream: `DropRoundTripHorizontalPodAutoscalerAnnotations`.
 pub fn drop_round_trip_annotations(hpa: &mut Value) {
-    let Some(meta) = existing(hpa, "metadata") else { return };
-    let Some(annotations) = existing(meta, "annotations") else { return };
+    let Some(meta) = Hpa::of_mut(hpa).metadata_mut().existing() else { return };
     let mut dropped = false;
     for key in ROUND_TRIP_ANNOTATIONS {
-        dropped |= remove(annotations, key).is_some();
+        dropped |= meta.annotations_mut().remove_key(key).is_some();
     }
-    if dropped && get(meta, "annotations").as_object().is_some_and(kuorum_schema::Map::is_empty) {
-        remove(meta, "annotations");
+    if dropped && meta.annotations().is_empty() {
+        meta.annotations_mut().remove();
     }
 }
 
 /// Upstream: `SetDefaults_HorizontalPodAutoscaler`.
 pub fn default(hpa: &mut Value) {
     drop_round_trip_annotations(hpa);
-    let Some(spec) = child(hpa, "spec") else { return };
-    set_default(spec, "minReplicas", 1);
-    set_default_if_empty(spec, "metrics", || {
-        json!([{"type": "Resource", "resource": {
-            "name": "cpu", "target": {"type": "Utilization", "averageUtilization": CPU_PERCENT}}}])
-    });
-    if let Some(behavior) = existing(spec, "behavior") {
-        if let Some(up) = child(behavior, "scaleUp") {
-            set_default(up, "selectPolicy", "Max");
-            set_default(up, "stabilizationWindowSeconds", 0);
-            let policies = json!([{"type": "Pods", "value": 4, "periodSeconds": 15},
-                                  {"type": "Percent", "value": 100, "periodSeconds": 15}]);
-            set_default(up, "policies", policies);
-        }
-        if let Some(down) = child(behavior, "scaleDown") {
-            set_default(down, "selectPolicy", "Max");
-            set_default(down, "policies", json!([{"type": "Percent", "value": 100, "periodSeconds": 15}]));
-        }
+    let spec = Hpa::of_mut(hpa).spec_mut().or_insert();
+    spec.min_replicas_mut().set_default(1);
+    if spec.metrics().is_empty() {
+        spec.metrics_mut().set(json!([{"type": "Resource", "resource": {
+            "name": "cpu", "target": {"type": "Utilization", "averageUtilization": CPU_PERCENT}}}]));
+    }
+    if let Some(behavior) = spec.behavior_mut().existing() {
+        let percent = json!({"type": "Percent", "value": 100, "periodSeconds": 15});
+        let up = behavior.scale_up_mut().or_insert();
+        up.stabilization_window_seconds_mut().set_default(0);
+        default_scaling_rules(up, json!([{"type": "Pods", "value": 4, "periodSeconds": 15}, percent]));
+        default_scaling_rules(behavior.scale_down_mut().or_insert(), json!([percent]));
+    }
+}
+
+fn default_scaling_rules(rules: &mut HPAScalingRules, policies: Value) {
+    rules.select_policy_mut().set_default("Max");
+    // An empty list is kept, and fails validation.
+    if rules.policies().raw().is_null() {
+        rules.policies_mut().set(policies);
     }
 }

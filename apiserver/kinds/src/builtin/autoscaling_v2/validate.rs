@@ -1,34 +1,39 @@
 //! Validation of HorizontalPodAutoscaler in its storage version. Upstream: `pkg/apis/autoscaling/validation`.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::autoscaling_v2::{
+    ContainerResourceMetricSource, CrossVersionObjectReference, HPAScalingPolicy, HPAScalingRules,
+    HorizontalPodAutoscaler as Hpa, HorizontalPodAutoscalerBehavior, HorizontalPodAutoscalerSpec,
+    HorizontalPodAutoscalerStatus, MetricIdentifier, MetricSpec, MetricTarget, ObjectMetricSource,
+};
 use kuorum_schema::names::{validate_dns1123_label, validate_path_segment_name};
+use kuorum_schema::value::Name;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::pod_template::resources::quantity;
 use crate::pod_template::validate::validate_resource_name;
 use crate::validators::{invalid_each, non_negative, one_of, optional_one_of};
-use crate::value::{get, int, is_set, items, text};
 
 /// Longest stabilization window and policy period, in seconds.
 const WINDOW_SECONDS_MAX: i64 = 3600;
 const PERIOD_SECONDS_MAX: i64 = 1800;
 const METRIC_TYPES: [&str; 5] = ["ContainerResource", "External", "Object", "Pods", "Resource"];
 /// Each metric type and its source field, in upstream's validation order.
-const METRIC_SOURCES: [(&str, &str); 5] = [
-    ("Object", "object"),
-    ("External", "external"),
-    ("Pods", "pods"),
-    ("Resource", "resource"),
-    ("ContainerResource", "containerResource"),
+const METRIC_SOURCES: [(&str, Name); 5] = [
+    ("Object", MetricSpec::OBJECT),
+    ("External", MetricSpec::EXTERNAL),
+    ("Pods", MetricSpec::PODS),
+    ("Resource", MetricSpec::RESOURCE),
+    ("ContainerResource", MetricSpec::CONTAINER_RESOURCE),
 ];
 
 /// Validates a new autoscaler, or an update of `old`. Upstream: `validateHorizontalPodAutoscalerSpec`.
-pub fn validate_autoscaler(hpa: &Value, old: Option<&Value>) -> Errors {
+pub fn validate_autoscaler(hpa: &Hpa, old: Option<&Hpa>) -> Errors {
     let mut errors = Errors::new();
-    let spec = get(hpa, "spec");
+    let spec = hpa.spec();
     let path = Path::new("spec");
-    let (min_replicas, max_replicas) = (int(spec, "minReplicas"), int(spec, "maxReplicas").unwrap_or(0));
+    let (min_replicas, max_replicas) = (spec.min_replicas(), spec.max_replicas());
     if let Some(n) = min_replicas
         && n < 1
     {
@@ -42,33 +47,29 @@ pub fn validate_autoscaler(hpa: &Value, old: Option<&Value>) -> Errors {
         let detail = "must be greater than or equal to `minReplicas`";
         errors.push(FieldError::invalid(path.child("maxReplicas"), &max_replicas.into(), detail));
     }
-    let target = get(spec, "scaleTargetRef");
-    let target_unchanged = |old: &Value| {
-        let before = get(old, "spec.scaleTargetRef");
-        ["kind", "apiVersion"].iter().all(|key| text(target, key) == text(before, key))
+    let target = spec.scale_target_ref();
+    let target_unchanged = |old: &Hpa| {
+        let before = old.spec().scale_target_ref();
+        target.kind() == before.kind() && target.api_version() == before.api_version()
     };
     let group = match () {
         () if old.is_some_and(target_unchanged) => ApiGroupRule::Any,
         // This is the only scalable kind in the core group.
-        () if text(target, "kind") == "ReplicationController" => ApiGroupRule::Optional,
+        () if target.kind() == "ReplicationController" => ApiGroupRule::Optional,
         () => ApiGroupRule::Required,
     };
     validate_reference(target, &path.child("scaleTargetRef"), group, &mut errors);
     validate_metrics(spec, &path.child("metrics"), &mut errors);
-    validate_behavior(get(spec, "behavior"), &path.child("behavior"), &mut errors);
+    validate_behavior(spec.behavior(), &path.child("behavior"), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateHorizontalPodAutoscalerStatusUpdate`.
-pub fn validate_status(hpa: &Value) -> Errors {
+pub fn validate_status(hpa: &Hpa) -> Errors {
     let mut errors = Errors::new();
     let path = Path::new("status");
-    let conditions = path.child("conditions");
-    for (i, condition) in items(hpa, "status.conditions").iter().enumerate() {
-        non_negative(condition, "observedGeneration", &conditions.index(i), &mut errors);
-    }
-    for key in ["currentReplicas", "desiredReplicas"] {
-        non_negative(get(hpa, "status"), key, &path, &mut errors);
+    for key in [HorizontalPodAutoscalerStatus::CURRENT_REPLICAS, HorizontalPodAutoscalerStatus::DESIRED_REPLICAS] {
+        non_negative(hpa.status(), key, &path, &mut errors);
     }
     errors
 }
@@ -82,16 +83,15 @@ enum ApiGroupRule {
 }
 
 /// Upstream: `ValidateCrossVersionObjectReference`.
-fn validate_reference(reference: &Value, path: &Path, group: ApiGroupRule, errors: &mut Errors) {
-    for key in ["kind", "name"] {
-        let value = text(reference, key);
+fn validate_reference(reference: &CrossVersionObjectReference, path: &Path, group: ApiGroupRule, errors: &mut Errors) {
+    for (key, value) in [("kind", reference.kind()), ("name", reference.name())] {
         if value.is_empty() {
             errors.push(FieldError::required(path.child(key), ""));
         } else {
             invalid_each(path.child(key), value, validate_path_segment_name(value), errors);
         }
     }
-    let version = text(reference, "apiVersion");
+    let version = reference.api_version();
     let field_path = path.child("apiVersion");
     let has_group = version.split_once('/').is_some_and(|(group, _)| !group.is_empty());
     if matches!(group, ApiGroupRule::Any) {
@@ -106,21 +106,21 @@ fn validate_reference(reference: &Value, path: &Path, group: ApiGroupRule, error
 }
 
 /// Upstream: `validateMetrics`.
-fn validate_metrics(spec: &Value, path: &Path, errors: &mut Errors) {
-    let list = items(spec, "metrics");
+fn validate_metrics(spec: &HorizontalPodAutoscalerSpec, path: &Path, errors: &mut Errors) {
+    let list = spec.metrics();
     for (i, metric) in list.iter().enumerate() {
         validate_metric_spec(metric, &path.index(i), errors);
     }
-    let scales_to_zero = int(spec, "minReplicas") == Some(0);
-    if scales_to_zero && !list.iter().any(|m| matches!(text(m, "type"), "Object" | "External")) {
+    let scales_to_zero = spec.min_replicas() == Some(0);
+    if scales_to_zero && !list.iter().any(|m| matches!(m.r#type(), "Object" | "External")) {
         let detail = "must specify at least one Object or External metric to support scaling to zero replicas";
         errors.push(FieldError::forbidden(path, detail));
     }
 }
 
 /// Upstream: `validateMetricSpec`.
-fn validate_metric_spec(metric: &Value, path: &Path, errors: &mut Errors) {
-    let kind = text(metric, "type");
+fn validate_metric_spec(metric: &MetricSpec, path: &Path, errors: &mut Errors) {
+    let kind = metric.r#type();
     let unknown = || FieldError::not_supported(path.child("type"), &kind.into(), &METRIC_TYPES);
     if kind.is_empty() {
         errors.push(FieldError::required(path.child("type"), "must specify a metric source type"));
@@ -128,16 +128,16 @@ fn validate_metric_spec(metric: &Value, path: &Path, errors: &mut Errors) {
     if !METRIC_TYPES.contains(&kind) {
         errors.push(unknown());
     }
-    let present: Vec<&str> =
-        METRIC_SOURCES.iter().map(|(_, field)| *field).filter(|field| get(metric, field).is_object()).collect();
+    let present: Vec<Name> =
+        METRIC_SOURCES.iter().map(|(_, field)| *field).filter(|field| metric[field].is_object()).collect();
     if let Some(first) = present.first() {
-        validate_source(get(metric, first), first, &path.child(first), errors);
+        validate_source(&metric[first], *first, &path.child(first.as_str()), errors);
     }
     let expected = METRIC_SOURCES.iter().find(|(name, _)| *name == kind).map(|(_, field)| *field);
     match expected {
         Some(field) if !present.contains(&field) => {
             let detail = "must populate information for the given metric source";
-            errors.push(FieldError::required(path.child(field), detail));
+            errors.push(FieldError::required(path.child(field.as_str()), detail));
         }
         Some(_) => {}
         // Upstream reports this twice: once for the type and once for the source.
@@ -145,23 +145,26 @@ fn validate_metric_spec(metric: &Value, path: &Path, errors: &mut Errors) {
     }
     if present.len() > 1 {
         for other in present.into_iter().filter(|field| Some(*field) != expected) {
-            errors.push(FieldError::forbidden(path.child(other), "must populate the given metric source only"));
+            errors
+                .push(FieldError::forbidden(path.child(other.as_str()), "must populate the given metric source only"));
         }
     }
 }
 
 /// Upstream: `validateResourceSource`, `validateContainerResourceSource`, `validatePodsSource`, `validateObjectSource`,
 /// `validateExternalSource`.
-fn validate_source(source: &Value, field: &str, path: &Path, errors: &mut Errors) {
-    let target = get(source, "target");
+fn validate_source(source: &Value, field: Name, path: &Path, errors: &mut Errors) {
+    // Each source has a subset of the fields of an object source or a container resource source.
+    let (object, resource) = (ObjectMetricSource::of(source), ContainerResourceMetricSource::of(source));
+    let target = object.target();
     let target_path = path.child("target");
     match field {
-        "resource" | "containerResource" => {
-            let (name, container) = (text(source, "name"), text(source, "container"));
+        MetricSpec::RESOURCE | MetricSpec::CONTAINER_RESOURCE => {
+            let (name, container) = (resource.name(), resource.container());
             if name.is_empty() {
                 errors.push(FieldError::required(path.child("name"), "must specify a resource name"));
             }
-            if field == "containerResource" {
+            if field == MetricSpec::CONTAINER_RESOURCE {
                 if !name.is_empty() {
                     validate_resource_name(name, true, &path.child("name"), errors);
                 }
@@ -172,7 +175,7 @@ fn validate_source(source: &Value, field: &str, path: &Path, errors: &mut Errors
                 }
             }
             validate_metric_target(target, &target_path, errors);
-            let (average, percent) = (is_set(target, "averageValue"), !get(target, "averageUtilization").is_null());
+            let (average, percent) = (target.average_value().is_some(), target.average_utilization().is_some());
             if average && percent {
                 let detail = "may not set both a target raw value and a target utilization";
                 errors.push(FieldError::forbidden(target_path.child("averageValue"), detail));
@@ -181,32 +184,32 @@ fn validate_source(source: &Value, field: &str, path: &Path, errors: &mut Errors
                 errors.push(FieldError::required(target_path.child("averageUtilization"), detail));
             }
         }
-        "pods" => {
-            validate_metric_identifier(get(source, "metric"), &path.child("metric"), errors);
+        MetricSpec::PODS => {
+            validate_metric_identifier(object.metric(), &path.child("metric"), errors);
             validate_metric_target(target, &target_path, errors);
-            if quantity(get(target, "averageValue")).is_none_or(|q| q.sign() <= 0) {
+            if quantity(&target[MetricTarget::AVERAGE_VALUE]).is_none_or(|q| q.sign() <= 0) {
                 let detail = "must specify a positive target averageValue";
                 errors.push(FieldError::required(target_path.child("averageValue"), detail));
             }
         }
-        "object" => {
+        MetricSpec::OBJECT => {
             validate_reference(
-                get(source, "describedObject"),
+                object.described_object(),
                 &path.child("describedObject"),
                 ApiGroupRule::Optional,
                 errors,
             );
-            validate_metric_identifier(get(source, "metric"), &path.child("metric"), errors);
+            validate_metric_identifier(object.metric(), &path.child("metric"), errors);
             validate_metric_target(target, &target_path, errors);
-            if !is_set(target, "value") && !is_set(target, "averageValue") {
+            if target.value().is_none() && target.average_value().is_none() {
                 let detail = "must set either a target value or averageValue";
                 errors.push(FieldError::required(target_path.child("averageValue"), detail));
             }
         }
         _ => {
-            validate_metric_identifier(get(source, "metric"), &path.child("metric"), errors);
+            validate_metric_identifier(object.metric(), &path.child("metric"), errors);
             validate_metric_target(target, &target_path, errors);
-            let both = (is_set(target, "value"), is_set(target, "averageValue"));
+            let both = (target.value().is_some(), target.average_value().is_some());
             if both == (false, false) {
                 let detail = "must set either a target value for metric or a per-pod target";
                 errors.push(FieldError::required(target_path.child("averageValue"), detail));
@@ -219,8 +222,8 @@ fn validate_source(source: &Value, field: &str, path: &Path, errors: &mut Errors
 }
 
 /// Upstream: `validateMetricTarget`.
-fn validate_metric_target(target: &Value, path: &Path, errors: &mut Errors) {
-    let kind = text(target, "type");
+fn validate_metric_target(target: &MetricTarget, path: &Path, errors: &mut Errors) {
+    let kind = target.r#type();
     if kind.is_empty() {
         errors.push(FieldError::required(path.child("type"), "must specify a metric target type"));
     }
@@ -228,14 +231,14 @@ fn validate_metric_target(target: &Value, path: &Path, errors: &mut Errors) {
         let detail = "must be either Utilization, Value, or AverageValue";
         errors.push(FieldError::invalid(path.child("type"), &kind.into(), detail));
     }
-    for key in ["value", "averageValue"] {
-        if let Some(value) = quantity(get(target, key))
+    for key in [MetricTarget::VALUE, MetricTarget::AVERAGE_VALUE] {
+        if let Some(value) = quantity(&target[key])
             && value.sign() <= 0
         {
-            errors.push(FieldError::invalid(path.child(key), &value.to_string().into(), "must be positive"));
+            errors.push(FieldError::invalid(path.child(key.as_str()), &value.to_string().into(), "must be positive"));
         }
     }
-    if let Some(percent) = int(target, "averageUtilization")
+    if let Some(percent) = target.average_utilization()
         && percent < 1
     {
         let detail = "must be greater than 0";
@@ -244,8 +247,8 @@ fn validate_metric_target(target: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateMetricIdentifier`.
-fn validate_metric_identifier(metric: &Value, path: &Path, errors: &mut Errors) {
-    let name = text(metric, "name");
+fn validate_metric_identifier(metric: &MetricIdentifier, path: &Path, errors: &mut Errors) {
+    let name = metric.name();
     if name.is_empty() {
         errors.push(FieldError::required(path.child("name"), "must specify a metric name"));
     } else {
@@ -254,9 +257,8 @@ fn validate_metric_identifier(metric: &Value, path: &Path, errors: &mut Errors) 
 }
 
 /// Upstream: `validateBehavior`.
-fn validate_behavior(behavior: &Value, path: &Path, errors: &mut Errors) {
-    for direction in ["scaleUp", "scaleDown"] {
-        let rules = get(behavior, direction);
+fn validate_behavior(behavior: &HorizontalPodAutoscalerBehavior, path: &Path, errors: &mut Errors) {
+    for (direction, rules) in [("scaleUp", behavior.scale_up()), ("scaleDown", behavior.scale_down())] {
         if rules.is_object() {
             validate_scaling_rules(rules, &path.child(direction), errors);
         }
@@ -264,8 +266,8 @@ fn validate_behavior(behavior: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateScalingRules`.
-fn validate_scaling_rules(rules: &Value, path: &Path, errors: &mut Errors) {
-    if let Some(seconds) = int(rules, "stabilizationWindowSeconds") {
+fn validate_scaling_rules(rules: &HPAScalingRules, path: &Path, errors: &mut Errors) {
+    if let Some(seconds) = rules.stabilization_window_seconds() {
         let field_path = path.child("stabilizationWindowSeconds");
         if seconds < 0 {
             errors.push(FieldError::invalid(field_path, &seconds.into(), "must be greater than or equal to zero"));
@@ -274,17 +276,16 @@ fn validate_scaling_rules(rules: &Value, path: &Path, errors: &mut Errors) {
             errors.push(FieldError::invalid(field_path, &seconds.into(), &detail));
         }
     }
-    optional_one_of(rules, "selectPolicy", &["Disabled", "Max", "Min"], path, errors);
+    optional_one_of(rules, HPAScalingRules::SELECT_POLICY, &["Disabled", "Max", "Min"], path, errors);
     let list = path.child("policies");
-    let policies = items(rules, "policies");
+    let policies = rules.policies();
     if policies.is_empty() {
         errors.push(FieldError::required(list, "must specify at least one Policy"));
     }
     for (i, policy) in policies.iter().enumerate() {
         let path = list.index(i);
-        one_of(policy, "type", &["Percent", "Pods"], &path, errors);
-        for key in ["value", "periodSeconds"] {
-            let n = int(policy, key).unwrap_or(0);
+        one_of(policy, HPAScalingPolicy::TYPE, &["Percent", "Pods"], &path, errors);
+        for (key, n) in [("value", policy.value()), ("periodSeconds", policy.period_seconds())] {
             if n <= 0 {
                 errors.push(FieldError::invalid(path.child(key), &n.into(), "must be greater than zero"));
             } else if key == "periodSeconds" && n > PERIOD_SECONDS_MAX {
@@ -293,7 +294,7 @@ fn validate_scaling_rules(rules: &Value, path: &Path, errors: &mut Errors) {
             }
         }
     }
-    if let Some(tolerance) = quantity(get(rules, "tolerance"))
+    if let Some(tolerance) = quantity(&rules[HPAScalingRules::TOLERANCE])
         && tolerance.sign() < 0
     {
         let detail = "must be greater than or equal to 0";
@@ -315,7 +316,7 @@ mod tests {
             (json!({"policies": []}), vec!["r.policies"]),
         ] {
             let mut errors = Errors::new();
-            validate_scaling_rules(&rules, &Path::new("r"), &mut errors);
+            validate_scaling_rules(HPAScalingRules::of(&rules), &Path::new("r"), &mut errors);
             assert_eq!(errors.iter().map(|error| &*error.field).collect::<Vec<_>>(), fields, "{rules}");
         }
     }

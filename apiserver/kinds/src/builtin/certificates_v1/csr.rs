@@ -3,6 +3,8 @@
 
 use std::collections::HashMap;
 
+use kuorum_schema::api::certificates_v1::CertificateSigningRequest as Csr;
+use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, json};
 
 use super::validate;
@@ -10,7 +12,6 @@ use crate::descriptor::SelectableField;
 use crate::hooks::{Column, Context, Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::table::{self, AGE, NAME};
-use crate::value::{child, copy_field, get, int, is_set, items, items_mut, remove, set, text};
 
 pub const HOOKS: Hooks = Hooks {
     prepare_create: Some(prepare_create),
@@ -24,7 +25,7 @@ pub const HOOKS: Hooks = Hooks {
 };
 
 pub const FIELDS: &[SelectableField] =
-    &[SelectableField { name: "spec.signerName", value: |csr| text(csr, "spec.signerName").to_owned() }];
+    &[SelectableField { name: "spec.signerName", value: |csr| Csr::of(csr).spec().signer_name().to_owned() }];
 
 /// kube-apiserver's printer still uses the description of the v1beta1 type, which is no longer published.
 const SIGNER_NAME: Column = table::column(
@@ -48,12 +49,13 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::column("Condition", "string", "Conditions applied to the request, such as approval or denial."),
     ],
     |csr, now| {
-        let duration = int(csr, "spec.expirationSeconds").map(kuorum_schema::time::human_duration);
+        let csr = Csr::of(csr);
+        let duration = csr.spec().expiration_seconds().map(kuorum_schema::time::human_duration);
         vec![
             table::name(csr),
             table::age(csr, now),
-            table::or_none(text(csr, "spec.signerName")),
-            text(csr, "spec.username").into(),
+            table::or_none(csr.spec().signer_name()),
+            csr.spec().username().into(),
             duration.map_or_else(|| "<none>".into(), Value::from),
             format_condition(csr).into(),
         ]
@@ -61,8 +63,8 @@ const TABLE: TablePrinter = TablePrinter::new(
 );
 
 /// Upstream: `extractCSRStatus`.
-fn format_condition(csr: &Value) -> String {
-    let has = |kind: &str| items(csr, "status.conditions").iter().any(|c| text(c, "type") == kind);
+fn format_condition(csr: &Csr) -> String {
+    let has = |kind: &str| csr.status().conditions().iter().any(|c| c.r#type() == kind);
     let mut state = match (has("Denied"), has("Approved")) {
         (true, _) => "Denied",
         (false, true) => "Approved",
@@ -72,7 +74,7 @@ fn format_condition(csr: &Value) -> String {
     if has("Failed") {
         state.push_str(",Failed");
     }
-    if is_set(csr, "status.certificate") {
+    if !csr.status().certificate().is_empty() {
         state.push_str(",Issued");
     }
     state
@@ -80,32 +82,23 @@ fn format_condition(csr: &Value) -> String {
 
 /// Records the requesting user and clears the status. Upstream: `PrepareForCreate`.
 fn prepare_create(csr: &mut Value, context: &Context) {
-    let Some(spec) = child(csr, "spec") else { return };
-    for key in ["username", "uid", "groups", "extra"] {
-        remove(spec, key);
-    }
-    set(spec, "username", context.user);
-    if !context.uid.is_empty() {
-        set(spec, "uid", context.uid);
-    }
-    if !context.groups.is_empty() {
-        set(spec, "groups", context.groups.to_vec());
-    }
-    if let Some(extra) = context.extra.filter(|extra| !extra.is_empty()) {
-        set(spec, "extra", json!(extra));
-    }
-    set(csr, "status", json!({}));
+    let csr = Csr::of_mut(csr);
+    let spec = csr.spec_mut().or_insert();
+    spec.username_mut().set(context.user);
+    spec.uid_mut().set(Some(context.uid).filter(|uid| !uid.is_empty()));
+    spec.groups_mut().set(Some(context.groups).filter(|groups| !groups.is_empty()));
+    spec.extra_mut().set(context.extra.filter(|extra| !extra.is_empty()).to_value());
+    csr.status_mut().set(json!({}));
 }
 
 fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
-    copy_field(new, old, "spec");
+    let (new, old) = (Csr::of_mut(new), Csr::of(old));
+    new.spec_mut().copy_from(old);
     match context.subresource {
         "approval" => {
-            let conditions = get(new, "status.conditions").clone();
-            copy_field(new, old, "status");
-            if let Some(status) = child(new, "status") {
-                set(status, "conditions", conditions);
-            }
+            let conditions = new.status().conditions().raw().clone();
+            new.status_mut().copy_from(old);
+            new.status_mut().or_insert().conditions_mut().set(conditions);
             populate_condition_timestamps(new, old, context.now);
         }
         "status" => {
@@ -118,38 +111,32 @@ fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
 
 /// Restores the old Approved and Denied conditions if their number is unchanged. Validation rejects additions and
 /// removals. Upstream: `preserveConditionInstances`.
-fn preserve_decisions(new: &mut Value, old: &Value) {
+fn preserve_decisions(new: &mut Csr, old: &Csr) {
     for decision in ["Approved", "Denied"] {
-        let of_kind = |csr: &Value| -> Vec<Value> {
-            items(csr, "status.conditions").iter().filter(|c| text(c, "type") == decision).cloned().collect()
+        let of_kind = |csr: &Csr| -> Vec<Value> {
+            csr.status().conditions().iter().filter(|c| c.r#type() == decision).map(ToValue::to_value).collect()
         };
         let before = of_kind(old);
         if before.len() != of_kind(new).len() {
             continue;
         }
-        let Some(status) = crate::value::existing(new, "status") else { return };
-        let decided = items_mut(status, "conditions").iter_mut().filter(|c| text(c, "type") == decision);
+        let Some(status) = new.status_mut().existing() else { return };
+        let decided = status.conditions_mut().items().filter(|c| c.r#type() == decision);
         for (condition, kept) in decided.zip(before) {
-            *condition = kept;
+            **condition = kept;
         }
     }
 }
 
 /// Upstream: `populateConditionTimestamps`.
-fn populate_condition_timestamps(new: &mut Value, old: &Value, now: &str) {
-    let before = items(old, "status.conditions").iter().rev();
-    let times: HashMap<_, _> =
-        before.map(|c| ((text(c, "type"), text(c, "status")), text(c, "lastTransitionTime"))).collect();
-    let Some(status) = child(new, "status") else { return };
-    for condition in items_mut(status, "conditions") {
-        if !is_set(condition, "lastUpdateTime") {
-            set(condition, "lastUpdateTime", now);
-        }
-        if !is_set(condition, "lastTransitionTime") {
-            let kept =
-                times.get(&(text(condition, "type"), text(condition, "status"))).copied().filter(|t| !t.is_empty());
-            let stamp = kept.unwrap_or(now).to_owned();
-            set(condition, "lastTransitionTime", stamp);
-        }
+fn populate_condition_timestamps(new: &mut Csr, old: &Csr, now: &str) {
+    let before = old.status().conditions().iter().rev();
+    let times: HashMap<_, _> = before.map(|c| ((c.r#type(), c.status()), c.last_transition_time())).collect();
+    let status = new.status_mut().or_insert();
+    for condition in status.conditions_mut().items() {
+        let kept = times.get(&(condition.r#type(), condition.status())).filter(|time| !time.is_empty());
+        let transition_time = Value::from(*kept.unwrap_or(&now));
+        condition.last_update_time_mut().set_default(now);
+        condition.last_transition_time_mut().set_default(transition_time);
     }
 }

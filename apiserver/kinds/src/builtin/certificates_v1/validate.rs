@@ -5,12 +5,13 @@ use std::collections::HashSet;
 
 use kuorum_certificates::pem;
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::certificates_v1::CertificateSigningRequest as Csr;
 
 use super::signers;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::path::Path;
-use crate::value::{get, int, is_set, items, text};
 
 const USAGES: [&str; 23] = [
     "any",
@@ -47,31 +48,31 @@ const DECISIONS: [&str; 3] = ["Approved", "Denied", "Failed"];
 
 /// Upstream: `ValidateCertificateSigningRequestCreate`.
 pub fn create(csr: &Value, _: &Context) -> Errors {
-    validate(csr, "")
+    validate(Csr::of(csr), "")
 }
 
 /// `stored_certificate` is not checked again, as with upstream's `allowArbitraryCertificate`.
-fn validate(csr: &Value, stored_certificate: &str) -> Errors {
+fn validate(csr: &Csr, stored_certificate: &str) -> Errors {
     let mut errors = Errors::new();
-    let spec = get(csr, "spec");
+    let spec = csr.spec();
     let path = Path::new("spec");
-    if let Err(detail) = validate_request(text(spec, "request")) {
-        errors.push(FieldError::invalid(path.child("request"), &text(spec, "request").into(), &detail));
+    if let Err(detail) = validate_request(spec.request()) {
+        errors.push(FieldError::invalid(path.child("request"), &spec.request().into(), &detail));
     }
-    validate_usages(spec, &path.child("usages"), &mut errors);
-    let signer = text(spec, "signerName");
+    validate_usages(spec.usages(), &path.child("usages"), &mut errors);
+    let signer = spec.signer_name();
     if signer == LEGACY_SIGNER {
         let detail = "the legacy signerName is not allowed via this API version";
         errors.push(FieldError::invalid(path.child("signerName"), &signer.into(), detail));
     } else {
         signers::validate_signer_name(signer, path.child("signerName"), &mut errors);
     }
-    if let Some(seconds) = int(spec, "expirationSeconds").filter(|seconds| *seconds < SECONDS_MIN) {
+    if let Some(seconds) = spec.expiration_seconds().filter(|seconds| *seconds < SECONDS_MIN) {
         let detail = "may not specify a duration less than 600 seconds (10 minutes)";
         errors.push(FieldError::invalid(path.child("expirationSeconds"), &seconds.into(), detail));
     }
     validate_conditions(csr, &mut errors);
-    let issued = text(csr, "status.certificate");
+    let issued = csr.status().certificate();
     if issued != stored_certificate
         && let Err(detail) = validate_certificate(issued)
     {
@@ -114,29 +115,28 @@ fn validate_certificate(encoded: &str) -> Result<(), String> {
     if blocks.is_empty() { Err("must contain at least one CERTIFICATE PEM block".to_owned()) } else { Ok(()) }
 }
 
-fn validate_usages(spec: &Value, path: &Path, errors: &mut Errors) {
-    let usages = items(spec, "usages");
+fn validate_usages(usages: Items<&str>, path: &Path, errors: &mut Errors) {
     if usages.is_empty() {
         errors.push(FieldError::required(path, ""));
     }
     for (i, usage) in usages.iter().enumerate() {
-        if !USAGES.contains(&usage.as_str().unwrap_or("")) {
-            errors.push(FieldError::not_supported(path.index(i), usage, &USAGES));
+        if !USAGES.contains(&usage) {
+            errors.push(FieldError::not_supported(path.index(i), &usage.into(), &USAGES));
         }
     }
-    let mut seen: HashSet<&Value> = HashSet::new();
+    let mut seen = HashSet::new();
     for (i, usage) in usages.iter().enumerate().filter(|(_, usage)| !seen.insert(*usage)) {
-        errors.push(FieldError::duplicate(path.index(i), usage));
+        errors.push(FieldError::duplicate(path.index(i), &usage.into()));
     }
 }
 
 /// Upstream: `validateConditions`.
-fn validate_conditions(csr: &Value, errors: &mut Errors) {
+fn validate_conditions(csr: &Csr, errors: &mut Errors) {
     let list = Path::new("status.conditions");
     let mut seen: HashSet<&str> = HashSet::new();
-    for (i, condition) in items(csr, "status.conditions").iter().enumerate() {
+    for (i, condition) in csr.status().conditions().iter().enumerate() {
         let path = list.index(i);
-        let (kind, status) = (text(condition, "type"), text(condition, "status"));
+        let (kind, status) = (condition.r#type(), condition.status());
         if kind.is_empty() {
             errors.push(FieldError::required(path.child("type"), ""));
         }
@@ -159,10 +159,10 @@ fn validate_conditions(csr: &Value, errors: &mut Errors) {
 /// Upstream: `ValidateCertificateSigningRequestUpdate`, `ValidateCertificateSigningRequestStatusUpdate`,
 /// `ValidateCertificateSigningRequestApprovalUpdate`.
 pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let mut errors = validate(new, text(old, "status.certificate"));
-    let count = |csr: &Value, kind: &str| {
-        items(csr, "status.conditions").iter().filter(|condition| text(condition, "type") == kind).count()
-    };
+    let (new, old) = (Csr::of(new), Csr::of(old));
+    let mut errors = validate(new, old.status().certificate());
+    let count =
+        |csr: &Csr, kind: &str| csr.status().conditions().iter().filter(|condition| condition.r#type() == kind).count();
     let mut forbid = |verb: &str, kind: &str| {
         let detail = format!("updates may not {verb} a condition of type {kind:?}");
         errors.push(FieldError::forbidden("status.conditions", &detail));
@@ -177,9 +177,9 @@ pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
             forbid("add", kind);
         }
     }
-    if text(new, "status.certificate") != text(old, "status.certificate") {
+    if new.status().certificate() != old.status().certificate() {
         let detail = match context.subresource {
-            "status" if is_set(old, "status.certificate") => "updates may not modify existing certificate content",
+            "status" if !old.status().certificate().is_empty() => "updates may not modify existing certificate content",
             "status" => return errors,
             _ => "updates may not set certificate content",
         };

@@ -3,23 +3,23 @@
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::flowcontrol_v1::{FlowSchema, FlowSchemaCondition};
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::value::{get, items, text};
 
 /// Upstream: `ValidateFlowSchemaStatus`, `ValidatePriorityLevelConfigurationStatus`.
 pub fn validate(object: &Value) -> Errors {
     let mut errors = Errors::new();
     let list = Path::new("status.conditions");
-    let conditions = items(object, "status.conditions");
+    let conditions = FlowSchema::of(object).status().conditions();
     let mut seen = HashSet::new();
     for (i, condition) in conditions.iter().enumerate() {
-        let kind = text(condition, "type");
+        let kind = condition.r#type();
         let path = list.index(i);
         let field_path = path.child("type");
         if !seen.insert(kind) {
-            errors.push(FieldError::duplicate(field_path, get(condition, "type")));
+            errors.push(FieldError::duplicate(field_path, &condition[FlowSchemaCondition::TYPE]));
         }
         if kind.is_empty() {
             errors.push(FieldError::required(field_path, "must not be empty"));

@@ -1,7 +1,13 @@
 //! Defaulting, validation and table printer for FlowSchema.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::flowcontrol_v1::{
+    FlowDistinguisherMethod, FlowSchema, NonResourcePolicyRule, PolicyRulesWithSubjects, ResourcePolicyRule,
+    ServiceAccountSubject, Subject,
+};
 use kuorum_schema::names;
+use kuorum_schema::value::{Name, name};
 
 use super::{conditions, mandatory};
 use crate::field::{Errors, FieldError};
@@ -10,14 +16,13 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 use crate::validators::{invalid_each, one_of, required};
-use crate::value::{child, get, int, items, set_default_int, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
     prepare_update: Some(prepare_update),
-    validate_create: Some(|schema, _| validate(schema)),
+    validate_create: Some(|schema, _| validate(FlowSchema::of(schema))),
     validate_update: Some(|new, _, context| match context.subresource {
-        "" => validate(new),
+        "" => validate(FlowSchema::of(new)),
         _ => conditions::validate(new),
     }),
     table: Some(TABLE),
@@ -42,24 +47,23 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::column("MissingPL", "string", "references a broken or non-existent PriorityLevelConfiguration"),
     ],
     |schema, now| {
-        let dangling = items(schema, "status.conditions").iter().find(|c| text(c, "type") == "Dangling");
+        let schema = FlowSchema::of(schema);
+        let dangling = schema.status().conditions().iter().find(|c| c.r#type() == "Dangling");
         vec![
             table::name(schema),
-            text(schema, "spec.priorityLevelConfiguration.name").into(),
-            table::count(schema, "spec.matchingPrecedence"),
-            table::or_none(text(schema, "spec.distinguisherMethod.type")),
+            schema.spec().priority_level_configuration().name().into(),
+            schema.spec().matching_precedence().into(),
+            table::or_none(schema.spec().distinguisher_method().r#type()),
             table::age(schema, now),
-            dangling.map_or("?", |c| text(c, "status")).into(),
+            dangling.map_or("?", |c| c.status()).into(),
         ]
     },
 )
-.sorted_by(|schema| int(schema, "spec.matchingPrecedence").unwrap_or(0));
+.sorted_by(|schema| FlowSchema::of(schema).spec().matching_precedence());
 
 /// Upstream: `SetDefaults_FlowSchemaSpec`.
 fn default(schema: &mut Value) {
-    if let Some(spec) = child(schema, "spec") {
-        set_default_int(spec, "matchingPrecedence", 1000);
-    }
+    FlowSchema::of_mut(schema).spec_mut().or_insert().matching_precedence_mut().set_default(1000);
 }
 
 fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
@@ -72,11 +76,11 @@ const PRECEDENCE_MAX: i64 = 10_000;
 const VERBS: [&str; 9] = ["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];
 
 /// Upstream: `ValidateFlowSchema`.
-fn validate(schema: &Value) -> Errors {
+fn validate(schema: &FlowSchema) -> Errors {
     let mut errors = Errors::new();
-    let spec = get(schema, "spec");
+    let spec = schema.spec();
     let path = Path::new("spec");
-    let precedence = int(spec, "matchingPrecedence").unwrap_or(0);
+    let precedence = spec.matching_precedence();
     let field_path = path.child("matchingPrecedence");
     if precedence <= 0 {
         errors.push(FieldError::invalid(field_path, &precedence.into(), "must be a positive value"));
@@ -85,17 +89,17 @@ fn validate(schema: &Value) -> Errors {
         let detail = format!("must not be greater than {PRECEDENCE_MAX}");
         errors.push(FieldError::invalid(field_path, &precedence.into(), &detail));
     }
-    if precedence == 1 && text(schema, "metadata.name") != "exempt" {
+    if precedence == 1 && schema.metadata().name() != "exempt" {
         let detail = "only the schema named 'exempt' may have matchingPrecedence 1";
         errors.push(FieldError::invalid(field_path, &precedence.into(), detail));
     }
-    let method = get(spec, "distinguisherMethod");
-    if method.is_object() && !matches!(text(method, "type"), "ByNamespace" | "ByUser") {
-        let rendered = format!("{{\"Type\":{}}}", get(method, "type"));
+    let method = spec.distinguisher_method();
+    if method.is_object() && !matches!(method.r#type(), "ByNamespace" | "ByUser") {
+        let rendered = format!("{{\"Type\":{}}}", method[FlowDistinguisherMethod::TYPE]);
         let supported = ["ByNamespace", "ByUser"];
         errors.push(FieldError::not_supported_rendered(path.child("distinguisherMethod.type"), &rendered, &supported));
     }
-    let level = text(spec, "priorityLevelConfiguration.name");
+    let level = spec.priority_level_configuration().name();
     let field_path = path.child("priorityLevelConfiguration.name");
     if level.is_empty() {
         errors.push(FieldError::required(field_path, "must reference a priority level"));
@@ -103,7 +107,7 @@ fn validate(schema: &Value) -> Errors {
         invalid_each(field_path, level, names::validate_dns1123_subdomain(level), &mut errors);
     }
     let list = path.child("rules");
-    for (i, rule) in items(spec, "rules").iter().enumerate() {
+    for (i, rule) in spec.rules().iter().enumerate() {
         validate_policy_rule(rule, &list.index(i), &mut errors);
     }
     mandatory::validate_flow_schema(schema, &mut errors);
@@ -111,8 +115,8 @@ fn validate(schema: &Value) -> Errors {
 }
 
 /// Upstream: `ValidateFlowSchemaPolicyRulesWithSubjects`.
-fn validate_policy_rule(rule: &Value, path: &Path, errors: &mut Errors) {
-    let subjects = items(rule, "subjects");
+fn validate_policy_rule(rule: &PolicyRulesWithSubjects, path: &Path, errors: &mut Errors) {
+    let subjects = rule.subjects();
     let list = path.child("subjects");
     if subjects.is_empty() {
         errors.push(FieldError::required(list, "subjects must contain at least one value"));
@@ -120,7 +124,7 @@ fn validate_policy_rule(rule: &Value, path: &Path, errors: &mut Errors) {
     for (i, subject) in subjects.iter().enumerate() {
         validate_subject(subject, &list.index(i), errors);
     }
-    let (resources, others) = (items(rule, "resourceRules"), items(rule, "nonResourceRules"));
+    let (resources, others) = (rule.resource_rules(), rule.non_resource_rules());
     if resources.is_empty() && others.is_empty() {
         let detail = "at least one of resourceRules and nonResourceRules has to be non-empty";
         errors.push(FieldError::required(path, detail));
@@ -136,36 +140,37 @@ fn validate_policy_rule(rule: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Each subject kind and its field.
-const SUBJECTS: [(&str, &str); 3] = [("ServiceAccount", "serviceAccount"), ("User", "user"), ("Group", "group")];
+const SUBJECTS: [(&str, Name); 3] =
+    [("ServiceAccount", Subject::SERVICE_ACCOUNT), ("User", Subject::USER), ("Group", Subject::GROUP)];
 
 /// Upstream: `ValidateFlowSchemaSubject`.
-fn validate_subject(subject: &Value, path: &Path, errors: &mut Errors) {
-    let kind = text(subject, "kind");
+fn validate_subject(subject: &Subject, path: &Path, errors: &mut Errors) {
+    let kind = subject.kind();
     let Some((_, key)) = SUBJECTS.iter().find(|(subject_kind, _)| *subject_kind == kind) else {
-        one_of(subject, "kind", &["Group", "ServiceAccount", "User"], path, errors);
+        one_of(subject, Subject::KIND, &["Group", "ServiceAccount", "User"], path, errors);
         return;
     };
-    let body = get(subject, key);
-    let field_path = path.child(key);
+    let body = &subject[key];
+    let field_path = path.child(key.as_str());
     if body.is_object() {
-        required(body, "name", &field_path, errors);
+        required(body, name::NAME, &field_path, errors);
         if kind == "ServiceAccount" {
-            validate_service_account(body, &field_path, errors);
+            validate_service_account(ServiceAccountSubject::of(body), &field_path, errors);
         }
     } else {
         errors.push(FieldError::required(field_path, &format!("{key} is required when subject kind is '{kind}'")));
     }
     for (other, key) in SUBJECTS {
-        if other != kind && get(subject, key).is_object() {
+        if other != kind && subject[key].is_object() {
             let detail = format!("{key} is forbidden when subject kind is not '{other}'");
-            errors.push(FieldError::forbidden(path.child(key), &detail));
+            errors.push(FieldError::forbidden(path.child(key.as_str()), &detail));
         }
     }
 }
 
 /// Upstream: `ValidateServiceAccountSubject`.
-fn validate_service_account(account: &Value, path: &Path, errors: &mut Errors) {
-    let (name, namespace) = (text(account, "name"), text(account, "namespace"));
+fn validate_service_account(account: &ServiceAccountSubject, path: &Path, errors: &mut Errors) {
+    let (name, namespace) = (account.name(), account.namespace());
     if !name.is_empty() && name != "*" {
         invalid_each(path.child("name"), name, names::validate_dns1123_subdomain(name), errors);
     }
@@ -177,63 +182,61 @@ fn validate_service_account(account: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Returns whether the list contains `*`, which must then be its only entry. `noun` names the entries in the error.
-fn check_wildcard(rule: &Value, key: &str, noun: &str, path: &Path, errors: &mut Errors) -> bool {
-    let list = items(rule, key);
-    let all = list.iter().any(|item| item == "*");
+fn check_wildcard(list: Items<&str>, noun: &str, path: Path, errors: &mut Errors) -> bool {
+    let all = list.contains("*");
     if all && list.len() > 1 {
         let detail = format!("if '*' is present, must not specify other {noun}");
-        errors.push(FieldError::invalid(path.child(key), get(rule, key), &detail));
+        errors.push(FieldError::invalid(path, list.raw(), &detail));
     }
     all
 }
 
-fn validate_verbs(rule: &Value, path: &Path, errors: &mut Errors) {
-    let verbs = items(rule, "verbs");
+fn validate_verbs(verbs: Items<&str>, path: Path, errors: &mut Errors) {
     if verbs.is_empty() {
-        errors.push(FieldError::required(path.child("verbs"), "verbs must contain at least one value"));
-    } else if !check_wildcard(rule, "verbs", "verbs", path, errors)
-        && verbs.iter().any(|v| !VERBS.contains(&v.as_str().unwrap_or("")))
-    {
-        errors.push(FieldError::not_supported(path.child("verbs"), get(rule, "verbs"), &VERBS));
+        errors.push(FieldError::required(path, "verbs must contain at least one value"));
+    } else if !check_wildcard(verbs, "verbs", path, errors) && verbs.iter().any(|verb| !VERBS.contains(&verb)) {
+        errors.push(FieldError::not_supported(path, verbs.raw(), &VERBS));
     }
 }
 
 /// Upstream: `ValidateFlowSchemaResourcePolicyRule`.
-fn validate_resource_rule(rule: &Value, path: &Path, errors: &mut Errors) {
-    validate_verbs(rule, path, errors);
-    for (key, noun) in [("apiGroups", "api group"), ("resources", "resource")] {
-        if items(rule, key).is_empty() {
+fn validate_resource_rule(rule: &ResourcePolicyRule, path: &Path, errors: &mut Errors) {
+    validate_verbs(rule.verbs(), path.child("verbs"), errors);
+    for (key, list, noun) in
+        [("apiGroups", rule.api_groups(), "api group"), ("resources", rule.resources(), "resource")]
+    {
+        if list.is_empty() {
             let detail = format!("resource rules must supply at least one {noun}");
             errors.push(FieldError::required(path.child(key), &detail));
         }
-        check_wildcard(rule, key, &format!("{noun}s"), path, errors);
+        check_wildcard(list, &format!("{noun}s"), path.child(key), errors);
     }
-    let namespaces = items(rule, "namespaces");
+    let namespaces = rule.namespaces();
     let list = path.child("namespaces");
-    if namespaces.is_empty() && get(rule, "clusterScope") != &Value::Bool(true) {
+    if namespaces.is_empty() && !rule.cluster_scope() {
         let detail = "resource rules that are not cluster scoped must supply at least one namespace";
         errors.push(FieldError::required(list, detail));
-    } else if !check_wildcard(rule, "namespaces", "namespaces", path, errors) {
+    } else if !check_wildcard(namespaces, "namespaces", list, errors) {
         for (i, namespace) in namespaces.iter().enumerate() {
-            for msg in names::validate_dns1123_label(namespace.as_str().unwrap_or("")) {
+            for msg in names::validate_dns1123_label(namespace) {
                 let detail = format!("each member of this list must be '*' or a DNS-1123 label; {msg}");
-                errors.push(FieldError::invalid(list.index(i), namespace, &detail));
+                errors.push(FieldError::invalid(list.index(i), &namespace.into(), &detail));
             }
         }
     }
 }
 
 /// Upstream: `ValidateFlowSchemaNonResourcePolicyRule`.
-fn validate_non_resource_rule(rule: &Value, path: &Path, errors: &mut Errors) {
-    validate_verbs(rule, path, errors);
-    let urls = items(rule, "nonResourceURLs");
+fn validate_non_resource_rule(rule: &NonResourcePolicyRule, path: &Path, errors: &mut Errors) {
+    validate_verbs(rule.verbs(), path.child("verbs"), errors);
+    let urls = rule.non_resource_urls();
     let list = path.child("nonResourceURLs");
     if urls.is_empty() {
         errors.push(FieldError::required(list, "nonResourceURLs must contain at least one value"));
-    } else if !check_wildcard(rule, "nonResourceURLs", "non-resource URLs", path, errors) {
+    } else if !check_wildcard(urls, "non-resource URLs", list, errors) {
         for (i, url) in urls.iter().enumerate() {
-            if let Some(detail) = url_path_error(url.as_str().unwrap_or("")) {
-                errors.push(FieldError::invalid(list.index(i), url, detail));
+            if let Some(detail) = url_path_error(url) {
+                errors.push(FieldError::invalid(list.index(i), &url.into(), detail));
             }
         }
     }
@@ -292,7 +295,7 @@ mod tests {
             (url("/health*"), "suffix matching"),
         ] {
             let mut errors = Errors::new();
-            validate_policy_rule(&rule, &Path::new("r"), &mut errors);
+            validate_policy_rule(PolicyRulesWithSubjects::of(&rule), &Path::new("r"), &mut errors);
             let actual: String = errors.iter().map(FieldError::full_message).collect();
             assert_eq!(actual.is_empty(), msg.is_empty(), "{rule}: {actual}");
             assert!(actual.contains(msg), "{rule}: {actual}");

@@ -2,10 +2,12 @@
 
 use std::sync::LazyLock;
 
+use kuorum_schema::api::flowcontrol_v1::{FlowSchema, PriorityLevelConfiguration, PriorityLevelConfigurationSpec};
+use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, json};
 
 use crate::field::{Errors, FieldError};
-use crate::value::{equal, get, text};
+use crate::value::equal;
 
 static SCHEMAS: LazyLock<[(&str, Value); 2]> = LazyLock::new(|| {
     let group = |name: &str| json!({"kind": "Group", "group": {"name": name}});
@@ -37,32 +39,31 @@ static LEVELS: LazyLock<[(&str, Value); 2]> = LazyLock::new(|| {
     [("exempt", json!({"type": "Exempt"})), ("catch-all", catch_all)]
 });
 
-fn mandatory_spec<'a>(all: &'a [(&str, Value)], object: &Value) -> Option<&'a Value> {
-    let name = text(object, "metadata.name");
+fn mandatory_spec<'a>(all: &'a [(&str, Value)], name: &str) -> Option<&'a Value> {
     all.iter().find(|(mandatory_name, _)| *mandatory_name == name).map(|(_, spec)| spec)
 }
 
 /// Requires a mandatory FlowSchema to have its fixed spec.
-pub fn validate_flow_schema(schema: &Value, errors: &mut Errors) {
-    let Some(fixed) = mandatory_spec(&*SCHEMAS, schema) else { return };
-    let spec = get(schema, "spec");
+pub fn validate_flow_schema(schema: &FlowSchema, errors: &mut Errors) {
+    let Some(fixed) = mandatory_spec(&*SCHEMAS, schema.metadata().name()) else { return };
+    let spec = schema.spec();
     if !equal(spec, fixed) {
-        let detail = format!("spec of '{}' must equal the fixed value", text(schema, "metadata.name"));
+        let detail = format!("spec of '{}' must equal the fixed value", schema.metadata().name());
         errors.push(FieldError::invalid_rendered("spec", &crate::internal::render("FlowSchemaSpec", spec), &detail));
     }
 }
 
 /// Requires a mandatory PriorityLevelConfiguration to have its fixed spec, except for `spec.exempt`. Upstream:
 /// `ValidateIfMandatoryPriorityLevelConfigurationObject`.
-pub fn validate_priority_level(level: &Value, errors: &mut Errors) {
-    let Some(fixed) = mandatory_spec(&*LEVELS, level) else { return };
-    let spec = get(level, "spec");
-    let name = text(level, "metadata.name");
-    let mut compared = spec.clone();
+pub fn validate_priority_level(level: &PriorityLevelConfiguration, errors: &mut Errors) {
+    let Some(fixed) = mandatory_spec(&*LEVELS, level.metadata().name()) else { return };
+    let spec = level.spec();
+    let name = level.metadata().name();
+    let mut compared = spec.to_value();
     let mut except = "";
     if name == "exempt" {
         except = " except the 'spec.exempt' field";
-        compared.as_object_mut().map(|spec| spec.remove("exempt"));
+        PriorityLevelConfigurationSpec::of_mut(&mut compared).exempt_mut().remove();
     }
     if !equal(&compared, fixed) {
         let detail = format!("spec of '{name}'{except} must equal the fixed value");
@@ -80,14 +81,18 @@ mod tests {
 
     #[test]
     fn specs_of_mandatory_objects_are_fixed() {
+        let flow_schema: fn(&Value, &mut Errors) =
+            |schema, errors| validate_flow_schema(FlowSchema::of(schema), errors);
+        let priority_level: fn(&Value, &mut Errors) =
+            |level, errors| validate_priority_level(PriorityLevelConfiguration::of(level), errors);
         let first_error = |check: fn(&Value, &mut Errors), name: &str, spec: &Value| {
             let mut errors = Errors::new();
             check(&json!({"metadata": {"name": name}, "spec": spec}), &mut errors);
             errors.first().map(|error| error.message.clone())
         };
         for (name, spec) in SCHEMAS.iter() {
-            assert_eq!(first_error(validate_flow_schema, name, spec), None, "{name}");
-            assert_eq!(first_error(validate_flow_schema, "other", &json!({})), None);
+            assert_eq!(first_error(flow_schema, name, spec), None, "{name}");
+            assert_eq!(first_error(flow_schema, "other", &json!({})), None);
         }
         let mut changed = SCHEMAS[0].1.clone();
         changed["matchingPrecedence"] = 3.into();
@@ -98,17 +103,17 @@ mod tests {
             r#""Resources":["*"],"ClusterScope":true,"Namespaces":["*"]}],"NonResourceRules":[{"Verbs":["*"],"#,
             r#""NonResourceURLs":["*"]}]}]}: spec of 'exempt' must equal the fixed value"#
         );
-        assert_eq!(first_error(validate_flow_schema, "exempt", &changed).as_deref(), Some(expected));
+        assert_eq!(first_error(flow_schema, "exempt", &changed).as_deref(), Some(expected));
 
         let lending = json!({"type": "Exempt", "exempt": {"nominalConcurrencyShares": 4, "lendablePercent": 9}});
-        assert_eq!(first_error(validate_priority_level, "exempt", &lending), None);
+        assert_eq!(first_error(priority_level, "exempt", &lending), None);
         let limited = json!({"type": "Limited", "exempt": {"nominalConcurrencyShares": 0, "lendablePercent": 0}});
         let expected = concat!(
             r#"Invalid value: {"Type":"Limited","Limited":null,"Exempt":{"NominalConcurrencyShares":0,"LendablePercent":0}}: "#,
             "spec of 'exempt' except the 'spec.exempt' field must equal the fixed value"
         );
-        assert_eq!(first_error(validate_priority_level, "exempt", &limited).as_deref(), Some(expected));
-        assert_eq!(first_error(validate_priority_level, "catch-all", &LEVELS[1].1), None);
-        assert!(first_error(validate_priority_level, "catch-all", &json!({"type": "Limited"})).is_some());
+        assert_eq!(first_error(priority_level, "exempt", &limited).as_deref(), Some(expected));
+        assert_eq!(first_error(priority_level, "catch-all", &LEVELS[1].1), None);
+        assert!(first_error(priority_level, "catch-all", &json!({"type": "Limited"})).is_some());
     }
 }

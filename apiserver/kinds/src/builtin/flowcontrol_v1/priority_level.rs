@@ -1,6 +1,10 @@
 //! Defaulting, validation and table printer for PriorityLevelConfiguration.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::flowcontrol_v1::{
+    LimitResponse, LimitedPriorityLevelConfiguration, PriorityLevelConfiguration, PriorityLevelConfigurationSpec,
+    QueuingConfiguration,
+};
 
 use super::{conditions, mandatory};
 use crate::field::{Errors, FieldError};
@@ -9,14 +13,13 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 use crate::validators::one_of;
-use crate::value::{child, existing, get, int, set_default, set_default_int, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
     prepare_update: Some(prepare_update),
-    validate_create: Some(|level, _| validate(level)),
+    validate_create: Some(|level, _| validate(PriorityLevelConfiguration::of(level))),
     validate_update: Some(|new, _, context| match context.subresource {
-        "" => validate(new),
+        "" => validate(PriorityLevelConfiguration::of(new)),
         _ => conditions::validate(new),
     }),
     table: Some(TABLE),
@@ -45,35 +48,36 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |level, now| {
-        let or_none = |path: &str| match get(level, path) {
-            Value::Null => "<none>".into(),
-            value => value.clone(),
-        };
+        let or_none = |value: &Value| if value.is_null() { "<none>".into() } else { value.clone() };
+        let spec = PriorityLevelConfiguration::of(level).spec();
+        let queuing = spec.limited().limit_response().queuing();
         vec![
             table::name(level),
-            text(level, "spec.type").into(),
-            or_none("spec.limited.nominalConcurrencyShares"),
-            or_none("spec.limited.limitResponse.queuing.queues"),
-            or_none("spec.limited.limitResponse.queuing.handSize"),
-            or_none("spec.limited.limitResponse.queuing.queueLengthLimit"),
+            spec.r#type().into(),
+            or_none(&spec.limited().nominal_concurrency_shares().into()),
+            or_none(&queuing[QueuingConfiguration::QUEUES]),
+            or_none(&queuing[QueuingConfiguration::HAND_SIZE]),
+            or_none(&queuing[QueuingConfiguration::QUEUE_LENGTH_LIMIT]),
             table::age(level, now),
         ]
     },
 );
 
 fn default(level: &mut Value) {
-    let Some(spec) = child(level, "spec") else { return };
-    if let Some(exempt) = existing(spec, "exempt") {
-        set_default(exempt, "nominalConcurrencyShares", 0);
-        set_default(exempt, "lendablePercent", 0);
+    let spec = PriorityLevelConfiguration::of_mut(level).spec_mut().or_insert();
+    if let Some(exempt) = spec.exempt_mut().existing() {
+        exempt.nominal_concurrency_shares_mut().set_default(0);
+        exempt.lendable_percent_mut().set_default(0);
     }
-    if let Some(limited) = existing(spec, "limited") {
-        set_default(limited, "nominalConcurrencyShares", 30);
-        set_default(limited, "lendablePercent", 0);
-        if let Some(queuing) = existing(limited, "limitResponse").and_then(|response| existing(response, "queuing")) {
-            set_default_int(queuing, "queues", 64);
-            set_default_int(queuing, "handSize", 8);
-            set_default_int(queuing, "queueLengthLimit", 50);
+    if let Some(limited) = spec.limited_mut().existing() {
+        limited.nominal_concurrency_shares_mut().set_default(30);
+        limited.lendable_percent_mut().set_default(0);
+        if let Some(queuing) =
+            limited.limit_response_mut().existing().and_then(|response| response.queuing_mut().existing())
+        {
+            queuing.queues_mut().set_default(64);
+            queuing.hand_size_mut().set_default(8);
+            queuing.queue_length_limit_mut().set_default(50);
         }
     }
 }
@@ -85,30 +89,32 @@ fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
 }
 
 /// Upstream: `ValidatePriorityLevelConfiguration`.
-fn validate(level: &Value) -> Errors {
+fn validate(level: &PriorityLevelConfiguration) -> Errors {
     let mut errors = Errors::new();
-    if get(level, "metadata.annotations").get(BETA_ANNOTATION).is_some() {
+    if level.metadata().annotations().contains_key(BETA_ANNOTATION) {
         let detail = format!("annotation '{BETA_ANNOTATION}' is forbidden");
         errors.push(FieldError::forbidden("metadata.annotations", &detail));
     }
-    let spec = get(level, "spec");
+    let spec = level.spec();
     let path = Path::new("spec");
-    let kind = text(spec, "type");
-    if (text(level, "metadata.name") == "exempt") != (kind == "Exempt") {
+    let kind = spec.r#type();
+    if (level.metadata().name() == "exempt") != (kind == "Exempt") {
         let detail = "must be 'Exempt' if and only if `name` is 'exempt'";
         errors.push(FieldError::invalid(path.child("type"), &kind.into(), detail));
     }
-    let limited = get(spec, "limited");
+    let limited = spec.limited();
     match kind {
         "Exempt" => {
             if limited.is_object() {
                 let detail = "must be nil if the type is not Limited";
                 errors.push(FieldError::forbidden(path.child("limited"), detail));
             }
-            validate_exempt(get(spec, "exempt"), &path.child("exempt"), &mut errors);
+            let (exempt, path) = (spec.exempt(), path.child("exempt"));
+            validate_nominal_shares(exempt.nominal_concurrency_shares(), &path, &mut errors);
+            validate_lendable_percent(exempt.lendable_percent(), &path, &mut errors);
         }
         "Limited" => {
-            if get(spec, "exempt").is_object() {
+            if spec.exempt().is_object() {
                 errors.push(FieldError::forbidden(path.child("exempt"), "must be nil if the type is Limited"));
             }
             if limited.is_object() {
@@ -118,18 +124,18 @@ fn validate(level: &Value) -> Errors {
                 errors.push(FieldError::required(path.child("limited"), detail));
             }
         }
-        _ => one_of(spec, "type", &["Exempt", "Limited"], &path, &mut errors),
+        _ => one_of(spec, PriorityLevelConfigurationSpec::TYPE, &["Exempt", "Limited"], &path, &mut errors),
     }
     mandatory::validate_priority_level(level, &mut errors);
     errors
 }
 
 /// Upstream: `ValidateLimitedPriorityLevelConfiguration`.
-fn validate_limited(limited: &Value, path: &Path, errors: &mut Errors) {
-    validate_nominal_shares(limited, path, errors);
-    validate_limit_response(get(limited, "limitResponse"), &path.child("limitResponse"), errors);
-    validate_lendable_percent(limited, path, errors);
-    if let Some(percent) = int(limited, "borrowingLimitPercent")
+fn validate_limited(limited: &LimitedPriorityLevelConfiguration, path: &Path, errors: &mut Errors) {
+    validate_nominal_shares(limited.nominal_concurrency_shares(), path, errors);
+    validate_limit_response(limited.limit_response(), &path.child("limitResponse"), errors);
+    validate_lendable_percent(limited.lendable_percent(), path, errors);
+    if let Some(percent) = limited.borrowing_limit_percent()
         && percent < 0
     {
         let detail = "if specified, must be a non-negative integer";
@@ -137,22 +143,15 @@ fn validate_limited(limited: &Value, path: &Path, errors: &mut Errors) {
     }
 }
 
-/// Upstream: `ValidateExemptPriorityLevelConfiguration`.
-fn validate_exempt(exempt: &Value, path: &Path, errors: &mut Errors) {
-    validate_nominal_shares(exempt, path, errors);
-    validate_lendable_percent(exempt, path, errors);
-}
-
-fn validate_nominal_shares(level: &Value, path: &Path, errors: &mut Errors) {
-    let shares = int(level, "nominalConcurrencyShares").unwrap_or(0);
-    if shares < 0 {
+fn validate_nominal_shares(shares: Option<i64>, path: &Path, errors: &mut Errors) {
+    if let Some(shares @ ..0) = shares {
         let detail = "must be a non-negative integer";
         errors.push(FieldError::invalid(path.child("nominalConcurrencyShares"), &shares.into(), detail));
     }
 }
 
-fn validate_lendable_percent(level: &Value, path: &Path, errors: &mut Errors) {
-    if let Some(percent) = int(level, "lendablePercent")
+fn validate_lendable_percent(percent: Option<i64>, path: &Path, errors: &mut Errors) {
+    if let Some(percent) = percent
         && !(0..=100).contains(&percent)
     {
         let detail = "must be between 0 and 100, inclusive";
@@ -166,10 +165,10 @@ const QUEUES_MAX: i64 = 10_000_000;
 const HASH_BITS_MAX: i64 = 60;
 
 /// Upstream: `ValidateLimitResponse`.
-fn validate_limit_response(response: &Value, path: &Path, errors: &mut Errors) {
-    let queuing = get(response, "queuing");
+fn validate_limit_response(response: &LimitResponse, path: &Path, errors: &mut Errors) {
+    let queuing = response.queuing();
     let field_path = path.child("queuing");
-    match text(response, "type") {
+    match response.r#type() {
         "Reject" => {
             if queuing.is_object() {
                 errors.push(FieldError::forbidden(
@@ -186,13 +185,12 @@ fn validate_limit_response(response: &Value, path: &Path, errors: &mut Errors) {
                 ));
                 return;
             }
-            let setting = |key: &str| int(queuing, key).unwrap_or(0);
-            for key in ["queueLengthLimit", "queues"] {
-                if setting(key) <= 0 {
-                    errors.push(FieldError::invalid(field_path.child(key), &setting(key).into(), "must be positive"));
+            let (queues, hand) = (queuing.queues(), queuing.hand_size());
+            for (key, value) in [("queueLengthLimit", queuing.queue_length_limit()), ("queues", queues)] {
+                if value <= 0 {
+                    errors.push(FieldError::invalid(field_path.child(key), &value.into(), "must be positive"));
                 }
             }
-            let (queues, hand) = (setting("queues"), setting("handSize"));
             if queues > QUEUES_MAX {
                 let detail = format!("must not be greater than {QUEUES_MAX}");
                 errors.push(FieldError::invalid(field_path.child("queues"), &queues.into(), &detail));
@@ -210,6 +208,6 @@ fn validate_limit_response(response: &Value, path: &Path, errors: &mut Errors) {
                 errors.push(FieldError::invalid(field_path.child("handSize"), &hand.into(), &detail));
             }
         }
-        _ => one_of(response, "type", &["Queue", "Reject"], path, errors),
+        _ => one_of(response, LimitResponse::TYPE, &["Queue", "Reject"], path, errors),
     }
 }

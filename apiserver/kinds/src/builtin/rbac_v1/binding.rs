@@ -1,25 +1,25 @@
 //! Hooks and table printers for RoleBinding and ClusterRoleBinding.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::rbac_v1::RoleBinding;
 
 use super::validate;
 use crate::field::Errors;
 use crate::hooks::{Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::table::{self, AGE, NAME};
-use crate::value::{child, items, items_mut, set_default_text, text};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
 pub const ROLE: Hooks = Hooks {
-    validate_create: Some(|binding, _| validate_binding(binding, &["Role", "ClusterRole"])),
+    validate_create: Some(|binding, _| validate_binding(RoleBinding::of(binding), &["Role", "ClusterRole"])),
     table: Some(ROLE_TABLE),
     ..CLUSTER
 };
 pub const CLUSTER: Hooks = Hooks {
     default: Some(default),
-    validate_create: Some(|binding, _| validate_binding(binding, &["ClusterRole"])),
-    validate_update: Some(|new, old, _| validate_update(new, old)),
+    validate_create: Some(|binding, _| validate_binding(RoleBinding::of(binding), &["ClusterRole"])),
+    validate_update: Some(|new, old, _| validate_update(RoleBinding::of(new), RoleBinding::of(old))),
     table: Some(CLUSTER_TABLE),
     validate_name: super::role::validate_name,
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
@@ -59,19 +59,20 @@ const CLUSTER_TABLE: TablePrinter = TablePrinter::new(
 );
 
 fn cells(binding: &Value, now: i64) -> Vec<Value> {
+    let binding = RoleBinding::of(binding);
     let of_kind = |kind: &str| -> String {
-        let subjects = items(binding, "subjects").iter().filter(|s| text(s, "kind") == kind);
+        let subjects = binding.subjects().iter().filter(|s| s.kind() == kind);
         let names: Vec<String> = subjects
             .map(|s| match kind {
-                "ServiceAccount" => format!("{}/{}", text(s, "namespace"), text(s, "name")),
-                _ => text(s, "name").to_owned(),
+                "ServiceAccount" => format!("{}/{}", s.namespace(), s.name()),
+                _ => s.name().to_owned(),
             })
             .collect();
         names.join(", ")
     };
     vec![
         table::name(binding),
-        format!("{}/{}", text(binding, "roleRef.kind"), text(binding, "roleRef.name")).into(),
+        format!("{}/{}", binding.role_ref().kind(), binding.role_ref().name()).into(),
         table::age(binding, now),
         of_kind("User").into(),
         of_kind("Group").into(),
@@ -81,23 +82,22 @@ fn cells(binding: &Value, now: i64) -> Vec<Value> {
 
 /// Upstream: `SetDefaults_RoleBinding`, `SetDefaults_Subject`.
 fn default(binding: &mut Value) {
-    if let Some(reference) = child(binding, "roleRef") {
-        set_default_text(reference, "apiGroup", GROUP);
-    }
-    for subject in items_mut(binding, "subjects") {
-        if matches!(text(subject, "kind"), "User" | "Group") {
-            set_default_text(subject, "apiGroup", GROUP);
+    let binding = RoleBinding::of_mut(binding);
+    binding.role_ref_mut().or_insert().api_group_mut().set_default(GROUP);
+    for subject in binding.subjects_mut().items() {
+        if matches!(subject.kind(), "User" | "Group") {
+            subject.api_group_mut().set_default(GROUP);
         }
     }
 }
 
-fn validate_binding(binding: &Value, kinds: &[&str]) -> Errors {
+fn validate_binding(binding: &RoleBinding, kinds: &[&str]) -> Errors {
     let mut errors = Errors::new();
     validate::validate_binding(binding, kinds, &mut errors);
     errors
 }
 
-fn validate_update(new: &Value, old: &Value) -> Errors {
+fn validate_update(new: &RoleBinding, old: &RoleBinding) -> Errors {
     let mut errors = Errors::new();
     validate::validate_role_ref_unchanged(new, old, &mut errors);
     errors

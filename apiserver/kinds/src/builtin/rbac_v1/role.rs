@@ -1,6 +1,6 @@
 //! Hooks for Role and ClusterRole.
 
-use kuorum_schema::Value;
+use kuorum_schema::api::rbac_v1::ClusterRole;
 
 use super::validate;
 use crate::field::Errors;
@@ -8,13 +8,13 @@ use crate::hooks::Hooks;
 use crate::metadata::Pass;
 
 pub const ROLE: Hooks = Hooks {
-    validate_create: Some(|role, _| validate_role(role)),
+    validate_create: Some(|role, _| validate_role(ClusterRole::of(role))),
     validate_name,
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
     ..Hooks::NONE
 };
 pub const CLUSTER: Hooks = Hooks {
-    validate_create: Some(|role, _| validate_cluster_role(role)),
+    validate_create: Some(|role, _| validate_cluster_role(ClusterRole::of(role))),
     validate_name,
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
     ..Hooks::NONE
@@ -26,14 +26,14 @@ pub fn validate_name(name: &str, _: bool) -> Vec<String> {
 }
 
 /// Upstream: `ValidateRole`.
-fn validate_role(role: &Value) -> Errors {
+fn validate_role(role: &ClusterRole) -> Errors {
     let mut errors = Errors::new();
     validate::validate_rules(role, true, &mut errors);
     errors
 }
 
 /// Upstream: `ValidateClusterRole`.
-fn validate_cluster_role(role: &Value) -> Errors {
+fn validate_cluster_role(role: &ClusterRole) -> Errors {
     let mut errors = Errors::new();
     validate::validate_rules(role, false, &mut errors);
     validate::validate_aggregation_rule(role, &mut errors);

@@ -2,26 +2,27 @@
 //! `pkg/apis/rbac/validation`.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::rbac_v1::{ClusterRole, RoleBinding, RoleRef, Subject};
 
 use crate::field::{Errors, FieldError};
 use crate::label_selector;
 use crate::path::Path;
 use crate::validators::{invalid_each, one_of};
-use crate::value::{equal, get, is_set, items, text};
+use crate::value::equal;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
 /// Upstream: `ValidatePolicyRule`.
-pub fn validate_rules(role: &Value, namespaced: bool, errors: &mut Errors) {
+pub fn validate_rules(role: &ClusterRole, namespaced: bool, errors: &mut Errors) {
     let list = Path::new("rules");
-    for (i, rule) in items(role, "rules").iter().enumerate() {
+    for (i, rule) in role.rules().iter().enumerate() {
         let path = list.index(i);
-        if !is_set(rule, "verbs") {
+        if rule.verbs().is_empty() {
             errors.push(FieldError::required(path.child("verbs"), "verbs must contain at least one value"));
         }
-        if is_set(rule, "nonResourceURLs") {
+        if !rule.non_resource_urls().is_empty() {
             let field_path = path.child("nonResourceURLs");
-            let urls = get(rule, "nonResourceURLs");
+            let urls = rule.non_resource_urls().raw();
             if namespaced {
                 errors.push(FieldError::invalid(
                     field_path,
@@ -29,17 +30,17 @@ pub fn validate_rules(role: &Value, namespaced: bool, errors: &mut Errors) {
                     "namespaced rules cannot apply to non-resource URLs",
                 ));
             }
-            if is_set(rule, "apiGroups") || is_set(rule, "resources") || is_set(rule, "resourceNames") {
+            if !rule.api_groups().is_empty() || !rule.resources().is_empty() || !rule.resource_names().is_empty() {
                 let detail = "rules cannot apply to both regular resources and non-resource URLs";
                 errors.push(FieldError::invalid(field_path, urls, detail));
             }
             continue;
         }
-        if !is_set(rule, "apiGroups") {
+        if rule.api_groups().is_empty() {
             let detail = "resource rules must supply at least one api group";
             errors.push(FieldError::required(path.child("apiGroups"), detail));
         }
-        if !is_set(rule, "resources") {
+        if rule.resources().is_empty() {
             let detail = "resource rules must supply at least one resource";
             errors.push(FieldError::required(path.child("resources"), detail));
         }
@@ -47,13 +48,13 @@ pub fn validate_rules(role: &Value, namespaced: bool, errors: &mut Errors) {
 }
 
 /// Validates a ClusterRole's `aggregationRule`.
-pub fn validate_aggregation_rule(role: &Value, errors: &mut Errors) {
-    let rule = get(role, "aggregationRule");
+pub fn validate_aggregation_rule(role: &ClusterRole, errors: &mut Errors) {
+    let rule = role.aggregation_rule();
     if !rule.is_object() {
         return;
     }
     let path = Path::new("aggregationRule.clusterRoleSelectors");
-    let selectors = items(rule, "clusterRoleSelectors");
+    let selectors = rule.cluster_role_selectors();
     if selectors.is_empty() {
         let detail = "at least one clusterRoleSelector required if aggregationRule is non-nil";
         errors.push(FieldError::required(path, detail));
@@ -68,43 +69,42 @@ pub fn validate_aggregation_rule(role: &Value, errors: &mut Errors) {
 }
 
 /// Validates a binding's `roleRef` and subjects. Upstream: `ValidateRoleBinding`, `ValidateClusterRoleBinding`.
-pub fn validate_binding(binding: &Value, kinds: &[&str], errors: &mut Errors) {
-    let reference = get(binding, "roleRef");
+pub fn validate_binding(binding: &RoleBinding, kinds: &[&str], errors: &mut Errors) {
+    let reference = binding.role_ref();
     let path = Path::new("roleRef");
-    one_of(reference, "apiGroup", &[GROUP], &path, errors);
-    one_of(reference, "kind", kinds, &path, errors);
-    let name = text(reference, "name");
+    one_of(reference, RoleRef::API_GROUP, &[GROUP], &path, errors);
+    one_of(reference, RoleRef::KIND, kinds, &path, errors);
+    let name = reference.name();
     if name.is_empty() {
         errors.push(FieldError::required(path.child("name"), ""));
     } else {
         invalid_each(path.child("name"), name, kuorum_schema::names::validate_path_segment_name(name), errors);
     }
     let list = Path::new("subjects");
-    for (i, subject) in items(binding, "subjects").iter().enumerate() {
+    for (i, subject) in binding.subjects().iter().enumerate() {
         self::validate_subject(subject, kinds.len() == 2, &list.index(i), errors);
     }
 }
 
 /// Upstream: `ValidateRoleBindingSubject`.
-fn validate_subject(subject: &Value, namespaced: bool, path: &Path, errors: &mut Errors) {
-    let name = text(subject, "name");
+fn validate_subject(subject: &Subject, namespaced: bool, path: &Path, errors: &mut Errors) {
+    let name = subject.name();
     if name.is_empty() {
         errors.push(FieldError::required(path.child("name"), ""));
     }
-    match text(subject, "kind") {
+    match subject.kind() {
         "ServiceAccount" => {
             if !name.is_empty() {
                 invalid_each(path.child("name"), name, kuorum_schema::names::validate_dns1123_subdomain(name), errors);
             }
-            if is_set(subject, "apiGroup") {
-                let rendered = get(subject, "apiGroup");
-                errors.push(FieldError::not_supported(path.child("apiGroup"), rendered, &[""]));
+            if !subject.api_group().is_empty() {
+                errors.push(FieldError::not_supported(path.child("apiGroup"), &subject.api_group().into(), &[""]));
             }
-            if !namespaced && !is_set(subject, "namespace") {
+            if !namespaced && subject.namespace().is_empty() {
                 errors.push(FieldError::required(path.child("namespace"), ""));
             }
         }
-        "User" | "Group" => one_of(subject, "apiGroup", &[GROUP], path, errors),
+        "User" | "Group" => one_of(subject, Subject::API_GROUP, &[GROUP], path, errors),
         other => {
             let supported = ["ServiceAccount", "User", "Group"];
             errors.push(FieldError::not_supported(path.child("kind"), &other.into(), &supported));
@@ -113,14 +113,14 @@ fn validate_subject(subject: &Value, namespaced: bool, path: &Path, errors: &mut
 }
 
 /// `roleRef` is immutable, so a binding must be recreated to change it.
-pub fn validate_role_ref_unchanged(new: &Value, old: &Value, errors: &mut Errors) {
-    let (after, before) = (get(new, "roleRef"), get(old, "roleRef"));
+pub fn validate_role_ref_unchanged(new: &RoleBinding, old: &RoleBinding, errors: &mut Errors) {
+    let (after, before) = (new.role_ref(), old.role_ref());
     if !equal(after, before) {
         let rendered = format!(
             "{{\"APIGroup\":{},\"Kind\":{},\"Name\":{}}}",
-            get(after, "apiGroup"),
-            get(after, "kind"),
-            get(after, "name")
+            after[RoleRef::API_GROUP],
+            after[RoleRef::KIND],
+            after[RoleRef::NAME]
         );
         errors.push(FieldError::invalid_rendered("roleRef", &rendered, "cannot change roleRef"));
     }

@@ -1,19 +1,20 @@
 //! Validation of a device capacity's `requestPolicy`.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::resource_v1::{CapacityRequestPolicy, CapacityRequestPolicyRange as Range, DeviceCapacity};
 use kuorum_schema::quantity::Quantity;
+use kuorum_schema::value::Name;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::pod_template::resources::quantity;
-use crate::value::{get, items};
 
 const VALUES_MAX: usize = 10;
 
 /// Only a device that allows multiple allocations (`shared`) may have a request policy. Upstream:
 /// `validateMultiAllocatableDeviceCapacity`, `validateRequestPolicy`.
-pub fn validate(capacity: &Value, shared: bool, path: &Path, errors: &mut Errors) {
-    let (policy, path) = (get(capacity, "requestPolicy"), path.child("requestPolicy"));
+pub fn validate(capacity: &DeviceCapacity, shared: bool, path: &Path, errors: &mut Errors) {
+    let (policy, path) = (capacity.request_policy(), path.child("requestPolicy"));
     if !policy.is_object() {
         return;
     }
@@ -21,9 +22,9 @@ pub fn validate(capacity: &Value, shared: bool, path: &Path, errors: &mut Errors
         errors.push(FieldError::forbidden(path, "allowMultipleAllocations must be true"));
         return;
     }
-    let capacity_value = quantity(get(capacity, "value")).unwrap_or_else(|| Quantity::from_i64(0, DECIMAL));
-    let default = quantity(get(policy, "default"));
-    let (values, range) = (items(policy, "validValues"), get(policy, "validRange"));
+    let capacity_value = quantity(&capacity[DeviceCapacity::VALUE]).unwrap_or_else(|| Quantity::from_i64(0, DECIMAL));
+    let default = quantity(&policy[CapacityRequestPolicy::DEFAULT]);
+    let (values, range) = (policy.valid_values(), policy.valid_range());
     let key = match (values.is_empty(), range.is_object()) {
         (false, true) => {
             let detail = "exactly one policy can be specified, cannot specify \"validValues\" and \"validRange\" at the same time";
@@ -37,7 +38,7 @@ pub fn validate(capacity: &Value, shared: bool, path: &Path, errors: &mut Errors
     match default {
         None => errors.push(FieldError::required(path.child("default"), &format!("required when {key} is defined"))),
         Some(default) if key == "validValues" => {
-            self::validate_valid_values(values, &default, &capacity_value, &path.child(key), errors)
+            self::validate_valid_values(values.as_slice(), &default, &capacity_value, &path.child(key), errors)
         }
         Some(default) => self::validate_range(range, &default, &capacity_value, &path.child(key), errors),
     }
@@ -82,9 +83,9 @@ fn validate_valid_values(
 }
 
 /// Upstream: `validateRequestPolicyRange`.
-fn validate_range(range: &Value, default: &Quantity, capacity_value: &Quantity, path: &Path, errors: &mut Errors) {
-    let bound = |key: &str| quantity(get(range, key));
-    let Some(min) = bound("min") else {
+fn validate_range(range: &Range, default: &Quantity, capacity_value: &Quantity, path: &Path, errors: &mut Errors) {
+    let bound = |key: Name| quantity(&range[key]);
+    let Some(min) = bound(Range::MIN) else {
         errors.push(FieldError::required(path.child("min"), "required when validRange is defined"));
         return;
     };
@@ -96,7 +97,7 @@ fn validate_range(range: &Value, default: &Quantity, capacity_value: &Quantity, 
         let detail = format!("default is less than min: {min}");
         errors.push(invalid(path.child("default"), default, &detail));
     }
-    let max = bound("max");
+    let max = bound(Range::MAX);
     if let Some(max) = &max {
         if min > *max {
             let detail = format!("min is larger than max: {max}");
@@ -110,7 +111,7 @@ fn validate_range(range: &Value, default: &Quantity, capacity_value: &Quantity, 
             errors.push(invalid(path.child("default"), default, &detail));
         }
     }
-    if let Some(step) = bound("step") {
+    if let Some(step) = bound(Range::STEP) {
         self::validate_step(&step, &min, [Some(default), max.as_ref()], capacity_value, &path.child("step"), errors);
     }
 }
@@ -162,7 +163,7 @@ mod tests {
         ] {
             let mut errors = Errors::new();
             let capacity = json!({"value": "10", "requestPolicy": policy});
-            validate(&capacity, shared, &Path::new("c"), &mut errors);
+            validate(DeviceCapacity::of(&capacity), shared, &Path::new("c"), &mut errors);
             let actual: String = errors.iter().map(FieldError::full_message).collect();
             assert_eq!(actual.is_empty(), msg.is_empty(), "{policy}: {actual}");
             assert!(actual.contains(msg), "{policy}: {actual}");

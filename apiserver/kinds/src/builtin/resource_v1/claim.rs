@@ -1,6 +1,10 @@
 //! Defaulting, strategy hooks and table printer for ResourceClaim and ResourceClaimTemplate.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::resource_v1::{
+    DeviceRequest, ExactDeviceRequest, ResourceClaim, ResourceClaimSpec, ResourceClaimTemplate,
+};
+use kuorum_schema::value::name;
 
 use super::{claim_status, validate};
 use crate::field::{Errors, FieldError};
@@ -8,18 +12,18 @@ use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
-use crate::value::{equal, existing, flag, get, is_set, items, items_mut, set_default_int, set_default_text, text};
+use crate::value::equal;
 
 pub const CLAIM: Hooks = Hooks {
     default: Some(default_claim),
     namespace_label: Some(ADMIN_ACCESS),
     validate_first: Some(|new, old, context| match old {
-        None => validate_admin_access(get(new, "spec"), context),
-        Some(old) => claim_status::validate_admin_access(new, old, context),
+        None => validate_admin_access(ResourceClaim::of(new).spec(), context),
+        Some(old) => claim_status::validate_admin_access(ResourceClaim::of(new), ResourceClaim::of(old), context),
     }),
     validate_create: Some(|claim, _| {
         let mut errors = Errors::new();
-        validate::validate_claim_spec(get(claim, "spec"), &Path::new("spec"), &mut errors);
+        validate::validate_claim_spec(ResourceClaim::of(claim).spec(), &Path::new("spec"), &mut errors);
         errors
     }),
     prepare_update: Some(prepare_update),
@@ -32,11 +36,11 @@ pub const TEMPLATE: Hooks = Hooks {
     default: Some(default_template),
     namespace_label: Some(ADMIN_ACCESS),
     validate_first: Some(|new, old, context| match old {
-        None => validate_admin_access(get(new, "spec.spec"), context),
+        None => validate_admin_access(ResourceClaimTemplate::of(new).spec().spec(), context),
         // A template's spec is immutable.
         Some(_) => Errors::new(),
     }),
-    validate_create: Some(|template, _| validate::validate_template(template)),
+    validate_create: Some(|template, _| validate::validate_template(ResourceClaimTemplate::of(template))),
     validate_update: Some(|new, old, _| validate_template_update(new, old)),
     table: Some(table::NAME_AND_AGE),
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
@@ -46,10 +50,10 @@ pub const TEMPLATE: Hooks = Hooks {
 /// The namespace label that permits admin access to devices that are already in use.
 const ADMIN_ACCESS: &str = "resource.kubernetes.io/admin-access";
 
-fn validate_admin_access(spec: &Value, context: &Context) -> Errors {
+fn validate_admin_access(spec: &ResourceClaimSpec, context: &Context) -> Errors {
     let list = Path::new("spec.devices.requests");
-    let wants_admin_access = |request: &Value| flag(request, "exactly.adminAccess");
-    let first = items(spec, "devices.requests").iter().position(wants_admin_access);
+    let wants_admin_access = |request: &DeviceRequest| request.exactly().admin_access().unwrap_or(false);
+    let first = spec.devices().requests().iter().position(wants_admin_access);
     first.and_then(|i| admin_access_error(&list.index(i), context)).into_iter().collect()
 }
 
@@ -66,18 +70,18 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::column("State", "string", "A summary of the current state (allocated, pending, reserved, etc.)."),
         AGE,
     ],
-    |claim, now| vec![table::name(claim), format_state(claim).into(), table::age(claim, now)],
+    |claim, now| vec![table::name(claim), format_state(ResourceClaim::of(claim)).into(), table::age(claim, now)],
 );
 
-fn format_state(claim: &Value) -> String {
-    let deleted = is_set(claim, "metadata.deletionTimestamp");
+fn format_state(claim: &ResourceClaim) -> String {
+    let deleted = claim.metadata().deletion_timestamp().is_some();
     let mut states = Vec::new();
     if deleted {
         states.push("deleted");
     }
-    if get(claim, "status.allocation").is_object() {
+    if claim.status().allocation().is_object() {
         states.push("allocated");
-        if is_set(claim, "status.reservedFor") {
+        if !claim.status().reserved_for().is_empty() {
             states.push("reserved");
         }
     } else if !deleted {
@@ -87,37 +91,39 @@ fn format_state(claim: &Value) -> String {
 }
 
 fn default_claim(claim: &mut Value) {
-    if let Some(spec) = existing(claim, "spec") {
+    if let Some(spec) = ResourceClaim::of_mut(claim).spec_mut().existing() {
         default_claim_spec(spec);
     }
 }
 
 fn default_template(template: &mut Value) {
-    if let Some(spec) = existing(template, "spec").and_then(|spec| existing(spec, "spec")) {
+    if let Some(spec) =
+        ResourceClaimTemplate::of_mut(template).spec_mut().existing().and_then(|spec| spec.spec_mut().existing())
+    {
         default_claim_spec(spec);
     }
 }
 
-fn default_claim_spec(spec: &mut Value) {
-    let Some(devices) = existing(spec, "devices") else { return };
-    for request in items_mut(devices, "requests") {
-        if let Some(exactly) = existing(request, "exactly") {
+fn default_claim_spec(spec: &mut ResourceClaimSpec) {
+    let Some(devices) = spec.devices_mut().existing() else { return };
+    for request in devices.requests_mut().items() {
+        if let Some(exactly) = request.exactly_mut().existing() {
             default_device_request(exactly);
         }
-        for alternative in items_mut(request, "firstAvailable") {
-            default_device_request(alternative);
+        for alternative in request.first_available_mut().items() {
+            default_device_request(ExactDeviceRequest::of_mut(alternative));
         }
     }
 }
 
 /// Upstream: `SetDefaults_ExactDeviceRequest`, `SetDefaults_DeviceSubRequest`.
-fn default_device_request(request: &mut Value) {
-    set_default_text(request, "allocationMode", "ExactCount");
-    if text(request, "allocationMode") == "ExactCount" {
-        set_default_int(request, "count", 1);
+fn default_device_request(request: &mut ExactDeviceRequest) {
+    request.allocation_mode_mut().set_default("ExactCount");
+    if request.allocation_mode() == "ExactCount" {
+        request.count_mut().set_default(1);
     }
-    for toleration in items_mut(request, "tolerations") {
-        set_default_text(toleration, "operator", "Equal");
+    for toleration in request.tolerations_mut().items() {
+        toleration.operator_mut().set_default("Equal");
     }
 }
 
@@ -129,14 +135,14 @@ fn validate_template_update(new: &Value, old: &Value) -> Errors {
 /// Upstream: `ValidateResourceClaimUpdate`.
 fn validate_claim_update(new: &Value, old: &Value, context: &Context) -> Errors {
     if context.subresource == "status" {
-        return claim_status::validate(new, old);
+        return claim_status::validate(ResourceClaim::of(new), ResourceClaim::of(old));
     }
     validate_spec_unchanged("ResourceClaimSpec", new, old)
 }
 
 fn validate_spec_unchanged(kind: &'static str, new: &Value, old: &Value) -> Errors {
-    let spec = get(new, "spec");
-    if equal(spec, get(old, "spec")) {
+    let spec = &new[name::SPEC];
+    if equal(spec, &old[name::SPEC]) {
         return Errors::new();
     }
     FieldError::invalid_rendered("spec", &crate::internal::render(kind, spec), "field is immutable").into()
@@ -145,7 +151,7 @@ fn validate_spec_unchanged(kind: &'static str, new: &Value, old: &Value) -> Erro
 fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
     if context.subresource == "status" {
         crate::metadata::reset_for_status(new, old);
-        claim_status::drop_deallocated_devices(new, old);
+        claim_status::drop_deallocated_devices(ResourceClaim::of_mut(new), ResourceClaim::of(old));
     }
 }
 
@@ -221,7 +227,7 @@ mod tests {
             let mut new = new;
             let context = Context { subresource: "status", ..Context::default() };
             prepare_update(&mut new, &claim(&["a", "b"], &[]), &context);
-            assert_eq!(*get(&new, "status.devices"), remaining);
+            assert_eq!(new["status"]["devices"], remaining);
         }
     }
 }

@@ -3,20 +3,25 @@
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::resource_v1::{
+    AllocatedDeviceStatus, AllocationResult, Device, DeviceAllocationConfiguration, NetworkDeviceData, ResourceClaim,
+    ResourceClaimConsumerReference as Consumer,
+};
 use kuorum_schema::names;
 
 use super::claim::admin_access_error;
 use super::names::{validate_driver_name, validate_pool_name};
 use super::validate::{
     has_request, validate_configuration, validate_list, validate_raw_extension, validate_request_ref,
-    validate_request_refs, validate_tolerations,
+    validate_request_refs, validate_set, validate_tolerations,
 };
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::metadata::validate_label_name;
 use crate::path::Path;
 use crate::validators::{invalid_each, required, required_one_of};
-use crate::value::{equal, existing, flag, get, is_set, items, remove, text};
+use crate::value::equal;
 
 const CONSUMERS_MAX: usize = 256;
 const RESULTS_MAX: usize = 32;
@@ -29,120 +34,111 @@ const HARDWARE_ADDRESS_BYTES_MAX: usize = 128;
 const ADDRESSES_MAX: usize = 16;
 
 /// Upstream: `validateResourceClaimStatusUpdate`.
-pub fn validate(new: &Value, old: &Value) -> Errors {
+pub fn validate(new: &ResourceClaim, old: &ResourceClaim) -> Errors {
     let mut errors = Errors::new();
-    let (status, path) = (get(new, "status"), Path::new("status"));
-    let (reserved, field_path) = (items(status, "reservedFor"), path.child("reservedFor"));
-    let by_uid: fn(&Value) -> Option<&str> = |consumer| consumer.get("uid").and_then(Value::as_str);
-    validate_list(reserved, CONSUMERS_MAX, by_uid, &field_path, &mut errors, |consumer, path, errors| {
-        for key in ["resource", "name", "uid"] {
+    let (status, path) = (new.status(), Path::new("status"));
+    let (reserved, field_path) = (status.reserved_for(), path.child("reservedFor"));
+    let by_uid: fn(&Value) -> Option<&str> = |consumer| consumer[Consumer::UID].as_str();
+    validate_set(reserved, CONSUMERS_MAX, by_uid, &field_path, &mut errors, |consumer, path, errors| {
+        for key in [Consumer::RESOURCE, Consumer::NAME, Consumer::UID] {
             required(consumer, key, path, errors);
         }
     });
-    let allocation = get(status, "allocation");
-    validate_device_statuses(items(status, "devices"), allocation, &path.child("devices"), &mut errors);
+    let allocation = status.allocation();
+    validate_device_statuses(status.devices(), allocation, &path.child("devices"), &mut errors);
     if !reserved.is_empty() && !allocation.is_object() {
         errors.push(FieldError::forbidden(field_path, "may not be specified when `allocated` is not set"));
-    } else if is_set(new, "metadata.deletionTimestamp")
-        && reserved.iter().any(|consumer| !items(old, "status.reservedFor").contains(consumer))
+    } else if new.metadata().deletion_timestamp().is_some()
+        && reserved.iter().any(|consumer| !old.status().reserved_for().as_slice().contains(consumer))
     {
         let detail = "new entries may not be added while `deallocationRequested` or `deletionTimestamp` are set";
         errors.push(FieldError::forbidden(field_path, detail));
     }
-    let (before, field_path) = (get(old, "status.allocation"), path.child("allocation"));
+    let (before, field_path) = (old.status().allocation(), path.child("allocation"));
     if before.is_object() && allocation.is_object() {
         if !equal(allocation, before) {
             let rendered = crate::internal::render("AllocationResult", allocation);
             errors.push(FieldError::invalid_rendered(field_path, &rendered, "field is immutable"));
         }
     } else if allocation.is_object() {
-        let requests = items(new, "spec.devices.requests");
+        let requests = new.spec().devices().requests();
         self::validate_allocation(allocation, &|name: &str| has_request(requests, name), &field_path, &mut errors);
     }
     errors
 }
 
 /// Checks the namespace when an allocation first grants admin access. Existing grants are not rechecked.
-pub fn validate_admin_access(new: &Value, old: &Value, context: &Context) -> Errors {
-    let allocated = |claim: &Value| {
-        items(claim, "status.allocation.devices.results").iter().position(|result| flag(result, "adminAccess"))
+pub fn validate_admin_access(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> Errors {
+    let allocated = |claim: &ResourceClaim| {
+        claim.status().allocation().devices().results().iter().position(|result| result.admin_access().unwrap_or(false))
     };
     let first = allocated(new).filter(|_| context.subresource == "status" && allocated(old).is_none());
     let list = Path::new("status.allocation.devices.results");
     first.and_then(|i| admin_access_error(&list.index(i), context)).into_iter().collect()
 }
 
-/// Returns the fields that identify a device.
-fn device_id(device: &Value) -> [&str; 4] {
-    ["driver", "pool", "device", "shareID"].map(|key| text(device, key))
+/// Returns the fields that identify a device. Allocation results have the same ones.
+fn device_id(device: &AllocatedDeviceStatus) -> [&str; 4] {
+    [device.driver(), device.pool(), device.device(), device.share_id().unwrap_or_default()]
 }
 
 /// Drops the status entries of devices that are no longer allocated. Upstream: `dropDeallocatedStatusDevices`.
-pub fn drop_deallocated_devices(new: &mut Value, old: &Value) {
-    let allocated = |claim: &Value| -> HashSet<[String; 4]> {
-        let results = items(claim, "status.allocation.devices.results").iter();
-        results.map(|device| device_id(device).map(str::to_owned)).collect()
+pub fn drop_deallocated_devices(new: &mut ResourceClaim, old: &ResourceClaim) {
+    let allocated = |claim: &ResourceClaim| -> HashSet<[String; 4]> {
+        let results = claim.status().allocation().devices().results().iter();
+        results.map(|result| device_id(AllocatedDeviceStatus::of(result)).map(str::to_owned)).collect()
     };
     let (before, now) = (allocated(old), allocated(new));
-    let Some(status) = existing(new, "status") else { return };
-    let Some(devices) = status.get_mut("devices").and_then(Value::as_array_mut) else { return };
-    devices.retain(|device| {
+    let Some(status) = new.status_mut().existing() else { return };
+    status.devices_mut().retain(|device| {
         let id = device_id(device).map(str::to_owned);
         !before.contains(&id) || now.contains(&id)
     });
-    if devices.is_empty() {
-        remove(status, "devices");
+    if status.devices().is_empty() {
+        status.devices_mut().remove();
     }
 }
 
 /// Upstream: `validateAllocationResult`.
-fn validate_allocation(allocation: &Value, request_exists: &dyn Fn(&str) -> bool, path: &Path, errors: &mut Errors) {
-    let (devices, field_path) = (get(allocation, "devices"), path.child("devices"));
-    let (results, list) = (items(devices, "results"), field_path.child("results"));
-    validate_list(
-        results,
-        RESULTS_MAX,
-        |_| None,
-        &list,
-        errors,
-        |result, path, errors| {
-            validate_request_ref(text(result, "request"), request_exists, &path.child("request"), errors);
-            validate_device_name(result, path, errors);
-            validate_binding_conditions(result, path, errors);
-            validate_tolerations(result, path, errors);
-            validate_share_id(result, path, errors);
-        },
-    );
-    let (configurations, list) = (items(devices, "config"), field_path.child("config"));
-    validate_list(
-        configurations,
-        CONFIGURATIONS_MAX,
-        |_| None,
-        &list,
-        errors,
-        |config, path, errors| {
-            required_one_of(config, "source", &["FromClaim", "FromClass"], path, errors);
-            validate_request_refs(config, request_exists, path, errors);
-            validate_configuration(config, path, errors);
-        },
-    );
-    let selector = get(allocation, "nodeSelector");
+fn validate_allocation(
+    allocation: &AllocationResult,
+    request_exists: &dyn Fn(&str) -> bool,
+    path: &Path,
+    errors: &mut Errors,
+) {
+    let (devices, field_path) = (allocation.devices(), path.child("devices"));
+    let (results, list) = (devices.results(), field_path.child("results"));
+    validate_list(results, RESULTS_MAX, &list, errors, |result, path, errors| {
+        validate_request_ref(result.request(), request_exists, &path.child("request"), errors);
+        let device = AllocatedDeviceStatus::of(result);
+        validate_device_name(device, path, errors);
+        validate_binding_conditions(Device::of(result), path, errors);
+        validate_tolerations(result.tolerations(), path, errors);
+        validate_share_id(device, path, errors);
+    });
+    let (configurations, list) = (devices.config(), field_path.child("config"));
+    validate_list(configurations, CONFIGURATIONS_MAX, &list, errors, |config, path, errors| {
+        required_one_of(config, DeviceAllocationConfiguration::SOURCE, &["FromClaim", "FromClass"], path, errors);
+        validate_request_refs(config.requests(), request_exists, path, errors);
+        validate_configuration(config.opaque(), path, errors);
+    });
+    let selector = allocation.node_selector();
     if selector.is_object() {
         crate::pod_template::validate::validate_node_selector(selector, &path.child("nodeSelector"), errors);
     }
 }
 
 /// Validates the driver, pool and device names.
-fn validate_device_name(device: &Value, path: &Path, errors: &mut Errors) {
-    validate_driver_name(text(device, "driver"), &path.child("driver"), errors);
-    validate_pool_name(text(device, "pool"), &path.child("pool"), errors);
-    let name = text(device, "device");
+fn validate_device_name(device: &AllocatedDeviceStatus, path: &Path, errors: &mut Errors) {
+    validate_driver_name(device.driver(), &path.child("driver"), errors);
+    validate_pool_name(device.pool(), &path.child("pool"), errors);
+    let name = device.device();
     invalid_each(path.child("device"), name, names::validate_dns1123_label(name), errors);
 }
 
 /// Validates the `shareID` of a device with multiple allocations.
-fn validate_share_id(device: &Value, path: &Path, errors: &mut Errors) {
-    let Some(id) = get(device, "shareID").as_str() else { return };
+fn validate_share_id(device: &AllocatedDeviceStatus, path: &Path, errors: &mut Errors) {
+    let Some(id) = device.share_id() else { return };
     let dashes = [8, 13, 18, 23];
     let normal = id.len() == 36
         && id.bytes().enumerate().all(|(i, b)| match b {
@@ -156,8 +152,14 @@ fn validate_share_id(device: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Validates the driver-reported device status. Upstream: `validateDeviceStatus`.
-fn validate_device_statuses(devices: &[Value], allocation: &Value, path: &Path, errors: &mut Errors) {
-    let allocated: HashSet<[&str; 4]> = items(allocation, "devices.results").iter().map(device_id).collect();
+fn validate_device_statuses(
+    devices: Items<&AllocatedDeviceStatus>,
+    allocation: &AllocationResult,
+    path: &Path,
+    errors: &mut Errors,
+) {
+    let results = allocation.devices().results().iter();
+    let allocated: HashSet<[&str; 4]> = results.map(|result| device_id(AllocatedDeviceStatus::of(result))).collect();
     // kube-apiserver's type for these names serializes as empty objects.
     let rendered = r#"{"Driver":{},"Pool":{},"Device":{},"ShareID":{}}"#;
     for (i, device) in devices.iter().enumerate() {
@@ -167,15 +169,15 @@ fn validate_device_statuses(devices: &[Value], allocation: &Value, path: &Path, 
         if !allocated.contains(&device_id(device)) {
             errors.push(FieldError::invalid_rendered(path, rendered, "must be an allocated device in the claim"));
         }
-        let (conditions, field_path) = (items(device, "conditions"), path.child("conditions"));
+        let (conditions, field_path) = (device.conditions(), path.child("conditions"));
         if conditions.len() > CONDITIONS_MAX {
             errors.push(FieldError::too_many(field_path, conditions.len(), CONDITIONS_MAX));
         }
-        crate::conditions::validate(conditions, &field_path, errors);
-        if !get(device, "data").is_null() {
-            validate_raw_extension(get(device, "data"), &path.child("data"), errors);
+        crate::conditions::validate(conditions.as_slice(), &field_path, errors);
+        if !device.data().is_null() {
+            validate_raw_extension(device.data(), &path.child("data"), errors);
         }
-        validate_network_data(get(device, "networkData"), &path.child("networkData"), errors);
+        validate_network_data(device.network_data(), &path.child("networkData"), errors);
     }
     let mut seen: HashSet<[&str; 4]> = HashSet::new();
     for (i, device) in devices.iter().enumerate() {
@@ -186,51 +188,37 @@ fn validate_device_statuses(devices: &[Value], allocation: &Value, path: &Path, 
 }
 
 /// Upstream: `validateNetworkDeviceData`.
-fn validate_network_data(data: &Value, path: &Path, errors: &mut Errors) {
-    for (key, max) in [("interfaceName", INTERFACE_NAME_BYTES_MAX), ("hardwareAddress", HARDWARE_ADDRESS_BYTES_MAX)] {
-        if text(data, key).len() > max {
+fn validate_network_data(data: &NetworkDeviceData, path: &Path, errors: &mut Errors) {
+    for (key, value, max) in [
+        ("interfaceName", data.interface_name(), INTERFACE_NAME_BYTES_MAX),
+        ("hardwareAddress", data.hardware_address(), HARDWARE_ADDRESS_BYTES_MAX),
+    ] {
+        if value.len() > max {
             errors.push(FieldError::too_long(path.child(key), max));
         }
     }
-    validate_list(
-        items(data, "ips"),
-        ADDRESSES_MAX,
-        Value::as_str,
-        &path.child("ips"),
-        errors,
-        |address, path, errors| {
-            let text = address.as_str().unwrap_or("");
-            invalid_each(*path, text, names::validate_interface_address(text), errors);
-        },
-    );
+    validate_set(data.ips(), ADDRESSES_MAX, Value::as_str, &path.child("ips"), errors, |address, path, errors| {
+        invalid_each(*path, address, names::validate_interface_address(address), errors);
+    });
 }
 
 /// Validates `bindingConditions` and `bindingFailureConditions`. Upstream: `validateDeviceBindingParameters`.
-pub fn validate_binding_conditions(device: &Value, path: &Path, errors: &mut Errors) {
+pub fn validate_binding_conditions(device: &Device, path: &Path, errors: &mut Errors) {
     const LISTS: [&str; 2] = ["bindingConditions", "bindingFailureConditions"];
-    let [binding, failures] = LISTS.map(|key| items(device, key));
+    let [binding, failures] = [device.binding_conditions(), device.binding_failure_conditions()];
     for (key, list) in LISTS.into_iter().zip([binding, failures]) {
-        validate_list(
-            list,
-            BINDING_CONDITIONS_MAX,
-            |_| None,
-            &path.child(key),
-            errors,
-            |name, path, errors| {
-                validate_label_name(name.as_str().unwrap_or(""), path, errors);
-            },
-        );
+        validate_list(list, BINDING_CONDITIONS_MAX, &path.child(key), errors, validate_label_name);
     }
-    let conditions: HashSet<&Value> = binding.iter().collect();
+    let conditions: HashSet<&str> = binding.iter().collect();
     for (key, list) in LISTS.into_iter().zip([binding, failures]) {
         let (field_path, mut seen) = (path.child(key), HashSet::new());
         for (i, name) in list.iter().enumerate() {
             if !seen.insert(name) {
-                errors.push(FieldError::duplicate(field_path.index(i), name));
+                errors.push(FieldError::duplicate(field_path.index(i), &name.into()));
             }
             if key == LISTS[1] && conditions.contains(name) {
                 let detail = "bindingFailureConditions must not overlap with bindingConditions";
-                errors.push(FieldError::invalid(field_path.index(i), name, detail));
+                errors.push(FieldError::invalid(field_path.index(i), &name.into(), detail));
             }
         }
     }

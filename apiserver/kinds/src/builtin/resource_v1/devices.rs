@@ -1,16 +1,20 @@
 //! Validation of a ResourceSlice's devices and shared counters.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::NodeSelector;
+use kuorum_schema::api::resource_v1::{
+    Counter, CounterSet, Device, DeviceAttribute, DeviceCounterConsumption, DeviceTaint,
+};
+use kuorum_schema::api::{Entries, Items};
 use kuorum_schema::names::{validate_dns1123_label, validate_dns1123_subdomain, validate_label_value};
 
 use super::claim_status::validate_binding_conditions;
-use super::validate::{EFFECTS, by_name, validate_list};
+use super::validate::{EFFECTS, by_name, validate_list, validate_set};
 use super::{capacity, names};
 use crate::field::{Errors, FieldError};
 use crate::metadata::validate_label_name;
 use crate::path::Path;
 use crate::validators::{invalid_each, required_one_of};
-use crate::value::{entries, get, is_set, items, text};
 
 const DEVICES_MAX: usize = 128;
 /// The lower limit that applies if any device has taints or consumes counters.
@@ -23,49 +27,49 @@ const COUNTERS_MAX: usize = 32;
 const CONSUMED_SETS_MAX: usize = 2;
 
 /// Validates `devices`. `per_device_nodes` is the slice's `perDeviceNodeSelection`.
-pub fn validate(devices: &[Value], per_device_nodes: bool, path: &Path, errors: &mut Errors) {
-    let advanced = devices.iter().any(|device| is_set(device, "taints") || is_set(device, "consumesCounters"));
+pub fn validate(devices: Items<&Device>, per_device_nodes: bool, path: &Path, errors: &mut Errors) {
+    let advanced = devices.iter().any(|device| !device.taints().is_empty() || !device.consumes_counters().is_empty());
     let max = if advanced { ADVANCED_DEVICES_MAX } else { DEVICES_MAX };
-    validate_list(devices, max, by_name, path, errors, |item, path, errors| {
+    validate_set(devices, max, by_name, path, errors, |item, path, errors| {
         validate_device(item, per_device_nodes, path, errors)
     });
 }
 
 /// Upstream: `validateDevice`.
-fn validate_device(device: &Value, per_device_nodes: bool, path: &Path, errors: &mut Errors) {
-    let name = text(device, "name");
+fn validate_device(device: &Device, per_device_nodes: bool, path: &Path, errors: &mut Errors) {
+    let name = device.name();
     invalid_each(path.child("name"), name, validate_dns1123_label(name), errors);
-    let count = entries(device, "attributes").count() + entries(device, "capacity").count();
+    let count = device.attributes().len() + device.capacity().len();
     if count > PROPERTIES_MAX {
         let detail = format!("the total number of attributes and capacities must not exceed {PROPERTIES_MAX}");
         errors.push(FieldError::invalid(path, &count.into(), &detail));
     }
     let field_path = path.child("attributes");
-    for (key, value) in entries(device, "attributes") {
+    for (key, value) in device.attributes().iter() {
         names::validate_qualified_name(key, &field_path, errors);
         validate_attribute(value, &field_path.key(key), errors);
     }
-    let (shared, field_path) = (get(device, "allowMultipleAllocations") == &Value::Bool(true), path.child("capacity"));
-    for (key, value) in entries(device, "capacity") {
+    let (shared, field_path) = (device.allow_multiple_allocations() == Some(true), path.child("capacity"));
+    for (key, value) in device.capacity().iter() {
         names::validate_qualified_name(key, &field_path, errors);
         capacity::validate(value, shared, &field_path.key(key), errors);
     }
-    validate_list(items(device, "taints"), TAINTS_MAX, |_| None, &path.child("taints"), errors, validate_taint);
-    let by_set: fn(&Value) -> Option<&str> = |item| item.get("counterSet").and_then(Value::as_str);
-    let (consumed, list) = (items(device, "consumesCounters"), path.child("consumesCounters"));
-    validate_list(consumed, CONSUMED_SETS_MAX, by_set, &list, errors, |item, path, errors| {
-        validate_counters(item, "counterSet", path, errors);
+    validate_list(device.taints(), TAINTS_MAX, &path.child("taints"), errors, validate_taint);
+    let by_set: fn(&Value) -> Option<&str> = |item| item[DeviceCounterConsumption::COUNTER_SET].as_str();
+    let (consumed, list) = (device.consumes_counters(), path.child("consumesCounters"));
+    validate_set(consumed, CONSUMED_SETS_MAX, by_set, &list, errors, |item, path, errors| {
+        validate_counters(item.counter_set(), "counterSet", item.counters(), path, errors);
     });
     validate_node_selection(device, per_device_nodes, path, errors);
     validate_binding_conditions(device, path, errors);
 }
 
 /// Upstream: `validateDeviceAttribute`.
-fn validate_attribute(attribute: &Value, path: &Path, errors: &mut Errors) {
-    if text(attribute, "string").len() > VALUE_BYTES_MAX {
+fn validate_attribute(attribute: &DeviceAttribute, path: &Path, errors: &mut Errors) {
+    if attribute.string().unwrap_or_default().len() > VALUE_BYTES_MAX {
         errors.push(FieldError::too_long(path.child("string"), VALUE_BYTES_MAX));
     }
-    if let Some(version) = get(attribute, "version").as_str() {
+    if let Some(version) = attribute.version() {
         if !is_semantic_version(version) {
             let detail = "must be a string compatible with semver.org spec 2.0.0";
             errors.push(FieldError::invalid(path.child("version"), &version.into(), detail));
@@ -74,8 +78,8 @@ fn validate_attribute(attribute: &Value, path: &Path, errors: &mut Errors) {
             errors.push(FieldError::too_long(path.child("version"), VALUE_BYTES_MAX));
         }
     }
-    let values = ["int", "bool", "string", "version"];
-    match values.iter().filter(|key| !get(attribute, key).is_null()).count() {
+    let values = [DeviceAttribute::INT, DeviceAttribute::BOOL, DeviceAttribute::STRING, DeviceAttribute::VERSION];
+    match values.iter().filter(|key| !attribute[key].is_null()).count() {
         0 => errors.push(FieldError::invalid(path, &"".into(), "exactly one value must be specified")),
         1 => {}
         _ => {
@@ -102,26 +106,26 @@ fn is_semantic_version(text: &str) -> bool {
 }
 
 /// Upstream: `validateDeviceTaint`.
-fn validate_taint(taint: &Value, path: &Path, errors: &mut Errors) {
-    validate_label_name(text(taint, "key"), &path.child("key"), errors);
-    let value = text(taint, "value");
+fn validate_taint(taint: &DeviceTaint, path: &Path, errors: &mut Errors) {
+    validate_label_name(taint.key(), &path.child("key"), errors);
+    let value = taint.value();
     invalid_each(path.child("value"), value, validate_label_value(value), errors);
-    required_one_of(taint, "effect", &EFFECTS, path, errors);
+    required_one_of(taint, DeviceTaint::EFFECT, &EFFECTS, path, errors);
 }
 
 /// Validates a device's node selection, which is allowed only with `perDeviceNodeSelection`.
-fn validate_node_selection(device: &Value, per_device_nodes: bool, path: &Path, errors: &mut Errors) {
-    let [node, selector, all] = ["nodeName", "nodeSelector", "allNodes"].map(|key| get(device, key));
+fn validate_node_selection(device: &Device, per_device_nodes: bool, path: &Path, errors: &mut Errors) {
+    let (node, selector, all) = (device.node_name(), device.node_selector(), device.all_nodes());
     if !per_device_nodes {
-        if [node, selector, all].iter().any(|field| !field.is_null()) {
+        if node.is_some() || !selector.is_null() || all.is_some() {
             let detail = "`nodeName`, `nodeSelector` and `allNodes` can only be set if `perDeviceNodeSelection` is set to true in the ResourceSlice spec";
             errors.push(FieldError::invalid(path, &Value::Null, detail));
         }
         return;
     }
     let mut set_fields = Vec::new();
-    match node.as_str() {
-        Some("") => errors.push(FieldError::invalid(path.child("nodeName"), node, "must not be empty")),
+    match node {
+        Some("") => errors.push(FieldError::invalid(path.child("nodeName"), &"".into(), "must not be empty")),
         Some(name) => {
             set_fields.push("`nodeName`");
             invalid_each(path.child("nodeName"), name, validate_dns1123_subdomain(name), errors);
@@ -132,11 +136,11 @@ fn validate_node_selection(device: &Value, per_device_nodes: bool, path: &Path, 
         set_fields.push("`nodeSelector`");
         validate_single_term_selector(selector, &path.child("nodeSelector"), errors);
     }
-    match all.as_bool() {
+    match all {
         Some(true) => set_fields.push("`allNodes`"),
         Some(false) => {
             let detail = "must be either unset or set to true";
-            errors.push(FieldError::invalid(path.child("allNodes"), all, detail));
+            errors.push(FieldError::invalid(path.child("allNodes"), &false.into(), detail));
         }
         None => {}
     }
@@ -149,36 +153,35 @@ fn validate_node_selection(device: &Value, per_device_nodes: bool, path: &Path, 
 }
 
 /// Requires exactly one term, so that the selectors of several devices can be merged.
-pub fn validate_single_term_selector(selector: &Value, path: &Path, errors: &mut Errors) {
+pub fn validate_single_term_selector(selector: &NodeSelector, path: &Path, errors: &mut Errors) {
     crate::pod_template::validate::validate_node_selector(selector, path, errors);
-    if items(selector, "nodeSelectorTerms").len() != 1 {
-        let rendered = crate::internal::render_list("NodeSelectorTerm", get(selector, "nodeSelectorTerms"));
+    if selector.node_selector_terms().len() != 1 {
+        let rendered = crate::internal::render_list("NodeSelectorTerm", selector.node_selector_terms().raw());
         let detail = "must have exactly one node selector term";
         errors.push(FieldError::invalid_rendered(path.child("nodeSelectorTerms"), &rendered, detail));
     }
 }
 
 /// Upstream: `validateCounterSet`.
-pub fn validate_shared_counters(sets: &[Value], path: &Path, errors: &mut Errors) {
-    validate_list(sets, COUNTER_SETS_MAX, by_name, path, errors, |set, path, errors| {
-        validate_counters(set, "name", path, errors)
+pub fn validate_shared_counters(sets: Items<&CounterSet>, path: &Path, errors: &mut Errors) {
+    validate_set(sets, COUNTER_SETS_MAX, by_name, path, errors, |set, path, errors| {
+        validate_counters(set.name(), "name", set.counters(), path, errors)
     });
 }
 
 /// Validates a counter set whose name is in `name_field`.
-fn validate_counters(set: &Value, name_field: &str, path: &Path, errors: &mut Errors) {
-    let name = text(set, name_field);
+fn validate_counters(name: &str, name_field: &str, counters: Entries<&Counter>, path: &Path, errors: &mut Errors) {
     if name.is_empty() {
         errors.push(FieldError::required(path.child(name_field), ""));
     } else {
         invalid_each(path.child(name_field), name, validate_dns1123_label(name), errors);
     }
     let field_path = path.child("counters");
-    match entries(set, "counters").count() {
+    match counters.len() {
         0 => errors.push(FieldError::required(field_path, "")),
         count if count > COUNTERS_MAX => errors.push(FieldError::too_many(field_path, count, COUNTERS_MAX)),
         _ => {
-            for (name, _) in entries(set, "counters") {
+            for name in counters.keys() {
                 invalid_each(field_path, name, validate_dns1123_label(name), errors);
             }
         }

@@ -1,6 +1,7 @@
 //! Validation, strategy hooks and table printer for ResourceSlice.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::resource_v1::{DeviceAttribute, ResourcePool, ResourceSlice, ResourceSliceSpec};
 use kuorum_schema::names::validate_dns1123_subdomain;
 
 use super::{devices, names};
@@ -10,21 +11,24 @@ use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 use crate::validators::{invalid_each, validate_immutable};
-use crate::value::{equal, existing, get, int, items, items_mut, remove, set_default_text, text};
+use crate::value::equal;
 
 pub const HOOKS: Hooks = Hooks {
     prepare_create: Some(prepare),
     prepare_update: Some(|new, _, context| prepare(new, context)),
-    validate_create: Some(|slice, _| validate(slice, None)),
-    validate_update: Some(|new, old, _| validate(new, Some(old))),
-    warnings: Some(|slice, _| warnings(slice)),
+    validate_create: Some(|slice, _| validate(ResourceSlice::of(slice), None)),
+    validate_update: Some(|new, old, _| validate(ResourceSlice::of(new), Some(ResourceSlice::of(old)))),
+    warnings: Some(|slice, _| warnings(ResourceSlice::of(slice))),
     table: Some(TABLE),
     ..Hooks::NONE
 };
 
 pub const FIELDS: &[SelectableField] = &[
-    SelectableField { name: "spec.nodeName", value: |slice| text(slice, "spec.nodeName").to_owned() },
-    SelectableField { name: "spec.driver", value: |slice| text(slice, "spec.driver").to_owned() },
+    SelectableField {
+        name: "spec.nodeName",
+        value: |slice| ResourceSlice::of(slice).spec().node_name().unwrap_or_default().to_owned(),
+    },
+    SelectableField { name: "spec.driver", value: |slice| ResourceSlice::of(slice).spec().driver().to_owned() },
 ];
 
 const SPEC: &str = "io.k8s.api.resource.v1.ResourceSliceSpec";
@@ -38,19 +42,20 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |slice, now| {
+        let spec = ResourceSlice::of(slice).spec();
         vec![
             table::name(slice),
-            text(slice, "spec.nodeName").into(),
-            text(slice, "spec.driver").into(),
-            text(slice, "spec.pool.name").into(),
+            spec.node_name().unwrap_or_default().into(),
+            spec.driver().into(),
+            spec.pool().name().into(),
             table::age(slice, now),
         ]
     },
 );
 
 /// Warns about uppercase driver names, because they are compared case-sensitively.
-fn warnings(slice: &Value) -> Vec<String> {
-    let driver = text(slice, "spec.driver");
+fn warnings(slice: &ResourceSlice) -> Vec<String> {
+    let driver = slice.spec().driver();
     let mixed = driver.to_lowercase() != driver;
     let warning = || format!("spec.driver: driver names should be lowercase; {driver:?} contains uppercase characters");
     mixed.then(warning).into_iter().collect()
@@ -58,16 +63,18 @@ fn warnings(slice: &Value) -> Vec<String> {
 
 /// Sets `timeAdded` on taints and drops fields whose feature gates are off.
 fn prepare(slice: &mut Value, context: &Context) {
-    let Some(spec) = existing(slice, "spec") else { return };
-    for device in items_mut(spec, "devices") {
-        for taint in items_mut(device, "taints") {
-            set_default_text(taint, "timeAdded", context.now);
+    let Some(spec) = ResourceSlice::of_mut(slice).spec_mut().existing() else { return };
+    for device in spec.devices_mut().items() {
+        for taint in device.taints_mut().items() {
+            taint.time_added_mut().set_default(context.now);
         }
-        remove(device, "nodeAllocatableResourceMappings");
-        let attributes = existing(device, "attributes").and_then(Value::as_object_mut);
+        device.node_allocatable_resource_mappings_mut().remove();
+        let attributes = device.attributes_mut().existing();
         for attribute in attributes.into_iter().flat_map(|map| map.values_mut()) {
-            for list in ["ints", "bools", "strings", "versions"] {
-                remove(attribute, list);
+            for list in
+                [DeviceAttribute::INTS, DeviceAttribute::BOOLS, DeviceAttribute::STRINGS, DeviceAttribute::VERSIONS]
+            {
+                attribute.set_member(list, Value::Null);
             }
         }
     }
@@ -76,38 +83,43 @@ fn prepare(slice: &mut Value, context: &Context) {
 const ONE_OF: &str = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required";
 
 /// Validates a new slice, or an update of `old`. Upstream: `validateResourceSliceSpec`.
-fn validate(slice: &Value, old: Option<&Value>) -> Errors {
+fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>) -> Errors {
     let mut errors = Errors::new();
-    let (spec, path) = (get(slice, "spec"), Path::new("spec"));
-    names::validate_driver_name(text(spec, "driver"), &path.child("driver"), &mut errors);
-    let (pool, field_path) = (get(spec, "pool"), path.child("pool"));
-    names::validate_pool_name(text(pool, "name"), &field_path.child("name"), &mut errors);
-    let count = |key: &str| int(pool, key).unwrap_or(0);
-    if count("resourceSliceCount") <= 0 {
-        let rendered = count("resourceSliceCount").into();
+    let (spec, path) = (slice.spec(), Path::new("spec"));
+    names::validate_driver_name(spec.driver(), &path.child("driver"), &mut errors);
+    let (pool, field_path) = (spec.pool(), path.child("pool"));
+    names::validate_pool_name(pool.name(), &field_path.child("name"), &mut errors);
+    if pool.resource_slice_count() <= 0 {
+        let rendered = pool.resource_slice_count().into();
         errors.push(FieldError::invalid(
             field_path.child("resourceSliceCount"),
             &rendered,
             "must be greater than zero",
         ));
     }
-    if count("generation") < 0 {
+    if pool.generation() < 0 {
         let detail = "must be greater than or equal to zero";
-        errors.push(FieldError::invalid(field_path.child("generation"), &count("generation").into(), detail));
+        errors.push(FieldError::invalid(field_path.child("generation"), &pool.generation().into(), detail));
     }
     if let Some(old) = old {
-        for key in ["pool.name", "driver", "nodeName"] {
-            validate_immutable(get(spec, key), get(get(old, "spec"), key), path.child(key), &mut errors);
+        validate_immutable(
+            &pool[ResourcePool::NAME],
+            &old.spec().pool()[ResourcePool::NAME],
+            path.child("pool.name"),
+            &mut errors,
+        );
+        for key in [ResourceSliceSpec::DRIVER, ResourceSliceSpec::NODE_NAME] {
+            validate_immutable(&spec[key], &old.spec()[key], path.child(key.as_str()), &mut errors);
         }
     }
     validate_node_selection(spec, &path, &mut errors);
-    let (listed, counters) = (items(spec, "devices"), items(spec, "sharedCounters"));
+    let (listed, counters) = (spec.devices(), spec.shared_counters());
     if !listed.is_empty() && !counters.is_empty() {
         let detail = "only one of `sharedCounters` or `devices` is allowed";
         errors.push(FieldError::invalid(path, &"".into(), detail));
     }
-    if !old.is_some_and(|old| equal(get(old, "spec.devices"), get(spec, "devices"))) {
-        let per_device_nodes = get(spec, "perDeviceNodeSelection") == &Value::Bool(true);
+    if !old.is_some_and(|old| equal(old.spec().devices().raw(), spec.devices().raw())) {
+        let per_device_nodes = spec.per_device_node_selection() == Some(true);
         devices::validate(listed, per_device_nodes, &path.child("devices"), &mut errors);
     }
     devices::validate_shared_counters(counters, &path.child("sharedCounters"), &mut errors);
@@ -115,9 +127,9 @@ fn validate(slice: &Value, old: Option<&Value>) -> Errors {
 }
 
 /// Requires exactly one of the four node selection fields.
-fn validate_node_selection(spec: &Value, path: &Path, errors: &mut Errors) {
+fn validate_node_selection(spec: &ResourceSliceSpec, path: &Path, errors: &mut Errors) {
     let mut set_fields = Vec::new();
-    if let Some(node) = get(spec, "nodeName").as_str() {
+    if let Some(node) = spec.node_name() {
         if node.is_empty() {
             let detail = "must be either unset or set to a non-empty string";
             errors.push(FieldError::invalid(path.child("nodeName"), &"".into(), detail));
@@ -126,12 +138,15 @@ fn validate_node_selection(spec: &Value, path: &Path, errors: &mut Errors) {
             invalid_each(path.child("nodeName"), node, validate_dns1123_subdomain(node), errors);
         }
     }
-    if get(spec, "nodeSelector").is_object() {
+    if spec.node_selector().is_object() {
         set_fields.push("`nodeSelector`");
-        devices::validate_single_term_selector(get(spec, "nodeSelector"), &path.child("nodeSelector"), errors);
+        devices::validate_single_term_selector(spec.node_selector(), &path.child("nodeSelector"), errors);
     }
-    for (key, rendered) in [("allNodes", "`allNodes`"), ("perDeviceNodeSelection", "`perDeviceNodeSelection`")] {
-        match get(spec, key).as_bool() {
+    for (key, value, rendered) in [
+        ("allNodes", spec.all_nodes(), "`allNodes`"),
+        ("perDeviceNodeSelection", spec.per_device_node_selection(), "`perDeviceNodeSelection`"),
+    ] {
+        match value {
             Some(true) => set_fields.push(rendered),
             Some(false) => {
                 let detail = "must be either unset or set to true";
@@ -157,7 +172,7 @@ mod tests {
 
     #[test]
     fn uppercase_driver_name_produces_a_warning() {
-        let warnings_for = |driver: &str| warnings(&json!({"spec": {"driver": driver}}));
+        let warnings_for = |driver: &str| warnings(ResourceSlice::of(&json!({"spec": {"driver": driver}})));
         assert!(warnings_for("gpu.example.com").is_empty());
         assert_eq!(
             warnings_for("GPU.io"),
@@ -189,7 +204,8 @@ mod tests {
         ] {
             let mut slice = json!({"spec": {"driver": "d.io", "pool": {"name": "p", "resourceSliceCount": 1}}});
             slice["spec"].as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-            let actual: Vec<String> = validate(&slice, None).iter().map(FieldError::full_message).collect();
+            let actual: Vec<String> =
+                validate(ResourceSlice::of(&slice), None).iter().map(FieldError::full_message).collect();
             assert_eq!(actual.len(), messages.len(), "{more}: {actual:?}");
             assert!(
                 actual.iter().zip(messages).all(|(actual, expected)| actual.contains(expected)),

@@ -2,7 +2,14 @@
 
 use kuorum_cel::check::{self, Scope, Type};
 use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::api::resource_v1::{
+    DeviceClass, DeviceRequest, DeviceSelector, DeviceToleration, ExactDeviceRequest, OpaqueDeviceConfiguration,
+    ResourceClaimSpec, ResourceClaimTemplate,
+};
+use kuorum_schema::api::{FromValue, Items};
 use kuorum_schema::names;
+use kuorum_schema::value::name;
 
 use super::names::{validate_driver_name, validate_fully_qualified_name};
 use crate::field::{Errors, FieldError};
@@ -10,7 +17,6 @@ use crate::metadata;
 use crate::path::Path;
 use crate::pod_template::validate::is_extended_resource;
 use crate::validators::{invalid_each, one_of, required};
-use crate::value::{get, int, is_set, items, text};
 
 const LIST_MAX: usize = 32;
 const SUBREQUESTS_MAX: usize = 8;
@@ -20,15 +26,13 @@ const TOLERATIONS_MAX: usize = 16;
 const REFERENCE: &str =
     "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
 
-/// Rejects a list longer than `max`. Otherwise applies `rule` to each item and rejects duplicate names. Upstream:
-/// `validateSlice`, `validateSet`.
-pub fn validate_list(
-    list: &[Value],
+/// Rejects a list longer than `max`. Otherwise applies `rule` to each item. Upstream: `validateSlice`.
+pub fn validate_list<'a, T: FromValue<'a>>(
+    list: Items<'a, T>,
     max: usize,
-    name: fn(&Value) -> Option<&str>,
     path: &Path,
     errors: &mut Errors,
-    mut rule: impl FnMut(&Value, &Path, &mut Errors),
+    mut rule: impl FnMut(T, &Path, &mut Errors),
 ) {
     if list.len() > max {
         errors.push(FieldError::too_many(path, list.len(), max));
@@ -36,6 +40,22 @@ pub fn validate_list(
     }
     for (i, item) in list.iter().enumerate() {
         rule(item, &path.index(i), errors);
+    }
+}
+
+/// Like [`validate_list`], but also rejects duplicate names. Upstream: `validateSet`.
+pub fn validate_set<'a, T: FromValue<'a>>(
+    list: Items<'a, T>,
+    max: usize,
+    name: fn(&Value) -> Option<&str>,
+    path: &Path,
+    errors: &mut Errors,
+    rule: impl FnMut(T, &Path, &mut Errors),
+) {
+    validate_list(list, max, path, errors, rule);
+    let list = list.as_slice();
+    if list.len() > max {
+        return;
     }
     for (i, item) in list.iter().enumerate() {
         if let Some(key) = name(item)
@@ -47,65 +67,50 @@ pub fn validate_list(
 }
 
 pub fn by_name(item: &Value) -> Option<&str> {
-    item.get("name").and_then(Value::as_str)
+    item[name::NAME].as_str()
 }
 
 /// Upstream: `validateResourceClaimSpec`.
-pub fn validate_claim_spec(spec: &Value, path: &Path, errors: &mut Errors) {
-    let (devices, path) = (get(spec, "devices"), path.child("devices"));
-    let request_exists = |name: &str| has_request(items(devices, "requests"), name);
-    validate_list(items(devices, "requests"), LIST_MAX, by_name, &path.child("requests"), errors, validate_request);
-    validate_list(
-        items(devices, "constraints"),
-        LIST_MAX,
-        |_| None,
-        &path.child("constraints"),
-        errors,
-        |item, path, errors| {
-            validate_request_refs(item, &request_exists, path, errors);
-            let mut chosen = ["matchAttribute", "distinctAttribute"].into_iter();
-            match chosen.find_map(|key| Some((key, get(item, key).as_str()?))) {
-                Some((key, attribute)) => validate_fully_qualified_name(attribute, &path.child(key), errors),
-                None => {
-                    let detail = "exactly one of \"matchAttribute\" or \"distinctAttribute\" is required, but multiple \
+pub fn validate_claim_spec(spec: &ResourceClaimSpec, path: &Path, errors: &mut Errors) {
+    let (devices, path) = (spec.devices(), path.child("devices"));
+    let request_exists = |name: &str| has_request(devices.requests(), name);
+    validate_set(devices.requests(), LIST_MAX, by_name, &path.child("requests"), errors, validate_request);
+    validate_list(devices.constraints(), LIST_MAX, &path.child("constraints"), errors, |item, path, errors| {
+        validate_request_refs(item.requests(), &request_exists, path, errors);
+        let attributes = [("matchAttribute", item.match_attribute()), ("distinctAttribute", item.distinct_attribute())];
+        match attributes.into_iter().find_map(|(key, attribute)| Some((key, attribute?))) {
+            Some((key, attribute)) => validate_fully_qualified_name(attribute, &path.child(key), errors),
+            None => {
+                let detail = "exactly one of \"matchAttribute\" or \"distinctAttribute\" is required, but multiple \
                               fields are set";
-                    errors.push(FieldError::required(path, detail));
-                }
+                errors.push(FieldError::required(path, detail));
             }
-        },
-    );
-    validate_list(
-        items(devices, "config"),
-        LIST_MAX,
-        |_| None,
-        &path.child("config"),
-        errors,
-        |item, path, errors| {
-            validate_request_refs(item, &request_exists, path, errors);
-            validate_configuration(item, path, errors);
-        },
-    );
+        }
+    });
+    validate_list(devices.config(), LIST_MAX, &path.child("config"), errors, |item, path, errors| {
+        validate_request_refs(item.requests(), &request_exists, path, errors);
+        validate_configuration(item.opaque(), path, errors);
+    });
 }
 
 /// Returns whether `name` is a request or a `request/subrequest` in `requests`.
-pub fn has_request(requests: &[Value], name: &str) -> bool {
+pub fn has_request(requests: Items<&DeviceRequest>, name: &str) -> bool {
     let (main, sub) = name.split_once('/').map_or((name, None), |(main, sub)| (main, Some(sub)));
-    requests.iter().filter(|request| text(request, "name") == main).any(|request| {
-        sub.is_none_or(|sub| items(request, "firstAvailable").iter().any(|inner| text(inner, "name") == sub))
-    })
+    requests
+        .iter()
+        .filter(|request| request.name() == main)
+        .any(|request| sub.is_none_or(|sub| request.first_available().iter().any(|inner| inner.name() == sub)))
 }
 
-pub fn validate_request_refs(item: &Value, request_exists: &dyn Fn(&str) -> bool, path: &Path, errors: &mut Errors) {
-    validate_list(
-        items(item, "requests"),
-        LIST_MAX,
-        Value::as_str,
-        &path.child("requests"),
-        errors,
-        |name, path, errors| {
-            validate_request_ref(name.as_str().unwrap_or(""), request_exists, path, errors);
-        },
-    );
+pub fn validate_request_refs(
+    names: Items<&str>,
+    request_exists: &dyn Fn(&str) -> bool,
+    path: &Path,
+    errors: &mut Errors,
+) {
+    validate_set(names, LIST_MAX, Value::as_str, &path.child("requests"), errors, |name, path, errors| {
+        validate_request_ref(name, request_exists, path, errors);
+    });
 }
 
 /// Upstream: `validateRequestNameRef`.
@@ -121,11 +126,11 @@ pub fn validate_request_ref(name: &str, request_exists: &dyn Fn(&str) -> bool, p
 }
 
 /// Upstream: `validateDeviceRequest`.
-fn validate_request(request: &Value, path: &Path, errors: &mut Errors) {
-    let name = text(request, "name");
+fn validate_request(request: &DeviceRequest, path: &Path, errors: &mut Errors) {
+    let name = request.name();
     invalid_each(path.child("name"), name, names::validate_dns1123_label(name), errors);
-    let alternatives = items(request, "firstAvailable");
-    let exactly = get(request, "exactly");
+    let alternatives = request.first_available();
+    let exactly = request.exactly();
     let detail = "exactly one of `exactly` or `firstAvailable` is required";
     match (exactly.is_object(), alternatives.is_empty()) {
         (false, true) => errors.push(FieldError::required(path, detail)),
@@ -136,25 +141,25 @@ fn validate_request(request: &Value, path: &Path, errors: &mut Errors) {
         (true, true) => validate_exact_request(exactly, &path.child("exactly"), errors),
         (false, false) => {
             let list = path.child("firstAvailable");
-            validate_list(alternatives, SUBREQUESTS_MAX, by_name, &list, errors, |item, path, errors| {
-                let name = text(item, "name");
+            validate_set(alternatives, SUBREQUESTS_MAX, by_name, &list, errors, |item, path, errors| {
+                let name = item.name();
                 invalid_each(path.child("name"), name, names::validate_dns1123_label(name), errors);
-                validate_exact_request(item, path, errors);
+                validate_exact_request(ExactDeviceRequest::of(item), path, errors);
             });
         }
     }
 }
 
 /// Upstream: `validateExactDeviceRequest`, `validateDeviceSubRequest`.
-fn validate_exact_request(request: &Value, path: &Path, errors: &mut Errors) {
-    required(request, "deviceClassName", path, errors);
-    let class = text(request, "deviceClassName");
+fn validate_exact_request(request: &ExactDeviceRequest, path: &Path, errors: &mut Errors) {
+    required(request, ExactDeviceRequest::DEVICE_CLASS_NAME, path, errors);
+    let class = request.device_class_name();
     if !class.is_empty() {
         invalid_each(path.child("deviceClassName"), class, names::validate_dns1123_subdomain(class), errors);
     }
-    validate_selectors(request, path, errors);
-    let count = int(request, "count").unwrap_or(0);
-    let problem = match text(request, "allocationMode") {
+    validate_selectors(request.selectors(), path, errors);
+    let count = request.count();
+    let problem = match request.allocation_mode() {
         "All" if count != 0 => Some("must not be specified when allocationMode is 'All'"),
         "ExactCount" if count <= 0 => Some("must be greater than zero"),
         _ => None,
@@ -162,89 +167,75 @@ fn validate_exact_request(request: &Value, path: &Path, errors: &mut Errors) {
     if let Some(detail) = problem {
         errors.push(FieldError::invalid(path.child("count"), &count.into(), detail));
     }
-    one_of(request, "allocationMode", &["All", "ExactCount"], path, errors);
-    validate_tolerations(request, path, errors);
+    one_of(request, ExactDeviceRequest::ALLOCATION_MODE, &["All", "ExactCount"], path, errors);
+    validate_tolerations(request.tolerations(), path, errors);
 }
 
 pub const EFFECTS: [&str; 3] = ["NoExecute", "NoSchedule", "None"];
 
 /// Upstream: `validateDeviceToleration`.
-pub fn validate_tolerations(request: &Value, path: &Path, errors: &mut Errors) {
-    validate_list(
-        items(request, "tolerations"),
-        TOLERATIONS_MAX,
-        |_| None,
-        &path.child("tolerations"),
-        errors,
-        |item, path, errors| {
-            let (key, value) = (text(item, "key"), text(item, "value"));
-            if !key.is_empty() {
-                metadata::validate_label_name(key, &path.child("key"), errors);
+pub fn validate_tolerations(tolerations: Items<&DeviceToleration>, path: &Path, errors: &mut Errors) {
+    validate_list(tolerations, TOLERATIONS_MAX, &path.child("tolerations"), errors, |item, path, errors| {
+        let (key, value) = (item.key(), item.value());
+        if !key.is_empty() {
+            metadata::validate_label_name(key, &path.child("key"), errors);
+        }
+        match item.operator() {
+            "Exists" if !value.is_empty() => {
+                let detail = "must be empty for operator `Exists`";
+                errors.push(FieldError::invalid(path.child("value"), &value.into(), detail));
             }
-            match text(item, "operator") {
-                "Exists" if !value.is_empty() => {
-                    let detail = "must be empty for operator `Exists`";
-                    errors.push(FieldError::invalid(path.child("value"), &value.into(), detail));
-                }
-                "Exists" => {}
-                "Equal" => invalid_each(path.child("value"), value, names::validate_label_value(value), errors),
-                "" => errors.push(FieldError::required(path.child("operator"), "")),
-                _ => one_of(item, "operator", &["Equal", "Exists"], path, errors),
-            }
-            if is_set(item, "effect") {
-                one_of(item, "effect", &EFFECTS, path, errors);
-            }
-        },
-    );
+            "Exists" => {}
+            "Equal" => invalid_each(path.child("value"), value, names::validate_label_value(value), errors),
+            "" => errors.push(FieldError::required(path.child("operator"), "")),
+            _ => one_of(item, DeviceToleration::OPERATOR, &["Equal", "Exists"], path, errors),
+        }
+        if !item.effect().is_empty() {
+            one_of(item, DeviceToleration::EFFECT, &EFFECTS, path, errors);
+        }
+    });
 }
 
 /// Upstream: `validateCELSelector`.
-fn validate_selectors(object: &Value, path: &Path, errors: &mut Errors) {
-    validate_list(
-        items(object, "selectors"),
-        LIST_MAX,
-        |_| None,
-        &path.child("selectors"),
-        errors,
-        |item, path, errors| {
-            let path = path.child("cel");
-            let cel = get(item, "cel");
-            if !cel.is_object() {
-                errors.push(FieldError::required(path, ""));
-                return;
-            }
-            let source = text(cel, "expression");
-            let field_path = path.child("expression");
-            if source.len() > EXPRESSION_MAX {
-                errors.push(FieldError::too_long(field_path, EXPRESSION_MAX));
-                return;
-            }
-            let fields = [
-                ("driver", Type::String),
-                ("attributes", Type::Map),
-                ("capacity", Type::Map),
-                ("allowMultipleAllocations", Type::Bool),
-            ];
-            let scope = Scope { object: Some(("device", &fields)), ..Scope::default() };
-            let problem = match check::check(source, &scope) {
-                Ok(Type::Bool | Type::Unchecked) => return,
-                Ok(other) => format!("must evaluate to bool or the unknown type, not {other}"),
-                Err(problem) => problem,
-            };
-            errors.push(FieldError::invalid(field_path, &source.into(), &problem));
-        },
-    );
+fn validate_selectors(selectors: Items<&DeviceSelector>, path: &Path, errors: &mut Errors) {
+    validate_list(selectors, LIST_MAX, &path.child("selectors"), errors, |item, path, errors| {
+        let path = path.child("cel");
+        let cel = item.cel();
+        if !cel.is_object() {
+            errors.push(FieldError::required(path, ""));
+            return;
+        }
+        let source = cel.expression();
+        let field_path = path.child("expression");
+        if source.len() > EXPRESSION_MAX {
+            errors.push(FieldError::too_long(field_path, EXPRESSION_MAX));
+            return;
+        }
+        let fields = [
+            ("driver", Type::String),
+            ("attributes", Type::Map),
+            ("capacity", Type::Map),
+            ("allowMultipleAllocations", Type::Bool),
+        ];
+        let scope = Scope { object: Some(("device", &fields)), ..Scope::default() };
+        let problem = match check::check(source, &scope) {
+            Ok(Type::Bool | Type::Unchecked) => return,
+            Ok(other) => format!("must evaluate to bool or the unknown type, not {other}"),
+            Err(problem) => problem,
+        };
+        errors.push(FieldError::invalid(field_path, &source.into(), &problem));
+    });
 }
 
 /// Upstream: `validateDeviceConfiguration`.
-pub fn validate_configuration(config: &Value, path: &Path, errors: &mut Errors) {
-    let (opaque, path) = (get(config, "opaque"), path.child("opaque"));
+pub fn validate_configuration(opaque: &OpaqueDeviceConfiguration, path: &Path, errors: &mut Errors) {
+    let path = path.child("opaque");
     if !opaque.is_object() {
         errors.push(FieldError::required(path, ""));
         return;
     }
-    validate_driver_name(text(opaque, "driver"), &path.child("driver"), errors);
-    validate_raw_extension(get(opaque, "parameters"), &path.child("parameters"), errors);
+    validate_driver_name(opaque.driver(), &path.child("driver"), errors);
+    validate_raw_extension(opaque.parameters(), &path.child("parameters"), errors);
 }
 
 /// Requires an opaque JSON object within the size limit. Upstream: `validateRawExtension`.
@@ -258,35 +249,30 @@ pub fn validate_raw_extension(value: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateResourceClaimTemplateSpec`.
-pub fn validate_template(template: &Value) -> Errors {
+pub fn validate_template(template: &ResourceClaimTemplate) -> Errors {
     let mut errors = Errors::new();
-    let (spec, path) = (get(template, "spec"), Path::new("spec"));
-    let (meta, field_path) = (get(spec, "metadata"), path.child("metadata"));
-    metadata::validate_annotations(get(meta, "annotations"), &field_path.child("annotations"), &mut errors);
-    metadata::validate_labels(get(meta, "labels"), &field_path.child("labels"), &mut errors);
-    for key in meta.as_object().into_iter().flatten().map(|(key, _)| key) {
-        if !matches!(key.as_str(), "labels" | "annotations") && is_set(meta, key) {
+    let (spec, path) = (template.spec(), Path::new("spec"));
+    let (meta, field_path) = (spec.metadata(), path.child("metadata"));
+    metadata::validate_annotations(meta.annotations().raw(), &field_path.child("annotations"), &mut errors);
+    metadata::validate_labels(meta.labels().raw(), &field_path.child("labels"), &mut errors);
+    for (key, value) in meta.as_object().into_iter().flatten() {
+        if *key != ObjectMeta::LABELS && *key != ObjectMeta::ANNOTATIONS && value.is_set() {
             errors.push(FieldError::forbidden(field_path.child(key), "cannot be set"));
         }
     }
-    validate_claim_spec(get(spec, "spec"), &path.child("spec"), &mut errors);
+    validate_claim_spec(spec.spec(), &path.child("spec"), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateDeviceClass`.
-pub fn validate_class(class: &Value) -> Errors {
+pub fn validate_class(class: &DeviceClass) -> Errors {
     let mut errors = Errors::new();
-    let (spec, path) = (get(class, "spec"), Path::new("spec"));
-    validate_selectors(spec, &path, &mut errors);
-    validate_list(
-        items(spec, "config"),
-        LIST_MAX,
-        |_| None,
-        &path.child("config"),
-        &mut errors,
-        validate_configuration,
-    );
-    if let Some(name) = get(spec, "extendedResourceName").as_str()
+    let (spec, path) = (class.spec(), Path::new("spec"));
+    validate_selectors(spec.selectors(), &path, &mut errors);
+    validate_list(spec.config(), LIST_MAX, &path.child("config"), &mut errors, |config, path, errors| {
+        validate_configuration(config.opaque(), path, errors)
+    });
+    if let Some(name) = spec.extended_resource_name()
         && !is_extended_resource(name)
     {
         let detail = "must be a valid extended resource name";

@@ -2,23 +2,25 @@
 
 use std::collections::HashSet;
 
-use kuorum_schema::{Value, json};
+use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::storage_v1::{CSIDriver, CSIDriverSpec, TokenRequest};
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
-use crate::value::{child, equal, existing, flag, get, int, is_set, items, remove, set, set_default, text};
+use crate::value::equal;
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
-    prepare_create: Some(|driver, _| drop_disabled(driver, None)),
-    prepare_update: Some(|new, old, _| drop_disabled(new, Some(old))),
+    prepare_create: Some(|driver, _| drop_disabled(CSIDriver::of_mut(driver), None)),
+    prepare_update: Some(|new, old, _| drop_disabled(CSIDriver::of_mut(new), Some(CSIDriver::of(old)))),
     first_generation: 0,
-    desired_state_changed: Some(|new, old| !equal(get(new, "spec"), get(old, "spec"))),
+    desired_state_changed: Some(|new, old| !equal(CSIDriver::of(new).spec(), CSIDriver::of(old).spec())),
     warnings: Some(warnings),
-    validate_create: Some(|driver, _| validate(driver)),
-    validate_update: Some(|new, old, _| validate_update(new, old)),
+    validate_create: Some(|driver, _| validate(CSIDriver::of(driver))),
+    validate_update: Some(|new, old, _| validate_update(CSIDriver::of(new), CSIDriver::of(old))),
     table: Some(TABLE),
     ..Hooks::NONE
 };
@@ -37,16 +39,17 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |driver, now| {
-        let modes = table::join(items(driver, "spec.volumeLifecycleModes").iter().filter_map(Value::as_str));
-        let audiences = table::join(items(driver, "spec.tokenRequests").iter().map(|t| text(t, "audience")));
-        let audiences: Value = if is_set(driver, "spec.tokenRequests") { audiences.into() } else { "<unset>".into() };
+        let spec = CSIDriver::of(driver).spec();
+        let modes = table::join(spec.volume_lifecycle_modes().iter());
+        let audiences = table::join(spec.token_requests().iter().map(|t| t.audience()));
+        let audiences: Value = if spec.token_requests().is_empty() { "<unset>".into() } else { audiences.into() };
         vec![
             table::name(driver),
-            get(driver, "spec.attachRequired").as_bool().unwrap_or(true).into(),
-            flag(driver, "spec.podInfoOnMount").into(),
-            flag(driver, "spec.storageCapacity").into(),
+            spec.attach_required().unwrap_or(true).into(),
+            spec.pod_info_on_mount().unwrap_or(false).into(),
+            spec.storage_capacity().unwrap_or(false).into(),
             audiences,
-            flag(driver, "spec.requiresRepublish").into(),
+            spec.requires_republish().unwrap_or(false).into(),
             table::or_none(&modes),
             table::age(driver, now),
         ]
@@ -55,31 +58,31 @@ const TABLE: TablePrinter = TablePrinter::new(
 
 /// Upstream: `SetDefaults_CSIDriver`.
 fn default(driver: &mut Value) {
-    let Some(spec) = child(driver, "spec") else { return };
-    set_default(spec, "attachRequired", true);
-    for field in ["podInfoOnMount", "storageCapacity", "requiresRepublish", "seLinuxMount"] {
-        set_default(spec, field, false);
-    }
-    set_default(spec, "fsGroupPolicy", "ReadWriteOnceWithFSType");
-    if !is_set(spec, "volumeLifecycleModes") {
-        set(spec, "volumeLifecycleModes", json!(["Persistent"]));
-    }
+    let spec = CSIDriver::of_mut(driver).spec_mut().or_insert();
+    spec.attach_required_mut().set_default(true);
+    spec.pod_info_on_mount_mut().set_default(false);
+    spec.storage_capacity_mut().set_default(false);
+    spec.requires_republish_mut().set_default(false);
+    spec.se_linux_mount_mut().set_default(false);
+    spec.fs_group_policy_mut().set_default("ReadWriteOnceWithFSType");
+    spec.volume_lifecycle_modes_mut().set_default(vec!["Persistent"]);
 }
 
 /// Drops a field whose feature gate is off, unless the old object already has it.
-fn drop_disabled(driver: &mut Value, old: Option<&Value>) {
-    const FIELD: &str = "preventPodSchedulingIfMissing";
-    if old.is_none_or(|old| get(get(old, "spec"), FIELD).is_null())
-        && let Some(spec) = existing(driver, "spec")
+fn drop_disabled(driver: &mut CSIDriver, old: Option<&CSIDriver>) {
+    if old.is_none_or(|old| old.spec().prevent_pod_scheduling_if_missing().is_none())
+        && let Some(spec) = driver.spec_mut().existing()
     {
-        remove(spec, FIELD);
+        spec.prevent_pod_scheduling_if_missing_mut().remove();
     }
 }
 
 fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
-    const REQUESTS: &str = "spec.tokenRequests";
-    let other_requests = is_set(new, REQUESTS) && old.is_none_or(|old| !equal(get(new, REQUESTS), get(old, REQUESTS)));
-    if other_requests && get(new, "spec.serviceAccountTokenInSecrets").is_null() {
+    let spec = CSIDriver::of(new).spec();
+    let requests = spec.token_requests().raw();
+    let other_requests =
+        requests.is_set() && old.is_none_or(|old| !equal(requests, CSIDriver::of(old).spec().token_requests().raw()));
+    if other_requests && spec.service_account_token_in_secrets().is_none() {
         vec![
             "spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to true to prevent possible logging of tokens in volume attributes".to_owned(),
         ]
@@ -95,44 +98,45 @@ const TOKEN_SECONDS_MIN: i64 = 600;
 const TOKEN_SECONDS_MAX: i64 = 1 << 32;
 
 /// Upstream: `validateCSIDriverSpec`.
-fn validate(driver: &Value) -> Errors {
+fn validate(driver: &CSIDriver) -> Errors {
     let mut errors = Errors::new();
-    let spec = get(driver, "spec");
+    let spec = driver.spec();
     let path = Path::new("spec");
     let policies = ["File", "None", "ReadWriteOnceWithFSType"];
-    crate::validators::optional_one_of(spec, "fsGroupPolicy", &policies, &path, &mut errors);
-    validate_token_requests(items(spec, "tokenRequests"), &path.child("tokenRequests"), &mut errors);
-    for mode in items(spec, "volumeLifecycleModes") {
+    crate::validators::optional_one_of(spec, CSIDriverSpec::FS_GROUP_POLICY, &policies, &path, &mut errors);
+    validate_token_requests(spec.token_requests(), &path.child("tokenRequests"), &mut errors);
+    for mode in spec.volume_lifecycle_modes() {
         if mode != "Persistent" && mode != "Ephemeral" {
             let supported = ["Persistent", "Ephemeral"];
-            errors.push(FieldError::not_supported(path.child("volumeLifecycleModes"), mode, &supported));
+            errors.push(FieldError::not_supported(path.child("volumeLifecycleModes"), &mode.into(), &supported));
         }
     }
-    if let Some(seconds) = int(spec, "nodeAllocatableUpdatePeriodSeconds")
+    if let Some(seconds) = spec.node_allocatable_update_period_seconds()
         && seconds < UPDATE_SECONDS_MIN
     {
         let detail = format!("must be greater than or equal to {UPDATE_SECONDS_MIN} seconds");
         errors.push(FieldError::invalid(path.child("nodeAllocatableUpdatePeriodSeconds"), &seconds.into(), &detail));
     }
-    let in_secrets = get(spec, "serviceAccountTokenInSecrets");
-    if !in_secrets.is_null() && !is_set(spec, "tokenRequests") {
+    if let Some(in_secrets) = spec.service_account_token_in_secrets()
+        && spec.token_requests().is_empty()
+    {
         let detail = "serviceAccountTokenInSecrets is set but no tokenRequests are specified";
-        errors.push(FieldError::invalid(path.child("serviceAccountTokenInSecrets"), in_secrets, detail));
+        errors.push(FieldError::invalid(path.child("serviceAccountTokenInSecrets"), &in_secrets.into(), detail));
     }
     errors
 }
 
 /// Upstream: `validateTokenRequests`.
-fn validate_token_requests(requests: &[Value], list: &Path, errors: &mut Errors) {
+fn validate_token_requests(requests: Items<&TokenRequest>, list: &Path, errors: &mut Errors) {
     let mut seen = HashSet::new();
     for (i, request) in requests.iter().enumerate() {
         let path = list.index(i);
-        let audience = text(request, "audience");
+        let audience = request.audience();
         if !seen.insert(audience) {
             errors.push(FieldError::duplicate(path.child("audience"), &audience.into()));
             continue;
         }
-        let Some(seconds) = int(request, "expirationSeconds") else { continue };
+        let Some(seconds) = request.expiration_seconds() else { continue };
         let detail = match seconds {
             ..TOKEN_SECONDS_MIN => "may not specify a duration less than 10 minutes",
             TOKEN_SECONDS_MIN..=TOKEN_SECONDS_MAX => continue,
@@ -143,13 +147,14 @@ fn validate_token_requests(requests: &[Value], list: &Path, errors: &mut Errors)
 }
 
 /// Upstream: `ValidateCSIDriverUpdate`.
-fn validate_update(new: &Value, old: &Value) -> Errors {
+fn validate_update(new: &CSIDriver, old: &CSIDriver) -> Errors {
     let mut errors = validate(new);
     // `attachedRequired` is kube-apiserver's misspelling.
-    for (reported_field, key) in
-        [("attachedRequired", "attachRequired"), ("volumeLifecycleModes", "volumeLifecycleModes")]
-    {
-        let (after, before) = (get(get(new, "spec"), key), get(get(old, "spec"), key));
+    for (reported_field, key) in [
+        ("attachedRequired", CSIDriverSpec::ATTACH_REQUIRED),
+        ("volumeLifecycleModes", CSIDriverSpec::VOLUME_LIFECYCLE_MODES),
+    ] {
+        let (after, before) = (&new.spec()[key], &old.spec()[key]);
         if after != before {
             errors.push(FieldError::invalid(format!("spec.{reported_field}"), after, "field is immutable"));
         }
@@ -160,6 +165,7 @@ fn validate_update(new: &Value, old: &Value) -> Errors {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kuorum_schema::json;
 
     #[test]
     fn changed_token_requests_produce_a_warning() {
@@ -175,8 +181,8 @@ mod tests {
         let with = json!({"spec": {"preventPodSchedulingIfMissing": true}});
         for (old, kept) in [(None, false), (Some(json!({"spec": {}})), false), (Some(with.clone()), true)] {
             let mut driver = with.clone();
-            drop_disabled(&mut driver, old.as_ref());
-            assert_eq!(is_set(&driver, "spec"), kept, "{old:?}");
+            drop_disabled(CSIDriver::of_mut(&mut driver), old.as_ref().map(CSIDriver::of));
+            assert_eq!(driver["spec"].is_set(), kept, "{old:?}");
         }
     }
 }

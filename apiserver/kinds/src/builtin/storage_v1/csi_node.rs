@@ -1,9 +1,11 @@
 //! Validation and table printer for CSINode. A driver's entry is immutable except for `allocatable`.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::Value;
+use kuorum_schema::api::storage_v1::{CSINode, CSINodeDriver, VolumeNodeResources};
 use kuorum_schema::names;
+use kuorum_schema::value::ToValue;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
@@ -13,7 +15,7 @@ use crate::path::Path;
 use crate::pod_template::validate::volumes::validate_csi_driver_name;
 use crate::table::{self, AGE, NAME};
 use crate::validators::{invalid_each, non_negative};
-use crate::value::{equal, get, index_by, items, remove, text};
+use crate::value::equal;
 
 pub const HOOKS: Hooks = Hooks {
     validate_create: Some(validate),
@@ -29,7 +31,7 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::column("Drivers", "integer", "Drivers indicates the number of CSI drivers registered on the node"),
         AGE,
     ],
-    |node, now| vec![table::name(node), items(node, "spec.drivers").len().into(), table::age(node, now)],
+    |node, now| vec![table::name(node), CSINode::of(node).spec().drivers().len().into(), table::age(node, now)],
 );
 
 /// Maximum length of a driver's node ID, in bytes.
@@ -39,27 +41,26 @@ const NODE_ID_BYTES_MAX: usize = 256;
 fn validate(node: &Value, _: &Context) -> Errors {
     let mut errors = Errors::new();
     let list = Path::new("spec.drivers");
-    let drivers = items(node, "spec.drivers");
+    let drivers = CSINode::of(node).spec().drivers();
     let mut seen = HashSet::new();
     for (i, driver) in drivers.iter().enumerate() {
         let path = list.index(i);
-        let name = text(driver, "name");
+        let name = driver.name();
         validate_csi_driver_name(name, path.child("name"), &mut errors);
-        validate_node_id(text(driver, "nodeID"), path.child("nodeID"), &mut errors);
-        non_negative(get(driver, "allocatable"), "count", &path.child("allocatable"), &mut errors);
+        validate_node_id(driver.node_id(), path.child("nodeID"), &mut errors);
+        non_negative(driver.allocatable(), VolumeNodeResources::COUNT, &path.child("allocatable"), &mut errors);
         if !seen.insert(name) {
             errors.push(FieldError::duplicate(path.child("name"), &name.into()));
         }
         let mut keys = HashSet::new();
-        for key in items(driver, "topologyKeys") {
-            let key_name = key.as_str().unwrap_or("");
-            if key_name.is_empty() {
+        for key in driver.topology_keys() {
+            if key.is_empty() {
                 errors.push(FieldError::required(path, ""));
             }
             if !keys.insert(key) {
-                errors.push(FieldError::duplicate(path, key));
+                errors.push(FieldError::duplicate(path, &key.into()));
             }
-            invalid_each(path, key_name, names::validate_qualified_name(key_name), &mut errors);
+            invalid_each(path, key, names::validate_qualified_name(key), &mut errors);
         }
     }
     errors
@@ -78,14 +79,16 @@ fn validate_node_id(id: &str, path: Path, errors: &mut Errors) {
 /// Upstream: `ValidateCSINodeUpdate`.
 fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
     let mut errors = validate(new, context);
-    let immutable_part = |driver: &Value| {
-        let mut driver = driver.clone();
-        remove(&mut driver, "allocatable");
+    let immutable_part = |driver: &CSINodeDriver| {
+        let mut driver = driver.to_value();
+        CSINodeDriver::of_mut(&mut driver).allocatable_mut().remove();
         driver
     };
-    let drivers = index_by(items(new, "spec.drivers"), "name");
-    for before in items(old, "spec.drivers") {
-        if let Some(after) = drivers.get(text(before, "name")).copied().map(immutable_part)
+    // Reversed, so that the first of several drivers with one name wins.
+    let drivers: HashMap<_, _> =
+        CSINode::of(new).spec().drivers().iter().rev().map(|driver| (driver.name(), driver)).collect();
+    for before in CSINode::of(old).spec().drivers() {
+        if let Some(after) = drivers.get(before.name()).copied().map(immutable_part)
             && !equal(&after, &immutable_part(before))
         {
             let rendered = internal::render("CSINodeDriver", &after);

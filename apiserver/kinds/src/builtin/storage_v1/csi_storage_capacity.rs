@@ -1,6 +1,7 @@
 //! Validation and warnings for CSIStorageCapacity. Only its quantities are mutable.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::storage_v1::CSIStorageCapacity;
 use kuorum_schema::names;
 
 use crate::builtin::core_v1::node_labels;
@@ -10,7 +11,7 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::resources::quantity;
 use crate::validators::{invalid_each, validate_immutable};
-use crate::value::{entries, equal, get, text};
+use crate::value::equal;
 use crate::{internal, label_selector};
 
 pub const HOOKS: Hooks = Hooks {
@@ -24,9 +25,9 @@ pub const HOOKS: Hooks = Hooks {
 /// Warns about deprecated node labels. Upstream: `GetWarningsForCSIStorageCapacity`.
 fn warnings(capacity: &Value, _: Option<&Value>) -> Vec<String> {
     let mut warnings = Vec::new();
-    let topology = get(capacity, "nodeTopology");
+    let topology = CSIStorageCapacity::of(capacity).node_topology();
     node_labels::term_warnings(topology, false, &Path::new("nodeTopology"), &mut warnings);
-    for (label, _) in entries(topology, "matchLabels") {
+    for label in topology.match_labels().keys() {
         if let Some(message) = node_labels::deprecation_message(label) {
             warnings.push(format!("nodeTopology.matchLabels.{label}: {message}"));
         }
@@ -36,14 +37,15 @@ fn warnings(capacity: &Value, _: Option<&Value>) -> Vec<String> {
 
 /// Upstream: `ValidateCSIStorageCapacity`.
 fn validate(capacity: &Value, _: &Context) -> Errors {
+    let capacity = CSIStorageCapacity::of(capacity);
     let mut errors = Errors::new();
-    let topology = get(capacity, "nodeTopology");
+    let topology = capacity.node_topology();
     if topology.is_object() {
         label_selector::validate(topology, &Path::new("nodeTopology"), &mut errors);
     }
-    let class = text(capacity, "storageClassName");
+    let class = capacity.storage_class_name();
     invalid_each(Path::new("storageClassName"), class, names::validate_dns1123_subdomain(class), &mut errors);
-    if let Some(size) = quantity(get(capacity, "capacity")).filter(|size| size.sign() < 0) {
+    if let Some(size) = quantity(&capacity[CSIStorageCapacity::CAPACITY]).filter(|size| size.sign() < 0) {
         let rendered = size.to_string().into();
         errors.push(FieldError::invalid("capacity", &rendered, "must be greater than or equal to 0"));
     }
@@ -53,14 +55,14 @@ fn validate(capacity: &Value, _: &Context) -> Errors {
 /// Upstream: `ValidateCSIStorageCapacityUpdate`.
 fn validate_update(new: &Value, old: &Value, _: &Context) -> Errors {
     let mut errors = Errors::new();
-    let topology = get(new, "nodeTopology");
-    if !equal(topology, get(old, "nodeTopology")) {
+    let topology = CSIStorageCapacity::of(new).node_topology();
+    if !equal(topology, CSIStorageCapacity::of(old).node_topology()) {
         let rendered = internal::render("LabelSelector", topology);
         errors.push(FieldError::invalid_rendered("nodeTopology", &rendered, "field is immutable"));
     }
     validate_immutable(
-        get(new, "storageClassName"),
-        get(old, "storageClassName"),
+        &new[CSIStorageCapacity::STORAGE_CLASS_NAME],
+        &old[CSIStorageCapacity::STORAGE_CLASS_NAME],
         Path::new("storageClassName"),
         &mut errors,
     );

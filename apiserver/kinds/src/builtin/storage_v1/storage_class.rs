@@ -3,6 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::TopologySelectorTerm;
+use kuorum_schema::api::storage_v1::StorageClass;
 
 use crate::builtin::core_v1::node_labels;
 use crate::field::{Errors, FieldError};
@@ -10,12 +12,11 @@ use crate::hooks::{Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
-use crate::value::{flag, get, is_set, items, set_default, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
-    validate_create: Some(|class, _| validate(class)),
-    validate_update: Some(|new, old, _| validate_update(new, old)),
+    validate_create: Some(|class, _| validate(StorageClass::of(class))),
+    validate_update: Some(|new, old, _| validate_update(StorageClass::of(new), StorageClass::of(old))),
     warnings: Some(warnings),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
@@ -38,18 +39,16 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |class, now| {
-        let or = |path: &str, default: &'static str| match text(class, path) {
-            "" => Value::from(default),
-            value => value.into(),
-        };
-        let name = text(class, "metadata.name");
+        let class = StorageClass::of(class);
+        let or = |value: Option<&str>, default: &str| value.filter(|value| !value.is_empty()).unwrap_or(default).into();
+        let name = class.metadata().name();
         let name = if is_default(class) { format!("{name} (default)") } else { name.to_owned() };
         vec![
             name.into(),
-            text(class, "provisioner").into(),
-            or("reclaimPolicy", "Delete"),
-            or("volumeBindingMode", "Immediate"),
-            flag(class, "allowVolumeExpansion").into(),
+            class.provisioner().into(),
+            or(class.reclaim_policy(), "Delete"),
+            or(class.volume_binding_mode(), "Immediate"),
+            class.allow_volume_expansion().unwrap_or(false).into(),
             table::age(class, now),
         ]
     },
@@ -57,22 +56,23 @@ const TABLE: TablePrinter = TablePrinter::new(
 
 /// Returns whether this is the default class. Upstream: `IsDefaultAnnotation`.
 pub fn is_default(class: &Value) -> bool {
-    let annotations = get(class, "metadata.annotations");
-    DEFAULT_ANNOTATIONS.iter().any(|key| annotations.get(key).is_some_and(|value| value == "true"))
+    let annotations = StorageClass::of(class).metadata().annotations();
+    DEFAULT_ANNOTATIONS.iter().any(|key| annotations.get(key) == Some("true"))
 }
 
 /// Upstream: `SetDefaults_StorageClass`.
 fn default(class: &mut Value) {
-    set_default(class, "reclaimPolicy", "Delete");
-    set_default(class, "volumeBindingMode", "Immediate");
+    let class = StorageClass::of_mut(class);
+    class.reclaim_policy_mut().set_default("Delete");
+    class.volume_binding_mode_mut().set_default("Immediate");
 }
 
 /// Warns about deprecated node labels. Upstream: `GetWarningsForStorageClass`.
 fn warnings(class: &Value, _: Option<&Value>) -> Vec<String> {
     let mut warnings = Vec::new();
-    for (i, term) in items(class, "allowedTopologies").iter().enumerate() {
-        for (j, requirement) in items(term, "matchLabelExpressions").iter().enumerate() {
-            if let Some(message) = node_labels::deprecation_message(text(requirement, "key")) {
+    for (i, term) in StorageClass::of(class).allowed_topologies().iter().enumerate() {
+        for (j, requirement) in term.match_label_expressions().iter().enumerate() {
+            if let Some(message) = node_labels::deprecation_message(requirement.key()) {
                 warnings.push(format!("allowedTopologies[{i}].matchLabelExpressions[{j}].key: {message}"));
             }
         }
@@ -81,22 +81,22 @@ fn warnings(class: &Value, _: Option<&Value>) -> Vec<String> {
 }
 
 /// Upstream: `ValidateStorageClass`.
-fn validate(class: &Value) -> Errors {
+fn validate(class: &StorageClass) -> Errors {
     let mut errors = Errors::new();
     let root = Path::new("provisioner");
-    if text(class, "provisioner").is_empty() {
+    if class.provisioner().is_empty() {
         errors.push(FieldError::required(root, ""));
     } else {
-        let name = text(class, "provisioner");
+        let name = class.provisioner();
         let messages = kuorum_schema::names::validate_qualified_name(&name.to_lowercase());
         crate::validators::invalid_each(root, name, messages, &mut errors);
     }
-    super::validate_parameters(class, &mut errors);
-    let policy = text(class, "reclaimPolicy");
+    super::validate_parameters(class.parameters(), &mut errors);
+    let policy = class.reclaim_policy().unwrap_or_default();
     if !policy.is_empty() && !["Delete", "Retain"].contains(&policy) {
         errors.push(FieldError::not_supported("reclaimPolicy", &policy.into(), &["Delete", "Retain"]));
     }
-    let (modes, mode) = (["Immediate", "WaitForFirstConsumer"], text(class, "volumeBindingMode"));
+    let (modes, mode) = (["Immediate", "WaitForFirstConsumer"], class.volume_binding_mode().unwrap_or_default());
     if !modes.contains(&mode) {
         errors.push(FieldError::not_supported("volumeBindingMode", &mode.into(), &modes));
     }
@@ -105,18 +105,19 @@ fn validate(class: &Value) -> Errors {
 }
 
 /// Requires non-empty, distinct values per label and no duplicate terms. Upstream: `validateAllowedTopologies`.
-fn validate_allowed_topologies(class: &Value, errors: &mut Errors) {
+fn validate_allowed_topologies(class: &StorageClass, errors: &mut Errors) {
     let list = Path::new("allowedTopologies");
-    let terms = items(class, "allowedTopologies");
-    let normalize = |term: &Value| {
-        let mut labels: Vec<(String, Vec<String>)> = items(term, "matchLabelExpressions")
+    let terms = class.allowed_topologies();
+    let normalize = |term: &TopologySelectorTerm| {
+        let mut labels: Vec<(String, Vec<String>)> = term
+            .match_label_expressions()
             .iter()
             .map(|requirement| {
-                let values = items(requirement, "values").iter().filter_map(Value::as_str).map(str::to_owned);
+                let values = requirement.values().iter().map(str::to_owned);
                 let mut values: Vec<String> = values.collect();
                 values.sort();
                 values.dedup();
-                (text(requirement, "key").to_owned(), values)
+                (requirement.key().to_owned(), values)
             })
             .collect();
         labels.sort();
@@ -126,20 +127,20 @@ fn validate_allowed_topologies(class: &Value, errors: &mut Errors) {
     for (i, term) in terms.iter().enumerate() {
         let path = list.index(i);
         let expressions_path = path.child("matchLabelExpressions");
-        let requirements = items(term, "matchLabelExpressions");
+        let requirements = term.match_label_expressions();
         let mut keys = HashSet::new();
         for (j, requirement) in requirements.iter().enumerate() {
             let path = expressions_path.index(j);
-            let values = items(requirement, "values");
+            let values = requirement.values();
             let values_path = path.child("values");
             if values.is_empty() {
                 errors.push(FieldError::required(values_path, ""));
             }
             let mut seen = HashSet::new();
             for (k, value) in values.iter().enumerate().filter(|(_, value)| !seen.insert(*value)) {
-                errors.push(FieldError::duplicate(values_path.index(k), value));
+                errors.push(FieldError::duplicate(values_path.index(k), &value.into()));
             }
-            let key = text(requirement, "key");
+            let key = requirement.key();
             crate::metadata::validate_label_name(key, &path.child("key"), errors);
             if !keys.insert(key) {
                 errors.push(FieldError::duplicate(path.child("key"), &key.into()));
@@ -152,12 +153,16 @@ fn validate_allowed_topologies(class: &Value, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateStorageClassUpdate`.
-fn validate_update(new: &Value, old: &Value) -> Errors {
+fn validate_update(new: &StorageClass, old: &StorageClass) -> Errors {
     let mut errors = Errors::new();
-    let unset = |key: &str| !is_set(new, key) && !is_set(old, key);
-    for key in ["parameters", "provisioner", "reclaimPolicy", "volumeBindingMode"] {
-        if get(new, key) != get(old, key) && !unset(key) {
-            errors.push(FieldError::invalid(key, get(new, key), "field is immutable"));
+    for key in [
+        StorageClass::PARAMETERS,
+        StorageClass::PROVISIONER,
+        StorageClass::RECLAIM_POLICY,
+        StorageClass::VOLUME_BINDING_MODE,
+    ] {
+        if new[key] != old[key] && (new[key].is_set() || old[key].is_set()) {
+            errors.push(FieldError::invalid(key.as_str(), &new[key], "field is immutable"));
         }
     }
     errors

@@ -1,12 +1,13 @@
 //! Validation and table printer for VolumeAttachment.
 
+use kuorum_schema::api::storage_v1::{VolumeAttachment, VolumeAttachmentStatus};
+
 use crate::builtin::core_v1::persistent_volume;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Column, Context, Doc, Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::table::{self, AGE, NAME};
-use crate::value::{flag, get, text};
-use kuorum_schema::Value;
+use crate::value::equal;
 
 pub const HOOKS: Hooks = Hooks {
     prepare_update: Some(|new, old, context: &Context| {
@@ -14,8 +15,8 @@ pub const HOOKS: Hooks = Hooks {
             crate::metadata::reset_for_status(new, old);
         }
     }),
-    validate_create: Some(|attachment, _| validate(attachment)),
-    validate_update: Some(|new, old, _| validate_update(new, old)),
+    validate_create: Some(|attachment, _| validate(VolumeAttachment::of(attachment))),
+    validate_update: Some(|new, old, _| validate_update(VolumeAttachment::of(new), VolumeAttachment::of(old))),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate],
     ..Hooks::NONE
@@ -33,28 +34,30 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |attachment, now| {
+        let attachment = VolumeAttachment::of(attachment);
+        let spec = attachment.spec();
         vec![
             table::name(attachment),
-            text(attachment, "spec.attacher").into(),
-            text(attachment, "spec.source.persistentVolumeName").into(),
-            text(attachment, "spec.nodeName").into(),
-            flag(attachment, "status.attached").into(),
+            spec.attacher().into(),
+            spec.source().persistent_volume_name().unwrap_or_default().into(),
+            spec.node_name().into(),
+            attachment.status().attached().into(),
             table::age(attachment, now),
         ]
     },
 );
 
 /// Upstream: `ValidateVolumeAttachment`.
-fn validate(attachment: &Value) -> Errors {
+fn validate(attachment: &VolumeAttachment) -> Errors {
     let mut errors = Errors::new();
-    let attacher = text(attachment, "spec.attacher");
+    let attacher = attachment.spec().attacher();
     crate::pod_template::validate::volumes::validate_csi_driver_name(
         attacher,
         crate::path::Path::new("spec.attacher"),
         &mut errors,
     );
-    let source = get(attachment, "spec.source");
-    match (get(source, "persistentVolumeName").is_null(), get(source, "inlineVolumeSpec").is_null()) {
+    let source = attachment.spec().source();
+    match (source.persistent_volume_name().is_none(), source.inline_volume_spec().is_null()) {
         (true, true) => {
             let detail = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
             errors.push(FieldError::required("spec.source", detail));
@@ -63,22 +66,22 @@ fn validate(attachment: &Value) -> Errors {
             let detail = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
             errors.push(FieldError::forbidden("spec.source", detail));
         }
-        (false, true) if text(source, "persistentVolumeName").is_empty() => {
+        (false, true) if source.persistent_volume_name() == Some("") => {
             let detail = "must specify non empty persistentVolumeName";
             errors.push(FieldError::required("spec.source.persistentVolumeName", detail));
         }
         (false, true) => {}
         (true, false) => persistent_volume::validate_inline_spec(
-            get(source, "inlineVolumeSpec"),
+            source.inline_volume_spec(),
             &crate::path::Path::new("spec.source.inlineVolumeSpec"),
             &mut errors,
         ),
     }
-    let node = text(attachment, "spec.nodeName");
+    let node = attachment.spec().node_name();
     let messages = kuorum_schema::names::validate_dns1123_subdomain(node);
     crate::validators::invalid_each(crate::path::Path::new("spec.nodeName"), node, messages, &mut errors);
-    validate_status(get(attachment, "status"), &mut errors);
-    if let Some(volume) = get(source, "persistentVolumeName").as_str() {
+    validate_status(attachment.status(), &mut errors);
+    if let Some(volume) = source.persistent_volume_name() {
         let messages = kuorum_schema::names::validate_dns1123_subdomain(volume);
         let path = crate::path::Path::new("spec.source.persistentVolumeName");
         crate::validators::invalid_each(path, volume, messages, &mut errors);
@@ -91,31 +94,27 @@ const METADATA_BYTES_MAX: usize = 256 * 1024;
 const MESSAGE_BYTES_MAX: usize = 1024;
 
 /// Upstream: `validateVolumeAttachmentStatus`.
-fn validate_status(status: &Value, errors: &mut Errors) {
-    let bytes: usize = crate::value::entries(status, "attachmentMetadata")
-        .map(|(key, value)| key.len() + value.as_str().map_or(0, str::len))
-        .sum();
+fn validate_status(status: &VolumeAttachmentStatus, errors: &mut Errors) {
+    let bytes: usize = status.attachment_metadata().iter().map(|(key, value)| key.len() + value.len()).sum();
     if bytes > METADATA_BYTES_MAX {
         errors.push(FieldError::too_long("status.attachmentMetadata", METADATA_BYTES_MAX));
     }
-    for key in ["attachError", "detachError"] {
-        let error = get(status, key);
-        if text(error, "message").len() > MESSAGE_BYTES_MAX {
+    for (key, error) in [("attachError", status.attach_error()), ("detachError", status.detach_error())] {
+        if error.message().len() > MESSAGE_BYTES_MAX {
             errors.push(FieldError::too_long(format!("status.{key}.message"), MESSAGE_BYTES_MAX));
         }
-        let code = get(error, "errorCode");
-        if code.as_i64().is_some_and(|code| code < 0) {
+        if let Some(code @ ..0) = error.error_code() {
             let detail = format!("must be between 0 and {}, inclusive", i32::MAX);
-            errors.push(FieldError::invalid(format!("status.{key}.errorCode"), code, &detail));
+            errors.push(FieldError::invalid(format!("status.{key}.errorCode"), &code.into(), &detail));
         }
     }
 }
 
 /// Upstream: `ValidateVolumeAttachmentUpdate`.
-fn validate_update(new: &Value, old: &Value) -> Errors {
+fn validate_update(new: &VolumeAttachment, old: &VolumeAttachment) -> Errors {
     let mut errors = validate(new);
-    let spec = get(new, "spec");
-    if !crate::value::equal(spec, get(old, "spec")) {
+    let spec = new.spec();
+    if !equal(spec, old.spec()) {
         let rendered = crate::internal::render("VolumeAttachmentSpec", spec);
         errors.push(FieldError::invalid_rendered("spec", &rendered, "field is immutable"));
     }
@@ -133,8 +132,10 @@ mod tests {
             let volume = json!({"csi": {"driver": "d", "volumeHandle": "h"}, "accessModes": ["ReadWriteOnce"]});
             json!({"spec": {"attacher": "a.io", "nodeName": node, "source": {"inlineVolumeSpec": volume}}})
         };
-        assert!(validate_update(&attachment("a"), &attachment("a")).is_empty());
-        let errors = validate_update(&attachment("b"), &attachment("a"));
+        assert!(
+            validate_update(VolumeAttachment::of(&attachment("a")), VolumeAttachment::of(&attachment("a"))).is_empty()
+        );
+        let errors = validate_update(VolumeAttachment::of(&attachment("b")), VolumeAttachment::of(&attachment("a")));
         let [error] = &errors[..] else { panic!("{errors:?}") };
         let start = "Invalid value: {\"Attacher\":\"a.io\",\"Source\":{\"PersistentVolumeName\":null,\"InlineVolumeSpec\":{\"Capacity\":null,";
         assert!(error.message.starts_with(start), "{}", error.message);

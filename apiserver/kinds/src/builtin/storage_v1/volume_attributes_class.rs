@@ -1,15 +1,15 @@
 //! Validation and table printer for VolumeAttributesClass.
 
+use kuorum_schema::api::storage_v1::VolumeAttributesClass as Class;
+
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::table::{self, AGE, NAME};
-use crate::value::{entries, text};
-use kuorum_schema::Value;
 
 pub const HOOKS: Hooks = Hooks {
-    validate_create: Some(|class, _| validate(class)),
-    validate_update: Some(|new, old, _| validate_update(new, old)),
+    validate_create: Some(|class, _| validate(Class::of(class))),
+    validate_update: Some(|new, old, _| validate_update(Class::of(new), Class::of(old))),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataUpdate, Pass::ObjectUpdate, Pass::MetadataCreate, Pass::ObjectCreate],
     ..Hooks::NONE
@@ -17,32 +17,32 @@ pub const HOOKS: Hooks = Hooks {
 
 const TABLE: TablePrinter = TablePrinter::new(
     &[NAME, table::field("DriverName", "string", "io.k8s.api.storage.v1.VolumeAttributesClass", "driverName"), AGE],
-    |class, now| vec![table::name(class), text(class, "driverName").into(), table::age(class, now)],
+    |class, now| vec![table::name(class), Class::of(class).driver_name().into(), table::age(class, now)],
 );
 
 /// Upstream: `ValidateVolumeAttributesClassUpdate`.
-fn validate_update(new: &Value, old: &Value) -> Errors {
+fn validate_update(new: &Class, old: &Class) -> Errors {
     let mut errors = Errors::new();
-    for key in ["driverName", "parameters"] {
+    for key in [Class::DRIVER_NAME, Class::PARAMETERS] {
         if new.get(key) != old.get(key) {
-            errors.push(FieldError::forbidden(key, &format!("updates to {key} are forbidden.")));
+            errors.push(FieldError::forbidden(key.as_str(), &format!("updates to {key} are forbidden.")));
         }
     }
     errors
 }
 
 /// Upstream: `ValidateVolumeAttributesClass`.
-fn validate(class: &Value) -> Errors {
+fn validate(class: &Class) -> Errors {
     let mut errors = Errors::new();
-    let name = text(class, "driverName");
+    let name = class.driver_name();
     if name.is_empty() {
         errors.push(FieldError::required("driverName", ""));
     } else {
         let messages = kuorum_schema::names::validate_qualified_name(&name.to_lowercase());
         crate::validators::invalid_each(crate::path::Path::new("driverName"), name, messages, &mut errors);
     }
-    super::validate_parameters(class, &mut errors);
-    if entries(class, "parameters").next().is_none() {
+    super::validate_parameters(class.parameters(), &mut errors);
+    if class.parameters().is_empty() {
         errors.push(FieldError::required("parameters", "must contain at least one key/value pair"));
     }
     errors

@@ -1,6 +1,8 @@
 //! Validation of the type and metadata of embedded resources (`x-kubernetes-embedded-resource`).
 
+use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::names;
+use kuorum_schema::value::name;
 use kuorum_schema::{Map, Value};
 
 use super::SchemaNode;
@@ -33,15 +35,16 @@ pub fn validate(node: &SchemaNode, value: &Value, field_path: ValuePath<'_>, err
 
 /// Upstream: `validateEmbeddedResource`.
 fn validate_embedded_resource(members: &Map, field_path: &Path, errors: &mut Errors) {
-    for key in ["apiVersion", "kind"] {
-        let path = field_path.child(key);
+    for key in [name::API_VERSION, name::KIND] {
+        let path = field_path.child(key.as_str());
         let msg = match members.get(key) {
             None => {
                 errors.push(FieldError::required(path, ""));
                 continue;
             }
             Some(Value::String(text)) if text.is_empty() => "must not be empty".to_owned(),
-            Some(Value::String(text)) if key == "kind" => match names::validate_dns1035_label(&text.to_lowercase()) {
+            Some(Value::String(text)) if key == name::KIND => match names::validate_dns1035_label(&text.to_lowercase())
+            {
                 messages if messages.is_empty() => continue,
                 messages => {
                     format!("may have mixed case, but should otherwise match: {}", messages.join(","))
@@ -55,13 +58,15 @@ fn validate_embedded_resource(members: &Map, field_path: &Path, errors: &mut Err
         };
         errors.push(FieldError::invalid(path, &members[key], &msg));
     }
-    let Some(Value::Object(given)) = members.get("metadata") else { return };
-    let mut given = given.clone();
+    let Some(mut given) = members.get(name::METADATA).filter(|given| given.is_object()).cloned() else { return };
+    let meta = ObjectMeta::of_mut(&mut given);
     // The name is optional, as in a template.
-    given.entry("name").or_insert_with(|| "unnamed".into());
-    let namespaced = given.get("namespace").and_then(Value::as_str).is_some_and(|namespace| !namespace.is_empty());
+    if meta.get(ObjectMeta::NAME).is_none() {
+        meta.name_mut().set("unnamed");
+    }
+    let namespaced = !meta.namespace().is_empty();
     let rule: metadata::NameRule = |name, prefix| {
         if prefix { names::validate_path_segment_prefix(name) } else { names::validate_path_segment_name(name) }
     };
-    metadata::validate_at(&given.into(), &field_path.child("metadata"), namespaced, rule, errors);
+    metadata::validate_at(meta, &field_path.child("metadata"), namespaced, rule, errors);
 }

@@ -1,5 +1,6 @@
 //! Numeric constraints, with Go's rules for which values fit a type.
 
+use kuorum_schema::api::apiextensions_v1::JSONSchemaProps;
 use kuorum_schema::patch::gofmt;
 use kuorum_schema::{Number, Value};
 
@@ -19,15 +20,15 @@ pub struct NumberConstraints {
 }
 
 impl NumberConstraints {
-    pub fn compile(schema: &Value, types: &[String], format: &str) -> NumberConstraints {
+    pub fn compile(schema: &JSONSchemaProps, types: &[String], format: &str) -> NumberConstraints {
         NumberConstraints {
             kind: if let [one] = types { one.clone() } else { String::new() },
             format: format.to_owned(),
-            minimum: schema["minimum"].as_f64(),
-            exclusive_minimum: schema["exclusiveMinimum"] == true,
-            maximum: schema["maximum"].as_f64(),
-            exclusive_maximum: schema["exclusiveMaximum"] == true,
-            multiple_of: schema["multipleOf"].as_f64(),
+            minimum: schema.minimum(),
+            exclusive_minimum: schema.exclusive_minimum(),
+            maximum: schema.maximum(),
+            exclusive_maximum: schema.exclusive_maximum(),
+            multiple_of: schema.multiple_of(),
         }
     }
 

@@ -1,13 +1,18 @@
 //! Tests of value validation against kube-openapi's messages.
 
+use kuorum_schema::api::apiextensions_v1::JSONSchemaProps;
 use kuorum_schema::{Value, json};
 
 use super::SchemaNode;
 use crate::field::{ErrorKind, FieldError};
 
+fn compile(schema: &Value) -> SchemaNode {
+    SchemaNode::compile(JSONSchemaProps::of(schema))
+}
+
 fn check(schema: Value, value: Value) -> Vec<String> {
     let schema = json!({"type": "object", "properties": {"a": schema}});
-    SchemaNode::compile(&schema).validate(&json!({"a": value}), None, "").iter().map(FieldError::full_message).collect()
+    compile(&schema).validate(&json!({"a": value}), None, "").iter().map(FieldError::full_message).collect()
 }
 
 #[test]
@@ -121,7 +126,7 @@ fn values_are_validated_with_upstream_messages() {
 
 #[test]
 fn errors_in_unchanged_values_are_ratcheted() {
-    let schema = SchemaNode::compile(&json!({"type": "object", "properties": {
+    let schema = compile(&json!({"type": "object", "properties": {
         "a": {"type": "integer", "maximum": 1}, "b": {"type": "integer", "maximum": 1},
         "map": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"],
                 "items": {"type": "object", "properties": {"k": {"type": "string"}, "v": {"maximum": 1}}}},
@@ -139,7 +144,7 @@ fn errors_in_unchanged_values_are_ratcheted() {
 
 #[test]
 fn error_paths_include_the_base() {
-    let schema = SchemaNode::compile(&json!({"type": "object", "properties": {"n": {"type": "integer"}}}));
+    let schema = compile(&json!({"type": "object", "properties": {"n": {"type": "integer"}}}));
     let errors = schema.validate(&json!({"n": "x"}), None, "status");
     assert_eq!(
         errors[0].full_message(),
@@ -150,7 +155,7 @@ fn error_paths_include_the_base() {
 
 #[test]
 fn duplicates_in_set_and_map_lists_are_rejected() {
-    let schema = SchemaNode::compile(&json!({"type": "object", "properties": {
+    let schema = compile(&json!({"type": "object", "properties": {
         "set": {"type": "array", "x-kubernetes-list-type": "set", "items": {"type": "string"}},
         "map": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["a", "b"],
                 "items": {"type": "object"}}}}));
@@ -162,7 +167,7 @@ fn duplicates_in_set_and_map_lists_are_rejected() {
 
 #[test]
 fn embedded_resources_need_a_type_and_valid_metadata() {
-    let schema = SchemaNode::compile(&json!({"type": "object", "properties": {
+    let schema = compile(&json!({"type": "object", "properties": {
         "template": {"type": "object", "x-kubernetes-embedded-resource": true}}}));
     let fields = |template: Value| {
         let errors = schema.validate_embedded(&json!({"template": template}), None);
@@ -193,8 +198,7 @@ fn ratcheting_ignores_order_only_in_map_lists() {
         ("atomic", json!([b, a]), false),
     ] {
         // The error of the enclosing object is ratcheted with that of the list.
-        let schema =
-            SchemaNode::compile(&json!({"type": "object", "required": ["x"], "properties": {"l": list(kind)}}));
+        let schema = compile(&json!({"type": "object", "required": ["x"], "properties": {"l": list(kind)}}));
         let errors = schema.validate(&json!({"l": new}), Some(&json!({"l": [a, b]})), "");
         assert_eq!(errors.len(), if valid { 0 } else { 2 }, "{kind} {new}");
     }
