@@ -8,6 +8,11 @@ pub mod validate;
 pub mod volumes;
 pub mod warnings;
 
+use std::collections::HashMap;
+
+use kuorum_schema::api::Items;
+use kuorum_schema::api::core_v1::{Container, PodSpec};
+use kuorum_schema::value::Name;
 use kuorum_schema::{Value, json};
 
 /// Prefix of the per-container AppArmor annotation. The container's name follows.
@@ -21,6 +26,32 @@ const SECCOMP_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/
 
 /// Maximum length of an AppArmor profile name: `PATH_MAX` without the terminating NUL.
 pub const APP_ARMOR_PROFILE_BYTES_MAX: usize = 4095;
+
+/// The three lists of containers of a pod spec.
+pub const CONTAINER_LISTS: [Name; 3] = [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS, PodSpec::EPHEMERAL_CONTAINERS];
+
+/// Returns one of the [`CONTAINER_LISTS`]. An ephemeral container has all fields of a regular one.
+pub fn container_list(spec: &PodSpec, list: Name) -> Items<'_, &Container> {
+    Items::of(&spec[list])
+}
+
+/// Like [`container_list`], for writing.
+pub fn container_list_mut(spec: &mut PodSpec, list: Name) -> impl Iterator<Item = &mut Container> {
+    spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten().map(Container::of_mut)
+}
+
+/// Yields every container with the name of its list and its index.
+pub fn all_containers(spec: &PodSpec) -> impl Iterator<Item = (Name, usize, &Container)> {
+    CONTAINER_LISTS.into_iter().flat_map(move |list| {
+        container_list(spec, list).iter().enumerate().map(move |(i, container)| (list, i, container))
+    })
+}
+
+/// Indexes the containers of `lists` by name. If names are duplicated, the first container wins.
+pub fn containers_by_name<'a>(spec: &'a PodSpec, lists: &[Name]) -> HashMap<&'a str, &'a Container> {
+    let containers = lists.iter().flat_map(|list| container_list(spec, *list));
+    containers.rev().map(|container| (container.name(), container)).collect()
+}
 
 /// Converts an AppArmor annotation value to the equivalent field, or `None` if it is invalid. Upstream:
 /// `ApparmorFieldForAnnotation`.

@@ -3,11 +3,14 @@
 use std::borrow::Cow;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Entries;
+use kuorum_schema::api::apps_v1::ReplicaSet;
+use kuorum_schema::api::core_v1::{Container, PodTemplateSpec};
+use kuorum_schema::api::meta_v1::LabelSelector;
 use kuorum_schema::time::{Timestamp, human_duration};
 
 use crate::hooks::{Column, Doc, TablePrinter};
 use crate::metadata::object_meta;
-use crate::value::{entries, get, items, text};
 
 /// The OpenAPI definition that describes the common columns.
 const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
@@ -97,16 +100,15 @@ pub fn unix_seconds(timestamp: &str) -> Option<i64> {
     if timestamp.is_empty() { None } else { Timestamp::parse(timestamp).ok().map(|t| t.seconds) }
 }
 
-/// Formats the map at `path` as `a=1,b=2`, or `<none>` if it is empty.
-pub fn labels(object: &Value, path: &str) -> String {
-    let list: Vec<String> = entries(object, path).map(|(k, v)| format!("{k}={}", v.as_str().unwrap_or(""))).collect();
+/// Formats a map as `a=1,b=2`, or `<none>` if it is empty.
+pub fn labels(labels: Entries<&str>) -> String {
+    let list: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     if list.is_empty() { "<none>".to_owned() } else { list.join(",") }
 }
 
-/// Names and images of the containers of the pod spec at `path`.
-pub fn containers(object: &Value, path: &str) -> [Value; 2] {
-    let list = items(get(object, path), "containers");
-    ["name", "image"].map(|field| join(list.iter().map(|c| text(c, field))).into())
+/// Names and images of the containers of a pod template.
+pub fn containers(template: &PodTemplateSpec) -> [Value; 2] {
+    [Container::name, Container::image].map(|field| join(template.spec().containers().iter().map(field)).into())
 }
 
 /// Joins the items with commas.
@@ -122,8 +124,8 @@ pub fn join<'a>(list: impl Iterator<Item = &'a str>) -> String {
 }
 
 /// A label selector in kubectl's notation, `<none>` if it selects all or is unset.
-pub fn label_selector(object: &Value, path: &str) -> String {
-    let selector = crate::label_selector::to_string(get(object, path));
+pub fn label_selector(selector: &LabelSelector) -> String {
+    let selector = crate::label_selector::to_string(selector);
     if selector.is_empty() { "<none>".to_owned() } else { selector }
 }
 
@@ -186,14 +188,16 @@ pub const fn replica_columns(spec: &'static str, status: &'static str) -> [Colum
     ]
 }
 
-/// The cells for [`replica_columns`].
+/// The cells for [`replica_columns`]. A ReplicationController has the same fields as a ReplicaSet, except for its
+/// selector.
 pub fn replica_cells(object: &Value, now: i64, selector: String) -> Vec<Value> {
-    let [names, images] = containers(object, "spec.template.spec");
+    let (spec, status) = (ReplicaSet::of(object).spec(), ReplicaSet::of(object).status());
+    let [names, images] = containers(spec.template());
     vec![
         name(object),
-        count(object, "spec.replicas"),
-        count(object, "status.replicas"),
-        count(object, "status.readyReplicas"),
+        spec.replicas().unwrap_or(0).into(),
+        status.replicas().into(),
+        status.ready_replicas().into(),
         age(object, now),
         names,
         images,

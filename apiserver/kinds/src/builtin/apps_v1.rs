@@ -7,6 +7,9 @@ mod replica_set;
 mod stateful_set;
 pub mod workload;
 
+use kuorum_schema::api::apps_v1::ReplicaSet;
+use kuorum_schema::{Value, json};
+
 use crate::descriptor::{ResourceDescriptor, Subresource};
 
 const NAMESPACED: ResourceDescriptor =
@@ -67,6 +70,6 @@ pub const KINDS: &[ResourceDescriptor] = &[
 ];
 
 /// Resets the status to `replicas: 0`, the only status field that Go always serializes.
-pub fn clear_replica_status(object: &mut kuorum_schema::Value) {
-    crate::value::set(object, "status", kuorum_schema::json!({"replicas": 0}));
+pub fn clear_replica_status(object: &mut Value) {
+    ReplicaSet::of_mut(object).status_mut().set(json!({"replicas": 0}));
 }

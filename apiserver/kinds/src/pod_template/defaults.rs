@@ -1,15 +1,13 @@
 //! Defaulting of a pod spec in a Pod or a template. Pod-only defaults are in `core_v1::pod`.
 
-use kuorum_schema::{Value, json};
+use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{
+    Container, ContainerPort, HTTPGetAction, Lifecycle, PodSpec, PodTemplateSpec, Probe, ResourceRequirements,
+};
+use kuorum_schema::api::meta_v1::ObjectMeta;
 
 use super::{image, resources, volumes};
-use crate::value::{
-    child, existing, flag, get, int, is_set, items_mut, remove, set, set_default, set_default_int, set_default_text,
-    text,
-};
-
-/// The three lists of containers of a pod spec.
-pub const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
+use crate::pod_template::{CONTAINER_LISTS, container_list_mut};
 
 /// The annotations that preceded the init container fields.
 const INIT_CONTAINER_ANNOTATIONS: [&str; 4] = [
@@ -20,136 +18,125 @@ const INIT_CONTAINER_ANNOTATIONS: [&str; 4] = [
 ];
 
 /// Drops the annotations of a pod or template that fields have replaced.
-pub fn drop_init_container_annotations(object: &mut Value) {
-    let meta = existing(object, "metadata");
-    if let Some(annotations) = meta.and_then(|meta| existing(meta, "annotations")) {
-        for key in INIT_CONTAINER_ANNOTATIONS {
-            remove(annotations, key);
-        }
+pub fn drop_init_container_annotations(meta: &mut ObjectMeta) {
+    for key in INIT_CONTAINER_ANNOTATIONS {
+        meta.annotations_mut().remove_key(key);
     }
 }
 
 /// Defaults a pod template's `metadata` and `spec`.
-pub fn default_template(template: &mut Value) {
-    drop_init_container_annotations(template);
-    if let Some(spec) = child(template, "spec") {
-        default_pod_spec(spec);
+pub fn default_template(template: &mut PodTemplateSpec) {
+    if template.is_stored() {
+        return;
     }
-}
-
-/// Defaults the `template` in a workload's spec.
-pub fn default_workload_template(workload_spec: &mut Value) {
-    if let Some(template) = child(workload_spec, "template") {
-        default_template(template);
+    if let Some(meta) = template.metadata_mut().existing() {
+        drop_init_container_annotations(meta);
     }
+    default_pod_spec(template.spec_mut().or_insert());
 }
 
 /// Upstream: `SetDefaults_PodSpec`.
-pub fn default_pod_spec(spec: &mut Value) {
+pub fn default_pod_spec(spec: &mut PodSpec) {
+    if spec.is_stored() {
+        return;
+    }
     sync_service_account_alias(spec);
-    set_default_text(spec, "dnsPolicy", "ClusterFirst");
-    set_default_text(spec, "restartPolicy", "Always");
-    set_default(spec, "securityContext", json!({}));
-    set_default(spec, "terminationGracePeriodSeconds", 30);
-    set_default_text(spec, "schedulerName", "default-scheduler");
-    for volume in items_mut(spec, "volumes") {
-        volumes::default(volume);
-    }
+    spec.dns_policy_mut().set_default("ClusterFirst");
+    spec.restart_policy_mut().set_default("Always");
+    spec.security_context_mut().or_insert();
+    spec.termination_grace_period_seconds_mut().set_default(30);
+    spec.scheduler_name_mut().set_default("default-scheduler");
+    spec.volumes_mut().items().for_each(volumes::default);
     for list in CONTAINER_LISTS {
-        for item in items_mut(spec, list) {
-            default_container(item);
-        }
+        container_list_mut(spec, list).for_each(default_container);
     }
-    resources::round_up(existing(spec, "overhead"));
-    if let Some(pod_resources) = existing(spec, "resources") {
-        resources::round_up(existing(pod_resources, "limits"));
-        resources::round_up(existing(pod_resources, "requests"));
+    resources::round_up(spec.overhead_mut().raw());
+    if let Some(requirements) = spec.resources_mut().existing() {
+        default_requirements(requirements);
     }
 }
 
 /// Keeps the deprecated `serviceAccount` equal to `serviceAccountName`.
-fn sync_service_account_alias(spec: &mut Value) {
-    let name = match (text(spec, "serviceAccountName"), text(spec, "serviceAccount")) {
-        ("", "") => return,
-        ("", old) => old,
-        (new, _) => new,
-    }
-    .to_owned();
-    set(spec, "serviceAccountName", name.as_str());
-    set(spec, "serviceAccount", name);
+fn sync_service_account_alias(spec: &mut PodSpec) {
+    let name = Value::from(match (spec.service_account_name(), spec.service_account()) {
+        (name, alias) if name == alias => return,
+        ("", name) | (name, _) => name,
+    });
+    spec.service_account_name_mut().set(name.clone());
+    spec.service_account_mut().set(name);
 }
 
 /// Defaults a regular, init or ephemeral container. Upstream: `SetDefaults_Container`.
-pub fn default_container(container: &mut Value) {
-    if !is_set(container, "imagePullPolicy") {
-        let policy = image::default_pull_policy(text(container, "image"));
-        set(container, "imagePullPolicy", policy);
+fn default_container(container: &mut Container) {
+    if container.image_pull_policy().is_empty() {
+        let policy = image::default_pull_policy(container.image());
+        container.image_pull_policy_mut().set(policy);
     }
-    set_default_text(container, "terminationMessagePath", "/dev/termination-log");
-    set_default_text(container, "terminationMessagePolicy", "File");
-    for port in items_mut(container, "ports") {
-        set_default_text(port, "protocol", "TCP");
+    container.termination_message_path_mut().set_default("/dev/termination-log");
+    container.termination_message_policy_mut().set_default("File");
+    for port in container.ports_mut().items() {
+        port.protocol_mut().set_default("TCP");
     }
-    for variable in items_mut(container, "env") {
-        if let Some(source) = existing(variable, "valueFrom") {
-            if let Some(field) = existing(source, "fieldRef") {
-                set_default_text(field, "apiVersion", "v1");
-            }
-            if let Some(file) = existing(source, "fileKeyRef") {
-                set_default(file, "optional", false);
-            }
+    for source in container.env_mut().items().filter_map(|variable| variable.value_from_mut().existing()) {
+        if let Some(field) = source.field_ref_mut().existing() {
+            field.api_version_mut().set_default("v1");
+        }
+        if let Some(file) = source.file_key_ref_mut().existing() {
+            file.optional_mut().set_default(false);
         }
     }
-    if let Some(requirements) = existing(container, "resources") {
-        resources::round_up(existing(requirements, "limits"));
-        resources::round_up(existing(requirements, "requests"));
+    if let Some(requirements) = container.resources_mut().existing() {
+        default_requirements(requirements);
     }
-    for name in ["livenessProbe", "readinessProbe", "startupProbe"] {
-        if let Some(probe) = existing(container, name) {
+    for slot in [Container::liveness_probe_mut, Container::readiness_probe_mut, Container::startup_probe_mut] {
+        if let Some(probe) = slot(container).existing() {
             default_probe(probe);
         }
     }
-    if let Some(lifecycle) = existing(container, "lifecycle") {
-        for name in ["postStart", "preStop"] {
-            if let Some(action) = existing(lifecycle, name).and_then(|handler| existing(handler, "httpGet")) {
+    if let Some(lifecycle) = container.lifecycle_mut().existing() {
+        for slot in [Lifecycle::post_start_mut, Lifecycle::pre_stop_mut] {
+            if let Some(action) = slot(lifecycle).existing().and_then(|handler| handler.http_get_mut().existing()) {
                 default_http_get(action);
             }
         }
     }
 }
 
+fn default_requirements(requirements: &mut ResourceRequirements) {
+    resources::round_up(requirements.limits_mut().raw());
+    resources::round_up(requirements.requests_mut().raw());
+}
+
 /// Upstream: `SetDefaults_Probe`.
-fn default_probe(probe: &mut Value) {
-    set_default_int(probe, "timeoutSeconds", 1);
-    set_default_int(probe, "periodSeconds", 10);
-    set_default_int(probe, "successThreshold", 1);
-    set_default_int(probe, "failureThreshold", 3);
-    if let Some(action) = existing(probe, "httpGet") {
+fn default_probe(probe: &mut Probe) {
+    probe.timeout_seconds_mut().set_default(1);
+    probe.period_seconds_mut().set_default(10);
+    probe.success_threshold_mut().set_default(1);
+    probe.failure_threshold_mut().set_default(3);
+    if let Some(action) = probe.http_get_mut().existing() {
         default_http_get(action);
     }
-    if let Some(action) = existing(probe, "grpc") {
-        set_default(action, "service", "");
+    if let Some(action) = probe.grpc_mut().existing() {
+        action.service_mut().set_default("");
     }
 }
 
 /// Upstream: `SetDefaults_HTTPGetAction`.
-fn default_http_get(action: &mut Value) {
-    set_default_text(action, "path", "/");
-    set_default_text(action, "scheme", "HTTP");
+fn default_http_get(action: &mut HTTPGetAction) {
+    action.path_mut().set_default("/");
+    action.scheme_mut().set_default("HTTP");
 }
 
 /// With `hostNetwork`, defaults each host port to the container port. Applies to Pods, not templates. Upstream:
 /// `defaultHostNetworkPorts`.
-pub fn default_host_ports(spec: &mut Value) {
-    if !flag(spec, "hostNetwork") {
+pub fn default_host_ports(spec: &mut PodSpec) {
+    if !spec.host_network() {
         return;
     }
-    for list in ["containers", "initContainers"] {
-        for port in items_mut(spec, list).iter_mut().flat_map(|container| items_mut(container, "ports")) {
-            if int(port, "hostPort").unwrap_or(0) == 0 {
-                let number = get(port, "containerPort").clone();
-                set(port, "hostPort", number);
-            }
+    for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
+        for port in container_list_mut(spec, list).flat_map(|container| container.ports_mut().items()) {
+            let number = port[ContainerPort::CONTAINER_PORT].clone();
+            port.host_port_mut().set_default(number);
         }
     }
 }
@@ -157,12 +144,13 @@ pub fn default_host_ports(spec: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kuorum_schema::json;
 
     #[test]
     fn legacy_init_container_annotations_are_dropped() {
         let annotations = json!({"pod.beta.kubernetes.io/init-containers": "[]", "a": "b"});
         let mut object = json!({"metadata": {"annotations": annotations}, "spec": {}});
-        default_template(&mut object);
+        default_template(PodTemplateSpec::of_mut(&mut object));
         assert_eq!(object["metadata"]["annotations"], json!({"a": "b"}));
     }
 }

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Entries;
+use kuorum_schema::api::core_v1::{Container, Pod, PodSpec, ResourceRequirements};
 use kuorum_schema::quantity::Quantity;
+use kuorum_schema::value::{AsKey, ToValue};
 
-use super::defaults::CONTAINER_LISTS;
-use crate::value::{child, entries, get, items, items_mut, set, text};
+use crate::pod_template::container_list_mut;
 
 /// Parses a quantity. Invalid ones, which the decoder rejects, yield `None`.
 pub fn quantity(value: &Value) -> Option<Quantity> {
@@ -17,10 +19,15 @@ pub fn quantity(value: &Value) -> Option<Quantity> {
     }
 }
 
+/// Like [`quantity`], for the text that a typed accessor returns.
+pub fn parse_quantity(text: &str) -> Option<Quantity> {
+    Quantity::parse(text).ok()
+}
+
 /// Rounds a resource list up to milli precision, the finest that Kubernetes stores. Upstream:
 /// `SetDefaults_ResourceList`.
 pub fn round_up(list: Option<&mut Value>) {
-    let Some(map) = list.and_then(Value::as_object_mut) else { return };
+    let Some(map) = list.filter(|list| !list.is_stored()).and_then(Value::as_object_mut) else { return };
     for value in map.values_mut() {
         // Only these notations can express less than a thousandth, so common values skip parsing.
         let fine = value.as_str().is_some_and(|t| t.bytes().any(|b| matches!(b, b'.' | b'n' | b'u' | b'e' | b'E')));
@@ -34,26 +41,19 @@ pub fn round_up(list: Option<&mut Value>) {
 }
 
 /// Defaults each container's missing requests to its limits. Applies to Pods, not templates.
-pub fn default_requests_from_limits(spec: &mut Value) {
-    for list in ["containers", "initContainers"] {
-        for container in items_mut(spec, list) {
-            let Some(resources) = container.get_mut("resources") else { continue };
+pub fn default_requests_from_limits(spec: &mut PodSpec) {
+    for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
+        for resources in container_list_mut(spec, list).filter_map(|container| container.resources_mut().existing()) {
             fill_requests(resources, |_| true);
         }
     }
 }
 
-fn fill_requests(resources: &mut Value, applies: impl Fn(&str) -> bool) {
-    let missing: Vec<(String, Value)> = entries(resources, "limits")
-        .filter(|(name, _)| applies(name) && get(resources, "requests").get(name).is_none())
-        .map(|(name, limit)| (name.to_owned(), limit.clone()))
-        .collect();
-    if missing.is_empty() {
-        return;
-    }
-    if let Some(requests) = child(resources, "requests") {
-        for (name, limit) in missing {
-            set(requests, &name, limit);
+fn fill_requests(resources: &mut ResourceRequirements, applies: impl Fn(&str) -> bool) {
+    let limits = resources.limits().to_value();
+    for (name, limit) in limits.as_object().into_iter().flatten() {
+        if applies(name) && !resources.requests().contains_key(name) {
+            resources.requests_mut().insert(name, limit.clone());
         }
     }
 }
@@ -61,31 +61,28 @@ fn fill_requests(resources: &mut Value, applies: impl Fn(&str) -> bool) {
 /// Defaults pod-level resources, if any are set. Huge page limits are the containers' sum. If there are limits,
 /// requests default to the containers' sum or else to the limits. Upstream: `defaultHugePagePodLimits`,
 /// `defaultPodRequests`.
-pub fn default_pod_level(spec: &mut Value) {
-    let given = get(spec, "resources");
-    if entries(given, "limits").next().is_none() && entries(given, "requests").next().is_none() {
+pub fn default_pod_level(spec: &mut PodSpec) {
+    if spec.resources().limits().is_empty() && spec.resources().requests().is_empty() {
         return;
     }
     let huge = |name: &str| name.starts_with("hugepages-");
-    let (mut limits, requests) = (aggregate(spec, "limits"), aggregate(spec, "requests"));
-    limits.retain(|name, _| huge(name) && get(given, "requests").get(name).is_none());
-    let Some(resources) = child(spec, "resources") else { return };
-    fill_from(resources, "limits", limits.into_iter());
-    if entries(resources, "limits").next().is_none() {
-        return;
-    }
-    fill_from(resources, "requests", requests.into_iter().filter(|(name, _)| is_pod_level(name) && !huge(name)));
-    fill_requests(resources, is_pod_level);
-}
-
-fn fill_from(resources: &mut Value, list: &str, totals: impl Iterator<Item = (String, Quantity)>) {
-    for (name, total) in totals {
-        if get(resources, list).get(&name).is_none()
-            && let Some(resource_list) = child(resources, list)
-        {
-            set(resource_list, &name, total.to_string());
+    let limits = aggregate(spec, ResourceRequirements::LIMITS);
+    let requests = aggregate(spec, ResourceRequirements::REQUESTS);
+    let resources = spec.resources_mut().or_insert();
+    for (name, total) in limits {
+        if huge(&name) && !resources.requests().contains_key(&name) && !resources.limits().contains_key(&name) {
+            resources.limits_mut().insert(name, total.to_string());
         }
     }
+    if resources.limits().is_empty() {
+        return;
+    }
+    for (name, total) in requests {
+        if is_pod_level(&name) && !huge(&name) && !resources.requests().contains_key(&name) {
+            resources.requests_mut().insert(name, total.to_string());
+        }
+    }
+    fill_requests(resources, is_pod_level);
 }
 
 /// Returns whether `name` is supported in pod-level resources.
@@ -95,25 +92,25 @@ pub fn is_pod_level(name: &str) -> bool {
 
 /// Sums `which` (requests or limits) over a pod: the larger of all concurrently running containers and the largest init
 /// container plus the sidecars started before it. Upstream: `AggregateContainerRequests`.
-pub fn aggregate(spec: &Value, which: &str) -> BTreeMap<String, Quantity> {
+pub fn aggregate(spec: &Value, which: impl AsKey) -> BTreeMap<String, Quantity> {
+    let spec = PodSpec::of(spec);
     let mut total: BTreeMap<String, Quantity> = BTreeMap::new();
-    for container in items(spec, "containers") {
-        add(&mut total, get(get(container, "resources"), which));
+    for container in spec.containers() {
+        add(&mut total, &container.resources()[&which]);
     }
     let mut sidecars: BTreeMap<String, Quantity> = BTreeMap::new();
     let mut largest: BTreeMap<String, Quantity> = BTreeMap::new();
-    for container in items(spec, "initContainers") {
-        let container_resources = get(get(container, "resources"), which);
-        if text(container, "restartPolicy") == "Always" {
+    for container in spec.init_containers() {
+        let container_resources = &container.resources()[&which];
+        if container.restart_policy() == Some("Always") {
             add(&mut total, container_resources);
             add(&mut sidecars, container_resources);
         } else {
             // Only the resources that this init container names are considered. For all others the sidecars' sum
             // applies, which `total` already includes.
-            let names =
-                container_resources.as_object().into_iter().flat_map(|container_resources| container_resources.keys());
-            let mut with_sidecars =
-                names.filter_map(|name| Some((name.to_string(), *sidecars.get(name.as_str())?))).collect();
+            let names = Entries::<&str>::of(container_resources).keys();
+            let mut with_sidecars: BTreeMap<_, _> =
+                names.filter_map(|name| Some((name.to_owned(), *sidecars.get(name)?))).collect();
             add(&mut with_sidecars, container_resources);
             raise_to(&mut largest, &with_sidecars);
         }
@@ -123,12 +120,9 @@ pub fn aggregate(spec: &Value, which: &str) -> BTreeMap<String, Quantity> {
 }
 
 fn add(total: &mut BTreeMap<String, Quantity>, list: &Value) {
-    for (name, value) in list.as_object().into_iter().flatten() {
+    for (name, value) in Entries::of(list).iter() {
         let Some(parsed) = quantity(value) else { continue };
-        match total.remove(name.as_str()) {
-            Some(sum) => total.insert(name.to_string(), sum + parsed),
-            None => total.insert(name.to_string(), parsed),
-        };
+        total.entry(name.to_owned()).and_modify(|sum| *sum = *sum + parsed).or_insert(parsed);
     }
 }
 
@@ -145,21 +139,21 @@ fn raise_to(total: &mut BTreeMap<String, Quantity>, floor: &BTreeMap<String, Qua
 
 /// Returns a pod's QoS class: `Guaranteed`, `Burstable` or `BestEffort`. Upstream: `ComputePodQOS`.
 pub fn qos_class(pod: &Value) -> &'static str {
-    let spec = get(pod, "spec");
-    if spec.get("resources").is_some_and(Value::is_object) {
-        return pod_level_qos(get(spec, "resources"));
+    let spec = Pod::of(pod).spec();
+    match spec.resources().present() {
+        Some(resources) => qos_class_of([resources]),
+        None => qos_class_of(spec.init_containers().iter().chain(spec.containers()).map(Container::resources)),
     }
-    let mut any = false;
-    let mut guaranteed = true;
-    for list in &CONTAINER_LISTS[..2] {
-        for container in items(spec, list) {
-            let resources = get(container, "resources");
-            for name in ["cpu", "memory"] {
-                let request = positive(get(resources, "requests").get(name));
-                let limit = positive(get(resources, "limits").get(name));
-                any |= request.is_some() || limit.is_some();
-                guaranteed &= limit.is_some() && request == limit;
-            }
+}
+
+fn qos_class_of<'a>(requirements: impl IntoIterator<Item = &'a ResourceRequirements>) -> &'static str {
+    let (mut any, mut guaranteed) = (false, true);
+    for resources in requirements {
+        for name in ["cpu", "memory"] {
+            let [request, limit] = [resources.requests(), resources.limits()]
+                .map(|list| list.get(name).and_then(parse_quantity).filter(|size| size.sign() > 0));
+            any |= request.is_some() || limit.is_some();
+            guaranteed &= limit.is_some() && request == limit;
         }
     }
     match (any, guaranteed) {
@@ -167,25 +161,6 @@ pub fn qos_class(pod: &Value) -> &'static str {
         (true, true) => "Guaranteed",
         (true, false) => "Burstable",
     }
-}
-
-fn pod_level_qos(resources: &Value) -> &'static str {
-    let (mut any, mut guaranteed) = (false, true);
-    for name in ["cpu", "memory"] {
-        let request = positive(get(resources, "requests").get(name));
-        let limit = positive(get(resources, "limits").get(name));
-        any |= request.is_some() || limit.is_some();
-        guaranteed &= limit.is_some() && request == limit;
-    }
-    match (any, guaranteed) {
-        (false, _) => "BestEffort",
-        (true, true) => "Guaranteed",
-        (true, false) => "Burstable",
-    }
-}
-
-fn positive(value: Option<&Value>) -> Option<Quantity> {
-    quantity(value?).filter(|q| q.sign() > 0)
 }
 
 #[cfg(test)]
@@ -197,7 +172,7 @@ mod tests {
     fn qos_class_follows_requests_and_limits() {
         let qos_for = |resources: Value| {
             let mut spec = json!({"containers": [{"resources": resources}]});
-            default_requests_from_limits(&mut spec);
+            default_requests_from_limits(PodSpec::of_mut(&mut spec));
             qos_class(&json!({"spec": spec}))
         };
         let all = json!({"cpu": "1", "memory": "1Gi"});
@@ -217,7 +192,7 @@ mod tests {
             json!({"limits": {"hugepages-2Mi": "2Mi"}, "requests": {"cpu": "1", "hugepages-2Mi": "2Mi"}});
         let defaulted = |resources: Value, container_resources: &Value| {
             let mut spec = json!({"containers": [{"resources": container_resources}], "resources": resources});
-            default_pod_level(&mut spec);
+            default_pod_level(PodSpec::of_mut(&mut spec));
             spec["resources"].take()
         };
         let cpu = json!({"requests": {"cpu": "1"}});

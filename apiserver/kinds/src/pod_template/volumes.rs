@@ -1,9 +1,9 @@
 //! Defaults of volume sources, shared by pods and PersistentVolumes.
 
-use kuorum_schema::{Value, json};
+use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{DownwardAPIVolumeFile, PersistentVolumeClaimSpec, ProjectedVolumeSource, Volume};
 
 use super::image;
-use crate::value::{existing, is_set, items_mut, set, set_default, set_default_text, text};
 
 /// `0644`, the mode of projected files.
 const FILE_MODE: i64 = 0o644;
@@ -11,81 +11,81 @@ const FILE_MODE: i64 = 0o644;
 const TOKEN_SECONDS: i64 = 60 * 60;
 
 /// Defaults one entry of `spec.volumes`. A volume without a source is an emptyDir. Upstream: `SetDefaults_Volume`.
-pub fn default(volume: &mut Value) {
-    let Some(map) = volume.as_object_mut() else { return };
-    if !map.iter().any(|(key, value)| key != "name" && !value.is_null()) {
-        map.insert("emptyDir".to_owned(), json!({}));
+pub fn default(volume: &mut Volume) {
+    if !volume.as_object().into_iter().flatten().any(|(key, value)| *key != Volume::NAME && !value.is_null()) {
+        volume.empty_dir_mut().or_insert();
         return;
     }
-    for (source, value) in map.iter_mut() {
-        match source.as_str() {
-            "secret" | "configMap" => set_default(value, "defaultMode", FILE_MODE),
-            "downwardAPI" => {
-                set_default(value, "defaultMode", FILE_MODE);
-                default_downward_api_items(value);
-            }
-            "projected" => default_projected(value),
-            "ephemeral" => {
-                if let Some(spec) = existing(value, "volumeClaimTemplate").and_then(|t| existing(t, "spec")) {
-                    default_claim_spec(spec);
-                }
-            }
-            "image" => {
-                if !is_set(value, "pullPolicy") {
-                    let policy = image::default_pull_policy(text(value, "reference"));
-                    set(value, "pullPolicy", policy);
-                }
-            }
-            other => default_persistent_source(other, value),
-        }
+    if let Some(source) = volume.secret_mut().existing() {
+        source.default_mode_mut().set_default(FILE_MODE);
     }
+    if let Some(source) = volume.config_map_mut().existing() {
+        source.default_mode_mut().set_default(FILE_MODE);
+    }
+    if let Some(source) = volume.downward_api_mut().existing() {
+        source.default_mode_mut().set_default(FILE_MODE);
+        source.items_mut().items().for_each(default_downward_api_file);
+    }
+    if let Some(source) = volume.projected_mut().existing() {
+        default_projected(source);
+    }
+    if let Some(source) = volume.ephemeral_mut().existing()
+        && let Some(template) = source.volume_claim_template_mut().existing()
+        && let Some(spec) = template.spec_mut().existing()
+    {
+        default_claim_spec(spec);
+    }
+    if let Some(source) = volume.image_mut().existing() {
+        let policy = image::default_pull_policy(source.reference());
+        source.pull_policy_mut().set_default(policy);
+    }
+    default_persistent_sources(volume);
 }
 
-/// Defaults a volume source that PersistentVolumes also support.
-pub fn default_persistent_source(source: &str, value: &mut Value) {
-    match source {
-        "hostPath" => set_default(value, "type", ""),
-        "iscsi" => set_default_text(value, "iscsiInterface", "default"),
-        "rbd" => {
-            set_default_text(value, "pool", "rbd");
-            set_default_text(value, "user", "admin");
-            set_default_text(value, "keyring", "/etc/ceph/keyring");
-        }
-        "azureDisk" => {
-            set_default(value, "cachingMode", "ReadWrite");
-            set_default(value, "kind", "Shared");
-            set_default(value, "fsType", "ext4");
-            set_default(value, "readOnly", false);
-        }
-        "scaleIO" => {
-            set_default_text(value, "storageMode", "ThinProvisioned");
-            set_default_text(value, "fsType", "xfs");
-        }
-        _ => {}
+/// Defaults the volume sources that PersistentVolumes also support. Their spec is cast to a volume.
+pub fn default_persistent_sources(volume: &mut Volume) {
+    if let Some(source) = volume.host_path_mut().existing() {
+        source.type_mut().set_default("");
+    }
+    if let Some(source) = volume.iscsi_mut().existing() {
+        source.iscsi_interface_mut().set_default("default");
+    }
+    if let Some(source) = volume.rbd_mut().existing() {
+        source.pool_mut().set_default("rbd");
+        source.user_mut().set_default("admin");
+        source.keyring_mut().set_default("/etc/ceph/keyring");
+    }
+    if let Some(source) = volume.azure_disk_mut().existing() {
+        source.caching_mode_mut().set_default("ReadWrite");
+        source.kind_mut().set_default("Shared");
+        source.fs_type_mut().set_default("ext4");
+        source.read_only_mut().set_default(false);
+    }
+    if let Some(source) = volume.scale_io_mut().existing() {
+        source.storage_mode_mut().set_default("ThinProvisioned");
+        source.fs_type_mut().set_default("xfs");
     }
 }
 
 /// Upstream: `SetDefaults_PersistentVolumeClaimSpec`.
 pub fn default_claim_spec(spec: &mut Value) {
-    set_default(spec, "volumeMode", "Filesystem");
+    PersistentVolumeClaimSpec::of_mut(spec).volume_mode_mut().set_default("Filesystem");
 }
 
-fn default_projected(value: &mut Value) {
-    set_default(value, "defaultMode", FILE_MODE);
-    for source in items_mut(value, "sources") {
-        if let Some(downward) = existing(source, "downwardAPI") {
-            default_downward_api_items(downward);
+fn default_projected(projected: &mut ProjectedVolumeSource) {
+    projected.default_mode_mut().set_default(FILE_MODE);
+    for source in projected.sources_mut().items() {
+        if let Some(downward) = source.downward_api_mut().existing() {
+            downward.items_mut().items().for_each(default_downward_api_file);
         }
-        if let Some(token) = existing(source, "serviceAccountToken") {
-            set_default(token, "expirationSeconds", TOKEN_SECONDS);
+        if let Some(token) = source.service_account_token_mut().existing() {
+            token.expiration_seconds_mut().set_default(TOKEN_SECONDS);
         }
     }
 }
 
-fn default_downward_api_items(source: &mut Value) {
-    for item in items_mut(source, "items") {
-        if let Some(field) = existing(item, "fieldRef") {
-            set_default_text(field, "apiVersion", "v1");
-        }
+fn default_downward_api_file(file: &mut DownwardAPIVolumeFile) {
+    if let Some(field) = file.field_ref_mut().existing() {
+        field.api_version_mut().set_default("v1");
     }
 }

@@ -4,16 +4,21 @@
 mod volumes;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::fmt;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{
+    Affinity, Container, ContainerPort, HostAlias, LocalObjectReference, Pod, PodAffinity, PodSpec, PodTemplateSpec,
+    ResourceRequirements,
+};
+use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata};
 use kuorum_schema::names;
+use kuorum_schema::value::Name;
 
-use super::defaults::CONTAINER_LISTS;
 use super::resources::quantity;
-use super::{APP_ARMOR_ANNOTATION, SECCOMP_CONTAINER, SECCOMP_POD};
 use crate::builtin::core_v1::node_labels;
 use crate::path::Path;
-use crate::value::{get, int, is_set, items, text};
+use crate::pod_template::{APP_ARMOR_ANNOTATION, SECCOMP_CONTAINER, SECCOMP_POD, all_containers};
 
 /// Non-functional annotations and their warnings.
 const REMOVED_ANNOTATIONS: [(&str, &str); 3] = [
@@ -37,21 +42,23 @@ struct PodPaths<'a> {
 
 /// Upstream: `GetWarningsForPod`.
 pub fn for_pod(pod: &Value) -> Vec<String> {
+    let pod = Pod::of(pod);
     let paths =
         PodPaths { spec: Path::new("spec"), annotations: Path::new("metadata.annotations"), in_template: false };
-    spec_and_metadata_warnings(get(pod, "metadata"), get(pod, "spec"), &paths)
+    spec_and_metadata_warnings(pod.metadata(), pod.spec(), &paths)
 }
 
 /// Upstream: `GetWarningsForPodTemplate`.
 pub fn for_template(template: &Value, path: &Path) -> Vec<String> {
+    let template = PodTemplateSpec::of(template);
     let paths =
         PodPaths { spec: path.child("spec"), annotations: path.child("metadata.annotations"), in_template: true };
-    spec_and_metadata_warnings(get(template, "metadata"), get(template, "spec"), &paths)
+    spec_and_metadata_warnings(template.metadata(), template.spec(), &paths)
 }
 
 /// Warns if an object's name is not a DNS label. `use_of_name` says where its pods use the name.
 pub fn for_name(object: &Value, use_of_name: &str) -> Option<String> {
-    let messages = names::validate_dns1123_label(text(object, "metadata.name"));
+    let messages = names::validate_dns1123_label(PartialObjectMetadata::of(object).metadata().name());
     if messages.is_empty() {
         return None;
     }
@@ -62,120 +69,121 @@ pub fn for_name(object: &Value, use_of_name: &str) -> Option<String> {
 }
 
 /// Upstream: `warningsForPodSpecAndMeta`.
-fn spec_and_metadata_warnings(meta: &Value, spec: &Value, paths: &PodPaths) -> Vec<String> {
+fn spec_and_metadata_warnings(meta: &ObjectMeta, spec: &PodSpec, paths: &PodPaths) -> Vec<String> {
     let mut warnings = Vec::new();
     let path = &paths.spec;
     warn_deprecated_labels(spec, path, &mut warnings);
     warn_spread_constraints(spec, path, &mut warnings);
-    let annotation = |key: &str| get(meta, "annotations").get(key);
+    let annotations = meta.annotations();
     for (key, message) in REMOVED_ANNOTATIONS {
-        if annotation(key).is_some() {
+        if annotations.contains_key(key) {
             warnings.push(format!("{}: {message}", paths.annotations.key(key)));
         }
     }
-    volumes::warnings(items(spec, "volumes"), &path.child("volumes"), &mut warnings);
-    warn_duplicates(items(spec, "hostAliases"), "ip", &path.child("hostAliases"), &mut warnings);
+    volumes::warnings(spec.volumes(), &path.child("volumes"), &mut warnings);
+    warn_duplicates(spec.host_aliases().iter().map(HostAlias::ip), "ip", &path.child("hostAliases"), &mut warnings);
     let secrets = path.child("imagePullSecrets");
-    warn_duplicates(items(spec, "imagePullSecrets"), "name", &secrets, &mut warnings);
-    for (i, _) in items(spec, "imagePullSecrets").iter().enumerate().filter(|(_, s)| text(s, "name").is_empty()) {
+    warn_duplicates(spec.image_pull_secrets().iter().map(LocalObjectReference::name), "name", &secrets, &mut warnings);
+    for (i, _) in spec.image_pull_secrets().iter().enumerate().filter(|(_, s)| s.name().is_empty()) {
         warnings.push(format!("{}.name: invalid empty name \"\"", secrets.index(i)));
     }
-    warn_fractional_bytes(get(spec, "overhead"), "memory", &path.child("overhead"), &mut warnings);
-    warn_fractional_bytes(get(spec, "overhead"), "ephemeral-storage", &path.child("overhead"), &mut warnings);
+    warn_fractional_bytes(spec.overhead().raw(), "memory", &path.child("overhead"), &mut warnings);
+    warn_fractional_bytes(spec.overhead().raw(), "ephemeral-storage", &path.child("overhead"), &mut warnings);
     let old_seccomp = |key: &str, warnings: &mut Vec<String>| {
-        if annotation(key).is_some() {
+        if annotations.contains_key(key) {
             let field_path = paths.annotations.key(key);
             warnings.push(format!("{field_path}: non-functional in v1.27+; use the \"seccompProfile\" field instead"));
         }
     };
-    if !get(spec, "securityContext.seccompProfile").is_object() {
+    if !spec.security_context().seccomp_profile().is_object() {
         old_seccomp(SECCOMP_POD, &mut warnings);
     }
-    for list in CONTAINER_LISTS {
-        let containers = path.child(list);
-        for (i, container) in items(spec, list).iter().enumerate() {
-            if !get(container, "securityContext.seccompProfile").is_object() {
-                old_seccomp(&format!("{SECCOMP_CONTAINER}{}", text(container, "name")), &mut warnings);
-            }
-            if paths.in_template {
-                warn_app_armor(container, meta, spec, &paths.annotations, &mut warnings);
-            }
-            self::warn_container(container, &containers.index(i), &mut warnings);
+    let annotated = |prefix: &str| annotations.keys().any(|key| key.starts_with(prefix));
+    let (has_seccomp, has_app_armor) = (annotated(SECCOMP_CONTAINER), annotated(APP_ARMOR_ANNOTATION));
+    for (list, i, container) in all_containers(spec) {
+        if has_seccomp && !container.security_context().seccomp_profile().is_object() {
+            old_seccomp(&format!("{SECCOMP_CONTAINER}{}", container.name()), &mut warnings);
         }
+        if has_app_armor && paths.in_template {
+            warn_app_armor(container, meta, spec, &paths.annotations, &mut warnings);
+        }
+        warn_container(container, &path.child(list.as_str()).index(i), &mut warnings);
     }
     warn_ports(spec, path, &mut warnings);
-    if int(spec, "terminationGracePeriodSeconds").is_some_and(|seconds| seconds < 0) {
+    if spec.termination_grace_period_seconds().is_some_and(|seconds| seconds < 0) {
         let field_path = path.child("terminationGracePeriodSeconds");
         warnings.push(format!("{field_path}: must be >= 0; negative values are invalid and will be treated as 1"));
     }
-    warn_affinity(get(spec, "affinity"), &path.child("affinity"), &mut warnings);
-    for (i, server) in items(spec, "dnsConfig.nameservers").iter().enumerate() {
+    warn_affinity(spec.affinity(), &path.child("affinity"), &mut warnings);
+    for (i, server) in spec.dns_config().nameservers().iter().enumerate() {
         let servers = path.child("dnsConfig.nameservers");
-        warnings.extend(ip_warning(server.as_str().unwrap_or(""), &servers.index(i)));
+        warnings.extend(ip_warning(server, &servers.index(i)));
     }
-    for (i, alias) in items(spec, "hostAliases").iter().enumerate() {
+    for (i, alias) in spec.host_aliases().iter().enumerate() {
         let aliases = path.child("hostAliases");
-        warnings.extend(ip_warning(text(alias, "ip"), &aliases.index(i).child("ip")));
+        warnings.extend(ip_warning(alias.ip(), &aliases.index(i).child("ip")));
     }
     warnings
 }
 
 /// Warns about deprecated node labels in node selectors and affinity.
-fn warn_deprecated_labels(spec: &Value, path: &Path, warnings: &mut Vec<String>) {
+fn warn_deprecated_labels(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
     let selector = path.child("nodeSelector");
-    for (key, _) in crate::value::entries(spec, "nodeSelector") {
+    for key in spec.node_selector().keys() {
         if let Some(message) = node_labels::deprecation_message(key) {
             warnings.push(format!("{}: {message}", selector.key(key)));
         }
     }
     let required = path.child("affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms");
-    let terms = items(spec, "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms");
+    let terms =
+        spec.affinity().node_affinity().required_during_scheduling_ignored_during_execution().node_selector_terms();
     for (i, term) in terms.iter().enumerate() {
         node_labels::term_warnings(term, false, &required.index(i), warnings);
     }
     let preferred = path.child("affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution");
-    let terms = items(spec, "affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution");
+    let terms = spec.affinity().node_affinity().preferred_during_scheduling_ignored_during_execution();
     for (i, term) in terms.iter().enumerate() {
         let field_path = preferred.index(i);
-        node_labels::term_warnings(get(term, "preference"), true, &field_path.child("preference"), warnings);
+        node_labels::term_warnings(term.preference(), true, &field_path.child("preference"), warnings);
     }
 }
 
-fn warn_spread_constraints(spec: &Value, path: &Path, warnings: &mut Vec<String>) {
+fn warn_spread_constraints(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
     let list = path.child("topologySpreadConstraints");
-    for (i, constraint) in items(spec, "topologySpreadConstraints").iter().enumerate() {
+    for (i, constraint) in spec.topology_spread_constraints().iter().enumerate() {
         let field_path = list.index(i);
-        let key = text(constraint, "topologyKey");
+        let key = constraint.topology_key();
         if let Some(message) = node_labels::deprecation_message(key) {
             warnings.push(format!("{}: {key} is {message}", field_path.child("topologyKey")));
         }
-        if get(constraint, "labelSelector").is_null() {
+        if constraint.label_selector().is_null() {
             warnings.push(format!("{}: {NO_SELECTOR}", field_path.child("labelSelector")));
         }
     }
 }
 
-fn warn_affinity(affinity: &Value, path: &Path, warnings: &mut Vec<String>) {
-    for kind in ["podAffinity", "podAntiAffinity"] {
-        for (list, term) in [
-            ("requiredDuringSchedulingIgnoredDuringExecution", ""),
-            ("preferredDuringSchedulingIgnoredDuringExecution", "podAffinityTerm."),
-        ] {
-            for (i, entry) in items(get(affinity, kind), list).iter().enumerate() {
-                let selector = format!("{term}labelSelector");
-                if get(entry, &selector).is_null() {
-                    warnings.push(format!("{path}.{kind}.{list}[{i}].{selector}: {NO_SELECTOR}"));
-                }
+fn warn_affinity(affinity: &Affinity, path: &Path, warnings: &mut Vec<String>) {
+    const REQUIRED: Name = PodAffinity::REQUIRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION;
+    const PREFERRED: Name = PodAffinity::PREFERRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION;
+    for kind in [Affinity::POD_AFFINITY, Affinity::POD_ANTI_AFFINITY] {
+        let rules = PodAffinity::of(&affinity[kind]);
+        for (i, term) in rules.required_during_scheduling_ignored_during_execution().iter().enumerate() {
+            if term.label_selector().is_null() {
+                warnings.push(format!("{path}.{kind}.{REQUIRED}[{i}].labelSelector: {NO_SELECTOR}"));
+            }
+        }
+        for (i, weighted) in rules.preferred_during_scheduling_ignored_during_execution().iter().enumerate() {
+            if weighted.pod_affinity_term().label_selector().is_null() {
+                warnings.push(format!("{path}.{kind}.{PREFERRED}[{i}].podAffinityTerm.labelSelector: {NO_SELECTOR}"));
             }
         }
     }
 }
 
-/// Warns about list items with a duplicate `key`.
-fn warn_duplicates(list: &[Value], key: &str, path: &Path, warnings: &mut Vec<String>) {
+/// Warns about duplicates among `names`, which are the `key` field of each item of a list.
+fn warn_duplicates<'a>(names: impl Iterator<Item = &'a str>, key: &str, path: &Path, warnings: &mut Vec<String>) {
     let mut seen: HashSet<&str> = HashSet::new();
-    for (i, item) in list.iter().enumerate() {
-        let name = text(item, key);
+    for (i, name) in names.enumerate() {
         if !seen.insert(name) {
             warnings.push(format!("{}: duplicate {key} {name:?}", path.index(i).child(key)));
         }
@@ -194,11 +202,17 @@ pub fn warn_fractional_bytes(list: &Value, name: &str, path: &Path, warnings: &m
 
 /// Warns about a template's AppArmor annotation that has no equivalent field. Pods are warned earlier, before the
 /// annotation is converted.
-fn warn_app_armor(container: &Value, meta: &Value, spec: &Value, annotations: &Path, warnings: &mut Vec<String>) {
-    let key = format!("{APP_ARMOR_ANNOTATION}{}", text(container, "name"));
-    let Some(annotation) = get(meta, "annotations").get(&key).and_then(Value::as_str) else { return };
-    let has_field = get(container, "securityContext.appArmorProfile").is_object();
-    let as_pod = super::app_armor_profile(annotation).as_ref() == Some(get(spec, "securityContext.appArmorProfile"));
+fn warn_app_armor(
+    container: &Container,
+    meta: &ObjectMeta,
+    spec: &PodSpec,
+    annotations: &Path,
+    warnings: &mut Vec<String>,
+) {
+    let key = format!("{APP_ARMOR_ANNOTATION}{}", container.name());
+    let Some(annotation) = meta.annotations().get(&key) else { return };
+    let has_field = container.security_context().app_armor_profile().is_object();
+    let as_pod = super::app_armor_profile(annotation).as_ref() == Some(&**spec.security_context().app_armor_profile());
     if !has_field && !as_pod {
         warnings.push(app_armor_annotation_warning(annotations, &key));
     }
@@ -209,22 +223,22 @@ pub fn app_armor_annotation_warning(annotations: &Path, key: &str) -> String {
     format!("{}: deprecated since v1.30; use the \"appArmorProfile\" field instead", annotations.key(key))
 }
 
-fn warn_container(container: &Value, path: &Path, warnings: &mut Vec<String>) {
+fn warn_container(container: &Container, path: &Path, warnings: &mut Vec<String>) {
     for name in ["memory", "ephemeral-storage"] {
-        for list in ["limits", "requests"] {
+        for list in [ResourceRequirements::LIMITS, ResourceRequirements::REQUESTS] {
             let field_path = path.child("resources");
-            warn_fractional_bytes(get(get(container, "resources"), list), name, &field_path.child(list), warnings);
+            warn_fractional_bytes(&container.resources()[list], name, &field_path.child(list.as_str()), warnings);
         }
     }
     let mut seen: HashSet<&str> = HashSet::new();
-    for (i, variable) in items(container, "env").iter().enumerate() {
-        let name = text(variable, "name");
-        let reference = format!("$({name})");
+    for (i, variable) in container.env().iter().enumerate() {
+        let name = variable.name();
         // A value such as `$(A) more` deliberately extends the earlier definition of `A`.
-        let extends = text(variable, "value").contains(&reference)
-            && text(variable, "value") != reference
-            && get(variable, "valueFrom").is_null();
-        if !seen.insert(name) && !extends {
+        let extends = || {
+            let reference = format!("$({name})");
+            variable.value().contains(&reference) && variable.value() != reference && variable.value_from().is_null()
+        };
+        if !seen.insert(name) && !extends() {
             let field_path = path.child("env");
             warnings.push(format!(
                 "{}: hides previous definition of {name:?}, which may be dropped when using apply",
@@ -235,32 +249,29 @@ fn warn_container(container: &Value, path: &Path, warnings: &mut Vec<String>) {
 }
 
 /// Warns about duplicate and overlapping ports.
-fn warn_ports(spec: &Value, path: &Path, warnings: &mut Vec<String>) {
-    let all: Vec<(String, &Value)> = CONTAINER_LISTS
-        .into_iter()
-        .flat_map(|list| items(spec, list).iter().enumerate().map(move |(i, container)| (list, i, container)))
-        .flat_map(|(list, i, container)| {
-            let ports = items(container, "ports").iter().enumerate();
-            ports.map(move |(j, port)| (format!("{path}.{list}[{i}].ports[{j}]"), port))
+fn warn_ports(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
+    let all: Vec<(PortPath, &ContainerPort)> = all_containers(spec)
+        .flat_map(|(list, container_index, container)| {
+            let ports = container.ports().iter().enumerate();
+            ports.map(move |(index, port)| (PortPath { spec: path, list, container_index, index }, port))
         })
         .collect();
-    let number = |port: &Value, key: &str| int(port, key).unwrap_or(0);
     // Earlier definitions, by container port and protocol.
     let mut by_container_port: HashMap<(i64, &str), HostPorts> = HashMap::new();
     for (i, (field_path, port)) in all.iter().enumerate() {
-        let (host_port, host_ip) = (number(port, "hostPort"), text(port, "hostIP"));
+        let (host_port, host_ip) = (port.host_port(), port.host_ip());
         if !host_ip.is_empty() && host_port == 0 {
             warnings.push(format!(
                 "{field_path}: hostIP set without hostPort: {{Name:{} HostPort:0 ContainerPort:{} Protocol:{} HostIP:{host_ip}}}",
-                text(port, "name"),
-                number(port, "containerPort"),
-                text(port, "protocol"),
+                port.name(),
+                port.container_port(),
+                port.protocol(),
             ));
         }
-        let others = by_container_port.entry((number(port, "containerPort"), text(port, "protocol"))).or_default();
+        let others = by_container_port.entry((port.container_port(), port.protocol())).or_default();
         for (earlier, other) in overlapping_ports(others, host_port, host_ip).into_iter().map(|position| &all[position])
         {
-            let (other_port, other_ip) = (number(other, "hostPort"), text(other, "hostIP"));
+            let (other_port, other_ip) = (other.host_port(), other.host_ip());
             if warnings.len() >= WARNINGS_MAX {
                 return;
             }
@@ -275,9 +286,9 @@ fn warn_ports(spec: &Value, path: &Path, warnings: &mut Vec<String>) {
         }
         others.insert((host_port, host_ip, i));
     }
-    let mut named: HashMap<&str, &str> = HashMap::new();
-    for (field_path, port) in all.iter().filter(|(_, port)| is_set(port, "name")) {
-        let name = text(port, "name");
+    let mut named: HashMap<&str, &PortPath> = HashMap::new();
+    for (field_path, port) in all.iter().filter(|(_, port)| !port.name().is_empty()) {
+        let name = port.name();
         match named.get(name) {
             Some(first) => warnings.push(format!(
                 "{field_path}: duplicate port name {name:?} with {first}, services and probes that select ports by name will use {first}"
@@ -286,6 +297,20 @@ fn warn_ports(spec: &Value, path: &Path, warnings: &mut Vec<String>) {
                 named.insert(name, field_path);
             }
         }
+    }
+}
+
+/// The path of a container port, which is formatted only for a warning.
+struct PortPath<'a> {
+    spec: &'a Path<'a>,
+    list: Name,
+    container_index: usize,
+    index: usize,
+}
+
+impl fmt::Display for PortPath<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}[{}].ports[{}]", self.spec, self.list, self.container_index, self.index)
     }
 }
 

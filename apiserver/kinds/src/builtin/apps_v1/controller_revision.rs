@@ -1,12 +1,12 @@
 //! Validation and table printer for ControllerRevision.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::apps_v1::ControllerRevision;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::table::{self, AGE, NAME};
-use crate::value::{flag, get, items, text};
 
 pub const HOOKS: Hooks = Hooks {
     validate_create: Some(validate_create),
@@ -24,33 +24,34 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |revision, now| {
-        let revision_number = get(revision, "revision").as_i64().unwrap_or(0);
+        let revision = ControllerRevision::of(revision);
         vec![
             table::name(revision),
             format_controller(revision).into(),
-            revision_number.into(),
+            revision.revision().into(),
             table::age(revision, now),
         ]
     },
 );
 
 /// Formats the controlling owner, for example `statefulset.apps/db`.
-fn format_controller(object: &Value) -> String {
-    let Some(owner) = items(object, "metadata.ownerReferences").iter().find(|o| flag(o, "controller")) else {
+fn format_controller(object: &ControllerRevision) -> String {
+    let Some(owner) = object.metadata().owner_references().iter().find(|o| o.controller() == Some(true)) else {
         return "<none>".to_owned();
     };
-    let kind = text(owner, "kind").to_lowercase();
-    match text(owner, "apiVersion").split_once('/') {
-        Some((group, _)) => format!("{kind}.{group}/{}", text(owner, "name")),
-        None => format!("{kind}/{}", text(owner, "name")),
+    let kind = owner.kind().to_lowercase();
+    match owner.api_version().split_once('/') {
+        Some((group, _)) => format!("{kind}.{group}/{}", owner.name()),
+        None => format!("{kind}/{}", owner.name()),
     }
 }
 
 /// Upstream: `ValidateControllerRevisionCreate`.
 fn validate_create(revision: &Value, _: &Context) -> Errors {
+    let revision = ControllerRevision::of(revision);
     let mut errors = Errors::new();
     validate_revision(revision, &mut errors);
-    match get(revision, "data") {
+    match revision.data() {
         Value::Null => errors.push(FieldError::required("data", "data is mandatory")),
         Value::Object(_) => {}
         _ => errors.push(FieldError::required("data", "data must be a valid JSON object")),
@@ -58,19 +59,20 @@ fn validate_create(revision: &Value, _: &Context) -> Errors {
     errors
 }
 
-fn validate_revision(revision: &Value, errors: &mut Errors) {
-    if get(revision, "revision").as_i64().is_some_and(|n| n < 0) {
+fn validate_revision(revision: &ControllerRevision, errors: &mut Errors) {
+    if revision.revision() < 0 {
         let detail = "must be greater than or equal to 0";
-        errors.push(FieldError::invalid("revision", get(revision, "revision"), detail));
+        errors.push(FieldError::invalid("revision", &revision.revision().into(), detail));
     }
 }
 
 /// Upstream: `ValidateControllerRevisionUpdate`.
 fn validate_update(new: &Value, old: &Value, _: &Context) -> Errors {
+    let new = ControllerRevision::of(new);
     let mut errors = Errors::new();
     validate_revision(new, &mut errors);
-    if get(new, "data") != get(old, "data") {
-        errors.push(FieldError::invalid("data", get(new, "data"), "field is immutable"));
+    if new.data() != ControllerRevision::of(old).data() {
+        errors.push(FieldError::invalid("data", new.data(), "field is immutable"));
     }
     errors
 }

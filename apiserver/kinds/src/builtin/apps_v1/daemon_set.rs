@@ -1,6 +1,7 @@
 //! Defaulting, validation, strategy hooks and table printer for DaemonSet.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::apps_v1::{DaemonSet, DaemonSetSpec, DaemonSetStatus, DaemonSetUpdateStrategy};
 
 use super::workload::{self, SPEC_PATH};
 use crate::field::{Errors, FieldError};
@@ -8,7 +9,7 @@ use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::pod_template::defaults;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
 use crate::validators::{int_or_percent_value, non_negative, validate_int_or_percent, validate_max_100_percent};
-use crate::value::{child, deep_equal, get, set, set_default, set_default_text, text};
+use crate::value::deep_equal;
 
 /// Annotation that counts template changes. It carries the `templateGeneration` field of extensions/v1beta1.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
@@ -19,10 +20,10 @@ pub const HOOKS: Hooks = Hooks {
     prepare_update: Some(prepare_update),
     validate_create: Some(validate_create),
     validate_update: Some(validate_update),
-    fill_zero_values: Some(|set| set_template_generation(set, 0)),
+    fill_zero_values: Some(|set| set_template_generation(DaemonSet::of_mut(set), 0)),
     table: Some(TABLE),
     pod_template: Some("spec.template"),
-    template_revision: template_generation,
+    template_revision: |set| template_generation(DaemonSet::of(set)),
     ..Hooks::NONE
 };
 
@@ -43,122 +44,125 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::field("Selector", "string", "io.k8s.api.apps.v1.DaemonSetSpec", "selector").wide(),
     ],
     |set, now| {
-        let [names, images] = table::containers(set, "spec.template.spec");
+        let set = DaemonSet::of(set);
+        let status = set.status();
+        let [names, images] = table::containers(set.spec().template());
         vec![
             table::name(set),
-            table::count(set, "status.desiredNumberScheduled"),
-            table::count(set, "status.currentNumberScheduled"),
-            table::count(set, "status.numberReady"),
-            table::count(set, "status.updatedNumberScheduled"),
-            table::count(set, "status.numberAvailable"),
-            table::labels(set, "spec.template.spec.nodeSelector").into(),
+            status.desired_number_scheduled().into(),
+            status.current_number_scheduled().into(),
+            status.number_ready().into(),
+            status.updated_number_scheduled().into(),
+            status.number_available().into(),
+            table::labels(set.spec().template().spec().node_selector()).into(),
             table::age(set, now),
             names,
             images,
-            table::label_selector(set, "spec.selector").into(),
+            table::label_selector(set.spec().selector()).into(),
         ]
     },
 );
 
 /// Upstream: `SetDefaults_DaemonSet`.
 fn default(daemon_set: &mut Value) {
+    let daemon_set = DaemonSet::of_mut(daemon_set);
     // Upstream's conversion always writes the annotation, so a missing value means 0.
-    if get(daemon_set, "metadata.annotations").get(TEMPLATE_GENERATION).is_none() {
+    if !daemon_set.metadata().annotations().contains_key(TEMPLATE_GENERATION) {
         set_template_generation(daemon_set, 0);
     }
-    let Some(spec) = child(daemon_set, "spec") else { return };
-    if let Some(strategy) = child(spec, "updateStrategy") {
-        set_default_text(strategy, "type", "RollingUpdate");
-        if text(strategy, "type") == "RollingUpdate"
-            && let Some(rolling) = child(strategy, "rollingUpdate")
-        {
-            set_default(rolling, "maxUnavailable", 1);
-            set_default(rolling, "maxSurge", 0);
-        } else if let Some(rolling) = crate::value::existing(strategy, "rollingUpdate") {
-            // These fields are not pointers in upstream's internal type, so unset values round-trip as zero.
-            set_default(rolling, "maxUnavailable", 0);
-            set_default(rolling, "maxSurge", 0);
-        }
+    let spec = daemon_set.spec_mut().or_insert();
+    if spec.is_stored() {
+        return;
     }
-    set_default(spec, "revisionHistoryLimit", 10);
-    defaults::default_workload_template(spec);
+    let strategy = spec.update_strategy_mut().or_insert();
+    strategy.type_mut().set_default("RollingUpdate");
+    if strategy.r#type() == "RollingUpdate" {
+        strategy.rolling_update_mut().or_insert().max_unavailable_mut().set_default(1);
+    }
+    if let Some(rolling) = strategy.rolling_update_mut().existing() {
+        // These fields are not pointers in upstream's internal type, so unset values round-trip as zero.
+        rolling.max_unavailable_mut().set_default(0);
+        rolling.max_surge_mut().set_default(0);
+    }
+    spec.revision_history_limit_mut().set_default(10);
+    defaults::default_template(spec.template_mut().or_insert());
 }
 
-fn template_generation(daemon_set: &Value) -> i64 {
-    let annotation = get(daemon_set, "metadata.annotations").get(TEMPLATE_GENERATION);
-    annotation.and_then(Value::as_str).and_then(|text| text.parse().ok()).unwrap_or(0)
+fn template_generation(daemon_set: &DaemonSet) -> i64 {
+    let annotation = daemon_set.metadata().annotations().get(TEMPLATE_GENERATION);
+    annotation.and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
-fn set_template_generation(daemon_set: &mut Value, generation: i64) {
-    if let Some(meta) = child(daemon_set, "metadata")
-        && let Some(annotations) = child(meta, "annotations")
-    {
-        set(annotations, TEMPLATE_GENERATION, generation.to_string());
-    }
+fn set_template_generation(daemon_set: &mut DaemonSet, generation: i64) {
+    daemon_set.metadata_mut().or_insert().annotations_mut().insert(TEMPLATE_GENERATION, generation.to_string());
 }
 
 fn prepare_create(daemon_set: &mut Value, _: &Context) {
+    let daemon_set = DaemonSet::of_mut(daemon_set);
     set_template_generation(daemon_set, template_generation(daemon_set).max(1));
 }
 
 fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
-    let changed = context.subresource.is_empty() && !deep_equal(get(new, "spec.template"), get(old, "spec.template"));
+    let (new, old) = (DaemonSet::of_mut(new), DaemonSet::of(old));
+    let changed = context.subresource.is_empty() && !deep_equal(new.spec().template(), old.spec().template());
     set_template_generation(new, template_generation(old) + i64::from(changed));
 }
 
 /// Upstream: `ValidateDaemonSet`.
 fn validate_create(set: &Value, _: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(set, &mut errors);
+    validate_spec(DaemonSet::of(set), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateDaemonSetUpdate`, `ValidateDaemonSetStatusUpdate`.
 fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
+    let (new, old) = (DaemonSet::of(new), DaemonSet::of(old));
     let mut errors = Errors::new();
     if context.subresource == "status" {
         let counters = [
-            "currentNumberScheduled",
-            "numberMisscheduled",
-            "desiredNumberScheduled",
-            "numberReady",
-            "observedGeneration",
-            "updatedNumberScheduled",
-            "numberAvailable",
-            "numberUnavailable",
-            "collisionCount",
+            DaemonSetStatus::CURRENT_NUMBER_SCHEDULED,
+            DaemonSetStatus::NUMBER_MISSCHEDULED,
+            DaemonSetStatus::DESIRED_NUMBER_SCHEDULED,
+            DaemonSetStatus::NUMBER_READY,
+            DaemonSetStatus::OBSERVED_GENERATION,
+            DaemonSetStatus::UPDATED_NUMBER_SCHEDULED,
+            DaemonSetStatus::NUMBER_AVAILABLE,
+            DaemonSetStatus::NUMBER_UNAVAILABLE,
+            DaemonSetStatus::COLLISION_COUNT,
         ];
-        workload::validate_status_counters(new, &counters, &[], &mut errors);
-        workload::validate_collision_count(new, old, &mut errors);
+        let status = new.status();
+        workload::validate_status_counters(status, &counters, &[], &mut errors);
+        workload::validate_collision_count(status.collision_count(), old.status().collision_count(), &mut errors);
         return errors;
     }
-    workload::validate_selector_unchanged(new, old, &mut errors);
+    workload::validate_selector_unchanged(new.spec().selector(), old.spec().selector(), &mut errors);
     validate_spec(new, &mut errors);
     errors
 }
 
 /// Upstream: `ValidateDaemonSetSpec`.
-fn validate_spec(set: &Value, errors: &mut Errors) {
-    let spec = get(set, "spec");
-    workload::validate_selector(set, "daemonset", false, errors);
-    if crate::label_selector::is_valid(get(spec, "selector")) {
-        workload::validate_template_labels(set, errors);
+fn validate_spec(set: &DaemonSet, errors: &mut Errors) {
+    let spec = set.spec();
+    workload::validate_selector(spec.selector(), "daemonset", false, errors);
+    if crate::label_selector::is_valid(spec.selector()) {
+        workload::validate_template_labels(spec.selector(), spec.template(), errors);
     }
-    workload::validate_template(set, "DaemonSet", errors);
-    non_negative(spec, "minReadySeconds", &SPEC_PATH, errors);
-    validate_update_strategy(get(spec, "updateStrategy"), errors);
-    non_negative(spec, "revisionHistoryLimit", &SPEC_PATH, errors);
+    workload::validate_template(spec.template(), "DaemonSet", errors);
+    non_negative(spec, DaemonSetSpec::MIN_READY_SECONDS, &SPEC_PATH, errors);
+    validate_update_strategy(spec.update_strategy(), errors);
+    non_negative(spec, DaemonSetSpec::REVISION_HISTORY_LIMIT, &SPEC_PATH, errors);
 }
 
 /// Upstream: `ValidateDaemonSetUpdateStrategy`.
-fn validate_update_strategy(strategy: &Value, errors: &mut Errors) {
+fn validate_update_strategy(strategy: &DaemonSetUpdateStrategy, errors: &mut Errors) {
     let path = SPEC_PATH.child("updateStrategy");
-    match text(strategy, "type") {
+    match strategy.r#type() {
         "OnDelete" => {}
         "RollingUpdate" => {
-            let rolling = get(strategy, "rollingUpdate");
+            let rolling = strategy.rolling_update();
             let path = path.child("rollingUpdate");
-            let (unavailable, surge) = (get(rolling, "maxUnavailable"), get(rolling, "maxSurge"));
+            let (unavailable, surge) = (rolling.max_unavailable(), rolling.max_surge());
             let (unavailable_path, surge_path) = (path.child("maxUnavailable"), path.child("maxSurge"));
             validate_int_or_percent(unavailable, unavailable_path, errors);
             validate_int_or_percent(surge, surge_path, errors);

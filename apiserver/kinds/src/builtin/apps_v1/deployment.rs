@@ -1,6 +1,7 @@
 //! Defaulting, validation, strategy hooks and table printer for Deployment.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::apps_v1::{Deployment, DeploymentSpec, DeploymentStatus, DeploymentStrategy};
 
 use super::workload::{self, SPEC_PATH};
 use crate::field::{Errors, FieldError};
@@ -8,16 +9,14 @@ use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::pod_template::defaults;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
 use crate::validators::{int_or_percent_value, non_negative, validate_int_or_percent, validate_max_100_percent};
-use crate::value::{child, copy_field, deep_equal, equal, get, int, set_default, set_default_text, text};
+use crate::value::{deep_equal, equal};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
     prepare_update: Some(|new, old, context: &Context| {
         // A status update cannot change a Deployment's labels.
-        if context.subresource == "status"
-            && let Some(meta) = child(new, "metadata")
-        {
-            copy_field(meta, get(old, "metadata"), "labels");
+        if context.subresource == "status" {
+            Deployment::of_mut(new).metadata_mut().or_insert().labels_mut().copy_from(Deployment::of(old).metadata());
         }
     }),
     desired_state_changed: Some(desired_state_changed),
@@ -44,93 +43,111 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::field("Selector", "string", "io.k8s.api.apps.v1.DeploymentSpec", "selector").wide(),
     ],
     |deployment, now| {
-        let [names, images] = table::containers(deployment, "spec.template.spec");
-        let ready = int(deployment, "status.readyReplicas").unwrap_or(0);
-        let desired = int(deployment, "spec.replicas").unwrap_or(0);
+        let deployment = Deployment::of(deployment);
+        let [names, images] = table::containers(deployment.spec().template());
+        let ready = deployment.status().ready_replicas();
+        let desired = deployment.spec().replicas().unwrap_or(0);
         vec![
             table::name(deployment),
             format!("{ready}/{desired}").into(),
-            table::count(deployment, "status.updatedReplicas"),
-            table::count(deployment, "status.availableReplicas"),
+            deployment.status().updated_replicas().into(),
+            deployment.status().available_replicas().into(),
             table::age(deployment, now),
             names,
             images,
-            table::label_selector(deployment, "spec.selector").into(),
+            table::label_selector(deployment.spec().selector()).into(),
         ]
     },
 );
 
 /// Upstream: `SetDefaults_Deployment`.
 fn default(deployment: &mut Value) {
-    let Some(spec) = child(deployment, "spec") else { return };
-    set_default(spec, "replicas", 1);
-    if let Some(strategy) = child(spec, "strategy") {
-        set_default_text(strategy, "type", "RollingUpdate");
-        if text(strategy, "type") == "RollingUpdate"
-            && let Some(rolling) = child(strategy, "rollingUpdate")
-        {
-            set_default(rolling, "maxUnavailable", "25%");
-            set_default(rolling, "maxSurge", "25%");
-        }
+    let spec = Deployment::of_mut(deployment).spec_mut().or_insert();
+    if spec.is_stored() {
+        return;
     }
-    set_default(spec, "revisionHistoryLimit", 10);
-    set_default(spec, "progressDeadlineSeconds", 600);
-    defaults::default_workload_template(spec);
+    spec.replicas_mut().set_default(1);
+    let strategy = spec.strategy_mut().or_insert();
+    strategy.type_mut().set_default("RollingUpdate");
+    if strategy.r#type() == "RollingUpdate" {
+        let rolling = strategy.rolling_update_mut().or_insert();
+        rolling.max_unavailable_mut().set_default("25%");
+        rolling.max_surge_mut().set_default("25%");
+    }
+    spec.revision_history_limit_mut().set_default(10);
+    spec.progress_deadline_seconds_mut().set_default(600);
+    defaults::default_template(spec.template_mut().or_insert());
 }
 
 /// Annotation changes also bump the generation, because the controller copies annotations to ReplicaSets.
 fn desired_state_changed(new: &Value, old: &Value) -> bool {
-    !deep_equal(get(new, "spec"), get(old, "spec"))
-        || !equal(get(new, "metadata.annotations"), get(old, "metadata.annotations"))
+    let (new, old) = (Deployment::of(new), Deployment::of(old));
+    !deep_equal(new.spec(), old.spec())
+        || !equal(new.metadata().annotations().raw(), old.metadata().annotations().raw())
 }
 
 /// Upstream: `ValidateDeployment`.
 fn validate_create(deployment: &Value, _: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(deployment, &mut errors);
+    validate_spec(Deployment::of(deployment), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateDeploymentUpdate`, `ValidateDeploymentStatusUpdate`.
 fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
+    let (new, old) = (Deployment::of(new), Deployment::of(old));
     let mut errors = Errors::new();
     if context.subresource == "status" {
         let counters = [
-            "observedGeneration",
-            "replicas",
-            "updatedReplicas",
-            "readyReplicas",
-            "availableReplicas",
-            "unavailableReplicas",
-            "terminatingReplicas",
-            "collisionCount",
+            DeploymentStatus::OBSERVED_GENERATION,
+            DeploymentStatus::REPLICAS,
+            DeploymentStatus::UPDATED_REPLICAS,
+            DeploymentStatus::READY_REPLICAS,
+            DeploymentStatus::AVAILABLE_REPLICAS,
+            DeploymentStatus::UNAVAILABLE_REPLICAS,
+            DeploymentStatus::TERMINATING_REPLICAS,
+            DeploymentStatus::COLLISION_COUNT,
         ];
-        let capped = ["updatedReplicas", "readyReplicas", "availableReplicas"];
-        workload::validate_status_counters(new, &counters, &capped, &mut errors);
-        workload::validate_available_replicas(new, "cannot be greater than readyReplicas", &mut errors);
-        workload::validate_collision_count(new, old, &mut errors);
+        let capped = [
+            DeploymentStatus::UPDATED_REPLICAS,
+            DeploymentStatus::READY_REPLICAS,
+            DeploymentStatus::AVAILABLE_REPLICAS,
+        ];
+        let status = new.status();
+        workload::validate_status_counters(status, &counters, &capped, &mut errors);
+        workload::validate_available_replicas(
+            status.available_replicas(),
+            status.ready_replicas(),
+            "cannot be greater than readyReplicas",
+            &mut errors,
+        );
+        workload::validate_collision_count(status.collision_count(), old.status().collision_count(), &mut errors);
         return errors;
     }
     validate_spec(new, &mut errors);
-    workload::validate_selector_unchanged(new, old, &mut errors);
+    workload::validate_selector_unchanged(new.spec().selector(), old.spec().selector(), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateDeploymentSpec`.
-fn validate_spec(deployment: &Value, errors: &mut Errors) {
-    let spec = get(deployment, "spec");
-    non_negative(spec, "replicas", &SPEC_PATH, errors);
-    workload::validate_selector(deployment, "deployment", true, errors);
-    if !workload::report_invalid_selector(deployment, "invalid label selector", errors) {
-        workload::validate_template_labels(deployment, errors);
-        workload::validate_template(deployment, "ReplicaSet", errors);
+fn validate_spec(deployment: &Deployment, errors: &mut Errors) {
+    let spec = deployment.spec();
+    non_negative(spec, DeploymentSpec::REPLICAS, &SPEC_PATH, errors);
+    workload::validate_selector(spec.selector(), "deployment", true, errors);
+    if !workload::report_invalid_selector(spec.selector(), "invalid label selector", errors) {
+        workload::validate_template_labels(spec.selector(), spec.template(), errors);
+        workload::validate_template(spec.template(), "ReplicaSet", errors);
     }
-    validate_strategy(get(spec, "strategy"), errors);
-    for key in ["minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds"] {
+    validate_strategy(spec.strategy(), errors);
+    for key in [
+        DeploymentSpec::MIN_READY_SECONDS,
+        DeploymentSpec::REVISION_HISTORY_LIMIT,
+        DeploymentSpec::PROGRESS_DEADLINE_SECONDS,
+    ] {
         non_negative(spec, key, &SPEC_PATH, errors);
     }
-    if let Some(deadline) = int(spec, "progressDeadlineSeconds")
-        && deadline <= int(spec, "minReadySeconds").unwrap_or(0)
+    if let Some(deadline) = spec.progress_deadline_seconds()
+        && deadline <= spec.min_ready_seconds()
     {
         let detail = "must be greater than minReadySeconds";
         errors.push(FieldError::invalid(SPEC_PATH.child("progressDeadlineSeconds"), &deadline.into(), detail));
@@ -138,10 +155,10 @@ fn validate_spec(deployment: &Value, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateDeploymentStrategy`.
-fn validate_strategy(strategy: &Value, errors: &mut Errors) {
+fn validate_strategy(strategy: &DeploymentStrategy, errors: &mut Errors) {
     let path = SPEC_PATH.child("strategy");
-    let rolling = get(strategy, "rollingUpdate");
-    match text(strategy, "type") {
+    let rolling = strategy.rolling_update();
+    match strategy.r#type() {
         "Recreate" => {
             if rolling.is_object() {
                 let detail = "may not be specified when strategy `type` is 'Recreate'";
@@ -150,7 +167,7 @@ fn validate_strategy(strategy: &Value, errors: &mut Errors) {
         }
         "RollingUpdate" => {
             let path = path.child("rollingUpdate");
-            let (unavailable, surge) = (get(rolling, "maxUnavailable"), get(rolling, "maxSurge"));
+            let (unavailable, surge) = (rolling.max_unavailable(), rolling.max_surge());
             validate_int_or_percent(unavailable, path.child("maxUnavailable"), errors);
             validate_int_or_percent(surge, path.child("maxSurge"), errors);
             if int_or_percent_value(unavailable) == 0 && int_or_percent_value(surge) == 0 {

@@ -1,6 +1,7 @@
 //! Defaulting, validation, strategy hooks and table printer for ReplicaSet.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::apps_v1::{ReplicaSet, ReplicaSetSpec, ReplicaSetStatus};
 
 use super::workload::{self, SPEC_PATH};
 use crate::field::Errors;
@@ -8,7 +9,6 @@ use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::pod_template::defaults;
 use crate::table;
 use crate::validators::non_negative;
-use crate::value::{child, set_default};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -26,15 +26,17 @@ const SPEC: &str = "io.k8s.api.apps.v1.ReplicaSetSpec";
 const STATUS: &str = "io.k8s.api.apps.v1.ReplicaSetStatus";
 
 const TABLE: TablePrinter = TablePrinter::new(&table::replica_columns(SPEC, STATUS), |set, now| {
-    table::replica_cells(set, now, table::label_selector(set, "spec.selector"))
+    table::replica_cells(set, now, table::label_selector(ReplicaSet::of(set).spec().selector()))
 });
 
 /// Upstream: `SetDefaults_ReplicaSet`.
 fn default(replica_set: &mut Value) {
-    if let Some(spec) = child(replica_set, "spec") {
-        set_default(spec, "replicas", 1);
-        defaults::default_workload_template(spec);
+    let spec = ReplicaSet::of_mut(replica_set).spec_mut().or_insert();
+    if spec.is_stored() {
+        return;
     }
+    spec.replicas_mut().set_default(1);
+    defaults::default_template(spec.template_mut().or_insert());
 }
 
 fn prepare_create(replica_set: &mut Value, _: &Context) {
@@ -44,40 +46,51 @@ fn prepare_create(replica_set: &mut Value, _: &Context) {
 /// Upstream: `ValidateReplicaSet`.
 fn validate_create(set: &Value, _: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(set, &mut errors);
+    validate_spec(ReplicaSet::of(set), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateReplicaSetUpdate`, `ValidateReplicaSetStatusUpdate`.
 fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
+    let new = ReplicaSet::of(new);
     let mut errors = Errors::new();
     if context.subresource == "status" {
         let counters = [
-            "replicas",
-            "fullyLabeledReplicas",
-            "readyReplicas",
-            "availableReplicas",
-            "terminatingReplicas",
-            "observedGeneration",
+            ReplicaSetStatus::REPLICAS,
+            ReplicaSetStatus::FULLY_LABELED_REPLICAS,
+            ReplicaSetStatus::READY_REPLICAS,
+            ReplicaSetStatus::AVAILABLE_REPLICAS,
+            ReplicaSetStatus::TERMINATING_REPLICAS,
+            ReplicaSetStatus::OBSERVED_GENERATION,
         ];
-        let capped = ["fullyLabeledReplicas", "readyReplicas", "availableReplicas"];
-        workload::validate_status_counters(new, &counters, &capped, &mut errors);
-        workload::validate_available_replicas(new, "cannot be greater than readyReplicas", &mut errors);
+        let capped = [
+            ReplicaSetStatus::FULLY_LABELED_REPLICAS,
+            ReplicaSetStatus::READY_REPLICAS,
+            ReplicaSetStatus::AVAILABLE_REPLICAS,
+        ];
+        let status = new.status();
+        workload::validate_status_counters(status, &counters, &capped, &mut errors);
+        workload::validate_available_replicas(
+            status.available_replicas(),
+            status.ready_replicas(),
+            "cannot be greater than readyReplicas",
+            &mut errors,
+        );
         return errors;
     }
     validate_spec(new, &mut errors);
-    workload::validate_selector_unchanged(new, old, &mut errors);
+    workload::validate_selector_unchanged(new.spec().selector(), ReplicaSet::of(old).spec().selector(), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateReplicaSetSpec`.
-fn validate_spec(set: &Value, errors: &mut Errors) {
-    let spec = crate::value::get(set, "spec");
-    non_negative(spec, "replicas", &SPEC_PATH, errors);
-    non_negative(spec, "minReadySeconds", &SPEC_PATH, errors);
-    workload::validate_selector(set, "deployment", true, errors);
-    if !workload::report_invalid_selector(set, "invalid label selector", errors) {
-        workload::validate_template_labels(set, errors);
-        workload::validate_template(set, "ReplicaSet", errors);
+fn validate_spec(set: &ReplicaSet, errors: &mut Errors) {
+    let spec = set.spec();
+    non_negative(spec, ReplicaSetSpec::REPLICAS, &SPEC_PATH, errors);
+    non_negative(spec, ReplicaSetSpec::MIN_READY_SECONDS, &SPEC_PATH, errors);
+    workload::validate_selector(spec.selector(), "deployment", true, errors);
+    if !workload::report_invalid_selector(spec.selector(), "invalid label selector", errors) {
+        workload::validate_template_labels(spec.selector(), spec.template(), errors);
+        workload::validate_template(spec.template(), "ReplicaSet", errors);
     }
 }

@@ -2,6 +2,12 @@
 
 use std::collections::HashSet;
 
+use kuorum_schema::api::apps_v1::{
+    RollingUpdateStatefulSetStrategy, StatefulSet, StatefulSetOrdinals,
+    StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec, StatefulSetStatus, StatefulSetUpdateStrategy,
+};
+use kuorum_schema::api::core_v1::{PodTemplateSpec, Volume};
+use kuorum_schema::value::{Name, ToValue};
 use kuorum_schema::{Value, json};
 
 use super::workload::{self, SPEC_PATH};
@@ -11,12 +17,12 @@ use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::pod_template::{defaults, validate};
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
 use crate::validators::non_negative;
-use crate::value::{child, deep_equal, existing, get, int, items, items_mut, set, set_default, set_default_text, text};
+use crate::value::deep_equal;
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
-    prepare_create: Some(|set, _| drop_disabled(set, None)),
-    prepare_update: Some(|new, old, _| drop_disabled(new, Some(old))),
+    prepare_create: Some(|set, _| drop_disabled(StatefulSet::of_mut(set), None)),
+    prepare_update: Some(|new, old, _| drop_disabled(StatefulSet::of_mut(new), Some(StatefulSet::of(old)))),
     validate_create: Some(validate_create),
     validate_update: Some(validate_update),
     warnings: Some(warnings),
@@ -30,57 +36,58 @@ pub const HOOKS: Hooks = Hooks {
 const TABLE: TablePrinter = TablePrinter::new(
     &[NAME, table::column("Ready", "string", "Number of the pod with ready state"), AGE, CONTAINERS, IMAGES],
     |set, now| {
-        let [names, images] = table::containers(set, "spec.template.spec");
-        let ready = int(set, "status.readyReplicas").unwrap_or(0);
-        let desired = int(set, "spec.replicas").unwrap_or(0);
+        let set = StatefulSet::of(set);
+        let [names, images] = table::containers(set.spec().template());
+        let ready = set.status().ready_replicas();
+        let desired = set.spec().replicas().unwrap_or(0);
         vec![table::name(set), format!("{ready}/{desired}").into(), table::age(set, now), names, images]
     },
 );
 
 /// Upstream: `SetDefaults_StatefulSet`.
 fn default(stateful_set: &mut Value) {
-    let Some(spec) = child(stateful_set, "spec") else { return };
-    set_default_text(spec, "podManagementPolicy", "OrderedReady");
-    if let Some(strategy) = child(spec, "updateStrategy") {
-        // `rollingUpdate` is created only when the type is defaulted too.
-        if text(strategy, "type").is_empty() {
-            set(strategy, "type", "RollingUpdate");
-            child(strategy, "rollingUpdate");
-        }
-        if text(strategy, "type") == "RollingUpdate"
-            && let Some(rolling) = existing(strategy, "rollingUpdate")
-        {
-            set_default(rolling, "partition", 0);
-        }
+    let spec = StatefulSet::of_mut(stateful_set).spec_mut().or_insert();
+    if spec.is_stored() {
+        return;
     }
-    if let Some(retention) = child(spec, "persistentVolumeClaimRetentionPolicy") {
-        set_default_text(retention, "whenDeleted", "Retain");
-        set_default_text(retention, "whenScaled", "Retain");
+    spec.pod_management_policy_mut().set_default("OrderedReady");
+    let strategy = spec.update_strategy_mut().or_insert();
+    // `rollingUpdate` is created only when the type is defaulted too.
+    if strategy.r#type().is_empty() {
+        strategy.type_mut().set("RollingUpdate");
+        strategy.rolling_update_mut().or_insert();
     }
-    set_default(spec, "replicas", 1);
-    set_default(spec, "revisionHistoryLimit", 10);
-    defaults::default_workload_template(spec);
-    for claim in items_mut(spec, "volumeClaimTemplates") {
+    if strategy.r#type() == "RollingUpdate"
+        && let Some(rolling) = strategy.rolling_update_mut().existing()
+    {
+        rolling.partition_mut().set_default(0);
+    }
+    let retention = spec.persistent_volume_claim_retention_policy_mut().or_insert();
+    retention.when_deleted_mut().set_default("Retain");
+    retention.when_scaled_mut().set_default("Retain");
+    spec.replicas_mut().set_default(1);
+    spec.revision_history_limit_mut().set_default(10);
+    defaults::default_template(spec.template_mut().or_insert());
+    for claim in spec.volume_claim_templates_mut().items() {
         persistent_volume_claim::default(claim);
-        set(claim, "apiVersion", "v1");
-        set(claim, "kind", "PersistentVolumeClaim");
-        if !claim.get("metadata").is_some_and(Value::is_object) {
-            set(claim, "metadata", json!({}));
-        }
+        claim.api_version_mut().set("v1");
+        claim.kind_mut().set("PersistentVolumeClaim");
+        claim.metadata_mut().or_insert();
     }
 }
 
 /// Upstream: `WarningsOnCreate`, `WarningsOnUpdate`.
 fn warnings(set: &Value, old: Option<&Value>) -> Vec<String> {
+    let set = StatefulSet::of(set);
     let mut warnings = Vec::new();
     let list = SPEC_PATH.child("volumeClaimTemplates");
-    for (i, claim) in items(set, "spec.volumeClaimTemplates").iter().enumerate() {
+    for (i, claim) in set.spec().volume_claim_templates().iter().enumerate() {
         let path = list.index(i);
         // kube-apiserver uses a different field path on update.
         let path = if old.is_some() { path.child("Spec") } else { path };
-        persistent_volume_claim::spec_warnings(get(claim, "spec"), &path, &mut warnings);
+        persistent_volume_claim::spec_warnings(claim.spec(), &path, &mut warnings);
     }
-    if int(set, "spec.revisionHistoryLimit").is_some_and(|limit| limit < 0) {
+    if set.spec().revision_history_limit().is_some_and(|limit| limit < 0) {
         warnings.push(
             "spec.revisionHistoryLimit: a negative value retains all historical revisions; a value >= 0 is recommended"
                 .to_owned(),
@@ -92,46 +99,58 @@ fn warnings(set: &Value, old: Option<&Value>) -> Vec<String> {
 /// Upstream: `ValidateStatefulSet`.
 fn validate_create(set: &Value, _: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(set, true, &mut errors);
+    validate_spec(StatefulSet::of(set), true, &mut errors);
     errors
 }
 
 /// The spec fields that an update may change.
-const MUTABLE: [&str; 7] = [
-    "replicas",
-    "ordinals",
-    "template",
-    "updateStrategy",
-    "revisionHistoryLimit",
-    "persistentVolumeClaimRetentionPolicy",
-    "minReadySeconds",
+const MUTABLE: [Name; 7] = [
+    StatefulSetSpec::REPLICAS,
+    StatefulSetSpec::ORDINALS,
+    StatefulSetSpec::TEMPLATE,
+    StatefulSetSpec::UPDATE_STRATEGY,
+    StatefulSetSpec::REVISION_HISTORY_LIMIT,
+    StatefulSetSpec::PERSISTENT_VOLUME_CLAIM_RETENTION_POLICY,
+    StatefulSetSpec::MIN_READY_SECONDS,
 ];
 
 /// Upstream: `ValidateStatefulSetUpdate`, `ValidateStatefulSetStatusUpdate`.
 fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
+    let (new, old) = (StatefulSet::of(new), StatefulSet::of(old));
     let mut errors = Errors::new();
     if context.subresource == "status" {
         let counters = [
-            "replicas",
-            "readyReplicas",
-            "currentReplicas",
-            "updatedReplicas",
-            "availableReplicas",
-            "observedGeneration",
-            "collisionCount",
+            StatefulSetStatus::REPLICAS,
+            StatefulSetStatus::READY_REPLICAS,
+            StatefulSetStatus::CURRENT_REPLICAS,
+            StatefulSetStatus::UPDATED_REPLICAS,
+            StatefulSetStatus::AVAILABLE_REPLICAS,
+            StatefulSetStatus::OBSERVED_GENERATION,
+            StatefulSetStatus::COLLISION_COUNT,
         ];
-        let capped = ["readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas"];
-        workload::validate_status_counters(new, &counters, &capped, &mut errors);
-        workload::validate_available_replicas(new, "cannot be greater than status.readyReplicas", &mut errors);
-        workload::validate_collision_count(new, old, &mut errors);
+        let capped = [
+            StatefulSetStatus::READY_REPLICAS,
+            StatefulSetStatus::CURRENT_REPLICAS,
+            StatefulSetStatus::UPDATED_REPLICAS,
+            StatefulSetStatus::AVAILABLE_REPLICAS,
+        ];
+        let status = new.status();
+        workload::validate_status_counters(status, &counters, &capped, &mut errors);
+        workload::validate_available_replicas(
+            status.available_replicas(),
+            status.ready_replicas(),
+            "cannot be greater than status.readyReplicas",
+            &mut errors,
+        );
+        workload::validate_collision_count(status.collision_count(), old.status().collision_count(), &mut errors);
         return errors;
     }
     validate_spec(new, false, &mut errors);
-    let (after, before) = (get(new, "spec"), get(old, "spec"));
-    let rest = |spec: &Value| {
-        let mut rest = spec.clone();
+    let (after, before) = (new.spec(), old.spec());
+    let rest = |spec: &StatefulSetSpec| {
+        let mut rest = spec.to_value();
         for key in MUTABLE {
-            crate::value::remove(&mut rest, key);
+            rest.set_member(key, Value::Null);
         }
         rest
     };
@@ -144,9 +163,9 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
 
 /// `serviceName` and the claim templates are immutable, so they are validated only on create. Upstream:
 /// `ValidateStatefulSetSpec`.
-fn validate_spec(set: &Value, is_new: bool, errors: &mut Errors) {
-    let spec = get(set, "spec");
-    match text(spec, "podManagementPolicy") {
+fn validate_spec(set: &StatefulSet, is_new: bool, errors: &mut Errors) {
+    let spec = set.spec();
+    match spec.pod_management_policy() {
         "" => errors.push(FieldError::required(SPEC_PATH.child("podManagementPolicy"), "")),
         "OrderedReady" | "Parallel" => {}
         other => {
@@ -154,62 +173,56 @@ fn validate_spec(set: &Value, is_new: bool, errors: &mut Errors) {
             errors.push(FieldError::invalid(SPEC_PATH.child("podManagementPolicy"), &other.into(), detail));
         }
     }
-    validate_update_strategy(get(spec, "updateStrategy"), errors);
-    validate_retention_policy(get(spec, "persistentVolumeClaimRetentionPolicy"), errors);
+    validate_update_strategy(spec.update_strategy(), errors);
+    validate_retention_policy(spec.persistent_volume_claim_retention_policy(), errors);
     let list = SPEC_PATH.child("volumeClaimTemplates");
-    let claims = if is_new { items(spec, "volumeClaimTemplates") } else { &[] };
-    for (i, claim) in claims.iter().enumerate() {
+    for (i, claim) in spec.volume_claim_templates().iter().enumerate().filter(|_| is_new) {
         let path = list.index(i);
-        persistent_volume_claim::validate_spec(get(claim, "spec"), &path.child("spec"), errors);
+        persistent_volume_claim::validate_spec(claim.spec(), &path.child("spec"), errors);
     }
-    non_negative(spec, "replicas", &SPEC_PATH, errors);
-    non_negative(spec, "minReadySeconds", &SPEC_PATH, errors);
-    non_negative(get(spec, "ordinals"), "start", &SPEC_PATH.child("ordinals"), errors);
-    let service = text(spec, "serviceName");
+    non_negative(spec, StatefulSetSpec::REPLICAS, &SPEC_PATH, errors);
+    non_negative(spec, StatefulSetSpec::MIN_READY_SECONDS, &SPEC_PATH, errors);
+    non_negative(spec.ordinals(), StatefulSetOrdinals::START, &SPEC_PATH.child("ordinals"), errors);
+    let service = spec.service_name();
     if is_new && !service.is_empty() {
         let messages = kuorum_schema::names::validate_dns1123_label(service);
         crate::validators::invalid_each(SPEC_PATH.child("serviceName"), service, messages, errors);
     }
-    workload::validate_selector(set, "statefulset", true, errors);
-    if !workload::report_invalid_selector(set, "", errors) {
-        workload::validate_template_labels(set, errors);
-        let (template, path) = (effective_pod_template(set), SPEC_PATH.child("template"));
-        validate::validate_template(&template, &path, errors);
+    workload::validate_selector(spec.selector(), "statefulset", true, errors);
+    if !workload::report_invalid_selector(spec.selector(), "", errors) {
+        workload::validate_template_labels(spec.selector(), spec.template(), errors);
+        let (template, path) = (effective_pod_template(spec), SPEC_PATH.child("template"));
+        let template = PodTemplateSpec::of(&template);
+        validate::validate_template(template, &path, errors);
         // kube-apiserver validates the template metadata a second time for this kind.
-        validate::validate_template_metadata(&template, &path, errors);
+        validate::validate_template_metadata(template, &path, errors);
     }
-    workload::validate_long_running(set, "StatefulSet", errors);
+    workload::validate_long_running(spec.template(), "StatefulSet", errors);
 }
 
 /// Returns the template as the controller uses it: without hostname and subdomain, and with a volume per claim
 /// template.
-fn effective_pod_template(set: &Value) -> Value {
-    let claims = items(set, "spec.volumeClaimTemplates");
-    let mut template = get(set, "spec.template").clone();
-    let Some(spec) = child(&mut template, "spec") else { return template };
-    for key in ["hostname", "subdomain"] {
-        crate::value::remove(spec, key);
-    }
-    if !claims.is_empty() {
-        let mut volumes: Vec<Value> = claims
-            .iter()
-            .map(|claim| {
-                let name = get(claim, "metadata.name");
-                json!({"name": name, "persistentVolumeClaim": {"claimName": name}})
-            })
-            .collect();
-        let claim_names: HashSet<&Value> = claims.iter().map(|claim| get(claim, "metadata.name")).collect();
-        volumes.extend(items(spec, "volumes").iter().filter(|v| !claim_names.contains(get(v, "name"))).cloned());
-        volumes.dedup_by(|a, b| get(a, "name") == get(b, "name"));
-        crate::value::set(spec, "volumes", volumes);
+fn effective_pod_template(set: &StatefulSetSpec) -> Value {
+    let mut template = set.template().to_value();
+    let spec = PodTemplateSpec::of_mut(&mut template).spec_mut().or_insert();
+    spec.hostname_mut().remove();
+    spec.subdomain_mut().remove();
+    if !set.volume_claim_templates().is_empty() {
+        let names = set.volume_claim_templates().iter().map(|claim| claim.metadata().name());
+        let claimed: HashSet<&str> = names.clone().collect();
+        let mut volumes: Vec<Value> =
+            names.map(|name| json!({"name": name, "persistentVolumeClaim": {"claimName": name}})).collect();
+        volumes.extend(spec.volumes().iter().filter(|volume| !claimed.contains(volume.name())).map(Volume::to_value));
+        volumes.dedup_by(|a, b| Volume::of(a).name() == Volume::of(b).name());
+        spec.volumes_mut().set(volumes);
     }
     template
 }
 
-fn validate_update_strategy(strategy: &Value, errors: &mut Errors) {
+fn validate_update_strategy(strategy: &StatefulSetUpdateStrategy, errors: &mut Errors) {
     let path = SPEC_PATH.child("updateStrategy");
-    let rolling = get(strategy, "rollingUpdate");
-    match text(strategy, "type") {
+    let rolling = strategy.rolling_update();
+    match strategy.r#type() {
         "" => errors.push(FieldError::required(path, "")),
         "OnDelete" => {
             if rolling.is_object() {
@@ -220,7 +233,12 @@ fn validate_update_strategy(strategy: &Value, errors: &mut Errors) {
         }
         "RollingUpdate" => {
             if rolling.is_object() {
-                non_negative(rolling, "partition", &path.child("rollingUpdate"), errors);
+                non_negative(
+                    rolling,
+                    RollingUpdateStatefulSetStrategy::PARTITION,
+                    &path.child("rollingUpdate"),
+                    errors,
+                );
             }
         }
         _ => {
@@ -231,22 +249,24 @@ fn validate_update_strategy(strategy: &Value, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidatePersistentVolumeClaimRetentionPolicy`.
-fn validate_retention_policy(policy: &Value, errors: &mut Errors) {
+fn validate_retention_policy(policy: &StatefulSetPersistentVolumeClaimRetentionPolicy, errors: &mut Errors) {
     if policy.is_object() {
         let path = SPEC_PATH.child("persistentVolumeClaimRetentionPolicy");
-        for key in ["whenDeleted", "whenScaled"] {
+        for key in [
+            StatefulSetPersistentVolumeClaimRetentionPolicy::WHEN_DELETED,
+            StatefulSetPersistentVolumeClaimRetentionPolicy::WHEN_SCALED,
+        ] {
             crate::validators::one_of(policy, key, &["Retain", "Delete"], &path, errors);
         }
     }
 }
 
 /// Drops `maxUnavailable`, whose feature gate is off. Upstream: `dropStatefulSetDisabledFields`.
-fn drop_disabled(set: &mut Value, old: Option<&Value>) {
-    let field = "spec.updateStrategy.rollingUpdate.maxUnavailable";
-    if old.is_none_or(|old| get(old, field).is_null())
-        && let Some(rolling) = crate::value::get_mut(set, "spec.updateStrategy.rollingUpdate")
-    {
-        crate::value::remove(rolling, "maxUnavailable");
+fn drop_disabled(set: &mut StatefulSet, old: Option<&StatefulSet>) {
+    let is_used = |set: &StatefulSet| !set.spec().update_strategy().rolling_update().max_unavailable().is_null();
+    if is_used(set) && !old.is_some_and(is_used) {
+        let strategy = set.spec_mut().or_insert().update_strategy_mut().or_insert();
+        strategy.rolling_update_mut().or_insert().max_unavailable_mut().remove();
     }
 }
 

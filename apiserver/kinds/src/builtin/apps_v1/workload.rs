@@ -1,26 +1,26 @@
 //! Validation shared by Deployments, ReplicaSets, StatefulSets and DaemonSets.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::apps_v1::{ReplicaSet, ReplicaSetStatus};
+use kuorum_schema::api::core_v1::PodTemplateSpec;
+use kuorum_schema::api::meta_v1::LabelSelector;
+use kuorum_schema::value::Name;
 
 use crate::field::{Errors, FieldError};
 use crate::label_selector;
 use crate::path::Path;
 use crate::pod_template::validate;
 use crate::validators::{non_negative, render_labels};
-use crate::value::{child, get, int, set, text};
 
 pub const SPEC_PATH: Path = Path::new("spec");
 
 /// The [`crate::hooks::Hooks::fill_zero_values`] hook of workloads that have `spec.replicas`.
 pub fn zero_replicas(object: &mut Value) {
-    if let Some(spec) = child(object, "spec") {
-        set(spec, "replicas", 0);
-    }
+    ReplicaSet::of_mut(object).spec_mut().or_insert().replicas_mut().set(0);
 }
 
 /// Requires the selector to be well-formed, non-empty and, if `required`, present.
-pub fn validate_selector(object: &Value, kind: &str, required: bool, errors: &mut Errors) {
-    let selector = get(object, "spec.selector");
+pub fn validate_selector(selector: &LabelSelector, kind: &str, required: bool, errors: &mut Errors) {
     if !selector.is_object() {
         if required {
             errors.push(FieldError::required("spec.selector", ""));
@@ -36,8 +36,7 @@ pub fn validate_selector(object: &Value, kind: &str, required: bool, errors: &mu
 }
 
 /// Reports a selector that `LabelSelectorAsSelector` would reject. Returns whether it did.
-pub fn report_invalid_selector(object: &Value, detail: &str, errors: &mut Errors) -> bool {
-    let selector = get(object, "spec.selector");
+pub fn report_invalid_selector(selector: &LabelSelector, detail: &str, errors: &mut Errors) -> bool {
     if selector.is_object() && !label_selector::is_valid(selector) {
         let rendered = label_selector::render(selector);
         errors.push(FieldError::invalid_rendered("spec.selector", &rendered, detail));
@@ -47,9 +46,8 @@ pub fn report_invalid_selector(object: &Value, detail: &str, errors: &mut Errors
 }
 
 /// Requires the template's labels to match the selector.
-pub fn validate_template_labels(object: &Value, errors: &mut Errors) {
-    let selector = get(object, "spec.selector");
-    let labels = get(object, "spec.template.metadata.labels");
+pub fn validate_template_labels(selector: &LabelSelector, template: &PodTemplateSpec, errors: &mut Errors) {
+    let labels = template.metadata().labels().raw();
     let matched =
         selector.is_object() && !label_selector::is_empty(selector) && label_selector::matches(selector, labels);
     let empty = selector.is_object() && label_selector::is_empty(selector);
@@ -60,64 +58,58 @@ pub fn validate_template_labels(object: &Value, errors: &mut Errors) {
 }
 
 /// Validates the pod template of a long-running workload. Upstream: `ValidatePodTemplateSpecForReplicaSet`.
-pub fn validate_template(object: &Value, kind: &str, errors: &mut Errors) {
-    validate::validate_template(get(object, "spec.template"), &SPEC_PATH.child("template"), errors);
-    validate_long_running(object, kind, errors);
+pub fn validate_template(template: &PodTemplateSpec, kind: &str, errors: &mut Errors) {
+    validate::validate_template(template, &SPEC_PATH.child("template"), errors);
+    validate_long_running(template, kind, errors);
 }
 
 /// Requires `restartPolicy: Always` and forbids `activeDeadlineSeconds`.
-pub fn validate_long_running(object: &Value, kind: &str, errors: &mut Errors) {
-    let (spec, path) = (get(object, "spec.template.spec"), SPEC_PATH.child("template.spec"));
-    if text(spec, "restartPolicy") != "Always" {
-        let policy = text(spec, "restartPolicy").into();
+pub fn validate_long_running(template: &PodTemplateSpec, kind: &str, errors: &mut Errors) {
+    let (spec, path) = (template.spec(), SPEC_PATH.child("template.spec"));
+    if spec.restart_policy() != "Always" {
+        let policy = spec.restart_policy().into();
         errors.push(FieldError::not_supported(path.child("restartPolicy"), &policy, &["Always"]));
     }
-    if !get(spec, "activeDeadlineSeconds").is_null() {
+    if spec.active_deadline_seconds().is_some() {
         let detail = format!("activeDeadlineSeconds in {kind} is not Supported");
         errors.push(FieldError::forbidden(path.child("activeDeadlineSeconds"), &detail));
     }
 }
 
 /// Rejects a change of the selector.
-pub fn validate_selector_unchanged(new: &Value, old: &Value, errors: &mut Errors) {
-    if get(new, "spec.selector") != get(old, "spec.selector") {
-        let selector = get(new, "spec.selector");
-        let rendered = if selector.is_object() { label_selector::render(selector) } else { "null".to_owned() };
+pub fn validate_selector_unchanged(new: &LabelSelector, old: &LabelSelector, errors: &mut Errors) {
+    if new != old {
+        let rendered = if new.is_object() { label_selector::render(new) } else { "null".to_owned() };
         errors.push(FieldError::invalid_rendered("spec.selector", &rendered, "field is immutable"));
     }
 }
 
 /// Requires `counters` to be non-negative and `capped` not to exceed `status.replicas`.
-pub fn validate_status_counters(new: &Value, counters: &[&str], capped: &[&str], errors: &mut Errors) {
-    let status = get(new, "status");
+pub fn validate_status_counters(status: &Value, counters: &[Name], capped: &[Name], errors: &mut Errors) {
     let path = Path::new("status");
-    for counter in counters {
+    for &counter in counters {
         non_negative(status, counter, &path, errors);
     }
-    let count = |key: &str| int(status, key).unwrap_or(0);
-    for counter in capped {
-        if count(counter) > count("replicas") {
+    let count = |key: Name| status[key].as_i64().unwrap_or(0);
+    for &counter in capped {
+        if count(counter) > count(ReplicaSetStatus::REPLICAS) {
             let detail = "cannot be greater than status.replicas";
-            errors.push(FieldError::invalid(path.child(counter), &count(counter).into(), detail));
+            errors.push(FieldError::invalid(path.child(counter.as_str()), &count(counter).into(), detail));
         }
     }
 }
 
 /// Requires `availableReplicas` not to exceed `readyReplicas`.
-pub fn validate_available_replicas(new: &Value, detail: &str, errors: &mut Errors) {
-    let count = |key: &str| int(get(new, "status"), key).unwrap_or(0);
-    if count("availableReplicas") > count("readyReplicas") {
-        errors.push(FieldError::invalid("status.availableReplicas", &count("availableReplicas").into(), detail));
+pub fn validate_available_replicas(available: i64, ready: i64, detail: &str, errors: &mut Errors) {
+    if available > ready {
+        errors.push(FieldError::invalid("status.availableReplicas", &available.into(), detail));
     }
 }
 
 /// Rejects a decrease of `collisionCount`.
-pub fn validate_collision_count(new: &Value, old: &Value, errors: &mut Errors) {
-    let count = |object| int(object, "status.collisionCount");
-    if let Some(before) = count(old)
-        && count(new).is_none_or(|after| after < before)
-    {
-        let rendered = count(new).unwrap_or(0).into();
-        errors.push(FieldError::invalid("status.collisionCount", &rendered, "cannot be decremented"));
+pub fn validate_collision_count(new: Option<i64>, old: Option<i64>, errors: &mut Errors) {
+    // An unset count is less than any other.
+    if new < old {
+        errors.push(FieldError::invalid("status.collisionCount", &new.unwrap_or(0).into(), "cannot be decremented"));
     }
 }

@@ -1,6 +1,7 @@
 //! Defaulting, validation, warnings and table printer for CronJob.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::batch_v1::{CronJob, CronJobSpec, JobTemplateSpec};
 
 use super::{job, schedule, validate};
 use crate::field::{Errors, FieldError};
@@ -8,16 +9,15 @@ use crate::hooks::{Hooks, TablePrinter};
 use crate::path::Path;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
 use crate::validators::{non_negative, required_one_of};
-use crate::value::{child, get, int, is_set, items, set_default, set_default_text, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
-    validate_create: Some(|cron, _| validate_cron(cron, None)),
+    validate_create: Some(|cron, _| validate_cron(CronJob::of(cron), None)),
     // Upstream does not validate status updates.
     status_passes: &[],
     validate_update: Some(|new, old, context| match context.subresource {
         "status" => Errors::new(),
-        _ => validate_cron(new, Some(old)),
+        _ => validate_cron(CronJob::of(new), Some(CronJob::of(old))),
     }),
     table: Some(TABLE),
     pod_template: Some("spec.jobTemplate.spec.template"),
@@ -43,57 +43,56 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::field("Selector", "string", "io.k8s.api.batch.v1.JobSpec", "selector").wide(),
     ],
     |cron, now| {
-        let [names, images] = table::containers(cron, "spec.jobTemplate.spec.template.spec");
-        let last = if is_set(cron, "status.lastScheduleTime") {
-            table::since(text(cron, "status.lastScheduleTime"), now).into()
-        } else {
-            "<none>".into()
-        };
+        let cron = CronJob::of(cron);
+        let job = cron.spec().job_template().spec();
+        let [names, images] = table::containers(job.template());
+        let last = cron.status().last_schedule_time().map_or("<none>".into(), |time| table::since(time, now).into());
         vec![
             table::name(cron),
-            text(cron, "spec.schedule").into(),
-            table::or_none(text(cron, "spec.timeZone")),
-            table::format_bool(get(cron, "spec.suspend")),
-            items(cron, "status.active").len().into(),
+            cron.spec().schedule().into(),
+            table::or_none(cron.spec().time_zone().unwrap_or_default()),
+            table::format_bool(&cron.spec().suspend().into()),
+            cron.status().active().len().into(),
             last,
             table::age(cron, now),
             names,
             images,
-            table::label_selector(cron, "spec.jobTemplate.spec.selector").into(),
+            table::label_selector(job.selector()).into(),
         ]
     },
 );
 
 /// Upstream: `SetDefaults_CronJob`.
 fn default(cron: &mut Value) {
-    let Some(spec) = child(cron, "spec") else { return };
-    set_default_text(spec, "concurrencyPolicy", "Allow");
-    set_default(spec, "suspend", false);
-    set_default(spec, "successfulJobsHistoryLimit", 3);
-    set_default(spec, "failedJobsHistoryLimit", 1);
-    if let Some(job_spec) = child(spec, "jobTemplate").and_then(|template| child(template, "spec")) {
-        job::default_template_spec(job_spec);
+    let spec = CronJob::of_mut(cron).spec_mut().or_insert();
+    if spec.is_stored() {
+        return;
     }
+    spec.concurrency_policy_mut().set_default("Allow");
+    spec.suspend_mut().set_default(false);
+    spec.successful_jobs_history_limit_mut().set_default(3);
+    spec.failed_jobs_history_limit_mut().set_default(1);
+    job::default_template_spec(spec.job_template_mut().or_insert().spec_mut().or_insert());
 }
 
 /// Maximum name length. The controller appends 11 characters to form Job names.
 const NAME_BYTES_MAX: usize = 52;
 
 /// Upstream: `ValidateCronJobCreate`, `ValidateCronJobUpdate`.
-fn validate_cron(cron: &Value, old: Option<&Value>) -> Errors {
+fn validate_cron(cron: &CronJob, old: Option<&CronJob>) -> Errors {
     let mut errors = Errors::new();
-    let spec = get(cron, "spec");
+    let spec = cron.spec();
     let path = Path::new("spec");
-    validate_schedule(spec, old.is_some_and(|old| text(old, "spec.schedule").contains("TZ")), &path, &mut errors);
-    non_negative(spec, "startingDeadlineSeconds", &path, &mut errors);
-    if old.is_none_or(|old| get(old, "spec.timeZone") != get(spec, "timeZone")) {
+    validate_schedule(spec, old.is_some_and(|old| old.spec().schedule().contains("TZ")), &path, &mut errors);
+    non_negative(spec, CronJobSpec::STARTING_DEADLINE_SECONDS, &path, &mut errors);
+    if old.is_none_or(|old| old.spec().time_zone() != spec.time_zone()) {
         validate_time_zone(spec, &path, &mut errors);
     }
-    required_one_of(spec, "concurrencyPolicy", &["Allow", "Forbid", "Replace"], &path, &mut errors);
-    validate_job_template(get(spec, "jobTemplate"), &path.child("jobTemplate"), &mut errors);
-    non_negative(spec, "successfulJobsHistoryLimit", &path, &mut errors);
-    non_negative(spec, "failedJobsHistoryLimit", &path, &mut errors);
-    let name = text(cron, "metadata.name");
+    required_one_of(spec, CronJobSpec::CONCURRENCY_POLICY, &["Allow", "Forbid", "Replace"], &path, &mut errors);
+    validate_job_template(spec.job_template(), &path.child("jobTemplate"), &mut errors);
+    non_negative(spec, CronJobSpec::SUCCESSFUL_JOBS_HISTORY_LIMIT, &path, &mut errors);
+    non_negative(spec, CronJobSpec::FAILED_JOBS_HISTORY_LIMIT, &path, &mut errors);
+    let name = cron.metadata().name();
     if old.is_none() && name.len() > NAME_BYTES_MAX {
         let detail = format!("must be no more than {NAME_BYTES_MAX} characters");
         errors.push(FieldError::invalid("metadata.name", &name.into(), &detail));
@@ -103,35 +102,35 @@ fn validate_cron(cron: &Value, old: Option<&Value>) -> Errors {
 
 /// `allow_tz` is set if the old schedule already had a `TZ` prefix, which predates `timeZone`. Upstream:
 /// `validateScheduleFormat`.
-fn validate_schedule(spec: &Value, allow_tz: bool, path: &Path, errors: &mut Errors) {
+fn validate_schedule(spec: &CronJobSpec, allow_tz: bool, path: &Path, errors: &mut Errors) {
     let field_path = path.child("schedule");
-    let value = get(spec, "schedule");
-    let Some(schedule) = value.as_str().filter(|schedule| !schedule.is_empty()) else {
-        errors.push(FieldError::required(field_path, ""));
-        return;
-    };
+    let schedule = spec.schedule();
+    if schedule.is_empty() {
+        return errors.push(FieldError::required(field_path, ""));
+    }
     if let Err(cause) = schedule::validate(schedule) {
-        errors.push(FieldError::invalid(field_path, value, &cause));
+        errors.push(FieldError::invalid(field_path, &schedule.into(), &cause));
     }
     if !schedule.contains("TZ") {
         return;
     }
     if !allow_tz {
         let detail = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead";
-        errors.push(FieldError::invalid(field_path, value, detail));
-    } else if !get(spec, "timeZone").is_null() {
+        errors.push(FieldError::invalid(field_path, &schedule.into(), detail));
+    } else if spec.time_zone().is_some() {
         let detail = "cannot use both timeZone field and TZ or CRON_TZ in schedule";
-        errors.push(FieldError::invalid(field_path, value, detail));
+        errors.push(FieldError::invalid(field_path, &schedule.into(), detail));
     }
 }
 
 fn warnings(cron: &Value, old: Option<&Value>) -> Vec<String> {
-    let unchanged = |old: &Value| int(old, "metadata.generation") == int(cron, "metadata.generation");
+    let cron = CronJob::of(cron);
+    let unchanged = |old| CronJob::of(old).metadata().generation() == cron.metadata().generation();
     let mut warnings = Vec::new();
     if !old.is_some_and(unchanged) {
-        warnings.extend(job::spec_warnings(get(cron, "spec.jobTemplate.spec"), "spec.jobTemplate.spec"));
+        warnings.extend(job::spec_warnings(cron.spec().job_template().spec(), "spec.jobTemplate.spec"));
     }
-    if old.is_some() && text(cron, "spec.schedule").contains("TZ") {
+    if old.is_some() && cron.spec().schedule().contains("TZ") {
         warnings.push(
             "cannot use TZ or CRON_TZ in spec.spec.schedule, use timeZone instead, see https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details"
                 .to_owned(),
@@ -141,29 +140,28 @@ fn warnings(cron: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 /// Upstream: `ValidateJobTemplateSpec`.
-fn validate_job_template(template: &Value, path: &Path, errors: &mut Errors) {
-    let spec = get(template, "spec");
+fn validate_job_template(template: &JobTemplateSpec, path: &Path, errors: &mut Errors) {
+    let spec = template.spec();
     let path = path.child("spec");
     validate::validate_job_spec(spec, &path, errors);
-    if get(spec, "selector").is_object() {
-        let rendered = crate::label_selector::render(get(spec, "selector"));
+    if spec.selector().is_object() {
+        let rendered = crate::label_selector::render(spec.selector());
         errors.push(FieldError::invalid_rendered(
             path.child("selector"),
             &rendered,
             "`selector` will be auto-generated",
         ));
     }
-    if get(spec, "manualSelector") == &Value::Bool(true) {
+    if spec.manual_selector() == Some(true) {
         let supported = ["nil", "false"];
-        errors.push(FieldError::not_supported(path.child("manualSelector"), get(spec, "manualSelector"), &supported));
+        errors.push(FieldError::not_supported(path.child("manualSelector"), &true.into(), &supported));
     }
 }
 
 /// Requires the exact name of a zone in the IANA database. Upstream: `validateTimeZone`.
-fn validate_time_zone(spec: &Value, path: &Path, errors: &mut Errors) {
-    let zone = get(spec, "timeZone");
-    let Some(name) = zone.as_str() else { return };
-    let mut invalid = |detail: &str| errors.push(FieldError::invalid(path.child("timeZone"), zone, detail));
+fn validate_time_zone(spec: &CronJobSpec, path: &Path, errors: &mut Errors) {
+    let Some(name) = spec.time_zone() else { return };
+    let mut invalid = |detail: &str| errors.push(FieldError::invalid(path.child("timeZone"), &name.into(), detail));
     if name.is_empty() {
         return invalid("timeZone must be nil or non-empty string");
     }

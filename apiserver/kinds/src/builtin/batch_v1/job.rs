@@ -1,6 +1,9 @@
 //! Defaulting, strategy hooks and table printer for Job.
 
-use kuorum_schema::{Value, json};
+use kuorum_schema::Value;
+use kuorum_schema::api::batch_v1::{Job, JobSpec};
+use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::value::ToValue;
 
 use super::{job_status, job_update, validate};
 use crate::descriptor::SelectableField;
@@ -10,9 +13,6 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::defaults;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME, unix_seconds};
-use crate::value::{
-    child, existing, flag, get, int, is_set, items, items_mut, set, set_default, set_default_text, text,
-};
 
 /// The labels that tie pods to their Job: the legacy name, which clients still select on, and the prefixed one.
 const UID_LABELS: [&str; 2] = ["controller-uid", "batch.kubernetes.io/controller-uid"];
@@ -31,10 +31,8 @@ pub const HOOKS: Hooks = Hooks {
     ..Hooks::NONE
 };
 
-pub const FIELDS: &[SelectableField] = &[SelectableField {
-    name: "status.successful",
-    value: |job| int(job, "status.succeeded").unwrap_or(0).to_string(),
-}];
+pub const FIELDS: &[SelectableField] =
+    &[SelectableField { name: "status.successful", value: |job| Job::of(job).status().succeeded().to_string() }];
 
 const TABLE: TablePrinter = TablePrinter::new(
     &[
@@ -48,7 +46,8 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::field("Selector", "string", "io.k8s.api.batch.v1.JobSpec", "selector").wide(),
     ],
     |job, now| {
-        let [names, images] = table::containers(job, "spec.template.spec");
+        let job = Job::of(job);
+        let [names, images] = table::containers(job.spec().template());
         vec![
             table::name(job),
             format_status(job).into(),
@@ -57,19 +56,17 @@ const TABLE: TablePrinter = TablePrinter::new(
             table::age(job, now),
             names,
             images,
-            table::label_selector(job, "spec.selector").into(),
+            table::label_selector(job.spec().selector()).into(),
         ]
     },
 );
 
-fn format_status(job: &Value) -> &'static str {
-    let has = |kind: &str| {
-        items(job, "status.conditions").iter().any(|c| text(c, "type") == kind && text(c, "status") == "True")
-    };
+fn format_status(job: &Job) -> &'static str {
+    let has = |kind| job_status::is_condition_true(job, kind);
     match () {
         () if has("Complete") => "Complete",
         () if has("Failed") => "Failed",
-        () if is_set(job, "metadata.deletionTimestamp") => "Terminating",
+        () if job.metadata().deletion_timestamp().is_some() => "Terminating",
         () if has("Suspended") => "Suspended",
         () if has("FailureTarget") => "FailureTarget",
         () if has("SuccessCriteriaMet") => "SuccessCriteriaMet",
@@ -77,100 +74,92 @@ fn format_status(job: &Value) -> &'static str {
     }
 }
 
-fn format_completions(job: &Value) -> String {
-    let succeeded = int(job, "status.succeeded").unwrap_or(0);
-    match (int(job, "spec.completions"), int(job, "spec.parallelism").unwrap_or(0)) {
+fn format_completions(job: &Job) -> String {
+    let succeeded = job.status().succeeded();
+    match (job.spec().completions(), job.spec().parallelism().unwrap_or(0)) {
         (Some(desired), _) => format!("{succeeded}/{desired}"),
         (None, parallelism) if parallelism > 1 => format!("{succeeded}/1 of {parallelism}"),
         (None, _) => format!("{succeeded}/1"),
     }
 }
 
-fn format_duration(job: &Value, now: i64) -> String {
-    let Some(start) = unix_seconds(text(job, "status.startTime")) else { return String::new() };
-    let end = unix_seconds(text(job, "status.completionTime")).unwrap_or(now);
+fn format_duration(job: &Job, now: i64) -> String {
+    let Some(start) = job.status().start_time().and_then(unix_seconds) else { return String::new() };
+    let end = job.status().completion_time().and_then(unix_seconds).unwrap_or(now);
     kuorum_schema::time::human_duration(end - start)
 }
 
 /// Upstream: `SetDefaults_Job`.
 fn default(job: &mut Value) {
-    let labels = get(job, "spec.template.metadata.labels").clone();
-    if labels.as_object().is_some_and(|l| !l.is_empty())
-        && !is_set(job, "metadata.labels")
-        && let Some(meta) = child(job, "metadata")
-    {
-        set(meta, "labels", labels);
+    let job = Job::of_mut(job);
+    if job.metadata().labels().is_empty() {
+        let labels = job.spec().template().metadata().labels().to_value();
+        if labels.is_set() {
+            job.metadata_mut().or_insert().labels_mut().set(labels);
+        }
     }
-    let Some(spec) = child(job, "spec") else { return };
-    if spec.get("completions").is_none() && spec.get("parallelism").is_none() {
-        set(spec, "completions", 1);
+    let spec = job.spec_mut().or_insert();
+    if spec.is_stored() {
+        return;
     }
-    set_default(spec, "parallelism", 1);
-    let per_index = spec.get("backoffLimitPerIndex").is_some();
-    set_default(spec, "backoffLimit", if per_index { i64::from(i32::MAX) } else { 6 });
-    set_default(spec, "completionMode", "NonIndexed");
-    set_default(spec, "suspend", false);
-    set_default(spec, "manualSelector", false);
-    let failure_policy = spec.get("podFailurePolicy").is_some();
-    set_default(spec, "podReplacementPolicy", if failure_policy { "Failed" } else { "TerminatingOrFailed" });
+    if spec.parallelism().is_none() {
+        spec.completions_mut().set_default(1);
+        spec.parallelism_mut().set(1);
+    }
+    let per_index = spec.backoff_limit_per_index().is_some();
+    spec.backoff_limit_mut().set_default(if per_index { i32::MAX } else { 6 });
+    spec.completion_mode_mut().set_default("NonIndexed");
+    spec.suspend_mut().set_default(false);
+    spec.manual_selector_mut().set_default(false);
+    let failure_policy = spec.pod_failure_policy().is_object();
+    spec.pod_replacement_policy_mut().set_default(if failure_policy { "Failed" } else { "TerminatingOrFailed" });
     default_template_spec(spec);
 }
 
 /// Applies the defaults that a Job spec also gets inside a CronJob's template.
-pub fn default_template_spec(spec: &mut Value) {
-    if let Some(policy) = existing(spec, "podFailurePolicy") {
-        for rule in items_mut(policy, "rules") {
-            for condition in items_mut(rule, "onPodConditions") {
-                set_default_text(condition, "status", "True");
-            }
+pub fn default_template_spec(spec: &mut JobSpec) {
+    if let Some(policy) = spec.pod_failure_policy_mut().existing() {
+        for condition in policy.rules_mut().items().flat_map(|rule| rule.on_pod_conditions_mut().items()) {
+            condition.status_mut().set_default("True");
         }
     }
-    defaults::default_workload_template(spec);
+    defaults::default_template(spec.template_mut().or_insert());
 }
 
 /// Generates the selector and labels from the Job's UID unless `manualSelector` is set. Upstream: `generateSelector`.
 fn prepare_create(job: &mut Value, context: &Context) {
-    if flag(job, "spec.manualSelector") {
+    let job = Job::of_mut(job);
+    if job.spec().manual_selector() == Some(true) {
         return;
     }
-    let uid = text(job, "metadata.uid").to_owned();
-    let name = text(job, "metadata.name").to_owned();
-    let add = |object: &mut Value| {
-        if let Some(meta) = child(object, "metadata")
-            && let Some(labels) = child(meta, "labels")
+    let uid = job.metadata().uid().to_owned();
+    let name = job.metadata().name().to_owned();
+    let add = |meta: &mut ObjectMeta| {
+        for (label, value) in
+            NAME_LABELS.map(|label| (label, &name)).into_iter().chain(UID_LABELS.map(|label| (label, &uid)))
         {
-            for label in NAME_LABELS {
-                set_default_text(labels, label, &name);
-            }
-            for label in UID_LABELS {
-                set_default_text(labels, label, &uid);
+            if meta.labels().get(label).is_none_or(str::is_empty) {
+                meta.labels_mut().insert(label, value.as_str());
             }
         }
     };
     // A Job without its own labels inherits those of its template, including the generated ones.
     if !context.had_labels {
-        add(job);
+        add(job.metadata_mut().or_insert());
     }
-    let Some(spec) = child(job, "spec") else { return };
-    if let Some(template) = child(spec, "template") {
-        add(template);
-    }
-    if !is_set(spec, "selector") {
-        set(spec, "selector", json!({}));
-    }
-    if let Some(selector) = child(spec, "selector")
-        && let Some(labels) = child(selector, "matchLabels")
-    {
-        set_default_text(labels, "batch.kubernetes.io/controller-uid", &uid);
+    let spec = job.spec_mut().or_insert();
+    add(spec.template_mut().or_insert().metadata_mut().or_insert());
+    if spec.selector().match_labels().get(UID_LABELS[1]).is_none_or(str::is_empty) {
+        spec.selector_mut().or_insert().match_labels_mut().insert(UID_LABELS[1], uid);
     }
 }
 
 fn validate_create(job: &Value, _: &Context) -> Errors {
-    validate_job(job, true)
+    validate_job(Job::of(job), true)
 }
 
 /// `prefixed` requires the `batch.kubernetes.io/` labels on the template. Upstream: `ValidateJob`.
-fn validate_job(job: &Value, prefixed: bool) -> Errors {
+fn validate_job(job: &Job, prefixed: bool) -> Errors {
     let mut errors = Errors::new();
     validate::validate_generated_selector(job, prefixed, &mut errors);
     validate_spec_and_selector(job, &mut errors);
@@ -179,18 +168,19 @@ fn validate_job(job: &Value, prefixed: bool) -> Errors {
 }
 
 /// Upstream: `ValidateJobSpec`.
-fn validate_spec_and_selector(job: &Value, errors: &mut Errors) {
-    validate::validate_job_spec(get(job, "spec"), &Path::new("spec"), errors);
+fn validate_spec_and_selector(job: &Job, errors: &mut Errors) {
+    validate::validate_job_spec(job.spec(), &Path::new("spec"), errors);
     validate::validate_selector(job, errors);
 }
 
 fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
+    let (new, old) = (Job::of(new), Job::of(old));
     if context.subresource == "status" {
         return job_status::validate(new, old);
     }
     // Upstream runs both `ValidateJob` and `ValidateJobUpdate`, so some errors are reported twice.
-    let labels = get(old, "spec.template.metadata.labels");
-    let prefixed = [NAME_LABELS[1], UID_LABELS[1]].iter().all(|label| labels.get(*label).is_some());
+    let labels = old.spec().template().metadata().labels();
+    let prefixed = [NAME_LABELS[1], UID_LABELS[1]].iter().all(|label| labels.contains_key(label));
     let mut errors = validate_job(new, prefixed);
     validate_spec_and_selector(new, &mut errors);
     job_update::validate(new, old, &mut errors);
@@ -203,19 +193,19 @@ const COMPLETIONS_TRACKED: i64 = 100_000;
 const PARALLELISM_TRACKED: i64 = 10_000;
 
 fn warnings(job: &Value, old: Option<&Value>) -> Vec<String> {
-    let unchanged = |old: &Value| int(old, "metadata.generation") == int(job, "metadata.generation");
+    let job = Job::of(job);
+    let unchanged = |old| Job::of(old).metadata().generation() == job.metadata().generation();
     if old.is_some_and(unchanged) {
         return Vec::new();
     }
-    spec_warnings(get(job, "spec"), "spec").into_iter().collect()
+    spec_warnings(job.spec(), "spec").into_iter().collect()
 }
 
 /// Warns about an indexed Job that is too large to track in its status. Upstream: `WarningsForJobSpec`.
-pub fn spec_warnings(spec: &Value, path: &str) -> Option<String> {
-    let exceeds = |key: &str, max: i64| int(spec, key).is_some_and(|n| n > max);
-    let large = text(spec, "completionMode") == "Indexed"
-        && exceeds("completions", COMPLETIONS_TRACKED)
-        && exceeds("parallelism", PARALLELISM_TRACKED);
+pub fn spec_warnings(spec: &JobSpec, path: &str) -> Option<String> {
+    let large = spec.completion_mode() == Some("Indexed")
+        && spec.completions() > Some(COMPLETIONS_TRACKED)
+        && spec.parallelism() > Some(PARALLELISM_TRACKED);
     large.then(|| {
         format!(
             "{path}: In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, Kubernetes might not be able to track completedIndexes when a big number of indexes fail"
@@ -226,6 +216,7 @@ pub fn spec_warnings(spec: &Value, path: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kuorum_schema::json;
 
     #[test]
     fn explicit_job_labels_are_not_extended() {
@@ -234,7 +225,7 @@ mod tests {
             let mut job =
                 json!({"metadata": {"name": "j", "uid": "u"}, "spec": {"template": {"metadata": {"labels": given}}}});
             if let Some(labels) = labels {
-                set(&mut job["metadata"], "labels", labels.clone());
+                job["metadata"]["labels"] = labels.clone();
             }
             default(&mut job);
             prepare_create(&mut job, &Context { had_labels: labels.is_some(), ..Context::default() });

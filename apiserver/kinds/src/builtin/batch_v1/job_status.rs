@@ -5,21 +5,24 @@
 
 use std::collections::HashSet;
 
-use kuorum_schema::Value;
+use kuorum_schema::api::batch_v1::{Job, JobStatus};
+use kuorum_schema::value::Name;
 
 use super::indexes;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::validators::non_negative;
-use crate::value::{equal, flag, get, int, items, text};
+use crate::value::equal;
 
 const PATH: Path = Path::new("status");
 
 /// Upstream: `ValidateJobStatusUpdate`.
-pub fn validate(new: &Value, old: &Value) -> Errors {
+pub fn validate(new: &Job, old: &Job) -> Errors {
     let mut errors = Errors::new();
-    let status = get(new, "status");
-    for counter in ["active", "succeeded", "failed", "ready", "terminating"] {
+    let status = new.status();
+    for counter in
+        [JobStatus::ACTIVE, JobStatus::SUCCEEDED, JobStatus::FAILED, JobStatus::READY, JobStatus::TERMINATING]
+    {
         non_negative(status, counter, &PATH, &mut errors);
     }
     validate_uncounted_pods(status, &mut errors);
@@ -33,46 +36,43 @@ pub fn validate(new: &Value, old: &Value) -> Errors {
 }
 
 /// Returns whether the Job has `condition` with status `True`.
-pub fn is_condition_true(job: &Value, condition: &str) -> bool {
+pub fn is_condition_true(job: &Job, condition: &str) -> bool {
     has_condition(job, condition, "True")
 }
 
-fn has_condition(job: &Value, condition: &str, status: &str) -> bool {
-    items(job, "status.conditions").iter().any(|c| text(c, "type") == condition && text(c, "status") == status)
+fn has_condition(job: &Job, condition: &str, status: &str) -> bool {
+    job.status().conditions().iter().any(|c| c.r#type() == condition && c.status() == status)
 }
 
-fn is_finished(job: &Value) -> bool {
+fn is_finished(job: &Job) -> bool {
     is_condition_true(job, "Complete") || is_condition_true(job, "Failed")
 }
 
 /// Requires the UIDs in `uncountedTerminatedPods` to be non-empty and unique.
-fn validate_uncounted_pods(status: &Value, errors: &mut Errors) {
-    let mut seen: HashSet<&Value> = HashSet::new();
-    for list in ["succeeded", "failed"] {
+fn validate_uncounted_pods(status: &JobStatus, errors: &mut Errors) {
+    let mut seen: HashSet<&str> = HashSet::new();
+    let uncounted = status.uncounted_terminated_pods();
+    for (list, uids) in [("succeeded", uncounted.succeeded()), ("failed", uncounted.failed())] {
         let path = PATH.child("uncountedTerminatedPods");
         let path = path.child(list);
-        for (i, uid) in items(get(status, "uncountedTerminatedPods"), list).iter().enumerate() {
-            if uid.as_str().is_none_or(str::is_empty) {
+        for (i, uid) in uids.iter().enumerate() {
+            if uid.is_empty() {
                 errors.push(FieldError::invalid(path.index(i), &"".into(), "must not be empty"));
             } else if !seen.insert(uid) {
-                errors.push(FieldError::duplicate(path.index(i), uid));
+                errors.push(FieldError::duplicate(path.index(i), &uid.into()));
             }
         }
     }
 }
 
 struct StatusUpdate<'a> {
-    new: &'a Value,
-    old: &'a Value,
+    new: &'a Job,
+    old: &'a Job,
 }
 
 impl StatusUpdate<'_> {
-    fn status(&self, key: &str) -> &Value {
-        get(get(self.new, "status"), key)
-    }
-
-    fn changed(&self, key: &str) -> bool {
-        !equal(self.status(key), get(get(self.old, "status"), key))
+    fn changed(&self, key: Name) -> bool {
+        !equal(&self.new.status()[key], &self.old.status()[key])
     }
 
     fn condition_changed(&self, condition: &str) -> bool {
@@ -93,26 +93,29 @@ impl StatusUpdate<'_> {
         {
             errors.push(conditions("cannot set Complete=True and FailureTarget=true conditions"));
         }
-        let (start, end) = (self.status("startTime"), self.status("completionTime"));
-        if self.condition_changed("Complete") || self.changed("completionTime") {
-            if !end.is_null() && !complete {
+        let (start, end) = (self.new.status().start_time(), self.new.status().completion_time());
+        if self.condition_changed("Complete") || self.changed(JobStatus::COMPLETION_TIME) {
+            if end.is_some() && !complete {
                 let detail = "cannot set completionTime when there is no Complete=True condition";
-                errors.push(FieldError::invalid("status.completionTime", end, detail));
+                errors.push(FieldError::invalid("status.completionTime", &end.into(), detail));
             }
-            if end.is_null() && complete {
+            if end.is_none() && complete {
                 let detail = "completionTime is required for Complete jobs";
                 errors.push(FieldError::required("status.completionTime", detail));
             }
         }
         // Stored timestamps are normalized, so string order equals chronological order.
-        if let (Some(started), Some(ended)) = (start.as_str(), end.as_str())
+        if let (Some(started), Some(ended)) = (start, end)
             && ended < started
-            && (self.changed("startTime") || self.changed("completionTime"))
+            && (self.changed(JobStatus::START_TIME) || self.changed(JobStatus::COMPLETION_TIME))
         {
             let detail = "must be equal to or after `startTime`";
-            errors.push(FieldError::invalid("status.completionTime", end, detail));
+            errors.push(FieldError::invalid("status.completionTime", &end.into(), detail));
         }
-        if is("Failed") && !is("FailureTarget") && (self.condition_changed("Failed") || self.changed("failedIndexes")) {
+        if is("Failed")
+            && !is("FailureTarget")
+            && (self.condition_changed("Failed") || self.changed(JobStatus::FAILED_INDEXES))
+        {
             errors.push(conditions("cannot set Failed=True condition without the FailureTarget=true condition"));
         }
         if complete
@@ -130,17 +133,20 @@ impl StatusUpdate<'_> {
             return;
         }
         let finished_now = !is_finished(self.old);
-        let active = self.status("active");
-        if active.as_i64().unwrap_or(0) > 0 && (finished_now || self.changed("active")) {
-            errors.push(FieldError::invalid("status.active", active, "active>0 is invalid for finished job"));
+        let active = self.new.status().active();
+        if active > 0 && (finished_now || self.changed(JobStatus::ACTIVE)) {
+            errors.push(FieldError::invalid("status.active", &active.into(), "active>0 is invalid for finished job"));
         }
-        let may_skip_start = flag(self.new, "spec.suspend") && int(self.new, "spec.completions") == Some(0);
-        if self.status("startTime").is_null() && (finished_now || self.changed("startTime")) && !may_skip_start {
+        let may_skip_start = self.new.spec().suspend() == Some(true) && self.new.spec().completions() == Some(0);
+        if self.new.status().start_time().is_none()
+            && (finished_now || self.changed(JobStatus::START_TIME))
+            && !may_skip_start
+        {
             errors.push(FieldError::required("status.startTime", "startTime is required for finished job"));
         }
-        let uncounted = self.status("uncountedTerminatedPods");
-        let any = !items(uncounted, "succeeded").is_empty() || !items(uncounted, "failed").is_empty();
-        if any && (finished_now || self.changed("uncountedTerminatedPods")) {
+        let uncounted = self.new.status().uncounted_terminated_pods();
+        let any = !uncounted.succeeded().is_empty() || !uncounted.failed().is_empty();
+        if any && (finished_now || self.changed(JobStatus::UNCOUNTED_TERMINATED_PODS)) {
             let rendered = crate::internal::render("UncountedTerminatedPods", uncounted);
             let detail = "must be empty for finished job";
             errors.push(FieldError::invalid_rendered("status.uncountedTerminatedPods", &rendered, detail));
@@ -148,65 +154,64 @@ impl StatusUpdate<'_> {
     }
 
     fn validate_indexes(&self, errors: &mut Errors) {
-        let completions = int(self.new, "spec.completions");
-        let per_index = !get(self.new, "spec.backoffLimitPerIndex").is_null();
-        let (completed, failed) = (self.status("completedIndexes"), self.status("failedIndexes"));
-        let mut parse = |key: &str, value: &Value| {
-            if let (Some(text), Some(completions)) = (value.as_str(), completions)
+        let completions = self.new.spec().completions();
+        let per_index = self.new.spec().backoff_limit_per_index().is_some();
+        let (completed, failed) = (self.new.status().completed_indexes(), self.new.status().failed_indexes());
+        let mut parse = |key: Name, text: &str| {
+            if let Some(completions) = completions
                 && self.changed(key)
                 && let Err(cause) = indexes::count(text, completions)
             {
                 let detail = format!("error parsing {key}: {cause}");
-                errors.push(FieldError::invalid(PATH.child(key), value, &detail));
+                errors.push(FieldError::invalid(PATH.child(key.as_str()), &text.into(), &detail));
             }
         };
-        parse("completedIndexes", completed);
-        if per_index {
-            parse("failedIndexes", failed);
+        parse(JobStatus::COMPLETED_INDEXES, completed);
+        if per_index && let Some(failed) = failed {
+            parse(JobStatus::FAILED_INDEXES, failed);
         }
-        let completed_text = completed.as_str().unwrap_or("");
-        if !completed_text.is_empty()
-            && text(self.new, "spec.completionMode") != "Indexed"
-            && self.changed("completedIndexes")
+        if !completed.is_empty()
+            && self.new.spec().completion_mode() != Some("Indexed")
+            && self.changed(JobStatus::COMPLETED_INDEXES)
         {
             let detail = "cannot set non-empty completedIndexes when non-indexed completion mode";
-            errors.push(FieldError::invalid("status.completedIndexes", completed, detail));
+            errors.push(FieldError::invalid("status.completedIndexes", &completed.into(), detail));
         }
-        let Some(failed_text) = failed.as_str() else { return };
-        if !per_index && self.changed("failedIndexes") {
+        let Some(failed) = failed else { return };
+        if !per_index && self.changed(JobStatus::FAILED_INDEXES) {
             let detail = "cannot set non-null failedIndexes when backoffLimitPerIndex is null";
-            errors.push(FieldError::invalid("status.failedIndexes", failed, detail));
+            errors.push(FieldError::invalid("status.failedIndexes", &failed.into(), detail));
         }
         if let Some(completions) = completions
-            && (self.changed("failedIndexes") || self.changed("completedIndexes"))
-            && let Some(index) = indexes::find_overlap(completed_text, failed_text, completions)
+            && (self.changed(JobStatus::FAILED_INDEXES) || self.changed(JobStatus::COMPLETED_INDEXES))
+            && let Some(index) = indexes::find_overlap(completed, failed, completions)
         {
             let detail = format!("failedIndexes and completedIndexes overlap at index: {index}");
-            errors.push(FieldError::invalid("status.failedIndexes", failed, &detail));
+            errors.push(FieldError::invalid("status.failedIndexes", &failed.into(), &detail));
         }
     }
 
     fn validate_pod_counts(&self, errors: &mut Errors) {
-        let terminating = self.status("terminating");
-        if terminating.as_i64().unwrap_or(0) > 0
+        let terminating = self.new.status().terminating();
+        if terminating > Some(0)
             && is_finished(self.new)
-            && (!is_finished(self.old) || self.changed("terminating"))
+            && (!is_finished(self.old) || self.changed(JobStatus::TERMINATING))
         {
             let detail = "terminating>0 is invalid for finished job";
-            errors.push(FieldError::invalid("status.terminating", terminating, detail));
+            errors.push(FieldError::invalid("status.terminating", &terminating.into(), detail));
         }
-        let ready = self.status("ready");
-        if ready.as_i64() > self.status("active").as_i64().or(Some(0))
-            && (self.changed("ready") || self.changed("active"))
+        let ready = self.new.status().ready();
+        if ready > Some(self.new.status().active())
+            && (self.changed(JobStatus::READY) || self.changed(JobStatus::ACTIVE))
         {
-            errors.push(FieldError::invalid("status.ready", ready, "cannot set more ready pods than active"));
+            errors.push(FieldError::invalid("status.ready", &ready.into(), "cannot set more ready pods than active"));
         }
     }
 
     fn validate_success_criteria(&self, errors: &mut Errors) {
         let is = |condition: &str| is_condition_true(self.new, condition);
         let success = is("SuccessCriteriaMet");
-        let policy = get(self.new, "spec.successPolicy").is_object();
+        let policy = self.new.spec().success_policy().is_object();
         for (wrong, detail) in [
             (success && is("Failed"), "cannot set SuccessCriteriaMet=True and Failed=true conditions"),
             (success && is("FailureTarget"), "cannot set SuccessCriteriaMet=True and FailureTarget=true conditions"),
@@ -231,29 +236,31 @@ impl StatusUpdate<'_> {
             }
         }
         // An elastic indexed Job (completions equal to parallelism) can be scaled down.
-        let scalable = text(new, "spec.completionMode") == "Indexed"
-            && get(new, "spec.completions") == get(new, "spec.parallelism");
-        for (counter, may_decrease) in [("failed", false), ("succeeded", scalable)] {
-            let count = |job: &Value| int(get(job, "status"), counter).unwrap_or(0);
-            if count(new) < count(old) && !may_decrease {
+        let scalable =
+            new.spec().completion_mode() == Some("Indexed") && new.spec().completions() == new.spec().parallelism();
+        for (counter, after, before, may_decrease) in [
+            ("failed", new.status().failed(), old.status().failed(), false),
+            ("succeeded", new.status().succeeded(), old.status().succeeded(), scalable),
+        ] {
+            if after < before && !may_decrease {
                 let detail = format!("cannot decrease the {counter} counter");
-                errors.push(FieldError::invalid(PATH.child(counter), &count(new).into(), &detail));
+                errors.push(FieldError::invalid(PATH.child(counter), &after.into(), &detail));
             }
         }
-        let end = self.status("completionTime");
-        if !end.is_null() && !get(old, "status.completionTime").is_null() && self.changed("completionTime") {
-            errors.push(FieldError::invalid("status.completionTime", end, "field is immutable"));
+        let end = self.new.status().completion_time();
+        if end.is_some() && old.status().completion_time().is_some() && self.changed(JobStatus::COMPLETION_TIME) {
+            errors.push(FieldError::invalid("status.completionTime", &end.into(), "field is immutable"));
         }
         let resumes = is_condition_true(old, "Suspended") && has_condition(new, "Suspended", "False");
-        if !get(old, "status.startTime").is_null()
-            && self.changed("startTime")
-            && !flag(new, "spec.suspend")
+        if old.status().start_time().is_some()
+            && self.changed(JobStatus::START_TIME)
+            && new.spec().suspend() != Some(true)
             && !resumes
         {
             let detail = "field is immutable for unsuspended job once set";
-            errors.push(FieldError::invalid("status.startTime", self.status("startTime"), detail));
+            errors.push(FieldError::invalid("status.startTime", &new.status().start_time().into(), detail));
         }
-        let met = |job: &Value| is_condition_true(job, "SuccessCriteriaMet");
+        let met = |job: &Job| is_condition_true(job, "SuccessCriteriaMet");
         if met(old) && !met(new) {
             let detail = "cannot disable the SuccessCriteriaMet=True condition";
             errors.push(FieldError::invalid_without_value("status.conditions", detail));
@@ -268,7 +275,7 @@ impl StatusUpdate<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kuorum_schema::json;
+    use kuorum_schema::{Value, json};
 
     fn job(status: Value) -> Value {
         json!({"spec": {"completions": 5, "completionMode": "Indexed", "parallelism": 1}, "status": status})
@@ -298,8 +305,10 @@ mod tests {
             (json!({"startTime": start}), json!({"startTime": end}), "immutable for unsuspended job"),
             (json!({"completedIndexes": "0-9"}), json!({"completedIndexes": "0-9"}), ""),
         ] {
-            let actual: Vec<String> =
-                validate(&job(after.clone()), &job(before)).iter().map(FieldError::full_message).collect();
+            let actual: Vec<String> = validate(Job::of(&job(after.clone())), Job::of(&job(before)))
+                .iter()
+                .map(FieldError::full_message)
+                .collect();
             assert_eq!(actual.len(), usize::from(!msg.is_empty()), "{after}: {actual:?}");
             assert!(actual.iter().all(|text| text.contains(msg)), "{after}: {actual:?}");
         }

@@ -1,52 +1,64 @@
 //! Validation of Job spec updates. A Job's size may change, and so may its pods' scheduling directives and resources
 //! while it is suspended.
 
-use kuorum_schema::{Value, json};
+use kuorum_schema::Value;
+use kuorum_schema::api::batch_v1::{Job, JobSpec};
+use kuorum_schema::api::core_v1::{PodSpec, PodTemplateSpec};
+use kuorum_schema::value::{Name, ToValue};
 
 use super::job_status::is_condition_true;
 use crate::field::{Errors, FieldError};
+use crate::pod_template::{container_list, container_list_mut};
 use crate::validators::validate_immutable;
-use crate::value::{copy_field, deep_equal, existing, flag, get, int, is_set, items, items_mut, remove, text};
+use crate::value::deep_equal;
 
 /// Rejects changes to immutable fields. Upstream: `ValidateJobSpecUpdate`.
-pub fn validate(new: &Value, old: &Value, errors: &mut Errors) {
-    let (spec, before) = (get(new, "spec"), get(old, "spec"));
-    let completions = get(spec, "completions");
-    if text(spec, "completionMode") != "Indexed" {
-        validate_immutable(completions, get(before, "completions"), crate::path::Path::new("spec.completions"), errors);
-    } else if !completions.is_null()
-        && completions != get(before, "completions")
-        && completions != get(spec, "parallelism")
-    {
+pub fn validate(new: &Job, old: &Job, errors: &mut Errors) {
+    let (spec, before) = (new.spec(), old.spec());
+    let completions = spec.completions();
+    if spec.completion_mode() != Some("Indexed") {
+        validate_immutable(
+            &completions.into(),
+            &before.completions().into(),
+            crate::path::Path::new("spec.completions"),
+            errors,
+        );
+    } else if completions.is_some() && completions != before.completions() && completions != spec.parallelism() {
         let detail = "can only be modified in tandem with spec.parallelism";
-        errors.push(FieldError::invalid("spec.completions", completions, detail));
+        errors.push(FieldError::invalid("spec.completions", &completions.into(), detail));
     }
-    validate_field_unchanged(spec, before, "selector", errors);
-    validate_template_update(get(spec, "template"), old, errors);
-    for key in ["completionMode", "podFailurePolicy", "backoffLimitPerIndex", "managedBy", "successPolicy"] {
+    validate_field_unchanged(spec, before, JobSpec::SELECTOR, errors);
+    validate_template_update(spec.template(), old, errors);
+    for key in [
+        JobSpec::COMPLETION_MODE,
+        JobSpec::POD_FAILURE_POLICY,
+        JobSpec::BACKOFF_LIMIT_PER_INDEX,
+        JobSpec::MANAGED_BY,
+        JobSpec::SUCCESS_POLICY,
+    ] {
         validate_field_unchanged(spec, before, key, errors);
     }
 }
 
-fn validate_field_unchanged(spec: &Value, before: &Value, key: &str, errors: &mut Errors) {
-    let value = get(spec, key);
-    if deep_equal(value, get(before, key)) {
+fn validate_field_unchanged(spec: &JobSpec, before: &JobSpec, key: Name, errors: &mut Errors) {
+    let value = &spec[key];
+    if deep_equal(value, &before[key]) {
         return;
     }
     let rendered = match key {
-        "selector" if value.is_object() => crate::label_selector::render(value),
-        "podFailurePolicy" => crate::internal::render("PodFailurePolicy", value),
-        "successPolicy" => crate::internal::render("SuccessPolicy", value),
+        JobSpec::SELECTOR if value.is_object() => crate::label_selector::render(spec.selector()),
+        JobSpec::POD_FAILURE_POLICY => crate::internal::render("PodFailurePolicy", value),
+        JobSpec::SUCCESS_POLICY => crate::internal::render("SuccessPolicy", value),
         _ => value.to_string(),
     };
     errors.push(FieldError::invalid_rendered(format!("spec.{key}"), &rendered, "field is immutable"));
 }
 
 /// Upstream: `validatePodTemplateUpdate`.
-fn validate_template_update(template: &Value, old: &Value, errors: &mut Errors) {
-    let before = get(old, "spec.template");
-    let started = is_set(old, "status.startTime") && !is_condition_true(old, "Suspended");
-    let adjustable = flag(old, "spec.suspend") && !started && int(old, "status.active").unwrap_or(0) == 0;
+fn validate_template_update(template: &PodTemplateSpec, old: &Job, errors: &mut Errors) {
+    let before = old.spec().template();
+    let started = old.status().start_time().is_some() && !is_condition_true(old, "Suspended");
+    let adjustable = old.spec().suspend() == Some(true) && !started && old.status().active() == 0;
     if !adjustable {
         if !deep_equal(template, before) {
             let rendered = crate::internal::render("PodTemplateSpec", template);
@@ -54,7 +66,7 @@ fn validate_template_update(template: &Value, old: &Value, errors: &mut Errors) 
         }
         return;
     }
-    let (spec, before) = (get(template, "spec"), get(before, "spec"));
+    let (spec, before) = (template.spec(), before.spec());
     if !deep_equal(&immutable_part(spec, before), &immutable_part(before, before)) {
         let rendered = crate::internal::render("PodSpec", spec);
         errors.push(FieldError::invalid_rendered("spec.template.spec", &rendered, "field is immutable"));
@@ -62,36 +74,36 @@ fn validate_template_update(template: &Value, old: &Value, errors: &mut Errors) 
 }
 
 /// Returns the pod spec without the fields that a suspended Job may change.
-fn immutable_part(spec: &Value, before: &Value) -> Value {
-    let mut spec = spec.clone();
-    for key in ["nodeSelector", "tolerations", "schedulingGates"] {
-        remove(&mut spec, key);
-    }
-    if let Some(affinity) = existing(&mut spec, "affinity") {
-        remove(affinity, "nodeAffinity");
+fn immutable_part(spec: &PodSpec, before: &PodSpec) -> Value {
+    let mut rest = spec.to_value();
+    let spec = PodSpec::of_mut(&mut rest);
+    spec.node_selector_mut().remove();
+    spec.tolerations_mut().remove();
+    spec.scheduling_gates_mut().remove();
+    if let Some(affinity) = spec.affinity_mut().existing() {
+        affinity.node_affinity_mut().remove();
         // An affinity that is now empty equals an absent one.
-        if affinity == &json!({}) {
-            remove(&mut spec, "affinity");
+        if !affinity.is_set() {
+            spec.affinity_mut().remove();
         }
     }
-    for list in ["initContainers", "containers"] {
-        let before = items(before, list);
-        let containers = items_mut(&mut spec, list);
-        if containers.len() != before.len() {
+    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
+        let before = container_list(before, list);
+        if container_list(spec, list).len() != before.len() {
             continue;
         }
-        for (container, before) in containers.iter_mut().zip(before) {
-            if text(container, "name") == text(before, "name") {
-                copy_field(container, before, "resources");
+        for (container, before) in container_list_mut(spec, list).zip(before) {
+            if container.name() == before.name() {
+                container.resources_mut().copy_from(before);
             }
         }
     }
-    spec
+    rest
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Errors, validate};
+    use super::{Errors, Job, validate};
     use kuorum_schema::{Value, json};
 
     #[test]
@@ -111,7 +123,7 @@ mod tests {
             (false, &empty_affinity, Some("spec.template")),
         ] {
             let mut errors = Errors::new();
-            validate(&job(suspended, changed.clone()), &job(suspended, plain.clone()), &mut errors);
+            validate(Job::of(&job(suspended, changed.clone())), Job::of(&job(suspended, plain.clone())), &mut errors);
             let fields: Vec<&str> = errors.iter().map(|error| error.field.as_str()).collect();
             assert_eq!(fields, Vec::from_iter(field), "{suspended} {changed}");
         }
@@ -122,7 +134,7 @@ mod tests {
         let job = |completions: i64, parallelism: i64| json!({"spec": {"completionMode": "Indexed", "completions": completions, "parallelism": parallelism}});
         for (new, error_count) in [(job(3, 3), 0), (job(3, 1), 1), (job(1, 3), 0)] {
             let mut errors = Errors::new();
-            validate(&new, &job(1, 1), &mut errors);
+            validate(Job::of(&new), Job::of(&job(1, 1)), &mut errors);
             assert_eq!(errors.len(), error_count, "{new}");
         }
     }

@@ -4,8 +4,8 @@ mod validate;
 
 pub use validate::validate_inline_spec;
 
-use kuorum_schema::api::core_v1::PersistentVolume;
 use kuorum_schema::api::core_v1::PersistentVolumeSpec as Spec;
+use kuorum_schema::api::core_v1::{PersistentVolume, Volume};
 use kuorum_schema::{Value, json};
 
 use super::{node_labels, storage};
@@ -75,11 +75,7 @@ fn default(volume: &mut Value) {
     spec.persistent_volume_reclaim_policy_mut().set_default("Retain");
     spec.volume_mode_mut().set_default("Filesystem");
     resources::round_up(spec.capacity_mut().raw());
-    for source in [Spec::HOST_PATH, Spec::ISCSI, Spec::RBD, Spec::AZURE_DISK, Spec::SCALE_IO] {
-        if let Some(volume_source) = spec.get_mut(source).filter(|source| source.is_object()) {
-            volumes::default_persistent_source(source.as_str(), volume_source);
-        }
-    }
+    volumes::default_persistent_sources(Volume::of_mut(spec));
     if volume.status().phase().is_empty() {
         volume.status_mut().or_insert().phase_mut().set("Pending");
     }

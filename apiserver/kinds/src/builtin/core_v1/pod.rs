@@ -7,14 +7,15 @@ mod table;
 mod tests;
 mod validate;
 
-use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::core_v1::{Pod, PodIP, PodStatus};
+use kuorum_schema::{Value, json};
 
 use crate::descriptor::SelectableField;
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::{defaults, resources, warnings};
-use crate::value::{child, flag, get, items, set_default, text};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -35,15 +36,21 @@ pub const FIELDS: &[SelectableField] = &[
     SelectableField { name: "spec.nodeName", value: node_name },
     // A legacy alias that clients still send.
     SelectableField { name: "spec.host", value: node_name },
-    SelectableField { name: "spec.restartPolicy", value: |pod| text(pod, "spec.restartPolicy").to_owned() },
-    SelectableField { name: "spec.schedulerName", value: |pod| text(pod, "spec.schedulerName").to_owned() },
-    SelectableField { name: "spec.serviceAccountName", value: |pod| text(pod, "spec.serviceAccountName").to_owned() },
-    SelectableField { name: "spec.hostNetwork", value: |pod| flag(pod, "spec.hostNetwork").to_string() },
-    SelectableField { name: "status.phase", value: |pod| text(pod, "status.phase").to_owned() },
-    SelectableField { name: "status.podIP", value: |pod| text(pod, "status.podIP").to_owned() },
+    SelectableField { name: "spec.restartPolicy", value: |pod| Pod::of(pod).spec().restart_policy().to_owned() },
+    SelectableField { name: "spec.schedulerName", value: |pod| Pod::of(pod).spec().scheduler_name().to_owned() },
+    SelectableField {
+        name: "spec.serviceAccountName",
+        value: |pod| Pod::of(pod).spec().service_account_name().to_owned(),
+    },
+    SelectableField { name: "spec.hostNetwork", value: |pod| Pod::of(pod).spec().host_network().to_string() },
+    SelectableField { name: "status.phase", value: |pod| Pod::of(pod).status().phase().to_owned() },
+    SelectableField { name: "status.podIP", value: |pod| Pod::of(pod).status().pod_ip().to_owned() },
     // Accepted in selectors, but always empty in kube-apiserver.
     SelectableField { name: "status.podIPs", value: |_| String::new() },
-    SelectableField { name: "status.nominatedNodeName", value: |pod| text(pod, "status.nominatedNodeName").to_owned() },
+    SelectableField {
+        name: "status.nominatedNodeName",
+        value: |pod| Pod::of(pod).status().nominated_node_name().to_owned(),
+    },
 ];
 
 /// Warns only on create, because pod updates are frequent and come from controllers.
@@ -54,42 +61,51 @@ fn warnings(pod: &Value, old: Option<&Value>) -> Vec<String> {
 /// Warns about non-canonical IP addresses.
 fn status_warnings(pod: &Value) -> Vec<String> {
     let mut texts = Vec::new();
-    for list in ["podIPs", "hostIPs"] {
+    for list in [PodStatus::POD_IPS, PodStatus::HOST_IPS] {
         let status = Path::new("status");
-        let path = status.child(list);
-        for (i, entry) in items(get(pod, "status"), list).iter().enumerate() {
-            texts.extend(warnings::ip_warning(text(entry, "ip"), &path.index(i).child("ip")));
+        let path = status.child(list.as_str());
+        for (i, entry) in Items::<&PodIP>::of(&Pod::of(pod).status()[list]).iter().enumerate() {
+            texts.extend(warnings::ip_warning(entry.ip(), &path.index(i).child("ip")));
         }
     }
     texts
 }
 
 fn node_name(pod: &Value) -> String {
-    text(pod, "spec.nodeName").to_owned()
+    Pod::of(pod).spec().node_name().to_owned()
 }
 
 /// Upstream: `SetDefaults_Pod`.
 fn default(pod: &mut Value) {
-    defaults::drop_init_container_annotations(pod);
-    if let Some(spec) = child(pod, "spec") {
+    let pod = Pod::of_mut(pod);
+    if let Some(meta) = pod.metadata_mut().existing() {
+        defaults::drop_init_container_annotations(meta);
+    }
+    if !pod.spec().is_stored() {
+        let spec = pod.spec_mut().or_insert();
         defaults::default_pod_spec(spec);
-        set_default(spec, "enableServiceLinks", true);
+        spec.enable_service_links_mut().set_default(true);
         resources::default_requests_from_limits(spec);
         resources::default_pod_level(spec);
         defaults::default_host_ports(spec);
     }
-    sync_pod_ips(pod);
+    if let Some(status) = pod.status_mut().existing()
+        && !status.is_stored()
+    {
+        sync_pod_ips(status);
+    }
 }
 
 /// Mirrors `status.podIP` and the first of `status.podIPs`. If they differ, `podIP` wins.
-fn sync_pod_ips(pod: &mut Value) {
-    let Some(status) = crate::value::existing(pod, "status") else { return };
-    let pod_ip = text(status, "podIP").to_owned();
-    let first = crate::value::items(status, "podIPs").first().map(|entry| text(entry, "ip").to_owned());
-    match first {
-        Some(first) if pod_ip.is_empty() => crate::value::set(status, "podIP", first),
-        first if !pod_ip.is_empty() && first.as_deref() != Some(pod_ip.as_str()) => {
-            crate::value::set(status, "podIPs", vec![kuorum_schema::json!({"ip": pod_ip})]);
+fn sync_pod_ips(status: &mut PodStatus) {
+    match (status.pod_ip(), status.pod_ips().first().map(PodIP::ip)) {
+        ("", Some(first)) => {
+            let first = Value::from(first);
+            status.pod_ip_mut().set(first);
+        }
+        (ip, first) if !ip.is_empty() && first != Some(ip) => {
+            let ips = json!([{"ip": ip}]);
+            status.pod_ips_mut().set(ips);
         }
         _ => {}
     }

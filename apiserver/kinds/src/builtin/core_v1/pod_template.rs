@@ -1,17 +1,18 @@
 //! Defaulting, validation and table printer for the PodTemplate resource.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::PodTemplate;
 
 use crate::field::Errors;
 use crate::hooks::{Column, Hooks, TablePrinter};
 use crate::path::Path;
 use crate::pod_template::{defaults, validate::validate_template};
 use crate::table::{self, CONTAINERS, IMAGES, NAME};
-use crate::value::{child, equal, get};
+use crate::value::equal;
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
-    desired_state_changed: Some(|new, old| !equal(get(new, "template"), get(old, "template"))),
+    desired_state_changed: Some(|new, old| !equal(PodTemplate::of(new).template(), PodTemplate::of(old).template())),
     validate_create: Some(|object, _| validate(object)),
     validate_update: Some(|new, _, _| validate(new)),
     table: Some(TABLE),
@@ -27,20 +28,19 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::column("Pod Labels", "string", "The labels for the pod template."),
     ],
     |object, _| {
-        let [names, images] = table::containers(object, "template.spec");
-        vec![table::name(object), names, images, table::labels(object, "template.metadata.labels").into()]
+        let template = PodTemplate::of(object).template();
+        let [names, images] = table::containers(template);
+        vec![table::name(object), names, images, table::labels(template.metadata().labels()).into()]
     },
 );
 
 fn default(object: &mut Value) {
-    if let Some(template) = child(object, "template") {
-        defaults::default_template(template);
-    }
+    defaults::default_template(PodTemplate::of_mut(object).template_mut().or_insert());
 }
 
 /// Upstream: `ValidatePodTemplate`.
 fn validate(object: &Value) -> Errors {
     let mut errors = Errors::new();
-    validate_template(get(object, "template"), &Path::new("template"), &mut errors);
+    validate_template(PodTemplate::of(object).template(), &Path::new("template"), &mut errors);
     errors
 }

@@ -1,6 +1,8 @@
 //! Hooks for ReplicationController, the predecessor of ReplicaSet, whose selector is a plain map.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{ReplicationController, ReplicationControllerSpec, ReplicationControllerStatus};
+use kuorum_schema::value::ToValue;
 
 use crate::builtin::apps_v1::workload::{self, SPEC_PATH};
 use crate::descriptor::SelectableField;
@@ -9,7 +11,6 @@ use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::pod_template::defaults;
 use crate::table;
 use crate::validators::{non_negative, render_labels};
-use crate::value::{child, entries, get, int, is_set, set, set_default};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -24,34 +25,28 @@ pub const HOOKS: Hooks = Hooks {
 
 pub const FIELDS: &[SelectableField] = &[SelectableField {
     name: "status.replicas",
-    value: |controller| int(controller, "status.replicas").unwrap_or(0).to_string(),
+    value: |controller| ReplicationController::of(controller).status().replicas().to_string(),
 }];
 
 const SPEC: &str = "io.k8s.api.core.v1.ReplicationControllerSpec";
 const STATUS: &str = "io.k8s.api.core.v1.ReplicationControllerStatus";
 
 const TABLE: TablePrinter = TablePrinter::new(&table::replica_columns(SPEC, STATUS), |controller, now| {
-    table::replica_cells(controller, now, table::labels(controller, "spec.selector"))
+    table::replica_cells(controller, now, table::labels(ReplicationController::of(controller).spec().selector()))
 });
 
 /// Upstream: `SetDefaults_ReplicationController`.
 fn default(controller: &mut Value) {
-    let labels = get(controller, "spec.template.metadata.labels").clone();
-    let has_labels = labels.as_object().is_some_and(|l| !l.is_empty());
-    if let Some(spec) = child(controller, "spec") {
-        if has_labels && !is_set(spec, "selector") {
-            set(spec, "selector", labels.clone());
-        }
-        set_default(spec, "replicas", 1);
-        if crate::value::existing(spec, "template").is_some() {
-            defaults::default_workload_template(spec);
-        }
+    let controller = ReplicationController::of_mut(controller);
+    let labels = controller.spec().template().metadata().labels().to_value();
+    let spec = controller.spec_mut().or_insert();
+    spec.replicas_mut().set_default(1);
+    if let Some(template) = spec.template_mut().existing() {
+        defaults::default_template(template);
     }
-    if has_labels
-        && !is_set(controller, "metadata.labels")
-        && let Some(meta) = child(controller, "metadata")
-    {
-        set(meta, "labels", labels);
+    if labels.is_set() {
+        spec.selector_mut().set_default(labels.clone());
+        controller.metadata_mut().or_insert().labels_mut().set_default(labels);
     }
 }
 
@@ -62,18 +57,35 @@ fn prepare_create(controller: &mut Value, _: &Context) {
 /// Upstream: `ValidateReplicationController`.
 fn validate_create(controller: &Value, _: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(controller, &mut errors);
+    validate_spec(ReplicationController::of(controller), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateReplicationControllerUpdate`, `ValidateReplicationControllerStatusUpdate`.
 fn validate_update(new: &Value, _: &Value, context: &Context) -> Errors {
+    let new = ReplicationController::of(new);
     let mut errors = Errors::new();
     if context.subresource == "status" {
-        let counters = ["replicas", "fullyLabeledReplicas", "readyReplicas", "availableReplicas", "observedGeneration"];
-        let capped = ["fullyLabeledReplicas", "readyReplicas", "availableReplicas"];
-        workload::validate_status_counters(new, &counters, &capped, &mut errors);
-        workload::validate_available_replicas(new, "cannot be greater than readyReplicas", &mut errors);
+        let counters = [
+            ReplicationControllerStatus::REPLICAS,
+            ReplicationControllerStatus::FULLY_LABELED_REPLICAS,
+            ReplicationControllerStatus::READY_REPLICAS,
+            ReplicationControllerStatus::AVAILABLE_REPLICAS,
+            ReplicationControllerStatus::OBSERVED_GENERATION,
+        ];
+        let capped = [
+            ReplicationControllerStatus::FULLY_LABELED_REPLICAS,
+            ReplicationControllerStatus::READY_REPLICAS,
+            ReplicationControllerStatus::AVAILABLE_REPLICAS,
+        ];
+        let status = new.status();
+        workload::validate_status_counters(status, &counters, &capped, &mut errors);
+        workload::validate_available_replicas(
+            status.available_replicas(),
+            status.ready_replicas(),
+            "cannot be greater than readyReplicas",
+            &mut errors,
+        );
         return errors;
     }
     validate_spec(new, &mut errors);
@@ -81,22 +93,26 @@ fn validate_update(new: &Value, _: &Value, context: &Context) -> Errors {
 }
 
 /// Upstream: `ValidateReplicationControllerSpec`.
-fn validate_spec(controller: &Value, errors: &mut Errors) {
-    let spec = get(controller, "spec");
-    non_negative(spec, "minReadySeconds", &SPEC_PATH, errors);
-    if !is_set(spec, "selector") {
+fn validate_spec(controller: &ReplicationController, errors: &mut Errors) {
+    let spec = controller.spec();
+    non_negative(spec, ReplicationControllerSpec::MIN_READY_SECONDS, &SPEC_PATH, errors);
+    if spec.selector().is_empty() {
         errors.push(FieldError::required("spec.selector", ""));
     }
-    non_negative(spec, "replicas", &SPEC_PATH, errors);
-    if !get(spec, "template").is_object() {
+    non_negative(spec, ReplicationControllerSpec::REPLICAS, &SPEC_PATH, errors);
+    if !spec.template().is_object() {
         errors.push(FieldError::required("spec.template", ""));
         return;
     }
-    let labels = get(spec, "template.metadata.labels");
-    let matched = entries(spec, "selector").all(|(key, value)| labels.get(key) == Some(value));
-    if is_set(spec, "selector") && !matched {
+    let labels = spec.template().metadata().labels();
+    let matched = spec.selector().iter().all(|(key, value)| labels.get(key) == Some(value));
+    if !spec.selector().is_empty() && !matched {
         let detail = "`selector` does not match template `labels`";
-        errors.push(FieldError::invalid_rendered("spec.template.metadata.labels", &render_labels(labels), detail));
+        errors.push(FieldError::invalid_rendered(
+            "spec.template.metadata.labels",
+            &render_labels(labels.raw()),
+            detail,
+        ));
     }
-    workload::validate_template(controller, "ReplicationController", errors);
+    workload::validate_template(spec.template(), "ReplicationController", errors);
 }

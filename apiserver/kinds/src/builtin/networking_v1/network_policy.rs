@@ -32,7 +32,7 @@ pub const HOOKS: Hooks = Hooks {
 const TABLE: TablePrinter = TablePrinter::new(
     &[NAME, table::field("Pod-Selector", "string", "io.k8s.api.networking.v1.NetworkPolicySpec", "podSelector"), AGE],
     |policy, now| {
-        let selector = table::label_selector(policy, "spec.podSelector");
+        let selector = table::label_selector(NetworkPolicy::of(policy).spec().pod_selector());
         vec![table::name(policy), selector.into(), table::age(policy, now)]
     },
 );

@@ -3,61 +3,61 @@
 use std::cell::LazyCell;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Container, Pod, PodSpec, SeccompProfile};
+use kuorum_schema::api::meta_v1::ObjectMeta;
 
 use super::scheduling;
 use super::volumes::validate_local_descending_path;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::pod_template::defaults::CONTAINER_LISTS;
-use crate::pod_template::{APP_ARMOR_ANNOTATION, SECCOMP_CONTAINER, SECCOMP_POD};
-use crate::value::{entries, get, is_set, items, text, text_set};
+use crate::pod_template::{
+    APP_ARMOR_ANNOTATION, CONTAINER_LISTS, SECCOMP_CONTAINER, SECCOMP_POD, all_containers, containers_by_name,
+};
 
 const MIRROR: &str = "kubernetes.io/config.mirror";
 const TOLERATIONS: &str = "scheduler.alpha.kubernetes.io/tolerations";
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
 /// Returns whether the metadata is that of a mirror pod, which represents a kubelet's static pod.
-pub fn is_mirror(meta: &Value) -> bool {
-    get(meta, "annotations").get(MIRROR).is_some()
+pub fn is_mirror(meta: &ObjectMeta) -> bool {
+    meta.annotations().contains_key(MIRROR)
 }
 
 /// Validates the annotations of a pod or template. Upstream: `ValidatePodSpecificAnnotations`.
-pub fn validate(meta: &Value, spec: &Value, path: &Path, errors: &mut Errors) {
-    let annotations = get(meta, "annotations");
-    let annotation = |key: &str| annotations.get(key);
-    if let Some(value) = annotation(MIRROR)
-        && !is_set(spec, "nodeName")
+pub fn validate(meta: &ObjectMeta, spec: &PodSpec, path: &Path, errors: &mut Errors) {
+    let annotations = meta.annotations();
+    if let Some(value) = annotations.get(MIRROR)
+        && spec.node_name().is_empty()
     {
         let detail = "must set spec.nodeName if mirror pod annotation is set";
-        errors.push(FieldError::invalid(path.key(MIRROR), value, detail));
+        errors.push(FieldError::invalid(path.key(MIRROR), &value.into(), detail));
     }
-    if let Some(list) = annotation(TOLERATIONS).and_then(Value::as_str).filter(|list| !list.is_empty()) {
+    if let Some(list) = annotations.get(TOLERATIONS).filter(|list| !list.is_empty()) {
         match serde_json::from_str::<Vec<Value>>(list) {
             Ok(list) => scheduling::validate_tolerations(&list, &path.child(TOLERATIONS), errors),
             Err(error) => errors.push(FieldError::invalid(path, &TOLERATIONS.into(), &error.to_string())),
         }
     }
-    if let Some(value) = annotation(DELETION_COST)
-        && !is_deletion_cost(value.as_str().unwrap_or(""))
+    if let Some(value) = annotations.get(DELETION_COST)
+        && !is_deletion_cost(value)
     {
-        errors.push(FieldError::invalid(path.key(DELETION_COST), value, "must be a 32bit integer"));
+        errors.push(FieldError::invalid(path.key(DELETION_COST), &value.into(), "must be a 32bit integer"));
     }
-    if let Some(profile) = annotation(SECCOMP_POD) {
+    if let Some(profile) = annotations.get(SECCOMP_POD) {
         validate_seccomp_annotation(profile, path.child(SECCOMP_POD), errors);
     }
-    for (key, profile) in entries(meta, "annotations").filter(|(key, _)| key.starts_with(SECCOMP_CONTAINER)) {
+    for (key, profile) in annotations.iter().filter(|(key, _)| key.starts_with(SECCOMP_CONTAINER)) {
         validate_seccomp_annotation(profile, path.child(key), errors);
     }
-    let names = LazyCell::new(|| text_set(containers(spec).map(|(.., container)| container), "name"));
-    for (key, profile) in entries(meta, "annotations") {
+    let names = LazyCell::new(|| containers_by_name(spec, &CONTAINER_LISTS));
+    for (key, profile) in annotations.iter() {
         let Some(name) = key.strip_prefix(APP_ARMOR_ANNOTATION) else { continue };
-        if !names.contains(name) {
+        if !names.contains_key(name) {
             errors.push(FieldError::invalid(path.key(key), &name.into(), "container not found"));
         }
-        let profile_name = profile.as_str().unwrap_or("");
-        if !matches!(profile_name, "" | "runtime/default" | "unconfined") && !profile_name.starts_with("localhost/") {
-            let detail = format!("invalid AppArmor profile name: {profile_name:?}");
-            errors.push(FieldError::invalid(path.key(key), profile, &detail));
+        if !matches!(profile, "" | "runtime/default" | "unconfined") && !profile.starts_with("localhost/") {
+            let detail = format!("invalid AppArmor profile name: {profile:?}");
+            errors.push(FieldError::invalid(path.key(key), &profile.into(), &detail));
         }
     }
 }
@@ -68,67 +68,51 @@ fn is_deletion_cost(text: &str) -> bool {
 }
 
 /// Upstream: `ValidateSeccompProfile`.
-fn validate_seccomp_annotation(profile: &Value, path: Path, errors: &mut Errors) {
-    let name = profile.as_str().unwrap_or("");
+fn validate_seccomp_annotation(name: &str, path: Path, errors: &mut Errors) {
     match name.strip_prefix("localhost/") {
         _ if matches!(name, "runtime/default" | "docker/default" | "unconfined") => {}
         Some(file) => validate_local_descending_path(file, path, errors),
-        None => errors.push(FieldError::invalid(path, profile, "must be a valid seccomp profile")),
+        None => errors.push(FieldError::invalid(path, &name.into(), "must be a valid seccomp profile")),
     }
 }
 
 /// Requires seccomp and AppArmor annotations to match their fields. Upstream: `validateSeccompAnnotationsAndFields`,
 /// `validateAppArmorAnnotationsAndFieldsMatchOnCreate`.
-pub fn validate_against_fields(meta: &Value, spec: &Value, path: &Path, errors: &mut Errors) {
-    let annotation = |key: String| get(meta, "annotations").get(&key).and_then(Value::as_str);
-    let pod_profile = get(spec, "securityContext.seccompProfile");
-    if let Some(given) = annotation(SECCOMP_POD.to_owned()).filter(|_| pod_profile.is_object()) {
-        let default_names = &["runtime/default", "docker/default"];
-        validate_profile_match(
-            given,
-            pod_profile,
-            default_names,
-            "seccomp",
-            &path.child("securityContext.seccompProfile"),
-            errors,
-        );
-    }
-    for (list, i, container) in containers(spec) {
-        let profile = get(container, "securityContext.seccompProfile");
-        let Some(given) = annotation(format!("{SECCOMP_CONTAINER}{}", text(container, "name"))) else { continue };
-        if profile.is_object() {
-            let list = path.child(list);
-            let field_path = list.index(i);
-            let default_names = &["runtime/default", "docker/default"];
-            validate_profile_match(
-                given,
-                profile,
-                default_names,
-                "seccomp",
-                &field_path.child("securityContext.seccompProfile"),
-                errors,
-            );
-        }
-    }
-    if text(spec, "os.name") == "windows" {
+pub fn validate_against_fields(meta: &ObjectMeta, spec: &PodSpec, path: &Path, errors: &mut Errors) {
+    const SECCOMP_DEFAULTS: &[&str] = &["runtime/default", "docker/default"];
+    let annotations = meta.annotations();
+    if annotations.is_empty() {
         return;
     }
-    let pod_profile = get(spec, "securityContext.appArmorProfile");
-    for (list, i, container) in containers(spec) {
-        let container_profile = get(container, "securityContext.appArmorProfile");
-        let profile = if container_profile.is_object() { container_profile } else { pod_profile };
-        let Some(given) = annotation(format!("{APP_ARMOR_ANNOTATION}{}", text(container, "name"))) else { continue };
-        if profile.is_object() {
-            let list = path.child(list);
-            let field_path = list.index(i);
-            validate_profile_match(
-                given,
-                profile,
-                &["runtime/default"],
-                "apparmor",
-                &field_path.child("securityContext.appArmorProfile"),
-                errors,
-            );
+    let annotation = |prefix: &str, container: &Container| annotations.get(format!("{prefix}{}", container.name()));
+    if let Some(profile) = spec.security_context().seccomp_profile().present()
+        && let Some(given) = annotations.get(SECCOMP_POD)
+    {
+        let path = path.child("securityContext.seccompProfile");
+        validate_profile_match(given, profile, SECCOMP_DEFAULTS, "seccomp", &path, errors);
+    }
+    for (list, i, container) in all_containers(spec) {
+        if let Some(profile) = container.security_context().seccomp_profile().present()
+            && let Some(given) = annotation(SECCOMP_CONTAINER, container)
+        {
+            let list = path.child(list.as_str());
+            let path = list.index(i);
+            let path = path.child("securityContext.seccompProfile");
+            validate_profile_match(given, profile, SECCOMP_DEFAULTS, "seccomp", &path, errors);
+        }
+    }
+    if spec.os().name() == "windows" {
+        return;
+    }
+    let pod_profile = spec.security_context().app_armor_profile().present();
+    for (list, i, container) in all_containers(spec) {
+        if let Some(profile) = container.security_context().app_armor_profile().present().or(pod_profile)
+            && let Some(given) = annotation(APP_ARMOR_ANNOTATION, container)
+        {
+            let list = path.child(list.as_str());
+            let path = list.index(i);
+            let path = path.child("securityContext.appArmorProfile");
+            validate_profile_match(given, SeccompProfile::of(profile), &["runtime/default"], "apparmor", &path, errors);
         }
     }
 }
@@ -136,14 +120,14 @@ pub fn validate_against_fields(meta: &Value, spec: &Value, path: &Path, errors: 
 /// `given` is the annotation's value, and `defaults` are its spellings of `RuntimeDefault`.
 fn validate_profile_match(
     given: &str,
-    profile: &Value,
+    profile: &SeccompProfile,
     defaults: &[&str],
     feature: &str,
     path: &Path,
     errors: &mut Errors,
 ) {
     let file = given.strip_prefix("localhost/");
-    let same_kind = match text(profile, "type") {
+    let same_kind = match profile.r#type() {
         "Unconfined" => given == "unconfined",
         "RuntimeDefault" => defaults.contains(&given),
         "Localhost" => file.is_some(),
@@ -152,24 +136,21 @@ fn validate_profile_match(
     if !same_kind {
         let detail = format!("{feature} type in annotation and field must match");
         errors.push(FieldError::forbidden(path.child("type"), &detail));
-    } else if text(profile, "type") == "Localhost" && file != get(profile, "localhostProfile").as_str() {
+    } else if profile.r#type() == "Localhost" && file != profile.localhost_profile() {
         let detail = format!("{feature} profile in annotation and field must match");
         errors.push(FieldError::forbidden(path.child("localhostProfile"), &detail));
     }
 }
 
 /// Forbids changes to annotations that can be set only on create. Upstream: `ValidatePodSpecificAnnotationUpdates`.
-pub fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
+pub fn validate_update(new: &Pod, old: &Pod, errors: &mut Errors) {
+    let (new, old) = (new.metadata().annotations(), old.metadata().annotations());
     let path = Path::new("metadata.annotations");
-    for (key, before) in entries(old, "metadata.annotations") {
-        if get(new, "metadata.annotations").get(key) != Some(before) {
-            forbid_change(key, "may not remove or update", &path, errors);
-        }
+    for (key, _) in old.iter().filter(|(key, before)| new.get(key) != Some(*before)) {
+        forbid_change(key, "may not remove or update", &path, errors);
     }
-    for (key, _) in entries(new, "metadata.annotations") {
-        if get(old, "metadata.annotations").get(key).is_none() {
-            forbid_change(key, "may not add", &path, errors);
-        }
+    for key in new.keys().filter(|key| !old.contains_key(key)) {
+        forbid_change(key, "may not add", &path, errors);
     }
 }
 
@@ -182,19 +163,13 @@ fn forbid_change(key: &str, verb: &str, path: &Path, errors: &mut Errors) {
     }
 }
 
-/// Yields every container with its list name and index.
-fn containers(spec: &Value) -> impl Iterator<Item = (&'static str, usize, &Value)> {
-    CONTAINER_LISTS
-        .into_iter()
-        .flat_map(move |list| items(spec, list).iter().enumerate().map(move |(i, container)| (list, i, container)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use kuorum_schema::json;
 
     fn error_messages(meta: &Value, spec: &Value) -> Vec<String> {
+        let (meta, spec) = (ObjectMeta::of(meta), PodSpec::of(spec));
         let mut errors = Errors::new();
         validate(meta, spec, &Path::new("metadata.annotations"), &mut errors);
         validate_against_fields(meta, spec, &Path::new("spec"), &mut errors);

@@ -1,16 +1,20 @@
-//! Validation of containers: names, images, ports, mounts and lifecycle handlers.
+//! Validation of containers: names, images, ports, restart policies and lifecycle handlers.
 
 use std::cell::LazyCell;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
-use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{
+    Container, ContainerPort, ContainerRestartRule, ContainerRestartRuleOnExitCodes, EphemeralContainer,
+    LifecycleHandler, PodSpec,
+};
 use kuorum_schema::names;
+use kuorum_schema::value::Name;
 
-use super::{PodSpecContext, env, probes, resource_lists, security};
+use super::{PodSpecContext, env, mounts, probes, resource_lists, security, validate_required_name};
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::validators::{invalid_each, one_of, optional_one_of, required, required_one_of};
-use crate::value::{flag, get, int, is_set, items, text, text_set};
+use crate::pod_template::{container_list, containers_by_name};
+use crate::validators::{invalid_each, one_of, optional_one_of, required, required_one_of, validate_port};
 
 const PROTOCOLS: [&str; 3] = ["SCTP", "TCP", "UDP"];
 const RESTART_RULES_MAX: usize = 20;
@@ -19,23 +23,23 @@ const EXIT_CODES_MAX: usize = 255;
 const RULES_WITHOUT_POLICY: &str = "must specify restartPolicy when restart rules are used";
 
 /// The fields forbidden in ephemeral containers, in Go struct order.
-const FORBIDDEN_IN_EPHEMERAL: [&str; 9] = [
-    "ports",
-    "resources",
-    "resizePolicy",
-    "restartPolicy",
-    "restartPolicyRules",
-    "livenessProbe",
-    "readinessProbe",
-    "startupProbe",
-    "lifecycle",
+const FORBIDDEN_IN_EPHEMERAL: [Name; 9] = [
+    Container::PORTS,
+    Container::RESOURCES,
+    Container::RESIZE_POLICY,
+    Container::RESTART_POLICY,
+    Container::RESTART_POLICY_RULES,
+    Container::LIVENESS_PROBE,
+    Container::READINESS_PROBE,
+    Container::STARTUP_PROBE,
+    Container::LIFECYCLE,
 ];
 
 /// Validates all three container lists. Names must be unique across them. Upstream: `validateContainers`.
 pub fn validate(pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
     let mut names: HashSet<&str> = HashSet::new();
     let field = path.child("containers");
-    let list = items(pod.spec, "containers");
+    let list = pod.spec.containers();
     if list.is_empty() {
         errors.push(FieldError::required(field, ""));
         return validate_init_and_ephemeral(pod, &mut names, path, errors);
@@ -48,7 +52,7 @@ pub fn validate(pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
         probes::validate(item, &field, errors);
         validate_restart_policy(item, &field, errors);
     }
-    check_host_port_conflicts(list, &field, errors);
+    check_host_port_conflicts(list.iter(), &field, errors);
     validate_init_and_ephemeral(pod, &mut names, path, errors);
 }
 
@@ -60,33 +64,35 @@ fn validate_init_and_ephemeral<'a>(
     errors: &mut Errors,
 ) {
     let list = path.child("initContainers");
-    for (i, item) in items(pod.spec, "initContainers").iter().enumerate() {
+    for (i, item) in pod.spec.init_containers().iter().enumerate() {
         let field = list.index(i);
         validate_container(pod, item, &field, errors);
-        if get(item, "restartPolicy").is_null() && is_set(item, "restartPolicyRules") {
+        if item.restart_policy().is_none() && !item.restart_policy_rules().is_empty() {
             errors.push(FieldError::required(field.child("restartPolicy"), RULES_WITHOUT_POLICY));
         } else {
             validate_restart_policy(item, &field, errors);
         }
         // An unnamed init container is a duplicate only if a regular container is also unnamed.
-        if !text(item, "name").is_empty() || names.contains("") {
+        if !item.name().is_empty() || names.contains("") {
             validate_unique_name(item, names, &field, errors);
         }
         // Init containers run sequentially, so each is checked alone and reported at index 0.
-        check_host_port_conflicts(std::slice::from_ref(item), &list, errors);
-        if text(item, "restartPolicy") == "Always" {
+        check_host_port_conflicts(std::iter::once(item), &list, errors);
+        if item.restart_policy() == Some("Always") {
             validate_lifecycle(pod, item, &field, errors);
             probes::validate(item, &field, errors);
         } else {
-            for key in ["lifecycle", "livenessProbe", "readinessProbe", "startupProbe"] {
-                if !get(item, key).is_null() {
+            for key in
+                [Container::LIFECYCLE, Container::LIVENESS_PROBE, Container::READINESS_PROBE, Container::STARTUP_PROBE]
+            {
+                if !item[key].is_null() {
                     let detail = "may not be set for init containers without restartPolicy=Always";
-                    errors.push(FieldError::forbidden(field.child(key), detail));
+                    errors.push(FieldError::forbidden(field.child(key.as_str()), detail));
                 }
             }
             let policies = field.child("resizePolicy");
-            for (j, policy) in items(item, "resizePolicy").iter().enumerate() {
-                if text(policy, "restartPolicy") == "RestartContainer" {
+            for (j, policy) in item.resize_policy().iter().enumerate() {
+                if policy.restart_policy() == "RestartContainer" {
                     let detail = "must not be set to 'RestartContainer' for non-sidecar initContainers";
                     let field_path = policies.index(j);
                     errors.push(FieldError::invalid(
@@ -98,18 +104,16 @@ fn validate_init_and_ephemeral<'a>(
             }
         }
     }
-    names.extend(items(pod.spec, "initContainers").iter().map(|item| text(item, "name")));
+    names.extend(pod.spec.init_containers().iter().map(Container::name));
     let field = path.child("ephemeralContainers");
-    let targets = LazyCell::new(|| {
-        text_set(items(pod.spec, "containers").iter().chain(items(pod.spec, "initContainers")), "name")
-    });
-    for (i, item) in items(pod.spec, "ephemeralContainers").iter().enumerate() {
-        validate_ephemeral_container(pod, item, names, &targets, &field.index(i), errors);
+    let targets = LazyCell::new(|| containers_by_name(pod.spec, &[PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS]));
+    for (i, item) in pod.spec.ephemeral_containers().iter().enumerate() {
+        validate_ephemeral_container(pod, Container::of(item), names, &targets, &field.index(i), errors);
     }
 }
 
-fn validate_unique_name<'a>(item: &'a Value, names: &mut HashSet<&'a str>, field: &Path, errors: &mut Errors) {
-    let name = text(item, "name");
+fn validate_unique_name<'a>(item: &'a Container, names: &mut HashSet<&'a str>, field: &Path, errors: &mut Errors) {
+    let name = item.name();
     if !names.insert(name) {
         errors.push(FieldError::duplicate(field.child("name"), &name.into()));
     }
@@ -117,29 +121,29 @@ fn validate_unique_name<'a>(item: &'a Value, names: &mut HashSet<&'a str>, field
 
 fn validate_ephemeral_container<'a>(
     pod: &PodSpecContext<'a>,
-    item: &'a Value,
+    item: &'a Container,
     names: &mut HashSet<&'a str>,
-    targets: &HashSet<&str>,
+    targets: &HashMap<&str, &Container>,
     field: &Path,
     errors: &mut Errors,
 ) {
     validate_container(pod, item, field, errors);
     validate_image_trimmed(item, field, errors);
     validate_unique_name(item, names, field, errors);
-    let target = text(item, "targetContainerName");
-    if !target.is_empty() && !targets.contains(target) {
+    let target = EphemeralContainer::of(item).target_container_name();
+    if !target.is_empty() && !targets.contains_key(target) {
         errors.push(FieldError::not_found(field.child("targetContainerName"), &target.into()));
     }
     for key in FORBIDDEN_IN_EPHEMERAL {
         // `resources` is not a pointer upstream, so an empty value counts as unset.
-        let given = if key == "resources" { is_set(item, key) } else { !get(item, key).is_null() };
+        let given = if key == Container::RESOURCES { item[key].is_set() } else { !item[key].is_null() };
         if given {
-            errors.push(FieldError::forbidden(field.child(key), "cannot be set for an Ephemeral Container"));
+            errors.push(FieldError::forbidden(field.child(key.as_str()), "cannot be set for an Ephemeral Container"));
         }
     }
-    for (i, mount) in items(item, "volumeMounts").iter().enumerate() {
-        for key in ["subPath", "subPathExpr"] {
-            if is_set(mount, key) {
+    for (i, mount) in item.volume_mounts().iter().enumerate() {
+        for (key, value) in [("subPath", mount.sub_path()), ("subPathExpr", mount.sub_path_expr())] {
+            if !value.is_empty() {
                 let detail = "cannot be set for an Ephemeral Container";
                 errors.push(FieldError::forbidden(field.child("volumeMounts").index(i).child(key), detail));
             }
@@ -148,39 +152,34 @@ fn validate_ephemeral_container<'a>(
 }
 
 /// Upstream: `validateContainerCommon`.
-fn validate_container(pod: &PodSpecContext, item: &Value, field: &Path, errors: &mut Errors) {
-    let name = text(item, "name");
-    if name.is_empty() {
-        errors.push(FieldError::required(field.child("name"), ""));
-    } else {
-        invalid_each(field.child("name"), name, names::validate_dns1123_label(name), errors);
-    }
-    required(item, "image", field, errors);
+fn validate_container(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
+    validate_required_name(field.child("name"), item.name(), names::validate_dns1123_label, errors);
+    required(item, Container::IMAGE, field, errors);
     let policies = ["File", "FallbackToLogsOnError"];
-    required_one_of(item, "terminationMessagePolicy", &policies, field, errors);
+    required_one_of(item, Container::TERMINATION_MESSAGE_POLICY, &policies, field, errors);
     validate_ports(item, &field.child("ports"), errors);
     env::validate(item, field, errors);
-    validate_volume_mounts(pod, item, field, errors);
-    validate_volume_devices(pod, item, field, errors);
-    required_one_of(item, "imagePullPolicy", &["Always", "IfNotPresent", "Never"], field, errors);
-    resource_lists::validate_requirements(get(item, "resources"), &pod.claims, &field.child("resources"), errors);
+    mounts::validate_volume_mounts(pod, item, field, errors);
+    mounts::validate_volume_devices(pod, item, field, errors);
+    required_one_of(item, Container::IMAGE_PULL_POLICY, &["Always", "IfNotPresent", "Never"], field, errors);
+    resource_lists::validate_requirements(item.resources(), &pod.claims, &field.child("resources"), errors);
     validate_resize_policy(pod, item, field, errors);
     security::validate_container_context(pod, item, field, errors);
 }
 
 /// Forbids whitespace around the images of a Pod's regular and init containers. Templates may have it.
-pub fn validate_images_trimmed(spec: &Value, path: &Path, errors: &mut Errors) {
-    for list in ["containers", "initContainers"] {
-        let field = path.child(list);
-        for (i, item) in items(spec, list).iter().enumerate() {
+pub fn validate_images_trimmed(spec: &PodSpec, path: &Path, errors: &mut Errors) {
+    for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
+        let field = path.child(list.as_str());
+        for (i, item) in container_list(spec, list).iter().enumerate() {
             validate_image_trimmed(item, &field.index(i), errors);
         }
     }
 }
 
 /// Forbids leading and trailing whitespace in the image.
-pub fn validate_image_trimmed(item: &Value, field: &Path, errors: &mut Errors) {
-    let image = text(item, "image");
+pub fn validate_image_trimmed(item: &Container, field: &Path, errors: &mut Errors) {
+    let image = item.image();
     if image.trim() != image {
         let detail = "must not have leading or trailing whitespace";
         errors.push(FieldError::invalid(field.child("image"), &image.into(), detail));
@@ -190,16 +189,16 @@ pub fn validate_image_trimmed(item: &Value, field: &Path, errors: &mut Errors) {
 /// With `hostNetwork`, a regular container's host port must equal its container port. A template may omit it. Upstream:
 /// `validatePodHostNetworkDeps`.
 pub fn validate_host_network_ports(pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
-    if !flag(pod.spec, "hostNetwork") {
+    if !pod.spec.host_network() {
         return;
     }
     let field = path.child("containers");
-    for (i, item) in items(pod.spec, "containers").iter().enumerate() {
+    for (i, item) in pod.spec.containers().iter().enumerate() {
         let field = field.index(i);
         let field = field.child("ports");
-        for (j, port) in items(item, "ports").iter().enumerate() {
-            let host = int(port, "hostPort").unwrap_or(0);
-            if (pod.is_pod || host != 0) && host != int(port, "containerPort").unwrap_or(0) {
+        for (j, port) in item.ports().iter().enumerate() {
+            let host = port.host_port();
+            if (pod.is_pod || host != 0) && host != port.container_port() {
                 let detail = "must match `containerPort` when `hostNetwork` is true";
                 errors.push(FieldError::invalid(field.index(j).child("hostPort"), &host.into(), detail));
             }
@@ -208,11 +207,11 @@ pub fn validate_host_network_ports(pod: &PodSpecContext, path: &Path, errors: &m
 }
 
 /// Upstream: `validateContainerPorts`.
-fn validate_ports(item: &Value, field: &Path, errors: &mut Errors) {
+fn validate_ports(item: &Container, field: &Path, errors: &mut Errors) {
     let mut seen: HashSet<&str> = HashSet::new();
-    for (i, port) in items(item, "ports").iter().enumerate() {
+    for (i, port) in item.ports().iter().enumerate() {
         let field = field.index(i);
-        let name = text(port, "name");
+        let name = port.name();
         if !name.is_empty() {
             let messages = names::validate_port_name(name);
             if !messages.is_empty() {
@@ -221,27 +220,27 @@ fn validate_ports(item: &Value, field: &Path, errors: &mut Errors) {
                 errors.push(FieldError::duplicate(field.child("name"), &name.into()));
             }
         }
-        match int(port, "containerPort").unwrap_or(0) {
+        match port.container_port() {
             0 => errors.push(FieldError::required(field.child("containerPort"), "")),
-            _ => crate::validators::validate_port(get(port, "containerPort"), field.child("containerPort"), errors),
+            number => validate_port(&number.into(), field.child("containerPort"), errors),
         }
-        if int(port, "hostPort").unwrap_or(0) != 0 {
-            crate::validators::validate_port(get(port, "hostPort"), field.child("hostPort"), errors);
+        if port.host_port() != 0 {
+            validate_port(&port.host_port().into(), field.child("hostPort"), errors);
         }
-        required_one_of(port, "protocol", &PROTOCOLS, &field, errors);
+        required_one_of(port, ContainerPort::PROTOCOL, &PROTOCOLS, &field, errors);
     }
 }
 
 /// A host port may be used once per address and protocol. Upstream: `checkHostPortConflicts`.
-fn check_host_port_conflicts(list: &[Value], field: &Path, errors: &mut Errors) {
+fn check_host_port_conflicts<'a>(list: impl Iterator<Item = &'a Container>, field: &Path, errors: &mut Errors) {
     let mut seen: HashSet<(&str, &str, i64)> = HashSet::new();
-    for (i, item) in list.iter().enumerate() {
-        for (j, port) in items(item, "ports").iter().enumerate() {
-            let number = int(port, "hostPort").unwrap_or(0);
+    for (i, item) in list.enumerate() {
+        for (j, port) in item.ports().iter().enumerate() {
+            let number = port.host_port();
             if number == 0 {
                 continue;
             }
-            let key = (text(port, "protocol"), text(port, "hostIP"), number);
+            let key = (port.protocol(), port.host_ip(), number);
             if !seen.insert(key) {
                 let rendered = format!("{}/{}/{number}", key.0, key.1);
                 let container = field.index(i);
@@ -252,132 +251,13 @@ fn check_host_port_conflicts(list: &[Value], field: &Path, errors: &mut Errors) 
     }
 }
 
-/// Upstream: `ValidateVolumeMounts`.
-fn validate_volume_mounts(pod: &PodSpecContext, item: &Value, field: &Path, errors: &mut Errors) {
-    let list = field.child("volumeMounts");
-    let mut paths: HashSet<&str> = HashSet::new();
-    let [device_names, device_paths]: [HashSet<&str>; 2] =
-        ["name", "devicePath"].map(|key| items(item, "volumeDevices").iter().map(|device| text(device, key)).collect());
-    for (i, mount) in items(item, "volumeMounts").iter().enumerate() {
-        let field = list.index(i);
-        let name = text(mount, "name");
-        if name.is_empty() {
-            errors.push(FieldError::required(field.child("name"), ""));
-        }
-        if !pod.volumes.contains_key(name) {
-            errors.push(FieldError::not_found(field.child("name"), &name.into()));
-        }
-        let path = text(mount, "mountPath");
-        if path.is_empty() {
-            errors.push(FieldError::required(field.child("mountPath"), ""));
-        }
-        if !paths.insert(path) {
-            errors.push(FieldError::invalid(field.child("mountPath"), &path.into(), "must be unique"));
-        }
-        if device_names.contains(name) {
-            let detail = "must not already exist in volumeDevices";
-            errors.push(FieldError::invalid(field.child("name"), &name.into(), detail));
-        }
-        if device_paths.contains(path) {
-            let detail = "must not already exist as a path in volumeDevices";
-            errors.push(FieldError::invalid(field.child("mountPath"), &path.into(), detail));
-        }
-        for key in ["subPath", "subPathExpr"] {
-            let value = text(mount, key);
-            if value.is_empty() {
-                continue;
-            }
-            if key == "subPathExpr" && is_set(mount, "subPath") {
-                let detail = "subPathExpr and subPath are mutually exclusive";
-                errors.push(FieldError::invalid(field.child(key), &value.into(), detail));
-            }
-            super::volumes::validate_local_descending_path(value, list.child(key), errors);
-        }
-        validate_mount_options(item, mount, &list, errors);
-    }
-}
-
-/// Upstream: `validateMountPropagation`, `validateMountRecursiveReadOnly`.
-fn validate_mount_options(item: &Value, mount: &Value, field: &Path, errors: &mut Errors) {
-    if let Some(mode) = get(mount, "mountPropagation").as_str() {
-        one_of(mount, "mountPropagation", &["Bidirectional", "HostToContainer", "None"], field, errors);
-        if mode == "Bidirectional" && !flag(item, "securityContext.privileged") {
-            let detail = "Bidirectional mount propagation is available only to privileged containers";
-            errors.push(FieldError::forbidden(field.child("mountPropagation"), detail));
-        }
-    }
-    if let Some(mode) = get(mount, "recursiveReadOnly").as_str() {
-        let field_path = field.child("recursiveReadOnly");
-        match mode {
-            "Disabled" => {}
-            "Enabled" | "IfPossible" => {
-                if !flag(mount, "readOnly") {
-                    errors.push(FieldError::forbidden(field_path, "may only be specified when readOnly is true"));
-                }
-                if !matches!(text(mount, "mountPropagation"), "" | "None") {
-                    let detail = "may only be specified when mountPropagation is None or not specified";
-                    errors.push(FieldError::forbidden(field_path, detail));
-                }
-            }
-            other => {
-                let supported = ["Disabled", "Enabled", "IfPossible"];
-                errors.push(FieldError::not_supported(field_path, &other.into(), &supported));
-            }
-        }
-    }
-}
-
-/// Upstream: `ValidateVolumeDevices`.
-fn validate_volume_devices(pod: &PodSpecContext, item: &Value, field: &Path, errors: &mut Errors) {
-    let field = field.child("volumeDevices");
-    let [mount_names, mount_paths]: [HashSet<&str>; 2] =
-        ["name", "mountPath"].map(|key| items(item, "volumeMounts").iter().map(|mount| text(mount, key)).collect());
-    let (mut names, mut paths): (HashSet<&str>, HashSet<&str>) = Default::default();
-    for (i, device) in items(item, "volumeDevices").iter().enumerate() {
-        let field = field.index(i);
-        let (name, path) = (text(device, "name"), text(device, "devicePath"));
-        let at_name = |detail: &str| FieldError::invalid(field.child("name"), &name.into(), detail);
-        let at_path = |detail: &str| FieldError::invalid(field.child("devicePath"), &path.into(), detail);
-        if name.is_empty() {
-            errors.push(FieldError::required(field.child("name"), ""));
-        } else if !names.insert(name) {
-            errors.push(at_name("must be unique"));
-        }
-        match pod.volumes.get(name) {
-            None => errors.push(FieldError::not_found(field.child("name"), &name.into())),
-            Some(volume) if get(volume, "persistentVolumeClaim").is_null() && get(volume, "ephemeral").is_null() => {
-                let detail = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
-                errors.push(at_name(detail));
-            }
-            Some(_) => {}
-        }
-        if path.is_empty() {
-            errors.push(FieldError::required(field.child("devicePath"), ""));
-        }
-        if paths.contains(path) {
-            errors.push(at_path("must be unique"));
-        }
-        if path.split('/').any(|part| part == "..") {
-            errors.push(at_path("can not contain backsteps ('..')"));
-        } else {
-            paths.insert(path);
-        }
-        if mount_names.contains(name) {
-            errors.push(at_name("must not already exist in volumeMounts"));
-        }
-        if mount_paths.contains(path) {
-            errors.push(at_path("must not already exist as a path in volumeMounts"));
-        }
-    }
-}
-
 /// Upstream: `validateResizePolicy`.
-fn validate_resize_policy(pod: &PodSpecContext, item: &Value, field: &Path, errors: &mut Errors) {
+fn validate_resize_policy(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
     let field = field.child("resizePolicy");
-    let never = text(pod.spec, "restartPolicy") == "Never";
+    let never = pod.spec.restart_policy() == "Never";
     let mut seen: HashSet<&str> = HashSet::new();
-    for (i, policy) in items(item, "resizePolicy").iter().enumerate() {
-        let (resource, restart) = (text(policy, "resourceName"), text(policy, "restartPolicy"));
+    for (i, policy) in item.resize_policy().iter().enumerate() {
+        let (resource, restart) = (policy.resource_name(), policy.restart_policy());
         if !seen.insert(resource) {
             errors.push(FieldError::duplicate(field.index(i), &resource.into()));
         }
@@ -401,13 +281,13 @@ fn validate_resize_policy(pod: &PodSpecContext, item: &Value, field: &Path, erro
 }
 
 /// Upstream: `validateContainerRestartPolicy`.
-fn validate_restart_policy(item: &Value, field: &Path, errors: &mut Errors) {
-    optional_one_of(item, "restartPolicy", &["Always", "Never", "OnFailure"], field, errors);
-    let rules = items(item, "restartPolicyRules");
+fn validate_restart_policy(item: &Container, field: &Path, errors: &mut Errors) {
+    optional_one_of(item, Container::RESTART_POLICY, &["Always", "Never", "OnFailure"], field, errors);
+    let rules = item.restart_policy_rules();
     if rules.is_empty() {
         return;
     }
-    if get(item, "restartPolicy").is_null() {
+    if item.restart_policy().is_none() {
         errors.push(FieldError::required(field.child("restartPolicy"), RULES_WITHOUT_POLICY));
     }
     let field = field.child("restartPolicyRules");
@@ -416,11 +296,11 @@ fn validate_restart_policy(item: &Value, field: &Path, errors: &mut Errors) {
     }
     for (i, rule) in rules.iter().enumerate() {
         let field = field.index(i);
-        one_of(rule, "action", &["Restart", "RestartAllContainers"], &field, errors);
-        if get(rule, "exitCodes").is_object() {
+        one_of(rule, ContainerRestartRule::ACTION, &["Restart", "RestartAllContainers"], &field, errors);
+        if rule.exit_codes().is_object() {
             let field_path = field.child("exitCodes");
-            one_of(get(rule, "exitCodes"), "operator", &["In", "NotIn"], &field_path, errors);
-            let codes = items(rule, "exitCodes.values").len();
+            one_of(rule.exit_codes(), ContainerRestartRuleOnExitCodes::OPERATOR, &["In", "NotIn"], &field_path, errors);
+            let codes = rule.exit_codes().values().len();
             if codes > EXIT_CODES_MAX {
                 errors.push(FieldError::too_many(field_path.child("values"), codes, EXIT_CODES_MAX));
             }
@@ -431,18 +311,17 @@ fn validate_restart_policy(item: &Value, field: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateLifecycle`.
-fn validate_lifecycle(pod: &PodSpecContext, item: &Value, field: &Path, errors: &mut Errors) {
+fn validate_lifecycle(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
     let field = field.child("lifecycle");
-    for hook in ["postStart", "preStop"] {
-        let handler = get(get(item, "lifecycle"), hook);
+    for (hook, handler) in [("postStart", item.lifecycle().post_start()), ("preStop", item.lifecycle().pre_stop())] {
         if !handler.is_object() {
             continue;
         }
         let field = field.child(hook);
-        let chosen = probes::validate_handler(handler, &["exec", "httpGet", "tcpSocket", "sleep"], &field, errors);
-        let seconds = int(handler, "sleep.seconds").unwrap_or(0);
+        let chosen = probes::validate_handler(handler, LifecycleHandler::SLEEP, &field, errors);
+        let seconds = handler.sleep().seconds();
         let grace = pod.grace_period_seconds;
-        if chosen == Some("sleep") && !(0..=grace).contains(&seconds) {
+        if chosen == Some(LifecycleHandler::SLEEP) && !(0..=grace).contains(&seconds) {
             let detail = format!("must be non-negative and less than terminationGracePeriodSeconds ({grace})");
             errors.push(FieldError::invalid(field.child("sleep"), &seconds.into(), &detail));
         }

@@ -1,14 +1,20 @@
 //! Validation of environment variables and their sources.
 
-use kuorum_schema::Value;
+use std::cell::LazyCell;
+use std::collections::HashMap;
+
+use kuorum_schema::api::core_v1::{
+    Container, EnvFromSource, EnvVar, EnvVarSource, FileKeySelector, ObjectFieldSelector, PodSpec,
+    ResourceFieldSelector, SecretEnvSource, SecretKeySelector,
+};
 use kuorum_schema::names;
 
+use super::{validate_optional_name, validate_required_name};
 use crate::field::{Errors, FieldError, name_is_dns_subdomain};
 use crate::path::Path;
-use crate::pod_template::defaults::CONTAINER_LISTS;
-use crate::pod_template::resources::quantity;
+use crate::pod_template::all_containers;
+use crate::pod_template::resources::parse_quantity;
 use crate::validators::invalid_each;
-use crate::value::{get, index_by, is_set, items, text};
 
 /// The pod fields that a variable's `fieldRef` may select.
 const ENV_FIELDS: [&str; 9] = [
@@ -24,56 +30,54 @@ const ENV_FIELDS: [&str; 9] = [
 ];
 
 /// Upstream: `ValidateEnv`, `ValidateEnvFrom`.
-pub fn validate(container: &Value, field: &Path, errors: &mut Errors) {
+pub fn validate(container: &Container, field: &Path, errors: &mut Errors) {
     let field_path = field.child("env");
-    for (i, variable) in items(container, "env").iter().enumerate() {
+    for (i, variable) in container.env().iter().enumerate() {
         let field_path = field_path.index(i);
-        let name = text(variable, "name");
-        if name.is_empty() {
-            errors.push(FieldError::required(field_path.child("name"), ""));
-        } else {
-            invalid_each(field_path.child("name"), name, names::validate_relaxed_env_var_name(name), errors);
-        }
-        if get(variable, "valueFrom").is_object() {
+        validate_required_name(field_path.child("name"), variable.name(), names::validate_relaxed_env_var_name, errors);
+        if variable.value_from().is_object() {
             validate_value_from(variable, &field_path.child("valueFrom"), errors);
         }
     }
     let field_path = field.child("envFrom");
-    for (i, source) in items(container, "envFrom").iter().enumerate() {
+    for (i, source) in container.env_from().iter().enumerate() {
         validate_env_from(source, &field_path, i, errors);
     }
 }
 
 /// Upstream: `validateEnvVarValueFrom`.
-fn validate_value_from(variable: &Value, field: &Path, errors: &mut Errors) {
-    let source = get(variable, "valueFrom");
+fn validate_value_from(variable: &EnvVar, field: &Path, errors: &mut Errors) {
+    let source = variable.value_from();
     let mut count = 0;
-    for kind in ["fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef"] {
-        let reference = get(source, kind);
-        if !reference.is_object() {
+    for kind in [
+        EnvVarSource::FIELD_REF,
+        EnvVarSource::RESOURCE_FIELD_REF,
+        EnvVarSource::CONFIG_MAP_KEY_REF,
+        EnvVarSource::SECRET_KEY_REF,
+        EnvVarSource::FILE_KEY_REF,
+    ] {
+        if !source[kind].is_object() {
             continue;
         }
         count += 1;
-        let field = field.child(kind);
+        let field = field.child(kind.as_str());
         match kind {
-            "fieldRef" => validate_field_ref(reference, &ENV_FIELDS, &field, errors),
-            "resourceFieldRef" => validate_resource_field_ref(reference, false, &field, errors),
-            "configMapKeyRef" | "secretKeyRef" => {
-                let name = text(reference, "name");
-                invalid_each(field.child("name"), name, names::validate_dns1123_subdomain(name), errors);
-                let key = text(reference, "key");
-                if key.is_empty() {
-                    errors.push(FieldError::required(field.child("key"), ""));
-                } else {
-                    invalid_each(field.child("key"), key, names::validate_config_map_key(key), errors);
-                }
+            EnvVarSource::FIELD_REF => validate_field_ref(source.field_ref(), &ENV_FIELDS, &field, errors),
+            EnvVarSource::RESOURCE_FIELD_REF => {
+                validate_resource_field_ref(source.resource_field_ref(), false, &field, errors)
             }
-            _ => validate_file_key_ref(reference, &field, errors),
+            EnvVarSource::FILE_KEY_REF => validate_file_key_ref(source.file_key_ref(), &field, errors),
+            _ => {
+                let reference = SecretKeySelector::of(&source[kind]);
+                let name = reference.name();
+                invalid_each(field.child("name"), name, names::validate_dns1123_subdomain(name), errors);
+                validate_required_name(field.child("key"), reference.key(), names::validate_config_map_key, errors);
+            }
         }
     }
     let detail = match count {
         0 => "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`",
-        _ if is_set(variable, "value") => "may not be specified when `value` is not empty",
+        _ if !variable.value().is_empty() => "may not be specified when `value` is not empty",
         1 => return,
         _ => "may not have more than one field specified at a time",
     };
@@ -81,19 +85,10 @@ fn validate_value_from(variable: &Value, field: &Path, errors: &mut Errors) {
 }
 
 /// Validates a reference to a variable in a file on a pod volume. Upstream: `validateFileKeySelector`.
-fn validate_file_key_ref(reference: &Value, field: &Path, errors: &mut Errors) {
-    for (key, rule) in [
-        ("key", names::validate_relaxed_env_var_name as fn(&str) -> Vec<String>),
-        ("volumeName", names::validate_dns1123_label),
-        ("path", no_backsteps),
-    ] {
-        let value = text(reference, key);
-        if value.is_empty() {
-            errors.push(FieldError::required(field.child(key), ""));
-        } else {
-            invalid_each(field.child(key), value, rule(value), errors);
-        }
-    }
+fn validate_file_key_ref(reference: &FileKeySelector, field: &Path, errors: &mut Errors) {
+    validate_required_name(field.child("key"), reference.key(), names::validate_relaxed_env_var_name, errors);
+    validate_required_name(field.child("volumeName"), reference.volume_name(), names::validate_dns1123_label, errors);
+    validate_required_name(field.child("path"), reference.path(), no_backsteps, errors);
 }
 
 fn no_backsteps(path: &str) -> Vec<String> {
@@ -101,38 +96,30 @@ fn no_backsteps(path: &str) -> Vec<String> {
 }
 
 /// Requires each `fileKeyRef` to name an emptyDir volume. Upstream: `validateFileKeyRefVolumes`.
-pub fn validate_file_key_volumes(spec: &Value, path: &Path, errors: &mut Errors) {
-    let volumes = index_by(items(spec, "volumes").iter().rev(), "name");
-    for list in CONTAINER_LISTS {
-        let containers = path.child(list);
-        for (i, container) in items(spec, list).iter().enumerate() {
-            let container_path = containers.index(i);
-            let variables = container_path.child("env");
-            for (j, variable) in items(container, "env").iter().enumerate() {
-                let reference = get(variable, "valueFrom.fileKeyRef");
-                if !reference.is_object() {
-                    continue;
+pub fn validate_file_key_volumes(spec: &PodSpec, path: &Path, errors: &mut Errors) {
+    let volumes =
+        LazyCell::new(|| spec.volumes().iter().map(|volume| (volume.name(), volume)).collect::<HashMap<_, _>>());
+    for (list, i, container) in all_containers(spec) {
+        for (j, variable) in container.env().iter().enumerate() {
+            let Some(reference) = variable.value_from().file_key_ref().present() else { continue };
+            let name = reference.volume_name();
+            let field_path = format!("{path}.{list}[{i}].env[{j}].valueFrom.fileKeyRef.volumeName");
+            match volumes.get(name) {
+                None => errors.push(FieldError::not_found(field_path, &name.into())),
+                Some(volume) if !volume.empty_dir().is_object() => {
+                    let detail = "referenced volume must be of type emptyDir";
+                    errors.push(FieldError::invalid(field_path, &name.into(), detail));
                 }
-                let name = text(reference, "volumeName");
-                let variable_path = variables.index(j);
-                let field_path = variable_path.child("valueFrom.fileKeyRef.volumeName");
-                match volumes.get(name) {
-                    None => errors.push(FieldError::not_found(field_path, &name.into())),
-                    Some(volume) if !get(volume, "emptyDir").is_object() => {
-                        let detail = "referenced volume must be of type emptyDir";
-                        errors.push(FieldError::invalid(field_path, &name.into(), detail));
-                    }
-                    Some(_) => {}
-                }
+                Some(_) => {}
             }
         }
     }
 }
 
 /// Upstream: `validateObjectFieldSelector`.
-pub fn validate_field_ref(reference: &Value, allowed: &[&str], field: &Path, errors: &mut Errors) {
-    let path = text(reference, "fieldPath");
-    if !is_set(reference, "apiVersion") {
+pub fn validate_field_ref(reference: &ObjectFieldSelector, allowed: &[&str], field: &Path, errors: &mut Errors) {
+    let path = reference.field_path();
+    if reference.api_version().is_empty() {
         errors.push(FieldError::required(field.child("apiVersion"), ""));
         return;
     }
@@ -144,8 +131,8 @@ pub fn validate_field_ref(reference: &Value, allowed: &[&str], field: &Path, err
     let convert = |detail: String| {
         FieldError::invalid(field_path, &path.into(), &format!("error converting fieldPath: {detail}"))
     };
-    if text(reference, "apiVersion") != "v1" {
-        errors.push(convert(format!("unsupported pod version: {}", text(reference, "apiVersion"))));
+    if reference.api_version() != "v1" {
+        errors.push(convert(format!("unsupported pod version: {}", reference.api_version())));
         return;
     }
     // `spec.host` is a legacy alias, and errors report the converted name.
@@ -179,8 +166,8 @@ const UNITS: &str = "1, 1k, 1M, 1G, 1T, 1P, 1E, 1Ki, 1Mi, 1Gi, 1Ti, 1Pi, 1Ei";
 
 /// Validates a reference to a request or limit. In a volume it must name the container. Upstream:
 /// `validateContainerResourceFieldSelector`.
-pub fn validate_resource_field_ref(reference: &Value, volume: bool, field: &Path, errors: &mut Errors) {
-    let resource = text(reference, "resource");
+pub fn validate_resource_field_ref(reference: &ResourceFieldSelector, volume: bool, field: &Path, errors: &mut Errors) {
+    let resource = reference.resource();
     let supported = [
         "limits.cpu",
         "limits.ephemeral-storage",
@@ -191,7 +178,7 @@ pub fn validate_resource_field_ref(reference: &Value, volume: bool, field: &Path
     ];
     let name = resource.split_once('.').map_or("", |(_, name)| name);
     let huge = ["limits.hugepages-", "requests.hugepages-"].iter().any(|prefix| resource.starts_with(prefix));
-    if volume && !is_set(reference, "containerName") {
+    if volume && reference.container_name().is_empty() {
         errors.push(FieldError::required(field.child("containerName"), ""));
     } else if resource.is_empty() {
         errors.push(FieldError::required(field.child("resource"), ""));
@@ -201,7 +188,7 @@ pub fn validate_resource_field_ref(reference: &Value, volume: bool, field: &Path
     if !supported.contains(&resource) && !huge {
         return;
     }
-    let Some(divisor) = quantity(get(reference, "divisor")) else { return };
+    let Some(divisor) = parse_quantity(reference.divisor()) else { return };
     let rendered = divisor.to_string();
     let valid = match name {
         "cpu" => matches!(rendered.as_str(), "0" | "1" | "1m"),
@@ -220,26 +207,15 @@ pub fn validate_resource_field_ref(reference: &Value, volume: bool, field: &Path
     }
 }
 
-fn validate_env_from(source: &Value, list: &Path, index: usize, errors: &mut Errors) {
+fn validate_env_from(source: &EnvFromSource, list: &Path, index: usize, errors: &mut Errors) {
     let field = list.index(index);
-    let prefix = text(source, "prefix");
-    if !prefix.is_empty() {
-        invalid_each(field.child("prefix"), prefix, names::validate_relaxed_env_var_name(prefix), errors);
-    }
+    validate_optional_name(field.child("prefix"), source.prefix(), names::validate_relaxed_env_var_name, errors);
     let mut count = 0;
-    for kind in ["configMapRef", "secretRef"] {
-        let reference = get(source, kind);
-        if !reference.is_object() {
-            continue;
-        }
+    for kind in [EnvFromSource::CONFIG_MAP_REF, EnvFromSource::SECRET_REF] {
+        let Some(reference) = SecretEnvSource::of(&source[kind]).present() else { continue };
         count += 1;
-        let field = field.child(kind);
-        let name = text(reference, "name");
-        if name.is_empty() {
-            errors.push(FieldError::required(field.child("name"), ""));
-        } else {
-            invalid_each(field.child("name"), name, name_is_dns_subdomain(name, true), errors);
-        }
+        let field = field.child(kind.as_str());
+        validate_required_name(field.child("name"), reference.name(), |name| name_is_dns_subdomain(name, true), errors);
     }
     let detail = match count {
         0 => "must specify one of: `configMapRef` or `secretRef`",

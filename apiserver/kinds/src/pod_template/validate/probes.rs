@@ -1,67 +1,73 @@
 //! Validation of probes and of the handlers that they share with lifecycle hooks.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Container, ExecAction, GRPCAction, HTTPGetAction, Probe, TCPSocketAction};
 use kuorum_schema::names;
+use kuorum_schema::value::Name;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::validators::{invalid_each, non_negative, one_of, required, validate_port_or_name};
-use crate::value::{get, int, items};
+use crate::validators::{invalid_each, non_negative, one_of, required, validate_port, validate_port_or_name};
 
 /// Validates a container's liveness, readiness and startup probes.
-pub fn validate(container: &Value, field: &Path, errors: &mut Errors) {
-    for name in ["livenessProbe", "readinessProbe", "startupProbe"] {
-        let probe = get(container, name);
-        if probe.is_object() {
-            validate_probe(probe, name, &field.child(name), errors);
+pub fn validate(container: &Container, field: &Path, errors: &mut Errors) {
+    for name in [Container::LIVENESS_PROBE, Container::READINESS_PROBE, Container::STARTUP_PROBE] {
+        if let Some(probe) = Probe::of(&container[name]).present() {
+            validate_probe(probe, name, &field.child(name.as_str()), errors);
         }
     }
 }
 
 /// Upstream: `validateProbe`.
-fn validate_probe(probe: &Value, name: &str, field: &Path, errors: &mut Errors) {
-    validate_handler(probe, &["exec", "httpGet", "tcpSocket", "grpc"], field, errors);
-    for key in ["initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold"] {
+fn validate_probe(probe: &Probe, name: Name, field: &Path, errors: &mut Errors) {
+    validate_handler(probe, Probe::GRPC, field, errors);
+    for key in [
+        Probe::INITIAL_DELAY_SECONDS,
+        Probe::TIMEOUT_SECONDS,
+        Probe::PERIOD_SECONDS,
+        Probe::SUCCESS_THRESHOLD,
+        Probe::FAILURE_THRESHOLD,
+    ] {
         non_negative(probe, key, field, errors);
     }
-    let grace = get(probe, "terminationGracePeriodSeconds");
-    if int(probe, "terminationGracePeriodSeconds").is_some_and(|n| n <= 0) {
+    let grace = probe.termination_grace_period_seconds();
+    if grace.is_some_and(|n| n <= 0) {
         let detail = "must be greater than 0";
-        errors.push(FieldError::invalid(field.child("terminationGracePeriodSeconds"), grace, detail));
+        errors.push(FieldError::invalid(field.child("terminationGracePeriodSeconds"), &grace.into(), detail));
     }
-    if name == "readinessProbe" {
-        if !grace.is_null() {
+    if name == Container::READINESS_PROBE {
+        if grace.is_some() {
             let detail = "must not be set for readinessProbes";
-            errors.push(FieldError::invalid(field.child("terminationGracePeriodSeconds"), grace, detail));
+            errors.push(FieldError::invalid(field.child("terminationGracePeriodSeconds"), &grace.into(), detail));
         }
-    } else if int(probe, "successThreshold").unwrap_or(1) != 1 {
-        let rendered = get(probe, "successThreshold");
+    } else if probe.success_threshold() != 1 {
+        let rendered = &probe.success_threshold().into();
         errors.push(FieldError::invalid(field.child("successThreshold"), rendered, "must be 1"));
     }
 }
 
-/// Requires exactly one of the handlers in `kinds`. Only the first is validated, and its name is returned. Upstream:
-/// `validateHandler`.
-pub fn validate_handler<'a>(handler: &Value, kinds: &[&'a str], field: &Path, errors: &mut Errors) -> Option<&'a str> {
+/// Requires exactly one handler. `other` is the one that only probes or only lifecycle hooks have. Only the first is
+/// validated, and its name is returned. Upstream: `validateHandler`.
+pub fn validate_handler(handler: &Value, other: Name, field: &Path, errors: &mut Errors) -> Option<Name> {
     let mut first = None;
-    for kind in kinds {
-        let action = get(handler, kind);
+    for kind in [Probe::EXEC, Probe::HTTP_GET, Probe::TCP_SOCKET, other] {
+        let action = &handler[kind];
         if !action.is_object() {
             continue;
         }
-        let field = field.child(kind);
+        let field = field.child(kind.as_str());
         if first.is_some() {
             errors.push(FieldError::forbidden(field, "may not specify more than 1 handler type"));
             continue;
         }
-        first = Some(*kind);
-        match *kind {
-            "exec" if items(action, "command").is_empty() => {
+        first = Some(kind);
+        match kind {
+            Probe::EXEC if ExecAction::of(action).command().is_empty() => {
                 errors.push(FieldError::required(field.child("command"), ""));
             }
-            "httpGet" => validate_http_get(action, &field, errors),
-            "tcpSocket" => validate_port_or_name(get(action, "port"), field.child("port"), errors),
-            "grpc" => crate::validators::validate_port(get(action, "port"), field.child("port"), errors),
+            Probe::HTTP_GET => validate_http_get(HTTPGetAction::of(action), &field, errors),
+            Probe::TCP_SOCKET => validate_port_or_name(TCPSocketAction::of(action).port(), field.child("port"), errors),
+            Probe::GRPC => validate_port(&GRPCAction::of(action).port().into(), field.child("port"), errors),
             _ => {}
         }
     }
@@ -72,12 +78,12 @@ pub fn validate_handler<'a>(handler: &Value, kinds: &[&'a str], field: &Path, er
 }
 
 /// Upstream: `validateHTTPGetAction`.
-fn validate_http_get(action: &Value, field: &Path, errors: &mut Errors) {
-    required(action, "path", field, errors);
-    validate_port_or_name(get(action, "port"), field.child("port"), errors);
-    one_of(action, "scheme", &["HTTP", "HTTPS"], field, errors);
-    for header in items(action, "httpHeaders") {
-        let name = crate::value::text(header, "name");
+fn validate_http_get(action: &HTTPGetAction, field: &Path, errors: &mut Errors) {
+    required(action, HTTPGetAction::PATH, field, errors);
+    validate_port_or_name(action.port(), field.child("port"), errors);
+    one_of(action, HTTPGetAction::SCHEME, &["HTTP", "HTTPS"], field, errors);
+    for header in action.http_headers() {
+        let name = header.name();
         invalid_each(field.child("httpHeaders"), name, names::validate_http_header_name(name), errors);
     }
 }

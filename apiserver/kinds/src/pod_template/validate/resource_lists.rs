@@ -3,15 +3,17 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{PodResourceClaim, ResourceClaim, ResourceRequirements};
+use kuorum_schema::api::{Entries, Items};
 use kuorum_schema::names;
+use kuorum_schema::quantity::Quantity;
 
 use super::PodSpecContext;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::pod_template::resources::{aggregate, is_pod_level, quantity};
+use crate::pod_template::resources::{aggregate, is_pod_level, parse_quantity};
 use crate::resource_names::{is_integer_resource, is_standard};
 use crate::validators::invalid_each;
-use crate::value::{entries, get, items, text};
 
 const STANDARD_FOR_CONTAINERS: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 
@@ -36,14 +38,19 @@ pub fn is_overcommitable(name: &str) -> bool {
 type NameRule = fn(&str, &Path, &mut Errors);
 
 /// Upstream: `ValidateContainerResourceRequirements`.
-pub fn validate_requirements(resources: &Value, claim_names: &BTreeSet<&str>, path: &Path, errors: &mut Errors) {
+pub fn validate_requirements(
+    resources: &ResourceRequirements,
+    claim_names: &BTreeSet<&str>,
+    path: &Path,
+    errors: &mut Errors,
+) {
     validate_requirements_with(validate_container_resource_name, resources, claim_names, path, errors);
 }
 
 /// Upstream: `validateResourceRequirements`.
 fn validate_requirements_with(
     name_rule: NameRule,
-    resources: &Value,
+    resources: &ResourceRequirements,
     claim_names: &BTreeSet<&str>,
     path: &Path,
     errors: &mut Errors,
@@ -53,23 +60,24 @@ fn validate_requirements_with(
     }
     let limits_path = path.child("limits");
     let requests_path = path.child("requests");
-    let limits = get(resources, "limits");
+    let limits = resources.limits();
     let mut huge_pages = false;
     let mut cpu_or_memory = false;
-    for (name, value) in entries(resources, "limits") {
+    for (name, value) in limits.iter() {
+        let value = parse_quantity(value);
         name_rule(name, &limits_path.key(name), errors);
         validate_quantity(name, value, &limits_path.key(name), errors);
         validate_huge_page_multiple(name, value, &limits_path, errors);
         huge_pages |= name.starts_with("hugepages-");
         cpu_or_memory |= name == "cpu" || name == "memory";
     }
-    for (name, value) in entries(resources, "requests") {
+    for (name, value) in resources.requests().iter() {
+        let value = parse_quantity(value);
         name_rule(name, &requests_path.key(name), errors);
         validate_quantity(name, value, &requests_path.key(name), errors);
-        let limit = limits.get(name);
-        match (limit, quantity(value)) {
+        match (limits.get(name), value) {
             (Some(limit), Some(request)) => {
-                let Some(bound) = quantity(limit) else { continue };
+                let Some(bound) = parse_quantity(limit) else { continue };
                 if !is_overcommitable(name) && request != bound {
                     let detail = format!("must be equal to {name} limit of {bound}");
                     errors.push(FieldError::invalid(requests_path, &request.to_string().into(), &detail));
@@ -91,7 +99,7 @@ fn validate_requirements_with(
     if huge_pages && !cpu_or_memory {
         errors.push(FieldError::forbidden(path, "HugePages require cpu or memory"));
     }
-    validate_container_claims(items(resources, "claims"), claim_names, &path.child("claims"), errors);
+    validate_container_claims(resources.claims(), claim_names, &path.child("claims"), errors);
 }
 
 /// Upstream: `validateResourceName`.
@@ -126,8 +134,8 @@ fn validate_pod_resource_name(name: &str, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateResourceQuantityValue`.
-pub fn validate_quantity(name: &str, value: &Value, path: &Path, errors: &mut Errors) {
-    let Some(parsed) = quantity(value) else { return };
+pub fn validate_quantity(name: &str, value: Option<Quantity>, path: &Path, errors: &mut Errors) {
+    let Some(parsed) = value else { return };
     if parsed.sign() < 0 {
         let detail = "must be greater than or equal to 0";
         errors.push(FieldError::invalid(path, &parsed.to_string().into(), detail));
@@ -138,11 +146,11 @@ pub fn validate_quantity(name: &str, value: &Value, path: &Path, errors: &mut Er
     }
 }
 
-fn validate_huge_page_multiple(name: &str, value: &Value, path: &Path, errors: &mut Errors) {
+fn validate_huge_page_multiple(name: &str, value: Option<Quantity>, path: &Path, errors: &mut Errors) {
     let Some(size) = name.strip_prefix("hugepages-") else { return };
-    let Some(requested) = quantity(value) else { return };
+    let Some(requested) = value else { return };
     // An unparsable page size has no valid multiples.
-    let page = quantity(&size.into()).map_or(0, |page| page.value());
+    let page = parse_quantity(size).map_or(0, |page| page.value());
     if page <= 0 || requested.value() % page != 0 {
         let rendered = requested.to_string();
         let detail = format!("{rendered} is not positive integer multiple of {name}");
@@ -152,16 +160,23 @@ fn validate_huge_page_multiple(name: &str, value: &Value, path: &Path, errors: &
 
 /// Validates pod overhead as a list of limits.
 pub fn validate_overhead(list: &Value, path: &Path, errors: &mut Errors) {
-    validate_requirements(&kuorum_schema::json!({"limits": list}), &BTreeSet::new(), path, errors);
+    let mut resources = Value::Null;
+    ResourceRequirements::of_mut(&mut resources).limits_mut().set(list.clone());
+    validate_requirements(ResourceRequirements::of(&resources), &BTreeSet::new(), path, errors);
 }
 
 /// Upstream: `validateResourceClaimNames`.
-fn validate_container_claims(claims: &[Value], pod_claims: &BTreeSet<&str>, path: &Path, errors: &mut Errors) {
+fn validate_container_claims(
+    claims: Items<&ResourceClaim>,
+    pod_claims: &BTreeSet<&str>,
+    path: &Path,
+    errors: &mut Errors,
+) {
     // The request names in earlier entries, by claim name.
     let mut seen: HashMap<&str, HashSet<&str>> = HashMap::new();
     for (i, claim) in claims.iter().enumerate() {
         let field_path = path.index(i);
-        let (name, request) = (text(claim, "name"), text(claim, "request"));
+        let (name, request) = (claim.name(), claim.request());
         if name.is_empty() {
             errors.push(FieldError::required(field_path, ""));
             continue;
@@ -191,7 +206,7 @@ fn validate_container_claims(claims: &[Value], pod_claims: &BTreeSet<&str>, path
 }
 
 /// Validates `spec.resourceClaims`, which static pods must not use. Upstream: `validatePodResourceClaims`.
-pub fn validate_pod_claims(claims: &[Value], is_static: bool, path: &Path, errors: &mut Errors) {
+pub fn validate_pod_claims(claims: Items<&PodResourceClaim>, is_static: bool, path: &Path, errors: &mut Errors) {
     if is_static {
         errors.extend(claims.iter().map(|_| FieldError::forbidden("[]", "static pods do not support resource claims")));
         return;
@@ -199,7 +214,7 @@ pub fn validate_pod_claims(claims: &[Value], is_static: bool, path: &Path, error
     let mut seen: HashSet<&str> = HashSet::new();
     for (i, claim) in claims.iter().enumerate() {
         let field_path = path.index(i);
-        let name = text(claim, "name");
+        let name = claim.name();
         if name.is_empty() {
             errors.push(FieldError::required(field_path.child("name"), ""));
         } else if !seen.insert(name) {
@@ -207,8 +222,11 @@ pub fn validate_pod_claims(claims: &[Value], is_static: bool, path: &Path, error
         } else {
             invalid_each(field_path.child("name"), name, names::validate_dns1123_label(name), errors);
         }
-        let sources = ["resourceClaimName", "resourceClaimTemplateName"];
-        let set = sources.map(|s| !get(claim, s).is_null());
+        let sources = [
+            ("resourceClaimName", claim.resource_claim_name()),
+            ("resourceClaimTemplateName", claim.resource_claim_template_name()),
+        ];
+        let set = sources.map(|(_, value)| value.is_some());
         let rendered = || crate::internal::render("PodResourceClaim", claim);
         if set == [true, true] {
             let detail = "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified";
@@ -217,8 +235,8 @@ pub fn validate_pod_claims(claims: &[Value], is_static: bool, path: &Path, error
             let detail = "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`";
             errors.push(FieldError::invalid_rendered(field_path, &rendered(), detail));
         }
-        for source in sources {
-            if let Some(value) = get(claim, source).as_str() {
+        for (source, value) in sources {
+            if let Some(value) = value {
                 invalid_each(field_path.child(source), value, names::validate_dns1123_subdomain(value), errors);
             }
         }
@@ -227,37 +245,41 @@ pub fn validate_pod_claims(claims: &[Value], is_static: bool, path: &Path, error
 
 /// Validates `spec.resources`, which bounds all containers together. Upstream: `validatePodResources`.
 pub fn validate_pod_level(pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
-    let resources = get(pod.spec, "resources");
+    let resources = pod.spec.resources();
     if !resources.is_object() {
         return;
     }
     let path = path.child("resources");
-    if text(pod.spec, "os.name") == "windows" {
+    if pod.spec.os().name() == "windows" {
         errors.push(FieldError::forbidden(path, "may not be set for a windows pod"));
         return;
     }
-    if !get(resources, "claims").is_null() {
+    if !resources.claims().raw().is_null() {
         let detail = "claims may not be set for Resources at pod-level";
         errors.push(FieldError::forbidden(path.child("claims"), detail));
     }
     validate_requirements_with(validate_pod_resource_name, resources, &pod.claims, &path, errors);
-    for list in ["requests", "limits"] {
+    for list in [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS] {
         // Container limits may add up to more than the pod's, except for huge pages, which cannot be overcommitted.
-        let counts = |name: &str| list == "requests" || name.starts_with("hugepages-");
+        let counts = |name: &str| list == ResourceRequirements::REQUESTS || name.starts_with("hugepages-");
         for (name, total) in aggregate(pod.spec, list).iter().filter(|(name, _)| counts(name)) {
-            if let Some(bound) = get(resources, list).get(name).and_then(quantity)
+            if let Some(bound) = Entries::of(&resources[list]).get(name).and_then(parse_quantity)
                 && *total > bound
             {
                 let rendered = total.to_string();
                 let detail = format!("must be greater than or equal to aggregate container {list} of {rendered}");
-                errors.push(FieldError::invalid(path.child(list).key(name), &bound.to_string().into(), &detail));
+                errors.push(FieldError::invalid(
+                    path.child(list.as_str()).key(name),
+                    &bound.to_string().into(),
+                    &detail,
+                ));
             }
         }
     }
-    for (i, container) in items(pod.spec, "containers").iter().enumerate() {
-        for (name, value) in entries(get(container, "resources"), "limits") {
-            let bound = get(resources, "limits").get(name).and_then(quantity);
-            if let (Some(limit), Some(bound)) = (quantity(value), bound)
+    for (i, container) in pod.spec.containers().iter().enumerate() {
+        for (name, value) in container.resources().limits().iter() {
+            let bound = resources.limits().get(name).and_then(parse_quantity);
+            if let (Some(limit), Some(bound)) = (parse_quantity(value), bound)
                 && limit > bound
             {
                 let containers = path.child("containers");

@@ -3,12 +3,15 @@
 use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{
+    Affinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodAffinity, PodAffinityTerm, PodSpec,
+    Toleration, TopologySpreadConstraint,
+};
 use kuorum_schema::names;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::validators::{invalid_each, one_of, optional_one_of};
-use crate::value::{entries, get, int, is_set, items, text};
 use crate::{label_selector, metadata};
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
@@ -16,47 +19,46 @@ const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
 /// Upstream: `validateAffinity`.
-pub fn validate_affinity(affinity: &Value, path: &Path, errors: &mut Errors) {
-    let node = get(affinity, "nodeAffinity");
+pub fn validate_affinity(affinity: &Affinity, path: &Path, errors: &mut Errors) {
+    let node = affinity.node_affinity();
     if node.is_object() {
         let path = path.child("nodeAffinity");
-        if get(node, REQUIRED).is_object() {
-            validate_node_selector(get(node, REQUIRED), &path.child(REQUIRED), errors);
+        if let Some(selector) = node.required_during_scheduling_ignored_during_execution().present() {
+            validate_node_selector(selector, &path.child(REQUIRED), errors);
         }
-        for (i, term) in items(node, PREFERRED).iter().enumerate() {
+        for (i, term) in node.preferred_during_scheduling_ignored_during_execution().iter().enumerate() {
             let path = path.child(PREFERRED);
             let path = path.index(i);
-            validate_weight(term, &path, errors);
+            validate_weight(term.weight(), &path, errors);
             // An invalid label value is harmless in a preferred term.
-            validate_node_selector_term(get(term, "preference"), true, &path.child("preference"), errors);
+            validate_node_selector_term(term.preference(), true, &path.child("preference"), errors);
         }
     }
-    for kind in ["podAffinity", "podAntiAffinity"] {
-        let rules = get(affinity, kind);
-        let path = path.child(kind);
+    for kind in [Affinity::POD_AFFINITY, Affinity::POD_ANTI_AFFINITY] {
+        let rules = PodAffinity::of(&affinity[kind]);
+        let path = path.child(kind.as_str());
         let required = path.child(REQUIRED);
-        for (i, term) in items(rules, REQUIRED).iter().enumerate() {
+        for (i, term) in rules.required_during_scheduling_ignored_during_execution().iter().enumerate() {
             validate_pod_affinity_term(term, &required.index(i), errors);
         }
         let preferred = path.child(PREFERRED);
-        for (i, weighted) in items(rules, PREFERRED).iter().enumerate() {
+        for (i, weighted) in rules.preferred_during_scheduling_ignored_during_execution().iter().enumerate() {
             let path = preferred.index(i);
-            validate_weight(weighted, &path, errors);
-            validate_pod_affinity_term(get(weighted, "podAffinityTerm"), &path.child("podAffinityTerm"), errors);
+            validate_weight(weighted.weight(), &path, errors);
+            validate_pod_affinity_term(weighted.pod_affinity_term(), &path.child("podAffinityTerm"), errors);
         }
     }
 }
 
-fn validate_weight(term: &Value, path: &Path, errors: &mut Errors) {
-    let weight = int(term, "weight").unwrap_or(0);
+fn validate_weight(weight: i64, path: &Path, errors: &mut Errors) {
     if !(1..=100).contains(&weight) {
         errors.push(FieldError::invalid(path.child("weight"), &weight.into(), "must be in the range 1-100"));
     }
 }
 
 /// Requires at least one term. Upstream: `ValidateNodeSelector`.
-pub fn validate_node_selector(selector: &Value, path: &Path, errors: &mut Errors) {
-    let terms = items(selector, "nodeSelectorTerms");
+pub fn validate_node_selector(selector: &NodeSelector, path: &Path, errors: &mut Errors) {
+    let terms = selector.node_selector_terms();
     let path = path.child("nodeSelectorTerms");
     if terms.is_empty() {
         errors.push(FieldError::required(path, "must have at least one node selector term"));
@@ -67,22 +69,22 @@ pub fn validate_node_selector(selector: &Value, path: &Path, errors: &mut Errors
 }
 
 /// Upstream: `ValidateNodeSelectorTerm`.
-fn validate_node_selector_term(term: &Value, any_value: bool, path: &Path, errors: &mut Errors) {
-    for (i, requirement) in items(term, "matchExpressions").iter().enumerate() {
+fn validate_node_selector_term(term: &NodeSelectorTerm, any_value: bool, path: &Path, errors: &mut Errors) {
+    for (i, requirement) in term.match_expressions().iter().enumerate() {
         let list = path.child("matchExpressions");
         validate_node_requirement(requirement, any_value, &list.index(i), errors);
     }
-    for (i, requirement) in items(term, "matchFields").iter().enumerate() {
+    for (i, requirement) in term.match_fields().iter().enumerate() {
         let list = path.child("matchFields");
         validate_node_field_requirement(requirement, &list.index(i), errors);
     }
 }
 
 /// Upstream: `ValidateNodeSelectorRequirement`.
-fn validate_node_requirement(requirement: &Value, any_value: bool, path: &Path, errors: &mut Errors) {
-    let values = items(requirement, "values");
+fn validate_node_requirement(requirement: &NodeSelectorRequirement, any_value: bool, path: &Path, errors: &mut Errors) {
+    let values = requirement.values();
     let field_path = path.child("values");
-    match text(requirement, "operator") {
+    match requirement.operator() {
         "In" | "NotIn" if values.is_empty() => {
             errors.push(FieldError::required(field_path, "must be specified when `operator` is 'In' or 'NotIn'"));
         }
@@ -103,20 +105,19 @@ fn validate_node_requirement(requirement: &Value, any_value: bool, path: &Path, 
             errors.push(FieldError::invalid(path.child("operator"), &other.into(), "not a valid selector operator"))
         }
     }
-    metadata::validate_label_name(text(requirement, "key"), &path.child("key"), errors);
+    metadata::validate_label_name(requirement.key(), &path.child("key"), errors);
     if any_value {
         return;
     }
     for (i, value) in values.iter().enumerate() {
-        let value = value.as_str().unwrap_or("");
         invalid_each(field_path.index(i), value, names::validate_label_value(value), errors);
     }
 }
 
 /// Only `metadata.name` is selectable. Upstream: `ValidateNodeFieldSelectorRequirement`.
-fn validate_node_field_requirement(requirement: &Value, path: &Path, errors: &mut Errors) {
-    let values = items(requirement, "values");
-    match text(requirement, "operator") {
+fn validate_node_field_requirement(requirement: &NodeSelectorRequirement, path: &Path, errors: &mut Errors) {
+    let values = requirement.values();
+    match requirement.operator() {
         "In" | "NotIn" => {
             if values.len() != 1 {
                 let detail = "must be only one value when `operator` is 'In' or 'NotIn' for node field selector";
@@ -127,10 +128,9 @@ fn validate_node_field_requirement(requirement: &Value, path: &Path, errors: &mu
             errors.push(FieldError::invalid(path.child("operator"), &other.into(), "not a valid selector operator"))
         }
     }
-    match text(requirement, "key") {
+    match requirement.key() {
         "metadata.name" => {
-            for (i, value) in values.iter().enumerate() {
-                let name = value.as_str().unwrap_or("");
+            for (i, name) in values.iter().enumerate() {
                 invalid_each(path.child("values").index(i), name, names::validate_dns1123_subdomain(name), errors);
             }
         }
@@ -139,18 +139,18 @@ fn validate_node_field_requirement(requirement: &Value, path: &Path, errors: &mu
 }
 
 /// Upstream: `validatePodAffinityTerm`.
-fn validate_pod_affinity_term(term: &Value, path: &Path, errors: &mut Errors) {
-    for key in ["labelSelector", "namespaceSelector"] {
-        if get(term, key).is_object() {
-            label_selector::validate(get(term, key), &path.child(key), errors);
+fn validate_pod_affinity_term(term: &PodAffinityTerm, path: &Path, errors: &mut Errors) {
+    for (key, selector) in [("labelSelector", term.label_selector()), ("namespaceSelector", term.namespace_selector())]
+    {
+        if selector.is_object() {
+            label_selector::validate(selector, &path.child(key), errors);
         }
     }
-    for namespace in items(term, "namespaces") {
-        let name = namespace.as_str().unwrap_or("");
+    for name in term.namespaces() {
         invalid_each(path.child("namespace"), name, names::validate_dns1123_label(name), errors);
     }
     validate_match_label_keys(term, path, errors);
-    let key = text(term, "topologyKey");
+    let key = term.topology_key();
     if key.is_empty() {
         errors.push(FieldError::required(path.child("topologyKey"), "can not be empty"));
     }
@@ -159,43 +159,41 @@ fn validate_pod_affinity_term(term: &Value, path: &Path, errors: &mut Errors) {
 
 /// Validates the pod label keys in an affinity term or spread constraint. Upstream:
 /// `ValidateMatchLabelKeysAndMismatchLabelKeys`.
-fn validate_match_label_keys(term: &Value, path: &Path, errors: &mut Errors) {
-    let lists = ["matchLabelKeys", "mismatchLabelKeys"];
-    for list in lists {
-        let keys = items(term, list);
+fn validate_match_label_keys(term: &PodAffinityTerm, path: &Path, errors: &mut Errors) {
+    for (list, keys) in [("matchLabelKeys", term.match_label_keys()), ("mismatchLabelKeys", term.mismatch_label_keys())]
+    {
         if keys.is_empty() {
             continue;
         }
         let field_path = path.child(list);
-        if !get(term, "labelSelector").is_object() {
+        if !term.label_selector().is_object() {
             errors.push(FieldError::forbidden(field_path, "must not be specified when labelSelector is not set"));
             continue;
         }
         for (i, key) in keys.iter().enumerate() {
-            metadata::validate_label_name(key.as_str().unwrap_or(""), &field_path.index(i), errors);
+            metadata::validate_label_name(key, &field_path.index(i), errors);
         }
     }
     for i in repeated_keys(term) {
-        let key = &items(term, lists[0])[i];
+        let key = &term.match_label_keys().raw()[i];
         errors.push(FieldError::invalid(path.index(i), key, "exists in both matchLabelKeys and labelSelector"));
     }
-    let others: HashSet<&Value> = items(term, lists[1]).iter().collect();
-    for (i, key) in items(term, lists[0]).iter().enumerate().filter(|(_, key)| others.contains(key)) {
+    let others: HashSet<&str> = term.mismatch_label_keys().iter().collect();
+    for (i, key) in term.match_label_keys().iter().enumerate().filter(|(_, key)| others.contains(key)) {
         let detail = "exists in both matchLabelKeys and mismatchLabelKeys";
-        errors.push(FieldError::invalid(path.child(lists[0]).index(i), key, detail));
+        errors.push(FieldError::invalid(path.child("matchLabelKeys").index(i), &key.into(), detail));
     }
 }
 
 /// Returns the indexes of the `matchLabelKeys` that the selector also uses. Each key already appears once, as a merged
 /// requirement.
-fn repeated_keys(term: &Value) -> Vec<usize> {
-    let selector = get(term, "labelSelector");
-    let keys = items(term, "matchLabelKeys").iter().enumerate();
-    let positions: HashMap<&str, usize> = keys.filter_map(|(i, key)| Some((key.as_str()?, i))).collect();
-    let mut seen: HashSet<&str> = entries(selector, "matchLabels").map(|(key, _)| key).collect();
+fn repeated_keys(term: &PodAffinityTerm) -> Vec<usize> {
+    let selector = term.label_selector();
+    let positions: HashMap<&str, usize> = term.match_label_keys().iter().zip(0..).collect();
+    let mut seen: HashSet<&str> = selector.match_labels().keys().collect();
     let mut repeated: Vec<usize> = Vec::new();
-    for expression in items(selector, "matchExpressions") {
-        let key = text(expression, "key");
+    for expression in selector.match_expressions() {
+        let key = expression.key();
         if !seen.insert(key) {
             repeated.extend(positions.get(key));
         }
@@ -205,9 +203,9 @@ fn repeated_keys(term: &Value) -> Vec<usize> {
 
 /// Upstream: `ValidateTolerations`.
 pub fn validate_tolerations(list: &[Value], path: &Path, errors: &mut Errors) {
-    for (i, toleration) in list.iter().enumerate() {
+    for (i, toleration) in list.iter().map(Toleration::of).enumerate() {
         let path = path.index(i);
-        let (key, value, operator) = (text(toleration, "key"), text(toleration, "value"), text(toleration, "operator"));
+        let (key, value, operator) = (toleration.key(), toleration.value(), toleration.operator());
         let field_path = path.child("operator");
         if !key.is_empty() {
             metadata::validate_label_name(key, &path.child("key"), errors);
@@ -216,9 +214,9 @@ pub fn validate_tolerations(list: &[Value], path: &Path, errors: &mut Errors) {
             let detail = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
             errors.push(FieldError::invalid(field_path, &operator.into(), detail));
         }
-        if !get(toleration, "tolerationSeconds").is_null() && text(toleration, "effect") != "NoExecute" {
+        if toleration.toleration_seconds().is_some() && toleration.effect() != "NoExecute" {
             let detail = "effect must be 'NoExecute' when `tolerationSeconds` is set";
-            errors.push(FieldError::invalid(path.child("effect"), &text(toleration, "effect").into(), detail));
+            errors.push(FieldError::invalid(path.child("effect"), &toleration.effect().into(), detail));
         }
         match operator {
             "Equal" | "" => {
@@ -239,19 +237,19 @@ pub fn validate_tolerations(list: &[Value], path: &Path, errors: &mut Errors) {
             }
             other => errors.push(FieldError::not_supported(field_path, &other.into(), &["Equal", "Exists"])),
         }
-        if is_set(toleration, "effect") {
-            one_of(toleration, "effect", &EFFECTS, &path, errors);
+        if !toleration.effect().is_empty() {
+            one_of(toleration, Toleration::EFFECT, &EFFECTS, &path, errors);
         }
     }
 }
 
 /// Upstream: `validateSchedulingGates`.
-pub fn validate_gates(spec: &Value, path: &Path, errors: &mut Errors) {
+pub fn validate_gates(spec: &PodSpec, path: &Path, errors: &mut Errors) {
     let path = path.child("schedulingGates");
     let mut seen: HashSet<&str> = HashSet::new();
-    for (i, gate) in items(spec, "schedulingGates").iter().enumerate() {
+    for (i, gate) in spec.scheduling_gates().iter().enumerate() {
         let path = path.index(i);
-        let name = text(gate, "name");
+        let name = gate.name();
         invalid_each(path, name, names::validate_qualified_name(name), errors);
         if !seen.insert(name) {
             errors.push(FieldError::duplicate(path, &name.into()));
@@ -260,29 +258,35 @@ pub fn validate_gates(spec: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateTopologySpreadConstraints`.
-pub fn validate_spread_constraints(spec: &Value, path: &Path, errors: &mut Errors) {
+pub fn validate_spread_constraints(spec: &PodSpec, path: &Path, errors: &mut Errors) {
     let path = path.child("topologySpreadConstraints");
-    let constraints = items(spec, "topologySpreadConstraints");
-    let pairs = constraints.iter().map(|c| (text(c, "topologyKey"), text(c, "whenUnsatisfiable")));
+    let constraints = spec.topology_spread_constraints();
+    let pairs = constraints.iter().map(|c| (c.topology_key(), c.when_unsatisfiable()));
     let last: HashMap<(&str, &str), usize> = pairs.clone().zip(0..).collect();
     for (i, (constraint, pair)) in constraints.iter().zip(pairs).enumerate() {
         let path = path.index(i);
-        let skew = int(constraint, "maxSkew").unwrap_or(0);
+        let skew = constraint.max_skew();
         if skew <= 0 {
             errors.push(FieldError::invalid(path.child("maxSkew"), &skew.into(), "must be greater than zero"));
         }
-        if !is_set(constraint, "topologyKey") {
+        if constraint.topology_key().is_empty() {
             errors.push(FieldError::required(path.child("topologyKey"), "can not be empty"));
         }
-        one_of(constraint, "whenUnsatisfiable", &["DoNotSchedule", "ScheduleAnyway"], &path, errors);
+        one_of(
+            constraint,
+            TopologySpreadConstraint::WHEN_UNSATISFIABLE,
+            &["DoNotSchedule", "ScheduleAnyway"],
+            &path,
+            errors,
+        );
         if last.get(&pair).is_some_and(|last| *last > i) {
             let (key, action) = pair;
             let rendered = format!("{{{key}, {action}}}");
             errors.push(FieldError::duplicate(path.child("{topologyKey, whenUnsatisfiable}"), &rendered.into()));
         }
-        if let Some(domains) = int(constraint, "minDomains") {
+        if let Some(domains) = constraint.min_domains() {
             let field_path = path.child("minDomains");
-            let action = text(constraint, "whenUnsatisfiable");
+            let action = constraint.when_unsatisfiable();
             if domains <= 0 {
                 errors.push(FieldError::invalid(field_path, &domains.into(), "must be greater than zero"));
             }
@@ -291,12 +295,12 @@ pub fn validate_spread_constraints(spec: &Value, path: &Path, errors: &mut Error
                 errors.push(FieldError::invalid(field_path, &domains.into(), &detail));
             }
         }
-        for key in ["nodeAffinityPolicy", "nodeTaintsPolicy"] {
+        for key in [TopologySpreadConstraint::NODE_AFFINITY_POLICY, TopologySpreadConstraint::NODE_TAINTS_POLICY] {
             optional_one_of(constraint, key, &["Honor", "Ignore"], &path, errors);
         }
-        validate_match_label_keys(constraint, &path, errors);
-        if get(constraint, "labelSelector").is_object() {
-            label_selector::validate(get(constraint, "labelSelector"), &path.child("labelSelector"), errors);
+        validate_match_label_keys(PodAffinityTerm::of(constraint), &path, errors);
+        if constraint.label_selector().is_object() {
+            label_selector::validate(constraint.label_selector(), &path.child("labelSelector"), errors);
         }
     }
 }

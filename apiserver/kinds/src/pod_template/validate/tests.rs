@@ -1,5 +1,6 @@
 //! Edge cases of pod spec validation.
 
+use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::{Value, json};
 
 use super::validate_pod;
@@ -10,9 +11,9 @@ use crate::pod_template::defaults;
 fn error_messages(more: Value) -> Vec<String> {
     let mut spec = json!({"containers": [{"name": "c", "image": "i"}]});
     spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-    defaults::default_pod_spec(&mut spec);
+    defaults::default_pod_spec(PodSpec::of_mut(&mut spec));
     let mut errors = Errors::new();
-    validate_pod(&json!({"metadata": {"name": "p"}, "spec": spec}), &mut errors);
+    validate_pod(Pod::of(&json!({"metadata": {"name": "p"}, "spec": spec})), &mut errors);
     errors.iter().map(FieldError::full_message).collect()
 }
 

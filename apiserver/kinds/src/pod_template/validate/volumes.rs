@@ -8,46 +8,51 @@ pub use files::validate_local_descending_path;
 
 use std::collections::{HashMap, HashSet};
 
-use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::core_v1::{
+    AzureFileVolumeSource, CephFSVolumeSource, CinderVolumeSource, ConfigMapVolumeSource, EphemeralVolumeSource,
+    GCEPersistentDiskVolumeSource, GitRepoVolumeSource, GlusterfsVolumeSource, HostPathVolumeSource, ImageVolumeSource,
+    LocalObjectReference, NFSVolumeSource, PersistentVolumeClaimVolumeSource, PhotonPersistentDiskVolumeSource,
+    RBDVolumeSource, ScaleIOVolumeSource, SecretVolumeSource, StorageOSVolumeSource, Volume,
+    VsphereVirtualDiskVolumeSource,
+};
+use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::names;
+use kuorum_schema::value::Name;
 
+use super::{validate_optional_name, validate_required_name};
 use crate::field::{Errors, FieldError};
 use crate::metadata;
 use crate::path::Path;
-use crate::pod_template::resources::quantity;
+use crate::pod_template::resources::parse_quantity;
 use crate::validators::{invalid_each, one_of, optional_one_of, required};
-use crate::value::{get, int, is_set, text};
 
 /// Validates all volumes, whose names must be unique, and returns the valid ones by name. Upstream: `ValidateVolumes`.
 ///
 /// `pod` is the pod's name, which prefixes the claim names of ephemeral volumes. It is empty for a template.
 pub fn validate<'a>(
-    volumes: &'a [Value],
+    volumes: Items<'a, &'a Volume>,
     pod: &str,
     is_pod: bool,
     path: &Path,
     errors: &mut Errors,
-) -> HashMap<&'a str, &'a Value> {
+) -> HashMap<&'a str, &'a Volume> {
     let mut seen = HashMap::new();
-    let ephemeral = volumes.iter().filter(|volume| get(volume, "ephemeral").is_object());
-    let ephemeral: HashSet<&str> = ephemeral.map(|volume| text(volume, "name")).collect();
+    let ephemeral = volumes.iter().filter(|volume| volume.ephemeral().is_object());
+    let ephemeral: HashSet<&str> = ephemeral.map(Volume::name).collect();
     for (i, volume) in volumes.iter().enumerate() {
         let path = path.index(i);
         let before = errors.len();
-        let name = text(volume, "name");
+        let name = volume.name();
         validate_sources(volume, pod, is_pod, &path, errors);
-        if name.is_empty() {
-            errors.push(FieldError::required(path.child("name"), ""));
-        } else {
-            invalid_each(path.child("name"), name, names::validate_dns1123_label(name), errors);
-        }
+        validate_required_name(path.child("name"), name, names::validate_dns1123_label, errors);
         if seen.contains_key(name) {
             errors.push(FieldError::duplicate(path.child("name"), &name.into()));
         }
         if errors.len() == before {
             seen.insert(name, volume);
         }
-        let claim = text(volume, "persistentVolumeClaim.claimName");
+        let claim = volume.persistent_volume_claim().claim_name();
         let ephemeral_name = claim.strip_prefix(pod).and_then(|rest| rest.strip_prefix('-'));
         if !pod.is_empty() && ephemeral_name.is_some_and(|name| ephemeral.contains(name)) {
             let detail = "must not reference a PVC that gets created for an ephemeral volume";
@@ -57,65 +62,67 @@ pub fn validate<'a>(
     seen
 }
 
-/// The volume sources in upstream's validation order: the field, its name in error paths, and its name in the "more
-/// than 1 volume type" error.
-const SOURCES: [(&str, &str, &str); 30] = [
-    ("emptyDir", "emptyDir", "emptyDir"),
-    ("hostPath", "hostPath", "hostPath"),
-    ("gitRepo", "gitRepo", "gitRepo"),
-    ("gcePersistentDisk", "persistentDisk", "gcePersistentDisk"),
-    ("awsElasticBlockStore", "awsElasticBlockStore", "awsElasticBlockStore"),
-    ("secret", "secret", "secret"),
-    ("nfs", "nfs", "nfs"),
-    ("iscsi", "iscsi", "iscsi"),
-    ("glusterfs", "glusterfs", "glusterfs"),
-    ("flocker", "flocker", "flocker"),
-    ("persistentVolumeClaim", "persistentVolumeClaim", "persistentVolumeClaim"),
-    ("rbd", "rbd", "rbd"),
-    ("cinder", "cinder", "cinder"),
-    ("cephfs", "cephfs", "cephFS"),
-    ("quobyte", "quobyte", "quobyte"),
-    ("downwardAPI", "downwardAPI", "downwarAPI"),
-    ("fc", "fc", "fc"),
-    ("flexVolume", "flexVolume", "flexVolume"),
-    ("configMap", "configMap", "configMap"),
-    ("azureFile", "azureFile", "azureFile"),
-    ("vsphereVolume", "vsphereVolume", "vsphereVolume"),
-    ("photonPersistentDisk", "photonPersistentDisk", "photonPersistentDisk"),
-    ("portworxVolume", "portworxVolume", "portworxVolume"),
-    ("azureDisk", "azureDisk", "azureDisk"),
-    ("storageos", "storageos", "storageos"),
-    ("projected", "projected", "projected"),
-    ("scaleIO", "scaleIO", "scaleIO"),
-    ("csi", "csi", "csi"),
-    ("ephemeral", "ephemeral", "ephemeral"),
-    ("image", "image", "image"),
+/// The volume sources in upstream's validation order.
+const SOURCES: [Name; 30] = [
+    Volume::EMPTY_DIR,
+    Volume::HOST_PATH,
+    Volume::GIT_REPO,
+    Volume::GCE_PERSISTENT_DISK,
+    Volume::AWS_ELASTIC_BLOCK_STORE,
+    Volume::SECRET,
+    Volume::NFS,
+    Volume::ISCSI,
+    Volume::GLUSTERFS,
+    Volume::FLOCKER,
+    Volume::PERSISTENT_VOLUME_CLAIM,
+    Volume::RBD,
+    Volume::CINDER,
+    Volume::CEPHFS,
+    Volume::QUOBYTE,
+    Volume::DOWNWARD_API,
+    Volume::FC,
+    Volume::FLEX_VOLUME,
+    Volume::CONFIG_MAP,
+    Volume::AZURE_FILE,
+    Volume::VSPHERE_VOLUME,
+    Volume::PHOTON_PERSISTENT_DISK,
+    Volume::PORTWORX_VOLUME,
+    Volume::AZURE_DISK,
+    Volume::STORAGEOS,
+    Volume::PROJECTED,
+    Volume::SCALE_IO,
+    Volume::CSI,
+    Volume::EPHEMERAL,
+    Volume::IMAGE,
 ];
 
 /// Upstream: `validateVolumeSource`.
-fn validate_sources(volume: &Value, pod: &str, is_pod: bool, path: &Path, errors: &mut Errors) {
-    let name = text(volume, "name");
+fn validate_sources(volume: &Volume, pod: &str, is_pod: bool, path: &Path, errors: &mut Errors) {
+    let name = volume.name();
     let mut count = 0;
-    for (key, path_name, conflict_name) in SOURCES {
-        let source = get(volume, key);
-        if source.is_null() {
-            continue;
-        }
+    for key in SOURCES.into_iter().filter(|key| !volume[key].is_null()) {
         count += 1;
+        // Upstream's error paths differ from three of the field names.
         if count > 1 {
+            let conflict_name = match key {
+                Volume::CEPHFS => "cephFS",
+                Volume::DOWNWARD_API => "downwarAPI",
+                _ => key.as_str(),
+            };
             errors.push(FieldError::forbidden(path.child(conflict_name), "may not specify more than 1 volume type"));
         } else {
+            let path = path.child(if key == Volume::GCE_PERSISTENT_DISK { "persistentDisk" } else { key.as_str() });
             // A template may omit the image reference.
-            if key == "image" && is_pod {
-                required(source, "reference", &path.child(path_name), errors);
+            if key == Volume::IMAGE && is_pod {
+                required(volume.image(), ImageVolumeSource::REFERENCE, &path, errors);
             }
-            validate_source(key, source, &path.child(path_name), errors);
+            validate_source(key, volume, &path, errors);
         }
         match key {
-            "iscsi" if devices::initiator_too_long(source, name) => {
+            Volume::ISCSI if devices::initiator_too_long(volume.iscsi(), name) => {
                 errors.push(FieldError::invalid(path.child("name"), &name.into(), devices::INITIATOR_TOO_LONG));
             }
-            "ephemeral" if count == 1 && !pod.is_empty() && !name.is_empty() => {
+            Volume::EPHEMERAL if count == 1 && !pod.is_empty() && !name.is_empty() => {
                 let claim = format!("{pod}-{name}");
                 for msg in names::validate_dns1123_subdomain(&claim) {
                     let detail = format!("PVC name {claim:?}: {msg}");
@@ -130,96 +137,94 @@ fn validate_sources(volume: &Value, pod: &str, is_pod: bool, path: &Path, errors
     }
 }
 
-/// Validates one volume source. PersistentVolumes share most of them.
-pub fn validate_source(kind: &str, source: &Value, path: &Path, errors: &mut Errors) {
-    let all_required = |keys: &[&str], errors: &mut Errors| {
-        for key in keys {
-            required(source, key, path, errors);
+/// Validates the source `kind` of a volume. PersistentVolumes share most sources, and cast their spec to a volume.
+pub fn validate_source(kind: Name, volume: &Volume, path: &Path, errors: &mut Errors) {
+    for key in required_fields(kind) {
+        if !volume[kind][key].is_set() {
+            errors.push(FieldError::required(path.child(key.as_str()), ""));
         }
-    };
+    }
     match kind {
-        "emptyDir" if quantity(get(source, "sizeLimit")).is_some_and(|q| q.sign() < 0) => {
+        Volume::EMPTY_DIR if volume.empty_dir().size_limit().and_then(parse_quantity).is_some_and(|q| q.sign() < 0) => {
             let detail = "SizeLimit field must be a valid resource quantity";
             errors.push(FieldError::forbidden(path.child("sizeLimit"), detail));
         }
-        "hostPath" => validate_host_path(source, path, errors),
-        "gitRepo" => {
-            all_required(&["repository"], errors);
-            validate_local_descending_path(text(source, "directory"), path.child("directory"), errors);
+        Volume::HOST_PATH => validate_host_path(volume.host_path(), path, errors),
+        Volume::GIT_REPO => {
+            validate_local_descending_path(volume.git_repo().directory(), path.child("directory"), errors)
         }
-        "gcePersistentDisk" | "awsElasticBlockStore" => {
-            all_required(&[if kind == "gcePersistentDisk" { "pdName" } else { "volumeID" }], errors);
-            let partition = int(source, "partition").unwrap_or(0);
-            if !(0..=255).contains(&partition) {
-                let detail = "must be between 1 and 255, inclusive";
-                errors.push(FieldError::invalid(path.child("partition"), &partition.into(), detail));
+        Volume::GCE_PERSISTENT_DISK => validate_partition(volume.gce_persistent_disk().partition(), path, errors),
+        Volume::AWS_ELASTIC_BLOCK_STORE => {
+            validate_partition(volume.aws_elastic_block_store().partition(), path, errors)
+        }
+        Volume::SECRET | Volume::CONFIG_MAP => {
+            files::validate_keyed_source(SecretVolumeSource::of(&volume[kind]), path, errors)
+        }
+        Volume::NFS if !volume.nfs().path().starts_with('/') => {
+            errors.push(FieldError::invalid(
+                path.child("path"),
+                &volume.nfs().path().into(),
+                "must be an absolute path",
+            ));
+        }
+        Volume::ISCSI => devices::validate_iscsi(volume.iscsi(), path, errors),
+        Volume::FLOCKER => devices::validate_flocker(volume.flocker(), path, errors),
+        Volume::CINDER => validate_secret_ref(volume.cinder().secret_ref(), &path.child("secretRef"), errors),
+        Volume::QUOBYTE => devices::validate_quobyte(volume.quobyte(), path, errors),
+        Volume::DOWNWARD_API => files::validate_downward_api(volume.downward_api(), path, errors),
+        Volume::FC => devices::validate_fibre_channel(volume.fc(), path, errors),
+        Volume::FLEX_VOLUME => devices::validate_flex(volume.flex_volume(), path, errors),
+        Volume::AZURE_DISK => devices::validate_azure_disk(volume.azure_disk(), path, errors),
+        Volume::STORAGEOS => {
+            let source = volume.storageos();
+            for (key, name) in [("volumeName", source.volume_name()), ("volumeNamespace", source.volume_namespace())] {
+                validate_optional_name(path.child(key), name, names::validate_dns1123_label, errors);
             }
+            validate_secret_ref(source.secret_ref(), &path.child("secretRef"), errors);
         }
-        "secret" => files::validate_keyed_source(source, "secretName", path, errors),
-        "configMap" => files::validate_keyed_source(source, "name", path, errors),
-        "nfs" => {
-            all_required(&["server", "path"], errors);
-            let source_path = text(source, "path");
-            if !source_path.starts_with('/') {
-                errors.push(FieldError::invalid(path.child("path"), &source_path.into(), "must be an absolute path"));
-            }
+        Volume::PROJECTED => files::validate_projected(volume.projected(), path, errors),
+        Volume::CSI => {
+            validate_csi_driver_name(volume.csi().driver(), path.child("driver"), errors);
+            let secret = volume.csi().node_publish_secret_ref();
+            validate_secret_ref(secret, &path.child("nodePublishSecretRef"), errors);
+            validate_optional_name(path.child("name"), secret.name(), names::validate_dns1123_subdomain, errors);
         }
-        "iscsi" => devices::validate_iscsi(source, path, errors),
-        "glusterfs" => all_required(&["endpoints", "path"], errors),
-        "flocker" => devices::validate_flocker(source, path, errors),
-        "persistentVolumeClaim" => all_required(&["claimName"], errors),
-        "rbd" => {
-            if !is_set(source, "monitors") {
-                errors.push(FieldError::required(path.child("monitors"), ""));
-            }
-            all_required(&["image"], errors);
+        Volume::EPHEMERAL => validate_ephemeral(volume.ephemeral(), path, errors),
+        Volume::IMAGE => {
+            one_of(volume.image(), ImageVolumeSource::PULL_POLICY, &["Always", "IfNotPresent", "Never"], path, errors)
         }
-        "cinder" => {
-            all_required(&["volumeID"], errors);
-            validate_secret_ref(source, "secretRef", path, errors);
-        }
-        "cephfs" if !is_set(source, "monitors") => {
-            errors.push(FieldError::required(path.child("monitors"), ""));
-        }
-        "quobyte" => devices::validate_quobyte(source, path, errors),
-        "downwardAPI" => files::validate_downward_api(source, path, errors),
-        "fc" => devices::validate_fibre_channel(source, path, errors),
-        "flexVolume" => devices::validate_flex(source, path, errors),
-        "azureFile" => all_required(&["secretName", "shareName"], errors),
-        "vsphereVolume" => all_required(&["volumePath"], errors),
-        "photonPersistentDisk" => all_required(&["pdID"], errors),
-        "portworxVolume" => all_required(&["volumeID"], errors),
-        "azureDisk" => devices::validate_azure_disk(source, path, errors),
-        "storageos" => {
-            all_required(&["volumeName"], errors);
-            let name = text(source, "volumeName");
-            if !name.is_empty() {
-                invalid_each(path.child("volumeName"), name, names::validate_dns1123_label(name), errors);
-            }
-            let namespace = text(source, "volumeNamespace");
-            if !namespace.is_empty() {
-                invalid_each(
-                    path.child("volumeNamespace"),
-                    namespace,
-                    names::validate_dns1123_label(namespace),
-                    errors,
-                );
-            }
-            validate_secret_ref(source, "secretRef", path, errors);
-        }
-        "projected" => files::validate_projected(source, path, errors),
-        "scaleIO" => all_required(&["gateway", "system", "volumeName"], errors),
-        "csi" => {
-            validate_csi_driver_name(text(source, "driver"), path.child("driver"), errors);
-            validate_secret_ref(source, "nodePublishSecretRef", path, errors);
-            let secret = text(source, "nodePublishSecretRef.name");
-            if !secret.is_empty() {
-                invalid_each(path.child("name"), secret, names::validate_dns1123_subdomain(secret), errors);
-            }
-        }
-        "ephemeral" => validate_ephemeral(source, path, errors),
-        "image" => one_of(source, "pullPolicy", &["Always", "IfNotPresent", "Never"], path, errors),
         _ => {}
+    }
+}
+
+/// Returns the required fields of a source whose absence is reported before its other errors.
+fn required_fields(kind: Name) -> &'static [Name] {
+    match kind {
+        Volume::GIT_REPO => &[GitRepoVolumeSource::REPOSITORY],
+        Volume::GCE_PERSISTENT_DISK => &[GCEPersistentDiskVolumeSource::PD_NAME],
+        Volume::AWS_ELASTIC_BLOCK_STORE | Volume::CINDER | Volume::PORTWORX_VOLUME => &[CinderVolumeSource::VOLUME_ID],
+        Volume::SECRET => &[SecretVolumeSource::SECRET_NAME],
+        Volume::CONFIG_MAP => &[ConfigMapVolumeSource::NAME],
+        Volume::NFS => &[NFSVolumeSource::SERVER, NFSVolumeSource::PATH],
+        Volume::GLUSTERFS => &[GlusterfsVolumeSource::ENDPOINTS, GlusterfsVolumeSource::PATH],
+        Volume::PERSISTENT_VOLUME_CLAIM => &[PersistentVolumeClaimVolumeSource::CLAIM_NAME],
+        Volume::RBD => &[RBDVolumeSource::MONITORS, RBDVolumeSource::IMAGE],
+        Volume::CEPHFS => &[CephFSVolumeSource::MONITORS],
+        Volume::AZURE_FILE => &[AzureFileVolumeSource::SECRET_NAME, AzureFileVolumeSource::SHARE_NAME],
+        Volume::VSPHERE_VOLUME => &[VsphereVirtualDiskVolumeSource::VOLUME_PATH],
+        Volume::PHOTON_PERSISTENT_DISK => &[PhotonPersistentDiskVolumeSource::PD_ID],
+        Volume::STORAGEOS => &[StorageOSVolumeSource::VOLUME_NAME],
+        Volume::SCALE_IO => {
+            &[ScaleIOVolumeSource::GATEWAY, ScaleIOVolumeSource::SYSTEM, ScaleIOVolumeSource::VOLUME_NAME]
+        }
+        _ => &[],
+    }
+}
+
+fn validate_partition(partition: i64, path: &Path, errors: &mut Errors) {
+    if !(0..=255).contains(&partition) {
+        let detail = "must be between 1 and 255, inclusive";
+        errors.push(FieldError::invalid(path.child("partition"), &partition.into(), detail));
     }
 }
 
@@ -237,16 +242,15 @@ pub fn validate_csi_driver_name(name: &str, path: Path, errors: &mut Errors) {
     }
 }
 
-fn validate_secret_ref(source: &Value, key: &str, path: &Path, errors: &mut Errors) {
-    let reference = get(source, key);
-    if reference.is_object() && !is_set(reference, "name") {
-        errors.push(FieldError::required(path.child(key).child("name"), ""));
+fn validate_secret_ref(reference: &LocalObjectReference, path: &Path, errors: &mut Errors) {
+    if reference.is_object() {
+        required(reference, LocalObjectReference::NAME, path, errors);
     }
 }
 
 /// Upstream: `validateHostPathVolumeSource`.
-fn validate_host_path(source: &Value, path: &Path, errors: &mut Errors) {
-    let source_path = text(source, "path");
+fn validate_host_path(source: &HostPathVolumeSource, path: &Path, errors: &mut Errors) {
+    let source_path = source.path();
     if source_path.is_empty() {
         errors.push(FieldError::required(path.child("path"), ""));
         return;
@@ -256,43 +260,43 @@ fn validate_host_path(source: &Value, path: &Path, errors: &mut Errors) {
     }
     let supported =
         ["", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"];
-    optional_one_of(source, "type", &supported, path, errors);
+    optional_one_of(source, HostPathVolumeSource::TYPE, &supported, path, errors);
 }
 
 /// The metadata fields forbidden in a claim template, in Go struct order, with their names in error paths (`uID` is
 /// upstream's).
-const NOT_FOR_TEMPLATES: [(&str, &str); 13] = [
-    ("name", "name"),
-    ("generateName", "generateName"),
-    ("namespace", "namespace"),
-    ("selfLink", "selfLink"),
-    ("uid", "uID"),
-    ("resourceVersion", "resourceVersion"),
-    ("generation", "generation"),
-    ("creationTimestamp", "creationTimestamp"),
-    ("deletionTimestamp", "deletionTimestamp"),
-    ("deletionGracePeriodSeconds", "deletionGracePeriodSeconds"),
-    ("ownerReferences", "ownerReferences"),
-    ("finalizers", "finalizers"),
-    ("managedFields", "managedFields"),
+const NOT_FOR_TEMPLATES: [(Name, &str); 13] = [
+    (ObjectMeta::NAME, "name"),
+    (ObjectMeta::GENERATE_NAME, "generateName"),
+    (ObjectMeta::NAMESPACE, "namespace"),
+    (ObjectMeta::SELF_LINK, "selfLink"),
+    (ObjectMeta::UID, "uID"),
+    (ObjectMeta::RESOURCE_VERSION, "resourceVersion"),
+    (ObjectMeta::GENERATION, "generation"),
+    (ObjectMeta::CREATION_TIMESTAMP, "creationTimestamp"),
+    (ObjectMeta::DELETION_TIMESTAMP, "deletionTimestamp"),
+    (ObjectMeta::DELETION_GRACE_PERIOD_SECONDS, "deletionGracePeriodSeconds"),
+    (ObjectMeta::OWNER_REFERENCES, "ownerReferences"),
+    (ObjectMeta::FINALIZERS, "finalizers"),
+    (ObjectMeta::MANAGED_FIELDS, "managedFields"),
 ];
 
 /// Upstream: `validateEphemeralVolumeSource`.
-fn validate_ephemeral(source: &Value, path: &Path, errors: &mut Errors) {
-    let template = get(source, "volumeClaimTemplate");
+fn validate_ephemeral(source: &EphemeralVolumeSource, path: &Path, errors: &mut Errors) {
+    let template = source.volume_claim_template();
     let path = path.child("volumeClaimTemplate");
     if !template.is_object() {
         errors.push(FieldError::required(path, ""));
         return;
     }
-    let meta = get(template, "metadata");
+    let meta = template.metadata();
     let field_path = path.child("metadata");
-    metadata::validate_annotations(get(meta, "annotations"), &field_path.child("annotations"), errors);
-    metadata::validate_labels(get(meta, "labels"), &field_path.child("labels"), errors);
+    metadata::validate_annotations(meta.annotations().raw(), &field_path.child("annotations"), errors);
+    metadata::validate_labels(meta.labels().raw(), &field_path.child("labels"), errors);
     for (key, path_name) in NOT_FOR_TEMPLATES {
-        if is_set(meta, key) && get(meta, key) != 0 {
+        if meta[key].is_set() && meta[key] != 0 {
             errors.push(FieldError::forbidden(field_path.child(path_name), "cannot be set"));
         }
     }
-    crate::builtin::core_v1::persistent_volume_claim::validate_spec(get(template, "spec"), &path.child("spec"), errors);
+    crate::builtin::core_v1::persistent_volume_claim::validate_spec(template.spec(), &path.child("spec"), errors);
 }

@@ -3,24 +3,26 @@
 use std::collections::HashMap;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::core_v1::{DownwardAPIVolumeFile, KeyToPath, Volume, VolumeProjection};
 use kuorum_schema::messages::abbreviate;
+use kuorum_schema::value::Name;
 
 use super::WARNINGS_MAX;
 use crate::path::Path;
-use crate::value::{get, items, text};
 
 /// Deprecated sources, their names in warnings, and the warning texts.
-const DEPRECATED_SOURCES: [(&str, &str, &str); 10] = [
-    ("photonPersistentDisk", "photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
-    ("gitRepo", "gitRepo", "deprecated in v1.11, and disabled by default in v1.33+"),
-    ("scaleIO", "scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
-    ("flocker", "flocker", "deprecated in v1.22, non-functional in v1.25+"),
-    ("storageos", "storageOS", "deprecated in v1.22, non-functional in v1.25+"),
-    ("quobyte", "quobyte", "deprecated in v1.22, non-functional in v1.25+"),
-    ("glusterfs", "glusterfs", "deprecated in v1.25, non-functional in v1.26+"),
-    ("ephemeral", "", ""),
-    ("cephfs", "cephfs", "deprecated in v1.28, non-functional in v1.31+"),
-    ("rbd", "rbd", "deprecated in v1.28, non-functional in v1.31+"),
+const DEPRECATED_SOURCES: [(Name, &str, &str); 10] = [
+    (Volume::PHOTON_PERSISTENT_DISK, "photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
+    (Volume::GIT_REPO, "gitRepo", "deprecated in v1.11, and disabled by default in v1.33+"),
+    (Volume::SCALE_IO, "scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
+    (Volume::FLOCKER, "flocker", "deprecated in v1.22, non-functional in v1.25+"),
+    (Volume::STORAGEOS, "storageOS", "deprecated in v1.22, non-functional in v1.25+"),
+    (Volume::QUOBYTE, "quobyte", "deprecated in v1.22, non-functional in v1.25+"),
+    (Volume::GLUSTERFS, "glusterfs", "deprecated in v1.25, non-functional in v1.26+"),
+    (Volume::EPHEMERAL, "", ""),
+    (Volume::CEPHFS, "cephfs", "deprecated in v1.28, non-functional in v1.31+"),
+    (Volume::RBD, "rbd", "deprecated in v1.28, non-functional in v1.31+"),
 ];
 
 /// A file in a volume, with its source if the volume has several.
@@ -97,18 +99,17 @@ impl File<'_> {
     }
 }
 
-pub fn warnings(volumes: &[Value], path: &Path, warnings: &mut Vec<String>) {
+pub fn warnings(volumes: Items<&Volume>, path: &Path, warnings: &mut Vec<String>) {
     for (i, volume) in volumes.iter().enumerate() {
         let field_path = path.index(i);
         for (source, path_name, message) in DEPRECATED_SOURCES {
-            let volume_source = get(volume, source);
-            if volume_source.is_null() {
+            if volume[source].is_null() {
                 continue;
             }
-            if source == "ephemeral" {
+            if source == Volume::EPHEMERAL {
                 let spec = field_path.child("ephemeral.volumeClaimTemplate.spec");
                 crate::builtin::core_v1::persistent_volume_claim::spec_warnings(
-                    get(volume_source, "volumeClaimTemplate.spec"),
+                    volume.ephemeral().volume_claim_template().spec(),
                     &spec,
                     warnings,
                 );
@@ -124,22 +125,31 @@ pub fn warnings(volumes: &[Value], path: &Path, warnings: &mut Vec<String>) {
 
 /// Warns about files with the same path, or whose path is another file's directory. Upstream:
 /// `warningsForOverlappingVirtualPaths`.
-fn warn_overlapping_paths(volume: &Value, warnings: &mut Vec<String>) {
-    let name = abbreviate(text(volume, "name"));
-    for (source, named) in [("configMap", "name"), ("secret", "secretName"), ("downwardAPI", "")] {
-        let volume_source = get(volume, source);
-        let origin = match source {
-            "configMap" => format!("ConfigMap {:?}", abbreviate(text(volume_source, named))),
-            "secret" => format!("Secret {:?}", abbreviate(text(volume_source, named))),
-            _ => "DownwardAPI".to_owned(),
-        };
+fn warn_overlapping_paths<'a>(volume: &'a Volume, warnings: &mut Vec<String>) {
+    let name = abbreviate(volume.name());
+    let mut warn = |origin: String, paths: &mut dyn Iterator<Item = &'a str>| {
         let mut tree = FileTree::new(format!("volume {name:?} ({origin})"));
-        for item in items(volume_source, "items") {
-            tree.add(File { path: text(item, "path"), source: String::new() }, warnings);
-        }
+        paths.for_each(|path| tree.add(File { path, source: String::new() }, warnings));
+    };
+    // A single file overlaps with nothing, and most volumes list none.
+    let (config_map, secret, downward) = (volume.config_map(), volume.secret(), volume.downward_api());
+    if config_map.items().len() > 1 {
+        warn(
+            format!("ConfigMap {:?}", abbreviate(config_map.name())),
+            &mut config_map.items().iter().map(KeyToPath::path),
+        );
+    }
+    if secret.items().len() > 1 {
+        warn(format!("Secret {:?}", abbreviate(secret.secret_name())), &mut secret.items().iter().map(KeyToPath::path));
+    }
+    if downward.items().len() > 1 {
+        warn("DownwardAPI".to_owned(), &mut downward.items().iter().map(DownwardAPIVolumeFile::path));
+    }
+    if volume.projected().sources().is_empty() {
+        return;
     }
     let mut tree = FileTree::new(format!("volume {name:?} (Projected)"));
-    for source in items(volume, "projected.sources") {
+    for source in volume.projected().sources() {
         if source.as_object().is_none_or(|source| source.values().all(Value::is_null)) {
             warnings.push(format!("{} has no sources provided", tree.volume_label));
             continue;
@@ -149,23 +159,24 @@ fn warn_overlapping_paths(volume: &Value, warnings: &mut Vec<String>) {
 }
 
 /// The files of one projection.
-fn projected_files(source: &Value) -> Vec<File<'_>> {
-    let listed = |kind: &str, origin: String| {
-        items(get(source, kind), "items")
-            .iter()
-            .map(|item| File { path: text(item, "path"), source: origin.clone() })
-            .collect()
+fn projected_files<'a>(source: &'a VolumeProjection) -> Vec<File<'a>> {
+    let listed = |paths: &mut dyn Iterator<Item = &'a str>, origin: &str| {
+        paths.map(|path| File { path, source: origin.to_owned() }).collect()
     };
-    let token = get(source, "serviceAccountToken");
-    if get(source, "configMap.items").is_array() {
-        listed("configMap", format!("ConfigMap {:?}", abbreviate(text(source, "configMap.name"))))
-    } else if get(source, "secret.items").is_array() {
-        listed("secret", format!("Secret {:?}", abbreviate(text(source, "secret.name"))))
-    } else if get(source, "downwardAPI.items").is_array() {
-        listed("downwardAPI", "DownwardAPI".to_owned())
-    } else if token.is_object() {
-        vec![File { path: text(token, "path"), source: "ServiceAccountToken".to_owned() }]
+    let (config_map, secret, downward) = (source.config_map(), source.secret(), source.downward_api());
+    if config_map.items().raw().is_array() {
+        listed(
+            &mut config_map.items().iter().map(KeyToPath::path),
+            &format!("ConfigMap {:?}", abbreviate(config_map.name())),
+        )
+    } else if secret.items().raw().is_array() {
+        listed(&mut secret.items().iter().map(KeyToPath::path), &format!("Secret {:?}", abbreviate(secret.name())))
+    } else if downward.items().raw().is_array() {
+        listed(&mut downward.items().iter().map(DownwardAPIVolumeFile::path), "DownwardAPI")
     } else {
-        Vec::new()
+        listed(
+            &mut source.service_account_token().present().map(|token| token.path()).into_iter(),
+            "ServiceAccountToken",
+        )
     }
 }

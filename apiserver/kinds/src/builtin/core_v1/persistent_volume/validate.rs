@@ -3,7 +3,7 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{
     AzureFilePersistentVolumeSource, CSIPersistentVolumeSource, CinderPersistentVolumeSource,
-    GlusterfsPersistentVolumeSource, NodeSelectorRequirement, PersistentVolume, PersistentVolumeSpec as Spec,
+    GlusterfsPersistentVolumeSource, NodeSelectorRequirement, PersistentVolume, PersistentVolumeSpec as Spec, Volume,
     VolumeNodeAffinity,
 };
 use kuorum_schema::names;
@@ -208,8 +208,7 @@ fn validate_capacity(spec: &Spec, path: &Path, errors: &mut Errors) {
 fn validate_sources(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
     let mut count = 0;
     for (source, path_name) in SOURCES {
-        let volume_source = &spec[source];
-        if !volume_source.is_object() {
+        if !spec[source].is_object() {
             continue;
         }
         count += 1;
@@ -236,7 +235,7 @@ fn validate_sources(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
                 }
             }
             other => {
-                validate_shared_source(other, volume_source, name, &field_path, errors);
+                validate_shared_source(other, spec, name, &field_path, errors);
             }
         }
     }
@@ -250,12 +249,13 @@ fn validate_sources(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
 }
 
 /// Validates a source that pods can also use, plus the namespace fields that only its persistent form has.
-fn validate_shared_source(kind: Name, source: &Value, volume: &str, path: &Path, errors: &mut Errors) {
+fn validate_shared_source(kind: Name, spec: &Spec, volume: &str, path: &Path, errors: &mut Errors) {
+    let source = &spec[kind];
     if kind == Spec::ISCSI {
         volumes::validate_persistent_iscsi(source, volume, path, errors);
         return;
     }
-    volumes::validate_source(kind.as_str(), source, path, errors);
+    volumes::validate_source(kind, Volume::of(spec), path, errors);
     // Cinder and StorageOS have the same `secretRef`.
     let secret = CinderPersistentVolumeSource::of(source).secret_ref();
     let secret_path = path.child("secretRef");

@@ -2,15 +2,16 @@
 //! hides which form the client used.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::Pod;
+use kuorum_schema::value::Name;
 
 use crate::path::Path;
-use crate::pod_template::defaults::CONTAINER_LISTS;
 use crate::pod_template::{APP_ARMOR_ANNOTATION, app_armor_profile, warnings};
-use crate::value::{child, entries, get, items, items_mut, set, text};
+use crate::pod_template::{all_containers, container_list_mut};
 
 /// A container whose profile is set only by an annotation.
 struct AnnotatedContainer {
-    list: &'static str,
+    list: Name,
     index: usize,
     annotation: String,
     /// The equivalent field value, or `None` if the annotation is invalid.
@@ -20,41 +21,38 @@ struct AnnotatedContainer {
 /// Returns the warnings for a pod before `prepare_create` runs.
 pub fn early_warnings(pod: &Value) -> Vec<String> {
     let path = Path::new("metadata.annotations");
-    annotated_containers(pod)
+    annotated_containers(Pod::of(pod))
         .iter()
         .map(|container| warnings::app_armor_annotation_warning(&path, &container.annotation))
         .collect()
 }
 
 /// Copies the annotations to fields. Upstream: `applyAppArmorVersionSkew`.
-pub fn copy_annotations_to_fields(pod: &mut Value) {
+pub fn copy_annotations_to_fields(pod: &mut Pod) {
     for AnnotatedContainer { list, index, profile, .. } in annotated_containers(pod) {
         if let Some(profile) = profile
-            && let Some(spec) = child(pod, "spec")
-            && let Some(context) = items_mut(spec, list).get_mut(index).and_then(|item| child(item, "securityContext"))
+            && let Some(container) = container_list_mut(pod.spec_mut().or_insert(), list).nth(index)
         {
-            set(context, "appArmorProfile", profile);
+            container.security_context_mut().or_insert().app_armor_profile_mut().set(profile);
         }
     }
 }
 
-fn annotated_containers(pod: &Value) -> Vec<AnnotatedContainer> {
-    let spec = get(pod, "spec");
-    let any = entries(pod, "metadata.annotations").any(|(key, _)| key.starts_with(APP_ARMOR_ANNOTATION));
-    if !any || text(spec, "os.name") == "windows" {
+fn annotated_containers(pod: &Pod) -> Vec<AnnotatedContainer> {
+    let spec = pod.spec();
+    let any = pod.metadata().annotations().keys().any(|key| key.starts_with(APP_ARMOR_ANNOTATION));
+    if !any || spec.os().name() == "windows" {
         return Vec::new();
     }
-    let pod_profile = get(spec, "securityContext.appArmorProfile");
+    let pod_profile = spec.security_context().app_armor_profile();
     let mut all = Vec::new();
-    for list in CONTAINER_LISTS {
-        for (index, container) in items(spec, list).iter().enumerate() {
-            let annotation = format!("{APP_ARMOR_ANNOTATION}{}", text(container, "name"));
-            let Some(given) = get(pod, "metadata.annotations").get(&annotation) else { continue };
-            let profile = app_armor_profile(given.as_str().unwrap_or(""));
-            let has_field = get(container, "securityContext.appArmorProfile").is_object();
-            if !has_field && profile.as_ref() != Some(pod_profile) {
-                all.push(AnnotatedContainer { list, index, annotation, profile });
-            }
+    for (list, index, container) in all_containers(spec) {
+        let annotation = format!("{APP_ARMOR_ANNOTATION}{}", container.name());
+        let Some(given) = pod.metadata().annotations().get(&annotation) else { continue };
+        let profile = app_armor_profile(given);
+        let has_field = container.security_context().app_armor_profile().is_object();
+        if !has_field && profile.as_ref() != Some(&**pod_profile) {
+            all.push(AnnotatedContainer { list, index, annotation, profile });
         }
     }
     all
@@ -90,7 +88,7 @@ mod tests {
         ] {
             let mut pod = pod(annotation, pod_profile.clone(), container_profile.clone(), os);
             assert_eq!(!early_warnings(&pod).is_empty(), warned, "{annotation} {pod_profile} {container_profile} {os}");
-            copy_annotations_to_fields(&mut pod);
+            copy_annotations_to_fields(Pod::of_mut(&mut pod));
             let actual = &pod["spec"]["containers"][0]["securityContext"]["appArmorProfile"];
             assert_eq!(actual, field, "{annotation} {pod_profile} {container_profile} {os}");
         }

@@ -1,23 +1,29 @@
 //! The Pod strategy: server-set fields, and the fields that each subresource may change. Upstream:
 //! `pkg/registry/core/pod/strategy.go`.
 
+use std::collections::HashMap;
+
+use kuorum_schema::api::Entries;
+use kuorum_schema::api::core_v1::{Affinity, Container, Pod, PodAffinity, PodAffinityTerm, PodSpec, PodStatus};
+use kuorum_schema::value::{Name, ToValue};
 use kuorum_schema::{Value, json};
 
 use super::app_armor;
 use crate::hooks::Context;
 use crate::metadata;
+use crate::pod_template::{container_list, container_list_mut};
 use crate::pod_template::{disabled, resources::qos_class};
-use crate::value::{child, copy_field, existing, get, index_by, int, is_set, items, items_mut, set, text};
 
 /// Upstream: `PrepareForCreate`.
 pub fn create(pod: &mut Value, context: &Context) {
-    if let Some(spec) = existing(pod, "spec") {
+    let pod = Pod::of_mut(pod);
+    if let Some(spec) = pod.spec_mut().existing() {
         disabled::drop_from_spec(spec, None);
         clamp_grace_period(spec);
     }
     let mut status = json!({"phase": "Pending", "qosClass": qos_class(pod)});
-    if is_set(pod, "spec.schedulingGates") {
-        status["conditions"] = json!([{
+    if !pod.spec().scheduling_gates().is_empty() {
+        status[PodStatus::CONDITIONS] = json!([{
             "type": "PodScheduled",
             "status": "False",
             "reason": "SchedulingGated",
@@ -26,48 +32,43 @@ pub fn create(pod: &mut Value, context: &Context) {
             "lastTransitionTime": context.now,
         }]);
     }
-    set(pod, "status", status);
+    pod.status_mut().set(status);
     merge_match_label_keys(pod);
     app_armor::copy_annotations_to_fields(pod);
 }
 
 /// Replaces a negative grace period with one second.
-fn clamp_grace_period(spec: &mut Value) {
-    if int(spec, "terminationGracePeriodSeconds").is_some_and(|seconds| seconds < 0) {
-        set(spec, "terminationGracePeriodSeconds", 1);
+fn clamp_grace_period(spec: &mut PodSpec) {
+    if spec.termination_grace_period_seconds().is_some_and(|seconds| seconds < 0) {
+        spec.termination_grace_period_seconds_mut().set(1);
     }
 }
 
 /// Upstream: `PrepareForUpdate` of the pod strategy and of its subresource strategies.
 pub fn update(new: &mut Value, old: &Value, context: &Context) {
+    let (new, old) = (Pod::of_mut(new), Pod::of(old));
     match context.subresource {
         "" => {
-            if let Some(spec) = existing(new, "spec") {
-                disabled::drop_from_spec(spec, Some(get(old, "spec")));
+            if let Some(spec) = new.spec_mut().existing() {
+                disabled::drop_from_spec(spec, Some(old.spec()));
                 clamp_grace_period(spec);
             }
         }
         "status" => {
-            if let Some(meta) = child(new, "metadata") {
-                copy_field(meta, get(old, "metadata"), "ownerReferences");
-                copy_field(meta, get(old, "metadata"), "deletionTimestamp");
+            let meta = new.metadata_mut().or_insert();
+            meta.owner_references_mut().copy_from(old.metadata());
+            meta.deletion_timestamp_mut().copy_from(old.metadata());
+            let status = new.status_mut().or_insert();
+            if status.qos_class().is_empty() {
+                status.qos_class_mut().copy_from(old.status());
             }
-            if !is_set(new, "status.qosClass")
-                && let Some(status) = child(new, "status")
-            {
-                copy_field(status, get(old, "status"), "qosClass");
-            }
-            if let Some(status) = existing(new, "status") {
-                keep_observed_generations(status, get(old, "status"));
-                disabled::drop_from_status(status, get(old, "status"));
-            }
+            keep_observed_generations(status, old.status());
+            disabled::drop_from_status(status, old.status());
         }
         "ephemeralcontainers" => {
-            let requested = get(new, "spec.ephemeralContainers").clone();
+            let requested = new.spec().to_value();
             restore_from_old(new, old);
-            if let Some(spec) = child(new, "spec") {
-                set(spec, "ephemeralContainers", requested);
-            }
+            new.spec_mut().or_insert().ephemeral_containers_mut().copy_from(&requested);
         }
         "resize" => drop_non_resize_updates(new, old),
         _ => {}
@@ -75,94 +76,91 @@ pub fn update(new: &mut Value, old: &Value, context: &Context) {
 }
 
 /// Older clients omit `observedGeneration` from status updates. Upstream: `preserveOldObservedGeneration`.
-fn keep_observed_generations(status: &mut Value, old: &Value) {
-    let key = "observedGeneration";
-    let keep = |object: &mut Value, before: &Value| {
-        if int(object, key).unwrap_or(0) == 0 && int(before, key).unwrap_or(0) != 0 {
-            copy_field(object, before, key);
-        }
-    };
-    keep(status, old);
-    let previous = index_by(items(old, "conditions"), "type");
-    for condition in items_mut(status, "conditions") {
-        if let Some(before) = previous.get(text(condition, "type")).copied() {
-            keep(condition, before);
+fn keep_observed_generations(status: &mut PodStatus, old: &PodStatus) {
+    if old.observed_generation() != 0 {
+        status.observed_generation_mut().set_default(old.observed_generation());
+    }
+    if status.conditions().iter().all(|condition| condition.observed_generation() != 0)
+        || old.conditions().iter().all(|condition| condition.observed_generation() == 0)
+    {
+        return;
+    }
+    let previous: HashMap<&str, i64> =
+        old.conditions().iter().rev().map(|condition| (condition.r#type(), condition.observed_generation())).collect();
+    for condition in status.conditions_mut().items() {
+        if let Some(&generation) = previous.get(condition.r#type())
+            && generation != 0
+        {
+            condition.observed_generation_mut().set_default(generation);
         }
     }
 }
 
 /// Restores everything from the old object except the resource version and managed fields.
-fn restore_from_old(new: &mut Value, old: &Value) {
-    for key in ["spec", "status"] {
-        copy_field(new, old, key);
-    }
+fn restore_from_old(new: &mut Pod, old: &Pod) {
+    new.spec_mut().copy_from(old);
+    new.status_mut().copy_from(old);
     metadata::reset_for_status(new, old);
 }
 
 /// Keeps only changes to resources and resize policies. Upstream: `dropNonResizeUpdates`.
 ///
 /// Added, removed or reordered containers are left for validation to reject.
-fn drop_non_resize_updates(new: &mut Value, old: &Value) {
-    for list in ["containers", "initContainers"] {
-        let names = |pod| items(get(pod, "spec"), list).iter().map(|c| text(c, "name"));
-        if !names(new).eq(names(old)) {
+fn drop_non_resize_updates(new: &mut Pod, old: &Pod) {
+    const LISTS: [Name; 2] = [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS];
+    for list in LISTS {
+        let names = |spec| container_list(spec, list).iter().map(Container::name);
+        if !names(new.spec()).eq(names(old.spec())) {
             return;
         }
     }
-    let requested = new.get("spec").cloned().unwrap_or_default();
+    let requested = new.spec().to_value();
     restore_from_old(new, old);
-    let Some(spec) = existing(new, "spec") else { return };
-    for list in ["containers", "initContainers"] {
-        for (container, requested_container) in items_mut(spec, list).iter_mut().zip(items(&requested, list)) {
-            copy_field(container, requested_container, "resources");
-            copy_field(container, requested_container, "resizePolicy");
+    let Some(spec) = new.spec_mut().existing() else { return };
+    for list in LISTS {
+        for (container, requested) in container_list_mut(spec, list).zip(container_list(PodSpec::of(&requested), list))
+        {
+            container.resources_mut().copy_from(requested);
+            container.resize_policy_mut().copy_from(requested);
         }
     }
-    copy_field(spec, &requested, "resources");
+    spec.resources_mut().copy_from(&requested);
 }
 
 /// Expands `matchLabelKeys` into selector requirements using the pod's labels. Upstream: `mutatePodAffinity`,
 /// `mutateTopologySpreadConstraints`.
-fn merge_match_label_keys(pod: &mut Value) {
-    let labels = get(pod, "metadata.labels").clone();
-    let Some(spec) = existing(pod, "spec") else { return };
-    for constraint in items_mut(spec, "topologySpreadConstraints") {
-        add_requirements(constraint, &labels, "matchLabelKeys", "In");
+fn merge_match_label_keys(pod: &mut Pod) {
+    let labels = pod.metadata().labels().to_value();
+    let labels = Entries::of(&labels);
+    let Some(spec) = pod.spec_mut().existing() else { return };
+    for constraint in spec.topology_spread_constraints_mut().items() {
+        add_requirements(PodAffinityTerm::of_mut(constraint), labels);
     }
-    let Some(affinity) = existing(spec, "affinity") else { return };
-    for kind in ["podAffinity", "podAntiAffinity"] {
-        let Some(rules) = existing(affinity, kind) else { continue };
-        for term in items_mut(rules, "requiredDuringSchedulingIgnoredDuringExecution") {
-            merge_affinity_term(term, &labels);
+    let Some(affinity) = spec.affinity_mut().existing() else { return };
+    for kind in [Affinity::POD_AFFINITY, Affinity::POD_ANTI_AFFINITY] {
+        let Some(rules) = affinity.get_mut(kind).map(PodAffinity::of_mut) else { continue };
+        for term in rules.required_during_scheduling_ignored_during_execution_mut().items() {
+            add_requirements(term, labels);
         }
-        for weighted in items_mut(rules, "preferredDuringSchedulingIgnoredDuringExecution") {
-            if let Some(term) = existing(weighted, "podAffinityTerm") {
-                merge_affinity_term(term, &labels);
+        for weighted in rules.preferred_during_scheduling_ignored_during_execution_mut().items() {
+            if let Some(term) = weighted.pod_affinity_term_mut().existing() {
+                add_requirements(term, labels);
             }
         }
     }
 }
 
-fn merge_affinity_term(term: &mut Value, labels: &Value) {
-    add_requirements(term, labels, "matchLabelKeys", "In");
-    add_requirements(term, labels, "mismatchLabelKeys", "NotIn");
-}
-
-fn add_requirements(term: &mut Value, labels: &Value, keys: &str, operator: &str) {
-    let added: Vec<Value> = items(term, keys)
-        .iter()
-        .filter_map(|key| {
+fn add_requirements(term: &mut PodAffinityTerm, labels: Entries<&str>) {
+    let mut added = Vec::new();
+    for (keys, operator) in [(term.match_label_keys(), "In"), (term.mismatch_label_keys(), "NotIn")] {
+        added.extend(keys.iter().filter_map(|key| {
             // The label is not validated yet, so it may be arbitrarily long, and many keys may reference it.
-            let value = kuorum_schema::messages::abbreviate(labels.get(key.as_str()?)?.as_str()?);
+            let value = kuorum_schema::messages::abbreviate(labels.get(key)?);
             Some(json!({"key": key, "operator": operator, "values": [value]}))
-        })
-        .collect();
-    if added.is_empty() {
-        return;
+        }));
     }
     // A nil selector matches nothing, with or without these keys.
-    let Some(selector) = existing(term, "labelSelector") else { return };
-    let mut expressions = items(selector, "matchExpressions").to_vec();
-    expressions.extend(added);
-    set(selector, "matchExpressions", expressions);
+    if let Some(selector) = term.label_selector_mut().existing() {
+        added.into_iter().for_each(|requirement| selector.match_expressions_mut().push(requirement));
+    }
 }

@@ -2,11 +2,11 @@
 
 use std::collections::HashSet;
 
+use kuorum_schema::api::core_v1::{Container, ContainerStateTerminated, ContainerStatus, Pod, PodCondition, PodIP};
 use kuorum_schema::{Value, json};
 
 use crate::hooks::TablePrinter;
 use crate::table::{self, AGE, NAME, or_none, unix_seconds};
-use crate::value::{flag, get, int, is_set, items, text, text_set};
 
 const SPEC: &str = "io.k8s.api.core.v1.PodSpec";
 const STATUS: &str = "io.k8s.api.core.v1.PodStatus";
@@ -34,6 +34,7 @@ pub const TABLE: TablePrinter = TablePrinter {
 };
 
 fn cells(pod: &Value, now: i64) -> Vec<Value> {
+    let pod = Pod::of(pod);
     let summary = PodSummary::new(pod);
     let restarts = match (summary.restarts, summary.last_restart) {
         (0, _) | (_, None) => summary.restarts.to_string(),
@@ -41,7 +42,7 @@ fn cells(pod: &Value, now: i64) -> Vec<Value> {
             format!("{count} ({} ago)", kuorum_schema::time::human_duration(now - restarted_at))
         }
     };
-    let ip = items(pod, "status.podIPs").first().map_or(text(pod, "status.podIP"), |ip| text(ip, "ip"));
+    let ip = pod.status().pod_ips().first().map_or(pod.status().pod_ip(), PodIP::ip);
     vec![
         table::name(pod),
         format!("{}/{}", summary.ready, summary.containers).into(),
@@ -49,15 +50,16 @@ fn cells(pod: &Value, now: i64) -> Vec<Value> {
         restarts.into(),
         table::age(pod, now),
         or_none(ip),
-        or_none(text(pod, "spec.nodeName")),
-        or_none(text(pod, "status.nominatedNodeName")),
+        or_none(pod.spec().node_name()),
+        or_none(pod.status().nominated_node_name()),
         format_readiness_gates(pod),
     ]
 }
 
 /// Marks finished pods so that kubectl can hide them.
 fn conditions(pod: &Value) -> Option<Value> {
-    match text(pod, "status.phase") {
+    let pod = Pod::of(pod);
+    match pod.status().phase() {
         "Succeeded" => Some(json!([{
             "type": "Completed", "status": "True", "reason": "Succeeded",
             "message": "The pod has completed successfully.",
@@ -69,22 +71,23 @@ fn conditions(pod: &Value) -> Option<Value> {
     }
 }
 
-fn format_readiness_gates(pod: &Value) -> Value {
-    let gates = items(pod, "spec.readinessGates");
+fn format_readiness_gates(pod: &Pod) -> Value {
+    let gates = pod.spec().readiness_gates();
     if gates.is_empty() {
         return "<none>".into();
     }
-    let fulfilled = text_set(items(pod, "status.conditions").iter().filter(|c| text(c, "status") == "True"), "type");
-    let met = gates.iter().filter(|gate| fulfilled.contains(text(gate, "conditionType"))).count();
+    let fulfilled: HashSet<&str> =
+        pod.status().conditions().iter().filter(|c| c.status() == "True").map(PodCondition::r#type).collect();
+    let met = gates.iter().filter(|gate| fulfilled.contains(gate.condition_type())).count();
     format!("{met}/{}", gates.len()).into()
 }
 
-fn sidecars(pod: &Value) -> HashSet<&str> {
-    text_set(items(pod, "spec.initContainers").iter().filter(|c| text(c, "restartPolicy") == "Always"), "name")
+fn sidecars(pod: &Pod) -> HashSet<&str> {
+    pod.spec().init_containers().iter().filter(|c| c.restart_policy() == Some("Always")).map(Container::name).collect()
 }
 
-fn condition_is_true(pod: &Value, kind: &str) -> bool {
-    items(pod, "status.conditions").iter().any(|c| text(c, "type") == kind && text(c, "status") == "True")
+fn condition_is_true(pod: &Pod, kind: &str) -> bool {
+    pod.status().conditions().iter().any(|c| c.r#type() == kind && c.status() == "True")
 }
 
 struct PodSummary {
@@ -97,25 +100,29 @@ struct PodSummary {
 }
 
 impl PodSummary {
-    fn new(pod: &Value) -> PodSummary {
-        let phase = text(pod, "status.phase");
+    fn new(pod: &Pod) -> PodSummary {
+        let phase = pod.status().phase();
         let mut summary = PodSummary {
             ready: 0,
-            containers: items(pod, "spec.containers").len(),
-            reason: if is_set(pod, "status.reason") { text(pod, "status.reason") } else { phase }.to_owned(),
+            containers: pod.spec().containers().len(),
+            reason: match pod.status().reason() {
+                "" => phase,
+                reason => reason,
+            }
+            .to_owned(),
             restarts: 0,
             last_restart: None,
         };
-        let gated = |c: &Value| text(c, "type") == "PodScheduled" && text(c, "reason") == "SchedulingGated";
-        if items(pod, "status.conditions").iter().any(gated) {
+        let gated = |c: &PodCondition| c.r#type() == "PodScheduled" && c.reason() == "SchedulingGated";
+        if pod.status().conditions().iter().any(gated) {
             summary.reason = "SchedulingGated".to_owned();
         }
         let initializing = summary.scan_init_containers(pod);
         if !initializing || condition_is_true(pod, "Initialized") {
             summary.scan_containers(pod);
         }
-        if is_set(pod, "metadata.deletionTimestamp") {
-            if text(pod, "status.reason") == "NodeLost" {
+        if pod.metadata().deletion_timestamp().is_some() {
+            if pod.status().reason() == "NodeLost" {
                 summary.reason = "Unknown".to_owned();
             } else if !matches!(phase, "Succeeded" | "Failed") {
                 summary.reason = "Terminating".to_owned();
@@ -126,19 +133,19 @@ impl PodSummary {
 
     /// Returns whether an init container is still running or has failed. In that case `restarts` covers all init
     /// containers.
-    fn scan_init_containers(&mut self, pod: &Value) -> bool {
-        let declared = items(pod, "spec.initContainers");
+    fn scan_init_containers(&mut self, pod: &Pod) -> bool {
+        let declared = pod.spec().init_containers();
         let sidecars = sidecars(pod);
-        self.containers += declared.iter().filter(|c| text(c, "restartPolicy") == "Always").count();
-        for (i, status) in items(pod, "status.initContainerStatuses").iter().enumerate() {
+        self.containers += declared.iter().filter(|c| c.restart_policy() == Some("Always")).count();
+        for (i, status) in pod.status().init_container_statuses().iter().enumerate() {
             self.count_restarts(status);
-            let terminated = get(status, "state.terminated");
-            let waiting = text(status, "state.waiting.reason");
-            if terminated.is_object() && int(terminated, "exitCode").unwrap_or(0) == 0 {
+            let terminated = status.state().terminated();
+            let waiting = status.state().waiting().reason();
+            if terminated.is_object() && terminated.exit_code() == 0 {
                 continue;
             }
-            if sidecars.contains(text(status, "name")) && flag(status, "started") {
-                self.ready += usize::from(flag(status, "ready"));
+            if sidecars.contains(status.name()) && status.started() == Some(true) {
+                self.ready += usize::from(status.ready());
                 continue;
             }
             self.reason = if terminated.is_object() {
@@ -153,25 +160,25 @@ impl PodSummary {
         false
     }
 
-    fn scan_containers(&mut self, pod: &Value) {
+    fn scan_containers(&mut self, pod: &Pod) {
         // From here on only the restarts of sidecars and main containers count.
         (self.restarts, self.last_restart) = (0, None);
         let sidecars = sidecars(pod);
-        for status in items(pod, "status.initContainerStatuses") {
-            if sidecars.contains(text(status, "name")) {
+        for status in pod.status().init_container_statuses() {
+            if sidecars.contains(status.name()) {
                 self.count_restarts(status);
             }
         }
         let mut any_running = false;
-        for status in items(pod, "status.containerStatuses").iter().rev() {
+        for status in pod.status().container_statuses().iter().rev() {
             self.count_restarts(status);
-            let terminated = get(status, "state.terminated");
-            let waiting = text(status, "state.waiting.reason");
+            let terminated = status.state().terminated();
+            let waiting = status.state().waiting().reason();
             if !waiting.is_empty() {
                 self.reason = waiting.to_owned();
             } else if terminated.is_object() {
                 self.reason = exit_reason(terminated);
-            } else if flag(status, "ready") && get(status, "state.running").is_object() {
+            } else if status.ready() && status.state().running().is_object() {
                 any_running = true;
                 self.ready += 1;
             }
@@ -182,17 +189,17 @@ impl PodSummary {
         }
     }
 
-    fn count_restarts(&mut self, status: &Value) {
-        self.restarts += int(status, "restartCount").unwrap_or(0);
-        let finished = unix_seconds(text(status, "lastState.terminated.finishedAt"));
+    fn count_restarts(&mut self, status: &ContainerStatus) {
+        self.restarts += status.restart_count();
+        let finished = unix_seconds(status.last_state().terminated().finished_at());
         self.last_restart = self.last_restart.max(finished);
     }
 }
 
 /// Returns a terminated container's reason, falling back to its signal and then to its exit code.
-fn exit_reason(terminated: &Value) -> String {
-    match (text(terminated, "reason"), int(terminated, "signal").unwrap_or(0)) {
-        ("", 0) => format!("ExitCode:{}", int(terminated, "exitCode").unwrap_or(0)),
+fn exit_reason(terminated: &ContainerStateTerminated) -> String {
+    match (terminated.reason(), terminated.signal()) {
+        ("", 0) => format!("ExitCode:{}", terminated.exit_code()),
         ("", signal) => format!("Signal:{signal}"),
         (reason, _) => reason.to_owned(),
     }

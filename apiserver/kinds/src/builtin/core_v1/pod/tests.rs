@@ -1,5 +1,8 @@
 //! Tests of writes to pod subresources.
 
+use std::sync::Arc;
+
+use kuorum_schema::codec::stored;
 use kuorum_schema::{Value, json};
 
 use super::{HOOKS, default, status_warnings};
@@ -73,4 +76,18 @@ fn non_canonical_status_ips_produce_warnings() {
         status_warnings(&pod),
         [r#"status.podIPs[1].ip: IPv6 address "FD00::1" should be in RFC 5952 canonical format ("fd00::1")"#]
     );
+}
+
+#[test]
+fn status_update_leaves_a_stored_spec_shared() {
+    let text: Arc<str> = running(json!({"limits": {"cpu": "1"}}), Value::Null).to_string().into();
+    let old = stored::parse(&text).unwrap();
+    let mut new = old.clone();
+    new["status"]["podIP"] = "10.0.0.1".into();
+    let context = Context { subresource: "status", ..Context::default() };
+    HOOKS.prepare_update.unwrap()(&mut new, &old, &context);
+    default(&mut new);
+    assert!(HOOKS.validate_update.unwrap()(&new, &old, &context).is_empty());
+    assert_eq!(new["status"]["podIPs"], json!([{"ip": "10.0.0.1"}]));
+    assert!(new["spec"].is_stored() && new["spec"].is_shared_with(&old["spec"]));
 }

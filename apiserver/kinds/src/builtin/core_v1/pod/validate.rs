@@ -4,32 +4,37 @@ mod resize;
 mod status;
 mod update;
 
+use std::collections::HashMap;
+
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{EphemeralContainer, Pod};
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::path::Path;
 use crate::pod_template::validate as template;
-use crate::value::{equal, get, index_by, is_set, items, text};
+use crate::value::equal;
 use crate::{diff, internal};
 
 /// Upstream: `ValidatePodCreate`.
 pub fn create(pod: &Value, _: &Context) -> Errors {
+    let pod = Pod::of(pod);
     let mut errors = Errors::new();
     template::validate_pod(pod, &mut errors);
-    let spec = get(pod, "spec");
-    if is_set(spec, "ephemeralContainers") {
+    let spec = pod.spec();
+    if !spec.ephemeral_containers().is_empty() {
         errors.push(FieldError::forbidden("spec.ephemeralContainers", "cannot be set on create"));
     }
-    if is_set(spec, "nodeName") && is_set(spec, "schedulingGates") {
+    if !spec.node_name().is_empty() && !spec.scheduling_gates().is_empty() {
         errors
             .push(FieldError::forbidden("spec.nodeName", "cannot be set until all schedulingGates have been cleared"));
     }
-    template::annotations::validate_against_fields(get(pod, "metadata"), spec, &Path::new("spec"), &mut errors);
+    template::annotations::validate_against_fields(pod.metadata(), spec, &Path::new("spec"), &mut errors);
     errors
 }
 
 pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
+    let (new, old) = (Pod::of(new), Pod::of(old));
     let mut errors = Errors::new();
     match context.subresource {
         "" => update::validate_pod_update(new, old, &mut errors),
@@ -47,16 +52,17 @@ fn format_diff(kind: &'static str, before: &Value, after: &Value) -> String {
 }
 
 /// Ephemeral containers can be added but not changed or removed. Upstream: `ValidatePodEphemeralContainersUpdate`.
-fn validate_ephemeral_update(new: &Value, old: &Value, errors: &mut Errors) {
+fn validate_ephemeral_update(new: &Pod, old: &Pod, errors: &mut Errors) {
     template::validate_pod(new, errors);
     template::annotations::validate_update(new, old, errors);
-    if template::annotations::is_mirror(get(old, "metadata")) {
+    if template::annotations::is_mirror(old.metadata()) {
         *errors = FieldError::forbidden("[]", "static pods do not support ephemeral containers").into();
         return;
     }
-    let after = index_by(items(new, "spec.ephemeralContainers").iter().rev(), "name");
-    for container in items(old, "spec.ephemeralContainers") {
-        let name = text(container, "name");
+    let after: HashMap<&str, &EphemeralContainer> =
+        new.spec().ephemeral_containers().iter().map(|container| (container.name(), container)).collect();
+    for container in old.spec().ephemeral_containers() {
+        let name = container.name();
         let detail = match after.get(name) {
             None => format!("existing ephemeral containers {name:?} may not be removed\n"),
             Some(updated) if !equal(updated, container) => {

@@ -27,7 +27,7 @@ pub const TABLE: TablePrinter = TablePrinter::new(
             format_external_ip(service).into(),
             format_ports(service),
             table::age(service, now),
-            table::labels(service, "spec.selector").into(),
+            table::labels(service.spec().selector()).into(),
         ]
     },
 );

@@ -1,60 +1,64 @@
 //! Validation of block device and legacy in-tree volume sources.
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{
+    AzureDiskVolumeSource, FCVolumeSource, FlexVolumeSource, FlockerVolumeSource, ISCSIVolumeSource,
+    QuobyteVolumeSource,
+};
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::validators::{optional_one_of, required};
-use crate::value::{entries, flag, get, int, is_set, text};
 
 /// The error for an overlong iSCSI interface name, which is `<volume>:<portal>`.
 pub const INITIATOR_TOO_LONG: &str = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if iscsi.initiatorName is specified.";
 
 /// Returns whether the initiator's interface name would be too long.
-pub fn initiator_too_long(source: &Value, volume: &str) -> bool {
-    get(source, "initiatorName").is_string() && volume.len() + 1 + text(source, "targetPortal").len() > 64
+pub fn initiator_too_long(source: &ISCSIVolumeSource, volume: &str) -> bool {
+    source.initiator_name().is_some() && volume.len() + 1 + source.target_portal().len() > 64
 }
 
 /// Upstream: `validateISCSIVolumeSource`.
-pub fn validate_iscsi(source: &Value, path: &Path, errors: &mut Errors) {
+pub fn validate_iscsi(source: &ISCSIVolumeSource, path: &Path, errors: &mut Errors) {
     const WRONG_KIND: &str = "must be valid format starting with iqn, eui, or naa";
-    required(source, "targetPortal", path, errors);
+    required(source, ISCSIVolumeSource::TARGET_PORTAL, path, errors);
     validate_iscsi_target(source, WRONG_KIND, path, errors);
-    if let Some(name) = get(source, "initiatorName").as_str() {
+    if let Some(name) = source.initiator_name() {
         validate_iscsi_name(name, WRONG_KIND, path.child("initiatorname"), errors);
     }
 }
 
 /// `volume` is the PersistentVolume's name. Upstream: `validateISCSIPersistentVolumeSource`.
 pub fn validate_persistent_iscsi(source: &Value, volume: &str, path: &Path, errors: &mut Errors) {
+    let source = ISCSIVolumeSource::of(source);
     const WRONG_KIND: &str = "must be valid format";
-    required(source, "targetPortal", path, errors);
+    required(source, ISCSIVolumeSource::TARGET_PORTAL, path, errors);
     if initiator_too_long(source, volume) {
-        let portal = text(source, "targetPortal").into();
+        let portal = source.target_portal().into();
         errors.push(FieldError::invalid(path.child("targetportal"), &portal, INITIATOR_TOO_LONG));
     }
     validate_iscsi_target(source, WRONG_KIND, path, errors);
-    if get(source, "secretRef").is_object() && !is_set(source, "secretRef.name") {
+    if source.secret_ref().is_object() && source.secret_ref().name().is_empty() {
         errors.push(FieldError::required(path.child("secretRef.name"), ""));
     }
-    if let Some(name) = get(source, "initiatorName").as_str() {
+    if let Some(name) = source.initiator_name() {
         validate_iscsi_name(name, WRONG_KIND, path.child("initiatorname"), errors);
     }
 }
 
 /// Validates the target's IQN, LUN and CHAP secret.
-fn validate_iscsi_target(source: &Value, wrong_kind: &str, path: &Path, errors: &mut Errors) {
-    let iqn = text(source, "iqn");
+fn validate_iscsi_target(source: &ISCSIVolumeSource, wrong_kind: &str, path: &Path, errors: &mut Errors) {
+    let iqn = source.iqn();
     if iqn.is_empty() {
         errors.push(FieldError::required(path.child("iqn"), ""));
     } else {
         validate_iscsi_name(iqn, wrong_kind, path.child("iqn"), errors);
     }
-    let lun = int(source, "lun").unwrap_or(0);
+    let lun = source.lun();
     if !(0..=255).contains(&lun) {
         errors.push(FieldError::invalid(path.child("lun"), &lun.into(), "must be between 0 and 255, inclusive"));
     }
-    if (flag(source, "chapAuthDiscovery") || flag(source, "chapAuthSession")) && !get(source, "secretRef").is_object() {
+    if (source.chap_auth_discovery() || source.chap_auth_session()) && !source.secret_ref().is_object() {
         errors.push(FieldError::required(path.child("secretRef"), ""));
     }
 }
@@ -87,8 +91,8 @@ fn is_numbered(name: &str, digits: usize) -> bool {
 }
 
 /// Upstream: `validateFlockerVolumeSource`.
-pub fn validate_flocker(source: &Value, path: &Path, errors: &mut Errors) {
-    let (name, id) = (text(source, "datasetName"), text(source, "datasetUUID"));
+pub fn validate_flocker(source: &FlockerVolumeSource, path: &Path, errors: &mut Errors) {
+    let (name, id) = (source.dataset_name(), source.dataset_uuid());
     if name.is_empty() && id.is_empty() {
         errors.push(FieldError::required(path, "one of datasetName and datasetUUID is required"));
     }
@@ -102,12 +106,12 @@ pub fn validate_flocker(source: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateQuobyteVolumeSource`.
-pub fn validate_quobyte(source: &Value, path: &Path, errors: &mut Errors) {
-    let registry = text(source, "registry");
+pub fn validate_quobyte(source: &QuobyteVolumeSource, path: &Path, errors: &mut Errors) {
+    let registry = source.registry();
     if registry.is_empty() {
         let detail = "must be a host:port pair or multiple pairs separated by commas";
         errors.push(FieldError::required(path.child("registry"), detail));
-    } else if text(source, "tenant").len() >= 65 {
+    } else if source.tenant().len() >= 65 {
         let detail = "must be a UUID and may not exceed a length of 64 characters";
         errors.push(FieldError::required(path.child("tenant"), detail));
     } else {
@@ -116,12 +120,12 @@ pub fn validate_quobyte(source: &Value, path: &Path, errors: &mut Errors) {
             errors.push(FieldError::invalid(path.child("registry"), &registry.into(), detail));
         }
     }
-    required(source, "volume", path, errors);
+    required(source, QuobyteVolumeSource::VOLUME, path, errors);
 }
 
 /// Upstream: `validateFCVolumeSource`.
-pub fn validate_fibre_channel(source: &Value, path: &Path, errors: &mut Errors) {
-    let (targets, ids) = (is_set(source, "targetWWNs"), is_set(source, "wwids"));
+pub fn validate_fibre_channel(source: &FCVolumeSource, path: &Path, errors: &mut Errors) {
+    let (targets, ids) = (!source.target_wwns().is_empty(), !source.wwids().is_empty());
     match (targets, ids) {
         (false, false) => {
             let detail = "must specify either targetWWNs or wwids, but not both";
@@ -129,12 +133,12 @@ pub fn validate_fibre_channel(source: &Value, path: &Path, errors: &mut Errors) 
         }
         (true, true) => {
             let detail = "targetWWNs and wwids can not be specified simultaneously";
-            errors.push(FieldError::invalid(path.child("targetWWNs"), get(source, "targetWWNs"), detail));
+            errors.push(FieldError::invalid(path.child("targetWWNs"), source.target_wwns().raw(), detail));
         }
         _ => {}
     }
     if targets {
-        match int(source, "lun") {
+        match source.lun() {
             None => errors.push(FieldError::required(path.child("lun"), "lun is required if targetWWNs is specified")),
             Some(lun) if !(0..=255).contains(&lun) => {
                 errors.push(FieldError::invalid(
@@ -149,9 +153,9 @@ pub fn validate_fibre_channel(source: &Value, path: &Path, errors: &mut Errors) 
 }
 
 /// Upstream: `validateFlexVolumeSource`.
-pub fn validate_flex(source: &Value, path: &Path, errors: &mut Errors) {
-    required(source, "driver", path, errors);
-    for (key, _) in entries(source, "options") {
+pub fn validate_flex(source: &FlexVolumeSource, path: &Path, errors: &mut Errors) {
+    required(source, FlexVolumeSource::DRIVER, path, errors);
+    for key in source.options().keys() {
         let namespace = key.split('/').next().unwrap_or("");
         let normalized = format!(".{}", namespace.to_lowercase());
         if normalized.ends_with(".kubernetes.io") || normalized.ends_with(".k8s.io") {
@@ -162,14 +166,14 @@ pub fn validate_flex(source: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateAzureDisk`.
-pub fn validate_azure_disk(source: &Value, path: &Path, errors: &mut Errors) {
-    required(source, "diskName", path, errors);
-    required(source, "diskURI", path, errors);
-    optional_one_of(source, "cachingMode", &["None", "ReadOnly", "ReadWrite"], path, errors);
+pub fn validate_azure_disk(source: &AzureDiskVolumeSource, path: &Path, errors: &mut Errors) {
+    required(source, AzureDiskVolumeSource::DISK_NAME, path, errors);
+    required(source, AzureDiskVolumeSource::DISK_URI, path, errors);
+    optional_one_of(source, AzureDiskVolumeSource::CACHING_MODE, &["None", "ReadOnly", "ReadWrite"], path, errors);
     let supported = ["Dedicated", "Managed", "Shared"];
-    optional_one_of(source, "kind", &supported, path, errors);
-    let uri = text(source, "diskURI");
-    let managed = text(source, "kind") == "Managed";
+    optional_one_of(source, AzureDiskVolumeSource::KIND, &supported, path, errors);
+    let uri = source.disk_uri();
+    let managed = source.kind() == Some("Managed");
     if managed && !uri.starts_with("/subscriptions/") {
         let form = ["/subscriptions/{sub-id}/resourcegroups/{group-name}/providers/microsoft.compute/disks/{disk-id}"];
         errors.push(FieldError::not_supported(path.child("diskURI"), &uri.into(), &form));

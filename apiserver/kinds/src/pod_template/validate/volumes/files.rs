@@ -2,14 +2,16 @@
 
 use std::collections::HashSet;
 
-use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{
+    ClusterTrustBundleProjection, DownwardAPIVolumeFile, DownwardAPIVolumeSource, KeyToPath, ProjectedVolumeSource,
+    SecretProjection, SecretVolumeSource, ServiceAccountTokenProjection, VolumeProjection,
+};
 
 use super::super::env;
 use crate::builtin::certificates_v1::signers;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::validators::required;
-use crate::value::{get, int, is_set, items, text};
 use crate::{internal, label_selector};
 
 /// The pod fields that a downward API file may select.
@@ -38,45 +40,44 @@ fn validate_local_file_path(value: &str, path: Path, errors: &mut Errors) {
     }
 }
 
-fn validate_file_mode(object: &Value, key: &str, path: &Path, errors: &mut Errors) {
-    if let Some(mode) = int(object, key)
+fn validate_file_mode(mode: Option<i64>, path: Path, errors: &mut Errors) {
+    if let Some(mode) = mode
         && !(0..=0o777).contains(&mode)
     {
         let detail = "must be a number between 0 and 0777 (octal), both inclusive";
-        errors.push(FieldError::invalid(path.child(key), &mode.into(), detail));
+        errors.push(FieldError::invalid(path, &mode.into(), detail));
     }
 }
 
 /// Upstream: `validateKeyToPath`.
-fn validate_key_to_path(item: &Value, path: &Path, errors: &mut Errors) {
-    required(item, "key", path, errors);
-    let file_path = text(item, "path");
+fn validate_key_to_path(item: &KeyToPath, path: &Path, errors: &mut Errors) {
+    required(item, KeyToPath::KEY, path, errors);
+    let file_path = item.path();
     if file_path.is_empty() {
         errors.push(FieldError::required(path.child("path"), ""));
     }
     validate_local_file_path(file_path, path.child("path"), errors);
-    validate_file_mode(item, "mode", path, errors);
+    validate_file_mode(item.mode(), path.child("mode"), errors);
 }
 
 /// Upstream: `validateSecretVolumeSource`, `validateConfigMapVolumeSource`.
-pub fn validate_keyed_source(source: &Value, name: &str, path: &Path, errors: &mut Errors) {
-    required(source, name, path, errors);
-    validate_file_mode(source, "defaultMode", path, errors);
+pub fn validate_keyed_source(source: &SecretVolumeSource, path: &Path, errors: &mut Errors) {
+    validate_file_mode(source.default_mode(), path.child("defaultMode"), errors);
     let list = path.child("items");
-    for (i, item) in items(source, "items").iter().enumerate() {
+    for (i, item) in source.items().iter().enumerate() {
         validate_key_to_path(item, &list.index(i), errors);
     }
 }
 
 /// Upstream: `validateDownwardAPIVolumeFile`.
-fn validate_downward_api_file(item: &Value, path: &Path, errors: &mut Errors) {
-    let file_path = text(item, "path");
+fn validate_downward_api_file(item: &DownwardAPIVolumeFile, path: &Path, errors: &mut Errors) {
+    let file_path = item.path();
     if file_path.is_empty() {
         errors.push(FieldError::required(path.child("path"), ""));
     }
     validate_local_file_path(file_path, path.child("path"), errors);
-    let field = get(item, "fieldRef");
-    let resource = get(item, "resourceFieldRef");
+    let field = item.field_ref();
+    let resource = item.resource_field_ref();
     if field.is_object() {
         env::validate_field_ref(field, &DOWNWARD_FIELDS, &path.child("fieldRef"), errors);
         if resource.is_object() {
@@ -88,54 +89,60 @@ fn validate_downward_api_file(item: &Value, path: &Path, errors: &mut Errors) {
     } else {
         errors.push(FieldError::required(path, "one of fieldRef and resourceFieldRef is required"));
     }
-    validate_file_mode(item, "mode", path, errors);
+    validate_file_mode(item.mode(), path.child("mode"), errors);
 }
 
 /// Upstream: `validateDownwardAPIVolumeSource`.
-pub fn validate_downward_api(source: &Value, path: &Path, errors: &mut Errors) {
-    validate_file_mode(source, "defaultMode", path, errors);
-    for item in items(source, "items") {
+pub fn validate_downward_api(source: &DownwardAPIVolumeSource, path: &Path, errors: &mut Errors) {
+    validate_file_mode(source.default_mode(), path.child("defaultMode"), errors);
+    for item in source.items() {
         validate_downward_api_file(item, path, errors);
     }
 }
 
 /// Requires one type per projection and distinct file paths. Upstream: `validateProjectedVolumeSource`,
 /// `validateProjectionSources`.
-pub fn validate_projected(source: &Value, path: &Path, errors: &mut Errors) {
-    validate_file_mode(source, "defaultMode", path, errors);
+pub fn validate_projected(source: &ProjectedVolumeSource, path: &Path, errors: &mut Errors) {
+    validate_file_mode(source.default_mode(), path.child("defaultMode"), errors);
     let mut paths: HashSet<&str> = HashSet::new();
     let list = path.child("sources");
-    for (i, part) in items(source, "sources").iter().enumerate() {
+    for (i, part) in source.sources().iter().enumerate() {
         let field_path = list.index(i);
         let mut count = 0;
-        for kind in ["secret", "configMap", "downwardAPI", "serviceAccountToken", "clusterTrustBundle"] {
-            let projection = get(part, kind);
-            if !projection.is_object() {
+        for kind in [
+            VolumeProjection::SECRET,
+            VolumeProjection::CONFIG_MAP,
+            VolumeProjection::DOWNWARD_API,
+            VolumeProjection::SERVICE_ACCOUNT_TOKEN,
+            VolumeProjection::CLUSTER_TRUST_BUNDLE,
+        ] {
+            if !part[kind].is_object() {
                 continue;
             }
             count += 1;
-            let projection_path = field_path.child(kind);
+            let projection_path = field_path.child(kind.as_str());
             match kind {
-                "secret" | "configMap" => {
-                    required(projection, "name", &projection_path, errors);
+                VolumeProjection::SECRET | VolumeProjection::CONFIG_MAP => {
+                    let projection = SecretProjection::of(&part[kind]);
+                    required(projection, SecretProjection::NAME, &projection_path, errors);
                     let list = projection_path.child("items");
-                    for (j, item) in items(projection, "items").iter().enumerate() {
+                    for (j, item) in projection.items().iter().enumerate() {
                         validate_key_to_path(item, &list.index(j), errors);
-                        let name = Value::from(text(projection, "name"));
-                        reserve_path(text(item, "path"), &name, &mut paths, path, errors);
+                        reserve_path(item.path(), projection.name(), &mut paths, path, errors);
                     }
                 }
-                "downwardAPI" => {
-                    for item in items(projection, "items") {
+                VolumeProjection::DOWNWARD_API => {
+                    for item in part.downward_api().items() {
                         validate_downward_api_file(item, &projection_path, errors);
-                        let file_path = text(item, "path");
-                        reserve_path(file_path, &file_path.into(), &mut paths, path, errors);
+                        reserve_path(item.path(), item.path(), &mut paths, path, errors);
                     }
                 }
-                "serviceAccountToken" => validate_token(projection, &projection_path, path, errors),
+                VolumeProjection::SERVICE_ACCOUNT_TOKEN => {
+                    validate_token(part.service_account_token(), &projection_path, path, errors)
+                }
                 _ => {
-                    validate_trust_bundle(projection, &projection_path, errors);
-                    let file_path = text(projection, "path");
+                    validate_trust_bundle(part.cluster_trust_bundle(), &projection_path, errors);
+                    let file_path = part.cluster_trust_bundle().path();
                     if !paths.insert(file_path) {
                         errors.push(FieldError::invalid(path, &file_path.into(), "conflicting duplicate paths"));
                     }
@@ -150,20 +157,20 @@ pub fn validate_projected(source: &Value, path: &Path, errors: &mut Errors) {
 
 fn reserve_path<'a>(
     file_path: &'a str,
-    rendered: &Value,
+    rendered: &str,
     paths: &mut HashSet<&'a str>,
     path: &Path,
     errors: &mut Errors,
 ) {
     if !file_path.is_empty() && !paths.insert(file_path) {
-        errors.push(FieldError::invalid(path, rendered, "conflicting duplicate paths"));
+        errors.push(FieldError::invalid(path, &rendered.into(), "conflicting duplicate paths"));
     }
 }
 
 /// Validates a trust bundle projection, which selects by name or by signer and labels.
-fn validate_trust_bundle(source: &Value, path: &Path, errors: &mut Errors) {
-    let selector = get(source, "labelSelector");
-    match (get(source, "name").as_str(), get(source, "signerName").as_str()) {
+fn validate_trust_bundle(source: &ClusterTrustBundleProjection, path: &Path, errors: &mut Errors) {
+    let selector = source.label_selector();
+    match (source.name(), source.signer_name()) {
         (Some(_), Some(_)) => {
             let rendered = internal::render("ClusterTrustBundleProjection", source);
             errors.push(FieldError::invalid_rendered(path, &rendered, "only one of name and signerName may be used"));
@@ -195,12 +202,12 @@ fn validate_trust_bundle(source: &Value, path: &Path, errors: &mut Errors) {
             errors.push(FieldError::required(path, "either name or signerName must be specified"));
         }
     }
-    required(source, "path", path, errors);
-    validate_local_file_path(text(source, "path"), path.child("path"), errors);
+    required(source, ClusterTrustBundleProjection::PATH, path, errors);
+    validate_local_file_path(source.path(), path.child("path"), errors);
 }
 
-fn validate_token(source: &Value, path: &Path, projected: &Path, errors: &mut Errors) {
-    let seconds = int(source, "expirationSeconds").unwrap_or(0);
+fn validate_token(source: &ServiceAccountTokenProjection, path: &Path, projected: &Path, errors: &mut Errors) {
+    let seconds = source.expiration_seconds().unwrap_or(0);
     let field_path = path.child("expirationSeconds");
     if seconds < TOKEN_SECONDS_MIN {
         errors.push(FieldError::invalid(
@@ -215,9 +222,9 @@ fn validate_token(source: &Value, path: &Path, projected: &Path, errors: &mut Er
             "may not specify a duration larger than 2^32 seconds",
         ));
     }
-    if !is_set(source, "path") {
+    if source.path().is_empty() {
         errors.push(FieldError::required(projected.child("path"), ""));
     } else {
-        validate_local_file_path(text(source, "path"), projected.child("path"), errors);
+        validate_local_file_path(source.path(), projected.child("path"), errors);
     }
 }

@@ -1,75 +1,79 @@
 //! Validation of in-place pod resize. Container and pod-level CPU and memory may change if the QoS class stays the
 //! same.
 
-use kuorum_schema::{Value, json};
+use kuorum_schema::Value;
+use kuorum_schema::api::Entries;
+use kuorum_schema::api::core_v1::{Container, ContainerResizePolicy, Pod, PodSpec, ResourceRequirements};
+use kuorum_schema::value::{Name, ToValue};
 
 use super::template;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
+use crate::pod_template::container_list;
 use crate::pod_template::resources::qos_class;
-use crate::value::{entries, equal, get, is_set, items, remove, set, text};
+use crate::value::equal;
 
-const LISTS: [&str; 2] = ["requests", "limits"];
+const LISTS: [Name; 2] = [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS];
 const RESIZABLE: [&str; 2] = ["cpu", "memory"];
 const MUTABLE: &str = "only cpu and memory resources are mutable";
 
 /// Upstream: `ValidatePodResize`.
-pub fn update(new: &Value, old: &Value, errors: &mut Errors) {
+pub fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
     template::validate_pod(new, errors);
-    if template::annotations::is_mirror(get(old, "metadata")) {
+    if template::annotations::is_mirror(old.metadata()) {
         *errors = FieldError::forbidden("[]", "static pods cannot be resized").into();
         return;
     }
-    if text(old, "spec.os.name") == "windows" {
+    if old.spec().os().name() == "windows" {
         *errors = FieldError::forbidden("[]", "windows pods cannot be resized").into();
         return;
     }
     let path = Path::new("spec");
-    let class = match text(old, "status.qosClass") {
+    let class = match old.status().qos_class() {
         "" => qos_class(old),
         class => class,
     };
     if class != qos_class(new) {
-        let rendered = text(new, "status.qosClass").into();
+        let rendered = new.status().qos_class().into();
         let detail = "Pod QOS Class may not change as a result of resizing";
         errors.push(FieldError::invalid(path, &rendered, detail));
     }
     if !is_supported(old) {
         errors.push(FieldError::forbidden(path, "Pod running on node without support for resize"));
     }
-    let (after, before) = (get(new, "spec"), get(old, "spec"));
-    let mut rest = after.clone();
-    validate_pod_level_resize(&mut rest, before, &path, errors);
+    let (after, before) = (new.spec(), old.spec());
+    let mut rest = after.to_value();
+    let rest = PodSpec::of_mut(&mut rest);
+    validate_pod_level_resize(rest, before, &path, errors);
     if !validate_container_order(after, before, &path, errors) {
         return;
     }
-    for list in ["initContainers", "containers"] {
-        let field_path = path.child(list);
-        for (i, (container, old)) in items(after, list).iter().zip(items(before, list)).enumerate() {
+    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
+        let field_path = path.child(list.as_str());
+        for (i, (container, old)) in container_list(after, list).iter().zip(container_list(before, list)).enumerate() {
             let field_path = field_path.index(i);
             for which in LISTS {
-                if has_removed_resources(get(container, "resources"), get(old, "resources"), which) {
+                if has_removed_resources(container.resources(), old.resources(), which) {
                     let detail = format!("resource {which} cannot be removed");
-                    errors.push(FieldError::forbidden(field_path.child("resources").child(which), &detail));
+                    errors.push(FieldError::forbidden(field_path.child("resources").child(which.as_str()), &detail));
                 }
             }
         }
     }
-    for (container, old) in items(after, "containers").iter().zip(items(before, "containers")) {
+    for (container, old) in after.containers().iter().zip(before.containers()) {
         if !equal(&with_old_sizes(container, old), old) {
             errors.push(FieldError::forbidden(path, MUTABLE));
         }
     }
     let field_path = path.child("initContainers");
-    for (i, (container, old)) in items(after, "initContainers").iter().zip(items(before, "initContainers")).enumerate()
-    {
+    for (i, (container, old)) in after.init_containers().iter().zip(before.init_containers()).enumerate() {
         if !equal(&with_old_sizes(container, old), old) {
             let detail = "only cpu and memory resources for init or sidecar containers are mutable";
             errors.push(FieldError::forbidden(field_path.index(i), detail));
         }
-        if text(container, "restartPolicy") != "Always" && !equal(container, old) {
-            let restarts = |policy: &&Value| text(policy, "restartPolicy") == "RestartContainer";
-            for _ in items(container, "resizePolicy").iter().filter(restarts) {
+        if container.restart_policy() != Some("Always") && !equal(container, old) {
+            let restarts = |policy: &&ContainerResizePolicy| policy.restart_policy() == "RestartContainer";
+            for _ in container.resize_policy().iter().filter(restarts) {
                 let detail = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
                 errors.push(FieldError::forbidden(field_path.index(i), detail));
             }
@@ -78,19 +82,18 @@ pub fn update(new: &Value, old: &Value, errors: &mut Errors) {
     if !errors.is_empty() {
         return;
     }
-    for list in ["containers", "initContainers"] {
-        crate::value::copy_field(&mut rest, before, list);
-    }
-    if !equal(&rest, before) {
+    rest.containers_mut().copy_from(before);
+    rest.init_containers_mut().copy_from(before);
+    if !equal(rest, before) {
         errors.push(FieldError::forbidden(path, MUTABLE));
     }
 }
 
 /// Validates a pod-level resize, then resets CPU and memory in `spec` to their old values.
-fn validate_pod_level_resize(spec: &mut Value, before: &Value, path: &Path, errors: &mut Errors) {
-    let (new, old) = (get(spec, "resources").clone(), get(before, "resources"));
-    let given = |resources: &Value| LISTS.iter().any(|list| is_set(resources, list));
-    if !given(&new) && !given(old) {
+fn validate_pod_level_resize(spec: &mut PodSpec, before: &PodSpec, path: &Path, errors: &mut Errors) {
+    let (new, old) = (spec.resources(), before.resources());
+    let given = |resources: &ResourceRequirements| LISTS.iter().any(|list| resources[list].is_set());
+    if !given(new) && !given(old) {
         return;
     }
     let field_path = path.child("resources");
@@ -100,31 +103,31 @@ fn validate_pod_level_resize(spec: &mut Value, before: &Value, path: &Path, erro
             return;
         }
         for list in LISTS {
-            if has_removed_resources(&new, old, list) {
+            if has_removed_resources(new, old, list) {
                 let detail = format!("pod-level resource {list} cannot be removed");
-                errors.push(FieldError::forbidden(field_path.child(list), &detail));
+                errors.push(FieldError::forbidden(field_path.child(list.as_str()), &detail));
             }
         }
     }
-    let rest = restore_cpu_and_memory(&new, old);
+    let rest = restore_cpu_and_memory(new, old);
     if !equal(&rest, old) {
         errors.push(FieldError::forbidden(path, &format!("{MUTABLE} at pod-level")));
     }
-    set(spec, "resources", rest);
+    spec.resources_mut().set(rest);
 }
 
 /// Requires the same containers in the same order, and returns whether that holds. Upstream:
 /// `validatePodResizeContainerOrdering`.
-fn validate_container_order(after: &Value, before: &Value, path: &Path, errors: &mut Errors) -> bool {
+fn validate_container_order(after: &PodSpec, before: &PodSpec, path: &Path, errors: &mut Errors) -> bool {
     let error_count = errors.len();
-    for list in ["containers", "initContainers"] {
-        let field_path = path.child(list);
-        let (new, old) = (items(after, list), items(before, list));
+    for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
+        let field_path = path.child(list.as_str());
+        let (new, old) = (container_list(after, list), container_list(before, list));
         if new.len() != old.len() {
             errors.push(FieldError::forbidden(field_path, &format!("{list} may not be added or removed on resize")));
             continue;
         }
-        for (i, _) in new.iter().zip(old).enumerate().filter(|(_, (new, old))| text(new, "name") != text(old, "name")) {
+        for (i, _) in new.iter().zip(old).enumerate().filter(|(_, (new, old))| new.name() != old.name()) {
             let detail = format!("{list} may not be renamed or reordered on resize");
             errors.push(FieldError::forbidden(field_path.index(i).child("name"), &detail));
         }
@@ -133,41 +136,38 @@ fn validate_container_order(after: &Value, before: &Value, path: &Path, errors: 
 }
 
 /// A node that supports resize reports the resources of running containers. Upstream: `isPodResizeRequestSupported`.
-fn is_supported(pod: &Value) -> bool {
-    items(pod, "status.containerStatuses")
+fn is_supported(pod: &Pod) -> bool {
+    pod.status()
+        .container_statuses()
         .iter()
-        .find(|status| get(status, "state.running").is_object())
-        .is_none_or(|status| get(status, "resources").is_object())
+        .find(|status| status.state().running().is_object())
+        .is_none_or(|status| status.resources().is_object())
 }
 
-fn has_removed_resources(new: &Value, old: &Value, list: &str) -> bool {
-    entries(old, list).any(|(name, _)| get(new, list).get(name).is_none())
+fn has_removed_resources(new: &ResourceRequirements, old: &ResourceRequirements, list: Name) -> bool {
+    Entries::<&str>::of(&old[list]).keys().any(|name| new[list].get(name).is_none())
 }
 
 /// Returns the container with its old CPU and memory.
-fn with_old_sizes(container: &Value, old: &Value) -> Value {
-    let mut rest = container.clone();
-    set(&mut rest, "resources", restore_cpu_and_memory(get(container, "resources"), get(old, "resources")));
+fn with_old_sizes(container: &Container, old: &Container) -> Value {
+    let mut rest = container.to_value();
+    Container::of_mut(&mut rest).resources_mut().set(restore_cpu_and_memory(container.resources(), old.resources()));
     rest
 }
 
 /// Returns `resources` with the CPU and memory of `old`.
-fn restore_cpu_and_memory(resources: &Value, old: &Value) -> Value {
-    let mut rest = json!({"claims": get(resources, "claims")});
+fn restore_cpu_and_memory(resources: &ResourceRequirements, old: &ResourceRequirements) -> Value {
+    let mut rest = Value::Null;
+    ResourceRequirements::of_mut(&mut rest).claims_mut().copy_from(resources);
     for which in LISTS {
-        let mut list = get(resources, which).clone();
-        if !list.is_object() {
-            list = json!({});
-        }
+        let mut list = resources[which].as_object().cloned().unwrap_or_default();
         for name in RESIZABLE {
-            match get(old, which).get(name) {
-                Some(size) => set(&mut list, name, size.clone()),
-                None => {
-                    remove(&mut list, name);
-                }
-            }
+            match old[which].get(name) {
+                Some(size) => list.insert(name, size.clone()),
+                None => list.remove(name),
+            };
         }
-        set(&mut rest, which, list);
+        rest[which] = list.into();
     }
     rest
 }

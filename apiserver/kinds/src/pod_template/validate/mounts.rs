@@ -1,0 +1,131 @@
+//! Validation of a container's volume mounts and block devices.
+
+use std::collections::HashSet;
+
+use kuorum_schema::api::core_v1::{Container, VolumeMount};
+
+use super::PodSpecContext;
+use crate::field::{Errors, FieldError};
+use crate::path::Path;
+use crate::validators::one_of;
+
+/// Upstream: `ValidateVolumeMounts`.
+pub fn validate_volume_mounts(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
+    let list = field.child("volumeMounts");
+    let mut paths: HashSet<&str> = HashSet::new();
+    let (device_names, device_paths): (HashSet<&str>, HashSet<&str>) =
+        item.volume_devices().iter().map(|device| (device.name(), device.device_path())).unzip();
+    for (i, mount) in item.volume_mounts().iter().enumerate() {
+        let field = list.index(i);
+        let name = mount.name();
+        if name.is_empty() {
+            errors.push(FieldError::required(field.child("name"), ""));
+        }
+        if !pod.volumes.contains_key(name) {
+            errors.push(FieldError::not_found(field.child("name"), &name.into()));
+        }
+        let path = mount.mount_path();
+        if path.is_empty() {
+            errors.push(FieldError::required(field.child("mountPath"), ""));
+        }
+        if !paths.insert(path) {
+            errors.push(FieldError::invalid(field.child("mountPath"), &path.into(), "must be unique"));
+        }
+        if device_names.contains(name) {
+            let detail = "must not already exist in volumeDevices";
+            errors.push(FieldError::invalid(field.child("name"), &name.into(), detail));
+        }
+        if device_paths.contains(path) {
+            let detail = "must not already exist as a path in volumeDevices";
+            errors.push(FieldError::invalid(field.child("mountPath"), &path.into(), detail));
+        }
+        for (key, value) in [("subPath", mount.sub_path()), ("subPathExpr", mount.sub_path_expr())] {
+            if value.is_empty() {
+                continue;
+            }
+            if key == "subPathExpr" && !mount.sub_path().is_empty() {
+                let detail = "subPathExpr and subPath are mutually exclusive";
+                errors.push(FieldError::invalid(field.child(key), &value.into(), detail));
+            }
+            super::volumes::validate_local_descending_path(value, list.child(key), errors);
+        }
+        validate_mount_options(item, mount, &list, errors);
+    }
+}
+
+/// Upstream: `validateMountPropagation`, `validateMountRecursiveReadOnly`.
+fn validate_mount_options(item: &Container, mount: &VolumeMount, field: &Path, errors: &mut Errors) {
+    if let Some(mode) = mount.mount_propagation() {
+        one_of(mount, VolumeMount::MOUNT_PROPAGATION, &["Bidirectional", "HostToContainer", "None"], field, errors);
+        if mode == "Bidirectional" && item.security_context().privileged() != Some(true) {
+            let detail = "Bidirectional mount propagation is available only to privileged containers";
+            errors.push(FieldError::forbidden(field.child("mountPropagation"), detail));
+        }
+    }
+    if let Some(mode) = mount.recursive_read_only() {
+        let field_path = field.child("recursiveReadOnly");
+        match mode {
+            "Disabled" => {}
+            "Enabled" | "IfPossible" => {
+                if !mount.read_only() {
+                    errors.push(FieldError::forbidden(field_path, "may only be specified when readOnly is true"));
+                }
+                if !matches!(mount.mount_propagation().unwrap_or_default(), "" | "None") {
+                    let detail = "may only be specified when mountPropagation is None or not specified";
+                    errors.push(FieldError::forbidden(field_path, detail));
+                }
+            }
+            other => {
+                let supported = ["Disabled", "Enabled", "IfPossible"];
+                errors.push(FieldError::not_supported(field_path, &other.into(), &supported));
+            }
+        }
+    }
+}
+
+/// Upstream: `ValidateVolumeDevices`.
+pub fn validate_volume_devices(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
+    if item.volume_devices().is_empty() {
+        return;
+    }
+    let field = field.child("volumeDevices");
+    let (mount_names, mount_paths): (HashSet<&str>, HashSet<&str>) =
+        item.volume_mounts().iter().map(|mount| (mount.name(), mount.mount_path())).unzip();
+    let (mut names, mut paths): (HashSet<&str>, HashSet<&str>) = Default::default();
+    for (i, device) in item.volume_devices().iter().enumerate() {
+        let field = field.index(i);
+        let (name, path) = (device.name(), device.device_path());
+        let at_name = |detail: &str| FieldError::invalid(field.child("name"), &name.into(), detail);
+        let at_path = |detail: &str| FieldError::invalid(field.child("devicePath"), &path.into(), detail);
+        if name.is_empty() {
+            errors.push(FieldError::required(field.child("name"), ""));
+        } else if !names.insert(name) {
+            errors.push(at_name("must be unique"));
+        }
+        match pod.volumes.get(name) {
+            None => errors.push(FieldError::not_found(field.child("name"), &name.into())),
+            Some(volume) if volume.persistent_volume_claim().is_null() && volume.ephemeral().is_null() => {
+                let detail = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
+                errors.push(at_name(detail));
+            }
+            Some(_) => {}
+        }
+        if path.is_empty() {
+            errors.push(FieldError::required(field.child("devicePath"), ""));
+        }
+        if paths.contains(path) {
+            errors.push(at_path("must be unique"));
+        }
+        if path.split('/').any(|part| part == "..") {
+            errors.push(at_path("can not contain backsteps ('..')"));
+        } else {
+            paths.insert(path);
+        }
+        if mount_names.contains(name) {
+            errors.push(at_name("must not already exist in volumeMounts"));
+        }
+        if mount_paths.contains(path) {
+            errors.push(at_path("must not already exist as a path in volumeMounts"));
+        }
+    }
+}
