@@ -52,6 +52,7 @@ use kuorum_kinds::value as json;
 use kuorum_schema::Value;
 use kuorum_schema::messages::aggregate;
 
+use crate::accessors::metadata_of_mut;
 use crate::app::App;
 use crate::objects::transaction::Transaction;
 use crate::status::ApiError;
@@ -116,20 +117,12 @@ pub trait Plugin: Send + Sync {
 pub fn changes_only_gc_fields(new: &Value, old: &Value) -> bool {
     let without_gc_fields = |object: &Value| {
         let mut object = object.clone();
-        if let Some(meta) = json::existing(&mut object, "metadata") {
-            for field in ["ownerReferences", "finalizers", "managedFields", "resourceVersion"] {
-                json::remove(meta, field);
-            }
-        }
+        let meta = metadata_of_mut(&mut object);
+        meta.owner_references_mut().remove();
+        meta.finalizers_mut().remove();
+        meta.managed_fields_mut().remove();
+        meta.resource_version_mut().remove();
         object
     };
     json::equal(&without_gc_fields(new), &without_gc_fields(old))
-}
-
-/// Appends `item` to the list in field `key`, creating the list if it is absent or `null`.
-fn append(object: &mut Value, key: &str, item: Value) {
-    json::set_default_if_empty(object, key, || Value::Array(Default::default()));
-    if let Some(Value::Array(items)) = json::get_mut(object, key) {
-        items.push(item);
-    }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kuorum_kinds::value as json;
+use kuorum_schema::api::networking_v1::ServiceCIDR;
 use kuorum_schema::{Value, json};
 use tokio::time::{Interval, MissedTickBehavior};
 
@@ -176,22 +176,21 @@ async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), LoopbackE
     ensure(client, PATH, "kubernetes", &object).await?;
     let path = format!("{PATH}/kubernetes");
     let mut current = client.get(&path).await?;
-    let (stored, desired) = (json::items(&current, "spec.cidrs"), json::items(&object, "spec.cidrs"));
+    let [stored, desired] = [&current, &object].map(|cidr| ServiceCIDR::of(cidr).spec().cidrs().as_slice());
     if matches!((stored, desired), ([only], [first, _]) if only == first) {
-        current["spec"]["cidrs"] = cidrs.clone();
+        ServiceCIDR::of_mut(&mut current).spec_mut().or_insert().cidrs_mut().set(cidrs.clone());
         current = client.put(&path, &current).await?;
     }
-    let has_ready_condition =
-        json::items(&current, "status.conditions").iter().any(|c| json::text(c, "type") == "Ready");
-    if has_ready_condition || json::is_set(&current, "metadata.deletionTimestamp") || current["spec"]["cidrs"] != cidrs
-    {
+    let cidr = ServiceCIDR::of(&current);
+    let has_ready_condition = cidr.status().conditions().iter().any(|condition| condition.r#type() == "Ready");
+    if has_ready_condition || cidr.metadata().deletion_timestamp().is_some() || *cidr.spec().cidrs().raw() != cidrs {
         return Ok(());
     }
-    json::remove(&mut object, "spec");
-    object["status"] = json!({"conditions": [{
+    ServiceCIDR::of_mut(&mut object).spec_mut().remove();
+    ServiceCIDR::of_mut(&mut object).status_mut().set(json!({"conditions": [{
         "type": "Ready", "status": "True", "lastTransitionTime": crate::clock::now(),
         "message": "Kubernetes default Service CIDR is ready",
-    }]});
+    }]}));
     // Use the same field manager as upstream's controller.
     let owner = "fieldManager=kubernetes-service-cidr-controller&force=true";
     client.apply(&format!("{path}/status?{owner}"), &object).await.map(drop)

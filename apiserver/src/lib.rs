@@ -4,6 +4,7 @@
 //! `tests/api/structure.rs` enforces this.
 
 // Basic types and configuration
+pub mod accessors;
 pub mod clock;
 pub mod key_locks;
 pub mod monitoring;

@@ -7,6 +7,7 @@ use http::{Extensions, Method, Request};
 use http_body_util::BodyExt;
 use kuorum_auth::authn::service_account::{group_names, user_name};
 use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::Status;
 
 use crate::app::App;
 use crate::auth::{MASTERS, Peer, User};
@@ -120,6 +121,6 @@ impl Client {
         if status.is_success() {
             return Ok(value);
         }
-        Err(error(status.as_u16(), value["message"].as_str().unwrap_or_default().to_owned()))
+        Err(error(status.as_u16(), Status::of(&value).message().to_owned()))
     }
 }

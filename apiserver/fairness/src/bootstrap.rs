@@ -3,7 +3,8 @@
 
 use std::sync::LazyLock;
 
-use kuorum_schema::{Map, Value, json};
+use kuorum_schema::api::flowcontrol_v1::FlowSchemaSpec;
+use kuorum_schema::{Value, json};
 
 use crate::spec::{CATCH_ALL, EXEMPT};
 
@@ -143,14 +144,12 @@ fn build_flow_schemas() -> Vec<BootstrapObject> {
         (CATCH_ALL, 10_000, CATCH_ALL, by_user, everything(everybody())),
     ]
     .map(|(name, precedence, level, method, rule)| {
-        let mut spec = Map::new();
-        spec.insert("matchingPrecedence", json!(precedence));
-        spec.insert("priorityLevelConfiguration", json!({"name": level}));
+        let mut spec =
+            json!({"matchingPrecedence": precedence, "priorityLevelConfiguration": {"name": level}, "rules": [rule]});
         if let Some(method) = method {
-            spec.insert("distinguisherMethod", json!({"type": method}));
+            FlowSchemaSpec::of_mut(&mut spec).distinguisher_method_mut().or_insert().type_mut().set(method);
         }
-        spec.insert("rules", json!([rule]));
-        bootstrap("FlowSchema", name, Value::Object(spec))
+        bootstrap("FlowSchema", name, spec)
     })
     .into()
 }

@@ -4,15 +4,15 @@
 use std::collections::HashSet;
 
 use kuorum_kinds::field::FieldError;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Container, ImageVolumeSource, Pod, PodSpec};
 
 use super::{AdmissionFuture, Operation, Plugin, Review, aggregate, reject};
+use crate::accessors::{CONTAINER_LISTS, all_containers, containers_in, containers_in_mut};
 
 pub struct AlwaysPullImages;
 
 const ALWAYS: &str = "Always";
-const CONTAINER_FIELDS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 
 impl Plugin for AlwaysPullImages {
     fn name(&self) -> &'static str {
@@ -25,9 +25,9 @@ impl Plugin for AlwaysPullImages {
         object: Option<&'a mut Value>,
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
-        let pod = object?;
-        if applies_to(review) && has_new_images(pod, old) {
-            force_pull_policy(json::existing(pod, "spec")?);
+        let pod = Pod::of_mut(object?);
+        if applies_to(review) && has_new_images(pod, old.map(Pod::of)) {
+            force_pull_policy(pod.spec_mut().existing()?);
         }
         None
     }
@@ -38,11 +38,11 @@ impl Plugin for AlwaysPullImages {
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
-        let pod = object?;
-        if !applies_to(review) || !has_new_images(pod, old) {
+        let pod = Pod::of(object?);
+        if !applies_to(review) || !has_new_images(pod, old.map(Pod::of)) {
             return None;
         }
-        let errors = validate_pull_policies(json::get(pod, "spec"));
+        let errors = validate_pull_policies(pod.spec());
         (!errors.is_empty()).then(|| reject(review.forbidden(aggregate(&errors))))
     }
 }
@@ -56,44 +56,37 @@ fn applies_to(review: &Review<'_>) -> bool {
 
 /// Whether the pod uses an image that `old` did not. Other updates are exempt, so that pods created before the plugin
 /// was enabled stay writable.
-fn has_new_images(pod: &Value, old: Option<&Value>) -> bool {
-    fn images(pod: &Value) -> impl Iterator<Item = &str> {
-        let spec = json::get(pod, "spec");
-        CONTAINER_FIELDS.into_iter().flat_map(move |list| json::items(spec, list)).map(|c| json::text(c, "image"))
-    }
+fn has_new_images(pod: &Pod, old: Option<&Pod>) -> bool {
     let Some(old) = old else { return true };
-    let known: HashSet<&str> = images(old).collect();
-    images(pod).any(|image| !known.contains(image))
+    let known: HashSet<&str> = all_containers(old.spec()).map(Container::image).collect();
+    all_containers(pod.spec()).any(|container| !known.contains(container.image()))
 }
 
-fn force_pull_policy(spec: &mut Value) {
-    for list in CONTAINER_FIELDS {
-        for container in json::items_mut(spec, list) {
-            json::set(container, "imagePullPolicy", ALWAYS);
+fn force_pull_policy(spec: &mut PodSpec) {
+    for list in CONTAINER_LISTS {
+        for container in containers_in_mut(spec, list) {
+            container.image_pull_policy_mut().set(ALWAYS);
         }
     }
-    for volume in json::items_mut(spec, "volumes") {
-        if let Some(image) = json::existing(volume, "image") {
-            json::set(image, "pullPolicy", ALWAYS);
+    for volume in spec.volumes_mut().items() {
+        if let Some(image) = volume.image_mut().existing() {
+            image.pull_policy_mut().set(ALWAYS);
         }
     }
 }
 
-fn validate_pull_policies(spec: &Value) -> Vec<String> {
+fn validate_pull_policies(spec: &PodSpec) -> Vec<String> {
     let error = |path: String, policy: &Value| {
         (policy != ALWAYS).then(|| FieldError::not_supported(path, policy, &[ALWAYS]).full_message())
     };
-    let containers = CONTAINER_FIELDS.into_iter().flat_map(|list| {
-        let each = json::items(spec, list).iter().enumerate();
-        each.filter_map(move |(index, c)| {
-            error(format!("spec.{list}[{index}].imagePullPolicy"), json::get(c, "imagePullPolicy"))
+    let containers = CONTAINER_LISTS.into_iter().flat_map(|list| {
+        containers_in(spec, list).iter().enumerate().filter_map(move |(index, container)| {
+            error(format!("spec.{list}[{index}].imagePullPolicy"), &container[Container::IMAGE_PULL_POLICY])
         })
     });
-    let volumes = json::items(spec, "volumes").iter().enumerate().filter_map(|(index, volume)| {
-        let image = json::get(volume, "image");
-        image
-            .is_object()
-            .then(|| error(format!("spec.volumes[{index}].image.pullPolicy"), json::get(image, "pullPolicy")))?
+    let volumes = spec.volumes().iter().enumerate().filter_map(|(index, volume)| {
+        let policy = &volume.image().present()?[ImageVolumeSource::PULL_POLICY];
+        error(format!("spec.volumes[{index}].image.pullPolicy"), policy)
     });
     containers.chain(volumes).collect()
 }
@@ -113,12 +106,12 @@ mod tests {
             "volumes": [{"name": "v", "image": {"reference": "r"}}, {"name": "w", "emptyDir": {}}],
         });
         assert_eq!(
-            validate_pull_policies(&spec)[1],
+            validate_pull_policies(PodSpec::of(&spec))[1],
             "spec.containers[0].imagePullPolicy: Unsupported value: \"IfNotPresent\": supported values: \"Always\""
         );
-        assert_eq!(validate_pull_policies(&spec).len(), 4);
-        force_pull_policy(&mut spec);
-        assert!(validate_pull_policies(&spec).is_empty(), "{spec}");
+        assert_eq!(validate_pull_policies(PodSpec::of(&spec)).len(), 4);
+        force_pull_policy(PodSpec::of_mut(&mut spec));
+        assert!(validate_pull_policies(PodSpec::of(&spec)).is_empty(), "{spec}");
         assert_eq!(spec["volumes"][1], json!({"name": "w", "emptyDir": {}}));
     }
 
@@ -129,9 +122,9 @@ mod tests {
             json!({"spec": {"containers": list(containers), "ephemeralContainers": list(ephemeral)}})
         };
         let old = pod(&["a"], &[]);
-        assert!(has_new_images(&old, None));
-        assert!(!has_new_images(&old, Some(&old)));
-        assert!(has_new_images(&pod(&["b"], &[]), Some(&old)));
-        assert!(has_new_images(&pod(&["a"], &["c"]), Some(&old)));
+        assert!(has_new_images(Pod::of(&old), None));
+        assert!(!has_new_images(Pod::of(&old), Some(Pod::of(&old))));
+        assert!(has_new_images(Pod::of(&pod(&["b"], &[])), Some(Pod::of(&old))));
+        assert!(has_new_images(Pod::of(&pod(&["a"], &["c"])), Some(Pod::of(&old))));
     }
 }

@@ -3,6 +3,7 @@
 
 use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::certificates_v1::CertificateSigningRequest;
 
 use super::{AdmissionFuture, Operation, Plugin, Review, permission};
 
@@ -47,7 +48,7 @@ impl Plugin for SignerCheck {
         }
         // Use the stored signer name: the one in the request is arbitrary, because this update does not persist it.
         let (new, old) = (object?, old?);
-        let signer = json::text(old, "spec.signerName");
+        let signer = CertificateSigningRequest::of(old).spec().signer_name();
         if !(self.needs_permission)(new, old) {
             return None;
         }
@@ -63,9 +64,8 @@ impl Plugin for SignerCheck {
 
 /// Whether a status update changes the certificate or the conditions, which only a signer may do.
 fn is_signing_update(new: &Value, old: &Value) -> bool {
-    ["status.certificate", "status.conditions"]
-        .iter()
-        .any(|path| !json::equal(json::get(new, path), json::get(old, path)))
+    let [new, old] = [new, old].map(|request| CertificateSigningRequest::of(request).status());
+    new.certificate() != old.certificate() || !json::equal(new.conditions().raw(), old.conditions().raw())
 }
 
 #[cfg(test)]

@@ -3,8 +3,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::certificates_v1::CertificateSigningRequest;
 use rustls_pki_types::CertificateSigningRequestDer;
 use rustls_pki_types::pem::PemObject;
 use x509_parser::certification_request::X509CertificationRequest;
@@ -31,8 +31,8 @@ impl Plugin for CertificateSubjectRestriction {
         if !review.creates("certificates.k8s.io", "CertificateSigningRequest") {
             return None;
         }
-        let csr = object.filter(|csr| json::text(csr, "spec.signerName") == SIGNER)?;
-        validate_subject(json::text(csr, "spec.request")).err().map(|reason| reject(review.forbidden_for(csr, reason)))
+        let csr = object.map(CertificateSigningRequest::of).filter(|csr| csr.spec().signer_name() == SIGNER)?;
+        validate_subject(csr.spec().request()).err().map(|reason| reject(review.forbidden_for(csr, reason)))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The ClusterTrustBundleAttest plugin requires the `attest` permission on a signer to write a bundle for that signer.
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::value::name::{SIGNER_NAME, SPEC};
 
 use super::{AdmissionFuture, Operation, Plugin, Review, changes_only_gc_fields, permission};
 
@@ -23,7 +23,7 @@ impl Plugin for ClusterTrustBundleAttest {
             return None;
         }
         let bundle = object?;
-        let signer = json::text(bundle, "spec.signerName");
+        let signer = bundle[SPEC][SIGNER_NAME].as_str().unwrap_or_default();
         if signer.is_empty() || old.is_some_and(|old| changes_only_gc_fields(bundle, old)) {
             return None;
         }

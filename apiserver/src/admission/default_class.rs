@@ -1,10 +1,14 @@
 //! The DefaultStorageClass and DefaultIngressClass plugins assign the default class to objects that specify none.
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::PersistentVolumeClaimSpec;
+use kuorum_schema::api::networking_v1::IngressSpec;
+use kuorum_schema::value::Name;
+use kuorum_schema::value::name::SPEC;
 
 use super::lister::{Lister, default_class};
 use super::{AdmissionFuture, Plugin, Review, reject};
+use crate::accessors::metadata_of;
 
 /// Describes a kind that gets a default class, and the resource that holds the classes.
 pub struct DefaultClass {
@@ -17,7 +21,7 @@ pub struct DefaultClass {
     /// Annotations that mark a class as the default when set to `true`.
     default_annotations: &'static [&'static str],
     /// The field of the spec that names the class.
-    field: &'static str,
+    field: Name,
     /// The legacy annotation that named the class before the field existed.
     annotation: &'static str,
 }
@@ -35,7 +39,7 @@ pub const STORAGE: DefaultClass = DefaultClass {
         "storageclass.kubernetes.io/is-default-class",
         "storageclass.beta.kubernetes.io/is-default-class",
     ],
-    field: "storageClassName",
+    field: PersistentVolumeClaimSpec::STORAGE_CLASS_NAME,
     annotation: STORAGE_CLASS_ANNOTATION,
 };
 
@@ -46,7 +50,7 @@ pub const INGRESS: DefaultClass = DefaultClass {
     classes: Lister("networking.k8s.io", "v1", "ingressclasses"),
     marker: "kubernetes.io/is-default-class\":\"true\"",
     default_annotations: &["ingressclass.kubernetes.io/is-default-class"],
-    field: "ingressClassName",
+    field: IngressSpec::INGRESS_CLASS_NAME,
     annotation: "kubernetes.io/ingress.class",
 };
 
@@ -68,7 +72,7 @@ impl Plugin for DefaultClass {
         match self.classes.list_containing(review.request, self.marker) {
             Ok(classes) => {
                 let class = default_class(classes, self.default_annotations)?;
-                json::set(json::child(object, "spec")?, self.field, class);
+                object[SPEC][self.field] = class.into();
                 None
             }
             Err(error) => Some(reject(error)),
@@ -79,8 +83,7 @@ impl Plugin for DefaultClass {
 impl DefaultClass {
     /// Whether the object specifies a class. The empty string counts: it explicitly requests no class.
     fn has_class(&self, object: &Value) -> bool {
-        !json::get(json::get(object, "spec"), self.field).is_null()
-            || json::get(object, "metadata.annotations").get(self.annotation).is_some()
+        !object[SPEC][self.field].is_null() || metadata_of(object).annotations().contains_key(self.annotation)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The DefaultTolerationSeconds plugin adds time-limited tolerations for the not-ready and unreachable taints to pods
 //! that have none.
 
-use kuorum_kinds::value as json;
+use kuorum_schema::api::core_v1::{Pod, Toleration};
 use kuorum_schema::{Value, json};
 
 use super::{AdmissionFuture, Operation, Plugin, Review};
@@ -29,24 +29,22 @@ impl Plugin for DefaultTolerationSeconds {
                 (NOT_READY, config.default_not_ready_toleration_seconds),
                 (UNREACHABLE, config.default_unreachable_toleration_seconds),
             ];
-            add_default_tolerations(json::child(object?, "spec")?, seconds);
+            add_default_tolerations(Pod::of_mut(object?), seconds);
         }
         None
     }
 }
 
 /// Adds a toleration with the given `tolerationSeconds` for each taint that the pod does not tolerate yet.
-fn add_default_tolerations(spec: &mut Value, seconds: [(&str, i64); 2]) {
-    let covers = |t: &Value, taint: &str| {
-        let key = json::text(t, "key");
-        (key == taint || key.is_empty()) && matches!(json::text(t, "effect"), "" | "NoExecute")
-    };
-    let existing = json::items(spec, "tolerations");
-    let missing = seconds.map(|(taint, seconds)| (taint, seconds, !existing.iter().any(|t| covers(t, taint))));
-    for (taint, seconds, _) in missing.into_iter().filter(|(.., missing)| *missing) {
-        let toleration =
-            json!({"key": taint, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds});
-        super::append(spec, "tolerations", toleration);
+fn add_default_tolerations(pod: &mut Pod, defaults: [(&str, i64); 2]) {
+    for (taint, seconds) in defaults {
+        let covers =
+            |t: &Toleration| (t.key() == taint || t.key().is_empty()) && matches!(t.effect(), "" | "NoExecute");
+        if !pod.spec().tolerations().iter().any(covers) {
+            let toleration =
+                json!({"key": taint, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds});
+            pod.spec_mut().or_insert().tolerations_mut().push(toleration);
+        }
     }
 }
 
@@ -69,10 +67,10 @@ mod tests {
         ];
         for (existing, added) in cases {
             let before = existing.as_array().map_or(0, Vec::len);
-            let mut spec = json!({"tolerations": existing});
-            add_default_tolerations(&mut spec, [(NOT_READY, 60), (UNREACHABLE, 70)]);
-            let after = json::items(&spec, "tolerations");
-            let keys: Vec<&str> = after[before..].iter().map(|t| json::text(t, "key")).collect();
+            let mut pod = json!({"spec": {"tolerations": existing}});
+            add_default_tolerations(Pod::of_mut(&mut pod), [(NOT_READY, 60), (UNREACHABLE, 70)]);
+            let after = Pod::of(&pod).spec().tolerations().as_slice();
+            let keys: Vec<&str> = after[before..].iter().map(|t| Toleration::of(t).key()).collect();
             assert_eq!(keys, added, "{existing}");
             let seconds = |t: &Value| if t["key"] == NOT_READY { 60 } else { 70 };
             let added = after[before..].iter();

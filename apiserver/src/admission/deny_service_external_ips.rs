@@ -3,8 +3,8 @@
 
 use std::collections::HashSet;
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::Service;
 
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
 
@@ -22,15 +22,14 @@ impl Plugin for DenyServiceExternalIps {
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
         let applies = review.is_operation_on(&[Operation::Create, Operation::Update], "", "Service");
-        let adds = applies && adds_addresses(object?, old);
+        let adds = applies && adds_addresses(Service::of(object?), old.map(Service::of));
         adds.then(|| reject(review.forbidden("Use of external IPs is denied by admission control")))
     }
 }
 
-fn adds_addresses(new: &Value, old: Option<&Value>) -> bool {
-    let existing = old.map_or(&[][..], |old| json::items(old, "spec.externalIPs"));
-    let existing: HashSet<Option<&str>> = existing.iter().map(Value::as_str).collect();
-    json::items(new, "spec.externalIPs").iter().any(|address| !existing.contains(&address.as_str()))
+fn adds_addresses(new: &Service, old: Option<&Service>) -> bool {
+    let existing: HashSet<&str> = old.into_iter().flat_map(|old| old.spec().external_ips()).collect();
+    new.spec().external_ips().iter().any(|address| !existing.contains(address))
 }
 
 #[cfg(test)]
@@ -49,7 +48,7 @@ mod tests {
             (service(&["3.3.3.3"]), Some(service(&["1.1.1.1"])), true),
         ];
         for (new, old, expected) in cases {
-            assert_eq!(adds_addresses(&new, old.as_ref()), expected, "{new} {old:?}");
+            assert_eq!(adds_addresses(Service::of(&new), old.as_ref().map(Service::of)), expected, "{new} {old:?}");
         }
     }
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
 
 use http::StatusCode;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::Event;
 use parking_lot::Mutex;
 use serde::Deserialize;
 
@@ -99,7 +99,7 @@ impl Plugin for EventRateLimit {
             LimitType::Server => String::new(),
             LimitType::Namespace => review.namespace.to_owned(),
             LimitType::User => review.request.user.name.clone(),
-            LimitType::SourceAndObject => source_and_object(event),
+            LimitType::SourceAndObject => source_and_object(Event::of(event)),
         };
         let reason = self.try_acquire(key, Instant::now()).err()?;
         Some(reject(ApiError::new(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", too_many_requests(&reason))))
@@ -111,17 +111,18 @@ fn too_many_requests(reason: &str) -> String {
     format!("Too many requests: {reason}")
 }
 
-fn source_and_object(event: &Value) -> String {
-    const FIELDS: [&str; 7] = [
-        "source.component",
-        "source.host",
-        "involvedObject.kind",
-        "involvedObject.namespace",
-        "involvedObject.name",
-        "involvedObject.uid",
-        "involvedObject.apiVersion",
-    ];
-    FIELDS.iter().map(|path| json::text(event, path)).collect()
+fn source_and_object(event: &Event) -> String {
+    let (source, object) = (event.source(), event.involved_object());
+    [
+        source.component(),
+        source.host(),
+        object.kind(),
+        object.namespace(),
+        object.name(),
+        object.uid(),
+        object.api_version(),
+    ]
+    .concat()
 }
 
 /// The token bucket for one key.
@@ -223,6 +224,6 @@ mod tests {
     #[test]
     fn source_and_object_key_joins_their_fields() {
         let event = json!({"source": {"component": "c", "host": "h"}, "involvedObject": {"kind": "K", "name": "n", "uid": "u", "namespace": "s", "apiVersion": "v1"}});
-        assert_eq!(source_and_object(&event), "chKsnuv1");
+        assert_eq!(source_and_object(Event::of(&event)), "chKsnuv1");
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use kuorum_kinds::value as json;
+use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::{Value, json};
 
 use super::resource_list::is_extended;
@@ -23,25 +23,26 @@ impl Plugin for ExtendedResourceToleration {
         _old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
         if review.is_operation_on(&[Operation::Create, Operation::Update], "", "Pod") {
-            add_tolerations(json::existing(object?, "spec")?);
+            add_tolerations(Pod::of_mut(object?).spec_mut().existing()?);
         }
         None
     }
 }
 
-fn add_tolerations(spec: &mut Value) {
-    let requested: BTreeSet<String> = ["containers", "initContainers"]
+fn add_tolerations(spec: &mut PodSpec) {
+    let requested: BTreeSet<String> = spec
+        .containers()
         .iter()
-        .flat_map(|list| json::items(spec, list))
-        .flat_map(|container| json::entries(container, "resources.requests"))
-        .filter(|(name, _)| is_extended(name))
-        .map(|(name, _)| name.to_owned())
+        .chain(spec.init_containers())
+        .flat_map(|container| container.resources().requests().keys())
+        .filter(|name| is_extended(name))
+        .map(str::to_owned)
         .collect();
-    let existing: HashSet<Value> = json::items(spec, "tolerations").iter().cloned().collect();
+    let existing: HashSet<Value> = spec.tolerations().as_slice().iter().cloned().collect();
     for name in requested {
         let toleration = json!({"key": name, "operator": "Exists", "effect": "NoSchedule"});
         if !existing.contains(&toleration) {
-            super::append(spec, "tolerations", toleration);
+            spec.tolerations_mut().push(toleration);
         }
     }
 }
@@ -59,7 +60,7 @@ mod tests {
         });
         let exists = |key: &str| json!({"key": key, "operator": "Exists", "effect": "NoSchedule"});
         for _ in 0..2 {
-            add_tolerations(&mut spec);
+            add_tolerations(PodSpec::of_mut(&mut spec));
             assert_eq!(spec["tolerations"], json!([{"key": "own"}, exists("ex.io/a"), exists("ex.io/b")]));
         }
     }

@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kuorum_kinds::value as json;
 use kuorum_outbound::{Backoff, Client, Kubeconfig, ResponseCache};
-use kuorum_schema::configuration;
-use kuorum_schema::{Map, Value, json};
+use kuorum_schema::api::core_v1::{Pod, PodSpec};
+use kuorum_schema::value::Name;
+use kuorum_schema::{Map, Value, configuration, json};
 use serde::Deserialize;
 
 use super::{AdmissionFuture, Operation, Plugin, Review};
+use crate::accessors::containers_in;
 
 /// Maximum number of cached responses.
 const CACHE_SIZE: usize = 1024;
@@ -94,7 +95,7 @@ impl ImagePolicyWebhook {
             Some(status) => status,
             None => match self.call_webhook(spec).await {
                 Ok(status) => {
-                    let ttl = if json::flag(&status, "allowed") { self.allow_ttl } else { self.deny_ttl };
+                    let ttl = if status["allowed"] == true { self.allow_ttl } else { self.deny_ttl };
                     self.cache.put(cache_key, status.clone(), ttl);
                     status
                 }
@@ -106,10 +107,10 @@ impl ImagePolicyWebhook {
                 Err(error) => return Err(error),
             },
         };
-        for (key, value) in json::entries(&status, "auditAnnotations") {
+        for (key, value) in status["auditAnnotations"].as_object().into_iter().flatten() {
             review.annotate(format!("{AUDIT_PREFIX}{key}"), value.as_str().unwrap_or_default());
         }
-        match (json::flag(&status, "allowed"), json::text(&status, "reason")) {
+        match (status["allowed"] == true, status["reason"].as_str().unwrap_or_default()) {
             (true, _) => Ok(()),
             (false, "") => Err("one or more images rejected by webhook backend".to_owned()),
             (false, reason) => Err(format!("image policy webhook backend denied one or more images: {reason}")),
@@ -140,25 +141,25 @@ impl Plugin for ImagePolicyWebhook {
         if !is_write || !review.is_kind("", "Pod") {
             return None;
         }
-        let lists: &[&str] = match review.subresource {
-            "" => &["containers", "initContainers"],
-            "ephemeralcontainers" => &["ephemeralContainers"],
+        let lists: &[Name] = match review.subresource {
+            "" => &[PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS],
+            "ephemeralcontainers" => &[PodSpec::EPHEMERAL_CONTAINERS],
             _ => return None,
         };
-        let spec = image_review_spec(object?, lists, review.namespace);
+        let spec = image_review_spec(Pod::of(object?), lists, review.namespace);
         Some(Box::pin(async move { self.admit_images(review, spec).await.map_err(|reason| review.forbidden(reason)) }))
     }
 }
 
 /// Builds the ImageReview spec for the containers in the fields `lists`.
-fn image_review_spec(pod: &Value, lists: &[&str], namespace: &str) -> Value {
-    let containers = lists.iter().flat_map(|list| json::items(json::get(pod, "spec"), list));
-    let images: Vec<Value> = containers.map(|container| json!({"image": json::text(container, "image")})).collect();
-    let forwarded = json::entries(pod, "metadata.annotations").filter(|(key, _)| key.contains(FORWARDED_ANNOTATION));
-    let annotations: Map = forwarded.map(|(key, value)| (key.to_owned(), value.clone())).collect();
+fn image_review_spec(pod: &Pod, lists: &[Name], namespace: &str) -> Value {
+    let containers = lists.iter().flat_map(|list| containers_in(pod.spec(), *list));
+    let images: Vec<Value> = containers.map(|container| json!({"image": container.image()})).collect();
+    let forwarded = pod.metadata().annotations().iter().filter(|(key, _)| key.contains(FORWARDED_ANNOTATION));
+    let annotations: Map = forwarded.map(|(key, value)| (key, value.into())).collect();
     let mut spec = json!({"containers": images, "namespace": namespace});
     if !annotations.is_empty() {
-        json::set(&mut spec, "annotations", annotations);
+        spec["annotations"] = annotations.into();
     }
     spec
 }
@@ -177,13 +178,16 @@ mod tests {
             },
         });
         assert_eq!(
-            image_review_spec(&pod, &["containers", "initContainers"], "n"),
+            image_review_spec(Pod::of(&pod), &[PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS], "n"),
             json!({
                 "containers": [{"image": "a"}, {"image": "b"}, {"image": "i"}], "namespace": "n",
                 "annotations": {"team.image-policy.k8s.io/ticket": "7"},
             })
         );
-        assert_eq!(image_review_spec(&pod, &["ephemeralContainers"], "n")["containers"], json!([{"image": "e"}]));
+        assert_eq!(
+            image_review_spec(Pod::of(&pod), &[PodSpec::EPHEMERAL_CONTAINERS], "n")["containers"],
+            json!([{"image": "e"}])
+        );
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The LimitPodHardAntiAffinityTopology plugin allows required pod anti-affinity only per node, so that a pod cannot
 //! claim a whole zone.
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::Pod;
 
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
 
@@ -24,7 +24,7 @@ impl Plugin for LimitPodHardAntiAffinityTopology {
         if !review.is_operation_on(&[Operation::Create, Operation::Update], "", "Pod") {
             return None;
         }
-        let key = disallowed_topology_key(object?)?;
+        let key = disallowed_topology_key(Pod::of(object?))?;
         let reason = format!(
             "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {key} but only key {HOSTNAME} is allowed"
         );
@@ -33,10 +33,13 @@ impl Plugin for LimitPodHardAntiAffinityTopology {
 }
 
 /// Returns the first topology key of a required anti-affinity term that is not the hostname.
-fn disallowed_topology_key(pod: &Value) -> Option<&str> {
-    json::items(pod, "spec.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution")
+fn disallowed_topology_key(pod: &Pod) -> Option<&str> {
+    pod.spec()
+        .affinity()
+        .pod_anti_affinity()
+        .required_during_scheduling_ignored_during_execution()
         .iter()
-        .map(|term| json::text(term, "topologyKey"))
+        .map(|term| term.topology_key())
         .find(|key| *key != HOSTNAME)
 }
 
@@ -53,9 +56,12 @@ mod tests {
             json!({"spec": {"affinity": {"podAntiAffinity": {kind: terms}}}})
         };
         let required = "requiredDuringSchedulingIgnoredDuringExecution";
-        assert_eq!(disallowed_topology_key(&json!({"spec": {}})), None);
-        assert_eq!(disallowed_topology_key(&pod(required, &[HOSTNAME])), None);
-        assert_eq!(disallowed_topology_key(&pod(required, &[HOSTNAME, "zone"])), Some("zone"));
-        assert_eq!(disallowed_topology_key(&pod("preferredDuringSchedulingIgnoredDuringExecution", &["zone"])), None);
+        assert_eq!(disallowed_topology_key(Pod::of(&json!({"spec": {}}))), None);
+        assert_eq!(disallowed_topology_key(Pod::of(&pod(required, &[HOSTNAME]))), None);
+        assert_eq!(disallowed_topology_key(Pod::of(&pod(required, &[HOSTNAME, "zone"]))), Some("zone"));
+        assert_eq!(
+            disallowed_topology_key(Pod::of(&pod("preferredDuringSchedulingIgnoredDuringExecution", &["zone"]))),
+            None
+        );
     }
 }

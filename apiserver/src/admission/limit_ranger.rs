@@ -1,13 +1,15 @@
 //! The LimitRanger plugin applies the defaults of a namespace's LimitRanges to containers, and enforces their bounds on
 //! pods, containers and PersistentVolumeClaims.
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec};
 use kuorum_schema::quantity::Quantity;
+use kuorum_schema::value::Name;
 
 use super::lister::{Lister, check_with_fresh_retry};
-use super::resource_list::{self, ResourceList};
+use super::resource_list::{self, LIMITS, REQUESTS, ResourceList};
 use super::{AdmissionFuture, Operation, Plugin, Review, aggregate, reject};
+use crate::accessors::{containers_in_mut, metadata_of, metadata_of_mut};
 
 pub struct LimitRanger;
 
@@ -31,10 +33,10 @@ impl Plugin for LimitRanger {
         if !review.is_kind("", "Pod") || !is_limited(review, old) {
             return None;
         }
-        let pod = object?;
+        let pod = Pod::of_mut(object?);
         match LIMIT_RANGES.list_in::<Value>(review.request, review.namespace) {
             Ok(ranges) => {
-                ranges.iter().for_each(|range| set_defaults(pod, range));
+                ranges.iter().for_each(|range| set_defaults(pod, LimitRange::of(range)));
                 None
             }
             Err(error) => Some(reject(error)),
@@ -54,7 +56,11 @@ impl Plugin for LimitRanger {
         let is_pod = review.is_kind("", "Pod");
         check_with_fresh_retry(review.request, move || {
             for range in LIMIT_RANGES.list_in::<Value>(review.request, review.namespace)? {
-                let errors = if is_pod { validate_pod(object, &range) } else { validate_claim(object, &range) };
+                let errors = if is_pod {
+                    validate_pod(Pod::of(object), LimitRange::of(&range))
+                } else {
+                    validate_claim(PersistentVolumeClaim::of(object), LimitRange::of(&range))
+                };
                 if !errors.is_empty() {
                     return Err(review.forbidden(aggregate(&errors)));
                 }
@@ -66,7 +72,7 @@ impl Plugin for LimitRanger {
 
 /// Whether limits apply: to pod creates and resizes, and to PVC creates and updates. Terminating objects are exempt.
 fn is_limited(review: &Review<'_>, old: Option<&Value>) -> bool {
-    if old.is_some_and(|old| json::is_set(old, "metadata.deletionTimestamp")) {
+    if old.is_some_and(|old| metadata_of(old).deletion_timestamp().is_some()) {
         return false;
     }
     let resizes = review.operation == Operation::Update && review.subresource == "resize";
@@ -76,30 +82,30 @@ fn is_limited(review: &Review<'_>, old: Option<&Value>) -> bool {
 }
 
 /// The limits of one type (`Container`, `Pod`, `PersistentVolumeClaim`) in a LimitRange.
-fn limits<'a>(range: &'a Value, kind: &'a str) -> impl Iterator<Item = &'a Value> {
-    json::items(range, "spec.limits").iter().filter(move |limit| json::text(limit, "type") == kind)
+fn limits<'a>(range: &'a LimitRange, kind: &'a str) -> impl Iterator<Item = &'a LimitRangeItem> {
+    range.spec().limits().iter().filter(move |limit| limit.r#type() == kind)
 }
 
 /// Applies the range's default requests and limits to the containers and records them in an annotation. Upstream:
 /// `mergePodResourceRequirements`.
-fn set_defaults(pod: &mut Value, range: &Value) {
+fn set_defaults(pod: &mut Pod, range: &LimitRange) {
     let (mut requests, mut default_limits) = (ResourceList::new(), ResourceList::new());
     for limit in limits(range, "Container") {
-        requests.extend(resource_list::parse(json::get(limit, "defaultRequest")));
-        default_limits.extend(resource_list::parse(json::get(limit, "default")));
+        requests.extend(resource_list::parse(limit.default_request().raw()));
+        default_limits.extend(resource_list::parse(limit.default().raw()));
     }
     if requests.is_empty() && default_limits.is_empty() {
         return;
     }
     let mut notes = Vec::new();
-    let Some(spec) = json::existing(pod, "spec") else { return };
-    for (list, container_type) in [("containers", "container"), ("initContainers", "init container")] {
-        for container in json::items_mut(spec, list) {
-            let name = json::text(container, "name").to_owned();
-            let Some(resources) = json::child(container, "resources") else { continue };
+    let Some(spec) = pod.spec_mut().existing() else { return };
+    for (list, container_type) in [(PodSpec::CONTAINERS, "container"), (PodSpec::INIT_CONTAINERS, "init container")] {
+        for container in containers_in_mut(spec, list) {
+            let name = container.name().to_owned();
+            let resources = container.resources_mut().or_insert();
             // Limits are defaulted first but listed last in the annotation.
-            let limits = fill_missing(resources, "limits", &default_limits);
-            for (set, kind) in [(fill_missing(resources, "requests", &requests), "request"), (limits, "limit")] {
+            let limits = fill_missing(resources, LIMITS, &default_limits);
+            for (set, kind) in [(fill_missing(resources, REQUESTS, &requests), "request"), (limits, "limit")] {
                 if !set.is_empty() {
                     notes.push(format!("{} {kind} for {container_type} {name}", set.join(", ")));
                 }
@@ -109,44 +115,35 @@ fn set_defaults(pod: &mut Value, range: &Value) {
     if notes.is_empty() {
         return;
     }
-    if let Some(annotations) = json::child(pod, "metadata").and_then(|m| json::child(m, "annotations")) {
-        json::set(annotations, ANNOTATION, format!("LimitRanger plugin set: {}", notes.join("; ")));
-    }
+    metadata_of_mut(pod).annotations_mut().insert(ANNOTATION, format!("LimitRanger plugin set: {}", notes.join("; ")));
 }
 
 /// Adds the defaults that are missing from a resource list and returns their names.
-fn fill_missing<'a>(resources: &mut Value, list: &str, defaults: &'a ResourceList) -> Vec<&'a str> {
-    let has = |name: &str| json::get(resources, list).get(name).is_some_and(|v| !v.is_null());
-    let missing: Vec<(&str, Quantity)> =
-        defaults.iter().filter(|(name, _)| !has(name)).map(|(name, quantity)| (name.as_str(), *quantity)).collect();
-    if missing.is_empty() {
-        return Vec::new();
-    }
-    if let Some(quantities) = json::child(resources, list) {
-        for (name, quantity) in &missing {
-            json::set(quantities, name, quantity.to_string());
+fn fill_missing<'a>(resources: &mut Value, list: Name, defaults: &'a ResourceList) -> Vec<&'a str> {
+    let mut missing = Vec::new();
+    for (name, quantity) in defaults {
+        if resources[list][name].is_null() {
+            resources[list][name] = quantity.to_string().into();
+            missing.push(name.as_str());
         }
     }
-    missing.into_iter().map(|(name, _)| name).collect()
+    missing
 }
 
 /// Validates a pod and its containers against a LimitRange. Upstream: `PodValidateLimitFunc`.
-fn validate_pod(pod: &Value, range: &Value) -> Vec<String> {
+fn validate_pod(pod: &Pod, range: &LimitRange) -> Vec<String> {
     let mut errors = Vec::new();
-    for limit in json::items(range, "spec.limits") {
-        match json::text(limit, "type") {
+    for limit in range.spec().limits() {
+        match limit.r#type() {
             kind @ "Container" => {
-                for list in ["containers", "initContainers"] {
-                    for container in json::items(json::get(pod, "spec"), list) {
-                        let quantities =
-                            |field| resource_list::parse(json::get(json::get(container, "resources"), field));
-                        validate_limit(limit, kind, &quantities("requests"), &quantities("limits"), &mut errors);
-                    }
+                for container in pod.spec().containers().iter().chain(pod.spec().init_containers()) {
+                    let quantities = |field| resource_list::parse(container.resources().member(field));
+                    validate_limit(limit, kind, &quantities(REQUESTS), &quantities(LIMITS), &mut errors);
                 }
             }
             kind @ "Pod" => {
-                let quantities = |field| resource_list::pod_spec_total(json::get(pod, "spec"), field);
-                validate_limit(limit, kind, &quantities("requests"), &quantities("limits"), &mut errors);
+                let quantities = |field| resource_list::pod_spec_total(pod.spec(), field);
+                validate_limit(limit, kind, &quantities(REQUESTS), &quantities(LIMITS), &mut errors);
             }
             _ => {}
         }
@@ -154,30 +151,36 @@ fn validate_pod(pod: &Value, range: &Value) -> Vec<String> {
     errors
 }
 
-fn validate_limit(limit: &Value, kind: &str, requests: &ResourceList, limits: &ResourceList, errors: &mut Vec<String>) {
-    let bounds = |field| resource_list::parse(json::get(limit, field));
-    for (name, bound) in bounds("min") {
+fn validate_limit(
+    limit: &LimitRangeItem,
+    kind: &str,
+    requests: &ResourceList,
+    limits: &ResourceList,
+    errors: &mut Vec<String>,
+) {
+    let bounds = |field| resource_list::parse(limit.member(field));
+    for (name, bound) in bounds(LimitRangeItem::MIN) {
         errors.extend(min_constraint(kind, &name, bound, requests.get(&name), limits.get(&name)));
     }
-    for (name, bound) in bounds("max") {
+    for (name, bound) in bounds(LimitRangeItem::MAX) {
         errors.extend(max_constraint(kind, &name, bound, requests.get(&name), limits.get(&name)));
     }
-    for (name, bound) in bounds("maxLimitRequestRatio") {
+    for (name, bound) in bounds(LimitRangeItem::MAX_LIMIT_REQUEST_RATIO) {
         errors.extend(ratio_constraint(kind, &name, bound, requests.get(&name), limits.get(&name)));
     }
 }
 
 /// Validates a PVC's request against both bounds, since a PVC has no limits. Upstream:
 /// `PersistentVolumeClaimValidateLimitFunc`.
-fn validate_claim(claim: &Value, range: &Value) -> Vec<String> {
+fn validate_claim(claim: &PersistentVolumeClaim, range: &LimitRange) -> Vec<String> {
     const KIND: &str = "PersistentVolumeClaim";
-    let requests = resource_list::parse(json::get(claim, "spec.resources.requests"));
+    let requests = resource_list::parse(claim.spec().resources().requests().raw());
     let mut errors = Vec::new();
     for limit in limits(range, KIND) {
-        for (name, bound) in resource_list::parse(json::get(limit, "min")) {
+        for (name, bound) in resource_list::parse(limit.min().raw()) {
             errors.extend(min_constraint(KIND, &name, bound, requests.get(&name), None));
         }
-        for (name, bound) in resource_list::parse(json::get(limit, "max")) {
+        for (name, bound) in resource_list::parse(limit.max().raw()) {
             let prefix = format!("maximum {name} usage per {KIND} is {bound}");
             match requests.get(&name) {
                 None => errors.push(format!("{prefix}.  No request is specified")),
@@ -269,7 +272,7 @@ mod tests {
             {"type": "Pod", "default": {"cpu": "9"}},
         ]));
         let mut bare = json!({"metadata": {}, "spec": {"containers": [{"name": "c"}], "initContainers": [{"name": "i", "resources": {"limits": {"cpu": "1"}, "requests": {"cpu": "1"}}}]}});
-        set_defaults(&mut bare, &range);
+        set_defaults(Pod::of_mut(&mut bare), LimitRange::of(&range));
         assert_eq!(
             bare["spec"]["containers"][0]["resources"],
             json!({"limits": {"cpu": "500m", "memory": "1Gi"}, "requests": {"cpu": "200m"}})
@@ -281,7 +284,7 @@ mod tests {
         );
         let mut full = pod(json!({"limits": {"cpu": "1", "memory": "1"}, "requests": {"cpu": "1"}}));
         let before = full.clone();
-        set_defaults(&mut full, &range);
+        set_defaults(Pod::of_mut(&mut full), LimitRange::of(&range));
         assert_eq!(full, before);
     }
 
@@ -324,7 +327,11 @@ mod tests {
             ),
         ];
         for (resources, expected) in cases {
-            assert_eq!(validate_pod(&pod(resources.clone()), &range(json!([bounds]))), expected, "{resources}");
+            assert_eq!(
+                validate_pod(Pod::of(&pod(resources.clone())), LimitRange::of(&range(json!([bounds])))),
+                expected,
+                "{resources}"
+            );
         }
     }
 
@@ -333,12 +340,18 @@ mod tests {
         let cpu = |quantity: &str| json!({"limits": {"cpu": quantity}});
         let range = range(json!([{"type": "Pod", "max": {"cpu": "3"}}]));
         let two = json!({"spec": {"containers": [{"resources": cpu("2")}, {"resources": cpu("2")}]}});
-        assert_eq!(validate_pod(&two, &range), ["maximum cpu usage per Pod is 3, but limit is 4"]);
+        assert_eq!(
+            validate_pod(Pod::of(&two), LimitRange::of(&range)),
+            ["maximum cpu usage per Pod is 3, but limit is 4"]
+        );
         let with_init_container =
             json!({"spec": {"containers": [{"resources": cpu("2")}], "initContainers": [{"resources": cpu("2")}]}});
-        assert!(validate_pod(&with_init_container, &range).is_empty());
+        assert!(validate_pod(Pod::of(&with_init_container), LimitRange::of(&range)).is_empty());
         let pod_level = json!({"spec": {"resources": cpu("4"), "containers": [{"resources": cpu("1")}]}});
-        assert_eq!(validate_pod(&pod_level, &range), ["maximum cpu usage per Pod is 3, but limit is 4"]);
+        assert_eq!(
+            validate_pod(Pod::of(&pod_level), LimitRange::of(&range)),
+            ["maximum cpu usage per Pod is 3, but limit is 4"]
+        );
     }
 
     #[test]
@@ -346,13 +359,13 @@ mod tests {
         let range =
             range(json!([{"type": "PersistentVolumeClaim", "min": {"storage": "1Gi"}, "max": {"storage": "5Gi"}}]));
         let claim = |size: &str| json!({"spec": {"resources": {"requests": {"storage": size}}}});
-        assert!(validate_claim(&claim("2Gi"), &range).is_empty());
+        assert!(validate_claim(PersistentVolumeClaim::of(&claim("2Gi")), LimitRange::of(&range)).is_empty());
         assert_eq!(
-            validate_claim(&claim("1Mi"), &range),
+            validate_claim(PersistentVolumeClaim::of(&claim("1Mi")), LimitRange::of(&range)),
             ["minimum storage usage per PersistentVolumeClaim is 1Gi, but request is 1Mi"]
         );
         assert_eq!(
-            validate_claim(&claim("6Gi"), &range),
+            validate_claim(PersistentVolumeClaim::of(&claim("6Gi")), LimitRange::of(&range)),
             ["maximum storage usage per PersistentVolumeClaim is 5Gi, but request is 6Gi"]
         );
     }

@@ -13,12 +13,19 @@ use base64::engine::general_purpose::STANDARD;
 use kuorum_auth::authz::node::{NodeIdentity, USER_PREFIX, node_identity};
 use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::authentication_v1::TokenRequest;
+use kuorum_schema::api::certificates_v1::CertificateSigningRequest;
+use kuorum_schema::api::core_v1::{Node, NodeSpec, PersistentVolumeClaim, Pod};
+use kuorum_schema::api::resource_v1::ResourceSlice;
+use kuorum_schema::value::Name;
+use kuorum_schema::value::name::{METADATA, SPEC, STATUS};
 use rustls_pki_types::CertificateSigningRequestDer;
 use rustls_pki_types::pem::PemObject;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
+use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::auth::User;
 use crate::status::ApiError;
 
@@ -64,7 +71,7 @@ impl Plugin for NodeRestriction {
         let node = node_name(review.request.user)?;
         let review: &'a Review<'_> = review;
         if review.is_kind("", "ServiceAccount") && review.subresource == "token" && !node.is_empty() {
-            return admit_token_request(review, node, object?);
+            return admit_token_request(review, node, TokenRequest::of(object?));
         }
         admit_node_request(review, node, object.as_deref(), old).err().map(reject)
     }
@@ -105,8 +112,8 @@ fn admit_node_request(
     let descriptor = &review.kind.descriptor;
     let object = object.unwrap_or(&Value::Null);
     let result = match (descriptor.group, descriptor.plural, review.subresource) {
-        ("", "pods", "") => return pods::admit_pod(review, node, object, old),
-        ("", "pods", "status") => pods::admit_pod_status(review.operation, node, object, old),
+        ("", "pods", "") => return pods::admit_pod(review, node, Pod::of(object), old.map(Pod::of)),
+        ("", "pods", "status") => pods::admit_pod_status(review.operation, node, Pod::of(object), old.map(Pod::of)),
         ("", "pods", "eviction") => return pods::admit_eviction(review, node, object),
         ("", "pods", other) => {
             Err(format!("unexpected pod subresource {other:?}, only 'status' and 'eviction' are allowed"))
@@ -124,7 +131,9 @@ fn admit_node_request(
             }
         }
         ("resource.k8s.io", "resourceslices", _) => admit_resource_slice(review.operation, node, object, old),
-        ("certificates.k8s.io", "certificatesigningrequests", "") => admit_csr(review, node, object),
+        ("certificates.k8s.io", "certificatesigningrequests", "") => {
+            admit_csr(review, node, CertificateSigningRequest::of(object))
+        }
         _ => Ok(()),
     };
     result.or_else(forbid)
@@ -132,7 +141,7 @@ fn admit_node_request(
 
 /// Returns the object's name: from the body on a create, otherwise from the URL.
 fn object_name<'a>(review: &'a Review<'_>, object: &'a Value) -> &'a str {
-    if review.operation == Operation::Create { json::text(object, "metadata.name") } else { review.name }
+    if review.operation == Operation::Create { metadata_of(object).name() } else { review.name }
 }
 
 fn admit_node(review: &Review<'_>, node: &str, new: &Value, old: Option<&Value>) -> Result<(), String> {
@@ -141,36 +150,36 @@ fn admit_node(review: &Review<'_>, node: &str, new: &Value, old: Option<&Value>)
         return Err(format!("node {node:?} is not allowed to modify node {name:?}"));
     }
     match (review.operation, old) {
-        (Operation::Create, _) => admit_node_create(node, new),
-        (Operation::Update, Some(old)) => admit_node_update(node, new, old),
+        (Operation::Create, _) => admit_node_create(node, Node::of(new)),
+        (Operation::Update, Some(old)) => admit_node_update(node, Node::of(new), Node::of(old)),
         _ => Ok(()),
     }
 }
 
-fn admit_node_create(node: &str, new: &Value) -> Result<(), String> {
-    if json::get(new, "spec.configSource").is_object() {
+fn admit_node_create(node: &str, new: &Node) -> Result<(), String> {
+    if new.spec().config_source().is_object() {
         return Err(format!("node {node:?} is not allowed to create pods with a non-nil configSource"));
     }
-    let labels = forbidden_labels(json::get(new, "metadata.labels"), &Value::Null);
+    let labels = forbidden_labels(new.metadata().labels().raw(), &Value::Null);
     if labels.is_empty() {
         return Ok(());
     }
     Err(format!("node {node:?} is not allowed to set the following labels: {}", labels.join(", ")))
 }
 
-fn admit_node_update(node: &str, new: &Value, old: &Value) -> Result<(), String> {
-    let differs = |path: &str| !json::equal(json::get(new, path), json::get(old, path));
-    if json::get(new, "spec.configSource").is_object() && differs("spec.configSource") {
+fn admit_node_update(node: &str, new: &Node, old: &Node) -> Result<(), String> {
+    let differs = |field| !json::equal(new.spec().member(field), old.spec().member(field));
+    if new.spec().config_source().is_object() && differs(NodeSpec::CONFIG_SOURCE) {
         return Err(format!("node {node:?} is not allowed to update configSource to a new non-nil configSource"));
     }
-    if differs("spec.taints") {
+    if differs(NodeSpec::TAINTS) {
         return Err(format!("node {node:?} is not allowed to modify taints"));
     }
     // A reference to a missing owner would make the garbage collector delete the Node, and its taints with it.
-    if differs("metadata.ownerReferences") {
+    if !json::equal(new.metadata().owner_references().raw(), old.metadata().owner_references().raw()) {
         return Err(format!("node {node:?} is not allowed to modify ownerReferences"));
     }
-    let labels = forbidden_labels(json::get(new, "metadata.labels"), json::get(old, "metadata.labels"));
+    let labels = forbidden_labels(new.metadata().labels().raw(), old.metadata().labels().raw());
     if labels.is_empty() { Ok(()) } else { Err(format!("is not allowed to modify labels: {}", labels.join(", "))) }
 }
 
@@ -190,28 +199,25 @@ fn is_forbidden(label: &str) -> bool {
 
 /// Allows a node to update only the capacity and the resize progress in a PVC's status. Upstream: `admitPVCStatus`.
 fn admit_pvc_status(node: &str, new: &Value, old: Option<&Value>) -> Result<(), String> {
-    const NODE_OWNED_FIELDS: [&str; 4] = ["capacity", "conditions", "allocatedResourceStatuses", "allocatedResources"];
     let Some(old) = old else { return Err("unexpected operation \"CREATE\"".to_owned()) };
     let without_node_fields = |claim: &Value| {
         let mut claim = claim.clone();
-        if let Some(status) = json::existing(&mut claim, "status") {
-            for key in NODE_OWNED_FIELDS {
-                json::remove(status, key);
-            }
-        }
-        if let Some(meta) = json::existing(&mut claim, "metadata") {
-            json::remove(meta, "resourceVersion");
-            json::remove(meta, "managedFields");
-        }
+        let status = PersistentVolumeClaim::of_mut(&mut claim).status_mut().or_insert();
+        status.capacity_mut().remove();
+        status.conditions_mut().remove();
+        status.allocated_resource_statuses_mut().remove();
+        status.allocated_resources_mut().remove();
+        let meta = metadata_of_mut(&mut claim);
+        meta.resource_version_mut().remove();
+        meta.managed_fields_mut().remove();
         claim
     };
     let (new, old) = (without_node_fields(new), without_node_fields(old));
     if json::equal(&new, &old) {
         return Ok(());
     }
-    let differing =
-        ["metadata", "spec", "status"].iter().filter(|part| !json::equal(json::get(&new, part), json::get(&old, part)));
-    let differing: Vec<&str> = differing.copied().collect();
+    let differing = [METADATA, SPEC, STATUS].into_iter().filter(|part| !json::equal(&new[part], &old[part]));
+    let differing: Vec<&str> = differing.map(Name::as_str).collect();
     Err(format!(
         "node {node:?} is not allowed to update fields other than status.quantity and status.conditions: {}",
         differing.join(", ")
@@ -220,9 +226,13 @@ fn admit_pvc_status(node: &str, new: &Value, old: Option<&Value>) -> Result<(), 
 
 /// Allows a token only if it is bound to a pod on the node, and only for a permitted audience. Upstream:
 /// `admitServiceAccount`.
-fn admit_token_request<'a>(review: &'a Review<'_>, node: &str, request: &'a Value) -> Option<AdmissionFuture<'a>> {
+fn admit_token_request<'a>(
+    review: &'a Review<'_>,
+    node: &str,
+    request: &'a TokenRequest,
+) -> Option<AdmissionFuture<'a>> {
     let unreferenced = bound_pod(review, node, request).and_then(|pod| {
-        audiences::unreferenced_audience(review, request, &pod).map_err(|reason| review.forbidden(reason))
+        audiences::unreferenced_audience(review, request, Pod::of(&pod)).map_err(|reason| review.forbidden(reason))
     });
     match unreferenced {
         Ok(None) => None,
@@ -233,23 +243,23 @@ fn admit_token_request<'a>(review: &'a Review<'_>, node: &str, request: &'a Valu
     }
 }
 
-fn bound_pod(review: &Review<'_>, node: &str, request: &Value) -> Result<Value, ApiError> {
+fn bound_pod(review: &Review<'_>, node: &str, request: &TokenRequest) -> Result<Value, ApiError> {
     let forbid = |reason: &str| Err(review.forbidden(reason));
-    let bound = json::get(request, "spec.boundObjectRef");
-    let (name, uid) = (json::text(bound, "name"), json::text(bound, "uid"));
-    if json::text(bound, "apiVersion") != "v1" || json::text(bound, "kind") != "Pod" || name.is_empty() {
+    let bound = request.spec().bound_object_ref();
+    let (name, uid) = (bound.name(), bound.uid());
+    if bound.api_version() != "v1" || bound.kind() != "Pod" || name.is_empty() {
         return forbid("node requested token not bound to a pod");
     }
     if uid.is_empty() {
         return forbid("node requested token with a pod binding without a uid");
     }
     let pod = pods::get_pod(review, name)?;
-    if json::text(&pod, "metadata.uid") != uid {
+    if metadata_of(&pod).uid() != uid {
         return forbid(&format!(
             "the UID in the bound object reference ({uid}) does not match the UID in record. The object might have been deleted and then recreated"
         ));
     }
-    if json::text(&pod, "spec.nodeName") != node {
+    if Pod::of(&pod).spec().node_name() != node {
         return forbid("node requested token bound to a pod scheduled on a different node");
     }
     Ok(pod)
@@ -271,19 +281,18 @@ fn admit_resource_slice(operation: Operation, node: &str, new: &Value, old: Opti
         Operation::Delete => (old.unwrap_or(&Value::Null), "delete"),
         _ => return Ok(()),
     };
-    if json::text(slice, "spec.nodeName") == node {
+    if ResourceSlice::of(slice).spec().node_name().unwrap_or_default() == node {
         return Ok(());
     }
     Err(format!("can only {verb} ResourceSlice with the same NodeName as the requesting node"))
 }
 
-fn admit_csr(review: &Review<'_>, node: &str, csr: &Value) -> Result<(), String> {
-    let is_node_signer = NODE_SIGNERS.contains(&json::text(csr, "spec.signerName"));
+fn admit_csr(review: &Review<'_>, node: &str, csr: &CertificateSigningRequest) -> Result<(), String> {
+    let is_node_signer = NODE_SIGNERS.contains(&csr.spec().signer_name());
     if review.operation != Operation::Create || !is_node_signer {
         return Ok(());
     }
-    let name =
-        common_name(json::text(csr, "spec.request")).map_err(|reason| format!("unable to parse csr: {reason}"))?;
+    let name = common_name(csr.spec().request()).map_err(|reason| format!("unable to parse csr: {reason}"))?;
     let expected = format!("{USER_PREFIX}{node}");
     if name == expected { Ok(()) } else { Err(format!("can only create a node CSR with CN={expected}")) }
 }
@@ -351,12 +360,12 @@ mod tests {
             ),
         ];
         for (new, part) in cases {
-            let result = admit_node_update("n", &new, &old);
+            let result = admit_node_update("n", Node::of(&new), Node::of(&old));
             assert_eq!(result.is_ok(), part.is_empty(), "{new}");
             assert!(result.err().unwrap_or_default().contains(part), "{new}");
         }
-        assert!(admit_node_create("n", &labels(json!({"kubernetes.io/os": "linux"}))).is_ok());
-        let reason = admit_node_create("n", &labels(json!({"x.kubernetes.io/y": ""}))).unwrap_err();
+        assert!(admit_node_create("n", Node::of(&labels(json!({"kubernetes.io/os": "linux"})))).is_ok());
+        let reason = admit_node_create("n", Node::of(&labels(json!({"x.kubernetes.io/y": ""})))).unwrap_err();
         assert_eq!(reason, "node \"n\" is not allowed to set the following labels: x.kubernetes.io/y");
     }
 

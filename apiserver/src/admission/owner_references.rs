@@ -6,15 +6,14 @@ use std::collections::HashSet;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::value as json;
 use kuorum_request::Attributes;
-use kuorum_schema::Value;
-use kuorum_schema::Verb;
+use kuorum_schema::api::meta_v1::OwnerReference;
+use kuorum_schema::{Value, Verb};
 
 use super::{AdmissionFuture, Operation, Plugin, Review, permission};
+use crate::accessors::metadata_of;
 use crate::request::info::group_version;
 
 pub struct OwnerReferencesPermissionEnforcement;
-
-const OWNER_REFERENCES: &str = "metadata.ownerReferences";
 
 impl Plugin for OwnerReferencesPermissionEnforcement {
     fn name(&self) -> &'static str {
@@ -45,8 +44,7 @@ impl Plugin for OwnerReferencesPermissionEnforcement {
 }
 
 fn changes_owner_references(new: &Value, old: Option<&Value>) -> bool {
-    let (new, old) =
-        (json::items(new, OWNER_REFERENCES), old.map_or(&[][..], |old| json::items(old, OWNER_REFERENCES)));
+    let [new, old] = [new, old.unwrap_or(&Value::Null)].map(|object| metadata_of(object).owner_references());
     new.len() != old.len() || new.iter().zip(old).any(|(new, old)| !json::equal(new, old))
 }
 
@@ -70,7 +68,7 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
         return Ok(());
     }
     for owner in blocking {
-        let (api_version, kind) = (json::text(owner, "apiVersion"), json::text(owner, "kind"));
+        let (api_version, kind) = (owner.api_version(), owner.kind());
         let served = review.request.app.kinds.load_full();
         let (group, version) = group_version(api_version).unwrap_or_default();
         let Some(kind) = served.registry.kind(group, version, kind) else {
@@ -83,7 +81,7 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
             // An owner is either in its dependent's namespace or cluster-scoped.
             namespace: if kind.descriptor.scope == Scope::Namespaced { review.namespace } else { "" },
             subresource: "finalizers",
-            name: json::text(owner, "name"),
+            name: owner.name(),
             ..Attributes::for_resource(user, Verb::Update.as_str(), group, kind.descriptor.plural)
         };
         permission::authorize(review.request, &finalizers).await.map_err(|reason| {
@@ -96,12 +94,12 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
 }
 
 /// Returns the owner references on which `blockOwnerDeletion` is newly set. Upstream: `newBlockingOwnerDeletionRefs`.
-fn newly_blocking<'a>(new: &'a Value, old: Option<&Value>) -> Vec<&'a Value> {
-    let before = old.map_or(&[][..], |old| json::items(old, OWNER_REFERENCES));
-    let blocks = |owner: &&Value| json::flag(owner, "blockOwnerDeletion");
-    let blocked_before: HashSet<&str> = before.iter().filter(blocks).map(|owner| json::text(owner, "uid")).collect();
-    let is_new = |owner: &&Value| !blocked_before.contains(json::text(owner, "uid"));
-    json::items(new, OWNER_REFERENCES).iter().filter(blocks).filter(is_new).collect()
+fn newly_blocking<'a>(new: &'a Value, old: Option<&Value>) -> Vec<&'a OwnerReference> {
+    let before = metadata_of(old.unwrap_or(&Value::Null)).owner_references();
+    let blocks = |owner: &&OwnerReference| owner.block_owner_deletion() == Some(true);
+    let blocked_before: HashSet<&str> = before.iter().filter(blocks).map(|owner| owner.uid()).collect();
+    let is_new = |owner: &&OwnerReference| !blocked_before.contains(owner.uid());
+    metadata_of(new).owner_references().iter().filter(blocks).filter(is_new).collect()
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! The PersistentVolumeClaimResize plugin allows a PVC to be expanded only if it is bound and its StorageClass allows
 //! volume expansion.
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::PersistentVolumeClaim;
 use kuorum_schema::quantity::Quantity;
 use serde::Deserialize;
 
@@ -30,7 +30,7 @@ impl Plugin for PersistentVolumeClaimResize {
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
-        let (claim, old) = (object?, old?);
+        let (claim, old) = (PersistentVolumeClaim::of(object?), PersistentVolumeClaim::of(old?));
         if !review.is_operation_on(&[Operation::Update], "", "PersistentVolumeClaim")
             || requested_size(claim) <= requested_size(old)
         {
@@ -47,8 +47,12 @@ impl Plugin for PersistentVolumeClaimResize {
     }
 }
 
-fn validate_expansion(claim: &Value, old: &Value, class_is_expandable: bool) -> Result<(), &'static str> {
-    if json::text(old, "status.phase") != "Bound" {
+fn validate_expansion(
+    claim: &PersistentVolumeClaim,
+    old: &PersistentVolumeClaim,
+    class_is_expandable: bool,
+) -> Result<(), &'static str> {
+    if old.status().phase() != "Bound" {
         return Err("Only bound persistent volume claims can be expanded");
     }
     if storage_class_name(claim).is_empty()
@@ -63,14 +67,14 @@ fn validate_expansion(claim: &Value, old: &Value, class_is_expandable: bool) -> 
 }
 
 /// Returns the requested storage size. Invalid quantities have already been rejected.
-fn requested_size(claim: &Value) -> Quantity {
-    json::text(claim, "spec.resources.requests.storage").parse().unwrap_or(Quantity::ZERO)
+fn requested_size(claim: &PersistentVolumeClaim) -> Quantity {
+    claim.spec().resources().requests().get("storage").unwrap_or_default().parse().unwrap_or(Quantity::ZERO)
 }
 
 /// Returns the PVC's StorageClass name. The legacy annotation takes precedence over the field.
-fn storage_class_name(claim: &Value) -> &str {
-    let annotation = json::get(claim, "metadata.annotations").get(STORAGE_CLASS_ANNOTATION).and_then(Value::as_str);
-    annotation.unwrap_or_else(|| json::text(claim, "spec.storageClassName"))
+fn storage_class_name(claim: &PersistentVolumeClaim) -> &str {
+    let annotation = claim.metadata().annotations().get(STORAGE_CLASS_ANNOTATION);
+    annotation.or(claim.spec().storage_class_name()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -96,7 +100,8 @@ mod tests {
             (claim("2Gi", "", "Bound"), claim("1Gi", "", "Bound"), true, Some("only dynamically")),
         ];
         for (new, old, expandable, expected) in cases {
-            let reason = validate_expansion(&new, &old, expandable).err();
+            let reason =
+                validate_expansion(PersistentVolumeClaim::of(&new), PersistentVolumeClaim::of(&old), expandable).err();
             assert_eq!(reason.is_some(), expected.is_some(), "{reason:?}");
             assert!(reason.unwrap_or_default().starts_with(expected.unwrap_or_default()));
         }
@@ -104,7 +109,13 @@ mod tests {
 
     #[test]
     fn sizes_compare_as_quantities() {
-        assert_eq!(requested_size(&claim("1Gi", "", "")), requested_size(&claim("1024Mi", "", "")));
-        assert!(requested_size(&claim("1100Mi", "", "")) > requested_size(&claim("1Gi", "", "")));
+        assert_eq!(
+            requested_size(PersistentVolumeClaim::of(&claim("1Gi", "", ""))),
+            requested_size(PersistentVolumeClaim::of(&claim("1024Mi", "", "")))
+        );
+        assert!(
+            requested_size(PersistentVolumeClaim::of(&claim("1100Mi", "", "")))
+                > requested_size(PersistentVolumeClaim::of(&claim("1Gi", "", "")))
+        );
     }
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::configuration;
 use serde::Deserialize;
 
@@ -58,13 +58,11 @@ impl Plugin for PodNodeSelector {
         if !review.creates("", "Pod") {
             return None;
         }
-        let pod = object?;
+        let pod = Pod::of_mut(object?);
         let result = self.namespace_selector(review).and_then(|selected| {
             check_conflict(pod, &selected).map_err(|reason| review.forbidden_for(pod, reason))?;
-            if let Some(target) = json::child(pod, "spec").filter(|_| !selected.is_empty())
-                && let Some(target) = json::child(target, "nodeSelector")
-            {
-                selected.into_iter().for_each(|(key, value)| json::set(target, &key, value));
+            for (key, value) in selected {
+                pod.spec_mut().or_insert().node_selector_mut().insert(key, value);
             }
             Ok(())
         });
@@ -80,7 +78,7 @@ impl Plugin for PodNodeSelector {
         if !review.creates("", "Pod") {
             return None;
         }
-        let pod = object?;
+        let pod = Pod::of(object?);
         let result = self.namespace_selector(review).and_then(|selected| {
             check_conflict(pod, &selected).map_err(|reason| review.forbidden(reason))?;
             let allowed = self.0.get(review.namespace).map_or("", String::as_str);
@@ -91,18 +89,18 @@ impl Plugin for PodNodeSelector {
     }
 }
 
-fn check_conflict(pod: &Value, selected: &Labels) -> Result<(), &'static str> {
-    let conflicts = |(key, value): (&str, &Value)| selected.get(key).is_some_and(|expected| value != expected.as_str());
-    if json::entries(pod, "spec.nodeSelector").any(conflicts) {
+fn check_conflict(pod: &Pod, selected: &Labels) -> Result<(), &'static str> {
+    let conflicts = |(key, value): (&str, &str)| selected.get(key).is_some_and(|expected| value != expected.as_str());
+    if pod.spec().node_selector().iter().any(conflicts) {
         return Err("pod node label selector conflicts with its namespace node label selector");
     }
     Ok(())
 }
 
 /// Checks the pod's node selector against the allow list. An empty list allows everything.
-fn check_allowed(pod: &Value, allowed: &Labels) -> Result<(), &'static str> {
-    let is_allowed = |(key, value): (&str, &Value)| allowed.get(key).is_some_and(|expected| value == expected.as_str());
-    if allowed.is_empty() || json::entries(pod, "spec.nodeSelector").all(is_allowed) {
+fn check_allowed(pod: &Pod, allowed: &Labels) -> Result<(), &'static str> {
+    let is_allowed = |(key, value): (&str, &str)| allowed.get(key).is_some_and(|expected| value == expected.as_str());
+    if allowed.is_empty() || pod.spec().node_selector().iter().all(is_allowed) {
         return Ok(());
     }
     Err("pod node label selector labels conflict with its namespace whitelist")
@@ -140,11 +138,11 @@ mod tests {
     fn pod_selectors_may_extend_but_not_conflict() {
         let pod = |selector: Value| json!({"spec": {"nodeSelector": selector}});
         let selected = parse("zone=a").unwrap();
-        assert!(check_conflict(&pod(json!({"disk": "ssd", "zone": "a"})), &selected).is_ok());
-        assert!(check_conflict(&pod(json!({"zone": "b"})), &selected).is_err());
-        assert!(check_allowed(&pod(json!({"disk": "ssd"})), &Labels::new()).is_ok());
-        assert!(check_allowed(&pod(json!({"zone": "a"})), &selected).is_ok());
-        assert!(check_allowed(&pod(json!({"zone": "a", "disk": "ssd"})), &selected).is_err());
+        assert!(check_conflict(Pod::of(&pod(json!({"disk": "ssd", "zone": "a"}))), &selected).is_ok());
+        assert!(check_conflict(Pod::of(&pod(json!({"zone": "b"}))), &selected).is_err());
+        assert!(check_allowed(Pod::of(&pod(json!({"disk": "ssd"}))), &Labels::new()).is_ok());
+        assert!(check_allowed(Pod::of(&pod(json!({"zone": "a"}))), &selected).is_ok());
+        assert!(check_allowed(Pod::of(&pod(json!({"zone": "a", "disk": "ssd"}))), &selected).is_err());
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //! resources, and an update may use only features that the node has declared.
 
 use kuorum_kinds::pod_template::resources::quantity;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Container, Node, Pod, ResourceRequirements};
 
 use super::lister::{Lister, check_with_fresh_retry};
 use super::{AdmissionFuture, Operation, Plugin, Review, resource_list};
@@ -25,19 +25,20 @@ impl Plugin for PodResizeValidator {
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
-        let (pod, old) = (object?, old?);
+        let (pod, old) = (Pod::of(object?), Pod::of(old?));
         if !changes_bound_pod(review, pod, &["resize"]) {
             return None;
         }
         // The generation increases whenever the spec changes.
-        if json::int(pod, "metadata.generation") == json::int(old, "metadata.generation") {
+        if pod.metadata().generation() == old.metadata().generation() {
             return None;
         }
         check_with_fresh_retry(review.request, move || {
             let node = get_node(review, pod)?;
-            check_platform(&node)
+            check_platform(Node::of(&node))
                 .map_err(|reason| review.forbidden(reason).with_cause("UnsupportedPlatform", "", ""))?;
-            check_fits_node(pod, &node).map_err(|reason| review.forbidden(reason).with_cause("NodeCapacity", "", ""))
+            check_fits_node(pod, Node::of(&node))
+                .map_err(|reason| review.forbidden(reason).with_cause("NodeCapacity", "", ""))
         })
     }
 }
@@ -53,8 +54,8 @@ impl Plugin for NodeDeclaredFeatureValidator {
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
-        let (pod, old) = (object?, old?);
-        if !changes_bound_pod(review, pod, &["", "resize"]) {
+        let (pod, old) = (Pod::of(object?), Pod::of(old?));
+        if !changes_bound_pod(review, pod, &["", "resize"]) || pod.spec().is_shared_with(old.spec()) {
             return None;
         }
         let required = required_features(pod, old);
@@ -63,12 +64,12 @@ impl Plugin for NodeDeclaredFeatureValidator {
         }
         check_with_fresh_retry(review.request, move || {
             let node = get_node(review, pod)?;
-            let declared = json::items(&node, "status.declaredFeatures");
-            let missing: Vec<&str> = required.iter().copied().filter(|f| !declared.iter().any(|d| d == f)).collect();
+            let declared = Node::of(&node).status().declared_features();
+            let missing: Vec<&str> = required.iter().copied().filter(|f| !declared.contains(f)).collect();
             if missing.is_empty() {
                 return Ok(());
             }
-            let name = json::text(pod, "spec.nodeName");
+            let name = pod.spec().node_name();
             Err(review.forbidden(format!(
                 "pod update requires features {} which are not available on node {name:?}",
                 missing.join(", ")
@@ -78,22 +79,22 @@ impl Plugin for NodeDeclaredFeatureValidator {
 }
 
 /// Whether the request updates a scheduled pod through one of `subresources`.
-fn changes_bound_pod(review: &Review<'_>, pod: &Value, subresources: &[&str]) -> bool {
+fn changes_bound_pod(review: &Review<'_>, pod: &Pod, subresources: &[&str]) -> bool {
     review.operation == Operation::Update
         && review.is_kind("", "Pod")
         && subresources.contains(&review.subresource)
-        && json::is_set(pod, "spec.nodeName")
+        && !pod.spec().node_name().is_empty()
 }
 
-fn get_node(review: &Review<'_>, pod: &Value) -> Result<Value, ApiError> {
-    let name = json::text(pod, "spec.nodeName");
+fn get_node(review: &Review<'_>, pod: &Pod) -> Result<Value, ApiError> {
+    let name = pod.spec().node_name();
     let node = NODES.get::<Value>(review.request, name)?;
     node.ok_or_else(|| review.forbidden(format!("node {name:?} not found")))
 }
 
-fn check_fits_node(pod: &Value, node: &Value) -> Result<(), String> {
-    let requests = resource_list::pod_spec_total_with_overhead(json::get(pod, "spec"), "requests");
-    let allocatable = |name| quantity(json::get(json::get(node, "status.allocatable"), name));
+fn check_fits_node(pod: &Pod, node: &Node) -> Result<(), String> {
+    let requests = resource_list::pod_spec_total_with_overhead(pod.spec(), resource_list::REQUESTS);
+    let allocatable = |name: &str| quantity(&node.status().allocatable().raw()[name]);
     let mut errors = Vec::new();
     for (name, scale) in [("cpu", -3), ("memory", 0)] {
         let requested = requests.get(name).map_or(0, |q| q.scaled_value(scale));
@@ -109,37 +110,36 @@ fn check_fits_node(pod: &Value, node: &Value) -> Result<(), String> {
 }
 
 /// Requires a Linux node; a node without the OS label counts as Linux. Upstream: `validateLinuxNode`.
-fn check_platform(node: &Value) -> Result<(), String> {
-    let system = json::get(node, "metadata.labels")["kubernetes.io/os"].as_str().unwrap_or("linux");
+fn check_platform(node: &Node) -> Result<(), String> {
+    let system = node.metadata().labels().get("kubernetes.io/os").unwrap_or("linux");
     if system == "linux" {
         return Ok(());
     }
-    let name = json::text(node, "metadata.name");
+    let name = node.metadata().name();
     Err(format!("pod resize is only supported on linux nodes, node {name:?} is {system:?}"))
 }
 
 /// Returns the kubelet features that an update requires, sorted.
-fn required_features(new: &Value, old: &Value) -> Vec<&'static str> {
+fn required_features(new: &Pod, old: &Pod) -> Vec<&'static str> {
     let mut required = Vec::new();
-    if !resources_equal(json::get(new, "spec.resources"), json::get(old, "spec.resources")) {
+    if !resources_equal(new.spec().resources(), old.spec().resources()) {
         required.push("InPlacePodLevelResourcesVerticalScaling");
     }
-    let after = json::items(new, "spec.initContainers");
-    let resized = |(index, container): (usize, &Value)| {
-        let resources = after.get(index).map_or(&Value::Null, |c| json::get(c, "resources"));
-        json::text(container, "restartPolicy") != "Always"
-            && !resources_equal(json::get(container, "resources"), resources)
+    let after = new.spec().init_containers();
+    let resized = |(index, container): (usize, &Container)| {
+        let resources = Container::of(&after.raw()[index]).resources();
+        container.restart_policy() != Some("Always") && !resources_equal(container.resources(), resources)
     };
-    if json::items(old, "spec.initContainers").iter().enumerate().any(resized) {
+    if old.spec().init_containers().iter().enumerate().any(resized) {
         required.push("InPlacePodVerticalScalingInitContainers");
     }
     required
 }
 
-fn resources_equal(a: &Value, b: &Value) -> bool {
-    ["requests", "limits"]
+fn resources_equal(a: &ResourceRequirements, b: &ResourceRequirements) -> bool {
+    [resource_list::REQUESTS, resource_list::LIMITS]
         .iter()
-        .all(|list| resource_list::parse(json::get(a, list)) == resource_list::parse(json::get(b, list)))
+        .all(|list| resource_list::parse(&a[list]) == resource_list::parse(&b[list]))
 }
 
 #[cfg(test)]
@@ -155,9 +155,9 @@ mod tests {
     #[test]
     fn a_resized_pod_must_fit_its_node() {
         let node = json!({"status": {"allocatable": {"cpu": "2", "memory": "1Gi"}}});
-        assert_eq!(check_fits_node(&pod("2", "1Gi"), &node), Ok(()));
+        assert_eq!(check_fits_node(Pod::of(&pod("2", "1Gi")), Node::of(&node)), Ok(()));
         assert_eq!(
-            check_fits_node(&pod("2500m", "2Gi"), &node).unwrap_err(),
+            check_fits_node(Pod::of(&pod("2500m", "2Gi")), Node::of(&node)).unwrap_err(),
             "node didn't have enough allocatable resources: cpu, requested: 2500, allocatable: 2000; memory, requested: 2147483648, allocatable: 1073741824"
         );
     }
@@ -165,10 +165,10 @@ mod tests {
     #[test]
     fn resizing_requires_a_linux_node() {
         let node = |labels: Value| json!({"metadata": {"name": "n", "labels": labels}});
-        assert!(check_platform(&node(json!({"kubernetes.io/os": "linux"}))).is_ok());
-        assert!(check_platform(&node(json!({}))).is_ok());
+        assert!(check_platform(Node::of(&node(json!({"kubernetes.io/os": "linux"})))).is_ok());
+        assert!(check_platform(Node::of(&node(json!({})))).is_ok());
         assert_eq!(
-            check_platform(&node(json!({"kubernetes.io/os": "windows"}))).unwrap_err(),
+            check_platform(Node::of(&node(json!({"kubernetes.io/os": "windows"})))).unwrap_err(),
             "pod resize is only supported on linux nodes, node \"n\" is \"windows\""
         );
     }
@@ -186,7 +186,7 @@ mod tests {
             (pod("1", "1"), pod("2", "1"), &[]),
         ];
         for (old, new, expected) in cases {
-            assert_eq!(required_features(&new, &old), expected, "{old} {new}");
+            assert_eq!(required_features(Pod::of(&new), Pod::of(&old)), expected, "{old} {new}");
         }
     }
 }

@@ -7,18 +7,21 @@
 mod config;
 pub mod policy;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kuorum_cache::Object;
 use kuorum_kinds::field::FieldError;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Container, PodSpec};
+use kuorum_schema::value::Name;
+use kuorum_schema::value::name::{JOB_TEMPLATE, SPEC, TEMPLATE};
 
 use self::config::Exemptions;
 use self::policy::{EnforceChange, LabelError, LevelVersion, PREFIX, Pod, Policy, evaluate};
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
+use crate::accessors::{containers_in, metadata_of};
 use crate::status::ApiError;
 
 /// Limits on the number of pods evaluated, and on the time spent, when a namespace's labels change.
@@ -32,15 +35,15 @@ const IGNORED_SUBRESOURCES: [&str; 8] =
     ["exec", "attach", "binding", "eviction", "log", "portforward", "proxy", "status"];
 
 /// The group, kind and pod template path of each workload kind.
-const TEMPLATES: [(&str, &str, &str); 8] = [
-    ("", "PodTemplate", "template"),
-    ("", "ReplicationController", "spec.template"),
-    ("apps", "ReplicaSet", "spec.template"),
-    ("apps", "Deployment", "spec.template"),
-    ("apps", "StatefulSet", "spec.template"),
-    ("apps", "DaemonSet", "spec.template"),
-    ("batch", "Job", "spec.template"),
-    ("batch", "CronJob", "spec.jobTemplate.spec.template"),
+const TEMPLATES: [(&str, &str, &[Name]); 8] = [
+    ("", "PodTemplate", &[TEMPLATE]),
+    ("", "ReplicationController", &[SPEC, TEMPLATE]),
+    ("apps", "ReplicaSet", &[SPEC, TEMPLATE]),
+    ("apps", "Deployment", &[SPEC, TEMPLATE]),
+    ("apps", "StatefulSet", &[SPEC, TEMPLATE]),
+    ("apps", "DaemonSet", &[SPEC, TEMPLATE]),
+    ("batch", "Job", &[SPEC, TEMPLATE]),
+    ("batch", "CronJob", &[SPEC, JOB_TEMPLATE, SPEC, TEMPLATE]),
 ];
 
 pub struct PodSecurity {
@@ -84,7 +87,7 @@ impl Plugin for PodSecurity {
             let descriptor = &review.kind.descriptor;
             let (.., path) =
                 TEMPLATES.iter().find(|(group, kind, _)| (*group, *kind) == (descriptor.group, descriptor.kind))?;
-            self.validate_pod_template(review, json::get(object?, path))
+            self.validate_pod_template(review, path.iter().fold(object?, |parent, field| &parent[field]))
         } else {
             Ok(())
         };
@@ -97,7 +100,7 @@ impl PodSecurity {
         if !review.subresource.is_empty() {
             return Ok(());
         }
-        let name = json::text(new, "metadata.name");
+        let name = metadata_of(new).name();
         let (policy, errors) = self.namespace_policy(new);
         let Some(old) = old else {
             return if errors.is_empty() {
@@ -126,8 +129,8 @@ impl PodSecurity {
 
     /// Returns the policy that a Namespace's labels select, and the errors in those labels.
     fn namespace_policy(&self, namespace: &Value) -> (Policy, Vec<LabelError>) {
-        let labels = json::get(namespace, "metadata.labels");
-        self.defaults.with_labels(|label| labels.get(label).and_then(Value::as_str))
+        let labels = metadata_of(namespace).labels();
+        self.defaults.with_labels(|label| labels.get(label))
     }
 
     /// Warns that the labels of an exempt namespace have no effect. Returns whether it warned.
@@ -136,7 +139,7 @@ impl PodSecurity {
         if !exempt || policy.is_privileged() || policy.equivalent(&self.defaults) {
             return false;
         }
-        let labels = json::get(namespace, "metadata.labels");
+        let labels = metadata_of(namespace).labels();
         let modes = [("enforce", policy.enforce), ("audit", policy.audit), ("warn", policy.warn)];
         let configured: Vec<String> = modes
             .iter()
@@ -188,7 +191,7 @@ impl PodSecurity {
         if old.is_some_and(|old| !is_significant_update(pod, old)) {
             return Ok(());
         }
-        let pod = Pod { metadata: json::get(pod, "metadata"), spec: json::get(pod, "spec") };
+        let pod = Pod::of(pod);
         self.evaluate_pod(review, &pod, &policy, &errors, true)
     }
 
@@ -202,7 +205,7 @@ impl PodSecurity {
         if errors.is_empty() && policy.audit_and_warn_are_privileged() {
             return Ok(());
         }
-        let pod = Pod { metadata: json::get(template, "metadata"), spec: json::get(template, "spec") };
+        let pod = Pod::of(template);
         self.evaluate_pod(review, &pod, &policy, &errors, false)
     }
 
@@ -242,7 +245,7 @@ impl PodSecurity {
         errors: &[LabelError],
         enforce: bool,
     ) -> Result<(), ApiError> {
-        if self.exemptions.runtime_classes.iter().any(|c| c == json::text(pod.spec, "runtimeClassName")) {
+        if self.exemptions.runtime_classes.iter().any(|c| c == pod.spec.runtime_class_name().unwrap_or_default()) {
             record_exemption(review, "runtimeClass");
             return Ok(());
         }
@@ -329,18 +332,13 @@ fn invalid(name: &str, errors: &[LabelError]) -> ApiError {
 /// Whether a pod update requires a new evaluation: it changes an image or adds a container. Upstream:
 /// `isSignificantPodUpdate`.
 fn is_significant_update(new: &Value, old: &Value) -> bool {
-    let (new, old) = (json::get(new, "spec"), json::get(old, "spec"));
-    let image = |container: &Value| json::text(container, "image").to_owned();
-    for list in ["containers", "initContainers"] {
-        let (new, old) = (json::items(new, list), json::items(old, list));
-        if new.len() != old.len() || new.iter().zip(old).any(|(new, old)| image(new) != image(old)) {
-            return true;
-        }
+    let (new, old) = (Pod::of(new).spec, Pod::of(old).spec);
+    let images = |spec, list| containers_in(spec, list).iter().map(Container::image);
+    if [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS].into_iter().any(|list| images(new, list).ne(images(old, list))) {
+        return true;
     }
-    let before = json::index_by(json::items(old, "ephemeralContainers"), "name");
-    json::items(new, "ephemeralContainers").iter().any(|container| {
-        before.get(json::text(container, "name")).copied().is_none_or(|same| image(same) != image(container))
-    })
+    let before: HashMap<&str, &str> = old.ephemeral_containers().iter().rev().map(|c| (c.name(), c.image())).collect();
+    new.ephemeral_containers().iter().any(|container| before.get(container.name()) != Some(&container.image()))
 }
 
 /// Evaluates pods against a policy and returns warnings, grouping pods with the same violations. One pod per controller
@@ -353,7 +351,8 @@ fn evaluate_pods(
     deadline: Instant,
 ) -> Vec<String> {
     let parsed = pods.iter().filter_map(|pod| serde_json::from_slice::<Value>(pod.json()).ok());
-    let non_exempt = parsed.filter(|pod| !exempt_classes.iter().any(|c| c == json::text(pod, "spec.runtimeClassName")));
+    let non_exempt = parsed
+        .filter(|pod| !exempt_classes.iter().any(|c| c == Pod::of(pod).spec.runtime_class_name().unwrap_or_default()));
     let mut controllers: BTreeSet<String> = BTreeSet::new();
     let (mut queue, mut replicas) = (Vec::new(), Vec::new());
     for pod in non_exempt {
@@ -366,9 +365,9 @@ fn evaluate_pods(
     let mut checked = queue.len();
     let mut violations: BTreeMap<String, (String, usize)> = BTreeMap::new();
     for (index, pod) in queue.iter().enumerate() {
-        let result = evaluate(enforce, &Pod { metadata: json::get(pod, "metadata"), spec: json::get(pod, "spec") });
+        let result = evaluate(enforce, &Pod::of(pod));
         if !result.is_allowed() {
-            let name = json::text(pod, "metadata.name");
+            let name = metadata_of(pod).name();
             let (first, count) = violations.entry(result.reasons()).or_insert_with(|| (name.to_owned(), 0));
             if name < first.as_str() {
                 *first = name.to_owned();
@@ -406,8 +405,8 @@ fn evaluate_pods(
 }
 
 fn controller_uid(pod: &Value) -> Option<&str> {
-    let owner = json::items(pod, "metadata.ownerReferences").iter().find(|owner| json::flag(owner, "controller"))?;
-    Some(json::text(owner, "uid"))
+    let owner = metadata_of(pod).owner_references().iter().find(|owner| owner.controller() == Some(true))?;
+    Some(owner.uid())
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! their tolerations to an allow list.
 
 use kuorum_kinds::pod_template::resources::qos_class;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::{Value, json};
 use serde::Deserialize;
 
@@ -59,7 +59,7 @@ impl Plugin for PodTolerationRestriction {
         if !review.is_operation_on(&[Operation::Create, Operation::Update], "", "Pod") {
             return None;
         }
-        let pod = object?;
+        let pod = Pod::of_mut(object?);
         let mut added = Vec::new();
         if review.operation == Operation::Create {
             match namespace_tolerations(review, DEFAULT_ANNOTATION) {
@@ -80,7 +80,7 @@ impl Plugin for PodTolerationRestriction {
         if !review.is_operation_on(&[Operation::Create, Operation::Update], "", "Pod") {
             return None;
         }
-        let tolerations = json::items(object?, "spec.tolerations");
+        let tolerations = Pod::of(object?).spec().tolerations().as_slice();
         let (allowed, scope) = match namespace_tolerations(review, WHITELIST_ANNOTATION) {
             Ok(Some(from_namespace)) => (from_namespace, "namespace"),
             Ok(None) => (self.whitelist.clone(), "cluster"),
@@ -97,13 +97,13 @@ impl Plugin for PodTolerationRestriction {
 }
 
 /// Merges `added` into the pod's tolerations. Pods that are not BestEffort also tolerate memory pressure.
-fn add_tolerations(pod: &mut Value, mut added: Vec<Value>) {
+fn add_tolerations(pod: &mut Pod, mut added: Vec<Value>) {
     if qos_class(pod) != "BestEffort" {
         added.push(json!({"key": "node.kubernetes.io/memory-pressure", "operator": "Exists", "effect": "NoSchedule"}));
     }
-    if let Some(spec) = json::child(pod, "spec").filter(|_| !added.is_empty()) {
-        let tolerations = merge(json::items(spec, "tolerations"), &added);
-        json::set(spec, "tolerations", tolerations);
+    if !added.is_empty() {
+        let tolerations = merge(pod.spec().tolerations().as_slice(), &added);
+        pod.spec_mut().or_insert().tolerations_mut().set(tolerations);
     }
 }
 
@@ -120,10 +120,10 @@ mod tests {
     fn tolerations_are_added() {
         let exists = |key: &str| json!({"key": key, "operator": "Exists", "effect": "NoSchedule"});
         let mut pod = json!({"spec": {"containers": [{"name": "c"}], "tolerations": [exists("own")]}});
-        add_tolerations(&mut pod, vec![exists("added"), exists("own")]);
+        add_tolerations(Pod::of_mut(&mut pod), vec![exists("added"), exists("own")]);
         assert_eq!(pod["spec"]["tolerations"], json!([exists("own"), exists("added")]));
         let mut pod = json!({"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": "1"}}}]}});
-        add_tolerations(&mut pod, Vec::new());
+        add_tolerations(Pod::of_mut(&mut pod), Vec::new());
         assert_eq!(pod["spec"]["tolerations"], json!([exists("node.kubernetes.io/memory-pressure")]));
     }
 

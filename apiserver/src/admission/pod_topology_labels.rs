@@ -3,11 +3,12 @@
 //!
 //! The node's values overwrite those of the pod or its Binding, so that a pod cannot claim to be in another zone.
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Binding, Pod};
 
 use super::lister::{Lister, Metadata, PartialObject};
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
+use crate::accessors::metadata_of_mut;
 
 pub struct PodTopologyLabels;
 
@@ -30,9 +31,10 @@ impl Plugin for PodTopologyLabels {
         }
         let object = object?;
         // The labels of a Binding are later copied to its pod.
+        let target = Binding::of(object).target();
         let node = match review.subresource {
-            "" => json::text(object, "spec.nodeName"),
-            "binding" if json::text(object, "target.kind") == "Node" => json::text(object, "target.name"),
+            "" => Pod::of(object).spec().node_name(),
+            "binding" if target.kind() == "Node" => target.name(),
             _ => return None,
         };
         if node.is_empty() {
@@ -52,9 +54,7 @@ impl Plugin for PodTopologyLabels {
 fn copy_topology_labels(object: &mut Value, node: &Metadata) {
     for key in TOPOLOGY_LABELS {
         let Some(value) = node.labels.get(key) else { continue };
-        if let Some(labels) = json::child(object, "metadata").and_then(|m| json::child(m, "labels")) {
-            json::set(labels, key, value.as_str());
-        }
+        metadata_of_mut(object).labels_mut().insert(key, value.as_str());
     }
 }
 

@@ -1,8 +1,9 @@
 //! The Priority plugin resolves a pod's priority and preemption policy from its PriorityClass or the default class. It
 //! also allows only one default class and protects the system classes from deletion.
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Pod, PodSpec};
+use kuorum_schema::api::scheduling_v1;
 use serde::Deserialize;
 
 use super::lister::{Lister, Metadata, check_with_fresh_retry, null_as_default};
@@ -49,7 +50,7 @@ impl Plugin for Priority {
         if !review.is_kind("", "Pod") || !review.subresource.is_empty() {
             return None;
         }
-        let pod = object?;
+        let pod = Pod::of_mut(object?);
         match review.operation {
             Operation::Create => {
                 let review: &'a Review<'_> = review;
@@ -59,7 +60,7 @@ impl Plugin for Priority {
                 })
             }
             Operation::Update => {
-                preserve_resolved_fields(pod, old?);
+                preserve_resolved_fields(pod, Pod::of(old?));
                 None
             }
             Operation::Delete | Operation::Connect => None,
@@ -79,8 +80,8 @@ impl Plugin for Priority {
             let reason = "this is a system priority class and cannot be deleted";
             return SYSTEM_CLASSES.contains(&review.name).then(|| reject(review.forbidden(reason)));
         }
-        let class = object?;
-        if !json::flag(class, "globalDefault") {
+        let class = scheduling_v1::PriorityClass::of(object?);
+        if !class.global_default() {
             return None;
         }
         // Always read after a fence: this write is rare, and a stale cache could admit a second default.
@@ -88,7 +89,7 @@ impl Plugin for Priority {
             fence(review.request.app, review.request.deadline).await?;
             let creates = review.operation == Operation::Create;
             match default_class(review.request)? {
-                Some(other) if creates || other.metadata.name != json::text(class, "metadata.name") => {
+                Some(other) if creates || other.metadata.name != class.metadata().name() => {
                     let name = other.metadata.name;
                     let reason =
                         format!("PriorityClass {name} is already marked as default. Only one default can exist");
@@ -108,8 +109,8 @@ enum ClassLookup {
     Default(Option<PriorityClass>),
 }
 
-fn lookup_class(request: &ResourceRequest<'_>, pod: &Value) -> Result<ClassLookup, ApiError> {
-    Ok(match json::text(pod, "spec.priorityClassName") {
+fn lookup_class(request: &ResourceRequest<'_>, pod: &Pod) -> Result<ClassLookup, ApiError> {
+    Ok(match pod.spec().priority_class_name() {
         "" => ClassLookup::Default(default_class(request)?),
         name => CLASSES.get(request, name)?.map_or(ClassLookup::NotFound, ClassLookup::Named),
     })
@@ -125,46 +126,45 @@ fn lowest_default(classes: Vec<PriorityClass>) -> Option<PriorityClass> {
 }
 
 /// Sets a new pod's priority and preemption policy. Fails if the pod specifies different values.
-fn resolve(pod: &mut Value, lookup: ClassLookup) -> Result<(), String> {
+fn resolve(pod: &mut Pod, lookup: ClassLookup) -> Result<(), String> {
     let (default_name, priority, policy) = match lookup {
         ClassLookup::NotFound => {
-            let name = json::text(pod, "spec.priorityClassName");
+            let name = pod.spec().priority_class_name();
             return Err(format!("no PriorityClass with name {name} was found"));
         }
         ClassLookup::Named(class) => (None, class.value, class.preemption_policy),
         ClassLookup::Default(Some(class)) => (Some(class.metadata.name), class.value, class.preemption_policy),
         ClassLookup::Default(None) => (None, DEFAULT_PRIORITY, Some(DEFAULT_POLICY.to_owned())),
     };
-    if let Some(specified) = json::int(pod, "spec.priority").filter(|specified| *specified != priority) {
+    if let Some(specified) = pod.spec().priority().filter(|specified| *specified != priority) {
         return Err(format!(
             "the integer value of priority ({specified}) must not be provided in pod spec; priority admission controller computed {priority} from the given PriorityClass name"
         ));
     }
-    if let (Some(policy), Some(specified)) = (&policy, json::get(pod, "spec.preemptionPolicy").as_str())
+    if let (Some(policy), Some(specified)) = (&policy, pod.spec().preemption_policy())
         && policy != specified
     {
         return Err(format!(
             "the string value of PreemptionPolicy ({specified}) must not be provided in pod spec; priority admission controller computed {policy} from the given PriorityClass name"
         ));
     }
-    if let Some(spec) = json::child(pod, "spec") {
-        if let Some(name) = default_name {
-            json::set(spec, "priorityClassName", name);
-        }
-        json::set(spec, "priority", priority);
-        if let Some(policy) = policy {
-            json::set(spec, "preemptionPolicy", policy);
-        }
+    let spec = pod.spec_mut().or_insert();
+    if let Some(name) = default_name {
+        spec.priority_class_name_mut().set(name);
+    }
+    spec.priority_mut().set(priority);
+    if let Some(policy) = policy {
+        spec.preemption_policy_mut().set(policy);
     }
     Ok(())
 }
 
 /// Carries over the values resolved at creation if an update omits them.
-fn preserve_resolved_fields(pod: &mut Value, old: &Value) {
-    let Some(spec) = json::existing(pod, "spec") else { return };
-    for key in ["priority", "preemptionPolicy"] {
-        if json::get(spec, key).is_null() {
-            json::copy_field(spec, json::get(old, "spec"), key);
+fn preserve_resolved_fields(pod: &mut Pod, old: &Pod) {
+    for field in [PodSpec::PRIORITY, PodSpec::PREEMPTION_POLICY] {
+        let resolved = &old.spec()[field];
+        if pod.spec()[field].is_null() && !resolved.is_null() {
+            pod.spec_mut().or_insert().set_member(field, resolved.clone());
         }
     }
 }
@@ -199,7 +199,7 @@ mod tests {
         ];
         for (spec, lookup, expected) in cases {
             let mut pod = json!({ "spec": spec });
-            resolve(&mut pod, lookup).unwrap();
+            resolve(Pod::of_mut(&mut pod), lookup).unwrap();
             assert_eq!(pod["spec"], expected);
         }
     }
@@ -221,7 +221,7 @@ mod tests {
         for (spec, lookup, start, part) in cases {
             let mut pod = json!({ "spec": spec });
             let before = pod.clone();
-            let reason = resolve(&mut pod, lookup).unwrap_err();
+            let reason = resolve(Pod::of_mut(&mut pod), lookup).unwrap_err();
             assert!(reason.starts_with(start) && reason.contains(part), "{reason}");
             assert_eq!(pod, before);
         }
@@ -239,10 +239,10 @@ mod tests {
     fn an_update_preserves_omitted_fields() {
         let old = json!({"spec": {"priority": 3, "preemptionPolicy": "Never"}});
         let mut pod = json!({"spec": {"priority": null}});
-        preserve_resolved_fields(&mut pod, &old);
+        preserve_resolved_fields(Pod::of_mut(&mut pod), Pod::of(&old));
         assert_eq!(pod, old);
         let mut pod = json!({"spec": {"priority": 4}});
-        preserve_resolved_fields(&mut pod, &old);
+        preserve_resolved_fields(Pod::of_mut(&mut pod), Pod::of(&old));
         assert_eq!(pod, json!({"spec": {"priority": 4, "preemptionPolicy": "Never"}}));
     }
 }

@@ -1,93 +1,68 @@
 //! Finds the other API objects that a pod references.
 
-use kuorum_kinds::value as json;
+use kuorum_auth::authz::node::volume_secrets;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Pod, PodSpec, Volume, VolumeProjection};
+use kuorum_schema::value::Name;
 
-/// The fields through which a volume can reference a Secret.
-const VOLUME_SECRETS: [&str; 11] = [
-    "azureFile.secretName",
-    "cephfs.secretRef.name",
-    "cinder.secretRef.name",
-    "flexVolume.secretRef.name",
-    "rbd.secretRef.name",
-    "secret.secretName",
-    "scaleIO.secretRef.name",
-    "iscsi.secretRef.name",
-    "storageos.secretRef.name",
-    "csi.nodePublishSecretRef.name",
-    "glusterfs.secretRef.name",
-];
-
-fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
-    let spec = json::get(pod, "spec");
-    ["initContainers", "containers", "ephemeralContainers"].into_iter().flat_map(|list| json::items(spec, list))
-}
-
-/// Returns the names referenced by `env[].valueFrom.<key>.name` and `envFrom[].<from>.name` in all containers.
-fn env_references<'a>(pod: &'a Value, key: &'static str, from: &'static str) -> impl Iterator<Item = &'a str> {
-    containers(pod).flat_map(move |container| {
-        let keys = json::items(container, "env").iter().map(move |v| json::get(json::get(v, "valueFrom"), key));
-        let sources = json::items(container, "envFrom").iter().map(move |s| json::get(s, from));
-        keys.chain(sources).filter(|r| r.is_object()).map(|r| json::text(r, "name"))
-    })
-}
-
-fn volumes(pod: &Value) -> impl Iterator<Item = &Value> {
-    json::items(pod, "spec.volumes").iter()
-}
-
-/// Returns the projected volume sources of one kind.
-fn projections<'a>(pod: &'a Value, kind: &'static str) -> impl Iterator<Item = &'a Value> {
-    let sources = volumes(pod).flat_map(|volume| json::items(volume, "projected.sources"));
-    sources.map(move |source| json::get(source, kind)).filter(|s| s.is_object())
-}
+use crate::accessors::all_containers;
 
 /// Returns the names of the Secrets that a pod references. Upstream: `VisitPodSecretNames`.
-pub fn secrets(pod: &Value) -> impl Iterator<Item = &str> {
-    let pull = json::items(pod, "spec.imagePullSecrets").iter().map(|s| json::text(s, "name"));
-    let from_volumes = volumes(pod).flat_map(|v| VOLUME_SECRETS.iter().map(move |path| json::text(v, path)));
-    let projected = projections(pod, "secret").map(|s| json::text(s, "name"));
-    pull.chain(env_references(pod, "secretKeyRef", "secretRef"))
-        .chain(from_volumes)
+pub fn secrets(pod: &Pod) -> impl Iterator<Item = &str> {
+    let spec = pod.spec();
+    let from_containers = all_containers(spec).flat_map(|container| {
+        let keys = container.env().iter().map(|variable| variable.value_from().secret_key_ref().name());
+        keys.chain(container.env_from().iter().map(|source| source.secret_ref().name()))
+    });
+    let pull = spec.image_pull_secrets().iter().map(|secret| secret.name());
+    let projected = projections(spec).map(|source| source.secret().name());
+    pull.chain(from_containers)
+        .chain(spec.volumes().iter().flat_map(volume_secrets))
         .chain(projected)
         .filter(|name| !name.is_empty())
 }
 
 /// Returns the names of the ConfigMaps that a pod references. Upstream: `VisitPodConfigmapNames`.
-fn config_maps(pod: &Value) -> impl Iterator<Item = &str> {
-    let from_volumes = volumes(pod).map(|v| json::text(v, "configMap.name"));
-    let projected = projections(pod, "configMap").map(|s| json::text(s, "name"));
-    env_references(pod, "configMapKeyRef", "configMapRef")
-        .chain(from_volumes)
-        .chain(projected)
-        .filter(|n| !n.is_empty())
+fn config_maps(pod: &Pod) -> impl Iterator<Item = &str> {
+    let spec = pod.spec();
+    let from_containers = all_containers(spec).flat_map(|container| {
+        let keys = container.env().iter().map(|variable| variable.value_from().config_map_key_ref().name());
+        keys.chain(container.env_from().iter().map(|source| source.config_map_ref().name()))
+    });
+    let from_volumes = spec.volumes().iter().map(|volume| volume.config_map().name());
+    let projected = projections(spec).map(|source| source.config_map().name());
+    from_containers.chain(from_volumes).chain(projected).filter(|name| !name.is_empty())
+}
+
+pub fn projections(spec: &PodSpec) -> impl Iterator<Item = &VolumeProjection> {
+    spec.volumes().iter().flat_map(|volume| volume.projected().sources())
 }
 
 /// Volume types that reference another object, with upstream's description of that object.
-const VOLUME_REFERENCES: [(&str, &str); 7] = [
-    ("configMap", "configmaps (via configmap volumes)"),
-    ("secret", "secrets (via secret volumes)"),
-    ("csi", "csidrivers (via CSI volumes)"),
-    ("glusterfs", "endpoints (via glusterFS volumes)"),
-    ("persistentVolumeClaim", "persistentvolumeclaims"),
-    ("ephemeral", "persistentvolumeclaims (via ephemeral volumes)"),
-    ("azureFile", "secrets (via azureFile volumes)"),
+const VOLUME_REFERENCES: [(Name, &str); 7] = [
+    (Volume::CONFIG_MAP, "configmaps (via configmap volumes)"),
+    (Volume::SECRET, "secrets (via secret volumes)"),
+    (Volume::CSI, "csidrivers (via CSI volumes)"),
+    (Volume::GLUSTERFS, "endpoints (via glusterFS volumes)"),
+    (Volume::PERSISTENT_VOLUME_CLAIM, "persistentvolumeclaims"),
+    (Volume::EPHEMERAL, "persistentvolumeclaims (via ephemeral volumes)"),
+    (Volume::AZURE_FILE, "secrets (via azureFile volumes)"),
 ];
 /// The same for projected volume sources.
-const PROJECTION_REFERENCES: [(&str, &str); 5] = [
-    ("configMap", "configmaps (via projected volumes)"),
-    ("secret", "secrets (via projected volumes)"),
-    ("serviceAccountToken", "serviceaccounts (via projected volumes)"),
-    ("clusterTrustBundle", "clustertrustbundles"),
-    ("podCertificate", "podcertificates"),
+const PROJECTION_REFERENCES: [(Name, &str); 5] = [
+    (VolumeProjection::CONFIG_MAP, "configmaps (via projected volumes)"),
+    (VolumeProjection::SECRET, "secrets (via projected volumes)"),
+    (VolumeProjection::SERVICE_ACCOUNT_TOKEN, "serviceaccounts (via projected volumes)"),
+    (VolumeProjection::CLUSTER_TRUST_BUNDLE, "clustertrustbundles"),
+    (VolumeProjection::POD_CERTIFICATE, "podcertificates"),
 ];
 
 /// Describes the first kind of object that a pod references, if any. Upstream: `HasAPIObjectReference`.
-pub fn first_reference(pod: &Value) -> Option<&'static str> {
-    let describe = |source: &Value, kinds: &[(&str, &'static str)]| {
-        kinds.iter().find(|(kind, _)| json::get(source, kind).is_object()).map(|(_, description)| *description)
+pub fn first_reference(pod: &Pod) -> Option<&'static str> {
+    let describe = |source: &Value, kinds: &[(Name, &'static str)]| {
+        kinds.iter().find(|(kind, _)| source[kind].is_object()).map(|(_, description)| *description)
     };
-    if json::is_set(pod, "spec.serviceAccountName") {
+    if !pod.spec().service_account_name().is_empty() {
         return Some("serviceaccounts");
     }
     if secrets(pod).next().is_some() {
@@ -96,11 +71,11 @@ pub fn first_reference(pod: &Value) -> Option<&'static str> {
     if config_maps(pod).next().is_some() {
         return Some("configmaps");
     }
-    if json::is_set(pod, "spec.resourceClaims") {
+    if !pod.spec().resource_claims().is_empty() {
         return Some("resourceclaims");
     }
-    volumes(pod).find_map(|volume| {
-        let mut projected = json::items(volume, "projected.sources").iter();
+    pod.spec().volumes().iter().find_map(|volume| {
+        let mut projected = volume.projected().sources().iter();
         describe(volume, &VOLUME_REFERENCES)
             .or_else(|| projected.find_map(|source| describe(source, &PROJECTION_REFERENCES)))
     })
@@ -114,7 +89,7 @@ mod tests {
 
     #[test]
     fn secret_and_config_map_references_are_found() {
-        let secrets_of = |spec: Value| secrets(&json!({"spec": spec})).map(str::to_owned).collect::<Vec<_>>();
+        let secrets_of = |spec: Value| secrets(Pod::of(&json!({"spec": spec}))).map(str::to_owned).collect::<Vec<_>>();
         let cases = [
             (json!({"imagePullSecrets": [{"name": "a"}]}), vec!["a"]),
             (json!({"ephemeralContainers": [{"env": [{"valueFrom": {"secretKeyRef": {"name": "a"}}}]}]}), vec!["a"]),
@@ -136,7 +111,7 @@ mod tests {
             assert_eq!(secrets_of(spec.clone()), expected, "{spec}");
         }
         let pod = json!({"spec": {"volumes": [{"configMap": {"name": "a"}}], "containers": [{"envFrom": [{"configMapRef": {"name": "b"}}]}]}});
-        assert_eq!(config_maps(&pod).collect::<Vec<_>>(), ["b", "a"]);
+        assert_eq!(config_maps(Pod::of(&pod)).collect::<Vec<_>>(), ["b", "a"]);
     }
 
     #[test]
@@ -163,7 +138,7 @@ mod tests {
             ),
         ];
         for (spec, expected) in cases {
-            assert_eq!(first_reference(&json!({"spec": spec})), expected, "{spec}");
+            assert_eq!(first_reference(Pod::of(&json!({"spec": spec}))), expected, "{spec}");
         }
     }
 }

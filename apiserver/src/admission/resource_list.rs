@@ -3,12 +3,18 @@
 use std::collections::{BTreeMap, HashMap};
 
 use kuorum_kinds::pod_template::resources::{aggregate, is_pod_level, quantity};
-use kuorum_kinds::value as json;
+use kuorum_schema::api::core_v1::{Container, ContainerStatus, Pod, PodSpec, ResourceRequirements};
 use kuorum_schema::quantity::Quantity;
+use kuorum_schema::value::{Name, ToValue};
 use kuorum_schema::{Map, Value};
+
+use crate::accessors::containers_in_mut;
 
 /// Quantities by resource name (`cpu` to `500m`), sorted by name.
 pub type ResourceList = BTreeMap<String, Quantity>;
+
+pub const REQUESTS: Name = ResourceRequirements::REQUESTS;
+pub const LIMITS: Name = ResourceRequirements::LIMITS;
 
 /// Parses a resource list. The decoder has already rejected invalid quantities.
 pub fn parse(list: &Value) -> ResourceList {
@@ -48,21 +54,19 @@ pub fn filter_by_name(quantities: &ResourceList, keep: impl Fn(&str) -> bool) ->
 }
 
 /// Returns the `requests` or `limits` of a pod spec: the pod-level value if set, otherwise the sum over its containers.
-pub fn pod_spec_total(spec: &Value, field: &str) -> ResourceList {
-    let mut total = aggregate(spec, field);
-    total.extend(
-        parse(json::get(json::get(spec, "resources"), field)).into_iter().filter(|(name, _)| is_pod_level(name)),
-    );
+pub fn pod_spec_total(spec: &PodSpec, field: Name) -> ResourceList {
+    let mut total = aggregate(spec, field.as_str());
+    total.extend(parse(&spec.resources()[field]).into_iter().filter(|(name, _)| is_pod_level(name)));
     total
 }
 
 /// Like [`pod_spec_total`], plus the pod overhead.
-pub fn pod_spec_total_with_overhead(spec: &Value, field: &str) -> ResourceList {
+pub fn pod_spec_total_with_overhead(spec: &PodSpec, field: Name) -> ResourceList {
     let mut total = pod_spec_total(spec, field);
-    for (name, quantity) in parse(json::get(spec, "overhead")) {
+    for (name, quantity) in parse(spec.overhead().raw()) {
         let current = total.get(&name).copied();
         // Overhead is added to a limit only if that limit is set.
-        if field == "requests" || current.is_some_and(|current| !current.is_zero()) {
+        if field == REQUESTS || current.is_some_and(|current| !current.is_zero()) {
             total.insert(name, current.map_or(quantity, |current| current + quantity));
         }
     }
@@ -73,39 +77,42 @@ pub fn pod_spec_total_with_overhead(spec: &Value, field: &str) -> ResourceList {
 /// spec and its status; the spec of an infeasible resize is ignored.
 ///
 /// Upstream: `PodRequests` and `PodLimits` with `UseStatusResources`.
-pub fn pod_total(pod: &Value, field: &str) -> ResourceList {
-    pod_spec_total_with_overhead(effective_spec(pod, field).as_ref().unwrap_or(json::get(pod, "spec")), field)
+pub fn pod_total(pod: &Pod, field: Name) -> ResourceList {
+    pod_spec_total_with_overhead(effective_spec(pod, field).as_ref().map_or(pod.spec(), PodSpec::of), field)
 }
 
 /// Returns the spec with each container's effective resources, or `None` if the kubelet has not reported any.
-fn effective_spec(pod: &Value, field: &str) -> Option<Value> {
-    let statuses: HashMap<&str, &Value> = ["status.containerStatuses", "status.initContainerStatuses"]
-        .into_iter()
-        .flat_map(|list| json::items(pod, list))
-        .filter(|status| json::get(status, "resources").is_object())
-        .map(|status| (json::text(status, "name"), status))
+fn effective_spec(pod: &Pod, field: Name) -> Option<Value> {
+    let statuses: HashMap<&str, &ContainerStatus> = pod
+        .status()
+        .container_statuses()
+        .iter()
+        .chain(pod.status().init_container_statuses())
+        .filter(|status| status.resources().is_object())
+        .map(|status| (status.name(), status))
         .collect();
     if statuses.is_empty() {
         return None;
     }
-    let infeasible = json::items(pod, "status.conditions")
+    let infeasible = pod
+        .status()
+        .conditions()
         .iter()
-        .any(|condition| condition["type"] == "PodResizePending" && condition["reason"] == "Infeasible");
-    let mut spec = json::get(pod, "spec").clone();
-    for list in ["containers", "initContainers"] {
-        let is_long_running = |container: &&mut Value| list == "containers" || container["restartPolicy"] == "Always";
-        for container in json::items_mut(&mut spec, list).iter_mut().filter(is_long_running) {
-            let Some(status) = statuses.get(json::text(container, "name")) else { continue };
-            let mut quantities = parse(&status["resources"][field]);
-            if field == "requests" {
-                raise_to_at_least(&mut quantities, &parse(&status["allocatedResources"]));
+        .any(|condition| condition.r#type() == "PodResizePending" && condition.reason() == "Infeasible");
+    let mut spec = pod.spec().to_value();
+    for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
+        let is_long_running =
+            |container: &&mut Container| list == PodSpec::CONTAINERS || container.restart_policy() == Some("Always");
+        for container in containers_in_mut(PodSpec::of_mut(&mut spec), list).filter(is_long_running) {
+            let Some(status) = statuses.get(container.name()) else { continue };
+            let mut quantities = parse(&status.resources()[field]);
+            if field == REQUESTS {
+                raise_to_at_least(&mut quantities, &parse(status.allocated_resources().raw()));
             }
             if !infeasible {
-                raise_to_at_least(&mut quantities, &parse(json::get(json::get(container, "resources"), field)));
+                raise_to_at_least(&mut quantities, &parse(&container.resources()[field]));
             }
-            if let Some(resources) = json::child(container, "resources") {
-                json::set(resources, field, to_json(&quantities));
-            }
+            container.resources_mut().or_insert().set_member(field, to_json(&quantities));
         }
     }
     Some(spec)
@@ -154,10 +161,10 @@ mod tests {
             ),
         ];
         for (spec, expected) in cases {
-            assert_eq!(format(&pod_total(&json!({"spec": spec}), "requests")), expected, "{spec}");
+            assert_eq!(format(&pod_total(Pod::of(&json!({"spec": spec})), REQUESTS)), expected, "{spec}");
         }
         let pod = json!({"spec": {"containers": [container("1")], "overhead": {"cpu": "100m", "memory": "1Mi"}}});
-        assert_eq!(format(&pod_total(&pod, "limits")), "cpu=1100m");
+        assert_eq!(format(&pod_total(Pod::of(&pod), LIMITS)), "cpu=1100m");
     }
 
     #[test]
@@ -181,7 +188,7 @@ mod tests {
         for (status, requests, limits) in cases {
             let pod = pod(status);
             assert_eq!(
-                (format(&pod_total(&pod, "requests")), format(&pod_total(&pod, "limits"))),
+                (format(&pod_total(Pod::of(&pod), REQUESTS)), format(&pod_total(Pod::of(&pod), LIMITS))),
                 (requests.into(), limits.into())
             );
         }
@@ -194,7 +201,7 @@ mod tests {
             let conditions = json!([{"type": "PodResizePending", "reason": reason}]);
             let status = json!({"containerStatuses": cpu("1"), "conditions": conditions});
             let pod = json!({"spec": {"containers": cpu("100")}, "status": status});
-            assert_eq!(format(&pod_total(&pod, "requests")), expected);
+            assert_eq!(format(&pod_total(Pod::of(&pod), REQUESTS)), expected);
         }
     }
 

@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 use kuorum_cache::{Object, Txn};
 use kuorum_kinds::descriptor::Scope as KindScope;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1;
 use serde::Deserialize;
 
 use self::check::{LimitedResource, QuotaError, QuotaRequest, UsageUpdates};
@@ -123,9 +123,11 @@ impl ResourceQuota {
         let (kind, quotas) = call.app.resource_named("", "v1", "resourcequotas")?;
         for (index, used) in charged {
             let Some(CachedQuota { object, value }) = stored.get_mut(index) else { continue };
-            if let Some(status) = json::child(value, "status") {
-                json::set(status, "used", resource_list::to_json(&used));
-            }
+            core_v1::ResourceQuota::of_mut(value)
+                .status_mut()
+                .or_insert()
+                .used_mut()
+                .set(resource_list::to_json(&used));
 
             let key = quotas.key(object.namespace(), object.name());
             transaction

@@ -1,8 +1,9 @@
 //! The RuntimeClass plugin applies the overhead, node selector and tolerations of a RuntimeClass to a new pod. It
 //! rejects a pod whose class does not exist or whose overhead differs from the class's.
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::Pod;
+use kuorum_schema::api::node_v1;
 
 use super::lister::{Lister, check_with_fresh_retry};
 use super::tolerations::merge;
@@ -29,11 +30,12 @@ impl Plugin for RuntimeClass {
         if !review.creates("", "Pod") {
             return None;
         }
-        let pod = object.filter(|pod| class_name(pod).is_some())?;
+        let pod = object.map(Pod::of_mut).filter(|pod| class_name(pod).is_some())?;
         let review: &'a Review<'_> = review;
         check_with_fresh_retry(review.request, move || {
             let class = get_class(review.request, pod)?;
-            apply(pod, class.as_ref()).map_err(|reason| review.forbidden_for(pod, reason))
+            apply(pod, class.as_ref().map(node_v1::RuntimeClass::of))
+                .map_err(|reason| review.forbidden_for(pod, reason))
         })
     }
 
@@ -44,72 +46,68 @@ impl Plugin for RuntimeClass {
         _old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
         let creates = review.creates("", "Pod");
-        let is_relevant = |pod: &&Value| class_name(pod).is_some() || json::get(pod, "spec.overhead").is_object();
-        let pod = object.filter(|pod| creates && is_relevant(pod))?;
+        let is_relevant = |pod: &&Pod| class_name(pod).is_some() || pod.spec().overhead().raw().is_object();
+        let pod = object.map(Pod::of).filter(|pod| creates && is_relevant(pod))?;
         check_with_fresh_retry(review.request, move || {
             let class = get_class(review.request, pod)?;
-            validate_overhead(pod, class.as_ref()).map_err(|reason| review.forbidden_for(pod, reason))
+            validate_overhead(pod, class.as_ref().map(node_v1::RuntimeClass::of))
+                .map_err(|reason| review.forbidden_for(pod, reason))
         })
     }
 }
 
-fn class_name(pod: &Value) -> Option<&str> {
-    json::get(pod, "spec.runtimeClassName").as_str()
+fn class_name(pod: &Pod) -> Option<&str> {
+    pod.spec().runtime_class_name()
 }
 
 /// Returns the pod's RuntimeClass, if it names one that exists.
-fn get_class(request: &ResourceRequest<'_>, pod: &Value) -> Result<Option<Value>, ApiError> {
+fn get_class(request: &ResourceRequest<'_>, pod: &Pod) -> Result<Option<Value>, ApiError> {
     class_name(pod).map_or(Ok(None), |name| CLASSES.get(request, name))
 }
 
 /// Applies the class to the pod. `None` means that the named class does not exist.
-fn apply(pod: &mut Value, class: Option<&Value>) -> Result<(), String> {
+fn apply(pod: &mut Pod, class: Option<&node_v1::RuntimeClass>) -> Result<(), String> {
     let class = class.ok_or_else(|| not_found(pod))?;
-    let overhead = json::get(class, "overhead.podFixed");
-    let has_overhead = json::get(class, "overhead").is_object();
-    let from_pod = json::get(pod, "spec.overhead");
+    let overhead = class.overhead().pod_fixed().raw();
+    let has_overhead = class.overhead().is_object();
+    let from_pod = pod.spec().overhead().raw();
     if has_overhead && from_pod.is_object() && !resource_lists_equal(overhead, from_pod) {
         return Err(OVERHEAD_MISMATCH.to_owned());
     }
-    let selector = json::get(class, "scheduling.nodeSelector");
-    for (key, value) in json::entries(class, "scheduling.nodeSelector") {
-        if let Some(from_pod) = json::get(pod, "spec.nodeSelector").get(key).filter(|from_pod| *from_pod != value) {
-            let (value, from_pod) = (value.as_str().unwrap_or_default(), from_pod.as_str().unwrap_or_default());
+    let selector = class.scheduling().node_selector();
+    for (key, value) in selector.iter() {
+        if let Some(from_pod) = pod.spec().node_selector().get(key).filter(|from_pod| *from_pod != value) {
             return Err(format!(
                 "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {value}; pod.spec.nodeSelector[{key}] = {from_pod}"
             ));
         }
     }
     // All checks have passed, so the pod can now be mutated.
-    let Some(spec) = json::child(pod, "spec") else { return Ok(()) };
+    let spec = pod.spec_mut().or_insert();
     if has_overhead && overhead.is_object() {
-        json::set(spec, "overhead", overhead.clone());
+        spec.overhead_mut().set(overhead.clone());
     }
-    if let Some(selector) = selector.as_object().filter(|s| !s.is_empty())
-        && let Some(from_pod) = json::child(spec, "nodeSelector")
-    {
-        for (key, value) in selector {
-            json::set(from_pod, key, value.clone());
-        }
+    for (key, value) in selector.iter() {
+        spec.node_selector_mut().insert(key, value);
     }
-    let tolerations = json::items(class, "scheduling.tolerations");
-    if json::get(class, "scheduling").is_object() {
-        let merged = merge(json::items(spec, "tolerations"), tolerations);
+
+    if class.scheduling().is_object() {
+        let merged = merge(spec.tolerations().as_slice(), class.scheduling().tolerations().as_slice());
         if !merged.is_empty() {
-            json::set(spec, "tolerations", merged);
+            spec.tolerations_mut().set(merged);
         }
     }
     Ok(())
 }
 
 /// Checks that the pod's overhead equals that of its class, and is absent if the class defines none.
-fn validate_overhead(pod: &Value, class: Option<&Value>) -> Result<(), String> {
+fn validate_overhead(pod: &Pod, class: Option<&node_v1::RuntimeClass>) -> Result<(), String> {
     if class.is_none() && class_name(pod).is_some() {
         return Err(not_found(pod));
     }
-    let from_pod = json::get(pod, "spec.overhead");
-    match class.map(|c| json::get(c, "overhead")).filter(|o| o.is_object()) {
-        Some(overhead) if !resource_lists_equal(json::get(overhead, "podFixed"), from_pod) => {
+    let from_pod = pod.spec().overhead().raw();
+    match class.map(|c| c.overhead()).filter(|o| o.is_object()) {
+        Some(overhead) if !resource_lists_equal(overhead.pod_fixed().raw(), from_pod) => {
             Err(OVERHEAD_MISMATCH.to_owned())
         }
         None if from_pod.is_object() => {
@@ -119,7 +117,7 @@ fn validate_overhead(pod: &Value, class: Option<&Value>) -> Result<(), String> {
     }
 }
 
-fn not_found(pod: &Value) -> String {
+fn not_found(pod: &Pod) -> String {
     format!("pod rejected: RuntimeClass {:?} not found", class_name(pod).unwrap_or_default())
 }
 
@@ -157,8 +155,8 @@ mod tests {
             spec["runtimeClassName"] = json!("c");
             expected["runtimeClassName"] = json!("c");
             let mut pod = json!({ "spec": spec });
-            apply(&mut pod, Some(&class)).unwrap();
-            validate_overhead(&pod, Some(&class)).unwrap();
+            apply(Pod::of_mut(&mut pod), Some(node_v1::RuntimeClass::of(&class))).unwrap();
+            validate_overhead(Pod::of(&pod), Some(node_v1::RuntimeClass::of(&class))).unwrap();
             assert_eq!(pod["spec"], expected);
         }
     }
@@ -181,7 +179,7 @@ mod tests {
         for (spec, class, reason) in cases {
             let mut pod = json!({ "spec": spec });
             let before = pod.clone();
-            assert_eq!(apply(&mut pod, class).unwrap_err(), reason);
+            assert_eq!(apply(Pod::of_mut(&mut pod), class.map(node_v1::RuntimeClass::of)).unwrap_err(), reason);
             assert_eq!(pod, before);
         }
     }
@@ -200,7 +198,13 @@ mod tests {
             (json!({"runtimeClassName": "c"}), Some(&without), None),
         ];
         for (spec, class, expected) in cases {
-            assert_eq!(validate_overhead(&json!({ "spec": spec }), class).err().as_deref(), expected, "{spec}");
+            assert_eq!(
+                validate_overhead(Pod::of(&json!({ "spec": spec })), class.map(node_v1::RuntimeClass::of))
+                    .err()
+                    .as_deref(),
+                expected,
+                "{spec}"
+            );
         }
     }
 }

@@ -4,13 +4,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kuorum_kinds::value as json;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::core_v1::{Container, Pod, PodSpec};
 use kuorum_schema::{Value, json};
 use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::lister::{Lister, Metadata, null_as_default};
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
+use crate::accessors::{containers_in, containers_in_mut};
 use crate::context::ResourceRequest;
 use crate::objects::fence;
 use crate::objects::identity::generate_name;
@@ -64,19 +66,18 @@ impl Plugin for ServiceAccount {
         if !review.creates("", "Pod") {
             return None;
         }
-        let pod = object?;
+        let pod = Pod::of_mut(object?);
         if is_mirror(pod) {
             return check_mirror(pod).err().map(|reason| reject(review.forbidden_for(pod, reason)));
         }
         let review: &'a Review<'_> = review;
-        if json::text(pod, "spec.serviceAccountName").is_empty()
-            && let Some(spec) = json::child(pod, "spec")
-        {
+        if pod.spec().service_account_name().is_empty() {
+            let spec = pod.spec_mut().or_insert();
             // Keep the deprecated `serviceAccount` alias in sync.
-            json::set(spec, "serviceAccountName", DEFAULT_ACCOUNT);
-            json::set(spec, "serviceAccount", DEFAULT_ACCOUNT);
+            spec.service_account_name_mut().set(DEFAULT_ACCOUNT);
+            spec.service_account_mut().set(DEFAULT_ACCOUNT);
         }
-        let name = json::text(pod, "spec.serviceAccountName").to_owned();
+        let name = pod.spec().service_account_name().to_owned();
         Some(Box::pin(async move {
             let account = get_account(review, &name).await.map_err(|reason| review.forbidden_for(pod, reason))?;
             apply_account(pod, &account);
@@ -96,11 +97,11 @@ impl Plugin for ServiceAccount {
         if !adds_container && !review.creates("", "Pod") {
             return None;
         }
-        let pod = object?;
+        let pod = Pod::of(object?);
         if !adds_container && is_mirror(pod) {
             return check_mirror(pod).err().map(|reason| reject(review.forbidden(reason)));
         }
-        let name = json::text(pod, "spec.serviceAccountName");
+        let name = pod.spec().service_account_name();
         if name.is_empty() {
             let reason = format!("no service account specified for pod {}/{}", review.namespace, review.name);
             return Some(reject(review.forbidden(reason)));
@@ -148,58 +149,55 @@ async fn get_account(review: &Review<'_>, name: &str) -> Result<Account, String>
     }
 }
 
-fn is_mirror(pod: &Value) -> bool {
-    json::get(pod, "metadata.annotations").get(MIRROR_ANNOTATION).is_some()
+fn is_mirror(pod: &Pod) -> bool {
+    pod.metadata().annotations().contains_key(MIRROR_ANNOTATION)
 }
 
 /// Validates a mirror pod. A static pod has no API permissions, so it may not reference accounts or secrets.
-fn check_mirror(pod: &Value) -> Result<(), &'static str> {
-    if json::is_set(pod, "spec.serviceAccountName") {
+fn check_mirror(pod: &Pod) -> Result<(), &'static str> {
+    if !pod.spec().service_account_name().is_empty() {
         return Err("a mirror pod may not reference service accounts");
     }
     if super::references::secrets(pod).next().is_some() {
         return Err("a mirror pod may not reference secrets");
     }
-    let projects = |volume: &Value| {
-        json::items(volume, "projected.sources").iter().any(|s| json::get(s, "serviceAccountToken").is_object())
-    };
-    if json::items(pod, "spec.volumes").iter().any(projects) {
+    if super::references::projections(pod.spec()).any(|source| source.service_account_token().is_object()) {
         return Err("a mirror pod may not use ServiceAccountToken volume projections");
     }
     Ok(())
 }
 
 /// Adds the account's token volume and image pull secrets to a pod.
-fn apply_account(pod: &mut Value, account: &Account) {
-    let automount = json::get(pod, "spec.automountServiceAccountToken").as_bool();
-    let Some(spec) = json::child(pod, "spec") else { return };
+fn apply_account(pod: &mut Pod, account: &Account) {
+    let automount = pod.spec().automount_service_account_token();
+    let spec = pod.spec_mut().or_insert();
     if automount.or(account.automount_service_account_token).unwrap_or(true) {
         mount_token(spec);
     }
-    if !json::is_set(spec, "imagePullSecrets") && !account.image_pull_secrets.is_empty() {
+    if spec.image_pull_secrets().is_empty() && !account.image_pull_secrets.is_empty() {
         let secrets: Vec<Value> = account.image_pull_secrets.iter().map(|s| json!({"name": s.name})).collect();
-        json::set(spec, "imagePullSecrets", secrets);
+        spec.image_pull_secrets_mut().set(secrets);
     }
 }
 
 /// Mounts a projected token into every container that has no mount at the token path. Upstream:
 /// `mountServiceAccountToken`.
-fn mount_token(spec: &mut Value) {
-    let existing = json::items(spec, "volumes").iter().map(|v| json::text(v, "name"));
+fn mount_token(spec: &mut PodSpec) {
+    let existing = spec.volumes().iter().map(|v| v.name());
     let existing = existing.into_iter().find(|name| name.starts_with(VOLUME_PREFIX)).map(str::to_owned);
     let name = existing.clone().unwrap_or_else(|| generate_name(VOLUME_PREFIX));
     let mount = json!({"name": name, "readOnly": true, "mountPath": MOUNT_PATH});
     let mut used = false;
-    for list in ["initContainers", "containers"] {
-        for container in json::items_mut(spec, list) {
-            if !json::items(container, "volumeMounts").iter().any(|m| json::text(m, "mountPath") == MOUNT_PATH) {
-                super::append(container, "volumeMounts", mount.clone());
+    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
+        for container in containers_in_mut(spec, list) {
+            if !container.volume_mounts().iter().any(|mount| mount.mount_path() == MOUNT_PATH) {
+                container.volume_mounts_mut().push(mount.clone());
                 used = true;
             }
         }
     }
     if used && existing.is_none() {
-        super::append(spec, "volumes", token_volume(&name));
+        spec.volumes_mut().push(token_volume(&name));
     }
 }
 
@@ -222,26 +220,26 @@ impl Account {
 
 /// If the account enforces mountable secrets, checks that the pod uses only those it lists. Upstream:
 /// `limitSecretReferences`.
-fn check_secrets(pod: &Value, account: &Account) -> Result<(), String> {
+fn check_secrets(pod: &Pod, account: &Account) -> Result<(), String> {
     if !account.enforces_secrets() {
         return Ok(());
     }
     let owner = &account.metadata.name;
     let mountable: BTreeSet<&str> = account.secrets.iter().map(|s| s.name.as_str()).collect();
-    for volume in json::items(pod, "spec.volumes") {
-        let secret = json::get(volume, "secret");
-        let name = json::text(secret, "secretName");
+    for volume in pod.spec().volumes() {
+        let secret = volume.secret();
+        let name = secret.secret_name();
         if secret.is_object() && !mountable.contains(name) {
             return Err(format!(
                 "volume with secret.secretName=\"{name}\" is not allowed because service account {owner} does not reference that secret"
             ));
         }
     }
-    check_environment(pod, "initContainers", "init container", &mountable, owner)?;
-    check_environment(pod, "containers", "container", &mountable, owner)?;
+    check_environment(pod.spec().init_containers(), "init container", &mountable, owner)?;
+    check_environment(pod.spec().containers(), "container", &mountable, owner)?;
     let pullable: BTreeSet<&str> = account.image_pull_secrets.iter().map(|s| s.name.as_str()).collect();
-    for (index, secret) in json::items(pod, "spec.imagePullSecrets").iter().enumerate() {
-        let name = json::text(secret, "name");
+    for (index, secret) in pod.spec().image_pull_secrets().iter().enumerate() {
+        let name = secret.name();
         if !pullable.contains(name) {
             return Err(format!(
                 "imagePullSecrets[{index}].name=\"{name}\" is not allowed because service account {owner} does not reference that imagePullSecret"
@@ -252,38 +250,42 @@ fn check_secrets(pod: &Value, account: &Account) -> Result<(), String> {
 }
 
 /// Like [`check_secrets`], for ephemeral containers.
-fn check_ephemeral_secrets(pod: &Value, account: &Account) -> Result<(), String> {
+fn check_ephemeral_secrets(pod: &Pod, account: &Account) -> Result<(), String> {
     if !account.enforces_secrets() {
         return Ok(());
     }
     let mountable: BTreeSet<&str> = account.secrets.iter().map(|s| s.name.as_str()).collect();
-    check_environment(pod, "ephemeralContainers", "ephemeral container", &mountable, &account.metadata.name)
+    check_environment(
+        containers_in(pod.spec(), PodSpec::EPHEMERAL_CONTAINERS),
+        "ephemeral container",
+        &mountable,
+        &account.metadata.name,
+    )
 }
 
 fn check_environment(
-    pod: &Value,
-    list: &str,
+    containers: Items<'_, &Container>,
     container_type: &str,
     mountable: &BTreeSet<&str>,
     owner: &str,
 ) -> Result<(), String> {
-    for container in json::items(json::get(pod, "spec"), list) {
-        let name = json::text(container, "name");
+    for container in containers {
+        let name = container.name();
         let reject = |via: String, secret: &str| {
             Err(format!(
                 "{container_type} {name} with {via} referencing secret.secretName=\"{secret}\" is not allowed because service account {owner} does not reference that secret"
             ))
         };
-        for variable in json::items(container, "env") {
-            let key = json::get(variable, "valueFrom.secretKeyRef");
-            let secret = json::text(key, "name");
+        for variable in container.env() {
+            let key = variable.value_from().secret_key_ref();
+            let secret = key.name();
             if key.is_object() && !mountable.contains(secret) {
-                return reject(format!("envVar {}", json::text(variable, "name")), secret);
+                return reject(format!("envVar {}", variable.name()), secret);
             }
         }
-        for source in json::items(container, "envFrom") {
-            let reference = json::get(source, "secretRef");
-            let secret = json::text(reference, "name");
+        for source in container.env_from() {
+            let reference = source.secret_ref();
+            let secret = reference.name();
             if reference.is_object() && !mountable.contains(secret) {
                 return reject("envFrom".to_owned(), secret);
             }
@@ -295,6 +297,7 @@ fn check_environment(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kuorum_kinds::value as json;
 
     fn account(value: Value) -> Account {
         kuorum_schema::value::from_value(value).unwrap()
@@ -306,7 +309,7 @@ mod tests {
             "initContainers": [{"name": "i"}],
             "containers": [{"name": "a"}, {"name": "b", "volumeMounts": [{"name": "own", "mountPath": MOUNT_PATH}]}],
         });
-        mount_token(&mut spec);
+        mount_token(PodSpec::of_mut(&mut spec));
         let name = json::text(&spec["volumes"][0], "name").to_owned();
         assert!(name.starts_with(VOLUME_PREFIX) && name.len() == VOLUME_PREFIX.len() + 5, "{name}");
         let mount = json!([{"name": name, "readOnly": true, "mountPath": MOUNT_PATH}]);
@@ -318,7 +321,7 @@ mod tests {
         assert_eq!(spec["volumes"][0], token_volume(&name));
         // Admission is idempotent: a pod that already has the volume does not get a second one.
         let before = spec.clone();
-        mount_token(&mut spec);
+        mount_token(PodSpec::of_mut(&mut spec));
         assert_eq!(spec, before);
     }
 
@@ -333,14 +336,14 @@ mod tests {
         for (pod_setting, account_setting, expected) in cases {
             let mut pod = json!({"spec": {"containers": [{"name": "c"}], "automountServiceAccountToken": pod_setting}});
             apply_account(
-                &mut pod,
+                Pod::of_mut(&mut pod),
                 &account(json!({"automountServiceAccountToken": account_setting, "imagePullSecrets": [{"name": "p"}]})),
             );
             assert_eq!(json::is_set(&pod, "spec.volumes"), expected, "{pod_setting:?} {account_setting:?}");
             assert_eq!(pod["spec"]["imagePullSecrets"], json!([{"name": "p"}]));
         }
         let mut with_own_secrets = json!({"spec": {"imagePullSecrets": [{"name": "mine"}]}});
-        apply_account(&mut with_own_secrets, &account(json!({"imagePullSecrets": [{"name": "p"}]})));
+        apply_account(Pod::of_mut(&mut with_own_secrets), &account(json!({"imagePullSecrets": [{"name": "p"}]})));
         assert_eq!(with_own_secrets["spec"]["imagePullSecrets"], json!([{"name": "mine"}]));
     }
 
@@ -357,7 +360,7 @@ mod tests {
             ),
         ];
         for (spec, expected) in cases {
-            assert_eq!(check_mirror(&json!({"spec": spec})).err(), expected, "{spec}");
+            assert_eq!(check_mirror(Pod::of(&json!({"spec": spec}))).err(), expected, "{spec}");
         }
     }
 
@@ -390,14 +393,23 @@ mod tests {
         ];
         for (spec, expected) in cases {
             let pod = json!({"spec": spec});
-            assert_eq!(check_secrets(&pod, &strict).err(), expected, "{pod}");
+            assert_eq!(check_secrets(Pod::of(&pod), &strict).err(), expected, "{pod}");
             assert_eq!(
-                check_secrets(&pod, &account(json!({"metadata": {"annotations": {ENFORCE_SECRETS_ANNOTATION: "no"}}}))),
+                check_secrets(
+                    Pod::of(&pod),
+                    &account(json!({"metadata": {"annotations": {ENFORCE_SECRETS_ANNOTATION: "no"}}}))
+                ),
                 Ok(())
             );
         }
         let debug = json!({"spec": {"ephemeralContainers": env("no")}});
-        assert_eq!(check_ephemeral_secrets(&debug, &strict), Err(message("ephemeral container c with envVar V", "no")));
-        assert_eq!(check_ephemeral_secrets(&json!({"spec": {"ephemeralContainers": env("ok")}}), &strict), Ok(()));
+        assert_eq!(
+            check_ephemeral_secrets(Pod::of(&debug), &strict),
+            Err(message("ephemeral container c with envVar V", "no"))
+        );
+        assert_eq!(
+            check_ephemeral_secrets(Pod::of(&json!({"spec": {"ephemeralContainers": env("ok")}})), &strict),
+            Ok(())
+        );
     }
 }

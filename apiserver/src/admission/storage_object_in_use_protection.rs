@@ -1,10 +1,11 @@
 //! The StorageObjectInUseProtection plugin adds a finalizer to new PVCs, PVs and VolumeAttributesClasses, so that they
 //! are not removed while in use.
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::ObjectMeta;
 
 use super::{AdmissionFuture, Plugin, Review};
+use crate::accessors::metadata_of_mut;
 
 pub struct StorageObjectInUseProtection;
 
@@ -27,14 +28,14 @@ impl Plugin for StorageObjectInUseProtection {
         _old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
         let (.., finalizer) = PROTECTED.iter().find(|(group, kind, _)| review.creates(group, kind))?;
-        add_finalizer(json::child(object?, "metadata")?, finalizer);
+        add_finalizer(metadata_of_mut(object?), finalizer);
         None
     }
 }
 
-fn add_finalizer(metadata: &mut Value, finalizer: &str) {
-    if !json::items(metadata, "finalizers").iter().any(|f| f == finalizer) {
-        super::append(metadata, "finalizers", Value::from(finalizer));
+fn add_finalizer(metadata: &mut ObjectMeta, finalizer: &str) {
+    if !metadata.finalizers().contains(finalizer) {
+        metadata.finalizers_mut().push(finalizer);
     }
 }
 
@@ -53,7 +54,7 @@ mod tests {
             (json!({"finalizers": ["other"]}), json!(["other", "f"])),
         ];
         for (mut metadata, expected) in cases {
-            add_finalizer(&mut metadata, "f");
+            add_finalizer(ObjectMeta::of_mut(&mut metadata), "f");
             assert_eq!(metadata["finalizers"], expected);
         }
     }

@@ -1,7 +1,7 @@
 //! The TaintNodesByCondition plugin taints new nodes as not ready, so that no pods are scheduled on them before they
 //! report readiness.
 
-use kuorum_kinds::value as json;
+use kuorum_schema::api::core_v1::{Node, NodeSpec, Taint};
 use kuorum_schema::{Value, json};
 
 use super::{AdmissionFuture, Plugin, Review};
@@ -23,16 +23,16 @@ impl Plugin for TaintNodesByCondition {
         _old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
         if review.creates("", "Node") {
-            add_not_ready_taint(json::child(object?, "spec")?);
+            add_not_ready_taint(Node::of_mut(object?).spec_mut().or_insert());
         }
         None
     }
 }
 
-fn add_not_ready_taint(spec: &mut Value) {
-    let is_not_ready = |t: &Value| json::text(t, "key") == NOT_READY && json::text(t, "effect") == EFFECT;
-    if !json::items(spec, "taints").iter().any(is_not_ready) {
-        super::append(spec, "taints", json!({"key": NOT_READY, "effect": EFFECT}));
+fn add_not_ready_taint(spec: &mut NodeSpec) {
+    let is_not_ready = |t: &Taint| t.key() == NOT_READY && t.effect() == EFFECT;
+    if !spec.taints().iter().any(is_not_ready) {
+        spec.taints_mut().push(json!({"key": NOT_READY, "effect": EFFECT}));
     }
 }
 
@@ -52,7 +52,7 @@ mod tests {
             ),
         ];
         for (mut spec, expected) in cases {
-            add_not_ready_taint(&mut spec);
+            add_not_ready_taint(NodeSpec::of_mut(&mut spec));
             assert_eq!(spec["taints"], expected);
         }
     }

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::Toleration;
 
 /// The longest list that is compared pairwise. A longer list is only deduplicated, which tolerates the same taints.
 const COMPARED_MAX: usize = 256;
@@ -33,25 +34,24 @@ pub fn implies(wide: &Value, narrow: &Value) -> bool {
     if json::equal(wide, narrow) {
         return true;
     }
-    let (wide_key, operator) = (json::text(wide, "key"), json::text(wide, "operator"));
-    if json::text(narrow, "key") != wide_key && !(wide_key.is_empty() && operator == "Exists") {
+    let (wide, narrow) = (Toleration::of(wide), Toleration::of(narrow));
+    let (wide_key, operator) = (wide.key(), wide.operator());
+    if narrow.key() != wide_key && !(wide_key.is_empty() && operator == "Exists") {
         return false;
     }
-    let wide_effect = json::text(wide, "effect");
-    if !wide_effect.is_empty() && json::text(narrow, "effect") != wide_effect {
+    let wide_effect = wide.effect();
+    if !wide_effect.is_empty() && narrow.effect() != wide_effect {
         return false;
     }
     if wide_effect == "NoExecute"
-        && let Some(seconds) = json::int(wide, "tolerationSeconds")
-        && json::int(narrow, "tolerationSeconds").is_none_or(|s| s > seconds)
+        && let Some(seconds) = wide.toleration_seconds()
+        && narrow.toleration_seconds().is_none_or(|s| s > seconds)
     {
         return false;
     }
     match operator {
         "Exists" => true,
-        "" | "Equal" => {
-            json::text(narrow, "operator") == "Equal" && json::text(narrow, "value") == json::text(wide, "value")
-        }
+        "" | "Equal" => narrow.operator() == "Equal" && narrow.value() == wide.value(),
         _ => false,
     }
 }

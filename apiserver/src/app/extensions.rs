@@ -5,8 +5,9 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use kuorum_cache::{Object, Observer};
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::apiregistration_v1::APIService;
+use kuorum_schema::value::ToValue;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -73,25 +74,28 @@ impl Extensions {
 
     fn parse_api_service(&self, object: &Object) -> Option<Arc<Extension>> {
         let (name, object) = (object.name(), object.value());
-        let spec = object.get("spec").filter(|spec| spec["service"].is_object())?;
+        let spec = APIService::of(&object).spec();
         // Proxying this group would make it impossible to delete the APIService again.
-        if spec["group"] == "apiregistration.k8s.io" {
+        if !spec.service().is_object() || spec.group() == "apiregistration.k8s.io" {
             return None;
         }
-        let existing = self.all.load().iter().find(|existing| existing.name == name && existing.spec == *spec).cloned();
+        let existing =
+            self.all.load().iter().find(|existing| existing.name == name && existing.spec == **spec).cloned();
         let extension = existing.unwrap_or_else(|| {
             Arc::new(Extension {
                 name: name.to_owned(),
-                spec: spec.clone(),
+                spec: spec.to_value(),
                 available: AtomicBool::new(false),
                 waiting: Semaphore::new(WAITING_MAX),
                 client: OnceLock::new(),
                 documents: ArcSwap::from_pointee(ExtensionDocuments::empty(spec)),
             })
         });
-        let available = json::items(&object, "status.conditions")
+        let available = APIService::of(&object)
+            .status()
+            .conditions()
             .iter()
-            .any(|condition| condition["type"] == "Available" && condition["status"] == "True");
+            .any(|condition| condition.r#type() == "Available" && condition.status() == "True");
         extension.available.store(available, Ordering::Relaxed);
         Some(extension)
     }

@@ -12,6 +12,8 @@ use kuorum_auth::authz::node::{Graph, PodReferences, Referenced, VolumeReference
 use kuorum_auth::authz::rbac::{GROUP, Kind, Rbac};
 use kuorum_cache::{Object, Observer, Resource};
 use kuorum_schema::Value;
+use kuorum_schema::api::resource_v1::ResourceSlice;
+use kuorum_schema::api::storage_v1::VolumeAttachment;
 
 use super::User;
 use super::auth_metrics::{AuthorizationMetrics, record_reload};
@@ -195,7 +197,6 @@ impl GraphObserver {
 
     fn put(&self, object: &Object) {
         let value = decode(object);
-        let node = |path: &str| value.pointer(path).and_then(Value::as_str).unwrap_or_default();
         match self.source {
             GraphSource::Pods => {
                 let references = PodReferences::from_pod(&value);
@@ -206,9 +207,17 @@ impl GraphObserver {
                 None => self.graph.remove_volume(object.name()),
             },
             GraphSource::Attachments => {
-                self.graph.put_direct(Referenced::Attachment, object.name(), node("/spec/nodeName"));
+                self.graph.put_direct(
+                    Referenced::Attachment,
+                    object.name(),
+                    VolumeAttachment::of(&value).spec().node_name(),
+                );
             }
-            GraphSource::Slices => self.graph.put_direct(Referenced::Slice, object.name(), node("/spec/nodeName")),
+            GraphSource::Slices => self.graph.put_direct(
+                Referenced::Slice,
+                object.name(),
+                ResourceSlice::of(&value).spec().node_name().unwrap_or_default(),
+            ),
         }
     }
 }

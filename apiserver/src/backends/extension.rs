@@ -5,9 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{ACCEPT, HOST, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
-use kuorum_kinds::value as json;
 use kuorum_outbound::{Client, Endpoint, Kubeconfig, Route};
 use kuorum_request::user::MASTERS;
+use kuorum_schema::api::apiregistration_v1::APIServiceSpec;
 
 use super::proxy;
 use super::service::ServiceRef;
@@ -83,13 +83,14 @@ impl From<String> for CallError {
 
 /// Returns the client and the current address of an extension API server.
 pub fn resolve<'a>(app: &App, extension: &'a Extension) -> Result<ExtensionEndpoint<'a>, String> {
-    let service = ServiceRef::from_value(&extension.spec["service"]);
+    let spec = APIServiceSpec::of(&extension.spec);
+    let service = ServiceRef::from_value(spec.service());
     let client = extension.client.get_or_init(|| {
         let settings = Kubeconfig {
             server: format!("https://{}", service.host()),
             tls_server_name: Some(service.host()),
-            certificate_authority: ca_bundle(&extension.spec),
-            insecure_skip_tls_verify: json::flag(&extension.spec, "insecureSkipTLSVerify"),
+            certificate_authority: ca_bundle(spec.ca_bundle()),
+            insecure_skip_tls_verify: spec.insecure_skip_tls_verify(),
             client_certificate: app.config.backends.proxy_identity(),
             ..Kubeconfig::default()
         };

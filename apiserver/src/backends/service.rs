@@ -1,7 +1,9 @@
 //! Resolves a Service reference to an address.
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::admissionregistration_v1::ServiceReference;
+use kuorum_schema::api::core_v1::Service;
+use kuorum_schema::api::discovery_v1::EndpointSlice;
 use rand::seq::SliceRandom;
 
 use crate::app::App;
@@ -18,10 +20,11 @@ pub struct ServiceRef {
 
 impl ServiceRef {
     pub fn from_value(reference: &Value) -> Self {
+        let reference = ServiceReference::of(reference);
         ServiceRef {
-            namespace: json::text(reference, "namespace").to_owned(),
-            name: json::text(reference, "name").to_owned(),
-            port: json::int(reference, "port").and_then(|port| port.try_into().ok()).unwrap_or(443),
+            namespace: reference.namespace().to_owned(),
+            name: reference.name().to_owned(),
+            port: reference.port().and_then(|port| port.try_into().ok()).unwrap_or(443),
         }
     }
 
@@ -36,9 +39,8 @@ impl ServiceRef {
 
     /// Returns the name of the referenced port in `service`.
     pub fn port_name<'a>(&self, service: &'a Value) -> Option<&'a str> {
-        let port =
-            json::items(service, "spec.ports").iter().find(|port| json::int(port, "port") == Some(self.port.into()))?;
-        Some(json::text(port, "name"))
+        let port = Service::of(service).spec().ports().iter().find(|port| port.port() == i64::from(self.port))?;
+        Some(port.name())
     }
 
     pub fn slices(&self, app: &App) -> Vec<Value> {
@@ -57,11 +59,11 @@ impl ServiceRef {
     pub fn addresses(&self, app: &App) -> Result<Vec<String>, String> {
         let ServiceRef { name, port, .. } = self;
         let service = self.service(app).ok_or_else(|| format!("service {name:?} not found"))?;
-        if json::text(&service, "spec.type") == "ExternalName" {
-            return Ok(vec![host_port(json::text(&service, "spec.externalName"), port)]);
+        let spec = Service::of(&service).spec();
+        if spec.r#type() == "ExternalName" {
+            return Ok(vec![host_port(spec.external_name(), port)]);
         }
-        let (to_endpoints, cluster_ip) =
-            (app.config.backends.enable_aggregator_routing, json::text(&service, "spec.clusterIP"));
+        let (to_endpoints, cluster_ip) = (app.config.backends.enable_aggregator_routing, spec.cluster_ip());
         if !to_endpoints && cluster_ip == "None" {
             return Err("cannot route to service with ClusterIP \"None\"".to_owned());
         }
@@ -79,13 +81,11 @@ impl ServiceRef {
 /// Returns the `host:port` of every ready endpoint that has the named port.
 pub fn ready_endpoints(slices: &[Value], port_name: &str) -> Vec<String> {
     let mut addresses = Vec::new();
-    for slice in slices {
-        let port = json::items(slice, "ports").iter().find(|port| json::text(port, "name") == port_name);
-        let Some(port) = port.and_then(|port| json::int(port, "port")) else { continue };
-        let ready =
-            json::items(slice, "endpoints").iter().filter(|endpoint| *json::get(endpoint, "conditions.ready") != false);
-        addresses
-            .extend(ready.filter_map(|endpoint| endpoint["addresses"][0].as_str()).map(|host| host_port(host, port)));
+    for slice in slices.iter().map(EndpointSlice::of) {
+        let port = slice.ports().iter().find(|port| port.name().unwrap_or_default() == port_name);
+        let Some(port) = port.and_then(|port| port.port()) else { continue };
+        let ready = slice.endpoints().iter().filter(|endpoint| endpoint.conditions().ready() != Some(false));
+        addresses.extend(ready.filter_map(|endpoint| endpoint.addresses().first()).map(|host| host_port(host, port)));
     }
     addresses
 }

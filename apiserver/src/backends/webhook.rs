@@ -5,9 +5,10 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::Uri;
-use kuorum_kinds::value as json;
 use kuorum_outbound::{CallError, Client, Endpoint, HostCredentials, Kubeconfig, Pem, Protocols, Route};
 use kuorum_schema::Value;
+use kuorum_schema::api::admissionregistration_v1::WebhookClientConfig;
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::names::ip::is_loopback_host;
 
 use super::service::ServiceRef;
@@ -40,19 +41,21 @@ impl From<String> for WebhookCallError {
 
 impl Webhook {
     pub fn new(client_config: &Value, users: &HostCredentials) -> Result<Self, String> {
-        let service = client_config.get("service").filter(|service| service.is_object()).map(ServiceRef::from_value);
+        let client_config = WebhookClientConfig::of(client_config);
+        let service = client_config.service().present().map(|service| ServiceRef::from_value(service));
         let server = match &service {
             Some(service) => {
-                format!("https://{}:{}{}", service.host(), service.port, json::text(client_config, "service.path"))
+                let path = client_config.service().path().unwrap_or_default();
+                format!("https://{}:{}{path}", service.host(), service.port)
             }
-            None => json::text(client_config, "url").to_owned(),
+            None => client_config.url().unwrap_or_default().to_owned(),
         };
         let url: Uri = server.parse().map_err(|message| format!("unparsable URL: {message}"))?;
         let credentials = users.for_host(url.host().unwrap_or_default(), url.port_u16().unwrap_or(443));
         let settings = Kubeconfig {
             server,
             tls_server_name: service.as_ref().map(ServiceRef::host),
-            certificate_authority: ca_bundle(client_config),
+            certificate_authority: ca_bundle(client_config.ca_bundle()),
             ..credentials
         };
         // As in kube-apiserver, calls use HTTP/1.1 unless the server is local, so that they spread over its replicas.
@@ -85,9 +88,8 @@ impl Webhook {
 }
 
 /// Decodes `caBundle`. `None` means that the system roots are used.
-pub fn ca_bundle(settings: &Value) -> Option<Pem> {
-    let text = Some(json::text(settings, "caBundle")).filter(|text| !text.is_empty())?;
-    Some(Pem::Text(STANDARD.decode(text).unwrap_or_default()))
+pub fn ca_bundle(encoded: &str) -> Option<Pem> {
+    (!encoded.is_empty()).then(|| Pem::Text(STANDARD.decode(encoded).unwrap_or_default()))
 }
 
 pub fn client_error(error: kuorum_outbound::TrustError) -> String {
@@ -106,6 +108,7 @@ pub fn review_version(listed: &[Value]) -> Option<&'static str> {
 
 /// Formats an object's GroupVersionKind as Go does: `apps/v1, Kind=Deployment`.
 pub fn format_gvk(object: &Value) -> String {
-    let (group, version) = group_version(json::text(object, "apiVersion")).unwrap_or_default();
-    format!("{group}/{version}, Kind={}", json::text(object, "kind"))
+    let object = PartialObjectMetadata::of(object);
+    let (group, version) = group_version(object.api_version()).unwrap_or_default();
+    format!("{group}/{version}, Kind={}", object.kind())
 }

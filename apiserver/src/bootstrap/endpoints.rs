@@ -7,11 +7,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use kuorum_cache::{ResourceSpec, Txn, value};
-use kuorum_kinds::value as json;
+use kuorum_schema::api::core_v1::{Endpoints, Service, ServicePort};
+use kuorum_schema::api::discovery_v1::EndpointSlice;
+use kuorum_schema::value::Name;
 use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
 use super::{advertise_address, ensure};
+use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::app::App;
 use crate::loopback::{Client, LoopbackError};
 use crate::objects::store_error;
@@ -140,7 +143,7 @@ async fn publish(client: &Client, front_ends: &FrontEnds) -> Result<(), Reconcil
         },
         "subsets": front_ends.subsets(),
     });
-    ensure_matches(client, ENDPOINTS, &endpoints, &["subsets"]).await?;
+    ensure_matches(client, ENDPOINTS, &endpoints, &[Endpoints::SUBSETS]).await?;
     let slice = json!({
         "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
         "metadata": {
@@ -150,18 +153,18 @@ async fn publish(client: &Client, front_ends: &FrontEnds) -> Result<(), Reconcil
         "endpoints": front_ends.endpoints(),
         "ports": front_ends.ports(),
     });
-    ensure_matches(client, SLICES, &slice, &["endpoints", "ports"]).await
+    ensure_matches(client, SLICES, &slice, &[EndpointSlice::ENDPOINTS, EndpointSlice::PORTS]).await
 }
 
 /// Creates the object named `kubernetes`, or repairs its labels and the given fields.
-async fn ensure_matches(client: &Client, path: &str, desired: &Value, fields: &[&str]) -> Result<(), ReconcileError> {
+async fn ensure_matches(client: &Client, path: &str, desired: &Value, fields: &[Name]) -> Result<(), ReconcileError> {
     if ensure(client, path, "kubernetes", desired).await? {
         return Ok(());
     }
     let path = format!("{path}/kubernetes");
     let current = client.get(&path).await?;
     // A slice's `addressType` is immutable. Delete the slice; the next reconciliation recreates it.
-    if json::text(&current, "addressType") != json::text(desired, "addressType") {
+    if EndpointSlice::of(&current).address_type() != EndpointSlice::of(desired).address_type() {
         client.delete(&path).await?;
         return Ok(());
     }
@@ -172,14 +175,13 @@ async fn ensure_matches(client: &Client, path: &str, desired: &Value, fields: &[
 }
 
 /// Returns the object with the desired fields and labels, or `None` if it already has them.
-fn repaired(current: &Value, desired: &Value, fields: &[&str]) -> Option<Value> {
+fn repaired(current: &Value, desired: &Value, fields: &[Name]) -> Option<Value> {
     let mut object = current.clone();
     for field in fields {
         object[*field] = desired[*field].clone();
     }
-    let labels = json::entries(desired, "metadata.labels").map(|(key, value)| (key.to_owned(), value.clone()));
-    if let Some(current_labels) = json::child(&mut object, "metadata").and_then(|meta| json::child(meta, "labels")) {
-        labels.for_each(|(key, value)| json::set(current_labels, &key, value));
+    for (key, value) in metadata_of(desired).labels().iter() {
+        metadata_of_mut(&mut object).labels_mut().insert(key, value);
     }
     (object != *current).then_some(object)
 }
@@ -211,13 +213,15 @@ fn repaired_service(current: &Value, ports: &Value) -> Option<Value> {
     // Without a selector, `targetPort` has no effect. kube-apiserver never updates it either, so an imported Service
     // stays as it was on any --secure-port.
     let mut accepted = ports.clone();
-    accepted[0]["targetPort"] = current["spec"]["ports"][0]["targetPort"].clone();
-    if json::text(current, "spec.type") == "ClusterIP" && current["spec"]["ports"] == accepted {
+    let spec = Service::of(current).spec();
+    accepted[0][ServicePort::TARGET_PORT] = spec.ports().raw()[0][ServicePort::TARGET_PORT].clone();
+    if spec.r#type() == "ClusterIP" && *spec.ports().raw() == accepted {
         return None;
     }
     let mut object = current.clone();
-    object["spec"]["type"] = "ClusterIP".into();
-    object["spec"]["ports"] = ports.clone();
+    let spec = Service::of_mut(&mut object).spec_mut().or_insert();
+    spec.type_mut().set("ClusterIP");
+    spec.ports_mut().set(ports.clone());
     Some(object)
 }
 
@@ -254,10 +258,10 @@ mod tests {
     fn only_drifted_objects_are_repaired() {
         let desired = json!({"metadata": {"labels": {"a": "1"}}, "subsets": [1]});
         let mut object = json!({"metadata": {"name": "kubernetes", "labels": {"a": "1", "own": "x"}}, "subsets": [1]});
-        assert_eq!(repaired(&object, &desired, &["subsets"]), None);
+        assert_eq!(repaired(&object, &desired, &[Endpoints::SUBSETS]), None);
         object["subsets"] = json!([1, 2]);
         object["metadata"]["labels"]["a"] = "2".into();
-        let repaired = repaired(&object, &desired, &["subsets"]).unwrap();
+        let repaired = repaired(&object, &desired, &[Endpoints::SUBSETS]).unwrap();
         assert_eq!(repaired["subsets"], json!([1]));
         assert_eq!(repaired["metadata"]["labels"], json!({"a": "1", "own": "x"}));
 

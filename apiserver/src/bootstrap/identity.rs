@@ -5,11 +5,14 @@ use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use kuorum_kinds::value as json;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::coordination_v1::Lease;
 use kuorum_schema::time::Timestamp;
+use kuorum_schema::value::name::ITEMS;
 use kuorum_schema::{Value, json};
 
 use super::{advertise_address, ensure};
+use crate::accessors::metadata_of_mut;
 use crate::app::{ADDRESS_ANNOTATION, App, IDENTITY_LABEL, READINESS_ANNOTATION};
 use crate::clock::unix_now;
 use crate::handlers::health;
@@ -54,7 +57,7 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Loopback
     if !ensure(client, LEASES, &name, &lease).await? {
         let path = format!("{LEASES}/{name}");
         let mut current = client.get(&path).await?;
-        current["spec"] = spec;
+        Lease::of_mut(&mut current).spec_mut().set(spec);
         annotate(&mut current, &annotations);
         client.put(&path, &current).await?;
     }
@@ -65,8 +68,8 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Loopback
 }
 
 fn annotate(lease: &mut Value, annotations: &[(&str, String)]) {
-    if let Some(current) = json::child(lease, "metadata").and_then(|metadata| json::child(metadata, "annotations")) {
-        annotations.iter().for_each(|(key, value)| json::set(current, key, value.as_str()));
+    for (key, value) in annotations {
+        metadata_of_mut(lease).annotations_mut().insert(*key, value.as_str());
     }
 }
 
@@ -96,8 +99,8 @@ pub async fn readiness_changed(app: &App, published: &str) {
 
 async fn delete_expired(client: &Client, now: i64) -> Result<(), LoopbackError> {
     let list = client.get(&format!("{LEASES}?labelSelector={IDENTITY_LABEL}%3Dkube-apiserver")).await?;
-    for lease in json::items(&list, "items").iter().filter(|lease| is_expired(lease, now)) {
-        let name = json::text(lease, "metadata.name");
+    for lease in Items::<&Lease>::of(&list[ITEMS]).iter().filter(|lease| is_expired(lease, now)) {
+        let name = lease.metadata().name();
         match client.delete(&format!("{LEASES}/{name}")).await {
             Ok(_) => tracing::info!(lease = name, "deleted expired API server identity Lease"),
             // Another front-end deleted it first.
@@ -109,9 +112,9 @@ async fn delete_expired(client: &Client, now: i64) -> Result<(), LoopbackError> 
 }
 
 /// Whether a Lease has expired. A Lease that was never renewed counts as expired.
-fn is_expired(lease: &Value, now: i64) -> bool {
-    let duration = json::int(lease, "spec.leaseDurationSeconds").unwrap_or(0);
-    match Timestamp::parse(json::text(lease, "spec.renewTime")) {
+fn is_expired(lease: &Lease, now: i64) -> bool {
+    let duration = lease.spec().lease_duration_seconds().unwrap_or(0);
+    match Timestamp::parse(lease.spec().renew_time().unwrap_or_default()) {
         Ok(renewed) => renewed.seconds.saturating_add(duration) < now,
         Err(_) => true,
     }
@@ -136,9 +139,9 @@ mod tests {
         let lease = |time: &str| json!({"spec": {"leaseDurationSeconds": 3600, "renewTime": time}});
         let renewed = Timestamp::parse("2026-01-01T00:00:00.000000Z").unwrap().seconds;
         let hourly = lease("2026-01-01T00:00:00.000000Z");
-        assert!(!is_expired(&hourly, renewed + 3600));
-        assert!(is_expired(&hourly, renewed + 3601));
-        assert!(is_expired(&lease(""), renewed));
-        assert!(is_expired(&json!({}), renewed));
+        assert!(!is_expired(Lease::of(&hourly), renewed + 3600));
+        assert!(is_expired(Lease::of(&hourly), renewed + 3601));
+        assert!(is_expired(Lease::of(&lease("")), renewed));
+        assert!(is_expired(Lease::of(&json!({})), renewed));
     }
 }

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use kuorum_cache::Object;
 use kuorum_kinds::builtin::core_v1::service::allocations;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::networking_v1::IPAddress;
+use kuorum_schema::value::ToValue;
 
+use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::controllers::ControllerError;
 use crate::controllers::queue::Queue;
@@ -50,9 +52,9 @@ async fn restore(app: &App, client: &Client, deleted: &str) -> Result<(), Contro
     if !is_in_use(app, &deleted).await? {
         return Ok(());
     }
-    let name = json::text(&deleted, "metadata.name");
+    let name = metadata_of(&deleted).name();
     let Ok(address) = name.parse() else { return Ok(()) };
-    let object = allocations::ip_address_object(address, json::get(&deleted, "spec.parentRef").clone());
+    let object = allocations::ip_address_object(address, IPAddress::of(&deleted).spec().parent_ref().to_value());
     match client.post(PATH, &object).await {
         Ok(_) => tracing::info!(address = name, "IPAddress of a live Service was deleted; recreated it"),
         Err(error) if error.code == 409 => return Ok(()),
@@ -69,16 +71,14 @@ async fn restore(app: &App, client: &Client, deleted: &str) -> Result<(), Contro
 async fn is_in_use(app: &App, object: &Value) -> Result<bool, ApiError> {
     // A Service and its IPAddress are deleted in one transaction, but their caches are updated one after the other.
     fence(app, tokio::time::Instant::now() + FENCE_TIMEOUT).await?;
-    let parent = json::get(object, "spec.parentRef");
-    if json::text(parent, "resource") != "services" || !json::text(parent, "group").is_empty() {
+    let parent = IPAddress::of(object).spec().parent_ref();
+    if parent.resource() != "services" || !parent.group().is_empty() {
         return Ok(false);
     }
     let (_, services) = app.resource_named("", "v1", "services")?;
-    let Some(service) = services.get(json::text(parent, "namespace"), json::text(parent, "name")) else {
+    let Some(service) = services.get(parent.namespace(), parent.name()) else {
         return Ok(false);
     };
     let service: Value = serde_json::from_slice(service.json()).map_err(ApiError::internal)?;
-    Ok(json::text(object, "metadata.name")
-        .parse()
-        .is_ok_and(|address| allocations::cluster_ips(&service).contains(&address)))
+    Ok(metadata_of(object).name().parse().is_ok_and(|address| allocations::cluster_ips(&service).contains(&address)))
 }

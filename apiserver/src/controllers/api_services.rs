@@ -9,11 +9,13 @@ use std::time::Duration;
 
 use kuorum_cache::Resource;
 use kuorum_kinds::custom::{GROUP_PRIORITY, VERSION_PRIORITY};
-use kuorum_kinds::value::{get, items, set, text};
+use kuorum_schema::api::apiregistration_v1::{APIService, APIServiceSpec};
+use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
 use super::queue::Queue;
+use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::clock::now;
 use crate::custom;
@@ -62,7 +64,7 @@ async fn create(
 ) -> Result<(), LoopbackError> {
     let mut spec = json!({"version": version, "groupPriorityMinimum": priorities.0, "versionPriority": priorities.1});
     if !group.is_empty() {
-        set(&mut spec, "group", group);
+        APIServiceSpec::of_mut(&mut spec).group_mut().set(group);
     }
     let object = json!({
         "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService",
@@ -128,7 +130,7 @@ impl ApiServices<'_> {
         };
         let service = object.value();
         let path = format!("{PATH}/{}", escape_segment(name));
-        let managed = get(&service, "metadata.labels").get(AUTOMANAGED_LABEL).and_then(Value::as_str);
+        let managed = metadata_of(&service).labels().get(AUTOMANAGED_LABEL);
         if managed == Some("true") && !self.is_custom(name) {
             // Another front-end may have created it for a CRD that this one has not loaded yet.
             custom::catch_up(self.app, Instant::now() + CATCH_UP_TIMEOUT).await?;
@@ -139,7 +141,7 @@ impl ApiServices<'_> {
                 };
             }
         }
-        if !get(&service, "spec.service").is_object() {
+        if !APIService::of(&service).spec().service().is_object() {
             let message = "Local APIServices are always available".to_owned();
             update_availability(&self.client, service, Availability { status: "True", reason: "Local", message })
                 .await?;
@@ -163,20 +165,18 @@ pub async fn update_availability(
     availability: Availability,
 ) -> Result<(), LoopbackError> {
     let Availability { status, reason, message } = availability;
-    let current = items(&service, "status.conditions").iter().find(|c| text(c, "type") == "Available");
-    let same = |key: &str, value: &str| current.is_some_and(|current| text(current, key) == value);
-    if same("status", status) && same("reason", reason) && same("message", &message) {
+    let conditions = APIService::of(&service).status().conditions();
+    let current = conditions.iter().find(|c| c.r#type() == "Available").filter(|current| current.status() == status);
+    if current.is_some_and(|current| current.reason() == reason && current.message() == message) {
         return Ok(());
     }
-    let since = match current {
-        Some(current) if same("status", status) => text(current, "lastTransitionTime").to_owned(),
-        _ => now(),
-    };
+    let since = current.map_or_else(now, |current| current.last_transition_time().to_owned());
     let condition = json!({"type": "Available", "status": status, "reason": reason, "message": message,
         "lastTransitionTime": since});
-    let others = items(&service, "status.conditions").iter().filter(|c| text(c, "type") != "Available").cloned();
-    service["status"] = json!({"conditions": others.chain([condition]).collect::<Vec<Value>>()});
-    client.put(&format!("{PATH}/{}/status", escape_segment(text(&service, "metadata.name"))), &service).await.map(drop)
+    let others = conditions.iter().filter(|c| c.r#type() != "Available").map(ToValue::to_value);
+    let conditions: Value = others.chain([condition]).collect();
+    APIService::of_mut(&mut service).status_mut().or_insert().conditions_mut().set(conditions);
+    client.put(&format!("{PATH}/{}/status", escape_segment(metadata_of(&service).name())), &service).await.map(drop)
 }
 
 /// The content of the `Available` condition.

@@ -12,10 +12,12 @@ use kuorum_auth::authz::rbac::GROUP;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::rbac_v1::ClusterRole;
 use kuorum_schema::selector::Selector;
 
 use super::Controller;
 use super::queue::Queue;
+use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::app::App;
 use crate::loopback::{Client, LoopbackError};
 use crate::request::query::escape_segment;
@@ -73,22 +75,20 @@ impl ClusterRoleAggregationController {
 }
 
 async fn update_role(client: &Client, role: &mut Value) -> Result<(), LoopbackError> {
-    let name = escape_segment(json::text(role, "metadata.name"));
+    let name = escape_segment(metadata_of(role).name());
     let path = format!("/apis/{GROUP}/v1/clusterroles/{name}?fieldManager={FIELD_MANAGER}");
-    if let Some(meta) = json::existing(role, "metadata") {
-        json::remove(meta, "managedFields");
-    }
+    metadata_of_mut(role).managed_fields_mut().remove();
     client.put(&path, role).await.map(drop)
 }
 
 /// Returns the aggregated roles whose rules are out of date, with their rules updated.
 fn outdated_roles(all: &[Value]) -> Vec<Value> {
-    let aggregating = all.iter().filter(|role| json::get(role, "aggregationRule").is_object());
+    let aggregating = all.iter().filter(|role| ClusterRole::of(role).aggregation_rule().is_object());
     let changed = |role: &Value| {
         let rules = aggregated_rules(role, all);
-        (!same_rules(json::items(role, "rules"), &rules)).then(|| {
+        (!same_rules(ClusterRole::of(role).rules().as_slice(), &rules)).then(|| {
             let mut role = role.clone();
-            json::set(&mut role, "rules", rules);
+            ClusterRole::of_mut(&mut role).rules_mut().set(rules);
             role
         })
     };
@@ -99,12 +99,12 @@ fn outdated_roles(all: &[Value]) -> Vec<Value> {
 fn aggregated_rules(role: &Value, all: &[Value]) -> Vec<Value> {
     let mut rules: Vec<Value> = Vec::new();
     let mut seen = HashSet::new();
-    for selector in json::items(role, "aggregationRule.clusterRoleSelectors") {
+    for selector in ClusterRole::of(role).aggregation_rule().cluster_role_selectors() {
         let Ok(selector) = Selector::from_label_selector(selector) else { continue };
-        let selects = |other: &&Value| selector.matches(json::get(other, "metadata.labels"));
-        let is_self = |other: &&Value| json::text(other, "metadata.name") == json::text(role, "metadata.name");
+        let selects = |other: &&Value| selector.matches(metadata_of(other).labels().raw());
+        let is_self = |other: &&Value| metadata_of(other).name() == metadata_of(role).name();
         for other in all.iter().filter(|other| !is_self(other)).filter(selects) {
-            for rule in json::items(other, "rules") {
+            for rule in ClusterRole::of(other).rules().as_slice() {
                 if seen.insert(crate::objects::omit_empty(rule.clone())) {
                     rules.push(rule.clone());
                 }

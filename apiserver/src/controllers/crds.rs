@@ -14,10 +14,12 @@ use kuorum_cache::{Expect, Object, Resource, Txn};
 use kuorum_kinds::custom::conditions;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value::{child, get, items, set, text};
 use kuorum_schema::Value;
+use kuorum_schema::api::apiextensions_v1::CustomResourceDefinition;
+use kuorum_schema::value::ToValue;
 use tokio::time::Instant;
 
+use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::app::App;
 use crate::clock::now;
 use crate::controllers::queue::Queue;
@@ -87,8 +89,7 @@ impl CrdController<'_> {
         let Some(object) = self.resource.get("", name) else { return Ok(true) };
         if object.deleting() {
             let crd = object.value();
-            let has_finalizer =
-                items(&crd, "metadata.finalizers").iter().any(|name| name == conditions::CLEANUP_FINALIZER);
+            let has_finalizer = metadata_of(&crd).finalizers().contains(conditions::CLEANUP_FINALIZER);
             return if has_finalizer { self.finalize(&crd).await } else { Ok(true) };
         }
         if self.names.sync_state(name) != SyncState::Ready {
@@ -96,13 +97,13 @@ impl CrdController<'_> {
             return Ok(true);
         }
         let (mut crd, others, now) = (object.value(), self.names.accepted_in_group(name), now());
-        let before = get(&crd, "status").clone();
+        let before = CustomResourceDefinition::of(&crd).status().to_value();
         // Accept the names and establish the CRD in one write, so that clients never wait in between.
         for _ in 0..STEPS_MAX {
             let Some(status) = conditions::next_status(&crd, others.iter(), &now) else { break };
-            set(&mut crd, "status", status);
+            CustomResourceDefinition::of_mut(&mut crd).status_mut().set(status);
         }
-        if *get(&crd, "status") != before {
+        if **CustomResourceDefinition::of(&crd).status() != before {
             self.client.put(&format!("{PATH}/{}/status", escape_segment(name)), &crd).await?;
         }
         Ok(true)
@@ -113,7 +114,7 @@ impl CrdController<'_> {
         let (app, client) = (self.app, &self.client);
         // A front-end that has just started may not have loaded the CRD yet.
         custom::catch_up(app, Instant::now() + DELETE_TIMEOUT).await?;
-        let name = text(crd, "metadata.name");
+        let name = metadata_of(crd).name();
         // A restore may have undone the deletion meanwhile.
         if !self.resource.get("", name).is_some_and(|current| current.deleting()) {
             return Ok(false);
@@ -121,7 +122,8 @@ impl CrdController<'_> {
         let path = format!("{PATH}/{}/status", escape_segment(name));
         let mut crd = crd.clone();
         let served = app.kinds.load_full();
-        let (group, plural) = (text(&crd, "spec.group"), text(&crd, "spec.names.plural"));
+        let spec = CustomResourceDefinition::of(&crd).spec();
+        let (group, plural) = (spec.group(), spec.names().plural());
         let belongs_to_crd = |kind: &&Arc<Kind>| kind.custom.is_some() && kind.descriptor.plural == plural;
         // The storage version is preferred, because its objects can be deleted without a conversion webhook.
         let kind = served.registry.group(group).and_then(|group| {
@@ -132,12 +134,12 @@ impl CrdController<'_> {
             && !is_built_in(&served.registry, &crd)
         {
             if let Some(status) = conditions::deletion_in_progress_status(&crd, &now()) {
-                set(&mut crd, "status", status);
+                CustomResourceDefinition::of_mut(&mut crd).status_mut().set(status);
                 crd = client.put(&path, &crd).await?;
             }
             if let Err(error) = self.delete_objects(kind).await {
                 if let Some(status) = conditions::deletion_failed_status(&crd, &error.to_string(), &now()) {
-                    set(&mut crd, "status", status);
+                    CustomResourceDefinition::of_mut(&mut crd).status_mut().set(status);
                     client.put(&path, &crd).await?;
                 }
                 return Err(error);
@@ -149,16 +151,15 @@ impl CrdController<'_> {
                 return Ok(false);
             }
         }
-        let remaining: Vec<Value> = items(&crd, "metadata.finalizers")
+        let remaining: Vec<Value> = metadata_of(&crd)
+            .finalizers()
             .iter()
             .filter(|name| *name != conditions::CLEANUP_FINALIZER)
-            .cloned()
+            .map(Value::from)
             .collect();
-        if let Some(meta) = child(&mut crd, "metadata") {
-            set(meta, "finalizers", remaining);
-        }
+        metadata_of_mut(&mut crd).finalizers_mut().set(remaining);
         if let Some(status) = conditions::deletion_completed_status(&crd, &now()) {
-            set(&mut crd, "status", status);
+            CustomResourceDefinition::of_mut(&mut crd).status_mut().set(status);
         }
         client.put(&path, &crd).await?;
         Ok(true)

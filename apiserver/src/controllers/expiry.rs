@@ -11,8 +11,9 @@ use base64::engine::general_purpose::STANDARD;
 use futures_util::future::BoxFuture;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::batch_v1::{Job, JobCondition};
+use kuorum_schema::api::certificates_v1::CertificateSigningRequest;
 use kuorum_schema::time::Timestamp;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
@@ -129,22 +130,23 @@ impl ExpiryController {
     }
 }
 
-fn unix_time_at(object: &Value, path: &str) -> Option<i64> {
-    Timestamp::parse(json::text(object, path)).ok().map(|time| time.seconds)
+fn unix_time(timestamp: &str) -> Option<i64> {
+    Timestamp::parse(timestamp).ok().map(|time| time.seconds)
 }
 
 fn csr_expiry(request: &Value) -> Option<i64> {
-    let conditions = json::items(request, "status.conditions");
+    let request = CertificateSigningRequest::of(request);
+    let conditions = request.status().conditions();
     if conditions.is_empty() {
-        return Some(unix_time_at(request, "metadata.creationTimestamp")? + PENDING_SECONDS);
+        return Some(unix_time(request.metadata().creation_timestamp())? + PENDING_SECONDS);
     }
-    let certificate = json::text(request, "status.certificate");
-    let completed = conditions.iter().filter(|condition| match json::text(condition, "type") {
+    let certificate = request.status().certificate();
+    let completed = conditions.iter().filter(|condition| match condition.r#type() {
         "Approved" => !certificate.is_empty(),
         kind => matches!(kind, "Denied" | "Failed"),
     });
     let expires_at =
-        completed.filter_map(|condition| Some(unix_time_at(condition, "lastUpdateTime")? + COMPLETED_SECONDS));
+        completed.filter_map(|condition| Some(unix_time(condition.last_update_time())? + COMPLETED_SECONDS));
     expires_at.chain(certificate_not_after(certificate)).min()
 }
 
@@ -157,12 +159,12 @@ fn certificate_not_after(certificate: &str) -> Option<i64> {
 }
 
 fn job_expiry(job: &Value) -> Option<i64> {
-    let ttl = json::int(job, "spec.ttlSecondsAfterFinished")?;
-    let is_finished = |condition: &&Value| {
-        matches!(json::text(condition, "type"), "Complete" | "Failed") && json::text(condition, "status") == "True"
-    };
-    let end = json::items(job, "status.conditions").iter().find(is_finished)?;
-    Some(unix_time_at(end, "lastTransitionTime")? + ttl)
+    let job = Job::of(job);
+    let ttl = job.spec().ttl_seconds_after_finished()?;
+    let is_finished =
+        |condition: &&JobCondition| matches!(condition.r#type(), "Complete" | "Failed") && condition.status() == "True";
+    let end = job.status().conditions().iter().find(is_finished)?;
+    Some(unix_time(end.last_transition_time())? + ttl)
 }
 
 #[cfg(test)]

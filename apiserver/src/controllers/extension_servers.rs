@@ -10,7 +10,8 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use http::Method;
 use kuorum_cache::{Object, Resource};
-use kuorum_kinds::value as json;
+use kuorum_schema::api::apiregistration_v1::{APIService, APIServiceSpec};
+use kuorum_schema::api::core_v1::Service;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -60,7 +61,7 @@ pub async fn run(app: Arc<App>) {
                         app: app.clone(),
                         api_services: api_services.clone(),
                         extension: extension.clone(),
-                        service: ServiceRef::from_value(&extension.spec["service"]),
+                        service: ServiceRef::from_value(APIServiceSpec::of(&extension.spec).service()),
                         wake: Notify::new(),
                     });
                     checkers.push((
@@ -127,7 +128,9 @@ impl AvailabilityChecker {
     /// Writes the `Available` condition and returns whether it is now up to date.
     async fn report(&self, availability: Availability) -> bool {
         let object = self.api_services.get("", &self.extension.name).map(|object| object.value());
-        let Some(object) = object.filter(|object| object["spec"] == self.extension.spec) else { return false };
+        let Some(object) = object.filter(|object| object[APIService::SPEC] == self.extension.spec) else {
+            return false;
+        };
         let written = update_availability(&Client::new(self.app.clone()), object, availability).await;
         written.inspect_err(|error| tracing::debug!(%error, "APIService status could not be written; retrying")).is_ok()
     }
@@ -170,7 +173,7 @@ fn check_service(app: &App, reference: &ServiceRef) -> Result<(), Availability> 
     let service = reference
         .service(app)
         .ok_or_else(|| Availability::unavailable("ServiceNotFound", format!("{description} is not present")))?;
-    if json::text(&service, "spec.type") != "ClusterIP" {
+    if Service::of(&service).spec().r#type() != "ClusterIP" {
         return Ok(());
     }
     let no_port = || {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_kinds::value as json;
+use kuorum_schema::api::core_v1::ConfigMap;
 use kuorum_schema::text::to_utf8_bytes;
 use kuorum_schema::{Value, json};
 
@@ -49,17 +50,17 @@ pub async fn reconcile(config: &Config, client: &Client) -> Result<(), LoopbackE
         Err(error) => return Err(error),
     };
     let mut merged: BTreeMap<String, Value> =
-        json::entries(&current, "data").map(|(k, v)| (k.to_owned(), v.clone())).collect();
+        ConfigMap::of(&current).data().iter().map(|(k, v)| (k.to_owned(), v.into())).collect();
     for (key, value) in desired {
         let before = merged.get(&key).and_then(Value::as_str).unwrap_or_default();
         let after = if key.ends_with("-ca-file") { merge_bundles(before, &value) } else { merge_lists(before, &value) };
         merged.insert(key, after.into());
     }
     let merged = json!(merged);
-    if json::equal(&merged, json::get(&current, "data")) {
+    if json::equal(&merged, ConfigMap::of(&current).data().raw()) {
         return Ok(());
     }
-    json::set(&mut current, "data", merged);
+    ConfigMap::of_mut(&mut current).data_mut().set(merged);
     client.put(&path, &current).await.map(drop)
 }
 

@@ -17,6 +17,7 @@ use kuorum_schema::Value;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
+use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::loopback::{Client, LoopbackError};
 use conditions::ConditionWriter;
@@ -140,7 +141,7 @@ fn list(resource: &Resource) -> Vec<Value> {
 /// Parses the objects, skipping invalid ones. Validation normally prevents those from being stored.
 fn parse_all<T>(objects: &[Value], kind: &str, from_json: fn(&Value) -> Result<T, String>) -> Vec<T> {
     let parsed = objects.iter().filter_map(|object| {
-        let name = object["metadata"]["name"].as_str().unwrap_or_default();
+        let name = metadata_of(object).name();
         from_json(object)
             .inspect_err(|reason| tracing::warn!(kind, name, reason, "invalid flow control object; ignoring it"))
             .ok()

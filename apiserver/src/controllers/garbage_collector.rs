@@ -15,11 +15,13 @@ use futures_util::future::{BoxFuture, join_all};
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::meta_v1::{self, ObjectMeta};
+use kuorum_schema::value::Name;
 use kuorum_schema::{Value, json};
 
 use super::queue::Queue;
 use super::{Controller, collection_path};
+use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::controllers::ControllerError;
 use crate::loopback::{Client, LoopbackError};
@@ -211,9 +213,11 @@ impl GarbageCollector {
             |(key, _): &(Arc<str>, bool)| self.find(key).is_some_and(|dependent| dependent.is_finalizing(FOREGROUND));
         if foreground && dependents.iter().any(waits) {
             let mut owners = owner_references(item);
-            owners.iter_mut().for_each(|owner| json::set(owner, "blockOwnerDeletion", false));
-            let Some(changed) = self.patch(item, "ownerReferences", owners).await? else { return Ok(()) };
-            version = json::text(&changed, "metadata.resourceVersion").to_owned();
+            owners
+                .iter_mut()
+                .for_each(|owner| meta_v1::OwnerReference::of_mut(owner).block_owner_deletion_mut().set(false));
+            let Some(changed) = self.patch(item, ObjectMeta::OWNER_REFERENCES, owners).await? else { return Ok(()) };
+            version = metadata_of(&changed).resource_version().to_owned();
         }
         let uid = &item.meta.uid;
         let path = format!("{}?uid={uid}&resourceVersion={version}&propagationPolicy={policy}", path(item));
@@ -252,19 +256,19 @@ impl GarbageCollector {
     async fn remove_owners(&self, item: &GcItem, uids: &[&str]) -> Result<(), ControllerError> {
         let mut owners = owner_references(item);
         let uids: HashSet<&str> = uids.iter().copied().collect();
-        owners.retain(|owner| !uids.contains(json::text(owner, "uid")));
-        self.patch(item, "ownerReferences", owners).await.map(drop)
+        owners.retain(|owner| !uids.contains(meta_v1::OwnerReference::of(owner).uid()));
+        self.patch(item, ObjectMeta::OWNER_REFERENCES, owners).await.map(drop)
     }
 
     /// Removes a finalizer from an object.
     async fn remove_finalizer(&self, item: &GcItem, finalizer: &str) -> Result<(), ControllerError> {
         let remaining = item.meta.finalizers.iter().filter(|name| *name != finalizer);
-        self.patch(item, "finalizers", remaining.map(|name| name.as_str().into()).collect()).await.map(drop)
+        self.patch(item, ObjectMeta::FINALIZERS, remaining.map(|name| name.as_str().into()).collect()).await.map(drop)
     }
 
     /// Replaces a metadata list, conditional on the object's UID and resource version. Returns `None` if the object is
     /// gone.
-    async fn patch(&self, item: &GcItem, list: &str, values: Vec<Value>) -> Result<Option<Value>, ControllerError> {
+    async fn patch(&self, item: &GcItem, list: Name, values: Vec<Value>) -> Result<Option<Value>, ControllerError> {
         let path = format!("{}?fieldManager={FIELD_MANAGER}", path(item));
         let version = item.object.revision().to_string();
         let patch = json!({"metadata": {"uid": item.meta.uid, "resourceVersion": version, list: values}});
@@ -304,7 +308,7 @@ impl GarbageCollector {
 
 fn owner_references(item: &GcItem) -> Vec<Value> {
     let object = item.object.value();
-    json::items(&object, "metadata.ownerReferences").to_vec()
+    metadata_of(&object).owner_references().as_slice().to_vec()
 }
 
 fn path(item: &GcItem) -> String {

@@ -5,8 +5,9 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_kinds::value as json;
+use kuorum_schema::api::coordination_v1::{Lease, LeaseSpec};
 use kuorum_schema::time::Timestamp;
+use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
@@ -84,7 +85,7 @@ impl Election<'_> {
         let mut lease = match self.client.get(&path).await {
             Ok(lease) => lease,
             Err(error) if error.code == 404 => {
-                let spec = spec_held_by(&Value::Null, self.identity, &now);
+                let spec = spec_held_by(LeaseSpec::of(&Value::Null), self.identity, &now);
                 let lease = json!({
                     "apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": NAME}, "spec": spec,
                 });
@@ -92,16 +93,18 @@ impl Election<'_> {
             }
             Err(error) => return Err(error),
         };
-        let spec = json::get(&lease, "spec").clone();
+        let spec = Lease::of(&lease).spec().to_value();
         if observed.as_ref().is_none_or(|observed| observed.spec != spec) {
             *observed = Some(ObservedLease { spec: spec.clone(), observed_at: Instant::now() });
         }
-        let expired = observed.as_ref().is_some_and(|observed| observed.observed_at.elapsed() >= lease_duration(&spec));
-        let holder = json::text(&spec, "holderIdentity");
+        let expired = observed
+            .as_ref()
+            .is_some_and(|observed| observed.observed_at.elapsed() >= lease_duration(LeaseSpec::of(&spec)));
+        let holder = LeaseSpec::of(&spec).holder_identity().unwrap_or_default();
         if !(holder.is_empty() || holder == self.identity || expired) {
             return Ok(false);
         }
-        json::set(&mut lease, "spec", spec_held_by(&spec, self.identity, &now));
+        Lease::of_mut(&mut lease).spec_mut().set(spec_held_by(LeaseSpec::of(&spec), self.identity, &now));
         acquired(self.client.put(&path, &lease).await)
     }
 
@@ -109,13 +112,12 @@ impl Election<'_> {
     async fn release(&self) {
         let path = format!("{LEASES}/{NAME}");
         let Ok(mut lease) = self.client.get(&path).await else { return };
-        if json::text(&lease, "spec.holderIdentity") != self.identity {
+        if Lease::of(&lease).spec().holder_identity().unwrap_or_default() != self.identity {
             return;
         }
-        if let Some(spec) = json::child(&mut lease, "spec") {
-            json::set(spec, "holderIdentity", "");
-            json::set(spec, "leaseDurationSeconds", 1);
-        }
+        let spec = Lease::of_mut(&mut lease).spec_mut().or_insert();
+        spec.holder_identity_mut().set("");
+        spec.lease_duration_seconds_mut().set(1);
         // Best effort: a conflict means that another front-end already holds the lease.
         let _ = self.client.put(&path, &lease).await;
     }
@@ -131,20 +133,20 @@ fn acquired(written: Result<Value, LoopbackError>) -> Result<bool, LoopbackError
 }
 
 /// Returns the duration of a lease.
-fn lease_duration(spec: &Value) -> Duration {
-    let seconds = json::int(spec, "leaseDurationSeconds").and_then(|seconds| u64::try_from(seconds).ok());
+fn lease_duration(spec: &LeaseSpec) -> Duration {
+    let seconds = spec.lease_duration_seconds().and_then(|seconds| u64::try_from(seconds).ok());
     seconds.map_or(LEASE_DURATION, Duration::from_secs)
 }
 
 /// Returns the lease spec with `identity` as its holder.
-fn spec_held_by(before: &Value, identity: &str, now: &str) -> Value {
-    let is_renewal = json::text(before, "holderIdentity") == identity;
-    let transitions = json::int(before, "leaseTransitions").unwrap_or(0);
+fn spec_held_by(before: &LeaseSpec, identity: &str, now: &str) -> Value {
+    let is_renewal = before.holder_identity().unwrap_or_default() == identity;
+    let transitions = before.lease_transitions().unwrap_or(0);
     let first = before.is_null();
     json!({
         "holderIdentity": identity,
         "leaseDurationSeconds": LEASE_DURATION.as_secs(),
-        "acquireTime": if is_renewal { json::get(before, "acquireTime").clone() } else { now.into() },
+        "acquireTime": if is_renewal { before.acquire_time() } else { Some(now) },
         "renewTime": now,
         "leaseTransitions": if is_renewal || first { transitions } else { transitions.saturating_add(1) },
     })
@@ -156,18 +158,18 @@ mod tests {
 
     #[test]
     fn transitions_are_counted() {
-        let first = spec_held_by(&Value::Null, "a", "t1");
+        let first = spec_held_by(LeaseSpec::of(&Value::Null), "a", "t1");
         assert_eq!((&first["leaseTransitions"], &first["acquireTime"]), (&json!(0), &json!("t1")));
-        let renewed = spec_held_by(&first, "a", "t2");
+        let renewed = spec_held_by(LeaseSpec::of(&first), "a", "t2");
         assert_eq!((&renewed["acquireTime"], &renewed["renewTime"]), (&json!("t1"), &json!("t2")));
         assert_eq!(renewed["leaseTransitions"], 0);
-        let taken = spec_held_by(&renewed, "b", "t3");
+        let taken = spec_held_by(LeaseSpec::of(&renewed), "b", "t3");
         assert_eq!((&taken["acquireTime"], &taken["leaseTransitions"]), (&json!("t3"), &json!(1)));
     }
 
     #[test]
     fn a_released_lease_is_short() {
-        assert_eq!(lease_duration(&json!({"leaseDurationSeconds": 1})), Duration::from_secs(1));
-        assert_eq!(lease_duration(&json!({"leaseDurationSeconds": -1})), LEASE_DURATION);
+        assert_eq!(lease_duration(LeaseSpec::of(&json!({"leaseDurationSeconds": 1}))), Duration::from_secs(1));
+        assert_eq!(lease_duration(LeaseSpec::of(&json!({"leaseDurationSeconds": -1}))), LEASE_DURATION);
     }
 }

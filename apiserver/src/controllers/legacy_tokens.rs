@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use kuorum_auth::authn::service_account::LegacyTokenUse;
 use kuorum_auth::authn::service_account::legacy::{LAST_USED_LABEL, format_date};
-use kuorum_kinds::value as json;
 use tokio::sync::mpsc;
 
+use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::app::App;
 use crate::clock::unix_now;
 use crate::loopback::{Client, LoopbackError};
@@ -26,11 +26,9 @@ async fn set_last_used_label(client: &Client, used: &LegacyTokenUse) -> Result<(
     let path = format!("/api/v1/namespaces/{}/secrets/{}", used.namespace, used.name);
     let mut secret = client.get(&path).await?;
     // A different UID means that the Secret was recreated.
-    if json::text(&secret, "metadata.uid") != used.uid {
+    if metadata_of(&secret).uid() != used.uid {
         return Ok(());
     }
-    if let Some(labels) = json::child(&mut secret, "metadata").and_then(|m| json::child(m, "labels")) {
-        json::set(labels, LAST_USED_LABEL, format_date(unix_now()));
-    }
+    metadata_of_mut(&mut secret).labels_mut().insert(LAST_USED_LABEL, format_date(unix_now()));
     client.put(&path, &secret).await.map(drop)
 }

@@ -11,13 +11,13 @@ use futures_util::future::BoxFuture;
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
-use kuorum_schema::Value;
-use kuorum_schema::Verb;
+use kuorum_schema::api::core_v1::Namespace;
+use kuorum_schema::{Value, Verb};
 use tokio::time::Instant;
 
 use super::queue::Queue;
 use super::{Controller, collection_path};
+use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::controllers::ControllerError;
 use crate::custom;
@@ -99,9 +99,9 @@ impl NamespaceController {
             Err(error) if error.code == 404 => return Ok(true),
             Err(error) => return Err(error.into()),
         };
-        let is_kubernetes_finalizer = |finalizer: &&Value| *finalizer == "kubernetes";
-        if !json::is_set(&namespace, "metadata.deletionTimestamp")
-            || !json::items(&namespace, "spec.finalizers").iter().any(|finalizer| is_kubernetes_finalizer(&finalizer))
+
+        if metadata_of(&namespace).deletion_timestamp().is_none()
+            || !Namespace::of(&namespace).spec().finalizers().contains("kubernetes")
         {
             return Ok(true);
         }
@@ -111,14 +111,14 @@ impl NamespaceController {
             self.client.put(&format!("{path}/status"), &namespace).await?;
             return Ok(false);
         }
-        let others: Vec<Value> = json::items(&namespace, "spec.finalizers")
+        let others: Vec<Value> = Namespace::of(&namespace)
+            .spec()
+            .finalizers()
             .iter()
-            .filter(|finalizer| !is_kubernetes_finalizer(finalizer))
-            .cloned()
+            .filter(|finalizer| *finalizer != "kubernetes")
+            .map(Value::from)
             .collect();
-        if let Some(spec) = json::child(&mut namespace, "spec") {
-            json::set(spec, "finalizers", others);
-        }
+        Namespace::of_mut(&mut namespace).spec_mut().or_insert().finalizers_mut().set(others);
         self.client.put(&format!("{path}/finalize"), &namespace).await?;
         tracing::info!(namespace = name, "namespace emptied and finalized");
         Ok(true)

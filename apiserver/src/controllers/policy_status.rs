@@ -12,9 +12,10 @@ use kuorum_kinds::builtin::admissionregistration_v1::variables;
 use kuorum_kinds::descriptor::ResourceDescriptor;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
-use kuorum_kinds::value as json;
-use kuorum_schema::{Node, ScalarKind};
-use kuorum_schema::{Value, json};
+use kuorum_schema::api::admissionregistration_v1::{
+    NamedRuleWithOperations, ValidatingAdmissionPolicy, ValidatingAdmissionPolicySpec, Validation,
+};
+use kuorum_schema::{Node, ScalarKind, Value, json};
 
 use super::queue::Queue;
 use super::{Controller, RETRY_INTERVAL};
@@ -43,14 +44,17 @@ impl PolicyStatusController {
 
     async fn update(&self, name: &str) -> Result<(), LoopbackError> {
         let Some(mut policy) = self.policies.get("", name).map(|policy| policy.value()) else { return Ok(()) };
-        if json::int(&policy, "status.observedGeneration") >= json::int(&policy, "metadata.generation") {
+        let policy = ValidatingAdmissionPolicy::of_mut(&mut policy);
+        let generation = policy.metadata().generation();
+        if policy.status().observed_generation() >= generation {
             return Ok(());
         }
-        policy["status"]["typeChecking"] =
-            json!({"expressionWarnings": warnings(&self.app.kinds.load().registry, &policy["spec"])});
-        policy["status"]["observedGeneration"] = policy["metadata"]["generation"].clone();
+        let warnings = warnings(&self.app.kinds.load().registry, policy.spec());
+        let status = policy.status_mut().or_insert();
+        status.type_checking_mut().or_insert().expression_warnings_mut().set(warnings);
+        status.observed_generation_mut().set(generation);
         let client = Client::for_controller(self.app.clone(), "validatingadmissionpolicy-status-controller");
-        client.put(&format!("{PATH}/{}/status", escape_segment(name)), &policy).await.map(drop)
+        client.put(&format!("{PATH}/{}/status", escape_segment(name)), policy).await.map(drop)
     }
 }
 
@@ -70,10 +74,10 @@ impl Controller for PolicyStatusController {
     }
 }
 
-fn warnings(registry: &Registry, spec: &Value) -> Vec<Value> {
-    let (group, version) = group_version(json::text(spec, "paramKind.apiVersion")).unwrap_or_default();
+fn warnings(registry: &Registry, spec: &ValidatingAdmissionPolicySpec) -> Vec<Value> {
+    let (group, version) = group_version(spec.param_kind().api_version()).unwrap_or_default();
     let params = registry
-        .kind(group, version, json::text(spec, "paramKind.kind"))
+        .kind(group, version, spec.param_kind().kind())
         .and_then(|kind| Some(("params", kind.descriptor.kind, schema_of(kind)?)));
     let mut errors: BTreeMap<(usize, &str), Vec<String>> = BTreeMap::new();
     for kind in matched_kinds(registry, spec) {
@@ -98,32 +102,32 @@ fn warnings(registry: &Registry, spec: &Value) -> Vec<Value> {
 }
 
 /// Returns the type errors, each with its validation index and field.
-fn type_check(spec: &Value, scope: &Scope<'_>) -> Vec<((usize, &'static str), String)> {
+fn type_check(spec: &ValidatingAdmissionPolicySpec, scope: &Scope<'_>) -> Vec<((usize, &'static str), String)> {
     let check = |source: &str, variables: &check::Variables| {
         check::check(source, &Scope { variables: Some(variables), ..*scope })
     };
     let (mut variables, mut errors) = (check::Variables::default(), Vec::new());
-    for variable in json::items(spec, "variables") {
-        let kind = check(json::text(variable, "expression"), &variables).unwrap_or(Type::Dyn);
-        variables.declare(json::text(variable, "name"), kind);
+    for variable in spec.variables() {
+        let kind = check(variable.expression(), &variables).unwrap_or(Type::Dyn);
+        variables.declare(variable.name(), kind);
     }
-    for (index, validation) in json::items(spec, "validations").iter().enumerate() {
-        for field in ["expression", "messageExpression"] {
+    for (index, validation) in spec.validations().iter().enumerate() {
+        for field in [Validation::EXPRESSION, Validation::MESSAGE_EXPRESSION] {
             let error = validation[field].as_str().and_then(|source| check(source, &variables).err());
-            errors.extend(error.map(|message| ((index, field), message)));
+            errors.extend(error.map(|message| ((index, field.as_str()), message)));
         }
     }
     errors
 }
 
 /// Returns the kinds that the rules name without wildcards.
-fn matched_kinds<'a>(registry: &'a Registry, spec: &Value) -> Vec<&'a Arc<Kind>> {
-    let names = |rule: &Value, descriptor: &ResourceDescriptor| {
-        [("apiGroups", descriptor.group), ("apiVersions", descriptor.version), ("resources", descriptor.plural)]
-            .iter()
-            .all(|(key, expected)| json::items(rule, key).iter().any(|name| name == expected))
+fn matched_kinds<'a>(registry: &'a Registry, spec: &ValidatingAdmissionPolicySpec) -> Vec<&'a Arc<Kind>> {
+    let names = |rule: &NamedRuleWithOperations, descriptor: &ResourceDescriptor| {
+        rule.api_groups().contains(descriptor.group)
+            && rule.api_versions().contains(descriptor.version)
+            && rule.resources().contains(descriptor.plural)
     };
-    let rules = json::items(spec, "matchConstraints.resourceRules");
+    let rules = spec.match_constraints().resource_rules();
     let mut kinds: Vec<_> =
         registry.iter().filter(|kind| rules.iter().any(|rule| names(rule, &kind.descriptor))).collect();
     kinds.sort_by_key(|kind| (kind.descriptor.group, kind.descriptor.version, kind.descriptor.kind));

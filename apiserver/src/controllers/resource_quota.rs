@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Scope;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::core_v1::ResourceQuota;
 use kuorum_schema::quantity::{Format, Quantity};
 use kuorum_schema::{Value, json};
 use tokio::time::Instant;
@@ -112,14 +112,14 @@ impl ResourceQuotaController {
             return Err(ControllerError::StaleCache);
         }
         let mut value: Value = serde_json::from_slice(object.json())?;
-        let hard = resource_list::parse(json::get(&value, "spec.hard"));
+        let hard = resource_list::parse(ResourceQuota::of(&value).spec().hard().raw());
         let used = self.calculate_usage(object.namespace(), &hard, &quota::scopes(&value))?;
         let status = json!({"hard": resource_list::to_json(&hard), "used": resource_list::to_json(&used)});
-        let recorded = |list| resource_list::parse(json::get(json::get(&value, "status"), list));
-        if recorded("hard") == hard && recorded("used") == used {
+        let recorded = ResourceQuota::of(&value).status();
+        if resource_list::parse(recorded.hard().raw()) == hard && resource_list::parse(recorded.used().raw()) == used {
             return Ok(());
         }
-        json::set(&mut value, "status", status);
+        ResourceQuota::of_mut(&mut value).status_mut().set(status);
         let (namespace, name) = (escape_segment(object.namespace()), escape_segment(object.name()));
         let path = format!("/api/v1/namespaces/{namespace}/resourcequotas/{name}/status");
         match client.put(&path, &value).await {

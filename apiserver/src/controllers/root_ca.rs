@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use kuorum_cache::Object;
 use kuorum_kinds::value as json;
+use kuorum_schema::api::core_v1::ConfigMap;
 use kuorum_schema::{Value, json};
 
 use super::Controller;
@@ -72,10 +73,10 @@ impl RootCaPublisher {
         };
         let mut current: Value = serde_json::from_slice(cached.json())?;
         let desired = desired_config_map(&ca);
-        if json::equal(json::get(&current, "data"), json::get(&desired, "data")) {
+        if json::equal(ConfigMap::of(&current).data().raw(), ConfigMap::of(&desired).data().raw()) {
             return Ok(());
         }
-        json::set(&mut current, "data", json::get(&desired, "data").clone());
+        ConfigMap::of_mut(&mut current).data_mut().copy_from(&desired);
         client.put(&format!("{path}/{CONFIG_MAP}"), &current).await.map(drop).map_err(ControllerError::from)
     }
 }

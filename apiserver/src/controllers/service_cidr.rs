@@ -11,11 +11,13 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::builtin::core_v1::service::allocations::MANAGED_BY;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::meta_v1::Condition;
+use kuorum_schema::api::networking_v1::ServiceCIDR;
 use kuorum_schema::{Value, json};
 
 use super::Controller;
 use super::queue::Queue;
+use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::clock::now;
 use crate::controllers::ControllerError;
@@ -85,11 +87,11 @@ impl ServiceCidrController {
 
     async fn sync(&self, object: &Object) -> Result<(), ControllerError> {
         let cidr: Value = serde_json::from_slice(object.json())?;
-        let finalizers = json::items(&cidr, "metadata.finalizers");
-        let is_protected = finalizers.iter().any(|finalizer| finalizer == FINALIZER);
+        let finalizers = metadata_of(&cidr).finalizers();
+        let is_protected = finalizers.contains(FINALIZER);
         if !object.deleting() {
             if !is_protected {
-                let with_finalizer: Vec<Value> = finalizers.iter().cloned().chain([FINALIZER.into()]).collect();
+                let with_finalizer = finalizers.iter().chain([FINALIZER]).collect();
                 self.set_finalizers(object, with_finalizer).await?;
             }
             return self
@@ -104,7 +106,7 @@ impl ServiceCidrController {
             let message = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR";
             return self.set_ready_condition(object.name(), &cidr, "False", "Terminating", message).await;
         }
-        self.set_finalizers(object, finalizers.iter().filter(|f| *f != FINALIZER).cloned().collect()).await
+        self.set_finalizers(object, finalizers.iter().filter(|f| *f != FINALIZER).collect()).await
     }
 
     /// Whether a Service has an address that no other ServiceCIDR covers.
@@ -125,7 +127,7 @@ impl ServiceCidrController {
                 .any(|address| covers(&exclusive, address) && !covers(&others, address))
     }
 
-    async fn set_finalizers(&self, cidr: &Object, finalizers: Vec<Value>) -> Result<(), ControllerError> {
+    async fn set_finalizers(&self, cidr: &Object, finalizers: Vec<&str>) -> Result<(), ControllerError> {
         let path = format!("{PATH}/{}?fieldManager={FIELD_MANAGER}", escape_segment(cidr.name()));
         let version = cidr.revision().to_string();
         let patch = json!({"metadata": {"finalizers": finalizers, "resourceVersion": version}});
@@ -141,13 +143,13 @@ impl ServiceCidrController {
         reason: &str,
         message: &str,
     ) -> Result<(), ControllerError> {
-        let ready = json::items(cidr, "status.conditions").iter().find(|c| json::text(c, "type") == "Ready");
-        if ready.is_some_and(|ready| json::text(ready, "status") == status) {
+        let ready = ServiceCIDR::of(cidr).status().conditions().iter().find(|c| c.r#type() == "Ready");
+        if ready.is_some_and(|ready| ready.status() == status) {
             return Ok(());
         }
         let mut condition = json!({"type": "Ready", "status": status, "message": message, "lastTransitionTime": now()});
         if !reason.is_empty() {
-            json::set(&mut condition, "reason", reason);
+            Condition::of_mut(&mut condition).reason_mut().set(reason);
         }
         let applied = json!({
             "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": name},
@@ -159,7 +161,7 @@ impl ServiceCidrController {
 }
 
 fn ranges(cidr: &Value) -> Vec<IpRange> {
-    json::items(cidr, "spec.cidrs").iter().filter_map(|text| IpRange::parse(text.as_str()?).ok()).collect()
+    ServiceCIDR::of(cidr).spec().cidrs().iter().filter_map(|text| IpRange::parse(text).ok()).collect()
 }
 
 /// Treats 404 and 409 as success, because a concurrent change has already queued another sync.

@@ -13,11 +13,13 @@ use futures_util::future::BoxFuture;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod, Volume};
 use kuorum_schema::{Value, json};
 
 use super::queue::Queue;
 use super::{Controller, collection_path};
+use crate::accessors::metadata_of;
+use crate::admission::resource_quota::evaluators::attribute_classes;
 use crate::app::App;
 use crate::controllers::ControllerError;
 use crate::loopback::Client;
@@ -180,8 +182,8 @@ impl ProtectionController {
 
     async fn remove_finalizer(&self, object: &Object) -> Result<(), ControllerError> {
         let value = object.value();
-        let finalizers = json::items(&value, "metadata.finalizers");
-        let others: Vec<Value> = finalizers.iter().filter(|f| *f != self.finalizer).cloned().collect();
+        let finalizers = metadata_of(&value).finalizers();
+        let others: Vec<&str> = finalizers.iter().filter(|f| *f != self.finalizer).collect();
         if others.len() == finalizers.len() {
             return Ok(());
         }
@@ -200,36 +202,32 @@ impl ProtectionController {
 /// Returns the PVCs that a pod uses. An unscheduled pod uses none, because no kubelet starts a pod with a terminating
 /// PVC.
 fn claims_of_pod(pod: &Value) -> Vec<String> {
-    if !json::is_set(pod, "spec.nodeName") {
+    let pod = Pod::of(pod);
+    if pod.spec().node_name().is_empty() {
         return Vec::new();
     }
     // A stopped pod does not hold its ephemeral PVCs, because its own deletion may be waiting for them.
-    let has_stopped = json::int(pod, "metadata.deletionGracePeriodSeconds") == Some(0);
-    let claim = |volume: &Value| {
-        if json::get(volume, "ephemeral").is_object() {
-            let (pod, volume) = (json::text(pod, "metadata.name"), json::text(volume, "name"));
+    let has_stopped = pod.metadata().deletion_grace_period_seconds() == Some(0);
+    let claim = |volume: &Volume| {
+        if volume.ephemeral().is_object() {
+            let (pod, volume) = (pod.metadata().name(), volume.name());
             return (!has_stopped).then(|| format!("{pod}-{volume}"));
         }
-        let name = json::text(volume, "persistentVolumeClaim.claimName");
+        let name = volume.persistent_volume_claim().claim_name();
         (!name.is_empty()).then(|| name.to_owned())
     };
-    json::items(pod, "spec.volumes").iter().filter_map(claim).collect()
+    pod.spec().volumes().iter().filter_map(claim).collect()
 }
 
 fn itself_if_bound(volume: &Value) -> Vec<String> {
-    let is_bound = json::text(volume, "status.phase") == "Bound";
-    if is_bound { vec![json::text(volume, "metadata.name").to_owned()] } else { Vec::new() }
+    let is_bound = PersistentVolume::of(volume).status().phase() == "Bound";
+    if is_bound { vec![metadata_of(volume).name().to_owned()] } else { Vec::new() }
 }
 
 /// Returns the current and desired VolumeAttributesClasses of a PVC or PV.
 fn referenced_classes(object: &Value) -> Vec<String> {
-    let paths = [
-        "spec.volumeAttributesClassName",
-        "status.currentVolumeAttributesClassName",
-        "status.modifyVolumeStatus.targetVolumeAttributesClassName",
-    ];
-    let names = paths.iter().map(|path| json::text(object, path));
-    names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
+    // A volume names its class in the same field of the spec as a claim.
+    attribute_classes(PersistentVolumeClaim::of(object)).into_iter().map(str::to_owned).collect()
 }
 
 #[cfg(test)]

@@ -10,10 +10,12 @@ use kuorum_cache::{Object, ResourceSpec, StoreError};
 use kuorum_kinds::custom::{self, Crd, conditions};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
-use kuorum_kinds::value::{get, is_set, text};
 use kuorum_schema::Value;
+use kuorum_schema::api::apiextensions_v1::CustomResourceDefinition;
+use kuorum_schema::value::ToValue;
 use tokio::time::Instant;
 
+use crate::accessors::metadata_of;
 use crate::app::crds::ChangedCrds;
 use crate::app::{App, ServedKinds, resource_spec};
 use crate::documents::Documents;
@@ -46,7 +48,7 @@ struct ServedCrd {
 #[derive(Clone, PartialEq)]
 struct CrdIdentity {
     uid: String,
-    generation: Value,
+    generation: i64,
     /// After a restore, the same generation can have another spec.
     spec_hash: u64,
     names: Value,
@@ -189,15 +191,15 @@ impl ServedCrd {
             return None;
         }
         let identity = CrdIdentity {
-            uid: text(&crd, "metadata.uid").to_owned(),
-            generation: get(&crd, "metadata.generation").clone(),
-            spec_hash: BuildHasherDefault::<DefaultHasher>::default().hash_one(get(&crd, "spec")),
-            names: get(&crd, "status.acceptedNames").clone(),
+            uid: metadata_of(&crd).uid().to_owned(),
+            generation: metadata_of(&crd).generation(),
+            spec_hash: BuildHasherDefault::<DefaultHasher>::default().hash_one(&crd[CustomResourceDefinition::SPEC]),
+            names: CustomResourceDefinition::of(&crd).status().accepted_names().to_value(),
         };
         let existing = existing.filter(|existing| existing.identity == identity);
         let parsed_crd = existing.as_ref().and_then(ServedCrd::parsed_crd);
         let kinds = custom::build_kinds(&crd, object.shared_json(), parsed_crd);
-        Some(ServedCrd { identity, terminating: is_set(&crd, "metadata.deletionTimestamp"), kinds })
+        Some(ServedCrd { identity, terminating: metadata_of(&crd).deletion_timestamp().is_some(), kinds })
     }
 
     fn parsed_crd(&self) -> Option<Arc<Crd>> {
@@ -207,7 +209,8 @@ impl ServedCrd {
 
 /// Whether a CRD names a built-in resource, which takes precedence.
 pub fn is_built_in(registry: &Registry, crd: &Value) -> bool {
-    let (group, plural) = (text(crd, "spec.group"), text(crd, "spec.names.plural"));
+    let spec = CustomResourceDefinition::of(crd).spec();
+    let (group, plural) = (spec.group(), spec.names().plural());
     let kinds = registry.group(group).into_iter().flat_map(|group| group.kinds());
     kinds.into_iter().any(|kind| kind.custom.is_none() && kind.descriptor.plural == plural)
 }

@@ -7,7 +7,10 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use kuorum_kinds::custom::compare_versions;
 use kuorum_kinds::registry::Registry;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::Entries;
+use kuorum_schema::api::apidiscovery_v2::{APIGroupDiscovery, APIVersionDiscovery};
+use kuorum_schema::api::apiregistration_v1::APIServiceSpec;
+use kuorum_schema::api::meta_v1::APIGroup;
 use kuorum_schema::{Value, json};
 
 use super::compressed::Document;
@@ -31,12 +34,12 @@ pub struct ExtensionDocuments {
 }
 
 impl ExtensionDocuments {
-    pub fn empty(spec: &Value) -> Self {
+    pub fn empty(spec: &APIServiceSpec) -> Self {
         ExtensionDocuments {
-            group: json::text(spec, "group").to_owned(),
-            version: json::text(spec, "version").to_owned(),
-            group_priority: json::int(spec, "groupPriorityMinimum").unwrap_or_default(),
-            version_priority: json::int(spec, "versionPriority").unwrap_or_default(),
+            group: spec.group().to_owned(),
+            version: spec.version().to_owned(),
+            group_priority: spec.group_priority_minimum(),
+            version_priority: spec.version_priority(),
             ..ExtensionDocuments::default()
         }
     }
@@ -86,7 +89,7 @@ impl MergedDocuments {
             let listed: Vec<Value> = groups.iter().map(MergedGroup::to_api_group).collect();
             let group_document = |group: &MergedGroup| {
                 let mut document = group.to_api_group();
-                (document["kind"], document["apiVersion"]) = ("APIGroup".into(), "v1".into());
+                (document[APIGroup::KIND], document[APIGroup::API_VERSION]) = ("APIGroup".into(), "v1".into());
                 (format!("/apis/{}", group.name), encode(&document))
             };
             Discovery {
@@ -111,7 +114,9 @@ impl MergedDocuments {
                     name: local_group.group.name.to_string(),
                     priority: local_group.group.priority.into(),
                     extended: false,
-                    versions: priorities.zip(json::items(&document, "versions").iter().cloned()).collect(),
+                    versions: priorities
+                        .zip(APIGroupDiscovery::of(&document).versions().as_slice().iter().cloned())
+                        .collect(),
                 }
             })
             .collect();
@@ -134,12 +139,15 @@ impl MergedDocuments {
                 self.parts.iter().filter(|part| registry.version_kinds(&part.group, &part.version).next().is_none())
             {
                 let prefix = format!("/apis/{}/{}/", part.group, part.version);
-                for (path, item) in json::entries(&part.v2, "paths").filter(|(path, _)| path.starts_with(&prefix)) {
+                for (path, item) in
+                    Entries::<&Value>::of(&part.v2["paths"]).iter().filter(|(path, _)| path.starts_with(&prefix))
+                {
                     let mut item = item.clone();
                     inline_parameters(&mut item, &part.v2["parameters"]);
                     additions.paths.insert(path.to_owned(), item);
                 }
-                let new = json::entries(&part.v2, "definitions")
+                let new = Entries::<&Value>::of(&part.v2["definitions"])
+                    .iter()
                     .filter(|(name, _)| kuorum_schema::catalog().definition(name).is_none());
                 additions.definitions.extend(new.map(|(name, schema)| (name.to_owned(), schema.clone())));
             }
@@ -155,8 +163,10 @@ impl MergedDocuments {
                     for (path, entry) in part.v3.iter().filter(|(path, _)| part.has_v3(path, local)) {
                         // Clients fetch this URL with their credentials, so the extension API server may only choose
                         // the hash.
-                        let hash =
-                            json::text(entry, "serverRelativeURL").split_once("?hash=").map(|(_, hash)| ("hash", hash));
+                        let hash = entry["serverRelativeURL"]
+                            .as_str()
+                            .and_then(|url| url.split_once("?hash="))
+                            .map(|(_, hash)| ("hash", hash));
                         let url = format!("/openapi/v3/{path}{}", encode_query(hash.into_iter()));
                         index["paths"][path] = json!({"serverRelativeURL": url});
                     }
@@ -175,18 +185,16 @@ impl MergedGroup {
     fn extend(&mut self, part: &ExtensionDocuments) {
         let mut version = json!({"version": part.version, "freshness": if part.current { "Current" } else { "Stale" }});
         if !part.resources.is_empty() {
-            version["resources"] = part.resources.as_slice().into();
+            version[APIVersionDiscovery::RESOURCES] = part.resources.as_slice().into();
         }
-        self.versions.retain(|(_, existing)| existing["version"] != part.version);
+        self.versions.retain(|(_, existing)| name_of(existing) != part.version);
         self.versions.push((part.version_priority, version));
-        self.versions.sort_by(|a, b| {
-            b.0.cmp(&a.0).then_with(|| compare_versions(json::text(&a.1, "version"), json::text(&b.1, "version")))
-        });
+        self.versions.sort_by(|a, b| b.0.cmp(&a.0).then_with(|| compare_versions(name_of(&a.1), name_of(&b.1))));
         (self.priority, self.extended) = (self.priority.max(part.group_priority), true);
     }
 
     fn to_api_group(&self) -> Value {
-        let names = self.versions.iter().map(|(_, version)| json::text(version, "version"));
+        let names = self.versions.iter().map(|(_, version)| name_of(version));
         let versions: Vec<Value> =
             names.map(|name| json!({"groupVersion": format!("{}/{name}", self.name), "version": name})).collect();
         json!({"name": self.name, "versions": versions, "preferredVersion": versions.first()})
@@ -196,6 +204,10 @@ impl MergedGroup {
         let versions: Vec<&Value> = self.versions.iter().map(|(_, version)| version).collect();
         encode(&json!({"metadata": {"name": self.name}, "versions": versions}))
     }
+}
+
+fn name_of(version: &Value) -> &str {
+    APIVersionDiscovery::of(version).version()
 }
 
 /// Inlines references to shared parameters, which are not copied into the merged document.

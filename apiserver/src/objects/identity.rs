@@ -1,10 +1,11 @@
 //! Checks and fills in the namespace, name, UID and owner references of an object being written.
 
 use kuorum_kinds::descriptor::Scope;
-use kuorum_kinds::{metadata, value as json};
+use kuorum_kinds::metadata;
 use kuorum_schema::Value;
 
 use super::ObjectStorage;
+use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::context::ResourceRequest;
 use crate::status::ApiError;
 
@@ -14,13 +15,13 @@ const GENERATE_NAME_ATTEMPTS: usize = 8;
 /// Defaults the object's namespace to the request's, and fails with 400 on a mismatch. Upstream:
 /// `EnsureObjectNamespaceMatchesRequestNamespace`.
 pub fn ensure_namespace_matches(request: &ResourceRequest<'_>, object: &mut Value) -> Result<(), ApiError> {
-    let Some(meta) = json::child(object, "metadata") else { return Ok(()) };
+    let meta = metadata_of_mut(object);
     if request.kind.descriptor.scope == Scope::Cluster {
-        json::remove(meta, "namespace");
+        meta.namespace_mut().remove();
         return Ok(());
     }
-    match json::text(meta, "namespace") {
-        "" => json::set(meta, "namespace", request.info.namespace),
+    match meta.namespace() {
+        "" => meta.namespace_mut().set(request.info.namespace),
         same if same == request.info.namespace => {}
         _ => {
             return Err(ApiError::bad_request(
@@ -33,7 +34,7 @@ pub fn ensure_namespace_matches(request: &ResourceRequest<'_>, object: &mut Valu
 
 /// Checks that the object's name matches the URL. Upstream: `checkName`.
 pub fn check_name(request: &ResourceRequest<'_>, object: &Value) -> Result<(), ApiError> {
-    let (name, url_name) = (json::text(object, "metadata.name"), request.info.name());
+    let (name, url_name) = (metadata_of(object).name(), request.info.name());
     if name.is_empty() {
         return Err(ApiError::bad_request(format!(
             "the name of the object ({url_name} based on URL) was undeterminable: name must be provided"
@@ -49,8 +50,8 @@ pub fn check_name(request: &ResourceRequest<'_>, object: &Value) -> Result<(), A
 
 /// Generates a name for an object with `generateName` and no name, trying a few times for one that is not in the cache.
 pub fn generate_unused_name(objects: &ObjectStorage<'_>, object: &Value) -> Option<String> {
-    let prefix = json::text(object, "metadata.generateName");
-    if prefix.is_empty() || !json::text(object, "metadata.name").is_empty() {
+    let prefix = metadata_of(object).generate_name();
+    if prefix.is_empty() || !metadata_of(object).name().is_empty() {
         return None;
     }
     let exists = |name: &String| objects.resource.get(objects.namespace(), name).is_some();
@@ -96,7 +97,7 @@ pub fn dedup_owner_references(request: &ResourceRequest<'_>, object: &mut Value,
 }
 
 pub fn uid_of(object: &Value) -> Option<&str> {
-    Some(json::text(object, "metadata.uid")).filter(|uid| !uid.is_empty())
+    Some(metadata_of(object).uid()).filter(|uid| !uid.is_empty())
 }
 
 #[cfg(test)]

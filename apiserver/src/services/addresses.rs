@@ -7,10 +7,12 @@ use kuorum_cache::{Expect, Resource, Txn};
 use kuorum_kinds::builtin::core_v1::service::allocations::{cluster_ips, ip_address_object, parent_ref};
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::core_v1::{Service, ServiceSpec};
+use kuorum_schema::api::networking_v1::{IPAddress, ServiceCIDR};
 use kuorum_schema::{Value, json};
 
 use super::invalid;
+use crate::accessors::metadata_of_mut;
 use crate::app::App;
 use crate::clock::now;
 use crate::context::ResourceRequest;
@@ -36,12 +38,12 @@ fn available_ranges(app: &App, family: &str) -> Result<Vec<CidrRange>, ApiError>
     let mut available = Vec::new();
     for object in snapshot.iter().filter(|object| !object.deleting()) {
         let cidr: Value = serde_json::from_slice(object.json()).map_err(ApiError::internal)?;
-        let ready = json::items(&cidr, "status.conditions").iter().find(|c| json::text(c, "type") == "Ready");
+        let ready = ServiceCIDR::of(&cidr).status().conditions().iter().find(|c| c.r#type() == "Ready");
         // A ServiceCIDR without a `Ready` condition counts as ready.
-        if ready.is_some_and(|condition| json::text(condition, "status") != "True") {
+        if ready.is_some_and(|condition| condition.status() != "True") {
             continue;
         }
-        let ranges = json::items(&cidr, "spec.cidrs").iter().filter_map(|text| IpRange::parse(text.as_str()?).ok());
+        let ranges = ServiceCIDR::of(&cidr).spec().cidrs().iter().filter_map(|text| IpRange::parse(text).ok());
         available.extend(ranges.filter(|range| range.family() == family && range.is_usable()).map(|range| CidrRange {
             range,
             key: resource.key("", object.name()),
@@ -53,9 +55,10 @@ fn available_ranges(app: &App, family: &str) -> Result<Vec<CidrRange>, ApiError>
 
 /// Returns the indexes in `ipFamilies` that need an address. An existing address is never changed.
 fn indexes_to_allocate(service: &Value, old: Option<&Value>) -> Range<usize> {
-    let is_headless = |service: &Value| json::text(service, "spec.clusterIP") == "None";
-    let is_external = |service: &Value| json::text(service, "spec.type") == "ExternalName";
-    let families = |service: &Value| json::items(service, "spec.ipFamilies").len();
+    let (service, old) = (Service::of(service).spec(), old.map(|old| Service::of(old).spec()));
+    let is_headless = |spec: &ServiceSpec| spec.cluster_ip() == "None";
+    let is_external = |spec: &ServiceSpec| spec.r#type() == "ExternalName";
+    let families = |spec: &ServiceSpec| spec.ip_families().len();
     if is_external(service) || is_headless(service) {
         return 0..0;
     }
@@ -82,11 +85,10 @@ pub fn allocate(
     }
     let (_, allocated) = request.app.resource_named(GROUP, "v1", "ipaddresses")?;
     let is_free = |address: &IpAddr| allocated.get("", &address.to_string()).is_none();
-    let mut ips: Vec<String> =
-        json::items(service, "spec.clusterIPs").iter().filter_map(|ip| ip.as_str().map(str::to_owned)).collect();
+    let mut ips: Vec<String> = Service::of(service).spec().cluster_ips().iter().map(str::to_owned).collect();
     ips.resize(ips.len().max(indexes.end), String::new());
     for index in indexes {
-        let family = json::items(service, "spec.ipFamilies").get(index).and_then(Value::as_str).unwrap_or_default();
+        let family = Service::of(service).spec().ip_families().get(index).unwrap_or_default();
         let ranges = available_ranges(request.app, family)?;
         let range = if ips[index].is_empty() {
             let next = |cidr: &CidrRange| match dry_run {
@@ -108,10 +110,9 @@ pub fn allocate(
         };
         preconditions = preconditions.expect(range.key.clone(), Expect::ModRevision(range.revision));
     }
-    if let Some(spec) = json::child(service, "spec") {
-        json::set(spec, "clusterIP", ips[0].as_str());
-        json::set(spec, "clusterIPs", ips);
-    }
+    let spec = Service::of_mut(service).spec_mut().or_insert();
+    spec.cluster_ip_mut().set(ips[0].as_str());
+    spec.cluster_ips_mut().set(ips);
     Ok(preconditions)
 }
 
@@ -170,7 +171,7 @@ async fn release(
     }
     let Some(object) = resource.get("", &name) else { return Ok(txn) };
     let value: Value = serde_json::from_slice(object.json()).map_err(ApiError::internal)?;
-    if json::get(&value, "spec.parentRef") != &parent_ref(service) {
+    if **IPAddress::of(&value).spec().parent_ref() != parent_ref(service) {
         return Ok(txn);
     }
     Ok(txn.and(Txn::remove(resource.key("", &name), object.revision())))
@@ -184,8 +185,9 @@ fn encode_ip_address(
     service: &Value,
 ) -> bytes::Bytes {
     let mut object = ip_address_object(address, parent_ref(service));
-    object["metadata"]["uid"] = new_uid().into();
-    object["metadata"]["creationTimestamp"] = now().into();
+    let meta = metadata_of_mut(&mut object);
+    meta.uid_mut().set(new_uid());
+    meta.creation_timestamp_mut().set(now());
     managed_fields::record_server_write(request, kind, "", None, &mut object);
     encode_for_store(kind, &object)
 }

@@ -7,8 +7,9 @@ use kuorum_cache::{Resource, ResourceSpec, Txn, value};
 use kuorum_kinds::builtin::core_v1::service::allocations::{NODE_PORTS_PREFIX, node_port_json, node_ports};
 use kuorum_kinds::builtin::core_v1::service::{has_external_traffic, needs_health_check_port};
 use kuorum_kinds::field::FieldError;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::core_v1::{Service, ServicePort};
 
 use super::invalid;
 use crate::context::ResourceRequest;
@@ -80,13 +81,13 @@ pub fn allocate(
     let range = request.app.service_ranges.ports;
     let mut allocator = PortAllocator { others: resource(request)?, range, allocated: BTreeSet::new(), dry_run };
     if has_external_traffic(service) {
-        let ports = json::items(service, "spec.ports").to_vec();
-        let allocates = json::get(service, "spec.allocateLoadBalancerNodePorts") != &Value::Bool(false);
+        let ports = Service::of(service).spec().ports();
+        let allocates = Service::of(service).spec().allocate_load_balancer_node_ports() != Some(false);
         let chosen = match old {
-            None => init_node_ports(&ports, allocates, &mut allocator),
+            None => init_node_ports(ports, allocates, &mut allocator),
             Some(old) => {
-                let before: HashSet<i64> = json::items(old, "spec.ports").iter().map(node_port).collect();
-                update_node_ports(&ports, allocates, &before, &mut allocator)
+                let before: HashSet<i64> = Service::of(old).spec().ports().iter().map(ServicePort::node_port).collect();
+                update_node_ports(ports, allocates, &before, &mut allocator)
             }
         };
         let chosen = chosen.map_err(|error| match error {
@@ -98,14 +99,14 @@ pub fn allocate(
             }
             AllocationError::Full(reason) => ApiError::internal(format!("failed to allocate a nodePort: {reason}")),
         })?;
-        if let Some(spec) = json::existing(service, "spec") {
-            for (port, number) in json::items_mut(spec, "ports").iter_mut().zip(chosen).filter(|(_, n)| *n != 0) {
-                json::set(port, "nodePort", number);
+        if let Some(spec) = Service::of_mut(service).spec_mut().existing() {
+            for (port, number) in spec.ports_mut().items().zip(chosen).filter(|(_, n)| *n != 0) {
+                port.node_port_mut().set(number);
             }
         }
     }
     if needs_health_check_port(service) && !old.is_some_and(needs_health_check_port) {
-        let port = match json::int(service, "spec.healthCheckNodePort").unwrap_or(0) {
+        let port = match Service::of(service).spec().health_check_node_port() {
             0 => allocator
                 .allocate_next()
                 .map_err(|reason| format!("failed to allocate a HealthCheck NodePort 0: {reason}")),
@@ -114,8 +115,8 @@ pub fn allocate(
                 .map_err(|reason| format!("failed to allocate requested HealthCheck NodePort {port}: {reason}")),
         };
         let port = port.map_err(ApiError::internal)?;
-        if let Some(spec) = json::existing(service, "spec") {
-            json::set(spec, "healthCheckNodePort", port);
+        if let Some(spec) = Service::of_mut(service).spec_mut().existing() {
+            spec.health_check_node_port_mut().set(port);
         }
     }
     Ok(())
@@ -130,26 +131,21 @@ enum AllocationError {
     Full(&'static str),
 }
 
-fn node_port(port: &Value) -> i64 {
-    json::int(port, "nodePort").unwrap_or(0)
-}
-
 /// Returns the node ports of a new Service, with 0 for none. Entries with the same port number share a node port.
 /// Upstream: `initNodePorts`.
 fn init_node_ports(
-    ports: &[Value],
+    ports: Items<'_, &ServicePort>,
     allocates: bool,
     allocator: &mut PortAllocator,
 ) -> Result<Vec<i64>, AllocationError> {
     let mut by_number: HashMap<i64, i64> = HashMap::new();
     // The first node port that is requested for each port number.
-    let requested = ports.iter().rev().filter(|port| node_port(port) != 0);
-    let requested: HashMap<i64, i64> =
-        requested.map(|port| (json::int(port, "port").unwrap_or(0), node_port(port))).collect();
+    let requested = ports.iter().rev().filter(|port| port.node_port() != 0);
+    let requested: HashMap<i64, i64> = requested.map(|port| (port.port(), port.node_port())).collect();
     let mut chosen = Vec::with_capacity(ports.len());
     for (i, port) in ports.iter().enumerate() {
-        let number = json::int(port, "port").unwrap_or(0);
-        let current = node_port(port);
+        let number = port.port();
+        let current = port.node_port();
         if current == 0 && !allocates {
             chosen.push(0);
             continue;
@@ -174,7 +170,7 @@ fn init_node_ports(
 /// Returns the node ports of an updated Service, which keeps those in `before` even if they moved. Upstream:
 /// `updateNodePorts`.
 fn update_node_ports(
-    ports: &[Value],
+    ports: Items<'_, &ServicePort>,
     allocates: bool,
     before: &HashSet<i64>,
     allocator: &mut PortAllocator,
@@ -182,13 +178,13 @@ fn update_node_ports(
     let mut chosen: Vec<i64> = Vec::with_capacity(ports.len());
     let mut seen = HashSet::new();
     for (i, port) in ports.iter().enumerate() {
-        let assigned = match node_port(port) {
+        let assigned = match port.node_port() {
             0 if !allocates => 0,
             0 => allocator.allocate_next().map_err(AllocationError::Full)?,
             current if before.contains(&current) || allocator.allocated.contains(&current) => current,
             current => allocator.allocate(current).map_err(|reason| AllocationError::Port(i, current, reason))?,
         };
-        let protocol = json::text(port, "protocol");
+        let protocol = port.protocol();
         if assigned != 0 && !seen.insert((protocol, assigned)) {
             return Err(AllocationError::Duplicate(protocol.to_owned(), assigned));
         }

@@ -1,7 +1,8 @@
 //! Helpers for the action subresources: binding, eviction and token.
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::Condition;
+use kuorum_schema::value::name::CONDITIONS;
 
 use crate::body::Payload;
 use crate::clock::now;
@@ -43,23 +44,25 @@ pub async fn decode_body(
 
 /// Replaces or adds a condition. `lastTransitionTime` only changes if the condition's status does.
 pub fn set_condition(status: &mut Value, mut condition: Value) {
-    json::set(&mut condition, "lastTransitionTime", now());
-    let mut conditions = json::items(status, "conditions").to_vec();
-    match conditions.iter_mut().find(|old| old["type"] == condition["type"]) {
+    let mut conditions = status[CONDITIONS].as_array().cloned().unwrap_or_default();
+    let new = Condition::of_mut(&mut condition);
+    new.last_transition_time_mut().set(now());
+    match conditions.iter_mut().find(|old| Condition::of(old).r#type() == new.r#type()) {
         Some(old) => {
-            if old["status"] == condition["status"] {
-                json::copy_field(&mut condition, old, "lastTransitionTime");
+            if Condition::of(old).status() == new.status() {
+                new.last_transition_time_mut().copy_from(old);
             }
             *old = condition;
         }
         None => conditions.push(condition),
     }
-    json::set(status, "conditions", conditions);
+    status[CONDITIONS] = conditions.into();
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kuorum_kinds::value as json;
     use kuorum_schema::json;
 
     #[test]

@@ -2,10 +2,11 @@
 
 use http::StatusCode;
 use kuorum_kinds::field::FieldError;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::core_v1::{Binding, ObjectReference, Pod};
 use kuorum_schema::{Value, json};
 
 use super::action::{self, set_condition};
+use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::admission::{Chain, Operation, Review};
 use crate::body::Payload;
 use crate::context::{ResourceRequest, Response};
@@ -21,7 +22,7 @@ use crate::write::{Write, WriteIntent};
 /// POST pods/binding.
 pub async fn bind(request: &ResourceRequest<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
     let (object, options) = action::decode_body(request, payload, ("", "v1", "Binding"), |_| ()).await?;
-    if json::text(&object, "metadata.name") != request.info.name() {
+    if metadata_of(&object).name() != request.info.name() {
         return Err(ApiError::bad_request("name in URL does not match name in Binding object"));
     }
     let review = Review::new(request, Operation::Create, options.dry_run).with_object_kind("", "v1", "Binding");
@@ -35,14 +36,12 @@ pub async fn bind_object(
     mut object: Value,
 ) -> Result<Response, ApiError> {
     ensure_namespace_matches(request, &mut object)?;
-    if let Some(meta) = json::existing(&mut object, "metadata") {
-        json::remove(meta, "uid");
-    }
+    metadata_of_mut(&mut object).uid_mut().remove();
     let options = WriteOptions::parse(request.query, WriteOperation::Create)?;
     fence(request.app, request.deadline).await?;
     let served = request.app.kinds.load_full();
     let pods = served.registry.resource("", "v1", "pods").ok_or_else(ApiError::no_such_path)?;
-    let name = Segment::new(json::text(&object, "metadata.name"));
+    let name = Segment::new(metadata_of(&object).name());
     let (Some(name), Some(subresource)) = (name, Segment::new("binding")) else {
         return Err(ApiError::bad_request("Name parameter required."));
     };
@@ -63,11 +62,11 @@ async fn assign(
     let objects = ObjectStorage::new(request)?;
 
     admission.admit(&mut review, Some(&mut binding), None).await?;
-    let binding = &binding;
-    let node = json::text(binding, "target.name").to_owned();
+    let binding = Binding::of(&binding);
+    let node = binding.target().name().to_owned();
     let mut errors = Vec::new();
-    if !matches!(json::text(binding, "target.kind"), "" | "Node") {
-        let target_kind = json::get(binding, "target.kind");
+    if !matches!(binding.target().kind(), "" | "Node") {
+        let target_kind = &binding.target()[ObjectReference::KIND];
         errors.push(FieldError::not_supported("target.kind", target_kind, &["Node", "<empty>"]));
     }
     if node.is_empty() {
@@ -84,11 +83,11 @@ async fn assign(
         let Some(current) = current else { return Err(ApiError::no_such_path()) };
         // The scheduler identifies the pod that it scheduled, so a recreated pod with the same name must not be bound.
         let version = current.object.revision().to_string();
-        for (field, key, actual) in [
-            ("UID", "uid", json::text(&current.value, "metadata.uid")),
-            ("ResourceVersion", "resourceVersion", version.as_str()),
+        let requested = binding.metadata();
+        for (field, expected, actual) in [
+            ("UID", requested.uid(), metadata_of(&current.value).uid()),
+            ("ResourceVersion", requested.resource_version(), version.as_str()),
         ] {
-            let expected = json::text(json::get(binding, "metadata"), key);
             if !expected.is_empty() && expected != actual {
                 return Err(objects.precondition_failed(field, expected, actual));
             }
@@ -103,31 +102,27 @@ async fn assign(
 fn bound_pod(request: &ResourceRequest<'_>, pod: &Value, binding: &Value, node: &str) -> Result<Value, ApiError> {
     let name = request.info.name();
     let conflict = |reason: String| Err(ApiError::conflict("", "pods/binding", name, reason));
-    if json::is_set(pod, "metadata.deletionTimestamp") {
+    if metadata_of(pod).deletion_timestamp().is_some() {
         return conflict(format!("pod {name} is being deleted, cannot be assigned to a host"));
     }
-    let before = json::text(pod, "spec.nodeName");
+    let before = Pod::of(pod).spec().node_name();
     if !before.is_empty() {
         return conflict(format!("pod {name} is already assigned to node {before:?}"));
     }
-    if json::is_set(pod, "spec.schedulingGates") {
+    if !Pod::of(pod).spec().scheduling_gates().is_empty() {
         return conflict(format!("pod {name} has non-empty .spec.schedulingGates"));
     }
     let mut pod = pod.clone();
-    if let Some(spec) = json::child(&mut pod, "spec") {
-        json::set(spec, "nodeName", node);
+    Pod::of_mut(&mut pod).spec_mut().or_insert().node_name_mut().set(node);
+    for (key, value) in metadata_of(binding).annotations().iter() {
+        metadata_of_mut(&mut pod).annotations_mut().insert(key, value);
     }
-    for map in ["annotations", "labels"] {
-        for (key, value) in json::entries(binding, &format!("metadata.{map}")) {
-            if let Some(pod_map) = json::child(&mut pod, "metadata").and_then(|m| json::child(m, map)) {
-                json::set(pod_map, key, value.clone());
-            }
-        }
+    for (key, value) in metadata_of(binding).labels().iter() {
+        metadata_of_mut(&mut pod).labels_mut().insert(key, value);
     }
-    if let Some(status) = json::child(&mut pod, "status") {
-        // The nominated node is obsolete once the pod is bound.
-        json::remove(status, "nominatedNodeName");
-        set_condition(status, json!({"type": "PodScheduled", "status": "True"}));
-    }
+    let status = Pod::of_mut(&mut pod).status_mut().or_insert();
+    // The nominated node is obsolete once the pod is bound.
+    status.nominated_node_name_mut().remove();
+    set_condition(status, json!({"type": "PodScheduled", "status": "True"}));
     Ok(pod)
 }

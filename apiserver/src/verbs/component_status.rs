@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::StatusCode;
 use kuorum_outbound::Client;
+use kuorum_schema::api::core_v1::ComponentStatus;
 use kuorum_schema::selector::{FieldSelector, Selector};
-use kuorum_schema::{Value, json};
-use kuorum_schema::{Verb, codec};
+use kuorum_schema::{Value, Verb, codec, json};
 
 use super::list;
 use crate::clock::unix_now;
@@ -98,10 +98,9 @@ async fn probe(url: &str) -> Result<String, String> {
 }
 
 fn without_kind(mut object: Value) -> Value {
-    if let Value::Object(map) = &mut object {
-        map.remove("apiVersion");
-        map.remove("kind");
-    }
+    let status = ComponentStatus::of_mut(&mut object);
+    status.api_version_mut().remove();
+    status.kind_mut().remove();
     object
 }
 

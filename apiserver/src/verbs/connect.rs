@@ -12,9 +12,8 @@ mod tunnel;
 use std::sync::Arc;
 
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
-use kuorum_schema::Verb;
-use kuorum_schema::{Value, json};
+use kuorum_schema::api::core_v1::{PodExecOptions, PodPortForwardOptions, PodProxyOptions};
+use kuorum_schema::{Value, Verb, json};
 
 use crate::admission::{Chain, Operation, Review};
 use crate::auth::permission;
@@ -44,7 +43,7 @@ pub async fn respond(
     admission.admit(&mut review, Some(&mut options), None).await?;
     admission.validate(&review, Some(&options), None).await?;
     if info.subresource() == "proxy" {
-        return proxies::proxy_request(request, json::text(&options, "path"), payload).await;
+        return proxies::proxy_request(request, PodProxyOptions::of(&options).path(), payload).await;
     }
     if info.verb != Verb::Create {
         // A GET can open a WebSocket with the same effect as a POST, so it also requires the `create` permission.
@@ -60,19 +59,21 @@ fn connect_options(request: &ResourceRequest<'_>, kind: &str) -> Result<Value, A
     match info.subresource() {
         "proxy" => {
             let rest = if info.rest().is_empty() { String::new() } else { format!("/{}", info.rest()) };
-            options["path"] = (rest + if info.path.ends_with('/') { "/" } else { "" }).into();
+            let path = rest + if info.path.ends_with('/') { "/" } else { "" };
+            PodProxyOptions::of_mut(&mut options).path_mut().set(path);
         }
-        "portforward" => options["ports"] = parse_ports(query)?.into(),
+        "portforward" => PodPortForwardOptions::of_mut(&mut options).ports_mut().set(parse_ports(query)?),
         _ => {
-            options["container"] = query.text("container").into();
-            for flag in ["stdin", "stdout", "stderr", "tty"].into_iter().filter(|flag| query.flag(flag)) {
+            options[PodExecOptions::CONTAINER] = query.text("container").into();
+            let flags = [PodExecOptions::STDIN, PodExecOptions::STDOUT, PodExecOptions::STDERR, PodExecOptions::TTY];
+            for flag in flags.into_iter().filter(|flag| query.flag(flag.as_str())) {
                 options[flag] = true.into();
             }
         }
     }
     let mut options = omit_empty(options);
     if info.subresource() == "exec" {
-        options["command"] = query.get("command").map(|_| query.all("command").collect::<Value>()).into();
+        options[PodExecOptions::COMMAND] = query.get("command").map(|_| query.all("command").collect::<Value>()).into();
     }
     Ok(options)
 }

@@ -26,7 +26,7 @@ pub async fn delete_collection(
     let options = DeleteOptions::from_request(request, &body)?;
     if options.ignore_read_errors {
         let detail = "is not allowed with DELETECOLLECTION, try again after removing the option";
-        let error = FieldError::invalid(IGNORE_READ_ERRORS, &true.into(), detail);
+        let error = FieldError::invalid(IGNORE_READ_ERRORS.as_str(), &true.into(), detail);
         return Err(ApiError::invalid("meta.k8s.io", "DeleteOptions", "", &[error]));
     }
     list::check_list_view(request)?;

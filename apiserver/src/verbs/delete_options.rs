@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use kuorum_kinds::field::{Errors, FieldError};
-use kuorum_kinds::value as json;
-use kuorum_schema::{Value, json};
-use kuorum_schema::{cbor, codec, protobuf, yaml};
+use kuorum_schema::api::meta_v1;
+use kuorum_schema::value::Name;
+use kuorum_schema::{Value, cbor, codec, json, protobuf, yaml};
 
 use crate::audit;
 use crate::context::ResourceRequest;
@@ -40,7 +40,7 @@ pub enum PropagationPolicy {
 }
 
 /// Ignored unless the feature gate is on.
-pub const IGNORE_READ_ERRORS: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
+pub const IGNORE_READ_ERRORS: Name = meta_v1::DeleteOptions::IGNORE_STORE_READ_ERROR_WITH_CLUSTER_BREAKING_POTENTIAL;
 
 const SCHEME: &str = "k8s.io/apimachinery/pkg/apis/meta/internalversion/scheme/register.go:27";
 
@@ -51,17 +51,11 @@ impl DeleteOptions {
         let mut options = omit_empty(
             json!({"apiVersion": "meta.k8s.io/v1", "kind": "DeleteOptions", "preconditions": omit_empty(preconditions)}),
         );
-        let optional = [
-            ("dryRun", self.dry_run.then(|| json!(["All"]))),
-            ("gracePeriodSeconds", self.grace_period_seconds.map(Value::from)),
-            ("orphanDependents", self.orphan_dependents.map(Value::from)),
-            ("propagationPolicy", self.propagation_policy.map(|policy| format!("{policy:?}").into())),
-        ];
-        for (key, value) in optional {
-            if let Some(value) = value {
-                options[key] = value;
-            }
-        }
+        let fields = meta_v1::DeleteOptions::of_mut(&mut options);
+        fields.dry_run_mut().set(self.dry_run.then(|| vec!["All"]));
+        fields.grace_period_seconds_mut().set(self.grace_period_seconds);
+        fields.orphan_dependents_mut().set(self.orphan_dependents);
+        fields.propagation_policy_mut().set(self.propagation_policy.map(|policy| format!("{policy:?}")));
         options
     }
 
@@ -70,7 +64,7 @@ impl DeleteOptions {
         let unsafe_deletion = request.app.features.unsafe_deletion;
         if body.is_empty() {
             let options = Self::from_query(request.query)?;
-            let ignores = unsafe_deletion && request.query.optional_flag(IGNORE_READ_ERRORS) == Some(true);
+            let ignores = unsafe_deletion && request.query.optional_flag(IGNORE_READ_ERRORS.as_str()) == Some(true);
             return options.ignoring_read_errors(ignores);
         }
         let schema = kuorum_schema::catalog()
@@ -82,8 +76,8 @@ impl DeleteOptions {
             Format::Protobuf => {
                 let envelope = protobuf::decode_envelope(body).map_err(bad_request)?;
                 let mut value = protobuf::decode(envelope.raw, &schema).map_err(bad_request)?;
-                value["kind"] = envelope.type_meta.kind.into();
-                value["apiVersion"] = envelope.type_meta.api_version.into();
+                meta_v1::DeleteOptions::of_mut(&mut value).kind_mut().set(envelope.type_meta.kind);
+                meta_v1::DeleteOptions::of_mut(&mut value).api_version_mut().set(envelope.type_meta.api_version);
                 Bytes::from(serde_json::to_vec(&value).unwrap_or_default())
             }
             Format::Yaml => {
@@ -103,7 +97,7 @@ impl DeleteOptions {
             )));
         }
         let value = codec::decode_json(&json, &schema).map_err(bad_request)?.value;
-        Self::from_value(&value)?.ignoring_read_errors(unsafe_deletion && json::flag(&value, IGNORE_READ_ERRORS))
+        Self::from_value(&value)?.ignoring_read_errors(unsafe_deletion && value[IGNORE_READ_ERRORS] == true)
     }
 
     /// Sets `ignore_read_errors`, which cannot be combined with other options.
@@ -117,7 +111,7 @@ impl DeleteOptions {
         ];
         let errors: Errors = (others.iter().filter(|(_, is_set)| ignores && *is_set))
             .map(|(name, _)| format!("cannot be set together with .{name}"))
-            .map(|detail| FieldError::invalid(IGNORE_READ_ERRORS, &true.into(), &detail))
+            .map(|detail| FieldError::invalid(IGNORE_READ_ERRORS.as_str(), &true.into(), &detail))
             .collect();
         if !errors.is_empty() {
             return Err(ApiError::invalid("meta.k8s.io", "DeleteOptions", "", &errors));
@@ -127,14 +121,14 @@ impl DeleteOptions {
 
     /// Parses the options from an object, as embedded in an Eviction.
     pub fn from_value(value: &Value) -> Result<Self, ApiError> {
-        let text = |path: &str| json::get(value, path).as_str().map(str::to_owned);
-        let dry_run: Vec<&str> = json::items(value, "dryRun").iter().filter_map(Value::as_str).collect();
+        let options = meta_v1::DeleteOptions::of(value);
+        let dry_run: Vec<&str> = options.dry_run().iter().collect();
         Self::validated(
-            json::int(value, "gracePeriodSeconds"),
-            text("preconditions.uid"),
-            text("preconditions.resourceVersion"),
-            json::get(value, "orphanDependents").as_bool(),
-            text("propagationPolicy"),
+            options.grace_period_seconds(),
+            options.preconditions().uid().map(str::to_owned),
+            options.preconditions().resource_version().map(str::to_owned),
+            options.orphan_dependents(),
+            options.propagation_policy().map(str::to_owned),
             &dry_run,
         )
     }

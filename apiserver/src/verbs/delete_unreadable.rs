@@ -32,7 +32,7 @@ pub async fn delete(request: &ResourceRequest<'_>) -> Result<Response, ApiError>
     objects.fence().await?;
     let Some(unreadable) = objects.resource.unreadable(objects.namespace(), name) else {
         let detail = "is exclusively used to delete corrupt object(s), try again by removing this option";
-        let error = FieldError::invalid(IGNORE_READ_ERRORS, &true.into(), detail);
+        let error = FieldError::invalid(IGNORE_READ_ERRORS.as_str(), &true.into(), detail);
         return Err(ApiError::invalid(descriptor.group, descriptor.plural, name, &[error]));
     };
     let mut transaction = Transaction::default();

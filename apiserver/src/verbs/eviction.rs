@@ -3,14 +3,18 @@
 use http::StatusCode;
 use kuorum_cache::Txn;
 use kuorum_kinds::field::FieldError;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::core_v1::Pod;
+use kuorum_schema::api::meta_v1::Condition;
+use kuorum_schema::api::policy_v1::{Eviction, PodDisruptionBudget};
 use kuorum_schema::selector::Selector;
+use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, json};
 
 use super::action::{self, set_condition};
 use super::delete::decision::{DeleteDecision, decide};
 use super::delete::{self, DeleteAttempt};
 use super::delete_options::{DeleteOptions, IGNORE_READ_ERRORS};
+use crate::accessors::metadata_of;
 use crate::admission::{Chain, Operation, Review};
 use crate::body::Payload;
 use crate::clock::{now, unix_now};
@@ -33,18 +37,18 @@ pub async fn evict(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
     let mut review =
         Review::new(request, Operation::Create, options.dry_run).with_object_kind("policy", "v1", "Eviction");
     admission.admit(&mut review, Some(&mut object), None).await?;
-    if json::text(&object, "metadata.name") != request.info.name() {
+    if metadata_of(&object).name() != request.info.name() {
         return Err(ApiError::bad_request("name in URL does not match name in Eviction object"));
     }
-    let delete_options = json::get(&object, "deleteOptions");
+    let delete_options = Eviction::of(&object).delete_options();
     let from_query: Vec<&str> = request.query.all("dryRun").collect();
-    let from_body: Vec<&str> = json::items(delete_options, "dryRun").iter().filter_map(Value::as_str).collect();
+    let from_body: Vec<&str> = delete_options.dry_run().iter().collect();
     if !from_query.is_empty() && !from_body.is_empty() && from_query != from_body {
         let (from_query, from_body) = (from_query.join(" "), from_body.join(" "));
         let message = format!("Non-matching dry-run options in request and content: [{from_query}] and [{from_body}]");
         return Err(ApiError::plain_500(message));
     }
-    if json::flag(delete_options, IGNORE_READ_ERRORS) {
+    if delete_options[IGNORE_READ_ERRORS] == true {
         let message = "can not be set for pod eviction, try after removing the option";
         let error = FieldError::invalid(format!("deleteOptions.{IGNORE_READ_ERRORS}"), &true.into(), message);
         return Err(ApiError::invalid("policy", "Eviction", request.info.name(), &[error]));
@@ -65,14 +69,14 @@ async fn attempt(
 ) -> Result<(), AttemptError> {
     let (request, mut pod) = (objects.request, observed.existing().await?);
     let mut transaction = observed.transaction(objects.key(request.info.name()));
-    if needs_budget(&pod.value) {
+    if needs_budget(Pod::of(&pod.value)) {
         transaction.add(PreconditionReason::Budget, budget_update(request, &pod)?);
     }
     // kube-apiserver validates the options after the budget.
     let mut delete_options = DeleteOptions::from_value(delete_options)?;
     delete_options.dry_run |= options.dry_run;
     delete::check_preconditions(request.kind, request.info.name(), &pod, &delete_options)?;
-    mark_disrupted(&mut pod.value);
+    mark_disrupted(Pod::of_mut(&mut pod.value));
     let decision = match decide(request.kind, &pod.value, &delete_options, unix_now()) {
         // A pod that is terminating already still gets the condition.
         DeleteDecision::Pending => DeleteDecision::Mark(pod.value.clone()),
@@ -83,22 +87,20 @@ async fn attempt(
 }
 
 /// Sets the pod's `DisruptionTarget` condition.
-fn mark_disrupted(pod: &mut Value) {
-    if let Some(status) = json::child(pod, "status") {
-        set_condition(
-            status,
-            json!({
-                "type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI",
-                "message": "Eviction API: evicting",
-            }),
-        );
-    }
+fn mark_disrupted(pod: &mut Pod) {
+    let status = pod.status_mut().or_insert();
+    set_condition(
+        status,
+        json!({
+            "type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI",
+            "message": "Eviction API: evicting",
+        }),
+    );
 }
 
 /// Finished, pending and terminating pods do not count against a budget. The inverse of upstream's `canIgnorePDB`.
-fn needs_budget(pod: &Value) -> bool {
-    !matches!(json::text(pod, "status.phase"), "Succeeded" | "Failed" | "Pending")
-        && !json::is_set(pod, "metadata.deletionTimestamp")
+fn needs_budget(pod: &Pod) -> bool {
+    !matches!(pod.status().phase(), "Succeeded" | "Failed" | "Pending") && pod.metadata().deletion_timestamp().is_none()
 }
 
 /// Returns the write that decrements the budget covering the pod, or an empty transaction if none is needed.
@@ -110,7 +112,7 @@ fn budget_update(request: &ResourceRequest<'_>, pod: &CurrentObject) -> Result<T
     let mut cursor = budgets.snapshot().cursor(request.info.namespace, "");
     while let Some(object) = cursor.next_object() {
         let budget = object.value();
-        if covers(&budget, pod.object.labels()) {
+        if covers(PodDisruptionBudget::of(&budget), pod.object.labels()) {
             covering.push((object.clone(), budget));
         }
     }
@@ -120,21 +122,19 @@ fn budget_update(request: &ResourceRequest<'_>, pod: &CurrentObject) -> Result<T
         ));
     }
     let Some((object, budget)) = covering.pop() else { return Ok(Txn::new()) };
-    let ready = json::items(&pod.value, "status.conditions")
-        .iter()
-        .any(|c| json::text(c, "type") == "Ready" && json::text(c, "status") == "True");
-    if !ready && may_evict_unhealthy(&budget) {
+    let ready = Pod::of(&pod.value).status().conditions().iter().any(|c| c.r#type() == "Ready" && c.status() == "True");
+    if !ready && may_evict_unhealthy(PodDisruptionBudget::of(&budget)) {
         return Ok(Txn::new());
     }
-    let mut decremented = check_and_decrement(&budget, pod.object.name())?;
+    let mut decremented = check_and_decrement(PodDisruptionBudget::of(&budget), pod.object.name())?;
     managed_fields::record_server_write(request, &kind, "status", Some(&budget), &mut decremented);
 
     let key = budgets.key(object.namespace(), object.name());
     Ok(Txn::update(key, object.revision(), encode_for_store(&kind, &decremented)))
 }
 
-fn covers(budget: &Value, labels: kuorum_cache::Labels<'_>) -> bool {
-    let selector = json::get(budget, "spec.selector");
+fn covers(budget: &PodDisruptionBudget, labels: kuorum_cache::Labels<'_>) -> bool {
+    let selector = budget.spec().selector();
     if selector.is_null() {
         return false;
     }
@@ -144,17 +144,17 @@ fn covers(budget: &Value, labels: kuorum_cache::Labels<'_>) -> bool {
 }
 
 /// An unready pod may be evicted if the policy allows it, or if enough other pods are healthy.
-fn may_evict_unhealthy(budget: &Value) -> bool {
-    if json::text(budget, "spec.unhealthyPodEvictionPolicy") == "AlwaysAllow" {
+fn may_evict_unhealthy(budget: &PodDisruptionBudget) -> bool {
+    if budget.spec().unhealthy_pod_eviction_policy() == Some("AlwaysAllow") {
         return true;
     }
-    let (healthy, desired) = (json::int(budget, "status.currentHealthy"), json::int(budget, "status.desiredHealthy"));
-    desired.unwrap_or(0) > 0 && healthy.unwrap_or(0) >= desired.unwrap_or(0)
+    let status = budget.status();
+    status.desired_healthy() > 0 && status.current_healthy() >= status.desired_healthy()
 }
 
 /// Returns the budget with one disruption fewer, or fails with 429. Upstream: `checkAndDecrement`.
-fn check_and_decrement(budget: &Value, pod: &str) -> Result<Value, ApiError> {
-    let name = json::text(budget, "metadata.name");
+fn check_and_decrement(budget: &PodDisruptionBudget, pod: &str) -> Result<Value, ApiError> {
+    let name = budget.metadata().name();
     let reject = |message: String, with_retry_after: bool| {
         let error = ApiError::new(
             StatusCode::TOO_MANY_REQUESTS,
@@ -164,30 +164,27 @@ fn check_and_decrement(budget: &Value, pod: &str) -> Result<Value, ApiError> {
         .with_cause("DisruptionBudget", message, "");
         Err(if with_retry_after { error.retry_after(RETRY_AFTER_SECONDS) } else { error })
     };
-    let observed_generation = json::int(budget, "status.observedGeneration").unwrap_or(0);
-    if observed_generation < json::int(budget, "metadata.generation").unwrap_or(0) {
+    let observed_generation = budget.status().observed_generation();
+    if observed_generation < budget.metadata().generation() {
         return reject(format!("The disruption budget {name} is still being processed by the server."), true);
     }
-    if json::entries(budget, "status.disruptedPods").count() > DISRUPTED_PODS_MAX {
+    if budget.status().disrupted_pods().len() > DISRUPTED_PODS_MAX {
         let message = "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
         return Err(ApiError::forbidden("policy", "poddisruptionbudget", name, message));
     }
-    let allowed = json::int(budget, "status.disruptionsAllowed").unwrap_or(0);
+    let allowed = budget.status().disruptions_allowed();
     if allowed <= 0 {
         return reject(rejection_cause(budget), false);
     }
-    let mut decremented = budget.clone();
-    if let Some(status) = json::child(&mut decremented, "status") {
-        json::set(status, "disruptionsAllowed", allowed - 1);
-        if let Some(pods) = json::child(status, "disruptedPods") {
-            json::set(pods, pod, now());
-        }
-        if allowed == 1 {
-            let mut condition =
-                json!({ "type": DISRUPTION_ALLOWED, "status": "False", "reason": "InsufficientPods", "message": "" });
-            json::copy_field(&mut condition, json::get(budget, "status"), "observedGeneration");
-            set_condition(status, condition);
-        }
+    let mut decremented = budget.to_value();
+    let status = PodDisruptionBudget::of_mut(&mut decremented).status_mut().or_insert();
+    status.disruptions_allowed_mut().set(allowed - 1);
+    status.disrupted_pods_mut().insert(pod, now());
+    if allowed == 1 {
+        let mut condition =
+            json!({ "type": DISRUPTION_ALLOWED, "status": "False", "reason": "InsufficientPods", "message": "" });
+        Condition::of_mut(&mut condition).observed_generation_mut().copy_from(budget.status());
+        set_condition(status, condition);
     }
     Ok(decremented)
 }
@@ -196,14 +193,13 @@ fn check_and_decrement(budget: &Value, pod: &str) -> Result<Value, ApiError> {
 const DISRUPTION_ALLOWED: &str = "DisruptionAllowed";
 
 /// Explains why a budget allows no disruption.
-fn rejection_cause(budget: &Value) -> String {
-    let name = json::text(budget, "metadata.name");
-    let healthy = json::int(budget, "status.currentHealthy").unwrap_or(0);
-    let desired = json::int(budget, "status.desiredHealthy").unwrap_or(0);
-    let condition =
-        json::items(budget, "status.conditions").iter().find(|c| json::text(c, "type") == DISRUPTION_ALLOWED);
-    let failing = condition.filter(|c| json::text(c, "status") == "False" && json::is_set(c, "message"));
-    let (reason, message) = failing.map_or(("", ""), |c| (json::text(c, "reason"), json::text(c, "message")));
+fn rejection_cause(budget: &PodDisruptionBudget) -> String {
+    let name = budget.metadata().name();
+    let healthy = budget.status().current_healthy();
+    let desired = budget.status().desired_healthy();
+    let condition = budget.status().conditions().iter().find(|c| c.r#type() == DISRUPTION_ALLOWED);
+    let failing = condition.filter(|c| c.status() == "False" && !c.message().is_empty());
+    let (reason, message) = failing.map_or(("", ""), |c| (c.reason(), c.message()));
     let prefix = format!("The disruption budget {name} does not allow evicting pods currently");
     match () {
         () if reason == "SyncFailed" => format!("{prefix} because it failed sync: {message}"),
@@ -237,7 +233,7 @@ mod tests {
             (budget(3, "False", "Other", ""), prefix.to_owned()),
             (budget(3, "True", "Other", "no"), prefix.to_owned()),
         ] {
-            assert_eq!(rejection_cause(&budget), want);
+            assert_eq!(rejection_cause(PodDisruptionBudget::of(&budget)), want);
         }
     }
 }

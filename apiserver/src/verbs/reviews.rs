@@ -7,11 +7,12 @@ mod token;
 
 use bytes::Bytes;
 use http::StatusCode;
-use kuorum_kinds::value as json;
 use kuorum_schema::codec;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
+use kuorum_schema::value::name::{METADATA, SPEC, STATUS};
 use kuorum_schema::{Value, json};
 
+use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::admission::{Chain, Operation, Review};
 use crate::clock::now;
 use crate::context::{ResourceRequest, Response};
@@ -38,10 +39,10 @@ pub async fn create(
     };
     if request.kind.descriptor.kind == "SelfSubjectRulesReview" {
         // kube-apiserver responds to this review with a new object.
-        json::set(&mut review, "metadata", json!({}));
-        json::set(&mut review, "spec", json!({}));
+        review[METADATA] = json!({});
+        review[SPEC] = json!({});
     }
-    json::set(&mut review, "status", status);
+    review[STATUS] = status;
     let mut out = Vec::with_capacity(512);
     codec::encode(&review, &request.kind.schema, &mut out);
     api_response::object(request, StatusCode::CREATED, Bytes::from(out))
@@ -55,7 +56,7 @@ async fn run_admission(
     dry_run: bool,
 ) -> Result<(), ApiError> {
     ensure_namespace_matches(request, object)?;
-    let name = json::text(object, "metadata.name").to_owned();
+    let name = metadata_of(object).name().to_owned();
     let mut review = Review::new(request, Operation::Create, dry_run).with_name(&name);
     admission.admit(&mut review, Some(object), None).await?;
     admission.validate(&review, Some(object), None).await
@@ -64,23 +65,22 @@ async fn run_admission(
 /// Clears the system-managed metadata of a review.
 fn reset_metadata(request: &ResourceRequest<'_>, review: &mut Value) -> Result<(), ApiError> {
     if request.kind.descriptor.group == "authorization.k8s.io" {
-        if let Some(meta) = json::existing(review, "metadata") {
-            for key in ["creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink", "uid"] {
-                json::remove(meta, key);
-            }
-        }
+        let meta = metadata_of_mut(review);
+        meta.creation_timestamp_mut().remove();
+        meta.deletion_timestamp_mut().remove();
+        meta.deletion_grace_period_seconds_mut().remove();
+        meta.self_link_mut().remove();
+        meta.uid_mut().remove();
         return ensure_namespace_matches(request, review);
     }
     // The other reviews discard the client's metadata, except that a TokenReview keeps `managedFields`.
     let managed_fields = take_managed_fields(review);
-    json::set(review, "metadata", json!({}));
+    review[METADATA] = json!({});
     if request.kind.descriptor.kind == "TokenReview" {
         set_managed_fields(review, managed_fields);
     }
-    if request.kind.descriptor.kind == "SelfSubjectReview"
-        && let Some(meta) = json::child(review, "metadata")
-    {
-        json::set(meta, "creationTimestamp", now());
+    if request.kind.descriptor.kind == "SelfSubjectReview" {
+        metadata_of_mut(review).creation_timestamp_mut().set(now());
     }
     Ok(())
 }

@@ -4,17 +4,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::StatusCode;
+use kuorum_kinds::custom;
 use kuorum_kinds::descriptor::ResourceDescriptor;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::hooks::Hooks;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::{custom, value as json};
+use kuorum_schema::api::autoscaling_v1::{Scale, ScaleSpec, ScaleStatus};
+use kuorum_schema::api::meta_v1::{LabelSelector, ObjectMeta};
 use kuorum_schema::fields::{ScaleHandler, managed_fields_of, set_managed_fields, take_managed_fields};
 use kuorum_schema::selector::Selector;
-use kuorum_schema::{Value, json};
-use kuorum_schema::{Verb, codec};
+use kuorum_schema::value::name::{REPLICAS, SELECTOR, SPEC, STATUS};
+use kuorum_schema::{Value, Verb, codec, json};
 
 use super::patch::{self, Patch};
+use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::admission::Chain;
 use crate::body::Payload;
 use crate::context::{ResourceRequest, Response};
@@ -164,7 +167,7 @@ fn to_managed_scale(request: &ResourceRequest<'_>, object: &Value) -> Value {
 
 /// Validates a Scale, and returns `current` with its replicas and their managers.
 fn to_parent(request: &ResourceRequest<'_>, scale: &Value, current: &Value) -> Result<Value, ApiError> {
-    let replicas = json::int(scale, "spec.replicas").unwrap_or(0);
+    let replicas = Scale::of(scale).spec().replicas();
     // For a custom resource, its schema validates the replica count.
     if replicas < 0 && request.kind.scale_paths().is_none() {
         let error = FieldError::invalid("spec.replicas", &replicas.into(), "must be greater than or equal to 0");
@@ -177,16 +180,16 @@ fn to_parent(request: &ResourceRequest<'_>, scale: &Value, current: &Value) -> R
     take_managed_fields(&mut object);
     set_managed_fields(&mut object, managed_fields);
     // A `resourceVersion` from the client is a precondition. Without one the update is unconditional.
-    let version = json::text(scale, "metadata.resourceVersion");
-    if let Some(meta) = json::child(&mut object, "metadata").filter(|_| !version.is_empty()) {
-        json::set(meta, "resourceVersion", version);
+    let version = metadata_of(scale).resource_version();
+    if !version.is_empty() {
+        metadata_of_mut(&mut object).resource_version_mut().set(version);
     }
     Ok(object)
 }
 
 /// Treats the UID in a patched Scale as a precondition.
 fn check_uid(request: &ResourceRequest<'_>, scale: &Value, object: &Value) -> Result<(), ApiError> {
-    let (desired, uid) = (json::text(scale, "metadata.uid"), json::text(object, "metadata.uid"));
+    let (desired, uid) = (metadata_of(scale).uid(), metadata_of(object).uid());
     if desired.is_empty() || desired == uid {
         return Ok(());
     }
@@ -202,12 +205,18 @@ fn check_uid(request: &ResourceRequest<'_>, scale: &Value, object: &Value) -> Re
 
 /// Builds the Scale of an object.
 fn to_scale(kind: &Kind, object: &Value) -> Value {
-    let mut metadata = json!({});
-    for key in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
-        if json::is_set(object, &format!("metadata.{key}")) {
-            json::set(&mut metadata, key, json::get(object, &format!("metadata.{key}")).clone());
-        }
-    }
+    let fields = [
+        ObjectMeta::NAME,
+        ObjectMeta::NAMESPACE,
+        ObjectMeta::UID,
+        ObjectMeta::RESOURCE_VERSION,
+        ObjectMeta::CREATION_TIMESTAMP,
+    ];
+    let metadata: Value = fields
+        .into_iter()
+        .map(|field| (field, metadata_of(object)[field].clone()))
+        .filter(|(_, value)| value.is_set())
+        .collect();
     let (desired, actual, selector) = match kind.scale_paths() {
         Some(custom) => {
             let number = |path: &custom::FieldPath| path.get(object).and_then(Value::as_i64);
@@ -215,24 +224,25 @@ fn to_scale(kind: &Kind, object: &Value) -> Value {
             (number(&custom.replicas), number(&custom.status_replicas), selector.unwrap_or_default().to_owned())
         }
         None => {
-            let selector = selector_text(json::get(object, "spec.selector"));
-            (json::int(object, "spec.replicas"), json::int(object, "status.replicas"), selector)
+            let (spec, status) = (&object[SPEC], &object[STATUS]);
+            (spec[REPLICAS].as_i64(), status[REPLICAS].as_i64(), selector_text(&spec[SELECTOR]))
         }
     };
     let mut spec = json!({});
     if let Some(replicas) = desired.filter(|r| *r != 0) {
-        json::set(&mut spec, "replicas", replicas);
+        ScaleSpec::of_mut(&mut spec).replicas_mut().set(replicas);
     }
     let mut status = json!({"replicas": actual.unwrap_or(0)});
     if !selector.is_empty() {
-        json::set(&mut status, "selector", selector);
+        ScaleStatus::of_mut(&mut status).selector_mut().set(selector);
     }
     json!({"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": metadata, "spec": spec, "status": status})
 }
 
 /// Formats a selector as a string. A ReplicationController's selector is a plain label map.
 fn selector_text(selector: &Value) -> String {
-    let is_label_selector = selector.get("matchLabels").is_some() || selector.get("matchExpressions").is_some();
+    let is_label_selector =
+        selector.get(LabelSelector::MATCH_LABELS).is_some() || selector.get(LabelSelector::MATCH_EXPRESSIONS).is_some();
     let selector =
         if is_label_selector || !selector.is_object() { selector.clone() } else { json!({"matchLabels": selector}) };
     Selector::from_label_selector(&selector).map(|s| s.to_string()).unwrap_or_default()
@@ -269,7 +279,7 @@ fn scale_kind() -> Result<Arc<Kind>, ApiError> {
 fn set_replicas(kind: &Kind, replicas: i64, object: &mut Value) {
     if let Some(paths) = kind.scale_paths() {
         paths.replicas.set(object, replicas.into());
-    } else if let Some(spec) = json::child(object, "spec") {
-        json::set(spec, "replicas", replicas);
+    } else {
+        object[SPEC][REPLICAS] = replicas.into();
     }
 }

@@ -7,12 +7,15 @@ use kuorum_auth::authn::service_account::{
     BoundTo, EXTENDED_EXPIRATION_SECONDS, Reference, TokenSpec, WARN_AFTER_SECONDS,
 };
 use kuorum_kinds::field::{Errors, FieldError};
-use kuorum_kinds::value as json;
+use kuorum_schema::api::authentication_v1::{TokenRequest, TokenRequestSpec};
+use kuorum_schema::api::core_v1::Pod;
+use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::codec;
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::{Value, json};
 
 use super::action;
+use crate::accessors::metadata_of;
 use crate::admission::{Chain, Operation, Review};
 use crate::auth::setup::audiences;
 use crate::body::Payload;
@@ -37,23 +40,24 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
         .kind(GROUP, "v1", KIND)
         .ok_or_else(|| ApiError::internal(format!("the catalog has no {KIND}")))?;
 
-    run_mutating_admission(request, admission, &mut token_request, &options).await?;
+    let token_request = TokenRequest::of_mut(&mut token_request);
+    run_mutating_admission(request, admission, token_request, &options).await?;
     let name = request.info.name();
-    let given = json::get(&token_request, "metadata.name");
+    let given = &token_request.metadata()[ObjectMeta::NAME];
     if given.as_str().is_some_and(|given| !given.is_empty() && given != name) {
         let error = FieldError::invalid("metadata.name", given, "must match the service account name if specified");
         return Err(ApiError::invalid(GROUP, KIND, name, &[error]));
     }
 
     let account = get_cached(request, "serviceaccounts", request.info.namespace, name)?;
-    let uid = json::text(&account, "metadata.uid").to_owned();
-    check_uid(&token_request, name, &uid)?;
+    let uid = metadata_of(&account).uid().to_owned();
+    check_uid(token_request, name, &uid)?;
     let now = unix_now();
-    set_audiences_and_metadata(request, &mut token_request, &uid, now);
-    validate_expiration(&token_request)?;
-    run_validating_admission(request, admission, &token_request, &options).await?;
-    let bound_to = resolve_bound_object(request, &token_request)?;
-    let mut seconds = json::int(&token_request, "spec.expirationSeconds").unwrap_or(EXPIRATION_SECONDS);
+    set_audiences_and_metadata(request, token_request, &uid, now);
+    validate_expiration(token_request)?;
+    run_validating_admission(request, admission, token_request, &options).await?;
+    let bound_to = resolve_bound_object(request, token_request)?;
+    let mut seconds = token_request.spec().expiration_seconds().unwrap_or(EXPIRATION_SECONDS);
     let configured_max = request.app.config.authentication.service_account_max_token_expiration.as_secs();
     let signer_max = match issuer.external_signer() {
         Some(signer) => Some(signer.expiration_seconds_max().await.map_err(ApiError::internal)?),
@@ -63,10 +67,9 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     if let Some(max_seconds) = max_seconds.filter(|max_seconds| seconds > *max_seconds) {
         request.warnings.add(format!("requested expiration of {seconds} seconds shortened to {max_seconds} seconds"));
         seconds = max_seconds;
-        set(&mut token_request, "spec", "expirationSeconds", seconds);
+        token_request.spec_mut().or_insert().expiration_seconds_mut().set(seconds);
     }
-    let requested: Vec<String> =
-        json::items(&token_request, "spec.audiences").iter().filter_map(|a| a.as_str().map(str::to_owned)).collect();
+    let requested: Vec<String> = token_request.spec().audiences().iter().map(str::to_owned).collect();
     // Extend the lifetime of a pod's projected token, for legacy clients that never reload it.
     let api_audiences = audiences(&request.app.config);
     let extended = request.app.config.authentication.service_account_extend_token_expiration
@@ -91,29 +94,22 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     let token = token.map_err(|error| ApiError::plain_500(format!("failed to generate token: {error}")))?;
     request.annotations.add("authentication.kubernetes.io/issued-credential-id", format!("JTI={}", spec.id));
     let expires = Timestamp { seconds: now.saturating_add(seconds), nanos: 0 }.to_rfc3339();
-    json::set(&mut token_request, "status", json!({"token": token, "expirationTimestamp": expires}));
+    token_request.status_mut().set(json!({"token": token, "expirationTimestamp": expires}));
     let mut out = Vec::with_capacity(2048);
-    codec::encode(&token_request, &schema, &mut out);
+    codec::encode(token_request, &schema, &mut out);
     api_response::object(request, StatusCode::CREATED, Bytes::from(out))
 }
 
-fn set_defaults(token_request: &mut Value) {
-    json::remove(token_request, "status");
+fn set_defaults(object: &mut Value) {
+    let token_request = TokenRequest::of_mut(object);
+    token_request.status_mut().remove();
     // An explicit zero is not defaulted; validation rejects it.
-    if json::get(token_request, "spec.expirationSeconds").is_null() {
-        set(token_request, "spec", "expirationSeconds", EXPIRATION_SECONDS);
-    }
-}
-
-fn set(token_request: &mut Value, part: &str, key: &str, value: impl Into<Value>) {
-    if let Some(part) = json::child(token_request, part) {
-        json::set(part, key, value);
-    }
+    token_request.spec_mut().or_insert().expiration_seconds_mut().set_default(EXPIRATION_SECONDS);
 }
 
 /// Checks the TokenRequest's UID, if it has one, against that of the service account.
-fn check_uid(token_request: &Value, name: &str, uid: &str) -> Result<(), ApiError> {
-    match json::text(token_request, "metadata.uid") {
+fn check_uid(token_request: &TokenRequest, name: &str, uid: &str) -> Result<(), ApiError> {
+    match token_request.metadata().uid() {
         "" => Ok(()),
         same if same == uid => Ok(()),
         other => Err(ApiError::conflict(
@@ -125,23 +121,19 @@ fn check_uid(token_request: &Value, name: &str, uid: &str) -> Result<(), ApiErro
     }
 }
 
-fn set_audiences_and_metadata(request: &ResourceRequest<'_>, token_request: &mut Value, uid: &str, now: i64) {
-    if json::items(token_request, "spec.audiences").is_empty() {
-        set(token_request, "spec", "audiences", json!(audiences(&request.app.config)));
+fn set_audiences_and_metadata(request: &ResourceRequest<'_>, token_request: &mut TokenRequest, uid: &str, now: i64) {
+    if token_request.spec().audiences().is_empty() {
+        token_request.spec_mut().or_insert().audiences_mut().set(json!(audiences(&request.app.config)));
     }
-    let created = Timestamp { seconds: now, nanos: 0 }.to_rfc3339();
-    for (key, value) in [
-        ("name", request.info.name()),
-        ("namespace", request.info.namespace),
-        ("uid", uid),
-        ("creationTimestamp", &created),
-    ] {
-        set(token_request, "metadata", key, value);
-    }
+    let meta = token_request.metadata_mut().or_insert();
+    meta.name_mut().set(request.info.name());
+    meta.namespace_mut().set(request.info.namespace);
+    meta.uid_mut().set(uid);
+    meta.creation_timestamp_mut().set(Timestamp { seconds: now, nanos: 0 }.to_rfc3339());
 }
 
-fn validate_expiration(token_request: &Value) -> Result<(), ApiError> {
-    let value = json::get(token_request, "spec.expirationSeconds");
+fn validate_expiration(token_request: &TokenRequest) -> Result<(), ApiError> {
+    let value = &token_request.spec()[TokenRequestSpec::EXPIRATION_SECONDS];
     let seconds = value.as_i64().unwrap_or(EXPIRATION_SECONDS);
     let mut errors = Errors::new();
     let mut reject = |detail: &str| errors.push(FieldError::invalid("spec.expirationSeconds", value, detail));
@@ -157,7 +149,7 @@ fn validate_expiration(token_request: &Value) -> Result<(), ApiError> {
 async fn run_mutating_admission(
     request: &ResourceRequest<'_>,
     admission: &Chain,
-    token_request: &mut Value,
+    token_request: &mut TokenRequest,
     options: &WriteOptions,
 ) -> Result<(), ApiError> {
     let review = Review::new(request, Operation::Create, options.dry_run);
@@ -168,7 +160,7 @@ async fn run_mutating_admission(
 async fn run_validating_admission(
     request: &ResourceRequest<'_>,
     admission: &Chain,
-    token_request: &Value,
+    token_request: &TokenRequest,
     options: &WriteOptions,
 ) -> Result<(), ApiError> {
     let review = Review::new(request, Operation::Create, options.dry_run);
@@ -188,35 +180,34 @@ fn get_cached(request: &ResourceRequest<'_>, plural: &str, namespace: &str, name
 }
 
 /// Resolves `boundObjectRef`, whose object must exist.
-fn resolve_bound_object(request: &ResourceRequest<'_>, token_request: &Value) -> Result<BoundTo, ApiError> {
-    let requested = json::get(token_request, "spec.boundObjectRef");
+fn resolve_bound_object(request: &ResourceRequest<'_>, token_request: &TokenRequest) -> Result<BoundTo, ApiError> {
+    let requested = token_request.spec().bound_object_ref();
     if requested.is_null() {
         return Ok(BoundTo::Nothing);
     }
-    let (kind, name) = (json::text(requested, "kind"), json::text(requested, "name"));
-    let (group, version) = match json::text(requested, "apiVersion") {
+    let (kind, name) = (requested.kind(), requested.name());
+    let (group, version) = match requested.api_version() {
         "" => ("", ""),
         text => text.split_once('/').unwrap_or(("", text)),
     };
-    let reference =
-        |object: &Value| Reference { name: name.to_owned(), uid: json::text(object, "metadata.uid").to_owned() };
+    let reference = |object: &Value| Reference { name: name.to_owned(), uid: metadata_of(object).uid().to_owned() };
     let namespace = request.info.namespace;
     let bound_to = match (group, kind) {
         ("", "Pod") => {
             let pod = get_cached(request, "pods", namespace, name)?;
-            if json::text(&pod, "spec.serviceAccountName") != request.info.name() {
+            if Pod::of(&pod).spec().service_account_name() != request.info.name() {
                 let text = format!(
                     "cannot bind token for serviceaccount {:?} to pod running with different serviceaccount name.",
                     request.info.name()
                 );
                 return Err(ApiError::bad_request(text));
             }
-            let node = match json::text(&pod, "spec.nodeName") {
+            let node = match Pod::of(&pod).spec().node_name() {
                 "" => None,
                 node => {
                     // The node's name is included even if the node does not exist.
                     let uid = get_cached(request, "nodes", "", node).ok();
-                    let uid = uid.map(|n| json::text(&n, "metadata.uid").to_owned()).unwrap_or_default();
+                    let uid = uid.map(|n| metadata_of(&n).uid().to_owned()).unwrap_or_default();
                     Some(Reference { name: node.to_owned(), uid })
                 }
             };
@@ -232,7 +223,7 @@ fn resolve_bound_object(request: &ResourceRequest<'_>, token_request: &Value) ->
     let (BoundTo::Pod(bound, _) | BoundTo::Node(bound) | BoundTo::Secret(bound)) = &bound_to else {
         return Ok(bound_to);
     };
-    match json::text(requested, "uid") {
+    match requested.uid() {
         "" => Ok(bound_to),
         uid if uid == bound.uid => Ok(bound_to),
         uid => Err(ApiError::conflict(

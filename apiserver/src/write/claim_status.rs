@@ -9,6 +9,8 @@ use kuorum_auth::authz::message::forbidden;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::resource_v1::{AllocatedDeviceStatus, AllocationResult, ResourceClaim, ResourceClaimStatus};
+use kuorum_schema::api::{FromValue, Items};
 
 use crate::auth::User;
 use crate::auth::authorizer::{Attributes, Decision};
@@ -17,9 +19,13 @@ use crate::status::ApiError;
 
 /// Checks an update of the status subresource, as upstream's `AuthorizedForBinding` and `AuthorizedForDeviceStatus` do.
 pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) -> Result<(), ApiError> {
-    let (attributes, status, old) = (request.info.attributes(request.user), &claim["status"], &old["status"]);
+    let (attributes, status, old) =
+        (request.info.attributes(request.user), ResourceClaim::of(claim).status(), ResourceClaim::of(old).status());
     let mut errors = Vec::new();
-    if ["allocation", "reservedFor"].iter().any(|field| !json::deep_equal(&status[field], &old[field])) {
+    if [ResourceClaimStatus::ALLOCATION, ResourceClaimStatus::RESERVED_FOR]
+        .iter()
+        .any(|field| !json::deep_equal(&status[field], &old[field]))
+    {
         let binding = Attributes { subresource: "binding", namespace: "", name: "", ..attributes };
         if let Err(message) = authorize(request, &binding).await {
             let (verb, changed) = (attributes.verb, "status.allocation or status.reservedFor");
@@ -30,8 +36,8 @@ pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) ->
         }
     }
     // Deallocation drops the status of every device, which needs no driver's permission.
-    if status["allocation"].is_object() {
-        let verbs = driver_verbs(&attributes, &status["allocation"]);
+    if status.allocation().is_object() {
+        let verbs = driver_verbs(&attributes, status.allocation());
         for driver in changed_drivers(status, old) {
             errors.extend(check_driver(request, &attributes, &verbs, driver).await);
         }
@@ -73,18 +79,22 @@ async fn authorize(request: &ResourceRequest<'_>, attributes: &Attributes<'_>) -
     }
 }
 
-fn driver_verbs(attributes: &Attributes<'_>, allocation: &Value) -> Vec<String> {
+fn driver_verbs(attributes: &Attributes<'_>, allocation: &AllocationResult) -> Vec<String> {
     let is_associated = allocated_node(allocation).is_some_and(|node| runs_on(attributes.user, node));
     let prefixes = is_associated.then_some("associated-node").into_iter().chain(["arbitrary-node"]);
     prefixes.map(|prefix| format!("{prefix}:{}", attributes.verb)).collect()
 }
 
 /// The node of an allocation whose selector names exactly one.
-fn allocated_node(allocation: &Value) -> Option<&str> {
-    let [term] = json::items(allocation, "nodeSelector.nodeSelectorTerms") else { return None };
-    let ([], [field]) = (json::items(term, "matchExpressions"), json::items(term, "matchFields")) else { return None };
-    let [node] = json::items(field, "values") else { return None };
-    node.as_str().filter(|node| !node.is_empty() && field["key"] == "metadata.name" && field["operator"] == "In")
+fn allocated_node(allocation: &AllocationResult) -> Option<&str> {
+    let term = only(allocation.node_selector().node_selector_terms())?;
+    let field = only(term.match_fields()).filter(|_| term.match_expressions().is_empty())?;
+    only(field.values()).filter(|node| !node.is_empty() && field.key() == "metadata.name" && field.operator() == "In")
+}
+
+/// Returns the item of a list that has exactly one.
+fn only<'a, T: FromValue<'a>>(list: Items<'a, T>) -> Option<T> {
+    list.first().filter(|_| list.len() == 1)
 }
 
 /// Whether the user is a service account whose token is bound to a pod on the node.
@@ -93,15 +103,18 @@ fn runs_on(user: &User, node: &str) -> bool {
 }
 
 /// The drivers that have an entry of `status.devices` added, changed or removed.
-fn changed_drivers<'a>(new: &'a Value, old: &'a Value) -> BTreeSet<&'a str> {
-    let id = |device: &'a Value| ["driver", "pool", "device", "shareID"].map(|field| json::text(device, field));
-    let mut unmatched: HashMap<_, _> = json::items(old, "devices").iter().map(|device| (id(device), device)).collect();
-    let mut changed: Vec<&Value> = json::items(new, "devices")
+fn changed_drivers<'a>(new: &'a ResourceClaimStatus, old: &'a ResourceClaimStatus) -> BTreeSet<&'a str> {
+    let id = |device: &'a AllocatedDeviceStatus| {
+        [device.driver(), device.pool(), device.device(), device.share_id().unwrap_or_default()]
+    };
+    let mut unmatched: HashMap<_, _> = old.devices().iter().map(|device| (id(device), device)).collect();
+    let mut changed: Vec<_> = new
+        .devices()
         .iter()
         .filter(|device| unmatched.remove(&id(device)).is_none_or(|before| !json::deep_equal(device, before)))
         .collect();
     changed.extend(unmatched.into_values());
-    changed.into_iter().map(|device| json::text(device, "driver")).collect()
+    changed.into_iter().map(|device| device.driver()).collect()
 }
 
 #[cfg(test)]
@@ -116,8 +129,11 @@ mod tests {
         let changed = json!({"driver": "changed", "pool": "p", "device": "d", "data": {"up": true}});
         let old = json!({"devices": [device("kept"), device("changed"), device("removed")]});
         let new = json!({"devices": [device("added"), changed, device("kept")]});
-        assert_eq!(changed_drivers(&new, &old), BTreeSet::from(["added", "changed", "removed"]));
-        assert!(changed_drivers(&old, &old).is_empty());
+        assert_eq!(
+            changed_drivers(ResourceClaimStatus::of(&new), ResourceClaimStatus::of(&old)),
+            BTreeSet::from(["added", "changed", "removed"])
+        );
+        assert!(changed_drivers(ResourceClaimStatus::of(&old), ResourceClaimStatus::of(&old)).is_empty());
     }
 
     #[test]
@@ -130,7 +146,11 @@ mod tests {
             (json!([term("In", &["a"]), term("In", &["b"])]), None),
             (json!([]), None),
         ] {
-            assert_eq!(allocated_node(&json!({"nodeSelector": {"nodeSelectorTerms": terms}})), expected, "{terms}");
+            assert_eq!(
+                allocated_node(AllocationResult::of(&json!({"nodeSelector": {"nodeSelectorTerms": terms}}))),
+                expected,
+                "{terms}"
+            );
         }
     }
 }

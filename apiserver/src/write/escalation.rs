@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use kuorum_auth::authz::rbac::rule::PolicyRule;
 use kuorum_auth::authz::rbac::{GROUP, escalation};
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::rbac_v1::{ClusterRole, RoleBinding};
 
+use crate::accessors::metadata_of;
 use crate::admission::changes_only_gc_fields;
 use crate::auth::MASTERS;
 use crate::auth::authorizer::Attributes;
@@ -52,7 +53,7 @@ async fn check_role(request: &ResourceRequest<'_>, role: &Value, old: Option<&Va
     let requested: Vec<Arc<PolicyRule>> = PolicyRule::from_role(role).into_iter().map(Arc::new).collect();
     confirm_no_escalation(request, role, &requested).await?;
     // An aggregation rule can pull in any future rule, so adding or removing one requires full permissions.
-    let aggregates = |role: &Value| json::get(role, "aggregationRule").is_object();
+    let aggregates = |role: &Value| ClusterRole::of(role).aggregation_rule().is_object();
     if (aggregates(role) || old.is_some_and(aggregates))
         && confirm_no_escalation(request, role, &escalation::full_authority()).await.is_err()
     {
@@ -65,8 +66,8 @@ async fn check_binding(request: &ResourceRequest<'_>, binding: &Value, old: Opti
     if old.is_some_and(|old| changes_only_gc_fields(binding, old)) {
         return Ok(());
     }
-    let reference = json::get(binding, "roleRef");
-    let (kind, name) = (json::text(reference, "kind"), json::text(reference, "name"));
+    let reference = RoleBinding::of(binding).role_ref();
+    let (kind, name) = (reference.kind(), reference.name());
     let namespace = request.info.namespace;
     let resource = match kind {
         "ClusterRole" => "clusterroles",
@@ -77,7 +78,7 @@ async fn check_binding(request: &ResourceRequest<'_>, binding: &Value, old: Opti
         version: "*",
         namespace,
         name,
-        ..Attributes::for_resource(request.user, "bind", json::text(reference, "apiGroup"), resource)
+        ..Attributes::for_resource(request.user, "bind", reference.api_group(), resource)
     };
     if request.app.authorization.authorize(&bind).await.is_allowed() {
         return Ok(());
@@ -110,7 +111,7 @@ async fn confirm_no_escalation(
 }
 
 fn forbidden(request: &ResourceRequest<'_>, object: &Value, reason: impl std::fmt::Display) -> ApiError {
-    ApiError::forbidden(GROUP, request.kind.descriptor.plural, json::text(object, "metadata.name"), reason)
+    ApiError::forbidden(GROUP, request.kind.descriptor.plural, metadata_of(object).name(), reason)
 }
 
 #[cfg(test)]

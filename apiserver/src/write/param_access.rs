@@ -2,39 +2,42 @@
 //! references them in a policy or binding must be allowed to read them.
 
 use kuorum_kinds::field::FieldError;
-use kuorum_kinds::value as json;
 use kuorum_request::Attributes;
-use kuorum_schema::Value;
-use kuorum_schema::Verb;
+use kuorum_schema::api::admissionregistration_v1::{
+    ParamKind, ValidatingAdmissionPolicyBindingSpec, ValidatingAdmissionPolicySpec,
+};
+use kuorum_schema::value::name::{PARAM_KIND, PARAM_REF, POLICY_NAME, SPEC};
+use kuorum_schema::{Value, Verb};
 
+use crate::accessors::metadata_of;
 use crate::context::ResourceRequest;
 use crate::objects::fence;
 use crate::request::info::group_version;
 use crate::status::ApiError;
 
 pub async fn check(request: &ResourceRequest<'_>, object: &Value, old: Option<&Value>) -> Result<(), ApiError> {
-    let spec = &object["spec"];
+    let spec = &object[SPEC];
     let unchanged =
-        old.is_some_and(|old| ["paramKind", "paramRef", "policyName"].iter().all(|key| old["spec"][key] == spec[key]));
+        old.is_some_and(|old| [PARAM_KIND, PARAM_REF, POLICY_NAME].iter().all(|field| old[SPEC][field] == spec[field]));
     if unchanged || !request.info.subresource().is_empty() {
         return Ok(());
     }
     let user = &request.user.name;
-    let error = if let Some(kind) = spec.get("paramKind") {
+    let error = if let Some(kind) = ValidatingAdmissionPolicySpec::of(spec).param_kind().present() {
         if may_read(request, Verb::Get, kind, "*", "*").await {
             return Ok(());
         }
-        let (name, version) = (json::text(kind, "kind"), json::text(kind, "apiVersion"));
+        let (name, version) = (kind.kind(), kind.api_version());
         let detail = format!(
             "user {user} must have \"get\" permission on all objects of the referenced paramKind (kind={name}, apiVersion={version})"
         );
         FieldError::forbidden("spec.paramKind", &detail)
-    } else if let Some(reference) = spec.get("paramRef") {
-        let kind = param_kind_of_policy(request, json::text(spec, "policyName")).await?;
-        let (namespace, name) = (json::text(reference, "namespace"), json::text(reference, "name"));
+    } else if let Some(reference) = ValidatingAdmissionPolicyBindingSpec::of(spec).param_ref().present() {
+        let kind = param_kind_of_policy(request, ValidatingAdmissionPolicyBindingSpec::of(spec).policy_name()).await?;
+        let (namespace, name) = (reference.namespace(), reference.name());
         // A selector reveals objects whose names the user does not know.
         let verb = if name.is_empty() { Verb::List } else { Verb::Get };
-        if may_read(request, verb, &kind, namespace, name).await {
+        if may_read(request, verb, ParamKind::of(&kind), namespace, name).await {
             return Ok(());
         }
         let detail =
@@ -46,7 +49,7 @@ pub async fn check(request: &ResourceRequest<'_>, object: &Value, old: Option<&V
     Err(ApiError::invalid(
         request.kind.descriptor.group,
         request.kind.descriptor.kind,
-        json::text(object, "metadata.name"),
+        metadata_of(object).name(),
         &[error],
     ))
 }
@@ -60,19 +63,14 @@ async fn param_kind_of_policy(request: &ResourceRequest<'_>, name: &str) -> Resu
         &descriptor.plural.replace("policybindings", "policies"),
     )?;
     fence(request.app, request.deadline).await?;
-    Ok(policies.get("", name).map(|policy| policy.value()["spec"]["paramKind"].clone()).unwrap_or_default())
+    Ok(policies.get("", name).map(|policy| policy.value()[SPEC][PARAM_KIND].clone()).unwrap_or_default())
 }
 
 /// Checks read access. An unknown group, version or resource is checked as `*`.
-async fn may_read(request: &ResourceRequest<'_>, verb: Verb, kind: &Value, namespace: &str, name: &str) -> bool {
-    let (group, version) = kind["apiVersion"].as_str().and_then(group_version).unwrap_or(("*", "*"));
-    let resource = request
-        .app
-        .kinds
-        .load()
-        .registry
-        .kind(group, version, json::text(kind, "kind"))
-        .map_or("*", |kind| kind.descriptor.plural);
+async fn may_read(request: &ResourceRequest<'_>, verb: Verb, kind: &ParamKind, namespace: &str, name: &str) -> bool {
+    let (group, version) = kind[ParamKind::API_VERSION].as_str().and_then(group_version).unwrap_or(("*", "*"));
+    let resource =
+        request.app.kinds.load().registry.kind(group, version, kind.kind()).map_or("*", |kind| kind.descriptor.plural);
     let attributes = Attributes {
         version,
         namespace,

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use kuorum_outbound::{Backoff, Client, Kubeconfig, ResponseCache};
 use kuorum_request::user::User;
-use kuorum_schema::{Value, json};
+use kuorum_schema::api::Items;
+use kuorum_schema::api::authentication_v1::{TokenReviewSpec, TokenReviewStatus};
+use kuorum_schema::json;
 
 use super::{Authenticated, AuthnError, AuthnResult};
 
@@ -88,7 +90,7 @@ impl WebhookTokens {
     ) -> Result<ReviewResult, AuthnError> {
         let mut spec = json!({"token": token});
         if !requested.is_empty() {
-            spec["audiences"] = json!(requested);
+            TokenReviewSpec::of_mut(&mut spec).audiences_mut().set(requested);
         }
         let review = json!({
             "kind": "TokenReview", "apiVersion": format!("authentication.k8s.io/{}", self.version),
@@ -98,15 +100,14 @@ impl WebhookTokens {
             tracing::error!(%error, "authentication webhook failed; rejecting the token");
             AuthnError::invalid(error.to_string())
         })?;
-        Ok(parse_status(&status, requested, api_audiences))
+        Ok(parse_status(TokenReviewStatus::of(&status), requested, api_audiences))
     }
 }
 
 /// Converts a TokenReviewStatus, whose types the client has checked.
-fn parse_status(status: &Value, requested: &[String], api_audiences: &[String]) -> ReviewResult {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let texts = |list: &Value| list.as_array().into_iter().flatten().map(text).collect::<Vec<_>>();
-    let mut audiences = texts(&status["audiences"]);
+fn parse_status(status: &TokenReviewStatus, requested: &[String], api_audiences: &[String]) -> ReviewResult {
+    let texts = |list: Items<'_, &str>| list.iter().map(str::to_owned).collect::<Vec<_>>();
+    let mut audiences = texts(status.audiences());
     if audiences.is_empty() {
         audiences = api_audiences.to_vec();
     }
@@ -114,16 +115,15 @@ fn parse_status(status: &Value, requested: &[String], api_audiences: &[String]) 
     if audiences.is_empty() && !requested.is_empty() {
         return ReviewResult::Unauthenticated(None);
     }
-    if status["authenticated"] != true {
-        return ReviewResult::Unauthenticated(status["error"].as_str().map(str::to_owned));
+    if !status.authenticated() {
+        return ReviewResult::Unauthenticated(status[TokenReviewStatus::ERROR].as_str().map(str::to_owned));
     }
-    let user = &status["user"];
-    let extra = user["extra"].as_object().into_iter().flatten();
+    let user = status.user();
     let user = User {
-        name: text(&user["username"]),
-        uid: text(&user["uid"]),
-        groups: texts(&user["groups"]),
-        extra: extra.map(|(key, values)| (key.to_string(), texts(values))).collect(),
+        name: user.username().to_owned(),
+        uid: user.uid().to_owned(),
+        groups: texts(user.groups()),
+        extra: user.extra().iter().map(|(key, values)| (key.to_owned(), texts(values))).collect(),
     };
     ReviewResult::Authenticated(Authenticated { audiences, ..Authenticated::new(user.authenticated()) })
 }

@@ -7,7 +7,7 @@ mod references;
 
 pub use graph::{Graph, Referenced};
 pub use identity::{NODES, NodeIdentity, USER_PREFIX, node_identity};
-pub use references::{PodReferences, VolumeReferences};
+pub use references::{PodReferences, VolumeReferences, volume_secrets};
 
 use std::sync::Arc;
 

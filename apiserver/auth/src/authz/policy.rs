@@ -4,7 +4,9 @@ mod reconcile;
 
 pub use reconcile::{Action, reconcile};
 
-use kuorum_schema::{Map, Value, json};
+use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata};
+use kuorum_schema::api::rbac_v1::{self, ClusterRole, RoleBinding};
+use kuorum_schema::{Value, json};
 use serde::Deserialize;
 
 use super::rbac::rule::PolicyRule;
@@ -28,12 +30,12 @@ pub struct PolicyObject {
 
 impl PolicyObject {
     pub fn name(&self) -> &str {
-        self.object["metadata"]["name"].as_str().unwrap_or_default()
+        PartialObjectMetadata::of(&self.object).metadata().name()
     }
 
     /// Returns the namespace, which is empty for cluster-scoped kinds.
     pub fn namespace(&self) -> &str {
-        self.object["metadata"]["namespace"].as_str().unwrap_or_default()
+        PartialObjectMetadata::of(&self.object).metadata().namespace()
     }
 }
 
@@ -130,24 +132,22 @@ fn metadata(name: &str, namespace: Option<&str>) -> Value {
         "labels": {"kubernetes.io/bootstrapping": "rbac-defaults"},
         "annotations": {AUTOUPDATE: "true"},
     });
-    if let Some(namespace) = namespace {
-        metadata["namespace"] = namespace.into();
-    }
+    ObjectMeta::of_mut(&mut metadata).namespace_mut().set(namespace);
     metadata
 }
 
 fn role_object(name: &str, role: &Role) -> Value {
     let mut metadata = metadata(name, role.namespace.as_deref());
     for to in &role.aggregate_to {
-        metadata["labels"][aggregate_label(to)] = "true".into();
+        ObjectMeta::of_mut(&mut metadata).labels_mut().insert(aggregate_label(to), "true");
     }
     let kind = if role.namespace.is_some() { "Role" } else { "ClusterRole" };
     let mut object = json!({"apiVersion": format!("{GROUP}/v1"), "kind": kind, "metadata": metadata});
     if role.aggregates {
         let selector = json!({"matchLabels": {(aggregate_label(name)): "true"}});
-        object["aggregationRule"] = json!({"clusterRoleSelectors": [selector]});
+        ClusterRole::of_mut(&mut object).aggregation_rule_mut().or_insert().cluster_role_selectors_mut().push(selector);
     }
-    object["rules"] = match &role.rules {
+    object[ClusterRole::RULES] = match &role.rules {
         Some(rules) => rules.iter().map(rule_object).collect(),
         None => Value::Null,
     };
@@ -159,19 +159,13 @@ fn aggregate_label(to: &str) -> String {
 }
 
 fn rule_object(rule: &Rule) -> Value {
-    let mut object = Map::new();
-    object.insert("verbs", json!(rule.verbs));
-    for (key, list) in [
-        ("apiGroups", &rule.groups),
-        ("resources", &rule.resources),
-        ("resourceNames", &rule.names),
-        ("nonResourceURLs", &rule.urls),
-    ] {
-        if let Some(list) = list {
-            object.insert(key, json!(list));
-        }
-    }
-    Value::Object(object)
+    let mut object = json!({"verbs": rule.verbs});
+    let fields = rbac_v1::PolicyRule::of_mut(&mut object);
+    fields.api_groups_mut().set(rule.groups.as_deref());
+    fields.resources_mut().set(rule.resources.as_deref());
+    fields.resource_names_mut().set(rule.names.as_deref());
+    fields.non_resource_urls_mut().set(rule.urls.as_deref());
+    object
 }
 
 fn cluster_binding(name: &str, subjects: &[String]) -> PolicyObject {
@@ -185,7 +179,7 @@ fn binding_object(kind: &str, name: &str, namespace: Option<&str>, role: (&str, 
         "roleRef": {"apiGroup": GROUP, "kind": role.0, "name": role.1},
     });
     if !subjects.is_empty() {
-        object["subjects"] = subjects.iter().map(|s| subject_object(s)).collect();
+        object[RoleBinding::SUBJECTS] = subjects.iter().map(|s| subject_object(s)).collect();
     }
     object
 }

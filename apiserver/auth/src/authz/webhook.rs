@@ -6,7 +6,10 @@ use kuorum_cel::identity::{CelError, Program, Variable};
 use kuorum_outbound::{Backoff, Client, ResponseCache};
 use kuorum_request::user::User;
 use kuorum_request::{Attributes, Requirement, Selector};
-use kuorum_schema::{Map, Value, json};
+use kuorum_schema::api::authorization_v1::{SubjectAccessReviewSpec, SubjectAccessReviewStatus};
+use kuorum_schema::api::meta_v1::LabelSelectorRequirement;
+use kuorum_schema::value::ToValue;
+use kuorum_schema::{Value, json};
 
 use super::decision::{Authorizer, Decision, Denial, MaybeDecision, Reason, RuleList};
 
@@ -95,7 +98,7 @@ impl Webhook {
                 return self.apply_failure_policy(error.to_string());
             }
         };
-        let decision = parse_status(&status);
+        let decision = parse_status(SubjectAccessReviewStatus::of(&status));
         if let Some(key) = key {
             let settings = &self.settings;
             let ttl = if decision.is_allowed() { settings.authorized_ttl } else { settings.unauthorized_ttl };
@@ -133,7 +136,7 @@ impl Webhook {
     fn to_configured_version(&self, mut spec: Value) -> Value {
         if self.settings.version == "v1beta1"
             && let Some(spec) = spec.as_object_mut()
-            && let Some(groups) = spec.remove("groups")
+            && let Some(groups) = spec.remove(SubjectAccessReviewSpec::GROUPS)
         {
             spec.insert("group".to_owned(), groups);
         }
@@ -153,10 +156,10 @@ impl Authorizer for Webhook {
 }
 
 /// Converts a SubjectAccessReview status to a decision.
-fn parse_status(status: &Value) -> Decision {
-    let reason = status["reason"].as_str().unwrap_or_default().to_owned();
-    let allowed = status["allowed"].as_bool().unwrap_or_default();
-    let denied = status["denied"].as_bool().unwrap_or_default();
+fn parse_status(status: &SubjectAccessReviewStatus) -> Decision {
+    let reason = status.reason().to_owned();
+    let allowed = status.allowed();
+    let denied = status.denied();
     match (allowed, denied) {
         (true, true) => Decision::Deny(Denial {
             reason,
@@ -177,75 +180,67 @@ fn is_cacheable(a: &Attributes<'_>) -> bool {
 
 /// Builds the SubjectAccessReview spec for a request.
 fn review_spec(a: &Attributes<'_>) -> Value {
-    let mut spec = Map::new();
-    let set = |map: &mut Map, key: &str, text: &str| {
-        if !text.is_empty() {
-            map.insert(key.to_owned(), text.into());
-        }
-    };
-    set(&mut spec, "user", &a.user.name);
-    set(&mut spec, "uid", &a.user.uid);
-    if !a.user.groups.is_empty() {
-        spec.insert("groups".to_owned(), json!(a.user.groups));
+    let mut value = json!({});
+    let spec = SubjectAccessReviewSpec::of_mut(&mut value);
+    spec.user_mut().set(non_empty(&a.user.name));
+    spec.uid_mut().set(non_empty(&a.user.uid));
+    spec.groups_mut().set(non_empty(&a.user.groups));
+    spec.extra_mut().set(non_empty(&a.user.extra));
+    if !a.is_resource {
+        let attributes = spec.non_resource_attributes_mut().or_insert();
+        attributes.path_mut().set(non_empty(a.path));
+        attributes.verb_mut().set(non_empty(a.verb));
+        return value;
     }
-    if !a.user.extra.is_empty() {
-        spec.insert("extra".to_owned(), json!(a.user.extra));
+    let attributes = spec.resource_attributes_mut().or_insert();
+    attributes.namespace_mut().set(non_empty(a.namespace));
+    attributes.verb_mut().set(non_empty(a.verb));
+    attributes.group_mut().set(non_empty(a.group));
+    attributes.version_mut().set(non_empty(a.version));
+    attributes.resource_mut().set(non_empty(a.resource));
+    attributes.subresource_mut().set(non_empty(a.subresource));
+    attributes.name_mut().set(non_empty(a.name));
+    for field in Selector::field_requirements(&a.fields).iter() {
+        attributes.field_selector_mut().or_insert().requirements_mut().push(requirement(field));
     }
-    let mut attributes = Map::new();
-    if a.is_resource {
-        for (key, text) in [
-            ("namespace", a.namespace),
-            ("verb", a.verb),
-            ("group", a.group),
-            ("version", a.version),
-            ("resource", a.resource),
-            ("subresource", a.subresource),
-            ("name", a.name),
-        ] {
-            set(&mut attributes, key, text);
-        }
-        for (key, requirements) in [
-            ("fieldSelector", Selector::field_requirements(&a.fields)),
-            ("labelSelector", Selector::label_requirements(&a.labels)),
-        ] {
-            if !requirements.is_empty() {
-                let requirements: Vec<Value> = requirements.iter().map(requirement).collect();
-                attributes.insert(key.to_owned(), json!({"requirements": requirements}));
-            }
-        }
-        spec.insert("resourceAttributes".to_owned(), Value::Object(attributes));
-    } else {
-        set(&mut attributes, "path", a.path);
-        set(&mut attributes, "verb", a.verb);
-        spec.insert("nonResourceAttributes".to_owned(), Value::Object(attributes));
+    for label in Selector::label_requirements(&a.labels).iter() {
+        attributes.label_selector_mut().or_insert().requirements_mut().push(requirement(label));
     }
-    Value::Object(spec)
+    value
+}
+
+/// Returns `None` for a value that Go's `omitempty` omits.
+fn non_empty(value: impl ToValue) -> Option<Value> {
+    Some(value.to_value()).filter(Value::is_set)
 }
 
 /// Fills in the omitted fields of a spec with empty values, as match conditions expect.
 fn with_empty_fields(spec: &Value) -> Value {
     let mut filled = spec.clone();
-    let mut fill = |pointer: &str, names: &[&str], empty: Value| {
-        if let Some(Value::Object(fields)) = filled.pointer_mut(pointer) {
-            for name in names {
-                fields.entry(*name).or_insert_with(|| empty.clone());
-            }
-        }
-    };
-    fill("", &["user", "uid"], "".into());
-    fill("", &["groups"], json!([]));
-    fill("", &["extra"], json!({}));
-    let texts = ["namespace", "verb", "group", "version", "resource", "subresource", "name"];
-    fill("/resourceAttributes", &texts, "".into());
-    fill("/nonResourceAttributes", &["path", "verb"], "".into());
+    let spec = SubjectAccessReviewSpec::of_mut(&mut filled);
+    spec.user_mut().set_default("");
+    spec.uid_mut().set_default("");
+    spec.groups_mut().set_default(json!([]));
+    spec.extra_mut().set_default(json!({}));
+    if let Some(attributes) = spec.resource_attributes_mut().existing() {
+        attributes.namespace_mut().set_default("");
+        attributes.verb_mut().set_default("");
+        attributes.group_mut().set_default("");
+        attributes.version_mut().set_default("");
+        attributes.resource_mut().set_default("");
+        attributes.subresource_mut().set_default("");
+        attributes.name_mut().set_default("");
+    }
+    if let Some(attributes) = spec.non_resource_attributes_mut().existing() {
+        attributes.path_mut().set_default("");
+        attributes.verb_mut().set_default("");
+    }
     filled
 }
 
 fn requirement(requirement: &Requirement) -> Value {
     let mut value = json!({"key": requirement.key, "operator": requirement.operator.as_str()});
-    if !requirement.values.is_empty() {
-        value["values"] = json!(requirement.values);
-    }
+    LabelSelectorRequirement::of_mut(&mut value).values_mut().set(non_empty(&requirement.values));
     value
 }
 

@@ -3,9 +3,10 @@
 use kuorum_auth::authn::service_account::group_names;
 use kuorum_cel::authorizer::{AuthorizationCheck, Decision};
 use kuorum_cel::{Activation, Program};
-use kuorum_kinds::value as json;
 use kuorum_request::{Attributes, Selector};
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::admissionregistration_v1::MatchCondition;
 
 use super::versioned::VersionedRequest;
 use crate::admission::{Review, aggregate};
@@ -21,16 +22,13 @@ const COST_BUDGET_EXCEEDED: &str =
 pub struct Expression(Result<Program, String>);
 
 impl Expression {
-    pub fn compile(object: &Value, path: &str) -> Self {
-        Expression(Program::parse(json::text(object, path)))
+    pub fn compile(source: &str) -> Self {
+        Expression(Program::parse(source))
     }
 
     /// Compiles the `matchConditions` of a webhook or of a policy spec.
-    pub fn compile_match_conditions(parent: &Value) -> Vec<Self> {
-        json::items(parent, "matchConditions")
-            .iter()
-            .map(|condition| Expression::compile(condition, "expression"))
-            .collect()
+    pub fn compile_match_conditions(conditions: Items<'_, &MatchCondition>) -> Vec<Self> {
+        conditions.iter().map(|condition| Expression::compile(condition.expression())).collect()
     }
 
     fn evaluate<'a>(&'a self, activation: &Activation<'a>) -> Result<Value, String> {

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::admissionregistration_v1::{MatchResources, MutatingWebhook, NamedRuleWithOperations};
 use kuorum_schema::selector::Selector;
 use kuorum_schema::{Value, json};
 
+use crate::accessors::metadata_of;
 use crate::admission::{Operation, Review};
 use crate::objects::{LabelView, fence};
 use crate::status::ApiError;
@@ -34,13 +36,14 @@ struct Rule {
 }
 
 impl MatchCriteria {
-    pub fn from_webhook(webhook: &Value) -> Self {
-        MatchCriteria::parse(webhook, json::items(webhook, "rules"))
+    pub fn from_webhook(webhook: &MutatingWebhook) -> Self {
+        // A webhook has the selectors and the match policy of a policy, under the same names.
+        MatchCriteria::parse(MatchResources::of(webhook), webhook.rules().as_slice())
     }
 
     /// Parses `matchConstraints` or `matchResources`, which match everything if they have no rules.
-    pub fn from_policy(criteria: &Value) -> Self {
-        match json::items(criteria, "resourceRules") {
+    pub fn from_policy(criteria: &MatchResources) -> Self {
+        match criteria.resource_rules().as_slice() {
             [] => MatchCriteria::parse(
                 criteria,
                 &[json!({"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"]})],
@@ -49,13 +52,13 @@ impl MatchCriteria {
         }
     }
 
-    fn parse(criteria: &Value, rules: &[Value]) -> Self {
+    fn parse(criteria: &MatchResources, rules: &[Value]) -> Self {
         MatchCriteria {
-            rules: rules.iter().map(Rule::parse).collect(),
-            excluded: json::items(criteria, "excludeResourceRules").iter().map(Rule::parse).collect(),
-            equivalent: json::text(criteria, "matchPolicy") != "Exact",
-            namespaces: parse_selector(&criteria["namespaceSelector"]),
-            objects: parse_selector(&criteria["objectSelector"]),
+            rules: rules.iter().map(NamedRuleWithOperations::of).map(Rule::parse).collect(),
+            excluded: criteria.exclude_resource_rules().iter().map(Rule::parse).collect(),
+            equivalent: criteria.match_policy() != Some("Exact"),
+            namespaces: parse_selector(criteria.namespace_selector()),
+            objects: parse_selector(criteria.object_selector()),
         }
     }
 
@@ -104,7 +107,7 @@ impl MatchCriteria {
         }
         if review.kind.descriptor.is_namespace {
             let namespace_object = object.filter(|_| review.subresource.is_empty()).or(old).unwrap_or(&Value::Null);
-            return Ok(namespaces.matches(json::get(namespace_object, "metadata.labels")));
+            return Ok(namespaces.matches(metadata_of(namespace_object).labels().raw()));
         }
         Ok(get_namespace(review).await?.is_none_or(|namespace| namespaces.matches(&LabelView(namespace.labels()))))
     }
@@ -117,7 +120,7 @@ pub fn object_labels<'a>(
     old: Option<&'a Value>,
 ) -> [Option<&'a Value>; 2] {
     [object, old]
-        .map(|object| Some(json::get(object.filter(|_| review.operation != Operation::Connect)?, "metadata.labels")))
+        .map(|object| Some(metadata_of(object.filter(|_| review.operation != Operation::Connect)?).labels().raw()))
 }
 
 /// Parses a label selector. An absent selector matches everything.
@@ -145,17 +148,16 @@ pub async fn get_namespace(review: &Review<'_>) -> Result<Option<Arc<Object>>, A
 }
 
 impl Rule {
-    fn parse(rule: &Value) -> Self {
-        let texts = |key| json::items(rule, key).iter().filter_map(Value::as_str);
-        let list = |key| texts(key).map(str::to_owned).collect();
-        let resources = texts("resources").map(|name| name.split_once('/').unwrap_or((name, "")));
+    fn parse(rule: &NamedRuleWithOperations) -> Self {
+        let list = |texts: Items<'_, &str>| texts.iter().map(str::to_owned).collect();
+        let resources = rule.resources().iter().map(|name| name.split_once('/').unwrap_or((name, "")));
         Rule {
-            operations: list("operations"),
-            groups: list("apiGroups"),
-            versions: list("apiVersions"),
+            operations: list(rule.operations()),
+            groups: list(rule.api_groups()),
+            versions: list(rule.api_versions()),
             resources: resources.map(|(resource, subresource)| (resource.to_owned(), subresource.to_owned())).collect(),
-            names: list("resourceNames"),
-            scope: match json::text(rule, "scope") {
+            names: list(rule.resource_names()),
+            scope: match rule.scope().unwrap_or_default() {
                 "Namespaced" => Some(Scope::Namespaced),
                 "Cluster" => Some(Scope::Cluster),
                 _ => None,

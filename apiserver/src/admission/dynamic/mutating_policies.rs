@@ -4,8 +4,9 @@ use std::time::Instant;
 
 use http::StatusCode;
 use kuorum_cache::Resource;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::admissionregistration_v1::{MutatingAdmissionPolicySpec, Mutation};
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::fields;
 use kuorum_schema::patch::JsonPatch;
 
@@ -13,6 +14,7 @@ use super::configuration::Matched;
 use super::expressions::Expression;
 use super::policy::{BoundPolicy, Denial, EvaluationPlan, Invocation, Policies};
 use super::versioned::{VersionedRequest, VersionedRequests};
+use crate::accessors::metadata_of;
 use crate::admission::{AdmissionFuture, Plugin, Review};
 use crate::app::App;
 use crate::status::ApiError;
@@ -49,15 +51,16 @@ type Patcher = fn(&VersionedRequest, Value) -> Result<Value, String>;
 
 impl From<&Value> for Mutations {
     fn from(spec: &Value) -> Self {
-        let mutation = |mutation: &Value| -> (Expression, Patcher) {
-            match json::text(mutation, "patchType") {
-                "JSONPatch" => (Expression::compile(mutation, "jsonPatch.expression"), json_patch),
-                _ => (Expression::compile(mutation, "applyConfiguration.expression"), apply_configuration),
+        let spec = MutatingAdmissionPolicySpec::of(spec);
+        let mutation = |mutation: &Mutation| -> (Expression, Patcher) {
+            match mutation.patch_type() {
+                "JSONPatch" => (Expression::compile(mutation.json_patch().expression()), json_patch),
+                _ => (Expression::compile(mutation.apply_configuration().expression()), apply_configuration),
             }
         };
         Mutations {
-            mutations: json::items(spec, "mutations").iter().map(mutation).collect(),
-            reinvoke_if_needed: spec["reinvocationPolicy"] == "IfNeeded",
+            mutations: spec.mutations().iter().map(mutation).collect(),
+            reinvoke_if_needed: spec.reinvocation_policy() == "IfNeeded",
         }
     }
 }
@@ -72,7 +75,7 @@ async fn mutate(
     review.policies.begin_pass(Some(object));
     let mut pass = MutationPass { object, old, versions: VersionedRequests::default(), denials, patched: false };
     for invocation in &invocations {
-        let id = format!("{}/{}", invocation.binding.name, json::text(&invocation.params, "metadata.name"));
+        let id = format!("{}/{}", invocation.binding.name, metadata_of(&invocation.params).name());
         if review.is_reinvocation() && !review.policies.should_reinvoke(&id)
             || !pass.matches(review, invocation).await?
         {
@@ -161,8 +164,8 @@ fn json_patch(versioned: &VersionedRequest, operations: Value) -> Result<Value, 
 }
 
 fn apply_configuration(versioned: &VersionedRequest, mut configuration: Value) -> Result<Value, String> {
-    for key in ["apiVersion", "kind"] {
-        json::remove(&mut configuration, key);
+    for field in [PartialObjectMetadata::API_VERSION, PartialObjectMetadata::KIND] {
+        configuration.set_member(field, Value::Null);
     }
     let schema = versioned.schema.as_ref().ok_or("error applying patch: the object has no schema")?;
     fields::validate(schema, &configuration)

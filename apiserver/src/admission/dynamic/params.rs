@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::admissionregistration_v1::{self, ParamKind};
 use kuorum_schema::selector::Selector;
 
 use super::matching::parse_selector;
@@ -25,9 +25,9 @@ pub struct ParamRef {
 }
 
 /// Resolves a policy's `paramKind`.
-pub async fn param_kind(request: &ResourceRequest<'_>, reference: &Value) -> Result<Arc<Kind>, String> {
-    let (group, version) = group_version(json::text(reference, "apiVersion")).unwrap_or_default();
-    let find = || request.app.kinds.load().registry.kind(group, version, json::text(reference, "kind")).cloned();
+pub async fn param_kind(request: &ResourceRequest<'_>, reference: &ParamKind) -> Result<Arc<Kind>, String> {
+    let (group, version) = group_version(reference.api_version()).unwrap_or_default();
+    let find = || request.app.kinds.load().registry.kind(group, version, reference.kind()).cloned();
     if let Some(kind) = find() {
         return Ok(kind);
     }
@@ -36,12 +36,12 @@ pub async fn param_kind(request: &ResourceRequest<'_>, reference: &Value) -> Res
 }
 
 impl ParamRef {
-    pub fn parse(reference: &Value) -> Self {
+    pub fn parse(reference: &admissionregistration_v1::ParamRef) -> Self {
         ParamRef {
-            namespace: json::text(reference, "namespace").to_owned(),
-            name: json::text(reference, "name").to_owned(),
-            selector: parse_selector(&reference["selector"]),
-            required: reference["parameterNotFoundAction"] == "Deny",
+            namespace: reference.namespace().to_owned(),
+            name: reference.name().to_owned(),
+            selector: parse_selector(reference.selector()),
+            required: reference.parameter_not_found_action() == Some("Deny"),
         }
     }
 

@@ -8,15 +8,19 @@ use kuorum_cache::Resource;
 use kuorum_cel::Program;
 use kuorum_kinds::descriptor::Backend;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::admissionregistration_v1::{
+    ParamKind, ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding, Variable,
+};
 use kuorum_schema::fields::take_managed_fields;
+use kuorum_schema::value::ToValue;
 
 use super::configuration::{ConfigurationCache, Index, Matched};
 use super::expressions::{Expression, Inputs};
 use super::matching::{MatchCriteria, get_namespace, object_labels};
 use super::params::{ParamRef, param_kind};
 use super::versioned::VersionedRequest;
+use crate::accessors::metadata_of;
 use crate::admission::Review;
 use crate::app::App;
 
@@ -44,7 +48,7 @@ pub struct Binding {
     criteria: MatchCriteria,
     params: Option<ParamRef>,
     /// The binding's `validationActions`.
-    pub actions: Vec<Value>,
+    pub actions: Vec<String>,
 }
 
 /// A policy together with its bindings.
@@ -114,33 +118,33 @@ impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
 
 impl<R: for<'a> From<&'a Value>> Policy<R> {
     fn compile(policy: &Value) -> Arc<Self> {
-        let spec = &policy["spec"];
+        // Mutating policies have these fields too.
+        let spec = ValidatingAdmissionPolicy::of(policy).spec();
         // A variable that does not compile causes an error in the expressions that use it.
-        let variable = |variable: &Value| {
-            Some((json::text(variable, "name").to_owned(), Program::parse(json::text(variable, "expression")).ok()?))
-        };
+        let variable =
+            |variable: &Variable| Some((variable.name().to_owned(), Program::parse(variable.expression()).ok()?));
         Arc::new(Policy {
-            name: json::text(policy, "metadata.name").to_owned(),
-            criteria: MatchCriteria::from_policy(&spec["matchConstraints"]),
-            conditions: Expression::compile_match_conditions(spec),
-            variables: json::items(spec, "variables").iter().filter_map(variable).collect(),
-            param_kind: spec.get("paramKind").cloned(),
+            name: metadata_of(policy).name().to_owned(),
+            criteria: MatchCriteria::from_policy(spec.match_constraints()),
+            conditions: Expression::compile_match_conditions(spec.match_conditions()),
+            variables: spec.variables().iter().filter_map(variable).collect(),
+            param_kind: spec.param_kind().present().map(ToValue::to_value),
             reads_namespace: spec.to_string().contains("namespaceObject"),
-            fails_open: spec["failurePolicy"] == "Ignore",
-            rules: spec.into(),
+            fails_open: spec.failure_policy() == Some("Ignore"),
+            rules: R::from(&**spec),
         })
     }
 }
 
 impl Binding {
     fn compile(binding: &Value) -> Arc<Self> {
-        let spec = &binding["spec"];
+        let spec = ValidatingAdmissionPolicyBinding::of(binding).spec();
         Arc::new(Binding {
-            name: json::text(binding, "metadata.name").to_owned(),
-            policy: json::text(spec, "policyName").to_owned(),
-            criteria: MatchCriteria::from_policy(&spec["matchResources"]),
-            params: spec.get("paramRef").map(ParamRef::parse),
-            actions: json::items(spec, "validationActions").to_vec(),
+            name: metadata_of(binding).name().to_owned(),
+            policy: spec.policy_name().to_owned(),
+            criteria: MatchCriteria::from_policy(spec.match_resources()),
+            params: spec.param_ref().present().map(ParamRef::parse),
+            actions: spec.validation_actions().iter().map(str::to_owned).collect(),
         })
     }
 }
@@ -180,7 +184,7 @@ impl<'a, R> EvaluationPlan<'a, R> {
             return Ok(());
         }
         let kind = match &policy.param_kind {
-            Some(reference) => Some(param_kind(review.request, reference).await?),
+            Some(reference) => Some(param_kind(review.request, ParamKind::of(reference)).await?),
             None => None,
         };
         let namespace = if policy.reads_namespace { namespace_object(review).await? } else { Value::Null };

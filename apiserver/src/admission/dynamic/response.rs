@@ -1,10 +1,11 @@
 //! Parses the `response` of an AdmissionReview as leniently as Go does, because existing webhooks rely on that.
 
-use kuorum_kinds::value as json;
+use kuorum_schema::api::Entries;
+use kuorum_schema::api::admission_v1::{AdmissionResponse, AdmissionReview};
 use kuorum_schema::patch::{JsonPatch, gofmt};
 use kuorum_schema::text::decode_base64;
-use kuorum_schema::{Value, json};
-use kuorum_schema::{catalog, codec};
+use kuorum_schema::value::ToValue;
+use kuorum_schema::{Value, catalog, codec, json};
 
 use crate::admission::latency::Phase;
 use crate::backends::webhook::format_gvk;
@@ -25,22 +26,29 @@ pub struct WebhookResponse<'a> {
 impl<'a> WebhookResponse<'a> {
     /// Parses the response. Returns `None` if the review has none.
     pub fn parse(review: &'a Value) -> Result<Option<Self>, String> {
-        let response = &review["response"];
+        let response = AdmissionReview::of(review).response();
         if !response.is_object() {
             return Ok(None);
         }
         let text = |field, value| typed_field(field, value, "string", Value::as_str).map(Option::unwrap_or_default);
-        typed_field("auditAnnotations", &response["auditAnnotations"], "map[string]string", Value::as_object)?;
-        typed_field("warnings", &response["warnings"], "[]string", Value::as_array)?;
-        let annotations = json::entries(response, "auditAnnotations")
+        typed_field("auditAnnotations", response.audit_annotations().raw(), "map[string]string", Value::as_object)?;
+        typed_field("warnings", response.warnings().raw(), "[]string", Value::as_array)?;
+        let annotations = Entries::<&Value>::of(response.audit_annotations().raw())
+            .iter()
             .map(|(key, value)| text("auditAnnotations", value).map(|value| (key, value)));
-        let warnings = json::items(response, "warnings").iter().map(|warning| text("warnings", warning));
+        let warnings = response.warnings().as_slice().iter().map(|warning| text("warnings", warning));
         Ok(Some(WebhookResponse {
-            uid: typed_field("uid", &response["uid"], "types.UID", Value::as_str)?.unwrap_or_default(),
-            allowed: typed_field("allowed", &response["allowed"], "bool", Value::as_bool)?.unwrap_or_default(),
-            status: decode_status(&response["status"])?,
-            patch: patch_bytes(&response["patch"])?,
-            patch_type: typed_field("patchType", &response["patchType"], "v1.PatchType", Value::as_str)?,
+            uid: typed_field("uid", &response[AdmissionResponse::UID], "types.UID", Value::as_str)?.unwrap_or_default(),
+            allowed: typed_field("allowed", &response[AdmissionResponse::ALLOWED], "bool", Value::as_bool)?
+                .unwrap_or_default(),
+            status: decode_status(response.status())?,
+            patch: patch_bytes(&response[AdmissionResponse::PATCH])?,
+            patch_type: typed_field(
+                "patchType",
+                &response[AdmissionResponse::PATCH_TYPE],
+                "v1.PatchType",
+                Value::as_str,
+            )?,
             audit_annotations: annotations.take(ENTRIES_MAX).collect::<Result<_, _>>()?,
             warnings: warnings.take(ENTRIES_MAX).collect::<Result<_, _>>()?,
         }))
@@ -90,7 +98,7 @@ fn decode_status(status: &Value) -> Result<Value, String> {
     let schema =
         catalog().kind("admission.k8s.io", "v1", "AdmissionReview").ok_or("the catalog has no AdmissionReview")?;
     let review = codec::decode_value(&json!({"response": {"status": status}}), &schema);
-    Ok(review.map_err(|error| error.to_string())?.value["response"]["status"].take())
+    Ok(AdmissionReview::of(&review.map_err(|error| error.to_string())?.value).response().status().to_value())
 }
 
 /// Reads a field of the given Go type. Returns `None` for `null`, which Go accepts for any type.

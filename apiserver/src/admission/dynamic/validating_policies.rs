@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use http::StatusCode;
 use kuorum_cache::Resource;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::admissionregistration_v1::{ValidatingAdmissionPolicySpec, Validation};
 use kuorum_schema::{Value, json};
 
 use super::configuration::Matched;
@@ -58,29 +58,31 @@ struct FailureMessage {
 
 impl From<&Value> for Validations {
     fn from(spec: &Value) -> Self {
-        let (validations, annotations) = (json::items(spec, "validations"), json::items(spec, "auditAnnotations"));
+        let spec = ValidatingAdmissionPolicySpec::of(spec);
+        let (validations, annotations) = (spec.validations(), spec.audit_annotations());
         Validations {
-            checks: validations.iter().map(|validation| Expression::compile(validation, "expression")).collect(),
+            checks: validations.iter().map(|validation| Expression::compile(validation.expression())).collect(),
             failure_messages: validations.iter().map(FailureMessage::parse).collect(),
-            annotation_keys: annotations.iter().map(|annotation| json::text(annotation, "key").to_owned()).collect(),
+            annotation_keys: annotations.iter().map(|annotation| annotation.key().to_owned()).collect(),
             annotations: annotations
                 .iter()
-                .map(|annotation| Expression::compile(annotation, "valueExpression"))
+                .map(|annotation| Expression::compile(annotation.value_expression()))
                 .collect(),
         }
     }
 }
 
 impl FailureMessage {
-    fn parse(validation: &Value) -> Self {
+    fn parse(validation: &Validation) -> Self {
         FailureMessage {
-            expression: json::is_set(validation, "messageExpression")
-                .then(|| Expression::compile(validation, "messageExpression")),
-            message: match json::text(validation, "message").trim() {
-                "" => format!("failed expression: {}", json::text(validation, "expression").trim()),
+            expression: Some(validation.message_expression())
+                .filter(|source| !source.is_empty())
+                .map(Expression::compile),
+            message: match validation.message().trim() {
+                "" => format!("failed expression: {}", validation.expression().trim()),
                 message => message.to_owned(),
             },
-            reason: validation["reason"].as_str().unwrap_or("Invalid").to_owned(),
+            reason: validation.reason().unwrap_or("Invalid").to_owned(),
         }
     }
 
@@ -185,7 +187,7 @@ impl<'a> PolicyResults<'a> {
     ) {
         let (policy, binding, actions) =
             (&invocation.policy.name, &invocation.binding.name, &invocation.binding.actions);
-        for action in actions.iter().filter_map(Value::as_str) {
+        for action in actions.iter().map(String::as_str) {
             invocation.record_metrics(
                 "validating",
                 reason.is_none().then_some(message),

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use kuorum_kinds::descriptor::ResourceDescriptor;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::fields::{ManagedFields, managed_fields_of, set_managed_fields, take_managed_fields};
-use kuorum_schema::{Schema, Verb, codec};
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Schema, Value, Verb, codec, json};
 
 use crate::admission::{Operation, Review};
 use crate::backends::webhook::format_gvk;
@@ -121,17 +120,16 @@ impl VersionedRequest {
 
     /// Decodes a patched object like a request body. Returns the object and its strict decoding errors.
     pub fn decode(&self, mut patched: Value) -> Result<(Value, Vec<String>), ApiError> {
-        const TYPE_META: [&str; 2] = ["apiVersion", "kind"];
         let Some(schema) = &self.schema else { return Ok((patched, Vec::new())) };
         // A webhook that re-encodes the object with its own types may lose these. A Go type implies them.
-        if !self.version.is_unstructured() || self.object["kind"] != self.version.descriptor.kind {
-            for key in TYPE_META {
-                json::set_default_text(&mut patched, key, json::text(&self.object, key));
-            }
+        let original = PartialObjectMetadata::of(&self.object);
+        if patched.is_object() && (!self.version.is_unstructured() || original.kind() != self.version.descriptor.kind) {
+            let patched = PartialObjectMetadata::of_mut(&mut patched);
+            patched.api_version_mut().set_default(original.api_version());
+            patched.kind_mut().set_default(original.kind());
         }
-        if !patched.is_object()
-            || TYPE_META.iter().any(|key| json::text(&patched, key) != json::text(&self.object, key))
-        {
+        let result = PartialObjectMetadata::of(&patched);
+        if !result.is_object() || (result.api_version(), result.kind()) != (original.api_version(), original.kind()) {
             return Err(ApiError::internal(format!(
                 "the patch turns a {} into a {}",
                 format_gvk(&self.object),

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use http::StatusCode;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
 use kuorum_outbound::HostCredentials;
 use kuorum_schema::Value;
+use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration};
+use kuorum_schema::api::meta_v1::Status;
 use kuorum_schema::patch::JsonPatch;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -18,6 +19,7 @@ use super::expressions::{Expression, Inputs};
 use super::matching::MatchCriteria;
 use super::response::WebhookResponse;
 use super::versioned::{VersionedRequest, VersionedRequests};
+use crate::accessors::metadata_of;
 use crate::admission::latency::Phase;
 use crate::admission::{Review, settings};
 use crate::backends::webhook::{Webhook, WebhookCallError, review_version};
@@ -69,20 +71,23 @@ impl Webhooks {
     }
 
     fn compile(&self, configuration: &Value) -> Vec<Arc<Hook>> {
-        let hook = |hook: &Value| Hook {
+        // A validating webhook has the same fields, except for the reinvocation policy.
+        let hook = |hook: &MutatingWebhook| Hook {
             phase: self.phase,
-            configuration: json::text(configuration, "metadata.name").to_owned(),
-            name: json::text(hook, "name").to_owned(),
+            configuration: metadata_of(configuration).name().to_owned(),
+            name: hook.name().to_owned(),
             criteria: MatchCriteria::from_webhook(hook),
-            conditions: Expression::compile_match_conditions(hook),
-            server: Webhook::new(&hook["clientConfig"], &self.credentials),
-            review_version: review_version(json::items(hook, "admissionReviewVersions")),
-            timeout: Duration::from_secs(hook["timeoutSeconds"].as_u64().unwrap_or(10)),
-            fails_open: hook["failurePolicy"] == "Ignore",
-            supports_dry_run: matches!(json::text(hook, "sideEffects"), "None" | "NoneOnDryRun"),
-            reinvoke_if_needed: hook["reinvocationPolicy"] == "IfNeeded",
+            conditions: Expression::compile_match_conditions(hook.match_conditions()),
+            server: Webhook::new(hook.client_config(), &self.credentials),
+            review_version: review_version(hook.admission_review_versions().as_slice()),
+            timeout: Duration::from_secs(
+                hook.timeout_seconds().and_then(|seconds| seconds.try_into().ok()).unwrap_or(10),
+            ),
+            fails_open: hook.failure_policy() == Some("Ignore"),
+            supports_dry_run: matches!(hook.side_effects().unwrap_or_default(), "None" | "NoneOnDryRun"),
+            reinvoke_if_needed: hook.reinvocation_policy() == Some("IfNeeded"),
         };
-        json::items(configuration, "webhooks").iter().map(hook).map(Arc::new).collect()
+        MutatingWebhookConfiguration::of(configuration).webhooks().iter().map(hook).map(Arc::new).collect()
     }
 }
 
@@ -219,7 +224,7 @@ impl Hook {
         }
         response.warnings.iter().for_each(|warning| request.warnings.add(*warning));
         if !response.allowed {
-            return Ok(Err(self.denial(&response.status)));
+            return Ok(Err(self.denial(Status::of(&response.status))));
         }
         Ok(Ok(match self.phase {
             Phase::Admit => response
@@ -229,16 +234,15 @@ impl Hook {
         }))
     }
 
-    fn denial(&self, status: &Value) -> ApiError {
-        let (denied, reason) =
-            (format!("admission webhook {:?} denied the request", self.name), json::text(status, "reason"));
-        let message = match [json::text(status, "message"), reason].into_iter().find(|cause| !cause.is_empty()) {
+    fn denial(&self, status: &Status) -> ApiError {
+        let (denied, reason) = (format!("admission webhook {:?} denied the request", self.name), status.reason());
+        let message = match [status.message(), reason].into_iter().find(|cause| !cause.is_empty()) {
             Some(cause) => format!("{denied}: {cause}"),
             None => format!("{denied} without explanation"),
         };
-        let code = json::int(status, "code").and_then(|code| StatusCode::from_u16(code.max(400).try_into().ok()?).ok());
+        let code = status.code().max(400).try_into().ok().and_then(|code| StatusCode::from_u16(code).ok());
         let denial = ApiError::bad_request(message).with_code(code.unwrap_or(StatusCode::BAD_REQUEST), reason);
-        match StatusDetails::deserialize(&status["details"]) {
+        match StatusDetails::deserialize(&**status.details()) {
             Ok(details) => denial.with_details(details),
             Err(_) => denial,
         }

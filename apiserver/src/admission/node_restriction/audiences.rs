@@ -1,9 +1,12 @@
 //! Restricts the audiences for which a node can request service account tokens: those that the pod uses, directly or
 //! through a CSI driver, and those that the node is authorized for.
 
-use kuorum_kinds::value as json;
 use kuorum_request::Attributes;
 use kuorum_schema::Value;
+use kuorum_schema::api::authentication_v1::TokenRequest;
+use kuorum_schema::api::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod, Volume};
+use kuorum_schema::api::storage_v1::CSIDriver;
+use kuorum_schema::value::Name;
 
 use crate::admission::lister::Lister;
 use crate::admission::{Review, aggregate, permission};
@@ -13,23 +16,23 @@ const VOLUMES: Lister = Lister("", "v1", "persistentvolumes");
 const DRIVERS: Lister = Lister("storage.k8s.io", "v1", "csidrivers");
 
 /// The CSI drivers to which the in-tree volume types have been migrated.
-const MIGRATED_DRIVERS: [(&str, &str); 7] = [
-    ("awsElasticBlockStore", "ebs.csi.aws.com"),
-    ("azureDisk", "disk.csi.azure.com"),
-    ("azureFile", "file.csi.azure.com"),
-    ("cinder", "cinder.csi.openstack.org"),
-    ("gcePersistentDisk", "pd.csi.storage.gke.io"),
-    ("portworxVolume", "pxd.portworx.com"),
-    ("vsphereVolume", "csi.vsphere.vmware.com"),
+const MIGRATED_DRIVERS: [(Name, &str); 7] = [
+    (Volume::AWS_ELASTIC_BLOCK_STORE, "ebs.csi.aws.com"),
+    (Volume::AZURE_DISK, "disk.csi.azure.com"),
+    (Volume::AZURE_FILE, "file.csi.azure.com"),
+    (Volume::CINDER, "cinder.csi.openstack.org"),
+    (Volume::GCE_PERSISTENT_DISK, "pd.csi.storage.gke.io"),
+    (Volume::PORTWORX_VOLUME, "pxd.portworx.com"),
+    (Volume::VSPHERE_VOLUME, "csi.vsphere.vmware.com"),
 ];
 
 /// Returns the TokenRequest's audience if the pod does not reference it. An empty audience means the API server.
 pub fn unreferenced_audience<'a>(
     review: &Review<'_>,
-    request: &'a Value,
-    pod: &Value,
+    request: &'a TokenRequest,
+    pod: &Pod,
 ) -> Result<Option<&'a str>, String> {
-    let audience = match json::items(request, "spec.audiences") {
+    let audience = match request.spec().audiences().as_slice() {
         [] => "",
         [one] => one.as_str().unwrap_or_default(),
         _ => return Err("node may only request 0 or 1 audiences".to_owned()),
@@ -59,9 +62,9 @@ pub async fn authorize_audience(review: &Review<'_>, audience: &str) -> Result<(
     })
 }
 
-fn pod_references_audience(review: &Review<'_>, pod: &Value, audience: &str) -> Result<bool, String> {
+fn pod_references_audience(review: &Review<'_>, pod: &Pod, audience: &str) -> Result<bool, String> {
     let mut errors = Vec::new();
-    for volume in json::items(pod, "spec.volumes") {
+    for volume in pod.spec().volumes() {
         if projects_audience(volume, audience) {
             return Ok(true);
         }
@@ -70,7 +73,7 @@ fn pod_references_audience(review: &Review<'_>, pod: &Value, audience: &str) -> 
             Some(name) => {
                 let csi_driver = DRIVERS.get::<Value>(review.request, &name).map_err(|e| e.to_string())?;
                 let csi_driver = csi_driver.ok_or_else(|| format!("csidriver.storage.k8s.io {name:?} not found"))?;
-                Ok(json::items(&csi_driver, "spec.tokenRequests").iter().any(|t| json::text(t, "audience") == audience))
+                Ok(CSIDriver::of(&csi_driver).spec().token_requests().iter().any(|t| t.audience() == audience))
             }
         });
         match references {
@@ -82,33 +85,32 @@ fn pod_references_audience(review: &Review<'_>, pod: &Value, audience: &str) -> 
     if errors.is_empty() { Ok(false) } else { Err(aggregate(&errors)) }
 }
 
-fn projects_audience(volume: &Value, audience: &str) -> bool {
-    let tokens = json::items(volume, "projected.sources").iter().map(|source| json::get(source, "serviceAccountToken"));
-    tokens.filter(|token| token.is_object()).any(|token| json::text(token, "audience") == audience)
+fn projects_audience(volume: &Volume, audience: &str) -> bool {
+    let tokens = volume.projected().sources().iter().map(|source| source.service_account_token());
+    tokens.filter(|token| token.is_object()).any(|token| token.audience() == audience)
 }
 
 /// Returns the CSI driver of a pod's volume, resolving its PVC if it has one.
-fn volume_driver(review: &Review<'_>, pod: &Value, volume: &Value) -> Result<Option<String>, String> {
-    let claim = match json::text(volume, "persistentVolumeClaim.claimName") {
-        "" if json::get(volume, "ephemeral.volumeClaimTemplate").is_object() => {
-            format!("{}-{}", json::text(pod, "metadata.name"), json::text(volume, "name"))
+fn volume_driver(review: &Review<'_>, pod: &Pod, volume: &Volume) -> Result<Option<String>, String> {
+    let claim = match volume.persistent_volume_claim().claim_name() {
+        "" if volume.ephemeral().volume_claim_template().is_object() => {
+            format!("{}-{}", pod.metadata().name(), volume.name())
         }
         "" => return Ok(source_driver(volume)),
         name => name.to_owned(),
     };
     let object = CLAIMS.get_in::<Value>(review.request, review.namespace, &claim).map_err(|e| e.to_string())?;
     let object = object.ok_or_else(|| format!("persistentvolumeclaim {claim:?} not found"))?;
-    let name = json::text(&object, "spec.volumeName");
+    let name = PersistentVolumeClaim::of(&object).spec().volume_name();
     let object = VOLUMES.get::<Value>(review.request, name).map_err(|e| e.to_string())?;
     let object = object.ok_or_else(|| format!("persistentvolume {name:?} not found"))?;
-    Ok(source_driver(json::get(&object, "spec")))
+    Ok(source_driver(PersistentVolume::of(&object).spec()))
 }
 
 /// Returns the CSI driver of a volume source.
 fn source_driver(source: &Value) -> Option<String> {
-    let csi_driver = json::text(source, "csi.driver");
-    let migrated =
-        || MIGRATED_DRIVERS.iter().find(|(kind, _)| json::get(source, kind).is_object()).map(|(_, driver)| *driver);
+    let csi_driver = Volume::of(source).csi().driver();
+    let migrated = || MIGRATED_DRIVERS.iter().find(|(kind, _)| source[kind].is_object()).map(|(_, driver)| *driver);
     Some(csi_driver).filter(|driver| !driver.is_empty()).or_else(migrated).map(str::to_owned)
 }
 
@@ -129,6 +131,6 @@ mod tests {
         }
         let volume =
             json!({"projected": {"sources": [{"configMap": {}}, {"serviceAccountToken": {"audience": "vault"}}]}});
-        assert!(projects_audience(&volume, "vault") && !projects_audience(&volume, ""));
+        assert!(projects_audience(Volume::of(&volume), "vault") && !projects_audience(Volume::of(&volume), ""));
     }
 }

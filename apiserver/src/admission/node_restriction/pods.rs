@@ -3,7 +3,10 @@
 
 use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::Pod;
+use kuorum_schema::api::meta_v1::OwnerReference;
 
+use crate::accessors::metadata_of;
 use crate::admission::lister::{Lister, PartialObject};
 use crate::admission::{Operation, Review, references};
 use crate::status::ApiError;
@@ -12,7 +15,7 @@ const PODS: Lister = Lister("", "v1", "pods");
 const NODES: Lister = Lister("", "v1", "nodes");
 const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
 
-pub fn admit_pod(review: &Review<'_>, node: &str, pod: &Value, old: Option<&Value>) -> Result<(), ApiError> {
+pub fn admit_pod(review: &Review<'_>, node: &str, pod: &Pod, old: Option<&Pod>) -> Result<(), ApiError> {
     let forbid = |reason: String| review.forbidden_for(pod, reason);
     match review.operation {
         Operation::Create => {
@@ -31,7 +34,7 @@ pub fn admit_pod(review: &Review<'_>, node: &str, pod: &Value, old: Option<&Valu
                 }
             }
         }
-        Operation::Delete if old.is_some_and(|old| json::text(old, "spec.nodeName") == node) => Ok(()),
+        Operation::Delete if old.is_some_and(|old| old.spec().node_name() == node) => Ok(()),
         Operation::Delete => {
             Err(forbid(format!("node {node:?} can only delete pods with spec.nodeName set to itself")))
         }
@@ -43,50 +46,59 @@ pub fn admit_pod(review: &Review<'_>, node: &str, pod: &Value, old: Option<&Valu
 }
 
 /// Validates a mirror pod's owner reference, which must name the node, and returns the UID in it.
-fn mirror_pod_owner_uid<'a>(node: &str, pod: &'a Value) -> Result<&'a str, String> {
-    if json::get(pod, "metadata.annotations").get(MIRROR_ANNOTATION).is_none() {
+fn mirror_pod_owner_uid<'a>(node: &str, pod: &'a Pod) -> Result<&'a str, String> {
+    if !pod.metadata().annotations().contains_key(MIRROR_ANNOTATION) {
         return Err(format!(
             "pod does not have {MIRROR_ANNOTATION:?} annotation, node {node:?} can only create mirror pods"
         ));
     }
-    if json::text(pod, "spec.nodeName") != node {
+    if pod.spec().node_name() != node {
         return Err(format!("node {node:?} can only create pods with spec.nodeName set to itself"));
     }
-    let owner = match json::items(pod, "metadata.ownerReferences") {
+    let owner = match pod.metadata().owner_references().as_slice() {
         [] => return Err(format!("node {node:?} can only create pods with an owner reference set to itself")),
-        [owner] => owner,
+        [owner] => OwnerReference::of(owner),
         _ => return Err(format!("node {node:?} can only create pods with a single owner reference set to itself")),
     };
-    let is_node = json::text(owner, "apiVersion") == "v1" && json::text(owner, "kind") == "Node";
-    if !is_node || json::text(owner, "name") != node {
+    let is_node = owner.api_version() == "v1" && owner.kind() == "Node";
+    if !is_node || owner.name() != node {
         return Err(format!("node {node:?} can only create pods with an owner reference set to itself"));
     }
-    if !json::flag(owner, "controller") {
+    if !owner.controller().unwrap_or_default() {
         return Err(format!("node {node:?} can only create pods with a controller owner reference set to itself"));
     }
-    if json::flag(owner, "blockOwnerDeletion") {
+    if owner.block_owner_deletion().unwrap_or_default() {
         return Err(format!("node {node:?} must not set blockOwnerDeletion on an owner reference"));
     }
-    Ok(json::text(owner, "uid"))
+    Ok(owner.uid())
 }
 
-pub fn admit_pod_status(operation: Operation, node: &str, new: &Value, old: Option<&Value>) -> Result<(), String> {
+pub fn admit_pod_status(operation: Operation, node: &str, new: &Pod, old: Option<&Pod>) -> Result<(), String> {
     let Some(old) = old.filter(|_| operation == Operation::Update) else {
         return Err(format!("unexpected operation {:?}", operation.to_string()));
     };
-    if json::text(old, "spec.nodeName") != node {
+    if old.spec().node_name() != node {
         return Err(format!("node {node:?} can only update pod status for pods with spec.nodeName set to itself"));
     }
-    const PROTECTED_FIELDS: [(&str, &str); 4] = [
-        ("metadata.labels", "labels through pod status"),
-        ("status.resourceClaimStatuses", "resource claim statues"),
-        ("status.extendedResourceClaimStatus", "extended resource claim status"),
-        ("status.nodeAllocatableResourceClaimStatuses", "node allocatable resource claim statuses"),
-    ];
-    match PROTECTED_FIELDS.iter().find(|(path, _)| !json::equal(json::get(new, path), json::get(old, path))) {
+    match protected_fields(new)
+        .into_iter()
+        .zip(protected_fields(old))
+        .find(|((new, _), (old, _))| !json::equal(new, old))
+    {
         None => Ok(()),
-        Some((_, description)) => Err(format!("node {node:?} cannot update {description}")),
+        Some(((_, description), _)) => Err(format!("node {node:?} cannot update {description}")),
     }
+}
+
+/// Returns the fields that a node may not change through the status of a pod, each with its description.
+fn protected_fields(pod: &Pod) -> [(&Value, &'static str); 4] {
+    let status = pod.status();
+    [
+        (pod.metadata().labels().raw(), "labels through pod status"),
+        (status.resource_claim_statuses().raw(), "resource claim statues"),
+        (status.extended_resource_claim_status(), "extended resource claim status"),
+        (status.node_allocatable_resource_claim_statuses().raw(), "node allocatable resource claim statuses"),
+    ]
 }
 
 pub fn admit_eviction(review: &Review<'_>, node: &str, eviction: &Value) -> Result<(), ApiError> {
@@ -94,13 +106,13 @@ pub fn admit_eviction(review: &Review<'_>, node: &str, eviction: &Value) -> Resu
         return Err(review.forbidden(format!("unexpected operation {}", review.operation)));
     }
     let name = match review.name {
-        "" => json::text(eviction, "metadata.name"),
+        "" => metadata_of(eviction).name(),
         name => name,
     };
     if name.is_empty() {
         return Err(review.forbidden("could not determine pod from request data"));
     }
-    if json::text(&get_pod(review, name)?, "spec.nodeName") == node {
+    if Pod::of(&get_pod(review, name)?).spec().node_name() == node {
         return Ok(());
     }
     Err(review.forbidden(format!("node {node} can only evict pods with spec.nodeName set to itself")))
@@ -154,7 +166,7 @@ mod tests {
             (mirror(owner(json!({"blockOwnerDeletion": true})), json!({})), "must not set blockOwnerDeletion"),
         ];
         for (pod, part) in cases {
-            let result = mirror_pod_owner_uid("a", &pod);
+            let result = mirror_pod_owner_uid("a", Pod::of(&pod));
             assert_eq!(result.is_ok(), part.is_empty(), "{pod}");
             assert!(result.err().unwrap_or_default().contains(part), "{pod}");
         }
@@ -165,7 +177,7 @@ mod tests {
         let pod = |node: &str, labels: Value, claims: Value| json!({"metadata": {"labels": labels}, "spec": {"nodeName": node}, "status": {"resourceClaimStatuses": claims}});
         let old = pod("a", json!({"x": "y"}), json!([]));
         let check = |new: &Value, old: &Value| {
-            admit_pod_status(Operation::Update, "a", new, Some(old)).err().unwrap_or_default()
+            admit_pod_status(Operation::Update, "a", Pod::of(new), Some(Pod::of(old))).err().unwrap_or_default()
         };
         assert_eq!(check(&old, &old), "");
         assert!(check(&old, &pod("b", json!({"x": "y"}), json!([]))).contains("spec.nodeName set to itself"));

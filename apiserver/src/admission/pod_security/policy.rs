@@ -14,6 +14,8 @@ mod tests;
 use std::fmt;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{PodSpec, PodTemplateSpec};
+use kuorum_schema::api::meta_v1::ObjectMeta;
 
 pub use labels::{EnforceChange, LabelError, PREFIX, Policy};
 
@@ -87,8 +89,15 @@ impl fmt::Display for LevelVersion {
 /// The input of a check: a pod or a pod template.
 #[derive(Clone, Copy, Debug)]
 pub struct Pod<'a> {
-    pub metadata: &'a Value,
-    pub spec: &'a Value,
+    pub metadata: &'a ObjectMeta,
+    pub spec: &'a PodSpec,
+}
+
+impl<'a> Pod<'a> {
+    pub fn of(object: &'a Value) -> Self {
+        let template = PodTemplateSpec::of(object);
+        Pod { metadata: template.metadata(), spec: template.spec() }
+    }
 }
 
 /// A failed check.

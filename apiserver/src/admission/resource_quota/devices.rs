@@ -4,9 +4,12 @@
 use std::collections::BTreeMap;
 
 use kuorum_cache::Resource;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::Pod;
+use kuorum_schema::api::meta_v1::OwnerReference;
+use kuorum_schema::api::resource_v1::DeviceClass;
 
+use crate::accessors::metadata_of;
 use crate::admission::resource_list::ResourceList;
 use crate::app::App;
 use crate::objects::store_error;
@@ -33,9 +36,12 @@ impl Devices {
         let classes = resource("resource.k8s.io", "deviceclasses")?;
         classes.check_all_readable("").map_err(store_error)?;
         let snapshot = classes.snapshot();
-        let names = snapshot
-            .iter()
-            .map(|class| (class.name().to_owned(), json::text(&class.value(), "spec.extendedResourceName").to_owned()));
+        let names = snapshot.iter().map(|class| {
+            (
+                class.name().to_owned(),
+                DeviceClass::of(&class.value()).spec().extended_resource_name().unwrap_or_default().to_owned(),
+            )
+        });
         let pods_and_claims = Some((resource("", "pods")?, resource("resource.k8s.io", "resourceclaims")?));
         Ok(Devices { classes: names.collect(), pods_and_claims })
     }
@@ -66,36 +72,34 @@ impl Devices {
     /// named in its status or, until that is set, its oldest. Upstream: `getVerifiedPodUsage`.
     pub fn accounting_pod(&self, claim: &Value) -> Option<Value> {
         let ((pods, claims), owner) = (self.pods_and_claims.as_ref()?, owning_pod(claim)?);
-        let (namespace, uid) = (json::text(claim, "metadata.namespace"), json::text(owner, "uid"));
-        let pod = pods.get(namespace, json::text(owner, "name"))?.value();
-        let is_pods_claim = match json::text(&pod, "status.extendedResourceClaimStatus.resourceClaimName") {
+        let (namespace, uid) = (metadata_of(claim).namespace(), owner.uid());
+        let pod = pods.get(namespace, owner.name())?.value();
+        let is_pods_claim = match Pod::of(&pod).status().extended_resource_claim_status().resource_claim_name() {
             "" => !has_older_sibling(claims, claim, uid),
-            name => name == json::text(claim, "metadata.name"),
+            name => name == metadata_of(claim).name(),
         };
-        (is_pods_claim && json::text(&pod, "metadata.uid") == uid).then_some(pod)
+        (is_pods_claim && metadata_of(&pod).uid() == uid).then_some(pod)
     }
 }
 
 /// Returns the owner reference of a claim that was created for a pod's extended resources.
-fn owning_pod(claim: &Value) -> Option<&Value> {
-    let controller =
-        json::items(claim, "metadata.ownerReferences").iter().find(|owner| json::flag(owner, "controller"))?;
-    let is_for_pod = json::get(claim, "metadata.annotations")[FOR_POD_ANNOTATION] == "true";
-    (is_for_pod && controller["apiVersion"] == "v1" && controller["kind"] == "Pod").then_some(controller)
+fn owning_pod(claim: &Value) -> Option<&OwnerReference> {
+    let controller = metadata_of(claim).owner_references().iter().find(|owner| owner.controller() == Some(true))?;
+    let is_for_pod = metadata_of(claim).annotations().get(FOR_POD_ANNOTATION) == Some("true");
+    (is_for_pod && controller.api_version() == "v1" && controller.kind() == "Pod").then_some(controller)
 }
 
 /// Whether the pod with this UID has a claim older than `claim`. Upstream orders claims by creation time and then by
 /// name, which also exempts a claim created in the same second with a lower name. This uses the create revision
 /// instead.
 fn has_older_sibling(claims: &Resource, claim: &Value, pod_uid: &str) -> bool {
-    let namespace = json::text(claim, "metadata.namespace");
-    let created =
-        claims.get(namespace, json::text(claim, "metadata.name")).map_or(u64::MAX, |stored| stored.create_revision());
+    let namespace = metadata_of(claim).namespace();
+    let created = claims.get(namespace, metadata_of(claim).name()).map_or(u64::MAX, |stored| stored.create_revision());
     let (mentions_pod, mut cursor) = (memchr::memmem::Finder::new(pod_uid), claims.snapshot().cursor(namespace, ""));
     while let Some(other) = cursor.next_object() {
         if other.create_revision() < created
             && mentions_pod.find(other.json()).is_some()
-            && owning_pod(&other.value()).is_some_and(|owner| owner["uid"] == pod_uid)
+            && owning_pod(&other.value()).is_some_and(|owner| owner.uid() == pod_uid)
         {
             return true;
         }

@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use kuorum_kinds::descriptor::ResourceDescriptor;
 use kuorum_kinds::pod_template::resources::{is_pod_level, qos_class, quantity};
 use kuorum_kinds::resource_names::{CLAIM_RESOURCES, COMPUTE, SERVICE_RESOURCES, is_pod_resource};
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Container, PersistentVolumeClaim, Pod, PodAffinity, PodAffinityTerm, Service};
+use kuorum_schema::api::resource_v1::{DeviceSubRequest, ResourceClaim};
 use kuorum_schema::quantity::{Format, Quantity};
 
 use super::devices::{DEVICE_CLASS_SUFFIX, Devices, IMPLICIT_PREFIX};
@@ -79,7 +80,7 @@ impl Evaluator {
     /// Whether a request can change an object's usage, or the set of quotas that match it.
     pub fn handles(self, operation: Operation, subresource: &str, object: &Value, old: Option<&Value>) -> bool {
         if let (Evaluator::Pods, Operation::Update, "", Some(old)) = (self, operation, subresource, old) {
-            return is_terminating(object) != is_terminating(old);
+            return is_terminating(Pod::of(object)) != is_terminating(Pod::of(old));
         }
         matches!(
             (self, operation, subresource),
@@ -122,10 +123,10 @@ impl Evaluator {
     pub fn usage(self, descriptor: &ResourceDescriptor, object: &Value, context: &UsageContext) -> ResourceList {
         let mut used = ResourceList::from([(count_name(descriptor), count_quantity(1))]);
         match self {
-            Evaluator::Pods => add_pod_usage(object, context.now, &mut used),
-            Evaluator::Services => add_service_usage(object, &mut used),
-            Evaluator::Claims => add_pvc_usage(object, &mut used),
-            Evaluator::ResourceClaims => add_resource_claim_usage(object, context, &mut used),
+            Evaluator::Pods => add_pod_usage(Pod::of(object), context.now, &mut used),
+            Evaluator::Services => add_service_usage(Service::of(object), &mut used),
+            Evaluator::Claims => add_pvc_usage(PersistentVolumeClaim::of(object), &mut used),
+            Evaluator::ResourceClaims => add_resource_claim_usage(ResourceClaim::of(object), context, &mut used),
             Evaluator::Objects if descriptor.group.is_empty() && LEGACY_COUNT_NAMES.contains(&descriptor.plural) => {
                 used.insert(descriptor.plural.to_owned(), count_quantity(1));
             }
@@ -136,16 +137,18 @@ impl Evaluator {
 
     /// Checks that every container specifies the compute resources among `resources`. Upstream: `Constraints`.
     pub fn check_constraints(self, resources: &BTreeSet<&str>, object: &Value) -> Result<(), String> {
-        if self != Evaluator::Pods || has_pod_level_resources(object) {
+        if self != Evaluator::Pods || has_pod_level_resources(Pod::of(object)) {
             return Ok(());
         }
+        let spec = Pod::of(object).spec();
         let mut missing: Vec<String> = Vec::new();
         for resource in resources.iter().filter(|resource| COMPUTE.contains(resource)) {
-            let unspecified: BTreeSet<&str> = ["containers", "initContainers"]
+            let unspecified: BTreeSet<&str> = spec
+                .containers()
                 .iter()
-                .flat_map(|list| json::items(json::get(object, "spec"), list))
-                .filter(|container| !specifies(json::get(container, "resources"), resource))
-                .map(|container| json::text(container, "name"))
+                .chain(spec.init_containers())
+                .filter(|container| !specifies(container.resources(), resource))
+                .map(Container::name)
                 .collect();
             if !unspecified.is_empty() {
                 missing.push(format!("{resource} for: {}", unspecified.into_iter().collect::<Vec<_>>().join(",")));
@@ -157,16 +160,18 @@ impl Evaluator {
     /// Whether a quota scope matches an object.
     pub fn matches_scope(self, scope: &ScopeRequirement, object: &Value) -> bool {
         match (self, scope.name.as_str()) {
-            (Evaluator::Pods, "Terminating") => is_terminating(object),
-            (Evaluator::Pods, "NotTerminating") => !is_terminating(object),
-            (Evaluator::Pods, "BestEffort") => is_best_effort(object),
-            (Evaluator::Pods, "NotBestEffort") => !is_best_effort(object),
-            (Evaluator::Pods, "CrossNamespacePodAffinity") => uses_cross_namespace_affinity(object),
+            (Evaluator::Pods, "Terminating") => is_terminating(Pod::of(object)),
+            (Evaluator::Pods, "NotTerminating") => !is_terminating(Pod::of(object)),
+            (Evaluator::Pods, "BestEffort") => is_best_effort(Pod::of(object)),
+            (Evaluator::Pods, "NotBestEffort") => !is_best_effort(Pod::of(object)),
+            (Evaluator::Pods, "CrossNamespacePodAffinity") => uses_cross_namespace_affinity(Pod::of(object)),
             (Evaluator::Pods, "PriorityClass") => {
-                let class = json::text(object, "spec.priorityClassName");
+                let class = Pod::of(object).spec().priority_class_name();
                 scope.matches(if class.is_empty() { &[] } else { std::slice::from_ref(&class) })
             }
-            (Evaluator::Claims, "VolumeAttributesClass") => scope.matches(&attribute_classes(object)),
+            (Evaluator::Claims, "VolumeAttributesClass") => {
+                scope.matches(&attribute_classes(PersistentVolumeClaim::of(object)))
+            }
             _ => false,
         }
     }
@@ -181,9 +186,9 @@ fn is_device_class(name: &str) -> bool {
 }
 
 /// Whether the pod has `spec.resources`. It is then charged for those, and its containers need not specify any.
-fn has_pod_level_resources(pod: &Value) -> bool {
-    let lists = ["spec.resources.requests", "spec.resources.limits"];
-    lists.into_iter().flat_map(|list| json::entries(pod, list)).any(|(name, _)| is_pod_level(name))
+fn has_pod_level_resources(pod: &Pod) -> bool {
+    let resources = pod.spec().resources();
+    resources.requests().keys().chain(resources.limits().keys()).any(is_pod_level)
 }
 
 /// Whether a container's resources specify a quota resource such as `requests.cpu` (or `cpu`) or `limits.cpu`.
@@ -192,22 +197,22 @@ fn specifies(resources: &Value, resource: &str) -> bool {
         Some((list, name)) => (list, name),
         None => ("requests", resource),
     };
-    json::get(resources, list).get(name).is_some_and(|v| !v.is_null())
+    !resources[list][name].is_null()
 }
 
 /// Adds a pod's usage. A terminal pod, or one past its deletion grace period, counts only toward `count/pods`.
-fn add_pod_usage(pod: &Value, now: i64, used: &mut ResourceList) {
-    if matches!(json::text(pod, "status.phase"), "Failed" | "Succeeded") {
+fn add_pod_usage(pod: &Pod, now: i64, used: &mut ResourceList) {
+    if matches!(pod.status().phase(), "Failed" | "Succeeded") {
         return;
     }
-    let deleted = kuorum_schema::time::Timestamp::parse(json::text(pod, "metadata.deletionTimestamp"));
-    if let (Ok(deleted_at), Some(grace)) = (deleted, json::int(pod, "metadata.deletionGracePeriodSeconds"))
+    let deleted = kuorum_schema::time::Timestamp::parse(pod.metadata().deletion_timestamp().unwrap_or_default());
+    if let (Ok(deleted_at), Some(grace)) = (deleted, pod.metadata().deletion_grace_period_seconds())
         && now > deleted_at.seconds.saturating_add(grace)
     {
         return;
     }
     used.insert("pods".to_owned(), count_quantity(1));
-    for (name, quantity) in resource_list::pod_total(pod, "requests") {
+    for (name, quantity) in resource_list::pod_total(pod, resource_list::REQUESTS) {
         match name.as_str() {
             "cpu" | "memory" | "ephemeral-storage" => {
                 used.insert(format!("requests.{name}"), quantity);
@@ -223,20 +228,20 @@ fn add_pod_usage(pod: &Value, now: i64, used: &mut ResourceList) {
             _ => {}
         }
     }
-    for (name, quantity) in resource_list::pod_total(pod, "limits") {
+    for (name, quantity) in resource_list::pod_total(pod, resource_list::LIMITS) {
         if matches!(name.as_str(), "cpu" | "memory" | "ephemeral-storage") {
             used.insert(format!("limits.{name}"), quantity);
         }
     }
 }
 
-fn add_service_usage(service: &Value, used: &mut ResourceList) {
-    let ports = json::items(service, "spec.ports");
+fn add_service_usage(service: &Service, used: &mut ResourceList) {
+    let ports = service.spec().ports();
     let all = ports.len();
-    let explicit = ports.iter().filter(|port| json::int(port, "nodePort").unwrap_or(0) != 0).count();
-    let suppressed = json::get(service, "spec.allocateLoadBalancerNodePorts").as_bool() == Some(false);
+    let explicit = ports.iter().filter(|port| port.node_port() != 0).count();
+    let suppressed = service.spec().allocate_load_balancer_node_ports() == Some(false);
     // Node ports are not allocated yet at this point, so count the ports that will need one.
-    let (node_ports, load_balancers) = match json::text(service, "spec.type") {
+    let (node_ports, load_balancers) = match service.spec().r#type() {
         "NodePort" => (all, 0),
         "LoadBalancer" => (if suppressed { explicit } else { all }, 1),
         _ => (0, 0),
@@ -246,11 +251,11 @@ fn add_service_usage(service: &Value, used: &mut ResourceList) {
     used.insert("services.loadbalancers".to_owned(), count_quantity(load_balancers));
 }
 
-fn add_pvc_usage(claim: &Value, used: &mut ResourceList) {
-    let annotation = json::get(claim, "metadata.annotations").get("volume.beta.kubernetes.io/storage-class");
-    let class = annotation.and_then(Value::as_str).unwrap_or_else(|| json::text(claim, "spec.storageClassName"));
-    let requested = quantity(json::get(claim, "spec.resources.requests.storage"));
-    let allocated = quantity(json::get(claim, "status.allocatedResources.storage"));
+fn add_pvc_usage(claim: &PersistentVolumeClaim, used: &mut ResourceList) {
+    let annotation = claim.metadata().annotations().get("volume.beta.kubernetes.io/storage-class");
+    let class = annotation.or(claim.spec().storage_class_name()).unwrap_or_default();
+    let requested = quantity(&claim.spec().resources().requests().raw()["storage"]);
+    let allocated = quantity(&claim.status().allocated_resources().raw()["storage"]);
     let size = requested.map(|requested| allocated.filter(|more| *more > requested).unwrap_or(requested).round_up(0));
     let mut charge = |resource: &str, quantity: Quantity| {
         used.insert(resource.to_owned(), quantity);
@@ -264,19 +269,19 @@ fn add_pvc_usage(claim: &Value, used: &mut ResourceList) {
     }
 }
 
-fn add_resource_claim_usage(claim: &Value, context: &UsageContext, used: &mut ResourceList) {
-    let devices = |request: &Value| match json::text(request, "allocationMode") {
+fn add_resource_claim_usage(claim: &ResourceClaim, context: &UsageContext, used: &mut ResourceList) {
+    let devices = |request: &DeviceSubRequest| match request.allocation_mode() {
         "All" => DEVICES_MAX,
-        "ExactCount" | "" => json::int(request, "count").unwrap_or(1),
+        "ExactCount" | "" if request.count() == 0 => 1,
+        "ExactCount" | "" => request.count(),
         _ => 0,
     };
-    for request in json::items(claim, "spec.devices.requests") {
+    for request in claim.spec().devices().requests() {
         let mut requested = ResourceList::new();
-        let exactly = json::get(request, "exactly");
-        let choices = json::items(request, "firstAvailable");
+        let exactly = request.exactly().present().map(|exactly| DeviceSubRequest::of(exactly));
         // For `firstAvailable`, charge the largest alternative of each class.
-        for choice in choices.iter().chain(exactly.is_object().then_some(exactly)) {
-            let name = format!("{}{DEVICE_CLASS_SUFFIX}", json::text(choice, "deviceClassName"));
+        for choice in request.first_available().iter().chain(exactly) {
+            let name = format!("{}{DEVICE_CLASS_SUFFIX}", choice.device_class_name());
             let count = count_quantity(devices(choice));
             let largest = requested.get(&name).copied().filter(|current| *current > count).unwrap_or(count);
             requested.insert(name, largest);
@@ -285,18 +290,18 @@ fn add_resource_claim_usage(claim: &Value, context: &UsageContext, used: &mut Re
     }
     let mut already_charged = ResourceList::new();
     if let Some(owner) = context.devices.accounting_pod(claim) {
-        add_pod_usage(&owner, context.now, &mut already_charged);
+        add_pod_usage(Pod::of(&owner), context.now, &mut already_charged);
     }
     let extended = context.devices.as_extended_requests(used);
     used.extend(resource_list::positive_difference(&extended, &already_charged));
 }
 
-fn is_terminating(pod: &Value) -> bool {
-    json::int(pod, "spec.activeDeadlineSeconds").is_some_and(|seconds| seconds >= 0)
+fn is_terminating(pod: &Pod) -> bool {
+    pod.spec().active_deadline_seconds().is_some_and(|seconds| seconds >= 0)
 }
 
-fn is_best_effort(pod: &Value) -> bool {
-    match json::text(pod, "status.qosClass") {
+fn is_best_effort(pod: &Pod) -> bool {
+    match pod.status().qos_class() {
         "" => qos_class(pod) == "BestEffort",
         class => class == "BestEffort",
     }
@@ -304,24 +309,26 @@ fn is_best_effort(pod: &Value) -> bool {
 
 /// Whether the pod's affinity or anti-affinity selects pods in other namespaces. Upstream:
 /// `usesCrossNamespacePodAffinity`.
-fn uses_cross_namespace_affinity(pod: &Value) -> bool {
-    let term = |t: &Value| json::is_set(t, "namespaces") || json::get(t, "namespaceSelector").is_object();
-    ["podAffinity", "podAntiAffinity"].iter().any(|kind| {
-        let affinity = json::get(json::get(pod, "spec.affinity"), kind);
-        json::items(affinity, "requiredDuringSchedulingIgnoredDuringExecution").iter().any(term)
-            || json::items(affinity, "preferredDuringSchedulingIgnoredDuringExecution")
-                .iter()
-                .any(|weighted| term(json::get(weighted, "podAffinityTerm")))
+fn uses_cross_namespace_affinity(pod: &Pod) -> bool {
+    let crosses = |term: &PodAffinityTerm| !term.namespaces().is_empty() || term.namespace_selector().is_object();
+    let affinity = pod.spec().affinity();
+    [affinity.pod_affinity(), PodAffinity::of(affinity.pod_anti_affinity())].iter().any(|affinity| {
+        let preferred = affinity
+            .preferred_during_scheduling_ignored_during_execution()
+            .iter()
+            .map(|weighted| weighted.pod_affinity_term());
+        affinity.required_during_scheduling_ignored_during_execution().iter().chain(preferred).any(crosses)
     })
 }
 
 /// Returns the VolumeAttributesClasses that a PVC references: desired, current and target.
-pub fn attribute_classes(claim: &Value) -> Vec<&str> {
-    let paths = [
-        "spec.volumeAttributesClassName",
-        "status.currentVolumeAttributesClassName",
-        "status.modifyVolumeStatus.targetVolumeAttributesClassName",
+pub fn attribute_classes(claim: &PersistentVolumeClaim) -> Vec<&str> {
+    let status = claim.status();
+    let names = [
+        claim.spec().volume_attributes_class_name(),
+        status.current_volume_attributes_class_name(),
+        Some(status.modify_volume_status().target_volume_attributes_class_name()),
     ];
-    let names: BTreeSet<&str> = paths.iter().map(|path| json::text(claim, path)).filter(|n| !n.is_empty()).collect();
+    let names: BTreeSet<&str> = names.into_iter().flatten().filter(|name| !name.is_empty()).collect();
     names.into_iter().collect()
 }

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::ResourceQuota;
 use serde::Deserialize;
 
 use crate::admission::resource_list::{self, ResourceList};
@@ -52,11 +52,12 @@ pub struct Quota {
 
 impl Quota {
     pub fn parse(object: &Value) -> Self {
+        let object = ResourceQuota::of(object);
         Quota {
-            name: json::text(object, "metadata.name").to_owned(),
+            name: object.metadata().name().to_owned(),
             scopes: scopes(object),
-            hard: resource_list::parse(json::get(object, "status.hard")),
-            used: resource_list::parse(json::get(object, "status.used")),
+            hard: resource_list::parse(object.status().hard().raw()),
+            used: resource_list::parse(object.status().used().raw()),
         }
     }
 }
@@ -64,17 +65,14 @@ impl Quota {
 /// Returns all scope requirements of a quota: `spec.scopes` with the operator `Exists`, and those of
 /// `spec.scopeSelector`.
 pub fn scopes(quota: &Value) -> Vec<ScopeRequirement> {
-    let plain = json::items(quota, "spec.scopes").iter().filter_map(Value::as_str);
+    let quota = ResourceQuota::of(quota);
+    let plain = quota.spec().scopes().iter();
     let plain =
         plain.map(|name| ScopeRequirement { name: name.to_owned(), operator: "Exists".to_owned(), values: Vec::new() });
-    let selected = json::items(quota, "spec.scopeSelector.matchExpressions").iter();
-    plain.chain(selected.filter_map(|s| kuorum_schema::value::from_value(&without_nulls(s)).ok())).collect()
-}
-
-fn without_nulls(requirement: &Value) -> Value {
-    let mut requirement = requirement.clone();
-    if let Some(fields) = requirement.as_object_mut() {
-        fields.retain(|_, value| !value.is_null());
-    }
-    requirement
+    let selected = quota.spec().scope_selector().match_expressions().iter().map(|requirement| ScopeRequirement {
+        name: requirement.scope_name().to_owned(),
+        operator: requirement.operator().to_owned(),
+        values: requirement.values().iter().map(str::to_owned).collect(),
+    });
+    plain.chain(selected).collect()
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use kuorum_cache::{Object, Observer};
 use kuorum_kinds::custom::conditions;
-use kuorum_kinds::value::{get, items, text};
+use kuorum_schema::api::apiextensions_v1::{CustomResourceDefinition, CustomResourceDefinitionNames};
 use kuorum_schema::{Value, json};
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -70,25 +70,29 @@ impl Entry {
         let spec = json!({"group": summary.spec.group, "names": requested});
         let metadata = kuorum_schema::codec::parse(summary.metadata.get().as_bytes()).ok()?;
         let crd = json!({"metadata": metadata, "spec": spec, "status": summary.status});
+        let accepted = CustomResourceDefinition::of(&crd).status().accepted_names();
         Some(Entry {
             created: object.create_revision(),
             decided: object.deleting() || conditions::has_names_accepted_condition(&crd),
             settled: object.deleting() || conditions::next_status(&crd, std::iter::empty(), "").is_none(),
-            accepted: json!({"status": {"acceptedNames": get(&crd, "status.acceptedNames")}}),
+            accepted: json!({"status": {"acceptedNames": accepted}}),
             requested,
         })
     }
 
     /// Whether two CRDs request a common resource name or kind name.
     fn conflicts_with(&self, other: &Entry) -> bool {
-        let resources = |names: &Value| -> Vec<String> {
-            let short = items(names, "shortNames").iter().filter_map(Value::as_str);
-            [text(names, "plural"), text(names, "singular")].into_iter().chain(short).map(str::to_owned).collect()
+        let resources = |names: &CustomResourceDefinitionNames| -> Vec<String> {
+            let short = names.short_names().iter();
+            [names.plural(), names.singular()].into_iter().chain(short).map(str::to_owned).collect()
         };
-        let kinds = |names: &Value| ["kind", "listKind"].map(|key| text(names, key).to_owned()).to_vec();
-        let shares = |names: &dyn Fn(&Value) -> Vec<String>| {
-            let theirs: HashSet<String> = names(&other.requested).into_iter().collect();
-            names(&self.requested).iter().any(|name| !name.is_empty() && theirs.contains(name))
+        let kinds = |names: &CustomResourceDefinitionNames| vec![names.kind().to_owned(), names.list_kind().to_owned()];
+        let shares = |names: &dyn Fn(&CustomResourceDefinitionNames) -> Vec<String>| {
+            let theirs: HashSet<String> =
+                names(CustomResourceDefinitionNames::of(&other.requested)).into_iter().collect();
+            names(CustomResourceDefinitionNames::of(&self.requested))
+                .iter()
+                .any(|name| !name.is_empty() && theirs.contains(name))
         };
         shares(&resources) || shares(&kinds)
     }
@@ -165,6 +169,7 @@ fn group_of(name: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use kuorum_cache::{Resource, ResourceSpec, Store, Txn, value};
+    use kuorum_kinds::value::text;
     use tokio::time::{Duration, Instant};
 
     use super::*;

@@ -5,8 +5,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use http::Method;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::apidiscovery_v2::APIGroupDiscovery;
+use kuorum_schema::api::meta_v1::APIResourceList;
+use kuorum_schema::api::{Entries, Items};
+use kuorum_schema::value::name::{ITEMS, KIND};
 use serde::{Deserialize, Serialize};
 
 use super::{AvailabilityChecker, HealthyReplica};
@@ -37,14 +40,14 @@ impl AvailabilityChecker {
     async fn fetch_aggregated(&self, server: &ExtensionEndpoint<'_>) -> Option<Vec<DiscoveryResource>> {
         let document = fetch_json(server, "/apis", ACCEPT_AGGREGATED)
             .await
-            .filter(|document| document["kind"] == "APIGroupDiscoveryList")?;
+            .filter(|document| document[KIND] == "APIGroupDiscoveryList")?;
         let (group, version) = self.extension.group_version();
-        let groups = json::items(&document, "items").iter().filter(|item| item["metadata"]["name"] == group);
-        let group_version =
-            groups.flat_map(|group| json::items(group, "versions")).find(|item| item["version"] == version);
+        let groups =
+            Items::<&APIGroupDiscovery>::of(&document[ITEMS]).iter().filter(|item| item.metadata().name() == group);
+        let group_version = groups.flat_map(|group| group.versions()).find(|item| item.version() == version);
         group_version
             .into_iter()
-            .flat_map(|version| json::items(version, "resources"))
+            .flat_map(|version| version.resources().as_slice())
             .map(|resource| DiscoveryResource::deserialize(resource).ok())
             .collect()
     }
@@ -56,7 +59,7 @@ impl AvailabilityChecker {
                 documents.v2 = Arc::new(v2);
             }
             if let Some(v3) = v3 {
-                let paths = json::entries(&v3, "paths").filter(|(path, _)| {
+                let paths = Entries::<&Value>::of(&v3["paths"]).iter().filter(|(path, _)| {
                     path.starts_with("apis/") && !path.contains("..") && encode_path(path) == *path
                 });
                 documents.v3 = paths.map(|(path, entry)| (path.to_owned(), entry.clone())).collect();
@@ -115,12 +118,12 @@ struct ResponseKind {
 fn from_list(list: &Value) -> Option<Vec<DiscoveryResource>> {
     let mut resources: Vec<DiscoveryResource> = Vec::new();
     let mut indexes = HashMap::new();
-    for entry in json::items(list, "resources") {
-        let (name, subresource) = json::text(entry, "name").split_once('/').unwrap_or((json::text(entry, "name"), ""));
+    for entry in APIResourceList::of(list).resources() {
+        let (name, subresource) = entry.name().split_once('/').unwrap_or((entry.name(), ""));
         let (DiscoveryResource { verbs, short_names, categories, .. }, response_kind) =
-            (DiscoveryResource::deserialize(entry).ok()?, ResponseKind::deserialize(entry).ok()?);
+            (DiscoveryResource::deserialize(&**entry).ok()?, ResponseKind::deserialize(&**entry).ok()?);
         let index = *indexes.entry(name).or_insert_with(|| {
-            let scope = if json::flag(entry, "namespaced") { "Namespaced" } else { "Cluster" };
+            let scope = if entry.namespaced() { "Namespaced" } else { "Cluster" };
             resources.push(DiscoveryResource {
                 resource: name.to_owned(),
                 scope: scope.to_owned(),
@@ -130,7 +133,7 @@ fn from_list(list: &Value) -> Option<Vec<DiscoveryResource>> {
         });
         let resource = &mut resources[index];
         if subresource.is_empty() {
-            let singular_resource = json::text(entry, "singularName").to_owned();
+            let singular_resource = entry.singular_name().to_owned();
             *resource = DiscoveryResource {
                 response_kind,
                 singular_resource,

@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use kuorum_kinds::value::{items, text};
+use kuorum_schema::api::flowcontrol_v1::FlowSchema;
 use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
 use super::{GROUP, SCHEMAS, VERSION, path};
+use crate::accessors::metadata_of;
 use crate::loopback::{Client, LoopbackError};
 
 /// The field manager that kube-apiserver uses, so that `managedFields` match.
@@ -46,9 +47,9 @@ impl ConditionWriter {
         self.written.retain(|_, (since, _)| now.saturating_duration_since(*since) < PERIOD);
         let mut writes = PendingWrites { schemas: Vec::new(), retry_at: None };
         for schema in schemas {
-            let level = text(schema, "spec.priorityLevelConfiguration.name");
+            let level = FlowSchema::of(schema).spec().priority_level_configuration().name();
             let Some(condition) = desired_condition(schema, level, level_exists(level), &timestamp) else { continue };
-            let name = text(schema, "metadata.name").to_owned();
+            let name = metadata_of(schema).name().to_owned();
             let (since, count) = self.written.entry(name.clone()).or_insert((now, 0));
             if *count >= WRITES_MAX {
                 let at = *since + PERIOD;
@@ -69,10 +70,10 @@ fn desired_condition(schema: &Value, level: &str, level_exists: bool, timestamp:
         true => ("False", "Found", format!("{prefix} and it exists")),
         false => ("True", "NotFound", format!("{prefix} but there is no such object")),
     };
-    let current = items(schema, "status.conditions").iter().find(|condition| text(condition, "type") == "Dangling");
+    let current =
+        FlowSchema::of(schema).status().conditions().iter().find(|condition| condition.r#type() == "Dangling");
     if let Some(current) = current
-        && (text(current, "status"), text(current, "reason"), text(current, "message"))
-            == (status, reason, message.as_str())
+        && (current.status(), current.reason(), current.message()) == (status, reason, message.as_str())
     {
         return None;
     }

@@ -7,10 +7,14 @@
 use futures_util::future::join_all;
 use kuorum_fairness::bootstrap::{AUTO_UPDATE, BootstrapObject};
 use kuorum_fairness::spec::EXEMPT;
-use kuorum_kinds::value::{equal, get};
-use kuorum_schema::{Value, json};
+use kuorum_kinds::value::equal;
+use kuorum_schema::Value;
+use kuorum_schema::api::flowcontrol_v1::{PriorityLevelConfiguration, PriorityLevelConfigurationSpec};
+use kuorum_schema::value::ToValue;
+use kuorum_schema::value::name::SPEC;
 
 use super::path;
+use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::loopback::{Client, LoopbackError};
 
 /// The field manager that kube-apiserver uses, so that `managedFields` match.
@@ -43,7 +47,7 @@ enum Action {
 }
 
 fn actions(desired: &[BootstrapObject], current: &[Value]) -> Vec<Action> {
-    let name = |object: &Value| object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+    let name = |object: &Value| metadata_of(object).name().to_owned();
     let mut actions = Vec::new();
     for bootstrap_object in desired {
         match current.iter().find(|object| name(object) == bootstrap_object.name) {
@@ -64,7 +68,7 @@ fn actions(desired: &[BootstrapObject], current: &[Value]) -> Vec<Action> {
 
 /// Parses the auto-update annotation. Returns `None` if it is absent or not a boolean.
 fn auto_update_annotation(object: &Value) -> Option<bool> {
-    match object["metadata"]["annotations"][AUTO_UPDATE].as_str()? {
+    match metadata_of(object).annotations().get(AUTO_UPDATE)? {
         "true" | "True" | "TRUE" | "t" | "T" | "1" => Some(true),
         "false" | "False" | "FALSE" | "f" | "F" | "0" => Some(false),
         _ => None,
@@ -74,33 +78,30 @@ fn auto_update_annotation(object: &Value) -> Option<bool> {
 /// Returns the updated object, or `None` if it is up to date.
 fn reconciled(bootstrap_object: &BootstrapObject, object: &Value) -> Option<Value> {
     let annotated = auto_update_annotation(object);
-    let untouched = object["metadata"]["generation"] == 1;
+    let untouched = metadata_of(object).generation() == 1;
     let managed = bootstrap_object.mandatory || annotated.unwrap_or(untouched);
     let spec_differs = managed && !same_spec(bootstrap_object, object);
     if annotated == Some(managed) && !spec_differs {
         return None;
     }
     let mut object = object.clone();
-    if !object["metadata"]["annotations"].is_object() {
-        object["metadata"]["annotations"] = json!({});
-    }
-    object["metadata"]["annotations"][AUTO_UPDATE] = managed.to_string().into();
+    metadata_of_mut(&mut object).annotations_mut().insert(AUTO_UPDATE, managed.to_string());
     if spec_differs {
-        object["spec"] = bootstrap_object.object["spec"].clone();
+        object[SPEC] = bootstrap_object.object[SPEC].clone();
     }
     Some(object)
 }
 
 /// Compares specs, ignoring the exempt level's `spec.exempt`, which administrators may change.
 fn same_spec(bootstrap_object: &BootstrapObject, object: &Value) -> bool {
-    let spec = &bootstrap_object.object["spec"];
-    let exempt = get(object, "spec.exempt");
-    if bootstrap_object.name == EXEMPT && spec["type"] == "Exempt" && exempt.is_object() {
+    let spec = &bootstrap_object.object[SPEC];
+    let exempt = PriorityLevelConfiguration::of(object).spec().exempt();
+    if bootstrap_object.name == EXEMPT && spec[PriorityLevelConfigurationSpec::TYPE] == "Exempt" && exempt.is_object() {
         let mut spec = spec.clone();
-        spec["exempt"] = exempt.clone();
-        return equal(&spec, &object["spec"]);
+        spec[PriorityLevelConfigurationSpec::EXEMPT] = exempt.to_value();
+        return equal(&spec, &object[SPEC]);
     }
-    equal(spec, &object["spec"])
+    equal(spec, &object[SPEC])
 }
 
 #[cfg(test)]
@@ -146,7 +147,7 @@ mod tests {
             let result = reconciled(bootstrap_object, &object).unwrap_or_else(|| object.clone());
             let context = format!("{name} {annotated:?} {generation}");
             assert_eq!(result["metadata"]["annotations"][AUTO_UPDATE], expected_annotation, "{context}");
-            assert_eq!(result["spec"] == bootstrap_object.object["spec"], corrected_spec || !changed, "{context}");
+            assert_eq!(result["spec"] == bootstrap_object.object[SPEC], corrected_spec || !changed, "{context}");
             assert_eq!(reconciled(bootstrap_object, &result), None, "{context}: reconciling is idempotent");
         }
     }

@@ -3,11 +3,13 @@
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::apidiscovery_v2::APIResourceDiscovery;
+use kuorum_schema::value::name::ITEMS;
 
 use super::SERVICE_ACCOUNT;
 use super::remaining::RemainingContent;
+use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::app::extensions::Extension;
 use crate::backends::extension::{CallError, ExtensionEndpoint, JSON, resolve};
@@ -17,7 +19,12 @@ use crate::request::query::escape_segment;
 pub async fn delete_content(app: &App, namespace: &str, remaining_content: &mut RemainingContent) {
     for extension in app.extensions.all().iter() {
         let ((group, version), documents) = (extension.group_version(), extension.documents.load_full());
-        let deletable: Vec<&Value> = documents.resources.iter().filter(|resource| is_deletable(resource)).collect();
+        let deletable: Vec<_> = documents
+            .resources
+            .iter()
+            .map(APIResourceDiscovery::of)
+            .filter(|resource| is_deletable(resource))
+            .collect();
         if !documents.current {
             // Do not wait for a server that is known to have no deletable resources, such as a metrics server.
             if documents.resources.is_empty() || !deletable.is_empty() {
@@ -29,31 +36,36 @@ pub async fn delete_content(app: &App, namespace: &str, remaining_content: &mut 
         }
         for resource in deletable {
             match delete_all(app, extension, resource, namespace).await {
-                Ok(remaining) => remaining_content.add(json::text(resource, "resource"), group, remaining),
+                Ok(remaining) => remaining_content.add(resource.resource(), group, remaining),
                 Err(error) => remaining_content.failures.push(error),
             }
         }
     }
 }
 
-fn is_deletable(resource: &Value) -> bool {
-    resource["scope"] == "Namespaced" && has_verb(resource, "delete") && has_verb(resource, "list")
+fn is_deletable(resource: &APIResourceDiscovery) -> bool {
+    resource.scope() == "Namespaced" && has_verb(resource, "delete") && has_verb(resource, "list")
 }
 
-fn has_verb(resource: &Value, verb: &str) -> bool {
-    json::items(resource, "verbs").iter().any(|listed| listed == verb)
+fn has_verb(resource: &APIResourceDiscovery, verb: &str) -> bool {
+    resource.verbs().contains(verb)
 }
 
 /// Deletes all objects of one resource and returns those that remain.
-async fn delete_all(app: &App, extension: &Extension, resource: &Value, namespace: &str) -> Result<Vec<Value>, String> {
+async fn delete_all(
+    app: &App,
+    extension: &Extension,
+    resource: &APIResourceDiscovery,
+    namespace: &str,
+) -> Result<Vec<Value>, String> {
     let (server, (group, version)) = (resolve(app, extension)?, extension.group_version());
-    let plural = escape_segment(json::text(resource, "resource"));
+    let plural = escape_segment(resource.resource());
     let collection = format!("/apis/{group}/{version}/namespaces/{}/{plural}", escape_segment(namespace));
     let delete =
         async |path: &str| send(&server, Method::DELETE, &format!("{path}?propagationPolicy=Background")).await;
     if !has_verb(resource, "deletecollection") || delete(&collection).await?.is_none() {
         for object in first_page(&server, &collection).await? {
-            delete(&format!("{collection}/{}", escape_segment(json::text(&object, "metadata.name")))).await?;
+            delete(&format!("{collection}/{}", escape_segment(metadata_of(&object).name()))).await?;
         }
     }
     first_page(&server, &collection).await
@@ -73,7 +85,7 @@ async fn first_page(server: &ExtensionEndpoint<'_>, collection: &str) -> Result<
     let Some(response) = send(server, Method::GET, &format!("{collection}?limit=500")).await? else {
         return Ok(Vec::new());
     };
-    let mut list: Value =
+    let list: Value =
         serde_json::from_slice(&response).map_err(|error| format!("{collection} is not a list: {error}"))?;
-    Ok(json::items_mut(&mut list, "items").iter_mut().map(Value::take).collect())
+    Ok(list[ITEMS].as_array().cloned().unwrap_or_default())
 }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use kuorum_kinds::value as json;
+use kuorum_schema::api::core_v1::{Namespace, NamespaceCondition};
 use kuorum_schema::{Value, json};
 
+use crate::accessors::metadata_of;
 use crate::clock::now;
 
 #[derive(Default)]
@@ -28,7 +29,7 @@ impl RemainingContent {
         let mut count = 0;
         for object in objects {
             count += 1;
-            for finalizer in json::items(&object, "metadata.finalizers").iter().filter_map(Value::as_str) {
+            for finalizer in metadata_of(&object).finalizers().iter() {
                 *self.finalizers.entry(finalizer.to_owned()).or_default() += 1;
             }
         }
@@ -39,16 +40,15 @@ impl RemainingContent {
 
     /// Sets the namespace's conditions to describe the remaining content.
     pub fn set_conditions(&self, namespace: &mut Value) {
-        let before = json::items(namespace, "status.conditions");
+        let before = Namespace::of(namespace).status().conditions();
         let mut conditions = self.conditions();
-        for condition in &mut conditions {
-            let same = before.iter().find(|old| ["type", "status"].iter().all(|key| old[key] == condition[key]));
-            let since = same.map_or_else(now, |old| json::text(old, "lastTransitionTime").to_owned());
-            json::set(condition, "lastTransitionTime", since);
+        for condition in conditions.iter_mut().map(NamespaceCondition::of_mut) {
+            let same =
+                before.iter().find(|old| old.r#type() == condition.r#type() && old.status() == condition.status());
+            let since = same.map_or_else(now, |old| old.last_transition_time().to_owned());
+            condition.last_transition_time_mut().set(since);
         }
-        if let Some(status) = json::child(namespace, "status") {
-            json::set(status, "conditions", conditions);
-        }
+        Namespace::of_mut(namespace).status_mut().or_insert().conditions_mut().set(conditions);
     }
 
     fn conditions(&self) -> Vec<Value> {

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kuorum_cache::{MemberState, Object};
-use kuorum_kinds::value as json;
+use kuorum_schema::api::coordination_v1::Lease;
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::{Value, json};
 use serde::Serialize;
 
+use crate::accessors::metadata_of;
 use crate::app::{ADDRESS_ANNOTATION, App, IDENTITY_LABEL, READINESS_ANNOTATION};
 use crate::clock::unix_now;
 use crate::documents::VERSION;
@@ -121,8 +122,8 @@ fn front_ends(app: &App, members: &[MemberState]) -> Result<Value, ApiError> {
     let snapshot = leases.snapshot();
     let entries = snapshot.iter().filter(|lease| is_identity(lease)).filter_map(|lease| {
         let object = lease.value();
-        let annotation = |key: &str| object["metadata"]["annotations"][key].as_str();
-        let renewed = Timestamp::parse(json::text(&object, "spec.renewTime")).ok()?;
+        let annotation = |key: &str| metadata_of(&object).annotations().get(key);
+        let renewed = Timestamp::parse(Lease::of(&object).spec().renew_time().unwrap_or_default()).ok()?;
         let silent_seconds = (unix_now() - renewed.seconds).max(0);
         Some(json!({
             "name": lease.name(),
@@ -133,7 +134,7 @@ fn front_ends(app: &App, members: &[MemberState]) -> Result<Value, ApiError> {
         }))
     });
     let mut entries: Vec<Value> = entries.collect();
-    entries.sort_by(|a, b| json::text(a, "address").cmp(json::text(b, "address")));
+    entries.sort_by(|a, b| a["address"].as_str().cmp(&b["address"].as_str()));
     Ok(entries.into())
 }
 

@@ -1,8 +1,9 @@
 //! Resolves the container and the kubelet that a request targets.
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Container, Node, Pod};
 
+use crate::accessors::{all_containers, metadata_of};
 use crate::app::App;
 use crate::backends::service::host_port;
 use crate::context::Request;
@@ -22,7 +23,7 @@ pub struct Kubelet {
 
 impl Kubelet {
     pub fn for_pod(request: &Request, pod: &Value) -> Result<Self, ApiError> {
-        let name = json::text(pod, "spec.nodeName");
+        let name = Pod::of(pod).spec().node_name();
         if name.is_empty() {
             return Err(ApiError::bad_request(format!("pod {} does not have a host assigned", request.info().name())));
         }
@@ -35,27 +36,25 @@ impl Kubelet {
     }
 
     pub fn for_node(app: &App, node: &Value) -> Result<Self, ApiError> {
-        let addresses = json::items(node, "status.addresses");
-        let find_by_type = |kind: &String| addresses.iter().find(|address| address["type"] == *kind);
+        let node = Node::of(node);
+        let addresses = node.status().addresses();
+        let find_by_type = |kind: &String| addresses.iter().find(|address| address.r#type() == *kind);
         let Some(address) = app.config.backends.kubelet_preferred_address_types.iter().find_map(find_by_type) else {
-            let listed =
-                addresses.iter().map(|a| format!("{{{} {}}}", json::text(a, "type"), json::text(a, "address")));
+            let listed = addresses.iter().map(|a| format!("{{{} {}}}", a.r#type(), a.address()));
             let listed = listed.collect::<Vec<_>>().join(" ");
             return Err(ApiError::plain_500(format!("no preferred addresses found; known addresses: [{listed}]")));
         };
-        let host = json::text(address, "address");
+        let host = address.address();
         // A node writes its own status, so it must not be able to inject a path into requests that use our certificate.
         if escape(host, b":") != host {
             return Err(ApiError::plain_500(format!("node address {host:?} is not a host name")));
         }
         Ok(Kubelet {
             host: host.to_owned(),
-            port: json::int(node, "status.daemonEndpoints.kubeletEndpoint.Port")
+            port: Some(node.status().daemon_endpoints().kubelet_endpoint().port())
                 .filter(|port| *port > 0)
                 .unwrap_or(DEFAULT_PORT),
-            supports_websocket: json::items(node, "status.declaredFeatures")
-                .iter()
-                .any(|feature| feature == "ExtendWebSocketsToKubelet"),
+            supports_websocket: node.status().declared_features().contains("ExtendWebSocketsToKubelet"),
         })
     }
 
@@ -67,12 +66,8 @@ impl Kubelet {
 
 /// Returns the requested container, or the pod's only one. Otherwise fails with 400. Upstream: `validateContainer`.
 pub fn resolve_container<'a>(pod: &'a Value, requested: &'a str) -> Result<&'a str, ApiError> {
-    let name = json::text(pod, "metadata.name");
-    let names: Vec<&str> = ["initContainers", "containers", "ephemeralContainers"]
-        .iter()
-        .flat_map(|list| json::items(json::get(pod, "spec"), list))
-        .map(|c| json::text(c, "name"))
-        .collect();
+    let (name, spec) = (metadata_of(pod).name(), Pod::of(pod).spec());
+    let names: Vec<&str> = all_containers(spec).map(Container::name).collect();
 
     if !requested.is_empty() {
         if names.contains(&requested) {
@@ -80,8 +75,8 @@ pub fn resolve_container<'a>(pod: &'a Value, requested: &'a str) -> Result<&'a s
         }
         return Err(ApiError::bad_request(format!("container {requested} is not valid for pod {name}")));
     }
-    if let [only] = json::items(pod, "spec.containers") {
-        return Ok(json::text(only, "name"));
+    if let [only] = spec.containers().as_slice() {
+        return Ok(Container::of(only).name());
     }
     Err(ApiError::bad_request(format!(
         "a container name must be specified for pod {name}, choose one of: [{}]",

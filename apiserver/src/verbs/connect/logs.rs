@@ -4,8 +4,8 @@ use futures_util::StreamExt;
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use kuorum_kinds::field::{Errors, FieldError};
-use kuorum_kinds::value as json;
 use kuorum_outbound::redirect_target;
+use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::time::Timestamp;
 
 use super::get_cached;
@@ -32,7 +32,7 @@ pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiE
     fence(request.app, request.deadline).await?;
     let pod = get_cached(request, request.info.name())?;
     let container = resolve_container(&pod, query.text("container"))?;
-    if !json::is_set(&pod, "spec.nodeName") {
+    if Pod::of(&pod).spec().node_name().is_empty() {
         return Ok(respond::empty(StatusCode::NO_CONTENT));
     }
     let url = format!(

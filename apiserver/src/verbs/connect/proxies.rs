@@ -2,9 +2,8 @@
 
 use http::header::{CACHE_CONTROL, HOST, LOCATION};
 use http::{HeaderValue, Method, StatusCode};
-use kuorum_kinds::value as json;
 use kuorum_outbound::{Client, NOT_ALLOWED};
-use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{ContainerPort, EndpointAddress, Endpoints, Pod, Service};
 use kuorum_schema::names::ip::{is_global_unicast, parse_ip_sloppy};
 use kuorum_schema::url::clean_path;
 use rand::seq::IndexedRandom;
@@ -104,10 +103,12 @@ fn resolve_target<'a>(request: &ResourceRequest<'a>) -> Result<ProxyTarget<'a>, 
         }
         _ => {
             let pod = get_cached(request, named.name)?;
-            let first = json::items(&pod, "spec.containers")
+            let first = Pod::of(&pod)
+                .spec()
+                .containers()
                 .iter()
-                .find_map(|container| container["ports"][0]["containerPort"].as_i64());
-            (check_allowed(json::text(&pod, "status.podIP"))?, port()?.or(first))
+                .find_map(|container| container.ports().first().map(ContainerPort::container_port));
+            (check_allowed(Pod::of(&pod).status().pod_ip())?, port()?.or(first))
         }
     };
 
@@ -136,31 +137,27 @@ fn pick_endpoint(
     let (namespace, mut port) = (request.info.namespace, (*port).to_owned());
     if let Ok(number) = parse_int(&port) {
         let service = get_cached(request, name)?;
-        let service_port = json::items(&service, "spec.ports").iter().find(|port| port["port"] == number);
-        port = json::text(
-            service_port.ok_or_else(|| unavailable(format!("no service port {number} found for service {name:?}")))?,
-            "name",
-        )
-        .to_owned();
+        let service_port = Service::of(&service).spec().ports().iter().find(|port| port.port() == number);
+        port = service_port
+            .ok_or_else(|| unavailable(format!("no service port {number} found for service {name:?}")))?
+            .name()
+            .to_owned();
     }
     let ((_, endpoints), (_, pods)) =
         (request.app.resource_named("", "v1", "endpoints")?, request.app.resource_named("", "v1", "pods")?);
     // Without Endpoints, kube-apiserver reports the Service as not found.
     let endpoints = endpoints.get(namespace, name).ok_or_else(|| ApiError::not_found("", "services", name))?.value();
     // Only accept real pod IPs. Otherwise anyone who may write Endpoints could reach any address through the front-end.
-    let is_pod = |address: &&Value| {
-        let pod = pods.get(namespace, json::text(address, "targetRef.name")).map(|pod| pod.value()).unwrap_or_default();
-        json::text(address, "targetRef.namespace") == namespace
-            && json::items(&pod, "status.podIPs").iter().any(|entry| entry["ip"] == address["ip"])
+    let is_pod = |address: &&EndpointAddress| {
+        let pod = pods.get(namespace, address.target_ref().name()).map(|pod| pod.value()).unwrap_or_default();
+        address.target_ref().namespace() == namespace
+            && Pod::of(&pod).status().pod_ips().iter().any(|entry| entry.ip() == address.ip())
     };
-    let (subsets, mut candidates) = (json::items(&endpoints, "subsets"), Vec::new());
+    let (subsets, mut candidates) = (Endpoints::of(&endpoints).subsets(), Vec::new());
     for subset in subsets {
-        if let Some(port) = json::items(subset, "ports").iter().find(|entry| json::text(entry, "name") == port) {
+        if let Some(port) = subset.ports().iter().find(|entry| entry.name() == port) {
             candidates.extend(
-                json::items(subset, "addresses")
-                    .iter()
-                    .filter(is_pod)
-                    .map(|address| (json::text(address, "ip").to_owned(), json::int(port, "port"))),
+                subset.addresses().iter().filter(is_pod).map(|address| (address.ip().to_owned(), Some(port.port()))),
             );
         }
     }

@@ -1,8 +1,8 @@
 //! exec, attach and portforward: proxied to the kubelet, or translated if the kubelet only supports SPDY.
 
 use bytes::Bytes;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{PodExecOptions, PodPortForwardOptions};
 
 use super::kubelet::{Kubelet, resolve_container};
 use super::{get_cached, translate, tunnel};
@@ -19,7 +19,8 @@ pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
 pub async fn open(request: &ResourceRequest<'_>, options: &Value) -> Result<Response, ApiError> {
     let (base, pod) = (request.base, get_cached(request, request.info.name())?);
     let forwards = request.info.subresource() == "portforward";
-    let container = if forwards { None } else { Some(resolve_container(&pod, json::text(options, "container"))?) };
+    let container =
+        if forwards { None } else { Some(resolve_container(&pod, PodExecOptions::of(options).container())?) };
     let kubelet = Kubelet::for_pod(base, &pod)?;
     let url = match container {
         Some(container) => {
@@ -43,10 +44,16 @@ pub async fn open(request: &ResourceRequest<'_>, options: &Value) -> Result<Resp
 
 /// Encodes the options with the kubelet's parameter names.
 fn kubelet_query(options: &Value) -> String {
-    let flags = [("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty")];
-    let flags =
-        flags.into_iter().filter(|(option, _)| json::flag(options, option)).map(|(_, parameter)| (parameter, "1"));
-    let command = json::items(options, "command").iter().filter_map(Value::as_str).map(|word| ("command", word));
-    let ports = json::items(options, "ports").iter().map(Value::to_string).collect::<Vec<_>>().join(",");
+    let exec = PodExecOptions::of(options);
+    let flags = [(exec.stdin(), "input"), (exec.stdout(), "output"), (exec.stderr(), "error"), (exec.tty(), "tty")];
+    let flags = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, parameter)| (parameter, "1"));
+    let command = exec.command().iter().map(|word| ("command", word));
+    let ports = PodPortForwardOptions::of(options)
+        .ports()
+        .as_slice()
+        .iter()
+        .map(Value::to_string)
+        .collect::<Vec<_>>()
+        .join(",");
     encode_query(flags.chain(command).chain((!ports.is_empty()).then_some(("port", ports.as_str()))))
 }

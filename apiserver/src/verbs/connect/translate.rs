@@ -8,8 +8,9 @@ use futures_util::{SinkExt, StreamExt};
 use http::{Method, StatusCode};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use kuorum_kinds::value as json;
 use kuorum_outbound::redirect_target;
+use kuorum_schema::api::core_v1::PodExecOptions;
+use kuorum_schema::api::meta_v1::Status;
 use kuorum_schema::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
@@ -53,7 +54,8 @@ pub fn open(request: &Request, url: String, options: &Value) -> Result<Response,
         return Ok(websocket::reject_handshake(StatusCode::BAD_REQUEST)
             .map(|_| Body::full("missing or bad WebSocket Version")));
     };
-    let [stdin, stdout, stderr, tty] = ["stdin", "stdout", "stderr", "tty"].map(|flag| json::flag(options, flag));
+    let options = PodExecOptions::of(options);
+    let (stdin, stdout, stderr, tty) = (options.stdin(), options.stdout(), options.stderr(), options.tty());
     let requested = [(ERROR, true), (STDIN, stdin), (STDOUT, stdout), (STDERR, stderr && !tty), (RESIZE, tty)];
     let channels = requested.into_iter().filter_map(|(channel, requested)| requested.then_some(channel)).collect();
     let first_channel = if stdout {
@@ -95,8 +97,8 @@ impl TranslatedSession {
             Ok(status) => status,
             Err(error) => {
                 let mut status = kuorum_schema::value::to_value(ApiError::internal(error).status()).unwrap_or_default();
-                json::remove(&mut status, "kind");
-                json::remove(&mut status, "apiVersion");
+                Status::of_mut(&mut status).kind_mut().remove();
+                Status::of_mut(&mut status).api_version_mut().remove();
                 status
             }
         };
@@ -255,15 +257,15 @@ fn channel_message(channel: u8, bytes: &[u8]) -> Message {
 /// Converts the kubelet's status into the `Status` for the client.
 fn exit_status(raw_status: &[u8]) -> Result<Value, String> {
     let status: Value = serde_json::from_slice(raw_status).unwrap_or_default();
-    if raw_status.is_empty() || status["status"] == "Success" {
+    if raw_status.is_empty() || Status::of(&status).status() == "Success" {
         return Ok(json!({"metadata": {}, "status": "Success"}));
     }
-    let Some(cause) = json::items(&status, "details.causes").iter().find(|cause| cause["reason"] == "ExitCode") else {
-        return Err(status["message"]
+    let Some(cause) = Status::of(&status).details().causes().iter().find(|cause| cause.reason() == "ExitCode") else {
+        return Err(status[Status::MESSAGE]
             .as_str()
             .map_or_else(|| String::from_utf8_lossy(raw_status).into_owned(), str::to_owned));
     };
-    let code = json::text(cause, "message");
+    let code = cause.message();
     Ok(json!({
         "metadata": {}, "status": "Failure", "reason": "NonZeroExitCode", "details": {"causes": [cause]},
         "message": format!("command terminated with non-zero exit code: command terminated with exit code {code}"),

@@ -4,10 +4,11 @@
 use kuorum_kinds::custom::conditions;
 use kuorum_kinds::descriptor::{DefaultDelete, Deletion};
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Namespace, Pod};
 use kuorum_schema::time::Timestamp;
 
+use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::verbs::delete_options::{DeleteOptions, PropagationPolicy};
 
 /// The effect of a delete.
@@ -25,8 +26,7 @@ impl DeleteDecision {
     /// Returns the grace period in seconds, for kinds that support graceful deletion.
     pub fn grace_period(&self, kind: &Kind) -> Option<i64> {
         let (DeleteDecision::Mark(marked) | DeleteDecision::Remove(Some(marked))) = self else { return None };
-        json::int(marked, "metadata.deletionGracePeriodSeconds")
-            .filter(|_| kind.descriptor.deletion == Deletion::Graceful)
+        metadata_of(marked).deletion_grace_period_seconds().filter(|_| kind.descriptor.deletion == Deletion::Graceful)
     }
 }
 
@@ -39,7 +39,7 @@ pub fn decide(kind: &Kind, object: &Value, options: &DeleteOptions, now: i64) ->
     {
         return decision;
     }
-    if descriptor.deletion == Deletion::AfterInstances && !json::is_set(object, "metadata.deletionTimestamp") {
+    if descriptor.deletion == Deletion::AfterInstances && metadata_of(object).deletion_timestamp().is_none() {
         // A CRD gets the cleanup finalizer, so that its custom resources are deleted first.
         let mut marked = object.clone();
         conditions::mark_deleted(&mut marked, &timestamp(now));
@@ -67,22 +67,19 @@ pub fn decide(kind: &Kind, object: &Value, options: &DeleteOptions, now: i64) ->
 
 /// A namespace is first marked as terminating, and is only removed once `spec.finalizers` is empty.
 fn decide_namespace(object: &Value, options: &DeleteOptions, now: i64) -> Option<DeleteDecision> {
-    if json::is_set(object, "metadata.deletionTimestamp") {
-        return json::is_set(object, "spec.finalizers").then_some(DeleteDecision::Pending);
+    if metadata_of(object).deletion_timestamp().is_some() {
+        let has_finalizers = !Namespace::of(object).spec().finalizers().is_empty();
+        return has_finalizers.then_some(DeleteDecision::Pending);
     }
     let mut marked = object.clone();
-    if let Some(meta) = json::child(&mut marked, "metadata") {
-        json::set(meta, "deletionTimestamp", timestamp(now));
-    }
+    metadata_of_mut(&mut marked).deletion_timestamp_mut().set(timestamp(now));
     let legacy_policy = options
         .orphan_dependents
         .map(|orphan| if orphan { PropagationPolicy::Orphan } else { PropagationPolicy::Foreground });
     if let Some(policy) = legacy_policy.or(options.propagation_policy) {
         set_finalizers(&mut marked, with_gc_finalizer(object, policy));
     }
-    if let Some(status) = json::child(&mut marked, "status") {
-        json::set(status, "phase", "Terminating");
-    }
+    Namespace::of_mut(&mut marked).status_mut().or_insert().phase_mut().set("Terminating");
     Some(DeleteDecision::Mark(marked))
 }
 
@@ -101,16 +98,16 @@ fn apply_grace_period(kind: &Kind, object: &mut Value, options: &DeleteOptions, 
         return Grace::None;
     }
     let requested = options.grace_period_seconds.map(at_least_one_if_negative);
-    let meta = json::get(object, "metadata");
-    if json::is_set(meta, "deletionTimestamp") {
-        let remaining = json::int(meta, "deletionGracePeriodSeconds").map_or(0, at_least_one_if_negative);
+    let meta = metadata_of(object);
+    if meta.deletion_timestamp().is_some() {
+        let remaining = meta.deletion_grace_period_seconds().map_or(0, at_least_one_if_negative);
         if remaining == 0 {
             return Grace::None;
         }
         return match requested {
             Some(period) if period < remaining => {
-                let ends =
-                    Timestamp::parse(json::text(meta, "deletionTimestamp")).map_or(now + remaining, |t| t.seconds);
+                let ends = Timestamp::parse(meta.deletion_timestamp().unwrap_or_default())
+                    .map_or(now + remaining, |t| t.seconds);
                 let ends = ends - remaining + period;
                 // The new deadline has already passed. Move it to now, and keep a grace period so that the kubelet
                 // still sees it.
@@ -121,10 +118,11 @@ fn apply_grace_period(kind: &Kind, object: &mut Value, options: &DeleteOptions, 
             _ => Grace::Pending,
         };
     }
-    let pod_default = json::int(object, "spec.terminationGracePeriodSeconds").unwrap_or(0);
+    let pod = Pod::of(object);
+    let pod_default = pod.spec().termination_grace_period_seconds().unwrap_or(0);
     let mut period = requested.unwrap_or(pod_default);
-    let finished = matches!(json::text(object, "status.phase"), "Failed" | "Succeeded");
-    if finished || json::text(object, "spec.nodeName").is_empty() {
+    let finished = matches!(pod.status().phase(), "Failed" | "Succeeded");
+    if finished || pod.spec().node_name().is_empty() {
         period = 0;
     }
     let period = at_least_one_if_negative(period);
@@ -138,7 +136,7 @@ fn at_least_one_if_negative(seconds: i64) -> i64 {
 
 /// Marks an object of a kind without graceful deletion. Upstream: `markAsDeleting`.
 fn mark_deleting(object: &mut Value, now: i64) {
-    let deleted = Timestamp::parse(json::text(object, "metadata.deletionTimestamp")).ok();
+    let deleted = Timestamp::parse(metadata_of(object).deletion_timestamp().unwrap_or_default()).ok();
     let first = deleted.is_none();
     let deletion_time = deleted.map_or(now, |t| t.seconds.min(now));
     set_deletion(object, deletion_time, 0, first);
@@ -146,12 +144,12 @@ fn mark_deleting(object: &mut Value, now: i64) {
 
 /// Sets the deletion timestamp and grace period. The first time, also increments a non-zero generation.
 fn set_deletion(object: &mut Value, deletion_time: i64, grace_seconds: i64, first: bool) {
-    let Some(meta) = json::child(object, "metadata") else { return };
-    json::set(meta, "deletionTimestamp", timestamp(deletion_time));
-    json::set(meta, "deletionGracePeriodSeconds", grace_seconds);
-    let generation = json::int(meta, "generation").unwrap_or(0);
+    let meta = metadata_of_mut(object);
+    meta.deletion_timestamp_mut().set(timestamp(deletion_time));
+    meta.deletion_grace_period_seconds_mut().set(grace_seconds);
+    let generation = meta.generation();
     if first && generation > 0 {
-        json::set(meta, "generation", generation + 1);
+        meta.generation_mut().set(generation + 1);
     }
 }
 
@@ -160,11 +158,11 @@ fn timestamp(seconds: i64) -> String {
 }
 
 fn set_finalizers(object: &mut Value, finalizers: Vec<Value>) {
-    let Some(meta) = json::child(object, "metadata") else { return };
+    let meta = metadata_of_mut(object);
     if finalizers.is_empty() {
-        json::remove(meta, "finalizers");
+        meta.finalizers_mut().remove();
     } else {
-        json::set(meta, "finalizers", finalizers);
+        meta.finalizers_mut().set(finalizers);
     }
 }
 
@@ -174,7 +172,7 @@ const FOREGROUND: &str = "foregroundDeletion";
 /// Returns the object's finalizers, adjusted for the propagation policy. Upstream:
 /// `deletionFinalizersForGarbageCollection`.
 fn gc_finalizers(default: DefaultDelete, object: &Value, options: &DeleteOptions) -> Vec<Value> {
-    let existing = json::items(object, "metadata.finalizers");
+    let existing = metadata_of(object).finalizers();
     let policy = if default == DefaultDelete::Unsupported {
         PropagationPolicy::Background
     } else if let Some(orphan) = options.orphan_dependents {
@@ -194,18 +192,18 @@ fn gc_finalizers(default: DefaultDelete, object: &Value, options: &DeleteOptions
 
 /// Returns the object's finalizers, with the garbage collector's replaced by the one for `policy`.
 fn with_gc_finalizer(object: &Value, policy: PropagationPolicy) -> Vec<Value> {
-    let existing = json::items(object, "metadata.finalizers");
+    let existing = metadata_of(object).finalizers();
     let desired = match policy {
         PropagationPolicy::Orphan => Some(ORPHAN),
         PropagationPolicy::Foreground => Some(FOREGROUND),
         PropagationPolicy::Background => None,
     };
-    let is_for_collector = |name: &&Value| *name == ORPHAN || *name == FOREGROUND;
+    let is_for_collector = |name: &&str| *name == ORPHAN || *name == FOREGROUND;
     // The order changes only if the set does.
-    if existing.iter().filter(is_for_collector).filter_map(Value::as_str).eq(desired) {
-        return existing.to_vec();
+    if existing.iter().filter(is_for_collector).eq(desired) {
+        return existing.as_slice().to_vec();
     }
-    existing.iter().filter(|name| !is_for_collector(name)).cloned().chain(desired.map(Value::from)).collect()
+    existing.iter().filter(|name| !is_for_collector(name)).chain(desired).map(Value::from).collect()
 }
 
 #[cfg(test)]

@@ -4,12 +4,19 @@ use std::collections::BTreeMap;
 
 use kuorum_auth::authz::{Operator, Requirement};
 use kuorum_kinds::builtin::authorization_v1::review;
-use kuorum_kinds::value as json;
 use kuorum_request::selector::{parse_field_selector, parse_label_selector};
+use kuorum_schema::api::Items;
+use kuorum_schema::api::authorization_v1::{
+    LabelSelectorAttributes, ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec,
+    SubjectAccessReviewStatus,
+};
+use kuorum_schema::api::meta_v1::LabelSelectorRequirement;
 use kuorum_schema::codec;
 use kuorum_schema::selector::{self, label};
+use kuorum_schema::value::Name;
 use kuorum_schema::{Value, json};
 
+use crate::accessors::metadata_of;
 use crate::auth::User;
 use crate::auth::authorizer::{Attributes, Decision, Selector};
 use crate::context::ResourceRequest;
@@ -18,13 +25,13 @@ use crate::status::ApiError;
 /// Returns the status of a SelfSubjectAccessReview.
 pub async fn self_status(request: &ResourceRequest<'_>, review: &Value) -> Result<Value, ApiError> {
     validate(request, review)?;
-    Ok(decide(request, request.user, json::get(review, "spec")).await)
+    Ok(decide(request, request.user, SubjectAccessReview::of(review).spec()).await)
 }
 
 /// Returns the status of a SubjectAccessReview or LocalSubjectAccessReview.
 pub async fn subject_status(request: &ResourceRequest<'_>, review: &Value) -> Result<Value, ApiError> {
     validate(request, review)?;
-    let spec = json::get(review, "spec");
+    let spec = SubjectAccessReview::of(review).spec();
     Ok(decide(request, &subject(spec), spec).await)
 }
 
@@ -43,48 +50,42 @@ fn format_metadata(request: &ResourceRequest<'_>, review: &Value) -> String {
         metadata: &'a serde_json::value::RawValue,
     }
     let mut out = Vec::new();
-    codec::encode(&json!({"metadata": json::get(review, "metadata")}), &request.kind.schema, &mut out);
+    codec::encode(&json!({"metadata": metadata_of(review)}), &request.kind.schema, &mut out);
     serde_json::from_slice::<MetadataOnly<'_>>(&out).map(|part| part.metadata.get().to_owned()).unwrap_or_default()
 }
 
-fn strings(list: &[Value]) -> Vec<String> {
-    list.iter().filter_map(|text| text.as_str().map(str::to_owned)).collect()
+fn strings(list: Items<'_, &str>) -> Vec<String> {
+    list.iter().map(str::to_owned).collect()
 }
 
-fn subject(spec: &Value) -> User {
-    let extra: BTreeMap<String, Vec<String>> = json::entries(spec, "extra")
-        .map(|(key, values)| (key.to_owned(), strings(values.as_array().map_or(&[], Vec::as_slice))))
-        .collect();
-    User {
-        name: json::text(spec, "user").to_owned(),
-        uid: json::text(spec, "uid").to_owned(),
-        groups: strings(json::items(spec, "groups")),
-        extra,
-    }
+fn subject(spec: &SubjectAccessReviewSpec) -> User {
+    let extra: BTreeMap<String, Vec<String>> =
+        spec.extra().iter().map(|(key, values)| (key.to_owned(), strings(values))).collect();
+    User { name: spec.user().to_owned(), uid: spec.uid().to_owned(), groups: strings(spec.groups()), extra }
 }
 
 /// Runs the authorizers and builds the review's status.
-async fn decide(request: &ResourceRequest<'_>, user: &User, spec: &Value) -> Value {
-    let resource = json::get(spec, "resourceAttributes");
-    let non_resource = json::get(spec, "nonResourceAttributes");
+async fn decide(request: &ResourceRequest<'_>, user: &User, spec: &SubjectAccessReviewSpec) -> Value {
+    let resource = spec.resource_attributes();
+    let non_resource = spec.non_resource_attributes();
     let mut errors = Vec::new();
-    let fields = parse_selector(resource, "fieldSelector", &mut errors);
-    let labels = parse_selector(resource, "labelSelector", &mut errors);
+    let fields = parse_selector(resource, ResourceAttributes::FIELD_SELECTOR, &mut errors);
+    let labels = parse_selector(resource, ResourceAttributes::LABEL_SELECTOR, &mut errors);
     let attributes = if resource.is_null() {
-        Attributes::for_path(user, json::text(non_resource, "verb"), json::text(non_resource, "path"))
+        Attributes::for_path(user, non_resource.verb(), non_resource.path())
     } else {
-        let verb = json::text(resource, "verb");
+        let verb = resource.verb();
         Attributes {
-            version: match json::text(resource, "version") {
+            version: match resource.version() {
                 "" => "*",
                 version => version,
             },
-            namespace: json::text(resource, "namespace"),
-            subresource: json::text(resource, "subresource"),
-            name: json::text(resource, "name"),
+            namespace: resource.namespace(),
+            subresource: resource.subresource(),
+            name: resource.name(),
             fields: Selector::Parsed(&fields),
             labels: Selector::Parsed(&labels),
-            ..Attributes::for_resource(user, verb, json::text(resource, "group"), json::text(resource, "resource"))
+            ..Attributes::for_resource(user, verb, resource.group(), resource.resource())
         }
     };
     let (mut status, reason) = match request.app.authorization.authorize(&attributes).await {
@@ -99,20 +100,20 @@ async fn decide(request: &ResourceRequest<'_>, user: &User, spec: &Value) -> Val
         }
     };
     if !reason.is_empty() {
-        json::set(&mut status, "reason", reason);
+        SubjectAccessReviewStatus::of_mut(&mut status).reason_mut().set(reason);
     }
     if !errors.is_empty() {
-        json::set(&mut status, "evaluationError", errors.join("; "));
+        SubjectAccessReviewStatus::of_mut(&mut status).evaluation_error_mut().set(errors.join("; "));
     }
     status
 }
 
 /// Parses a selector of the review. Invalid parts are reported and skipped, which is safe because selectors only narrow
 /// a request.
-fn parse_selector(resource: &Value, key: &str, errors: &mut Vec<String>) -> Vec<Requirement> {
-    let given = json::get(resource, key);
-    let raw = json::text(given, "rawSelector");
-    let is_field = key == "fieldSelector";
+fn parse_selector(resource: &Value, key: Name, errors: &mut Vec<String>) -> Vec<Requirement> {
+    let given = LabelSelectorAttributes::of(&resource[key]);
+    let raw = given.raw_selector();
+    let is_field = key == ResourceAttributes::FIELD_SELECTOR;
     let ignored = || format!("spec.resourceAttributes.{key} ignored due to parse error");
     if !raw.is_empty() {
         let is_valid =
@@ -123,7 +124,7 @@ fn parse_selector(resource: &Value, key: &str, errors: &mut Vec<String>) -> Vec<
         return if is_field { parse_field_selector(raw) } else { parse_label_selector(raw) };
     }
     let mut requirements = Vec::new();
-    for given in json::items(given, "requirements") {
+    for given in given.requirements() {
         match parse_requirement(given, is_field) {
             Some(requirement) => requirements.push(requirement),
             None if errors.last() != Some(&ignored()) => errors.push(ignored()),
@@ -134,16 +135,16 @@ fn parse_selector(resource: &Value, key: &str, errors: &mut Vec<String>) -> Vec<
 }
 
 /// Parses one requirement. Field selectors only support equality and inequality.
-fn parse_requirement(given: &Value, is_field: bool) -> Option<Requirement> {
-    let values = strings(json::items(given, "values"));
-    let operator = match json::text(given, "operator") {
+fn parse_requirement(given: &LabelSelectorRequirement, is_field: bool) -> Option<Requirement> {
+    let values = strings(given.values());
+    let operator = match given.operator() {
         "In" => Operator::In,
         "NotIn" => Operator::NotIn,
         "Exists" if !is_field => Operator::Exists,
         "DoesNotExist" if !is_field => Operator::DoesNotExist,
         _ => return None,
     };
-    let key = json::text(given, "key");
+    let key = given.key();
     let is_valid = if is_field {
         values.len() == 1
     } else {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kuorum_auth::authz::rbac::rule::PolicyRule;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::authorization_v1::{SelfSubjectRulesReview, SubjectRulesReviewStatus};
 use kuorum_schema::{Value, json};
 
 use crate::context::ResourceRequest;
@@ -11,7 +11,7 @@ use crate::status::ApiError;
 
 /// Lists the rules that the authorizers can enumerate. `incomplete` is set if others (Node, Webhook) may allow more.
 pub fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Value, ApiError> {
-    let namespace = json::text(review, "spec.namespace");
+    let namespace = SelfSubjectRulesReview::of(review).spec().namespace();
     if namespace.is_empty() {
         return Err(ApiError::bad_request("no namespace on request"));
     }
@@ -26,7 +26,7 @@ pub fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Value, Ap
         "incomplete": list.incomplete,
     });
     if !list.errors.is_empty() {
-        json::set(&mut status, "evaluationError", list.errors.join("\n"));
+        SubjectRulesReviewStatus::of_mut(&mut status).evaluation_error_mut().set(list.errors.join("\n"));
     }
     Ok(status)
 }

@@ -1,6 +1,6 @@
 //! SelfSubjectReview, which returns the caller's identity.
 
-use kuorum_kinds::value as json;
+use kuorum_schema::api::authentication_v1::UserInfo;
 use kuorum_schema::{Value, json};
 
 use crate::auth::User;
@@ -13,15 +13,16 @@ pub fn status(request: &ResourceRequest<'_>) -> Value {
 
 /// Builds a `UserInfo`, omitting empty fields.
 pub fn user_info(user: &User) -> Value {
-    let mut info = json!({"username": user.name});
+    let mut value = json!({"username": user.name});
+    let info = UserInfo::of_mut(&mut value);
     if !user.uid.is_empty() {
-        json::set(&mut info, "uid", user.uid.as_str());
+        info.uid_mut().set(user.uid.as_str());
     }
     if !user.groups.is_empty() {
-        json::set(&mut info, "groups", user.groups.as_slice());
+        info.groups_mut().set(user.groups.as_slice());
     }
     if !user.extra.is_empty() {
-        json::set(&mut info, "extra", json!(user.extra));
+        info.extra_mut().set(json!(user.extra));
     }
-    info
+    value
 }

@@ -1,7 +1,7 @@
 //! TokenReview, which authenticates a bearer token.
 
 use kuorum_auth::authn::AuthnError;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::authentication_v1::TokenReview;
 use kuorum_schema::{Value, json};
 
 use super::self_subject::user_info;
@@ -11,12 +11,11 @@ use crate::status::ApiError;
 
 /// Returns the status: the token's user and the audiences that it is valid for.
 pub async fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Value, ApiError> {
-    let token = json::text(review, "spec.token");
+    let token = TokenReview::of(review).spec().token();
     if token.is_empty() {
         return Err(ApiError::bad_request("token is required for TokenReview in authentication"));
     }
-    let mut requested: Vec<String> =
-        json::items(review, "spec.audiences").iter().filter_map(|a| a.as_str().map(str::to_owned)).collect();
+    let mut requested: Vec<String> = TokenReview::of(review).spec().audiences().iter().map(str::to_owned).collect();
     if requested.is_empty() {
         requested = audiences(&request.app.config).to_vec();
     }

@@ -3,47 +3,48 @@
 use std::collections::{BTreeSet, HashMap};
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Container, PersistentVolume, PersistentVolumeSpec, Pod, SecretReference, Volume};
 
 use super::graph::{Referenced, key};
-
-/// The pod volume sources that reference a Secret, with the JSON pointer to its name.
-const POD_VOLUME_SECRETS: [(&str, &str); 10] = [
-    ("azureFile", "/secretName"),
-    ("cephfs", "/secretRef/name"),
-    ("cinder", "/secretRef/name"),
-    ("csi", "/nodePublishSecretRef/name"),
-    ("flexVolume", "/secretRef/name"),
-    ("iscsi", "/secretRef/name"),
-    ("rbd", "/secretRef/name"),
-    ("scaleIO", "/secretRef/name"),
-    ("secret", "/secretName"),
-    ("storageos", "/secretRef/name"),
-];
-
-/// The Secret references of a PersistentVolume that kubelets need. Those used only by controllers are omitted.
-const VOLUME_SECRETS: [&str; 10] = [
-    "/cephfs/secretRef",
-    "/cinder/secretRef",
-    "/csi/nodeExpandSecretRef",
-    "/csi/nodePublishSecretRef",
-    "/csi/nodeStageSecretRef",
-    "/flexVolume/secretRef",
-    "/iscsi/secretRef",
-    "/rbd/secretRef",
-    "/scaleIO/secretRef",
-    "/storageos/secretRef",
-];
 
 /// Marks a mirror pod. Its references are ignored, because a node creates it and could otherwise grant itself access to
 /// anything.
 const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
 
-fn items<'a>(value: &'a Value, path: &str) -> &'a [Value] {
-    value.pointer(path).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
+fn non_empty(text: &str) -> Option<&str> {
+    (!text.is_empty()).then_some(text)
 }
 
-fn text<'a>(value: &'a Value, path: &str) -> Option<&'a str> {
-    value.pointer(path).and_then(Value::as_str).filter(|text| !text.is_empty())
+/// Returns the names of the Secrets that the source of a pod's volume can reference. Most are empty.
+pub fn volume_secrets(volume: &Volume) -> [&str; 10] {
+    [
+        volume.azure_file().secret_name(),
+        volume.cephfs().secret_ref().name(),
+        volume.cinder().secret_ref().name(),
+        volume.csi().node_publish_secret_ref().name(),
+        volume.flex_volume().secret_ref().name(),
+        volume.iscsi().secret_ref().name(),
+        volume.rbd().secret_ref().name(),
+        volume.scale_io().secret_ref().name(),
+        volume.secret().secret_name(),
+        volume.storageos().secret_ref().name(),
+    ]
+}
+
+/// Returns the Secret references of a PersistentVolume that kubelets need. Those used only by controllers are omitted.
+fn persistent_volume_secrets(spec: &PersistentVolumeSpec) -> [&SecretReference; 10] {
+    [
+        spec.cephfs().secret_ref(),
+        spec.cinder().secret_ref(),
+        spec.csi().node_expand_secret_ref(),
+        spec.csi().node_publish_secret_ref(),
+        spec.csi().node_stage_secret_ref(),
+        spec.flex_volume().secret_ref(),
+        spec.iscsi().secret_ref(),
+        spec.rbd().secret_ref(),
+        spec.scale_io().secret_ref(),
+        SecretReference::of(spec.storageos().secret_ref()),
+    ]
 }
 
 /// The objects that a pod references in its namespace, by kind and name.
@@ -61,19 +62,24 @@ const KINDS: [Referenced; 5] = [
 impl PodReferences {
     /// Extracts the references of a pod.
     pub fn from_pod(pod: &Value) -> Self {
+        let pod = Pod::of(pod);
         let mut references = PodReferences::default();
-        if pod["metadata"]["annotations"].get(MIRROR_ANNOTATION).is_some() {
+        if pod.metadata().annotations().contains_key(MIRROR_ANNOTATION) {
             return references;
         }
-        references.add(Referenced::ServiceAccount, text(pod, "/spec/serviceAccountName"));
-        for secret in items(pod, "/spec/imagePullSecrets") {
-            references.add(Referenced::Secret, text(secret, "/name"));
+        references.add(Referenced::ServiceAccount, non_empty(pod.spec().service_account_name()));
+        for secret in pod.spec().image_pull_secrets() {
+            references.add(Referenced::Secret, non_empty(secret.name()));
         }
-        for list in ["/spec/initContainers", "/spec/containers", "/spec/ephemeralContainers"] {
-            items(pod, list).iter().for_each(|container| references.add_container(container));
-        }
-        let name = text(pod, "/metadata/name").unwrap_or_default();
-        items(pod, "/spec/volumes").iter().for_each(|volume| references.add_volume(name, volume));
+        let ephemeral = pod.spec().ephemeral_containers().iter().map(|container| Container::of(container));
+        pod.spec()
+            .init_containers()
+            .iter()
+            .chain(pod.spec().containers())
+            .chain(ephemeral)
+            .for_each(|container| references.add_container(container));
+        let name = pod.metadata().name();
+        pod.spec().volumes().iter().for_each(|volume| references.add_volume(name, volume));
         references.add_resource_claims(pod);
         references
     }
@@ -89,31 +95,29 @@ impl PodReferences {
         }
     }
 
-    fn add_container(&mut self, container: &Value) {
-        for source in items(container, "/envFrom") {
-            self.add(Referenced::Secret, text(source, "/secretRef/name"));
-            self.add(Referenced::ConfigMap, text(source, "/configMapRef/name"));
+    fn add_container(&mut self, container: &Container) {
+        for source in container.env_from() {
+            self.add(Referenced::Secret, non_empty(source.secret_ref().name()));
+            self.add(Referenced::ConfigMap, non_empty(source.config_map_ref().name()));
         }
-        for variable in items(container, "/env") {
-            self.add(Referenced::Secret, text(variable, "/valueFrom/secretKeyRef/name"));
-            self.add(Referenced::ConfigMap, text(variable, "/valueFrom/configMapKeyRef/name"));
+        for variable in container.env() {
+            self.add(Referenced::Secret, non_empty(variable.value_from().secret_key_ref().name()));
+            self.add(Referenced::ConfigMap, non_empty(variable.value_from().config_map_key_ref().name()));
         }
     }
 
-    fn add_volume(&mut self, pod: &str, volume: &Value) {
-        self.add(Referenced::ConfigMap, text(volume, "/configMap/name"));
-        self.add(Referenced::Claim, text(volume, "/persistentVolumeClaim/claimName"));
-        for (source, path) in POD_VOLUME_SECRETS {
-            if let Some(source) = volume.get(source) {
-                self.add(Referenced::Secret, text(source, path));
-            }
+    fn add_volume(&mut self, pod: &str, volume: &Volume) {
+        self.add(Referenced::ConfigMap, non_empty(volume.config_map().name()));
+        self.add(Referenced::Claim, non_empty(volume.persistent_volume_claim().claim_name()));
+        for secret in volume_secrets(volume) {
+            self.add(Referenced::Secret, non_empty(secret));
         }
-        for source in items(volume, "/projected/sources") {
-            self.add(Referenced::Secret, text(source, "/secret/name"));
-            self.add(Referenced::ConfigMap, text(source, "/configMap/name"));
+        for source in volume.projected().sources() {
+            self.add(Referenced::Secret, non_empty(source.secret().name()));
+            self.add(Referenced::ConfigMap, non_empty(source.config_map().name()));
         }
-        if volume.get("ephemeral").is_some_and(Value::is_object)
-            && let Some(name) = text(volume, "/name")
+        if volume.ephemeral().is_object()
+            && let Some(name) = non_empty(volume.name())
         {
             self.add(Referenced::Claim, Some(&format!("{pod}-{name}")));
         }
@@ -121,16 +125,22 @@ impl PodReferences {
 
     /// Adds the ResourceClaims referenced by name and those generated from templates, whose names are in the pod's
     /// status.
-    fn add_resource_claims(&mut self, pod: &Value) {
-        let statuses = items(pod, "/status/resourceClaimStatuses").iter().rev();
-        let generated: HashMap<&Value, &Value> = statuses.map(|status| (&status["name"], status)).collect();
-        for claim in items(pod, "/spec/resourceClaims") {
-            let status = generated.get(&claim["name"]).copied();
+    fn add_resource_claims(&mut self, pod: &Pod) {
+        let statuses = pod.status().resource_claim_statuses().iter().rev();
+        let generated: HashMap<&str, Option<&str>> =
+            statuses.map(|status| (status.name(), status.resource_claim_name())).collect();
+        for claim in pod.spec().resource_claims() {
             let from_template =
-                text(claim, "/resourceClaimTemplateName").and(status).and_then(|s| text(s, "/resourceClaimName"));
-            self.add(Referenced::ResourceClaim, text(claim, "/resourceClaimName").or(from_template));
+                claim.resource_claim_template_name().and_then(non_empty).and_then(|_| *generated.get(claim.name())?);
+            self.add(
+                Referenced::ResourceClaim,
+                claim.resource_claim_name().and_then(non_empty).or(from_template.and_then(non_empty)),
+            );
         }
-        self.add(Referenced::ResourceClaim, text(pod, "/status/extendedResourceClaimStatus/resourceClaimName"));
+        self.add(
+            Referenced::ResourceClaim,
+            non_empty(pod.status().extended_resource_claim_status().resource_claim_name()),
+        );
     }
 }
 
@@ -146,16 +156,16 @@ pub struct VolumeReferences {
 impl VolumeReferences {
     /// Extracts the references of a PersistentVolume. Returns `None` if it is not bound.
     pub fn from_volume(volume: &Value) -> Option<Self> {
-        let spec = &volume["spec"];
-        let namespace = text(spec, "/claimRef/namespace").unwrap_or_default();
-        let claim = key(namespace, text(spec, "/claimRef/name")?);
+        let spec = PersistentVolume::of(volume).spec();
+        let namespace = spec.claim_ref().namespace();
+        let claim = key(namespace, non_empty(spec.claim_ref().name())?);
         let mut secrets = Vec::new();
-        if let Some(name) = text(spec, "/azureFile/secretName") {
-            secrets.push(key(text(spec, "/azureFile/secretNamespace").unwrap_or(namespace), name));
+        if let Some(name) = non_empty(spec.azure_file().secret_name()) {
+            secrets.push(key(spec.azure_file().secret_namespace().and_then(non_empty).unwrap_or(namespace), name));
         }
-        for reference in VOLUME_SECRETS.iter().filter_map(|path| spec.pointer(path)) {
-            if let Some(name) = text(reference, "/name") {
-                secrets.push(key(text(reference, "/namespace").unwrap_or(namespace), name));
+        for reference in persistent_volume_secrets(spec) {
+            if let Some(name) = non_empty(reference.name()) {
+                secrets.push(key(non_empty(reference.namespace()).unwrap_or(namespace), name));
             }
         }
         Some(VolumeReferences { claim, secrets })

@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use kuorum_schema::{Map, Value, json};
+use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::api::rbac_v1::{AggregationRule, ClusterRole, RoleBinding};
+use kuorum_schema::value::Name;
 
 use super::AUTOUPDATE;
 use crate::authz::rbac::escalation::uncovered;
@@ -23,71 +27,54 @@ pub enum Action {
 /// Compares the existing object, if any, with the desired one.
 pub fn reconcile(existing: Option<&Value>, desired: &Value) -> Action {
     let Some(existing) = existing else { return Action::Create };
-    let protected = existing["metadata"]["annotations"][AUTOUPDATE].as_str();
+    let protected = ClusterRole::of(existing).metadata().annotations().get(AUTOUPDATE);
     if protected.is_some_and(|text| matches!(text, "false" | "False" | "FALSE" | "f" | "F" | "0")) {
         return Action::Nothing;
     }
-    if desired["roleRef"].is_object() && existing["roleRef"] != desired["roleRef"] {
+    let (binding, role) = (RoleBinding::of(desired), ClusterRole::of(desired));
+    if binding.role_ref().is_object() && RoleBinding::of(existing).role_ref() != binding.role_ref() {
         return Action::Recreate;
     }
     let mut updated = existing.clone();
-    for key in ["labels", "annotations"] {
-        // Mutable indexing inserts the key, so do it only when there is something to add.
-        if desired["metadata"][key].is_object() {
-            add_entries(&mut updated["metadata"][key], &desired["metadata"][key]);
-        }
+    for field in [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS] {
+        add_entries(&mut updated[ClusterRole::METADATA], field, &role.metadata()[field]);
     }
-    if desired["roleRef"].is_object() {
-        add_items(&mut updated, "subjects", &desired["subjects"]);
-    } else if desired["aggregationRule"].is_object() {
+    if binding.role_ref().is_object() {
+        add_items(&mut updated, RoleBinding::SUBJECTS, binding.subjects().as_slice());
+    } else if let Some(rule) = role.aggregation_rule().present() {
         // The rules of an aggregated role belong to the aggregation controller.
-        let selectors = &desired["aggregationRule"]["clusterRoleSelectors"];
-        if !updated["aggregationRule"].is_object() {
-            updated["aggregationRule"] = json!({});
-        }
-        add_items(&mut updated["aggregationRule"], "clusterRoleSelectors", selectors);
+        let updated = ClusterRole::of_mut(&mut updated).aggregation_rule_mut().or_insert();
+        add_items(updated, AggregationRule::CLUSTER_ROLE_SELECTORS, rule.cluster_role_selectors().as_slice());
     } else {
         let rules = |role: &Value| PolicyRule::from_role(role).into_iter().map(Arc::new).collect::<Vec<_>>();
         let missing = uncovered(&rules(existing), &rules(desired));
-        add_items(&mut updated, "rules", &missing.iter().map(PolicyRule::to_json).collect());
+        add_items(&mut updated, ClusterRole::RULES, &missing.iter().map(PolicyRule::to_json).collect::<Vec<_>>());
     }
     if updated == *existing { Action::Nothing } else { Action::Update(updated) }
 }
 
-/// Adds the missing entries to a map, leaving existing ones unchanged.
-fn add_entries(map: &mut Value, desired: &Value) {
-    let Some(desired) = desired.as_object() else { return };
-    if !map.is_object() {
-        *map = Value::Object(Map::new());
-    }
-    if let Value::Object(map) = map {
-        for (key, value) in desired {
-            map.entry(key.clone()).or_insert_with(|| value.clone());
+/// Adds the missing entries to the map in `field`, leaving existing ones unchanged.
+fn add_entries(object: &mut Value, field: Name, desired: &Value) {
+    for (key, value) in desired.as_object().into_iter().flatten() {
+        if object[field].get(key).is_none() {
+            object[field][key] = value.clone();
         }
     }
 }
 
-/// Appends the items that the list in field `key` does not contain yet.
-fn add_items(object: &mut Value, key: &str, desired: &Value) {
-    let missing: Vec<Value> = match desired.as_array() {
-        Some(items) => {
-            let has = object[key].as_array();
-            items.iter().filter(|item| !has.is_some_and(|list| list.contains(item))).cloned().collect()
-        }
-        None => Vec::new(),
-    };
-    if missing.is_empty() {
-        return;
-    }
-    match &mut object[key] {
-        Value::Array(list) => list.extend(missing),
-        other => *other = Value::from(missing),
+/// Appends the items that the list in `field` does not contain yet.
+fn add_items(object: &mut Value, field: Name, desired: &[Value]) {
+    let existing = Items::<&Value>::of(&object[field]).as_slice();
+    let missing: Vec<&Value> = desired.iter().filter(|item| !existing.contains(item)).collect();
+    if !missing.is_empty() {
+        object[field] = existing.iter().chain(missing).cloned().collect();
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kuorum_schema::json;
 
     fn role(rules: Value) -> Value {
         json!({"metadata": {"name": "r", "labels": {"a": "b"}, "annotations": {AUTOUPDATE: "true"}}, "rules": rules})

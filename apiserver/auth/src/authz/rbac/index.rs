@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use kuorum_request::user::User;
 use kuorum_schema::Value;
+use kuorum_schema::api::rbac_v1::{self, RoleBinding};
 
 use super::RoleMissing;
 use super::rule::PolicyRule;
@@ -49,28 +50,27 @@ impl fmt::Display for Subject {
 impl Binding {
     /// Parses a stored binding.
     pub fn from_json(namespace: &str, name: &str, binding: &Value) -> Self {
-        let text = |object: &Value, key: &str| -> Box<str> { object[key].as_str().unwrap_or_default().into() };
-        let subject = |s: &Value| match s["kind"].as_str().unwrap_or_default() {
-            "User" => Subject::User(text(s, "name")),
-            "Group" => Subject::Group(text(s, "name")),
+        let binding = RoleBinding::of(binding);
+        let subject = |s: &rbac_v1::Subject| match s.kind() {
+            "User" => Subject::User(s.name().into()),
+            "Group" => Subject::Group(s.name().into()),
             "ServiceAccount" => {
-                let explicit = text(s, "namespace");
                 // In a RoleBinding, the namespace defaults to that of the binding.
-                let account_namespace = if explicit.is_empty() { namespace.into() } else { explicit };
+                let account_namespace = if s.namespace().is_empty() { namespace } else { s.namespace() };
                 if account_namespace.is_empty() {
                     return Subject::Nobody;
                 }
-                Subject::ServiceAccount { namespace: account_namespace, name: text(s, "name") }
+                Subject::ServiceAccount { namespace: account_namespace.into(), name: s.name().into() }
             }
             _ => Subject::Nobody,
         };
-        let subjects = binding["subjects"].as_array().map(Vec::as_slice).unwrap_or_default();
+
         Binding {
             namespace: namespace.into(),
             name: name.into(),
-            role_is_cluster: binding["roleRef"]["kind"].as_str() == Some("ClusterRole"),
-            role: text(&binding["roleRef"], "name"),
-            subjects: subjects.iter().map(subject).collect(),
+            role_is_cluster: binding.role_ref().kind() == "ClusterRole",
+            role: binding.role_ref().name().into(),
+            subjects: binding.subjects().iter().map(subject).collect(),
         }
     }
 }

@@ -4,6 +4,8 @@ use std::cell::Cell;
 
 use kuorum_request::Attributes;
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::rbac_v1::{self, Role};
 
 use crate::authz::message::quoted_list;
 
@@ -55,40 +57,32 @@ fn allows(list: &[String], requested: &str) -> bool {
 impl PolicyRule {
     /// Parses a rule of a Role or ClusterRole.
     pub fn from_json(rule: &Value) -> Self {
-        let list = |key: &str| -> Vec<String> {
-            let items = rule.get(key).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-            items.iter().filter_map(|item| item.as_str().map(str::to_owned)).collect()
-        };
+        let rule = rbac_v1::PolicyRule::of(rule);
+        let list = |items: Items<'_, &str>| items.iter().map(str::to_owned).collect();
         PolicyRule {
-            verbs: list("verbs"),
-            groups: list("apiGroups"),
-            resources: list("resources"),
-            names: list("resourceNames"),
-            urls: list("nonResourceURLs"),
+            verbs: list(rule.verbs()),
+            groups: list(rule.api_groups()),
+            resources: list(rule.resources()),
+            names: list(rule.resource_names()),
+            urls: list(rule.non_resource_urls()),
         }
     }
 
     /// Converts the rule to its stored form, omitting empty lists.
     pub fn to_json(&self) -> Value {
-        let mut rule = kuorum_schema::Map::new();
-        for (key, list) in [
-            ("apiGroups", &self.groups),
-            ("nonResourceURLs", &self.urls),
-            ("resourceNames", &self.names),
-            ("resources", &self.resources),
-            ("verbs", &self.verbs),
-        ] {
-            if !list.is_empty() {
-                rule.insert(key.to_owned(), list.iter().map(String::as_str).collect());
-            }
-        }
-        Value::Object(rule)
+        let lists = [
+            (rbac_v1::PolicyRule::API_GROUPS, &self.groups),
+            (rbac_v1::PolicyRule::NON_RESOURCE_URLS, &self.urls),
+            (rbac_v1::PolicyRule::RESOURCE_NAMES, &self.names),
+            (rbac_v1::PolicyRule::RESOURCES, &self.resources),
+            (rbac_v1::PolicyRule::VERBS, &self.verbs),
+        ];
+        lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(field, list)| (field, list.as_slice())).collect()
     }
 
     /// Parses all rules of a Role or ClusterRole.
     pub fn from_role(role: &Value) -> Vec<Self> {
-        let rules = role.get("rules").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-        rules.iter().map(PolicyRule::from_json).collect()
+        Role::of(role).rules().as_slice().iter().map(PolicyRule::from_json).collect()
     }
 
     /// Whether the rule allows a request. Upstream: `RuleAllows`.

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Container, ContainerPort, LifecycleHandler, PodSpec, SecurityContext};
 
 use super::containers::{self, plural, quoted};
 use super::{Pod, Violation};
+use crate::accessors::all_containers;
 
 const APP_ARMOR_ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
 const SECCOMP_POD_ANNOTATION: &str = "seccomp.security.alpha.kubernetes.io/pod";
@@ -14,9 +15,11 @@ const SECCOMP_CONTAINER_ANNOTATION: &str = "container.seccomp.security.alpha.kub
 
 pub fn app_armor(pod: &Pod<'_>) -> Option<Violation> {
     let allowed = |kind: &str| matches!(kind, "RuntimeDefault" | "Localhost");
-    let forbidden = containers::find_forbidden_values(pod, "appArmorProfile", "type", |kind| !allowed(kind));
-    let annotations: BTreeSet<String> = json::entries(pod.metadata, "annotations")
-        .filter_map(|(key, value)| Some((key, value.as_str()?)))
+    let forbidden = containers::find_forbidden_values(pod, SecurityContext::APP_ARMOR_PROFILE, |kind| !allowed(kind));
+    let annotations: BTreeSet<String> = pod
+        .metadata
+        .annotations()
+        .iter()
         .filter(|(key, _)| key.starts_with(APP_ARMOR_ANNOTATION))
         .filter(|(_, v)| !(v.is_empty() || *v == "runtime/default" || v.starts_with("localhost/")))
         .map(|(key, value)| format!("{key}={value:?}"))
@@ -58,11 +61,11 @@ pub fn capabilities(pod: &Pod<'_>) -> Option<Violation> {
 
 /// Collects the capabilities that a container adds beyond `allowed`. Returns whether there are any.
 pub fn collect_forbidden_capabilities<'a>(
-    container: &'a Value,
+    container: &'a Container,
     allowed: &[&str],
     added: &mut BTreeSet<&'a str>,
 ) -> bool {
-    let extra = json::items(container, "securityContext.capabilities.add").iter().filter_map(Value::as_str);
+    let extra = container.security_context().capabilities().add().iter();
     let mut any = false;
     for capability in extra.filter(|c| !allowed.contains(c)) {
         added.insert(capability);
@@ -76,20 +79,17 @@ pub fn forbidden_capabilities_detail(bad: &[&str], added: &BTreeSet<&str>) -> St
 }
 
 pub fn host_namespaces(pod: &Pod<'_>) -> Option<Violation> {
-    let shared: Vec<String> = ["hostNetwork", "hostPID", "hostIPC"]
+    let shared: Vec<String> = [PodSpec::HOST_NETWORK, PodSpec::HOST_PID, PodSpec::HOST_IPC]
         .iter()
-        .filter(|field| json::flag(pod.spec, field))
+        .filter(|field| pod.spec[field] == true)
         .map(|field| format!("{field}=true"))
         .collect();
     (!shared.is_empty()).then(|| Violation { reason: "host namespaces", detail: shared.join(", ") })
 }
 
 pub fn host_path_volumes(pod: &Pod<'_>) -> Option<Violation> {
-    let volumes: Vec<&str> = json::items(pod.spec, "volumes")
-        .iter()
-        .filter(|volume| json::get(volume, "hostPath").is_object())
-        .map(|volume| json::text(volume, "name"))
-        .collect();
+    let volumes: Vec<&str> =
+        pod.spec.volumes().iter().filter(|volume| volume.host_path().is_object()).map(|volume| volume.name()).collect();
     (!volumes.is_empty()).then(|| Violation {
         reason: "hostPath volumes",
         detail: format!("{} {}", plural("volume", "volumes", volumes.len()), quoted(&volumes)),
@@ -100,8 +100,7 @@ pub fn host_ports(pod: &Pod<'_>) -> Option<Violation> {
     // Sorted as strings, to match upstream's message.
     let mut ports: BTreeSet<String> = BTreeSet::new();
     let bad = containers::names(pod, |container| {
-        let container_ports =
-            json::items(container, "ports").iter().filter_map(|p| json::int(p, "hostPort")).filter(|p| *p != 0);
+        let container_ports = container.ports().iter().map(ContainerPort::host_port).filter(|p| *p != 0);
         let container_ports: Vec<String> = container_ports.map(|port| port.to_string()).collect();
         let any = !container_ports.is_empty();
         ports.extend(container_ports);
@@ -119,17 +118,21 @@ pub fn host_ports(pod: &Pod<'_>) -> Option<Violation> {
     })
 }
 
-/// The probes and lifecycle handlers that can direct the kubelet to another host.
-const HANDLERS: [&str; 5] =
-    ["livenessProbe", "readinessProbe", "startupProbe", "lifecycle.postStart", "lifecycle.preStop"];
+/// Returns the probes and lifecycle handlers that can direct the kubelet to another host.
+fn handlers(container: &Container) -> [&LifecycleHandler; 5] {
+    let lifecycle = container.lifecycle();
+    let [liveness, readiness, startup] =
+        [container.liveness_probe(), container.readiness_probe(), container.startup_probe()]
+            .map(|probe| LifecycleHandler::of(probe));
+    [liveness, readiness, startup, lifecycle.post_start(), lifecycle.pre_stop()]
+}
 
 pub fn probe_hosts(pod: &Pod<'_>) -> Option<Violation> {
     let mut hosts: BTreeSet<&str> = BTreeSet::new();
     let bad: BTreeSet<&str> = containers::names(pod, |container| {
-        let container_hosts: Vec<&str> = HANDLERS
-            .iter()
-            .map(|handler| json::get(container, handler))
-            .flat_map(|handler| [json::text(handler, "httpGet.host"), json::text(handler, "tcpSocket.host")])
+        let container_hosts: Vec<&str> = handlers(container)
+            .into_iter()
+            .flat_map(|handler| [handler.http_get().host(), handler.tcp_socket().host()])
             .filter(|host| !host.is_empty())
             .collect();
         hosts.extend(&container_hosts);
@@ -151,7 +154,7 @@ pub fn probe_hosts(pod: &Pod<'_>) -> Option<Violation> {
 }
 
 pub fn privileged(pod: &Pod<'_>) -> Option<Violation> {
-    let bad = containers::names(pod, |c| json::flag(c, "securityContext.privileged"));
+    let bad = containers::names(pod, |c| c.security_context().privileged() == Some(true));
     (!bad.is_empty()).then(|| Violation {
         reason: "privileged",
         detail: format!("{} must not set securityContext.privileged=true", containers::describe(&bad)),
@@ -161,7 +164,7 @@ pub fn privileged(pod: &Pod<'_>) -> Option<Violation> {
 pub fn proc_mount(pod: &Pod<'_>) -> Option<Violation> {
     let mut types = BTreeSet::new();
     let bad = containers::names(pod, |container| {
-        let other = json::get(container, "securityContext.procMount").as_str().filter(|t| *t != "Default");
+        let other = container.security_context().proc_mount().filter(|t| *t != "Default");
         types.extend(other);
         other.is_some()
     });
@@ -177,7 +180,7 @@ pub fn proc_mount_1_35(pod: &Pod<'_>) -> Option<Violation> {
 
 /// Whether the pod has its own user namespace, in which root is unprivileged on the host.
 pub fn in_user_namespace(pod: &Pod<'_>) -> bool {
-    json::get(pod.spec, "hostUsers").as_bool() == Some(false)
+    pod.spec.host_users() == Some(false)
 }
 
 pub fn se_linux(pod: &Pod<'_>) -> Option<Violation> {
@@ -191,19 +194,19 @@ pub fn se_linux_1_31(pod: &Pod<'_>) -> Option<Violation> {
 fn se_linux_types(pod: &Pod<'_>, allowed: &[&str]) -> Option<Violation> {
     let (mut types, mut user, mut role) = (BTreeSet::new(), false, false);
     let mut is_bad = |owner| {
-        let options = json::get(owner, "securityContext.seLinuxOptions");
-        let kind = json::text(options, "type");
+        let options = containers::security_context(owner).se_linux_options();
+        let kind = options.r#type();
         let bad_type = !allowed.contains(&kind);
         if bad_type {
             types.insert(kind);
         }
-        let (has_user, has_role) = (json::is_set(options, "user"), json::is_set(options, "role"));
+        let (has_user, has_role) = (!options.user().is_empty(), !options.role().is_empty());
         user |= has_user;
         role |= has_role;
         bad_type || has_user || has_role
     };
     let pod_is_bad = is_bad(pod.spec);
-    let setters = containers::setters(pod_is_bad, &containers::names(pod, &mut is_bad));
+    let setters = containers::setters(pod_is_bad, &containers::names(pod, |c| is_bad(c)));
     if setters.is_empty() {
         return None;
     }
@@ -229,12 +232,12 @@ fn se_linux_types(pod: &Pod<'_>, allowed: &[&str]) -> Option<Violation> {
 
 /// Checks the seccomp annotations, which specified profiles before 1.19.
 pub fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
-    let annotations = json::get(pod.metadata, "annotations");
+    let annotations = pod.metadata.annotations();
     let allowed = |v: &str| matches!(v, "runtime/default" | "docker/default") || v.starts_with("localhost/");
     let keys = std::iter::once(SECCOMP_POD_ANNOTATION.to_owned())
-        .chain(containers::all(pod).map(|c| format!("{SECCOMP_CONTAINER_ANNOTATION}{}", json::text(c, "name"))));
+        .chain(all_containers(pod.spec).map(|c| format!("{SECCOMP_CONTAINER_ANNOTATION}{}", c.name())));
     let bad: BTreeSet<String> = keys
-        .filter_map(|key| annotations.get(&key).and_then(Value::as_str).map(|value| (key, value)))
+        .filter_map(|key| annotations.get(&key).map(|value| (key, value)))
         .filter(|(_, value)| !allowed(value))
         .map(|(key, value)| format!("{key}={value:?}"))
         .collect();
@@ -253,7 +256,8 @@ pub fn is_seccomp_allowed(kind: &str) -> bool {
 }
 
 pub fn seccomp_1_19(pod: &Pod<'_>) -> Option<Violation> {
-    let forbidden = containers::find_forbidden_values(pod, "seccompProfile", "type", |kind| !is_seccomp_allowed(kind));
+    let forbidden =
+        containers::find_forbidden_values(pod, SecurityContext::SECCOMP_PROFILE, |kind| !is_seccomp_allowed(kind));
     let setters = forbidden.setters();
     (!setters.is_empty()).then(|| Violation {
         reason: "seccompProfile",
@@ -299,17 +303,20 @@ pub fn sysctls_1_32(pod: &Pod<'_>) -> Option<Violation> {
 
 fn sysctls_as_of(pod: &Pod<'_>, minor: u32) -> Option<Violation> {
     let allowed = |name: &str| SAFE_SYSCTLS.iter().any(|(since, known)| *since <= minor && *known == name);
-    let bad: Vec<&str> = json::items(pod.spec, "securityContext.sysctls")
+    let bad: Vec<&str> = pod
+        .spec
+        .security_context()
+        .sysctls()
         .iter()
-        .map(|sysctl| json::text(sysctl, "name"))
+        .map(|sysctl| sysctl.name())
         .filter(|name| !allowed(name))
         .collect();
     (!bad.is_empty()).then(|| Violation { reason: "forbidden sysctls", detail: bad.join(", ") })
 }
 
 pub fn windows_host_process(pod: &Pod<'_>) -> Option<Violation> {
-    let is_set = |owner| json::flag(owner, "securityContext.windowsOptions.hostProcess");
-    let setters = containers::setters(is_set(pod.spec), &containers::names(pod, is_set));
+    let is_set = |owner: &Value| containers::security_context(owner).windows_options().host_process() == Some(true);
+    let setters = containers::setters(is_set(pod.spec), &containers::names(pod, |c| is_set(c)));
     (!setters.is_empty()).then(|| Violation {
         reason: "hostProcess",
         detail: format!("{} must not set securityContext.windowsOptions.hostProcess=true", setters.join(" and ")),

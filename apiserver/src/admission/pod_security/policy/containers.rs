@@ -2,20 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Container, SeccompProfile, SecurityContext};
+use kuorum_schema::value::Name;
 
 use super::Pod;
-
-/// Every container of a pod: init, regular, ephemeral.
-pub fn all<'a>(pod: &Pod<'a>) -> impl Iterator<Item = &'a Value> {
-    let spec = pod.spec;
-    ["initContainers", "containers", "ephemeralContainers"].into_iter().flat_map(|list| json::items(spec, list))
-}
+use crate::accessors::all_containers;
 
 /// Returns the names of the containers for which `bad` is true.
-pub fn names<'a>(pod: &Pod<'a>, mut bad: impl FnMut(&'a Value) -> bool) -> Vec<&'a str> {
-    all(pod).filter(|container| bad(container)).map(|container| json::text(container, "name")).collect()
+pub fn names<'a>(pod: &Pod<'a>, mut bad: impl FnMut(&'a Container) -> bool) -> Vec<&'a str> {
+    all_containers(pod.spec).filter(|container| bad(container)).map(Container::name).collect()
+}
+
+/// Returns the security context of a container or a pod spec, for the fields that both have.
+pub fn security_context(owner: &Value) -> &SecurityContext {
+    Container::of(owner).security_context()
 }
 
 /// Formats names as `container "a"` or `containers "a", "b"`.
@@ -59,25 +60,20 @@ impl ForbiddenValues<'_> {
     }
 }
 
-/// Finds `bad` values of `parent.field` in the pod's and the containers' security contexts. Contexts without `parent`
-/// are skipped.
-pub fn find_forbidden_values<'a>(
-    pod: &Pod<'a>,
-    parent: &str,
-    field: &str,
-    bad: impl Fn(&str) -> bool,
-) -> ForbiddenValues<'a> {
+/// Finds `bad` types of the seccomp or AppArmor `profile` in the security contexts of the pod and its containers.
+/// Contexts without that profile are skipped.
+pub fn find_forbidden_values<'a>(pod: &Pod<'a>, profile: Name, bad: impl Fn(&str) -> bool) -> ForbiddenValues<'a> {
     let mut values = BTreeSet::new();
     let mut is_bad = |owner: &'a Value| {
-        let parent = json::get(json::get(owner, "securityContext"), parent);
-        let value = json::text(parent, field);
-        let is_forbidden = parent.is_object() && bad(value);
+        let profile = SeccompProfile::of(&security_context(owner)[profile]);
+        let value = profile.r#type();
+        let is_forbidden = profile.is_object() && bad(value);
         if is_forbidden {
             values.insert(value);
         }
         is_forbidden
     };
     let pod_is_bad = is_bad(pod.spec);
-    let containers = names(pod, &mut is_bad);
+    let containers = names(pod, |container| is_bad(container));
     ForbiddenValues { pod: pod_is_bad, containers, values }
 }

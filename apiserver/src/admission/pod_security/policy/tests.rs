@@ -7,7 +7,7 @@ use super::*;
 fn evaluate_spec(policy: &str, metadata: &Value, spec: &Value) -> EvaluationResult {
     let (level, version) = policy.split_once(':').unwrap();
     let policy = LevelVersion { level: Level::parse(level).unwrap(), version: Version::parse(version).unwrap() };
-    evaluate(policy, &Pod { metadata, spec })
+    evaluate(policy, &Pod::of(&json!({"metadata": metadata, "spec": spec})))
 }
 
 fn details(policy: &str, spec: &Value) -> String {

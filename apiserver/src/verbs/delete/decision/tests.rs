@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kuorum_kinds::registry::Registry;
+use kuorum_kinds::value as json;
 use kuorum_schema::json;
 
 use super::*;
