@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn the_newest_class_is_the_default() {
         let class = |name: &str, created: &str, default: &str| {
-            kuorum_schema::value::from_value::<PartialObject>(json!({
+            kuorum_schema::value::from_value::<PartialObject>(&json!({
                 "metadata": {"name": name, "creationTimestamp": created, "annotations": {"is-default": default}}
             }))
             .unwrap()
@@ -143,7 +143,7 @@ mod tests {
         let new = class("new", "2026-01-02T00:00:00Z", "true");
         let twin = class("a-twin", "2026-01-02T00:00:00Z", "true");
         let off = class("off", "2026-01-03T00:00:00Z", "false");
-        let none = kuorum_schema::value::from_value::<PartialObject>(json!({"metadata": {"name": "none"}})).unwrap();
+        let none = kuorum_schema::value::from_value::<PartialObject>(&json!({"metadata": {"name": "none"}})).unwrap();
         let cases: [(&[&PartialObject], Option<&str>); 5] = [
             (&[], None),
             (&[&off, &none], None),

@@ -68,7 +68,7 @@ mod tests {
     fn copies_zone_and_region() {
         let zone = |zone: &str| json!({"metadata": {"labels": {"topology.kubernetes.io/zone": zone}}});
         let none = json!({"metadata": {}});
-        let node: PartialObject = kuorum_schema::value::from_value(json!({
+        let node: PartialObject = kuorum_schema::value::from_value(&json!({
             "metadata": {"labels": {"topology.kubernetes.io/zone": "z", "other": "x"}}
         }))
         .unwrap();

@@ -177,7 +177,7 @@ mod tests {
 
     fn class(name: &str, value: i64, policy: &str) -> PriorityClass {
         let json = json!({"metadata": {"name": name}, "value": value, "preemptionPolicy": policy});
-        kuorum_schema::value::from_value(json).unwrap()
+        kuorum_schema::value::from_value(&json).unwrap()
     }
 
     #[test]

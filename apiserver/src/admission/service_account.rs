@@ -300,7 +300,7 @@ mod tests {
     use kuorum_kinds::value as json;
 
     fn account(value: Value) -> Account {
-        kuorum_schema::value::from_value(value).unwrap()
+        kuorum_schema::value::from_value(&value).unwrap()
     }
 
     #[test]

@@ -341,7 +341,7 @@ fn scopes_match_claims_by_volume_attributes_class() {
 
 #[test]
 fn limited_resources_need_a_quota() {
-    let limited: Vec<LimitedResource> = kuorum_schema::value::from_value(json!([
+    let limited: Vec<LimitedResource> = kuorum_schema::value::from_value(&json!([
         {"resource": "pods", "matchScopes": [{"scopeName": "PriorityClass", "operator": "In", "values": ["cluster-services"]}]},
         {"resource": "persistentvolumeclaims", "matchContains": ["requests.storage"]},
     ]))

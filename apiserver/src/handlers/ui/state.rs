@@ -245,6 +245,6 @@ apiserver_request_duration_seconds_count{verb="GET",resource="nodes",component="
 apiserver_request_duration_seconds_sum{verb="GET",component="apiserver"} 0.5
 apiserver_request_duration_seconds_bucket{verb="GET",component="apiserver",le="0.005"} 4"#;
         let expected = json!({"GET": {"count": 5.0, "failed": 1.0, "seconds": 0.5, "buckets": {"0.005": 4.0}}});
-        assert_eq!(json!(request_stats(metrics)), expected);
+        assert_eq!(kuorum_schema::value::to_value(request_stats(metrics)).unwrap(), expected);
     }
 }
