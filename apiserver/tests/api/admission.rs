@@ -79,7 +79,7 @@ async fn image_policy_webhook_reviews_images() {
     const PODS: &str = "/api/v1/namespaces/default/pods";
     let dir = tempfile::tempdir().unwrap();
     let (webhook, kubeconfig) = Webhook::start(dir.path()).await;
-    let policy = json!({"imagePolicy": {"kubeConfigFile": kubeconfig, "denyTTL": -1}});
+    let policy = json!({"imagePolicy": {"kubeConfigFile": kubeconfig.to_str(), "denyTTL": -1}});
     let server = with_plugin("ImagePolicyWebhook", policy).await;
 
     webhook.set_response(json!({"status": {"allowed": true}}));

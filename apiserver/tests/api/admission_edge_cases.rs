@@ -116,8 +116,7 @@ async fn unconfirmed_evictions_are_bounded() {
     let server = Server::start().await;
     let budgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
     server.post(budgets, &json!({"metadata": {"name": "b"}, "spec": {"selector": {}}})).await.is(201);
-    let disrupted: kuorum_schema::Map<_, _> =
-        (0..2000).map(|i| (format!("p{i}"), json!("2026-01-01T00:00:00Z"))).collect();
+    let disrupted: kuorum_schema::Map = (0..2000).map(|i| (format!("p{i}"), json!("2026-01-01T00:00:00Z"))).collect();
     let status = json!({"observedGeneration": 1, "disruptionsAllowed": 9, "disruptedPods": disrupted});
     server.patch(&format!("{budgets}/b/status"), MERGE, &json!({"status": status})).await.is(200);
     for (name, code) in [("a", 201), ("b", 403)] {

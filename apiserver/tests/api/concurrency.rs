@@ -108,7 +108,8 @@ async fn concurrent_evictions_never_exceed_the_budget() {
     assert_eq!(evicted.len(), 3);
     let budget = server.get(BUDGET).await.is(200).json();
     assert_eq!(budget["status"]["disruptionsAllowed"], 0);
-    let charged: HashSet<String> = budget["status"]["disruptedPods"].as_object().unwrap().keys().cloned().collect();
+    let charged: HashSet<String> =
+        budget["status"]["disruptedPods"].as_object().unwrap().keys().map(ToString::to_string).collect();
     assert_eq!(charged, evicted);
     for i in 0..10 {
         let pod = server.get(&format!("{PODS}/web-{i}")).await.is(200).json();

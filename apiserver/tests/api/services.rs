@@ -158,7 +158,7 @@ async fn health_check_node_port_is_allocated_and_released() {
     load_balancer["spec"]["allocateLoadBalancerNodePorts"] = json!(false);
     let created = server.post(SERVICES, &load_balancer).await.is(201).json();
     let port = created["spec"]["healthCheckNodePort"].clone();
-    assert!(port.is_i64() && created["spec"]["ports"][0].get("nodePort").is_none());
+    assert!(port.as_i64().is_some() && created["spec"]["ports"][0].get("nodePort").is_none());
     let mut other = service("b", "NodePort");
     other["spec"]["ports"][0]["nodePort"] = port.clone();
     server.post(SERVICES, &other).await.is(422);

@@ -48,8 +48,7 @@ async fn object_size_limit_matches_etcd() {
 async fn managed_fields_are_dropped_before_an_object_is_rejected() {
     let server = Server::start().await;
     create_flow_crd(&server).await;
-    let keys =
-        |count: usize| (0..count).map(|n| (format!("key-{n:040}"), json!(1))).collect::<kuorum_schema::Map<_, _>>();
+    let keys = |count: usize| (0..count).map(|n| (format!("key-{n:040}"), json!(1))).collect::<kuorum_schema::Map>();
     let mut flow = flow("a", 0);
     flow["spec"] = keys(18_000).into();
     let created = server.post(FLOWS, &flow).await.is(201).json();
