@@ -470,4 +470,4 @@ fn truncated() -> DecodeError {
 #[cfg(test)]
 mod prost_tests;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

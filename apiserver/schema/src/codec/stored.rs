@@ -215,3 +215,6 @@ fn has_set_field(json: &[u8]) -> bool {
         _ => false,
     })
 }
+
+#[cfg(test)]
+mod tests;

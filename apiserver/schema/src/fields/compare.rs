@@ -98,7 +98,7 @@ fn items(value: &Value) -> &[Value] {
 }
 
 /// Visits the union of the keys of two sorted maps, with the value from each side.
-fn zip<'a>(old: &'a Map, new: &'a Map, mut visit: impl FnMut(&'a str, Option<&'a Value>, Option<&'a Value>)) {
+fn zip<'a>(old: &'a Map, new: &'a Map, mut visit: impl FnMut(&'a Key, Option<&'a Value>, Option<&'a Value>)) {
     let (mut a, mut b) = (old.iter().peekable(), new.iter().peekable());
     loop {
         let order = match (a.peek(), b.peek()) {

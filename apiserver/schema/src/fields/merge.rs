@@ -9,6 +9,7 @@ use super::element::field_key;
 use super::relation::{Relation, TypeUse, deduced, item_key, member_type};
 use super::set::{FieldSet, Tree, is_member, set_member};
 use crate::model::{Node, Schema};
+use crate::value::Key;
 
 /// Merges `config` into `live`, both of type `schema`. The configuration's values win and nothing is removed. The
 /// result may contain explicit nulls, and the configuration's values are not canonicalized. Upstream:
@@ -37,18 +38,15 @@ fn merge_values(typed: TypeUse<'_>, live: &Value, config: &Value) -> Value {
     }
 }
 
-fn merge_maps<'s>(live: &Value, config: &Value, typed: impl Fn(&str) -> TypeUse<'s>) -> Value {
-    let (live, config) = (live.as_object(), config.as_object());
-    let named = |name: &str| config.is_some_and(|members| members.contains_key(name));
-    // Members on both sides are not cloned before merging; otherwise every level would copy its whole subtree.
-    let untouched = live.into_iter().flatten().filter(|(name, _)| !named(name));
-    let mut members: Map = untouched.map(|(name, value)| (name.clone(), value.clone())).collect();
-    for (name, value) in config.into_iter().flatten() {
-        let value = match live.and_then(|members| members.get(name)) {
-            Some(live) => merge_values(typed(name), live, value),
-            None => value.clone(),
-        };
-        members.insert(name.clone(), value);
+fn merge_maps<'s>(live: &Value, config: &Value, typed: impl Fn(&Key) -> TypeUse<'s>) -> Value {
+    let mut members = live.as_object().cloned().unwrap_or_default();
+    for (name, value) in config.as_object().into_iter().flatten() {
+        let before = live.get(name);
+        let value = before.map_or_else(|| value.clone(), |before| merge_values(typed(name), before, value));
+        // A map that the configuration does not change stays shared with the live object.
+        if before != Some(&value) {
+            members.insert(name, value);
+        }
     }
     Value::Object(members)
 }
@@ -59,21 +57,25 @@ fn keyed_items<'v>(relation: Relation<'_>, list: &'v Value) -> Vec<(String, &'v 
     items.filter_map(|item| Some((item_key(relation, item).ok()?, item))).collect()
 }
 
+/// Returns the position of each key, or `None` for duplicate items, which are replaced rather than merged.
+fn positions_by_key<'k>(items: &'k [(String, &Value)]) -> HashMap<&'k str, Option<usize>> {
+    let mut positions = HashMap::with_capacity(items.len());
+    for (at, (key, _)) in items.iter().enumerate() {
+        positions.entry(key.as_str()).and_modify(|first| *first = None).or_insert(Some(at));
+    }
+    positions
+}
+
 /// Merges two associative lists. Items keep their live order, except that shared items follow the configuration's
 /// order.
 fn merge_lists(relation: Relation<'_>, live: &Value, config: &Value) -> Value {
     let typed = if let Relation::Keyed(list) = relation { TypeUse::new(list.items()) } else { deduced() };
     let (left, right) = (keyed_items(relation, live), keyed_items(relation, config));
-    let by_key = |side: &[(String, &Value)]| -> HashMap<String, Option<usize>> {
-        let mut positions = HashMap::new();
-        for (at, (key, _)) in side.iter().enumerate() {
-            // Duplicate items are replaced rather than merged.
-            positions.entry(key.clone()).and_modify(|first| *first = None).or_insert(Some(at));
-        }
-        positions
-    };
-    let (in_left, in_right) = (by_key(&left), by_key(&right));
-    let mut shared = right.iter().map(|(key, _)| key).filter(|key| in_left.contains_key(*key));
+    let (in_left, in_right) = (positions_by_key(&left), positions_by_key(&right));
+    if in_left.len() == left.len() && left.iter().map(|(key, _)| key).eq(right.iter().map(|(key, _)| key)) {
+        return left.iter().zip(&right).map(|((_, live), (_, config))| merge_values(typed, live, config)).collect();
+    }
+    let mut shared = right.iter().map(|(key, _)| key).filter(|key| in_left.contains_key(key.as_str()));
     let mut next_shared = shared.next();
     let mut done: HashSet<&str> = HashSet::new();
     let mut out = Vec::with_capacity(left.len().max(right.len()));
@@ -91,14 +93,14 @@ fn merge_lists(relation: Relation<'_>, live: &Value, config: &Value) -> Value {
                 next_shared = shared.next();
                 continue;
             }
-            if in_right.contains_key(left_key) && next_shared.is_some_and(|next| next != left_key) {
+            if in_right.contains_key(left_key.as_str()) && next_shared.is_some_and(|next| next != left_key) {
                 // The item is in both lists and is emitted at its position in the configuration.
                 l += 1;
                 continue;
             }
         }
         if let Some((key, value)) = left.get(l) {
-            if !in_right.contains_key(key) {
+            if !in_right.contains_key(key.as_str()) {
                 out.push((*value).clone());
                 l += 1;
                 continue;

@@ -7,7 +7,7 @@ use crate::{Map, Value};
 use super::element;
 use crate::codec;
 use crate::model::{AnyKind, Field, List, ListType, MapType, Node, Object, ScalarKind, Schema};
-use crate::value::Str;
+use crate::value::{AsKey, Str};
 
 /// A schema at its point of use, because a field can mark its struct or map type as atomic.
 #[derive(Clone, Copy)]
@@ -81,7 +81,7 @@ pub(super) fn deduced() -> TypeUse<'static> {
 }
 
 /// Returns the type of a struct member, or the deduced type if the struct does not declare it.
-pub(super) fn member_type<'s>(object: &'s Object, name: &str) -> TypeUse<'s> {
+pub(super) fn member_type<'s>(object: &'s Object, name: impl AsKey) -> TypeUse<'s> {
     match object.field(name) {
         Some(field) => TypeUse::from_field(field),
         None => deduced(),
@@ -123,7 +123,7 @@ pub(super) fn member_or_zero<'v>(object: &Object, members: &'v Map, name: &str) 
 
 /// Returns whether a member is an explicit empty list that Go omits and that therefore has no owner.
 pub(super) fn is_omitted_empty_list(object: &Object, name: &str, value: &Value) -> bool {
-    value.as_array().is_some_and(Vec::is_empty)
+    matches!(value, Value::Array(items) if items.is_empty())
         && object.field(name).is_some_and(|field| field.is_omitted_empty_list(value))
 }
 

@@ -178,7 +178,7 @@ pub(super) fn is_member(node: &Value) -> bool {
 }
 
 /// Iterates over the children of a node, skipping the `.` marker.
-pub(super) fn child_nodes(tree: &Tree) -> impl Iterator<Item = (&Key, &Value)> {
+pub(super) fn child_nodes(tree: &Tree) -> impl Iterator<Item = (&Key, &Value)> + Clone {
     tree.iter().filter(|(key, _)| *key != SELF)
 }
 
@@ -338,11 +338,25 @@ fn sorted_children(tree: &Tree) -> Vec<(&str, &Value)> {
     if has_only_fields(tree) {
         return nodes.collect();
     }
+    if let Some(nodes) = sorted_by_name(nodes.clone()) {
+        return nodes;
+    }
     // Upstream also drops keys that are not path elements.
     let mut parsed: Vec<(PathElement<'_>, &str, &Value)> =
         nodes.filter_map(|(key, node)| Some((PathElement::parse(key).ok()??, key, node))).collect();
     parsed.sort_by(|(a, ..), (b, ..)| a.compare(b));
     parsed.into_iter().map(|(_, key, node)| (key, node)).collect()
+}
+
+/// Sorts the items of a list that is keyed by name, the most common kind, without parsing their keys.
+fn sorted_by_name<'t>(nodes: impl Iterator<Item = (&'t str, &'t Value)>) -> Option<Vec<(&'t str, &'t Value)>> {
+    let name = |key: &'t str| {
+        let name = key.strip_prefix(r#"k:{"name":""#)?.strip_suffix(r#""}"#)?;
+        name.bytes().all(|byte| byte >= b' ' && byte != b'"' && byte != b'\\').then_some(name)
+    };
+    let mut named: Vec<_> = nodes.map(|node| Some((name(node.0)?, node))).collect::<Option<_>>()?;
+    named.sort_unstable_by_key(|(name, _)| *name);
+    Some(named.into_iter().map(|(_, node)| node).collect())
 }
 
 fn has_only_fields(tree: &Tree) -> bool {

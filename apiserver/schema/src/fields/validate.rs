@@ -6,6 +6,7 @@ use crate::Value;
 
 use super::element::PathElement;
 use super::relation::{Relation, TypeUse, deduced, item_key, member_type};
+use super::set::format_path;
 use crate::messages;
 use crate::model::{AnyKind, Node, ScalarKind, Schema};
 use crate::patch::gofmt;
@@ -15,7 +16,7 @@ use crate::patch::gofmt;
 /// # Errors
 /// The text that follows "failed to create typed patch object (…): ".
 pub fn validate(schema: &Schema, value: &Value) -> Result<(), String> {
-    let mut validator = TypeValidator { path: String::new(), errors: Vec::new(), bytes: 0, allow_duplicates: false };
+    let mut validator = TypeValidator { path: Vec::new(), errors: Vec::new(), bytes: 0, allow_duplicates: false };
     validator.validate_value(TypeUse::new(schema), value, false);
     if messages::is_full(validator.errors.len(), validator.bytes) {
         validator.errors.push(messages::omitted());
@@ -29,13 +30,31 @@ pub fn validate(schema: &Schema, value: &Value) -> Result<(), String> {
 
 /// Like [`validate`], but for a complete object, in which duplicate items are allowed.
 pub(super) fn conforms(schema: &Schema, value: &Value) -> bool {
-    let mut validator = TypeValidator { path: String::new(), errors: Vec::new(), bytes: 0, allow_duplicates: true };
+    let mut validator = TypeValidator { path: Vec::new(), errors: Vec::new(), bytes: 0, allow_duplicates: true };
     validator.validate_value(TypeUse::new(schema), value, false);
     validator.errors.is_empty()
 }
 
-struct TypeValidator {
-    path: String,
+/// A step of the path to the current value. It is only formatted for an error.
+enum Segment<'v> {
+    Field(&'v str),
+    Index(usize),
+    /// A serialized path element.
+    Item(String),
+}
+
+impl Segment<'_> {
+    fn format(&self) -> String {
+        match self {
+            Segment::Field(name) => PathElement::Field(name).to_string(),
+            Segment::Index(index) => format!("[{index}]"),
+            Segment::Item(key) => format_path(&[key]),
+        }
+    }
+}
+
+struct TypeValidator<'v> {
+    path: Vec<Segment<'v>>,
     errors: Vec<String>,
     /// Total size of `errors`.
     bytes: usize,
@@ -43,25 +62,25 @@ struct TypeValidator {
     allow_duplicates: bool,
 }
 
-impl TypeValidator {
+impl<'v> TypeValidator<'v> {
     fn error(&mut self, message: impl std::fmt::Display) {
         if messages::is_full(self.errors.len(), self.bytes) {
             return;
         }
-        let text = if self.path.is_empty() { message.to_string() } else { format!("{}: {message}", self.path) };
+        let path: String = self.path.iter().map(Segment::format).collect();
+        let text = if path.is_empty() { message.to_string() } else { format!("{path}: {message}") };
         self.bytes += text.len();
         self.errors.push(text);
     }
 
-    fn with_segment(&mut self, segment: impl std::fmt::Display, validator: impl FnOnce(&mut Self)) {
-        let length = self.path.len();
-        self.path.push_str(&segment.to_string());
+    fn with_segment(&mut self, segment: Segment<'v>, validator: impl FnOnce(&mut Self)) {
+        self.path.push(segment);
         validator(self);
-        self.path.truncate(length);
+        self.path.pop();
     }
 
     /// `preserve` is set if an enclosing schema preserves unknown fields.
-    fn validate_value(&mut self, typed: TypeUse<'_>, value: &Value, preserve: bool) {
+    fn validate_value(&mut self, typed: TypeUse<'_>, value: &'v Value, preserve: bool) {
         if value.is_null() {
             return;
         }
@@ -71,7 +90,7 @@ impl TypeValidator {
                 let preserve = preserve || object.preserve_unknown_fields();
                 for (name, value) in members {
                     let is_declared = object.field(name).is_some();
-                    self.with_segment(PathElement::Field(name), |validator| {
+                    self.with_segment(Segment::Field(name), |validator| {
                         if is_declared || preserve {
                             validator.validate_value(member_type(object, name), value, preserve);
                         } else {
@@ -87,7 +106,7 @@ impl TypeValidator {
             Node::Map(map) => {
                 let Value::Object(members) = value else { return self.type_error("map", value) };
                 for (name, value) in members {
-                    self.with_segment(PathElement::Field(name), |validator| {
+                    self.with_segment(Segment::Field(name), |validator| {
                         validator.validate_value(TypeUse::new(map.values()), value, preserve)
                     });
                 }
@@ -103,15 +122,12 @@ impl TypeValidator {
         }
     }
 
-    fn validate_items(&mut self, typed: TypeUse<'_>, item_type: TypeUse<'_>, items: &[Value], preserve: bool) {
+    fn validate_items(&mut self, typed: TypeUse<'_>, item_type: TypeUse<'_>, items: &'v [Value], preserve: bool) {
         let relation = typed.relation();
         let mut seen = HashSet::new();
         for (at, item) in items.iter().enumerate() {
             if matches!(relation, Relation::Leaf) {
-                let index = i64::try_from(at).unwrap_or(i64::MAX);
-                self.with_segment(PathElement::Index(index), |validator| {
-                    validator.validate_value(item_type, item, preserve)
-                });
+                self.with_segment(Segment::Index(at), |validator| validator.validate_value(item_type, item, preserve));
                 continue;
             }
             let key = match item_key(relation, item) {
@@ -119,14 +135,11 @@ impl TypeValidator {
                 // An item without a key cannot be validated.
                 Err(reason) => return self.error(format!("element {at}: {reason}")),
             };
-            let formatted =
-                PathElement::parse(&key).ok().flatten().map(|element| element.to_string()).unwrap_or_default();
-            if !self.allow_duplicates && seen.contains(&key) {
-                self.error(format!("duplicate entries for key {formatted}"));
+            if !self.allow_duplicates && !seen.insert(key.clone()) {
+                self.error(format!("duplicate entries for key {}", format_path(&[&key])));
             }
-            seen.insert(key);
             let item_type = if matches!(relation, Relation::Keyed(_)) { item_type } else { deduced() };
-            self.with_segment(formatted, |validator| validator.validate_value(item_type, item, preserve));
+            self.with_segment(Segment::Item(key), |validator| validator.validate_value(item_type, item, preserve));
         }
     }
 

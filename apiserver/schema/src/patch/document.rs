@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::fmt;
 
-use crate::{Map, Number, Value};
+use crate::value::{Key, Members, Number, Value};
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use crate::codec;
@@ -28,11 +28,15 @@ pub(super) fn parse(json: &[u8]) -> Result<Document, String> {
 
 /// Parses strictly valid JSON. Returns `None` for anything else.
 pub(crate) fn parse_strictly(json: &[u8]) -> Option<Document> {
-    let context = Context::default();
-    let mut deserializer = serde_json::Deserializer::from_slice(json);
-    let value = Seed { context: &context }.deserialize(&mut deserializer).ok()?;
-    deserializer.end().ok()?;
-    Some(Document { value, duplicates: context.duplicates.into_inner() })
+    let parse = |tracks_path| {
+        let context = Context { tracks_path, ..Context::default() };
+        let mut deserializer = serde_json::Deserializer::from_slice(json);
+        let value = Seed { context: &context }.deserialize(&mut deserializer).ok()?;
+        deserializer.end().ok()?;
+        Some(Document { value, duplicates: context.duplicates.into_inner() })
+    };
+    // Duplicates are rare, and tracking their paths costs more than parsing.
+    parse(false).and_then(|document| if document.duplicates.is_empty() { Some(document) } else { parse(true) })
 }
 
 /// Falls back to the codec, which accepts the same input as Go (unpaired surrogates, invalid UTF-8, more than 128
@@ -45,6 +49,7 @@ fn parse_leniently(json: &[u8]) -> Result<Document, String> {
 
 #[derive(Default)]
 struct Context {
+    tracks_path: bool,
     /// The current path, as concatenated `.name` and `[index]` segments.
     path: RefCell<String>,
     duplicates: RefCell<Vec<String>>,
@@ -53,6 +58,9 @@ struct Context {
 impl Context {
     /// Runs `inner` with `step` appended to the path.
     fn with_segment<T>(&self, step: fmt::Arguments<'_>, inner: impl FnOnce() -> T) -> T {
+        if !self.tracks_path {
+            return inner();
+        }
         let before = self.path.borrow().len();
         // Writing to a string cannot fail.
         _ = fmt::Write::write_fmt(&mut *self.path.borrow_mut(), step);
@@ -128,15 +136,15 @@ impl<'de> Visitor<'de> for Seed<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
-        let mut fields = Map::new();
-        while let Some(name) = map.next_key::<String>()? {
-            if fields.contains_key(&name) {
+        let mut fields = Members::default();
+        while let Some(name) = map.next_key::<Key>()? {
+            if fields.get(&name).is_some() {
                 self.context.record_duplicate(&name);
             }
             let dot = if self.context.path.borrow().is_empty() { "" } else { "." };
             let value = self.context.with_segment(format_args!("{dot}{name}"), || map.next_value_seed(self))?;
             fields.insert(name, value);
         }
-        Ok(Value::Object(fields))
+        Ok(Value::Object(fields.into()))
     }
 }

@@ -129,10 +129,10 @@ proptest! {
 }
 
 /// A small deterministic generator of random objects.
-pub(super) struct ValueGenerator(u64);
+pub(crate) struct ValueGenerator(u64);
 
 impl ValueGenerator {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         ValueGenerator(seed)
     }
 
@@ -143,7 +143,7 @@ impl ValueGenerator {
 
     /// Generates a value of type `schema`, with fewer fields at greater depth. Lists and maps are never empty, because
     /// protobuf cannot represent that.
-    pub(super) fn value(&mut self, schema: &Schema, depth: u64) -> Value {
+    pub(crate) fn value(&mut self, schema: &Schema, depth: u64) -> Value {
         match schema.node() {
             Node::Object(object) => {
                 let mut members = crate::Map::new();
@@ -200,8 +200,7 @@ fn every_kind_round_trips() {
             let object = crate::codec::decode_value(&generator.value(&schema, 0), &schema).unwrap().value;
             let mut message = Vec::new();
             encode(&object, &schema, &mut message);
-            let decoded = crate::codec::decode_value(&decode(&message, &schema).unwrap(), &schema).unwrap().value;
-            assert_eq!(decoded, object, "{name}");
+            assert_eq!(decode(&message, &schema).unwrap(), object, "{name}");
         }
     }
     assert!(kinds > 150, "only {kinds} kinds");

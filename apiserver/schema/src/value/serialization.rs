@@ -6,7 +6,7 @@ use serde::de::value::{BorrowedStrDeserializer, MapDeserializer, SeqDeserializer
 use serde::de::{DeserializeOwned, IntoDeserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Key, Map, Value};
+use super::{Key, Map, Members, Value};
 
 /// Converts a value to a Rust type.
 pub fn from_value<T: DeserializeOwned>(value: &Value) -> serde_json::Result<T> {
@@ -59,7 +59,16 @@ impl<'de> Deserialize<'de> for Value {
 
 impl<'de> Deserialize<'de> for Map {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Map, D::Error> {
-        std::collections::BTreeMap::<String, Value>::deserialize(deserializer).map(Map::from_iter)
+        std::collections::BTreeMap::<Key, Value>::deserialize(deserializer).map(Map::from_iter)
+    }
+}
+
+impl<'de> Deserialize<'de> for Key {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Key, D::Error> {
+        match deserializer.deserialize_str(ValueVisitor)? {
+            Value::String(text) => Ok(text.into()),
+            _ => Err(serde::de::Error::custom("a key must be a string")),
+        }
     }
 }
 
@@ -91,11 +100,11 @@ impl<'de> Visitor<'de> for ValueVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Value, A::Error> {
-        let mut map = Map::new();
-        while let Some((key, value)) = members.next_entry::<String, Value>()? {
-            map.insert(Key::from(key), value);
+        let mut map = Members::default();
+        while let Some((key, value)) = members.next_entry()? {
+            map.insert(key, value);
         }
-        Ok(Value::Object(map))
+        Ok(Value::Object(map.into()))
     }
 }
 

@@ -1,0 +1,102 @@
+//! Lazy reading must be indistinguishable from the decoder, for every kind.
+
+use super::*;
+use crate::codec::{self, decode_json, decode_modified, decode_update, encode_stored};
+use crate::protobuf::tests::ValueGenerator;
+use crate::{catalog, json};
+
+fn stored(value: &Value, schema: &Schema) -> Arc<str> {
+    let mut json = Vec::new();
+    encode_stored(value, schema, &mut json);
+    String::from_utf8(json).unwrap().into()
+}
+
+fn pod() -> (Arc<str>, Arc<Schema>) {
+    let schema = catalog().kind("", "v1", "Pod").unwrap();
+    let pod = json!({
+        "metadata": {"name": "a", "managedFields": [{"manager": "m", "fieldsV1": {"f:spec": {}}}]},
+        "spec": {"containers": [{"name": "a", "image": "a"}, {"name": "b", "image": "b"}], "nodeSelector": {"a": "b"}},
+        "status": {"phase": "Pending"},
+    });
+    (stored(&pod, &schema), schema)
+}
+
+#[test]
+fn every_kind_reads_as_the_decoder_reads_it() {
+    let mut generator = ValueGenerator::new(2);
+    let mut names: Vec<_> = catalog().kind_names().collect();
+    names.sort_unstable();
+    for name in names {
+        let parts: Vec<&str> = name.split('/').collect();
+        let schema = catalog().kind(parts[0], parts[1], parts[2]).unwrap();
+        for _ in 0..10 {
+            let json = stored(&codec::decode_value(&generator.value(&schema, 0), &schema).unwrap().value, &schema);
+            let (lazy, eager) = (decode(&json, &schema).unwrap(), decode_json(json.as_bytes(), &schema).unwrap().value);
+            assert_eq!(stored(&lazy, &schema), stored(&eager, &schema), "{name}");
+            assert_eq!(decode_update(json.as_bytes(), &schema, &lazy).unwrap().value, eager, "{name}");
+            assert_eq!(lazy, eager, "{name}");
+            assert_eq!(parse(&json).unwrap(), codec::parse(json.as_bytes()).unwrap(), "{name}");
+        }
+    }
+}
+
+#[test]
+fn a_patched_object_shares_everything_but_the_path_of_its_change() {
+    let (json, schema) = pod();
+    let (old, mut patched) = (decode(&json, &schema).unwrap(), parse(&json).unwrap());
+    patched["spec"]["containers"][1]["image"] = "c".into();
+    let new = decode_modified(&patched, &schema, &old).unwrap().value;
+    for (path, shared) in [
+        ("/metadata", true),
+        ("/status", true),
+        ("/spec", false),
+        ("/spec/nodeSelector", true),
+        ("/spec/containers/0", true),
+        ("/spec/containers/1", false),
+    ] {
+        assert_eq!(new.pointer(path).unwrap().is_stored(), shared, "{path}");
+    }
+    assert_eq!(&*stored(&new, &schema), json.replace(r#""image":"b""#, r#""image":"c""#));
+}
+
+/// JSON Patch can move a part of the stored object to a field of another type.
+#[test]
+fn a_moved_part_is_decoded_as_its_new_type() {
+    let (json, schema) = pod();
+    let (old, mut patched) = (decode(&json, &schema).unwrap(), parse(&json).unwrap());
+    patched["status"] = patched["spec"]["nodeSelector"].clone();
+    let decoded = decode_modified(&patched, &schema, &old).unwrap();
+    assert_eq!(decoded.strict_errors, [r#"unknown field "status.a""#]);
+    patched["spec"]["nodeSelector"] = patched["metadata"].clone();
+    assert!(matches!(decode_modified(&patched, &schema, &old), Err(DecodeError::Type(_))));
+}
+
+#[test]
+fn an_unmodified_part_keeps_the_fields_of_a_later_release() {
+    let (json, schema) = pod();
+    let json: Arc<str> = json.replace(r#""image":"b""#, r#""image":"b","future":[1]"#).into();
+    let mut object = decode(&json, &schema).unwrap();
+    assert_eq!(object["spec"]["containers"][1], json!({"name": "b", "image": "b"}));
+    object["status"]["phase"] = "Running".into();
+    assert_eq!(&*stored(&object, &schema), json.replace("Pending", "Running"));
+}
+
+#[test]
+fn damaged_or_deep_text_does_not_panic() {
+    let (json, schema) = pod();
+    for len in 0..json.len() {
+        assert!(decode(&json[..len].into(), &schema).is_err());
+        for replacement in ["\"", "\\", "]", "{", "é"] {
+            let damaged = [&json[..len], replacement, &json[len + 1..]].concat();
+            let _ = parse(&damaged.into()).map(|value| value.to_string());
+        }
+    }
+    let deep = format!(r#"{{"a":{}{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
+    assert!(parse(&deep.into()).unwrap().to_string().len() < 100);
+}
+
+#[test]
+fn a_member_is_found_by_its_name_at_the_top_level_only() {
+    let json = r#"{"a":{"b":1},"c":"\"b\":","b":[2],"d":true}"#;
+    assert_eq!(["b", "d", "e"].map(|name| member(json, name)), [Some("[2]"), Some("true"), None]);
+}
