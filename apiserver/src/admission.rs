@@ -48,11 +48,11 @@ use std::future::Future;
 use std::pin::Pin;
 
 use kuorum_cache::Resource;
-use kuorum_kinds::value as json;
+use kuorum_kinds::equality;
+use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::Value;
 use kuorum_schema::messages::aggregate;
 
-use crate::accessors::metadata_of_mut;
 use crate::app::App;
 use crate::objects::transaction::Transaction;
 use crate::status::ApiError;
@@ -117,12 +117,12 @@ pub trait Plugin: Send + Sync {
 pub fn changes_only_gc_fields(new: &Value, old: &Value) -> bool {
     let without_gc_fields = |object: &Value| {
         let mut object = object.clone();
-        let meta = metadata_of_mut(&mut object);
+        let meta = object_meta_mut(&mut object);
         meta.owner_references_mut().remove();
         meta.finalizers_mut().remove();
         meta.managed_fields_mut().remove();
         meta.resource_version_mut().remove();
         object
     };
-    json::equal(&without_gc_fields(new), &without_gc_fields(old))
+    equality::equal(&without_gc_fields(new), &without_gc_fields(old))
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use kuorum_cache::Object;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
+use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::Value;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 use kuorum_schema::{Verb, codec};
@@ -91,15 +91,13 @@ async fn convert_and_cache(
     objects: &[&Object],
     deadline: Instant,
 ) -> Result<(), review::ConversionError> {
-    const VERSION: &str = "resourceVersion";
     let mut stored: Vec<Value> = objects.iter().map(|object| prune_and_default(kind, object.value())).collect();
     // The webhook receives objects as stored, without `resourceVersion`.
-    let versions: Vec<_> = stored.iter_mut().map(|object| json::remove(object.get_mut("metadata")?, VERSION)).collect();
+    let versions: Vec<_> =
+        stored.iter_mut().map(|object| object_meta_mut(object).resource_version_mut().remove()).collect();
     let converted = review::convert(request, kind, stored, deadline).await?;
     for ((object, mut converted), version) in objects.iter().zip(converted).zip(versions) {
-        if let Some(metadata) = converted.get_mut("metadata") {
-            json::set(metadata, VERSION, version);
-        }
+        object_meta_mut(&mut converted).resource_version_mut().set(version);
         let mut json = Vec::with_capacity(object.json().len());
         codec::encode(&converted, &kind.schema, &mut json);
         object.cache_variant(kind, json.into());

@@ -4,8 +4,8 @@
 //! `tests/api/structure.rs` enforces this.
 
 // Basic types and configuration
-pub mod accessors;
 pub mod clock;
+pub mod containers;
 pub mod key_locks;
 pub mod monitoring;
 pub mod options;

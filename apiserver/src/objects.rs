@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kuorum_cache::{Object, Resource, StoreError, Txn, value};
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
+use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::Value;
 use kuorum_schema::codec;
 
@@ -242,13 +242,7 @@ pub fn not_loaded() -> ApiError {
 
 /// Sets `metadata.resourceVersion`, or removes it if `revision` is 0.
 pub fn set_resource_version(object: &mut Value, revision: u64) {
-    if let Some(meta) = json::child(object, "metadata") {
-        if revision == 0 {
-            json::remove(meta, "resourceVersion");
-        } else {
-            json::set(meta, "resourceVersion", revision.to_string());
-        }
-    }
+    object_meta_mut(object).resource_version_mut().set((revision != 0).then(|| revision.to_string()));
 }
 
 /// Maps a store error to an API error. Transient errors never become a 500.

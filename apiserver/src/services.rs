@@ -12,9 +12,9 @@ pub mod ports;
 use kuorum_cache::Txn;
 use kuorum_kinds::builtin::core_v1::service::ip_families::resolve_address_fields;
 use kuorum_kinds::field::FieldError;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 
-use crate::accessors::metadata_of;
 use crate::context::ResourceRequest;
 use crate::objects::fence;
 use crate::objects::transaction::{PreconditionReason, Transaction};
@@ -76,5 +76,5 @@ fn fill_allocations(
 }
 
 fn invalid(service: &Value, errors: &[FieldError]) -> ApiError {
-    ApiError::invalid("", "Service", metadata_of(service).name(), errors)
+    ApiError::invalid("", "Service", object_meta(service).name(), errors)
 }

@@ -10,7 +10,7 @@ mod steps;
 use bytes::Bytes;
 use http::StatusCode;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value as json;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 
 use crate::admission::Chain;
@@ -155,7 +155,7 @@ impl<'a> Write<'a> {
     ) -> Result<Option<CurrentObject>, AttemptError> {
         let creates = observed.object.is_none() && self.intent != WriteIntent::Update && self.subresource.is_empty();
         let old = if creates { None } else { Some(observed.existing().await?) };
-        let actual = old.as_ref().map_or("", |old| json::text(&old.value, "metadata.uid"));
+        let actual = old.as_ref().map_or("", |old| object_meta(&old.value).uid());
         if let Some(expected) = self.uid.filter(|expected| *expected != actual) {
             return Err(objects.precondition_failed("UID", expected, actual).into());
         }

@@ -19,14 +19,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kuorum_schema::Value;
+use kuorum_schema::api::apiextensions_v1::{CustomResourceDefinition, CustomResourceDefinitionVersion};
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::value::name;
 use kuorum_schema::{Schema, Verb, custom};
 
 use crate::descriptor::{ResourceDescriptor, Scope, Subresource};
 use crate::hooks::Context;
 use crate::kind::Kind;
-use crate::metadata;
+use crate::metadata::{self, object_meta, object_meta_mut};
 use crate::table::{self, ColumnDefinition};
-use crate::value::{self, flag, get, items, text};
 use columns::PrinterColumn;
 use crd::CompiledSchema;
 use interner::{intern, intern_list};
@@ -86,8 +88,9 @@ pub fn build_kinds(crd: &Value, text: Bytes, previous: Option<Arc<Crd>>) -> Vec<
         }
         None => Crd::new(crd, text),
     };
-    let versions = items(crd, "spec.versions");
-    let Some(storage) = versions.iter().position(|version| flag(version, "storage")) else { return Vec::new() };
+    let crd = CustomResourceDefinition::of(crd);
+    let versions = crd.spec().versions();
+    let Some(storage) = versions.iter().position(|version| version.storage()) else { return Vec::new() };
     let stored = Arc::new(build_kind(crd, &compiled_crd, storage, None));
     let others = (0..versions.len()).filter(|index| *index != storage);
     let others = others.map(|index| Arc::new(build_kind(crd, &compiled_crd, index, Some(stored.clone()))));
@@ -96,21 +99,26 @@ pub fn build_kinds(crd: &Value, text: Bytes, previous: Option<Arc<Crd>>) -> Vec<
     kinds
 }
 
-fn build_kind(crd: &Value, compiled_crd: &Arc<Crd>, index: usize, stored: Option<Arc<Kind>>) -> Kind {
-    let version = &items(crd, "spec.versions")[index];
-    let names = get(crd, "status.acceptedNames");
-    let has_status = get(version, "subresources.status").is_object();
-    let scale = get(version, "subresources.scale");
+fn build_kind(
+    crd: &CustomResourceDefinition,
+    compiled_crd: &Arc<Crd>,
+    index: usize,
+    stored: Option<Arc<Kind>>,
+) -> Kind {
+    let version = CustomResourceDefinitionVersion::of(&crd.spec().versions().raw()[index]);
+    let names = crd.status().accepted_names();
+    let has_status = version.subresources().status().is_object();
+    let scale = version.subresources().scale();
     let descriptor = ResourceDescriptor {
-        group: intern(text(crd, "spec.group")),
-        version: intern(text(version, "name")),
-        kind: intern(text(names, "kind")),
-        plural: intern(text(names, "plural")),
-        singular: intern(text(names, "singular")),
-        list_kind: Some(intern(text(names, "listKind"))).filter(|text| !text.is_empty()),
-        short_names: intern_list(items(names, "shortNames")),
-        categories: intern_list(items(names, "categories")),
-        scope: if text(crd, "spec.scope") == "Cluster" { Scope::Cluster } else { Scope::Namespaced },
+        group: intern(crd.spec().group()),
+        version: intern(version.name()),
+        kind: intern(names.kind()),
+        plural: intern(names.plural()),
+        singular: intern(names.singular()),
+        list_kind: Some(intern(names.list_kind())).filter(|text| !text.is_empty()),
+        short_names: intern_list(names.short_names().as_slice()),
+        categories: intern_list(names.categories().as_slice()),
+        scope: if crd.spec().scope() == "Cluster" { Scope::Cluster } else { Scope::Namespaced },
         verbs: VERBS,
         subresources: match (has_status, scale.is_object()) {
             (true, true) => &[Subresource::STATUS, Subresource::SCALE],
@@ -124,20 +132,21 @@ fn build_kind(crd: &Value, compiled_crd: &Arc<Crd>, index: usize, stored: Option
         deprecation: Some(intern(&deprecation_warning(crd, version))).filter(|text| !text.is_empty()),
         ..ResourceDescriptor::NAMESPACED
     };
-    let schema = get(version, "schema.openAPIV3Schema");
-    let revised = value::int(crd, "metadata.generation").is_none_or(|generation| generation > 1);
-    let fields = items(version, "selectableFields").iter().map(|field| text(field, "jsonPath"));
+    let schema = version.schema().open_apiv3_schema();
+    let revised = crd.metadata().generation() != 1;
+    let fields = version.selectable_fields().iter().map(|field| field.json_path());
     let custom = CrdVersion {
         crd: compiled_crd.clone(),
         index,
-        served: flag(version, "served"),
+        served: version.served(),
         revised,
-        status_by_default: has_status && !get(schema, "properties.status.default").is_null(),
-        terminating: value::is_set(crd, "metadata.deletionTimestamp"),
+        status_by_default: has_status
+            && schema.properties().get(name::STATUS).is_some_and(|status| !status.default().is_null()),
+        terminating: crd.metadata().deletion_timestamp().is_some(),
         stored,
         scale: ScalePaths::parse(scale),
-        conversion_webhook: (text(crd, "spec.conversion.strategy") == "Webhook")
-            .then(|| get(crd, "spec.conversion.webhook").clone()),
+        conversion_webhook: (crd.spec().conversion().strategy() == "Webhook")
+            .then(|| Value::clone(crd.spec().conversion().webhook())),
         fields: fields.filter_map(|path| SelectableField::parse(path, schema, revised)).collect(),
     };
     Kind {
@@ -147,19 +156,21 @@ fn build_kind(crd: &Value, compiled_crd: &Arc<Crd>, index: usize, stored: Option
 }
 
 /// Returns the warning for requests to a deprecated version, or an empty string.
-fn deprecation_warning(crd: &Value, version: &Value) -> String {
-    if !flag(version, "deprecated") {
+fn deprecation_warning(crd: &CustomResourceDefinition, version: &CustomResourceDefinitionVersion) -> String {
+    if !version.deprecated() {
         return String::new();
     }
-    if let Some(custom_warning) = get(version, "deprecationWarning").as_str() {
+    if let Some(custom_warning) = version.deprecation_warning() {
         return custom_warning.to_owned();
     }
-    let (group, kind) = (text(crd, "spec.group"), text(crd, "spec.names.kind"));
-    let name = text(version, "name");
-    let replacement = items(crd, "spec.versions")
+    let (group, kind) = (crd.spec().group(), crd.spec().names().kind());
+    let name = version.name();
+    let replacement = crd
+        .spec()
+        .versions()
         .iter()
-        .filter(|other| flag(other, "served") && !flag(other, "deprecated"))
-        .map(|other| text(other, "name"))
+        .filter(|other| other.served() && !other.deprecated())
+        .map(|other| other.name())
         .filter(|other| compare_versions(other, name).is_lt())
         .min_by(|a, b| compare_versions(a, b));
     let advice = replacement.map(|replacement| format!("; use {group}/{replacement} {kind}")).unwrap_or_default();
@@ -204,7 +215,7 @@ impl CrdVersion {
 
     /// Prunes and defaults a stored object with the current schema of its stored version.
     pub fn prune_and_default(&self, object: &mut Value) {
-        let stored_version = text(object, "apiVersion").rsplit('/').next().unwrap_or_default();
+        let stored_version = PartialObjectMetadata::of(object).api_version().rsplit('/').next().unwrap_or_default();
         if let Some(schema) = self.crd.schema(stored_version) {
             prune(object, schema);
             custom::apply_defaults(object, schema);
@@ -214,10 +225,10 @@ impl CrdVersion {
     /// Converts a stored object to version `to`: prunes and defaults it in its stored version, then prunes it for `to`.
     pub fn from_storage(&self, object: &mut Value, to: &Kind) {
         if !self.revised && !self.status_by_default && self.has_one_schema() {
-            return value::set(object, "apiVersion", to.api_version.as_str());
+            return object.set_member(name::API_VERSION, to.api_version.as_str().into());
         }
         self.prune_and_default(object);
-        if text(object, "apiVersion") != to.api_version {
+        if PartialObjectMetadata::of(object).api_version() != to.api_version {
             convert(object, to);
         }
     }
@@ -227,35 +238,36 @@ impl CrdVersion {
 /// it if the subresource is enabled. Any change outside `metadata` bumps the generation.
 pub fn prepare_update(descriptor: &ResourceDescriptor, new: &mut Value, old: &Value, context: &Context) {
     if context.subresource == "status" {
-        let status = value::remove(new, "status");
-        let (version, kind) = (get(new, "apiVersion").clone(), get(new, "kind").clone());
-        *new = old.clone();
-        value::set(new, "apiVersion", version);
-        value::set(new, "kind", kind);
-        match status {
-            Some(status) => value::set(new, "status", status),
-            None => drop(value::remove(new, "status")),
+        let requested = std::mem::replace(new, old.clone());
+        for name in [name::API_VERSION, name::KIND] {
+            new.set_member(name, requested[name].clone());
         }
+        copy_status(new, &requested);
         return;
     }
     metadata::prepare_update(new, old);
     if descriptor.has_status() {
-        value::copy_field(new, old, "status");
+        copy_status(new, old);
     }
     let same = |name: &str| new.get(name) == old.get(name);
     let differs = |object: &Value| {
         object.as_object().is_some_and(|members| members.keys().any(|name| name != "metadata" && !same(name)))
     };
     let changed = differs(new) || differs(old);
-    let generation = value::int(old, "metadata.generation").unwrap_or(0) + i64::from(changed);
-    if let Some(meta) = value::child(new, "metadata") {
-        value::set(meta, "generation", generation);
+    object_meta_mut(new).generation_mut().set(object_meta(old).generation() + i64::from(changed));
+}
+
+/// Unlike a built-in object's status, that of a custom resource can be `null`.
+fn copy_status(object: &mut Value, from: &Value) {
+    match from.get(name::STATUS) {
+        Some(status) => object[name::STATUS] = status.clone(),
+        None => object.set_member(name::STATUS, Value::Null),
     }
 }
 
 /// Converts an object with the `None` strategy: sets `apiVersion` and prunes fields unknown to `to`.
 pub fn convert(object: &mut Value, to: &Kind) {
-    value::set(object, "apiVersion", to.api_version.as_str());
+    object.set_member(name::API_VERSION, to.api_version.as_str().into());
     prune(object, &to.schema);
 }
 

@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use kuorum_schema::Value;
+use kuorum_schema::value::Name;
 
 use crate::descriptions;
 use crate::field::Errors;
@@ -123,8 +124,8 @@ pub struct Hooks {
     pub from_storage: Option<fn(&mut Value)>,
     /// Converts in place to the storage version. Validation runs earlier, on the request's version.
     pub to_storage: Option<fn(&mut Value)>,
-    /// The path of the kind's pod template, such as `"spec.template"`, if it has one.
-    pub pod_template: Option<&'static str>,
+    /// The fields that lead to the kind's pod template, if it has one.
+    pub pod_template: Option<&'static [Name]>,
     /// Where the object's name appears in its pods, if anywhere. Used to warn about names that are not DNS labels.
     pub name_used_in: Option<&'static str>,
     /// Whether the kind's own validation covers metadata on create. If not, the generic metadata validation runs last,

@@ -11,7 +11,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::value::Name;
 
-use crate::value::get;
+use crate::metadata::object_meta;
 
 /// A Go struct, with its fields in order.
 struct GoStruct {
@@ -166,7 +166,7 @@ impl Printer {
         for field in &go_struct.fields {
             match &field.kind {
                 GoType::Metadata => {
-                    self.write_metadata(get(object, "metadata"), first);
+                    self.write_metadata(object_meta(object), first);
                     continue;
                 }
                 GoType::Struct(inner) if field.go_name.is_empty() => {

@@ -20,7 +20,7 @@ use crate::metadata::{self, Pass};
 use crate::path::Path;
 use crate::pod_template::{self, disabled};
 use crate::table::{self, ColumnDefinition};
-use crate::{custom, quantities, value};
+use crate::{custom, equality, quantities};
 
 /// A served kind, as request handlers use it. Built from a [`ResourceDescriptor`] and its schema, or by
 /// [`custom::build_kinds`].
@@ -159,7 +159,7 @@ impl Kind {
         if self.descriptor.generation && context.subresource != "binding" {
             let changed = |old: &Value| match self.descriptor.hooks.desired_state_changed {
                 Some(changed) => changed(new, old),
-                None => !value::deep_equal(&new[SPEC], &old[SPEC]),
+                None => !equality::deep_equal(&new[SPEC], &old[SPEC]),
             };
             let changed =
                 changed(old) && quantities::align_spelling(&self.schema, old, new).is_none_or(|old| changed(&old));
@@ -262,7 +262,8 @@ impl Kind {
         if let Some(template) = self.descriptor.hooks.pod_template
             && old.is_none_or(|old| revision(old) != revision(new))
         {
-            warnings.extend(pod_template::warnings::for_template(value::get(new, template), &Path::new(template)));
+            let path = template.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(".");
+            warnings.extend(pod_template::warnings::for_template(pod_template::at(new, template), &Path::new(&path)));
         }
         if let Some(hook) = self.descriptor.hooks.warnings {
             warnings.extend(hook(new, old));

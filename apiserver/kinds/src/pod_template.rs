@@ -11,9 +11,17 @@ pub mod warnings;
 use std::collections::HashMap;
 
 use kuorum_schema::api::Items;
-use kuorum_schema::api::core_v1::{Container, PodSpec};
-use kuorum_schema::value::Name;
+use kuorum_schema::api::core_v1::{Container, PodSpec, PodTemplateSpec};
+use kuorum_schema::value::{Name, name};
 use kuorum_schema::{Value, json};
+
+/// Where most workloads have their template.
+pub const IN_SPEC: &[Name] = &[name::SPEC, name::TEMPLATE];
+
+/// Returns the template to which the fields of `path` lead.
+pub fn at<'o>(object: &'o Value, path: &[Name]) -> &'o PodTemplateSpec {
+    PodTemplateSpec::of(path.iter().fold(object, |value, name| value.member(*name)))
+}
 
 /// Prefix of the per-container AppArmor annotation. The container's name follows.
 pub const APP_ARMOR_ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";

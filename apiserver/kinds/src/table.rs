@@ -148,11 +148,6 @@ pub fn or_unset(value: &str) -> Value {
     if value.is_empty() { "<unset>".into() } else { value.into() }
 }
 
-/// Returns the integer at `path`, or 0 if it is unset, like a non-pointer Go field.
-pub fn count(object: &Value, path: &str) -> Value {
-    crate::value::int(object, path).unwrap_or(0).into()
-}
-
 /// Joins at most `max` items and counts the rest, as in `a,b,c + 2 more...`.
 pub fn abbreviated<'a>(list: impl Iterator<Item = &'a str>, max: usize) -> String {
     let all: Vec<&str> = list.collect();

@@ -73,7 +73,7 @@ pub fn required(object: &Value, key: impl AsKey, path: &Path, errors: &mut Error
 
 /// Rejects a changed value. Upstream: `ValidateImmutableField`.
 pub fn validate_immutable(new: &Value, old: &Value, path: Path, errors: &mut Errors) {
-    if !crate::value::equal(new, old) {
+    if !crate::equality::equal(new, old) {
         errors.push(FieldError::invalid(path, new, "field is immutable"));
     }
 }

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kuorum_encryption::{ENCRYPTED_PREFIX, ReencryptError};
-use kuorum_kinds::value as json;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_proto::Record;
 use kuorum_schema::Value;
+use kuorum_schema::api::apiextensions_v1::CustomResourceDefinition;
 
 use crate::conversion::{Converted, Error, Options, Outcome, Output, Sink, Source, unreadable};
 use crate::keys::{self, ObjectKey, Resource, ResourceName};
@@ -90,13 +91,15 @@ impl Import<'_> {
             ("apiextensions.k8s.io", "customresourcedefinitions"),
             "",
             |decoder, crd| {
-                custom_resources
-                    .extend(Resource::named(json::text(crd, "spec.group"), json::text(crd, "spec.names.plural")));
+                custom_resources.extend(Resource::named(
+                    CustomResourceDefinition::of(crd).spec().group(),
+                    CustomResourceDefinition::of(crd).spec().names().plural(),
+                ));
                 decoder.add_crd(crd);
             },
         )?;
         self.read_ahead(options, decoder, ("", "services"), "default/kubernetes", |decoder, service| {
-            if json::text(service, "metadata.name") == "kubernetes" {
+            if object_meta(service).name() == "kubernetes" {
                 decoder.set_primary_ip_family(service);
             }
         })?;

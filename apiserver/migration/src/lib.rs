@@ -15,6 +15,7 @@ mod parallel;
 pub mod report;
 #[cfg(test)]
 mod tests;
+mod untyped;
 
 pub use conversion::{Error, Options, Records, Sink, Source};
 pub use export::export;

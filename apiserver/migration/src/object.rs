@@ -11,10 +11,10 @@ mod read_hooks;
 
 use std::collections::HashMap;
 
+use crate::untyped::{existing, remove, text};
 use bytes::Bytes;
 use kuorum_cache::value::{self, ValueError};
 use kuorum_kinds::registry::Registry;
-use kuorum_kinds::value::{existing, remove, text};
 use kuorum_schema::Value;
 use kuorum_schema::{Schema, codec};
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use kuorum_kinds::value::equal;
+use kuorum_kinds::equality::equal;
 use kuorum_schema::api::batch_v1::Job;
 use kuorum_schema::api::core_v1::{Pod, Secret, Service};
 use kuorum_schema::api::meta_v1::{ManagedFieldsEntry, ObjectMeta, Status};

@@ -8,7 +8,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, ImageVolumeSource, Pod, PodSpec};
 
 use super::{AdmissionFuture, Operation, Plugin, Review, aggregate, reject};
-use crate::accessors::{CONTAINER_LISTS, all_containers, containers_in, containers_in_mut};
+use crate::containers::{CONTAINER_LISTS, all_containers, containers_in, containers_in_mut};
 
 pub struct AlwaysPullImages;
 

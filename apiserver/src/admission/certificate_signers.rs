@@ -1,7 +1,7 @@
 //! The CertificateApproval and CertificateSigning plugins. Approving or signing a CertificateSigningRequest requires a
 //! permission on its signer, in addition to the permission on the subresource.
 
-use kuorum_kinds::value as json;
+use kuorum_kinds::equality;
 use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::CertificateSigningRequest;
 
@@ -65,7 +65,7 @@ impl Plugin for SignerCheck {
 /// Whether a status update changes the certificate or the conditions, which only a signer may do.
 fn is_signing_update(new: &Value, old: &Value) -> bool {
     let [new, old] = [new, old].map(|request| CertificateSigningRequest::of(request).status());
-    new.certificate() != old.certificate() || !json::equal(new.conditions().raw(), old.conditions().raw())
+    new.certificate() != old.certificate() || !equality::equal(new.conditions().raw(), old.conditions().raw())
 }
 
 #[cfg(test)]

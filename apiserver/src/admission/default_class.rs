@@ -1,5 +1,6 @@
 //! The DefaultStorageClass and DefaultIngressClass plugins assign the default class to objects that specify none.
 
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::PersistentVolumeClaimSpec;
 use kuorum_schema::api::networking_v1::IngressSpec;
@@ -8,7 +9,6 @@ use kuorum_schema::value::name::SPEC;
 
 use super::lister::{Lister, default_class};
 use super::{AdmissionFuture, Plugin, Review, reject};
-use crate::accessors::metadata_of;
 
 /// Describes a kind that gets a default class, and the resource that holds the classes.
 pub struct DefaultClass {
@@ -83,7 +83,7 @@ impl Plugin for DefaultClass {
 impl DefaultClass {
     /// Whether the object specifies a class. The empty string counts: it explicitly requests no class.
     fn has_class(&self, object: &Value) -> bool {
-        !object[SPEC][self.field].is_null() || metadata_of(object).annotations().contains_key(self.annotation)
+        !object[SPEC][self.field].is_null() || object_meta(object).annotations().contains_key(self.annotation)
     }
 }
 

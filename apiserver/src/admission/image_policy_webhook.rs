@@ -10,7 +10,7 @@ use kuorum_schema::{Map, Value, configuration, json};
 use serde::Deserialize;
 
 use super::{AdmissionFuture, Operation, Plugin, Review};
-use crate::accessors::containers_in;
+use crate::containers::containers_in;
 
 /// Maximum number of cached responses.
 const CACHE_SIZE: usize = 1024;

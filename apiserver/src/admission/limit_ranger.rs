@@ -1,6 +1,7 @@
 //! The LimitRanger plugin applies the defaults of a namespace's LimitRanges to containers, and enforces their bounds on
 //! pods, containers and PersistentVolumeClaims.
 
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec};
 use kuorum_schema::quantity::Quantity;
@@ -9,7 +10,7 @@ use kuorum_schema::value::Name;
 use super::lister::{Lister, check_with_fresh_retry};
 use super::resource_list::{self, LIMITS, REQUESTS, ResourceList};
 use super::{AdmissionFuture, Operation, Plugin, Review, aggregate, reject};
-use crate::accessors::{containers_in_mut, metadata_of, metadata_of_mut};
+use crate::containers::containers_in_mut;
 
 pub struct LimitRanger;
 
@@ -72,7 +73,7 @@ impl Plugin for LimitRanger {
 
 /// Whether limits apply: to pod creates and resizes, and to PVC creates and updates. Terminating objects are exempt.
 fn is_limited(review: &Review<'_>, old: Option<&Value>) -> bool {
-    if old.is_some_and(|old| metadata_of(old).deletion_timestamp().is_some()) {
+    if old.is_some_and(|old| object_meta(old).deletion_timestamp().is_some()) {
         return false;
     }
     let resizes = review.operation == Operation::Update && review.subresource == "resize";
@@ -115,7 +116,7 @@ fn set_defaults(pod: &mut Pod, range: &LimitRange) {
     if notes.is_empty() {
         return;
     }
-    metadata_of_mut(pod).annotations_mut().insert(ANNOTATION, format!("LimitRanger plugin set: {}", notes.join("; ")));
+    object_meta_mut(pod).annotations_mut().insert(ANNOTATION, format!("LimitRanger plugin set: {}", notes.join("; ")));
 }
 
 /// Adds the defaults that are missing from a resource list and returns their names.

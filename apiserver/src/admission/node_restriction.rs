@@ -11,7 +11,8 @@ use std::collections::BTreeSet;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_auth::authz::node::{NodeIdentity, USER_PREFIX, node_identity};
-use kuorum_kinds::value as json;
+use kuorum_kinds::equality;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::Value;
 use kuorum_schema::api::authentication_v1::TokenRequest;
 use kuorum_schema::api::certificates_v1::CertificateSigningRequest;
@@ -25,7 +26,6 @@ use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
-use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::auth::User;
 use crate::status::ApiError;
 
@@ -141,7 +141,7 @@ fn admit_node_request(
 
 /// Returns the object's name: from the body on a create, otherwise from the URL.
 fn object_name<'a>(review: &'a Review<'_>, object: &'a Value) -> &'a str {
-    if review.operation == Operation::Create { metadata_of(object).name() } else { review.name }
+    if review.operation == Operation::Create { object_meta(object).name() } else { review.name }
 }
 
 fn admit_node(review: &Review<'_>, node: &str, new: &Value, old: Option<&Value>) -> Result<(), String> {
@@ -168,7 +168,7 @@ fn admit_node_create(node: &str, new: &Node) -> Result<(), String> {
 }
 
 fn admit_node_update(node: &str, new: &Node, old: &Node) -> Result<(), String> {
-    let differs = |field| !json::equal(new.spec().member(field), old.spec().member(field));
+    let differs = |field| !equality::equal(new.spec().member(field), old.spec().member(field));
     if new.spec().config_source().is_object() && differs(NodeSpec::CONFIG_SOURCE) {
         return Err(format!("node {node:?} is not allowed to update configSource to a new non-nil configSource"));
     }
@@ -176,7 +176,7 @@ fn admit_node_update(node: &str, new: &Node, old: &Node) -> Result<(), String> {
         return Err(format!("node {node:?} is not allowed to modify taints"));
     }
     // A reference to a missing owner would make the garbage collector delete the Node, and its taints with it.
-    if !json::equal(new.metadata().owner_references().raw(), old.metadata().owner_references().raw()) {
+    if !equality::equal(new.metadata().owner_references().raw(), old.metadata().owner_references().raw()) {
         return Err(format!("node {node:?} is not allowed to modify ownerReferences"));
     }
     let labels = forbidden_labels(new.metadata().labels().raw(), old.metadata().labels().raw());
@@ -207,16 +207,16 @@ fn admit_pvc_status(node: &str, new: &Value, old: Option<&Value>) -> Result<(), 
         status.conditions_mut().remove();
         status.allocated_resource_statuses_mut().remove();
         status.allocated_resources_mut().remove();
-        let meta = metadata_of_mut(&mut claim);
+        let meta = object_meta_mut(&mut claim);
         meta.resource_version_mut().remove();
         meta.managed_fields_mut().remove();
         claim
     };
     let (new, old) = (without_node_fields(new), without_node_fields(old));
-    if json::equal(&new, &old) {
+    if equality::equal(&new, &old) {
         return Ok(());
     }
-    let differing = [METADATA, SPEC, STATUS].into_iter().filter(|part| !json::equal(&new[part], &old[part]));
+    let differing = [METADATA, SPEC, STATUS].into_iter().filter(|part| !equality::equal(&new[part], &old[part]));
     let differing: Vec<&str> = differing.map(Name::as_str).collect();
     Err(format!(
         "node {node:?} is not allowed to update fields other than status.quantity and status.conditions: {}",
@@ -254,7 +254,7 @@ fn bound_pod(review: &Review<'_>, node: &str, request: &TokenRequest) -> Result<
         return forbid("node requested token with a pod binding without a uid");
     }
     let pod = pods::get_pod(review, name)?;
-    if metadata_of(&pod).uid() != uid {
+    if object_meta(&pod).uid() != uid {
         return forbid(&format!(
             "the UID in the bound object reference ({uid}) does not match the UID in record. The object might have been deleted and then recreated"
         ));

@@ -4,13 +4,13 @@
 use std::collections::HashSet;
 
 use kuorum_kinds::descriptor::Scope;
-use kuorum_kinds::value as json;
+use kuorum_kinds::equality;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_request::Attributes;
 use kuorum_schema::api::meta_v1::OwnerReference;
 use kuorum_schema::{Value, Verb};
 
 use super::{AdmissionFuture, Operation, Plugin, Review, permission};
-use crate::accessors::metadata_of;
 use crate::request::info::group_version;
 
 pub struct OwnerReferencesPermissionEnforcement;
@@ -44,8 +44,8 @@ impl Plugin for OwnerReferencesPermissionEnforcement {
 }
 
 fn changes_owner_references(new: &Value, old: Option<&Value>) -> bool {
-    let [new, old] = [new, old.unwrap_or(&Value::Null)].map(|object| metadata_of(object).owner_references());
-    new.len() != old.len() || new.iter().zip(old).any(|(new, old)| !json::equal(new, old))
+    let [new, old] = [new, old.unwrap_or(&Value::Null)].map(|object| object_meta(object).owner_references());
+    new.len() != old.len() || new.iter().zip(old).any(|(new, old)| !equality::equal(new, old))
 }
 
 async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>) -> Result<(), String> {
@@ -95,11 +95,11 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
 
 /// Returns the owner references on which `blockOwnerDeletion` is newly set. Upstream: `newBlockingOwnerDeletionRefs`.
 fn newly_blocking<'a>(new: &'a Value, old: Option<&Value>) -> Vec<&'a OwnerReference> {
-    let before = metadata_of(old.unwrap_or(&Value::Null)).owner_references();
+    let before = object_meta(old.unwrap_or(&Value::Null)).owner_references();
     let blocks = |owner: &&OwnerReference| owner.block_owner_deletion() == Some(true);
     let blocked_before: HashSet<&str> = before.iter().filter(blocks).map(|owner| owner.uid()).collect();
     let is_new = |owner: &&OwnerReference| !blocked_before.contains(owner.uid());
-    metadata_of(new).owner_references().iter().filter(blocks).filter(is_new).collect()
+    object_meta(new).owner_references().iter().filter(blocks).filter(is_new).collect()
 }
 
 #[cfg(test)]

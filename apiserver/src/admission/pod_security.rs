@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use kuorum_cache::Object;
 use kuorum_kinds::field::FieldError;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, PodSpec};
 use kuorum_schema::value::Name;
@@ -21,7 +22,7 @@ use kuorum_schema::value::name::{JOB_TEMPLATE, SPEC, TEMPLATE};
 use self::config::Exemptions;
 use self::policy::{EnforceChange, LabelError, LevelVersion, PREFIX, Pod, Policy, evaluate};
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
-use crate::accessors::{containers_in, metadata_of};
+use crate::containers::containers_in;
 use crate::status::ApiError;
 
 /// Limits on the number of pods evaluated, and on the time spent, when a namespace's labels change.
@@ -100,7 +101,7 @@ impl PodSecurity {
         if !review.subresource.is_empty() {
             return Ok(());
         }
-        let name = metadata_of(new).name();
+        let name = object_meta(new).name();
         let (policy, errors) = self.namespace_policy(new);
         let Some(old) = old else {
             return if errors.is_empty() {
@@ -129,7 +130,7 @@ impl PodSecurity {
 
     /// Returns the policy that a Namespace's labels select, and the errors in those labels.
     fn namespace_policy(&self, namespace: &Value) -> (Policy, Vec<LabelError>) {
-        let labels = metadata_of(namespace).labels();
+        let labels = object_meta(namespace).labels();
         self.defaults.with_labels(|label| labels.get(label))
     }
 
@@ -139,7 +140,7 @@ impl PodSecurity {
         if !exempt || policy.is_privileged() || policy.equivalent(&self.defaults) {
             return false;
         }
-        let labels = metadata_of(namespace).labels();
+        let labels = object_meta(namespace).labels();
         let modes = [("enforce", policy.enforce), ("audit", policy.audit), ("warn", policy.warn)];
         let configured: Vec<String> = modes
             .iter()
@@ -367,7 +368,7 @@ fn evaluate_pods(
     for (index, pod) in queue.iter().enumerate() {
         let result = evaluate(enforce, &Pod::of(pod));
         if !result.is_allowed() {
-            let name = metadata_of(pod).name();
+            let name = object_meta(pod).name();
             let (first, count) = violations.entry(result.reasons()).or_insert_with(|| (name.to_owned(), 0));
             if name < first.as_str() {
                 *first = name.to_owned();
@@ -405,7 +406,7 @@ fn evaluate_pods(
 }
 
 fn controller_uid(pod: &Value) -> Option<&str> {
-    let owner = metadata_of(pod).owner_references().iter().find(|owner| owner.controller() == Some(true))?;
+    let owner = object_meta(pod).owner_references().iter().find(|owner| owner.controller() == Some(true))?;
     Some(owner.uid())
 }
 

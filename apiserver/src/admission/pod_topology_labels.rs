@@ -3,12 +3,12 @@
 //!
 //! The node's values overwrite those of the pod or its Binding, so that a pod cannot claim to be in another zone.
 
+use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Binding, Pod};
 
 use super::lister::{Lister, Metadata, PartialObject};
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
-use crate::accessors::metadata_of_mut;
 
 pub struct PodTopologyLabels;
 
@@ -54,7 +54,7 @@ impl Plugin for PodTopologyLabels {
 fn copy_topology_labels(object: &mut Value, node: &Metadata) {
     for key in TOPOLOGY_LABELS {
         let Some(value) = node.labels.get(key) else { continue };
-        metadata_of_mut(object).labels_mut().insert(key, value.as_str());
+        object_meta_mut(object).labels_mut().insert(key, value.as_str());
     }
 }
 

@@ -5,7 +5,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Pod, PodSpec, Volume, VolumeProjection};
 use kuorum_schema::value::Name;
 
-use crate::accessors::all_containers;
+use crate::containers::all_containers;
 
 /// Returns the names of the Secrets that a pod references. Upstream: `VisitPodSecretNames`.
 pub fn secrets(pod: &Pod) -> impl Iterator<Item = &str> {

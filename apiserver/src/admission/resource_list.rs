@@ -8,7 +8,7 @@ use kuorum_schema::quantity::Quantity;
 use kuorum_schema::value::{Name, ToValue};
 use kuorum_schema::{Map, Value};
 
-use crate::accessors::containers_in_mut;
+use crate::containers::containers_in_mut;
 
 /// Quantities by resource name (`cpu` to `500m`), sorted by name.
 pub type ResourceList = BTreeMap<String, Quantity>;

@@ -4,11 +4,11 @@ use std::fmt;
 use std::ops::Deref;
 
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_request::Attributes;
 use kuorum_schema::Value;
 
 use super::dynamic::reinvocation::Reinvocation;
-use crate::accessors::metadata_of;
 use crate::context::ResourceRequest;
 use crate::status::ApiError;
 
@@ -132,7 +132,7 @@ impl<'a> Review<'a> {
     {
         let requested_name =
             if self.request.info.verb == kuorum_schema::Verb::DeleteCollection { "" } else { self.name };
-        let names = [requested_name, metadata_of(object).name(), metadata_of(object).generate_name()];
+        let names = [requested_name, object_meta(object).name(), object_meta(object).generate_name()];
         names.into_iter().find(|name| !name.is_empty()).unwrap_or("Unknown")
     }
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::lister::{Lister, Metadata, null_as_default};
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
-use crate::accessors::{containers_in, containers_in_mut};
+use crate::containers::{containers_in, containers_in_mut};
 use crate::context::ResourceRequest;
 use crate::objects::fence;
 use crate::objects::identity::generate_name;
@@ -297,7 +297,6 @@ fn check_environment(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kuorum_kinds::value as json;
 
     fn account(value: Value) -> Account {
         kuorum_schema::value::from_value(&value).unwrap()
@@ -310,7 +309,7 @@ mod tests {
             "containers": [{"name": "a"}, {"name": "b", "volumeMounts": [{"name": "own", "mountPath": MOUNT_PATH}]}],
         });
         mount_token(PodSpec::of_mut(&mut spec));
-        let name = json::text(&spec["volumes"][0], "name").to_owned();
+        let name = spec["volumes"][0]["name"].as_str().unwrap_or_default().to_owned();
         assert!(name.starts_with(VOLUME_PREFIX) && name.len() == VOLUME_PREFIX.len() + 5, "{name}");
         let mount = json!([{"name": name, "readOnly": true, "mountPath": MOUNT_PATH}]);
         assert_eq!(
@@ -339,7 +338,7 @@ mod tests {
                 Pod::of_mut(&mut pod),
                 &account(json!({"automountServiceAccountToken": account_setting, "imagePullSecrets": [{"name": "p"}]})),
             );
-            assert_eq!(json::is_set(&pod, "spec.volumes"), expected, "{pod_setting:?} {account_setting:?}");
+            assert_eq!(pod["spec"]["volumes"].is_set(), expected, "{pod_setting:?} {account_setting:?}");
             assert_eq!(pod["spec"]["imagePullSecrets"], json!([{"name": "p"}]));
         }
         let mut with_own_secrets = json!({"spec": {"imagePullSecrets": [{"name": "mine"}]}});

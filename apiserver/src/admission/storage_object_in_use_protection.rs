@@ -1,11 +1,11 @@
 //! The StorageObjectInUseProtection plugin adds a finalizer to new PVCs, PVs and VolumeAttributesClasses, so that they
 //! are not removed while in use.
 
+use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 
 use super::{AdmissionFuture, Plugin, Review};
-use crate::accessors::metadata_of_mut;
 
 pub struct StorageObjectInUseProtection;
 
@@ -28,7 +28,7 @@ impl Plugin for StorageObjectInUseProtection {
         _old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
         let (.., finalizer) = PROTECTED.iter().find(|(group, kind, _)| review.creates(group, kind))?;
-        add_finalizer(metadata_of_mut(object?), finalizer);
+        add_finalizer(object_meta_mut(object?), finalizer);
         None
     }
 }

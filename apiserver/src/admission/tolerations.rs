@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use kuorum_kinds::value as json;
+use kuorum_kinds::equality;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Toleration;
 
@@ -21,7 +21,7 @@ pub fn merge(existing: &[Value], added: &[Value]) -> Vec<Value> {
     for (index, toleration) in all.iter().enumerate() {
         let implied_before = merged.iter().any(|other| implies(other, toleration));
         let implied_later =
-            all[index + 1..].iter().any(|other| !json::equal(other, toleration) && implies(other, toleration));
+            all[index + 1..].iter().any(|other| !equality::equal(other, toleration) && implies(other, toleration));
         if !implied_before && !implied_later {
             merged.push((*toleration).clone());
         }
@@ -31,7 +31,7 @@ pub fn merge(existing: &[Value], added: &[Value]) -> Vec<Value> {
 
 /// Whether `wide` tolerates every taint that `narrow` does, for at least as long. Upstream: `isSuperset`.
 pub fn implies(wide: &Value, narrow: &Value) -> bool {
-    if json::equal(wide, narrow) {
+    if equality::equal(wide, narrow) {
         return true;
     }
     let (wide, narrow) = (Toleration::of(wide), Toleration::of(narrow));

@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use kuorum_cache::{ResourceSpec, Txn, value};
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::core_v1::{Endpoints, Service, ServicePort};
 use kuorum_schema::api::discovery_v1::EndpointSlice;
 use kuorum_schema::value::Name;
@@ -14,7 +15,6 @@ use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
 use super::{advertise_address, ensure};
-use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::app::App;
 use crate::loopback::{Client, LoopbackError};
 use crate::objects::store_error;
@@ -180,8 +180,8 @@ fn repaired(current: &Value, desired: &Value, fields: &[Name]) -> Option<Value> 
     for field in fields {
         object[*field] = desired[*field].clone();
     }
-    for (key, value) in metadata_of(desired).labels().iter() {
-        metadata_of_mut(&mut object).labels_mut().insert(key, value);
+    for (key, value) in object_meta(desired).labels().iter() {
+        object_meta_mut(&mut object).labels_mut().insert(key, value);
     }
     (object != *current).then_some(object)
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::coordination_v1::Lease;
 use kuorum_schema::time::Timestamp;
@@ -12,7 +13,6 @@ use kuorum_schema::value::name::ITEMS;
 use kuorum_schema::{Value, json};
 
 use super::{advertise_address, ensure};
-use crate::accessors::metadata_of_mut;
 use crate::app::{ADDRESS_ANNOTATION, App, IDENTITY_LABEL, READINESS_ANNOTATION};
 use crate::clock::unix_now;
 use crate::handlers::health;
@@ -69,7 +69,7 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Loopback
 
 fn annotate(lease: &mut Value, annotations: &[(&str, String)]) {
     for (key, value) in annotations {
-        metadata_of_mut(lease).annotations_mut().insert(*key, value.as_str());
+        object_meta_mut(lease).annotations_mut().insert(*key, value.as_str());
     }
 }
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use kuorum_cache::Object;
 use kuorum_kinds::builtin::core_v1::service::allocations;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::networking_v1::IPAddress;
 use kuorum_schema::value::ToValue;
 
-use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::controllers::ControllerError;
 use crate::controllers::queue::Queue;
@@ -52,7 +52,7 @@ async fn restore(app: &App, client: &Client, deleted: &str) -> Result<(), Contro
     if !is_in_use(app, &deleted).await? {
         return Ok(());
     }
-    let name = metadata_of(&deleted).name();
+    let name = object_meta(&deleted).name();
     let Ok(address) = name.parse() else { return Ok(()) };
     let object = allocations::ip_address_object(address, IPAddress::of(&deleted).spec().parent_ref().to_value());
     match client.post(PATH, &object).await {
@@ -80,5 +80,5 @@ async fn is_in_use(app: &App, object: &Value) -> Result<bool, ApiError> {
         return Ok(false);
     };
     let service: Value = serde_json::from_slice(service.json()).map_err(ApiError::internal)?;
-    Ok(metadata_of(object).name().parse().is_ok_and(|address| allocations::cluster_ips(&service).contains(&address)))
+    Ok(object_meta(object).name().parse().is_ok_and(|address| allocations::cluster_ips(&service).contains(&address)))
 }

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use kuorum_cache::Resource;
 use kuorum_kinds::custom::{GROUP_PRIORITY, VERSION_PRIORITY};
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::apiregistration_v1::{APIService, APIServiceSpec};
 use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
 use super::queue::Queue;
-use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::clock::now;
 use crate::custom;
@@ -130,7 +130,7 @@ impl ApiServices<'_> {
         };
         let service = object.value();
         let path = format!("{PATH}/{}", escape_segment(name));
-        let managed = metadata_of(&service).labels().get(AUTOMANAGED_LABEL);
+        let managed = object_meta(&service).labels().get(AUTOMANAGED_LABEL);
         if managed == Some("true") && !self.is_custom(name) {
             // Another front-end may have created it for a CRD that this one has not loaded yet.
             custom::catch_up(self.app, Instant::now() + CATCH_UP_TIMEOUT).await?;
@@ -176,7 +176,7 @@ pub async fn update_availability(
     let others = conditions.iter().filter(|c| c.r#type() != "Available").map(ToValue::to_value);
     let conditions: Value = others.chain([condition]).collect();
     APIService::of_mut(&mut service).status_mut().or_insert().conditions_mut().set(conditions);
-    client.put(&format!("{PATH}/{}/status", escape_segment(metadata_of(&service).name())), &service).await.map(drop)
+    client.put(&format!("{PATH}/{}/status", escape_segment(object_meta(&service).name())), &service).await.map(drop)
 }
 
 /// The content of the `Available` condition.

@@ -10,14 +10,14 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use kuorum_auth::authz::rbac::GROUP;
 use kuorum_cache::{Object, Resource};
-use kuorum_kinds::value as json;
+use kuorum_kinds::equality;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::Value;
 use kuorum_schema::api::rbac_v1::ClusterRole;
 use kuorum_schema::selector::Selector;
 
 use super::Controller;
 use super::queue::Queue;
-use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::app::App;
 use crate::loopback::{Client, LoopbackError};
 use crate::request::query::escape_segment;
@@ -75,9 +75,9 @@ impl ClusterRoleAggregationController {
 }
 
 async fn update_role(client: &Client, role: &mut Value) -> Result<(), LoopbackError> {
-    let name = escape_segment(metadata_of(role).name());
+    let name = escape_segment(object_meta(role).name());
     let path = format!("/apis/{GROUP}/v1/clusterroles/{name}?fieldManager={FIELD_MANAGER}");
-    metadata_of_mut(role).managed_fields_mut().remove();
+    object_meta_mut(role).managed_fields_mut().remove();
     client.put(&path, role).await.map(drop)
 }
 
@@ -101,8 +101,8 @@ fn aggregated_rules(role: &Value, all: &[Value]) -> Vec<Value> {
     let mut seen = HashSet::new();
     for selector in ClusterRole::of(role).aggregation_rule().cluster_role_selectors() {
         let Ok(selector) = Selector::from_label_selector(selector) else { continue };
-        let selects = |other: &&Value| selector.matches(metadata_of(other).labels().raw());
-        let is_self = |other: &&Value| metadata_of(other).name() == metadata_of(role).name();
+        let selects = |other: &&Value| selector.matches(object_meta(other).labels().raw());
+        let is_self = |other: &&Value| object_meta(other).name() == object_meta(role).name();
         for other in all.iter().filter(|other| !is_self(other)).filter(selects) {
             for rule in ClusterRole::of(other).rules().as_slice() {
                 if seen.insert(crate::objects::omit_empty(rule.clone())) {
@@ -115,7 +115,7 @@ fn aggregated_rules(role: &Value, all: &[Value]) -> Vec<Value> {
 }
 
 fn same_rules(a: &[Value], b: &[Value]) -> bool {
-    a.len() == b.len() && a.iter().zip(b).all(|(x, y)| json::equal(x, y))
+    a.len() == b.len() && a.iter().zip(b).all(|(x, y)| equality::equal(x, y))
 }
 
 #[cfg(test)]
@@ -144,7 +144,12 @@ mod tests {
             view,
         ];
         let resources = |role: &Value| -> Vec<String> {
-            json::items(role, "rules").iter().map(|r| r["resources"][0].as_str().unwrap().to_owned()).collect()
+            role["rules"]
+                .as_array()
+                .map_or(&[][..], Vec::as_slice)
+                .iter()
+                .map(|r| r["resources"][0].as_str().unwrap().to_owned())
+                .collect()
         };
         // Iterate until the rules converge.
         for _ in 0..3 {

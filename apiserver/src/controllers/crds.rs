@@ -14,12 +14,12 @@ use kuorum_cache::{Expect, Object, Resource, Txn};
 use kuorum_kinds::custom::conditions;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::CustomResourceDefinition;
 use kuorum_schema::value::ToValue;
 use tokio::time::Instant;
 
-use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::app::App;
 use crate::clock::now;
 use crate::controllers::queue::Queue;
@@ -89,7 +89,7 @@ impl CrdController<'_> {
         let Some(object) = self.resource.get("", name) else { return Ok(true) };
         if object.deleting() {
             let crd = object.value();
-            let has_finalizer = metadata_of(&crd).finalizers().contains(conditions::CLEANUP_FINALIZER);
+            let has_finalizer = object_meta(&crd).finalizers().contains(conditions::CLEANUP_FINALIZER);
             return if has_finalizer { self.finalize(&crd).await } else { Ok(true) };
         }
         if self.names.sync_state(name) != SyncState::Ready {
@@ -114,7 +114,7 @@ impl CrdController<'_> {
         let (app, client) = (self.app, &self.client);
         // A front-end that has just started may not have loaded the CRD yet.
         custom::catch_up(app, Instant::now() + DELETE_TIMEOUT).await?;
-        let name = metadata_of(crd).name();
+        let name = object_meta(crd).name();
         // A restore may have undone the deletion meanwhile.
         if !self.resource.get("", name).is_some_and(|current| current.deleting()) {
             return Ok(false);
@@ -151,13 +151,13 @@ impl CrdController<'_> {
                 return Ok(false);
             }
         }
-        let remaining: Vec<Value> = metadata_of(&crd)
+        let remaining: Vec<Value> = object_meta(&crd)
             .finalizers()
             .iter()
             .filter(|name| *name != conditions::CLEANUP_FINALIZER)
             .map(Value::from)
             .collect();
-        metadata_of_mut(&mut crd).finalizers_mut().set(remaining);
+        object_meta_mut(&mut crd).finalizers_mut().set(remaining);
         if let Some(status) = conditions::deletion_completed_status(&crd, &now()) {
             CustomResourceDefinition::of_mut(&mut crd).status_mut().set(status);
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_kinds::value as json;
+use kuorum_kinds::equality;
 use kuorum_schema::api::core_v1::ConfigMap;
 use kuorum_schema::text::to_utf8_bytes;
 use kuorum_schema::{Value, json};
@@ -57,7 +57,7 @@ pub async fn reconcile(config: &Config, client: &Client) -> Result<(), LoopbackE
         merged.insert(key, after.into());
     }
     let merged = json!(merged);
-    if json::equal(&merged, ConfigMap::of(&current).data().raw()) {
+    if equality::equal(&merged, ConfigMap::of(&current).data().raw()) {
         return Ok(());
     }
     ConfigMap::of_mut(&mut current).data_mut().set(merged);

@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use kuorum_cache::{Object, Observer, Resource};
 use kuorum_fairness::spec::{FlowSchema, PriorityLevel};
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::loopback::{Client, LoopbackError};
 use conditions::ConditionWriter;
@@ -141,7 +141,7 @@ fn list(resource: &Resource) -> Vec<Value> {
 /// Parses the objects, skipping invalid ones. Validation normally prevents those from being stored.
 fn parse_all<T>(objects: &[Value], kind: &str, from_json: fn(&Value) -> Result<T, String>) -> Vec<T> {
     let parsed = objects.iter().filter_map(|object| {
-        let name = metadata_of(object).name();
+        let name = object_meta(object).name();
         from_json(object)
             .inspect_err(|reason| tracing::warn!(kind, name, reason, "invalid flow control object; ignoring it"))
             .ok()

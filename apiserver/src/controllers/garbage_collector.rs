@@ -15,13 +15,13 @@ use futures_util::future::{BoxFuture, join_all};
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::meta_v1::{self, ObjectMeta};
 use kuorum_schema::value::Name;
 use kuorum_schema::{Value, json};
 
 use super::queue::Queue;
 use super::{Controller, collection_path};
-use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::controllers::ControllerError;
 use crate::loopback::{Client, LoopbackError};
@@ -217,7 +217,7 @@ impl GarbageCollector {
                 .iter_mut()
                 .for_each(|owner| meta_v1::OwnerReference::of_mut(owner).block_owner_deletion_mut().set(false));
             let Some(changed) = self.patch(item, ObjectMeta::OWNER_REFERENCES, owners).await? else { return Ok(()) };
-            version = metadata_of(&changed).resource_version().to_owned();
+            version = object_meta(&changed).resource_version().to_owned();
         }
         let uid = &item.meta.uid;
         let path = format!("{}?uid={uid}&resourceVersion={version}&propagationPolicy={policy}", path(item));
@@ -308,7 +308,7 @@ impl GarbageCollector {
 
 fn owner_references(item: &GcItem) -> Vec<Value> {
     let object = item.object.value();
-    metadata_of(&object).owner_references().as_slice().to_vec()
+    object_meta(&object).owner_references().as_slice().to_vec()
 }
 
 fn path(item: &GcItem) -> String {

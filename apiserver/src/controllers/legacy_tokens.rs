@@ -7,10 +7,10 @@ use kuorum_auth::authn::service_account::LegacyTokenUse;
 use kuorum_auth::authn::service_account::legacy::{LAST_USED_LABEL, format_date};
 use tokio::sync::mpsc;
 
-use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::app::App;
 use crate::clock::unix_now;
 use crate::loopback::{Client, LoopbackError};
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 
 /// Labels the Secret of each token use received on `uses`.
 pub async fn run(app: Arc<App>, mut uses: mpsc::Receiver<LegacyTokenUse>) {
@@ -26,9 +26,9 @@ async fn set_last_used_label(client: &Client, used: &LegacyTokenUse) -> Result<(
     let path = format!("/api/v1/namespaces/{}/secrets/{}", used.namespace, used.name);
     let mut secret = client.get(&path).await?;
     // A different UID means that the Secret was recreated.
-    if metadata_of(&secret).uid() != used.uid {
+    if object_meta(&secret).uid() != used.uid {
         return Ok(());
     }
-    metadata_of_mut(&mut secret).labels_mut().insert(LAST_USED_LABEL, format_date(unix_now()));
+    object_meta_mut(&mut secret).labels_mut().insert(LAST_USED_LABEL, format_date(unix_now()));
     client.put(&path, &secret).await.map(drop)
 }

@@ -11,13 +11,13 @@ use futures_util::future::BoxFuture;
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::core_v1::Namespace;
 use kuorum_schema::{Value, Verb};
 use tokio::time::Instant;
 
 use super::queue::Queue;
 use super::{Controller, collection_path};
-use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::controllers::ControllerError;
 use crate::custom;
@@ -100,7 +100,7 @@ impl NamespaceController {
             Err(error) => return Err(error.into()),
         };
 
-        if metadata_of(&namespace).deletion_timestamp().is_none()
+        if object_meta(&namespace).deletion_timestamp().is_none()
             || !Namespace::of(&namespace).spec().finalizers().contains("kubernetes")
         {
             return Ok(true);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use kuorum_cache::Object;
-use kuorum_kinds::value as json;
+use kuorum_kinds::equality;
 use kuorum_schema::api::core_v1::ConfigMap;
 use kuorum_schema::{Value, json};
 
@@ -73,7 +73,7 @@ impl RootCaPublisher {
         };
         let mut current: Value = serde_json::from_slice(cached.json())?;
         let desired = desired_config_map(&ca);
-        if json::equal(ConfigMap::of(&current).data().raw(), ConfigMap::of(&desired).data().raw()) {
+        if equality::equal(ConfigMap::of(&current).data().raw(), ConfigMap::of(&desired).data().raw()) {
             return Ok(());
         }
         ConfigMap::of_mut(&mut current).data_mut().copy_from(&desired);

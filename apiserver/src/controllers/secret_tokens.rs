@@ -8,13 +8,13 @@ use base64::engine::general_purpose::STANDARD;
 use futures_util::future::BoxFuture;
 use kuorum_auth::authn::service_account::Reference;
 use kuorum_cache::Object;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::core_v1::Secret;
 use kuorum_schema::{Value, json};
 use serde::Deserialize;
 
 use super::Controller;
 use super::queue::Queue;
-use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::auth::User;
 use crate::controllers::ControllerError;
@@ -135,7 +135,7 @@ impl TokenController {
         accounts.check_readable(namespace, &reference.name)?;
         let Some(account) = accounts.get(namespace, &reference.name) else { return Ok(None) };
         let account: Value = serde_json::from_slice(account.json())?;
-        let uid = metadata_of(&account).uid().to_owned();
+        let uid = object_meta(&account).uid().to_owned();
         let same = reference.uid.is_empty() || reference.uid == uid;
         Ok(same.then(|| Reference { name: reference.name.clone(), uid }))
     }
@@ -159,11 +159,11 @@ impl TokenSecret {
             return None;
         }
         let value: Value = serde_json::from_slice(secret.json()).ok()?;
-        let annotation = |name: &str| metadata_of(&value).annotations().get(name).unwrap_or_default().to_owned();
+        let annotation = |name: &str| object_meta(&value).annotations().get(name).unwrap_or_default().to_owned();
         // Validation guarantees that the account name annotation is set.
         Some(TokenSecret {
             name: secret.name().to_owned(),
-            uid: metadata_of(&value).uid().to_owned(),
+            uid: object_meta(&value).uid().to_owned(),
             account: Reference { name: annotation(ACCOUNT_NAME), uid: annotation(ACCOUNT_UID) },
             has_token: Secret::of(&value).data().contains_key("token"),
         })

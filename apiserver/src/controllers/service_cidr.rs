@@ -11,13 +11,13 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::builtin::core_v1::service::allocations::MANAGED_BY;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::meta_v1::Condition;
 use kuorum_schema::api::networking_v1::ServiceCIDR;
 use kuorum_schema::{Value, json};
 
 use super::Controller;
 use super::queue::Queue;
-use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::clock::now;
 use crate::controllers::ControllerError;
@@ -87,7 +87,7 @@ impl ServiceCidrController {
 
     async fn sync(&self, object: &Object) -> Result<(), ControllerError> {
         let cidr: Value = serde_json::from_slice(object.json())?;
-        let finalizers = metadata_of(&cidr).finalizers();
+        let finalizers = object_meta(&cidr).finalizers();
         let is_protected = finalizers.contains(FINALIZER);
         if !object.deleting() {
             if !is_protected {

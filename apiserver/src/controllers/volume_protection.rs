@@ -13,12 +13,12 @@ use futures_util::future::BoxFuture;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod, Volume};
 use kuorum_schema::{Value, json};
 
 use super::queue::Queue;
 use super::{Controller, collection_path};
-use crate::accessors::metadata_of;
 use crate::admission::resource_quota::evaluators::attribute_classes;
 use crate::app::App;
 use crate::controllers::ControllerError;
@@ -182,7 +182,7 @@ impl ProtectionController {
 
     async fn remove_finalizer(&self, object: &Object) -> Result<(), ControllerError> {
         let value = object.value();
-        let finalizers = metadata_of(&value).finalizers();
+        let finalizers = object_meta(&value).finalizers();
         let others: Vec<&str> = finalizers.iter().filter(|f| *f != self.finalizer).collect();
         if others.len() == finalizers.len() {
             return Ok(());
@@ -221,7 +221,7 @@ fn claims_of_pod(pod: &Value) -> Vec<String> {
 
 fn itself_if_bound(volume: &Value) -> Vec<String> {
     let is_bound = PersistentVolume::of(volume).status().phase() == "Bound";
-    if is_bound { vec![metadata_of(volume).name().to_owned()] } else { Vec::new() }
+    if is_bound { vec![object_meta(volume).name().to_owned()] } else { Vec::new() }
 }
 
 /// Returns the current and desired VolumeAttributesClasses of a PVC or PV.

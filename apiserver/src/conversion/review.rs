@@ -7,7 +7,8 @@ use kuorum_kinds::field::Errors;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::{validate_annotations, validate_labels};
 use kuorum_kinds::path::Path;
-use kuorum_kinds::value as json;
+use kuorum_schema::api::apiextensions_v1::WebhookConversion;
+use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata, Status};
 use kuorum_schema::{Value, json};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -36,11 +37,11 @@ pub fn webhook_for(kind: &Arc<Kind>) -> Arc<ConversionWebhook> {
     if let Some(cached) = all.iter().find(|cached| cached.kind.as_ptr() == Arc::as_ptr(kind)) {
         return cached.clone();
     }
-    let settings = kind.conversion_webhook().unwrap_or(&Value::Null);
+    let settings = WebhookConversion::of(kind.conversion_webhook().unwrap_or(&Value::Null));
     let webhook = Arc::new(ConversionWebhook {
         kind: Arc::downgrade(kind),
-        server: Webhook::new(&settings["clientConfig"], &Default::default()),
-        review_version: review_version(json::items(settings, "conversionReviewVersions")).unwrap_or("v1"),
+        server: Webhook::new(settings.client_config(), &Default::default()),
+        review_version: review_version(settings.conversion_review_versions().as_slice()).unwrap_or("v1"),
         lock: Default::default(),
     });
     all.retain(|cached| cached.kind.strong_count() > 0);
@@ -85,7 +86,7 @@ pub async fn convert(
     metrics::histogram!(
         "apiserver_crd_conversion_webhook_duration_seconds",
         "crd_name" => format!("{}.{}", to.descriptor.plural, to.descriptor.group),
-        "from_version" => group_version(json::text(first, "apiVersion")).unwrap_or_default().1.to_owned(),
+        "from_version" => group_version(PartialObjectMetadata::of(first).api_version()).unwrap_or_default().1.to_owned(),
         "to_version" => to.descriptor.version,
         "succeeded" => conversion.is_ok().to_string(),
     )
@@ -101,7 +102,7 @@ impl ConversionWebhook {
             "kind": "ConversionReview",
             "request": {"uid": uid, "desiredAPIVersion": to.api_version, "objects": objects},
         });
-        let mut response_review =
+        let response_review =
             self.server.as_ref()?.post(app, review.to_string().into(), timeout).await.map_err(|error| error.message)?;
         let strict = self.review_version == "v1";
         if strict && format_gvk(&response_review) != format_gvk(&review) {
@@ -111,15 +112,18 @@ impl ConversionWebhook {
                 format_gvk(&response_review)
             ));
         }
-        let mut response =
-            json::remove(&mut response_review, "response").filter(Value::is_object).ok_or("no response provided")?;
+        // The catalog has no ConversionReview.
+        let response =
+            response_review.get("response").filter(|response| response.is_object()).ok_or("no response provided")?;
         if strict && response["uid"] != uid {
-            return Err(format!("expected response.uid={uid:?}, got {:?}", json::text(&response, "uid")));
+            return Err(format!(
+                "expected response.uid={uid:?}, got {:?}",
+                response["uid"].as_str().unwrap_or_default()
+            ));
         }
-        match (json::text(&response, "result.status"), json::text(&response, "result.message")) {
-            ("Success", _) => {
-                Ok(json::items_mut(&mut response, "convertedObjects").iter_mut().map(Value::take).collect())
-            }
+        let result = Status::of(&response["result"]);
+        match (result.status(), result.message()) {
+            ("Success", _) => Ok(response["convertedObjects"].as_array().cloned().unwrap_or_default()),
             (status, "") => Err(format!("response.result.status was '{status}', not 'Success'")),
             (_, message) => Err(message.to_owned()),
         }
@@ -140,31 +144,37 @@ fn validate_all(to: &Kind, originals: &[Value], converted: Vec<Value>) -> Result
 
 /// Validates a converted object. Within `metadata`, a webhook may only change labels and annotations.
 fn validate_converted(to: &Kind, index: usize, original: &Value, mut converted: Value) -> Result<Value, String> {
-    for (label, key, expected) in
-        [("groupVersion", "apiVersion", to.api_version.as_str()), ("kind", "kind", json::text(original, "kind"))]
+    let (sent, returned) = (PartialObjectMetadata::of(original), PartialObjectMetadata::of(&converted));
+    for (label, expected, received) in
+        [("groupVersion", to.api_version.as_str(), returned.api_version()), ("kind", sent.kind(), returned.kind())]
     {
-        let received = json::text(&converted, key);
         if received != expected {
             return Err(format!(
                 "returned invalid object at index {index}: invalid {label} (expected {expected}, received {received})"
             ));
         }
     }
-    let (mut metadata, returned) = (original["metadata"].clone(), &converted["metadata"]);
-    for (label, key) in [("name", "name"), ("namespace", "namespace"), ("UID", "uid")] {
-        let (expected, received) = (json::text(&metadata, key), json::text(returned, key));
+    let (sent, returned) = (sent.metadata(), returned.metadata());
+    for (label, expected, received) in [
+        ("name", sent.name(), returned.name()),
+        ("namespace", sent.namespace(), returned.namespace()),
+        ("UID", sent.uid(), returned.uid()),
+    ] {
         if received != expected {
             return Err(format!("returned invalid object: must have the same {label}: {expected} != {received}"));
         }
     }
-    for (key, validate) in [("labels", validate_labels as Validate), ("annotations", validate_annotations)] {
+    let mut metadata = Value::clone(sent);
+    for (key, validate) in
+        [(ObjectMeta::LABELS, validate_labels as Validate), (ObjectMeta::ANNOTATIONS, validate_annotations)]
+    {
         if returned[key] != metadata[key] {
-            validate_string_map(key, &returned[key], validate)
+            validate_string_map(key.as_str(), &returned[key], validate)
                 .map_err(|message| format!("returned invalid metadata: {message}"))?;
-            json::copy_field(&mut metadata, returned, key);
+            metadata.set_member(key, returned[key].clone());
         }
     }
-    json::set(&mut converted, "metadata", metadata);
+    PartialObjectMetadata::of_mut(&mut converted).metadata_mut().set(metadata);
     kuorum_schema::custom::prune(&converted, &to.schema)
         .map_err(|message| format!("returned invalid object at index {index}: {message}"))
 }

@@ -9,13 +9,13 @@ use std::time::Duration;
 use kuorum_cache::{Object, ResourceSpec, StoreError};
 use kuorum_kinds::custom::{self, Crd, conditions};
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_kinds::registry::Registry;
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::CustomResourceDefinition;
 use kuorum_schema::value::ToValue;
 use tokio::time::Instant;
 
-use crate::accessors::metadata_of;
 use crate::app::crds::ChangedCrds;
 use crate::app::{App, ServedKinds, resource_spec};
 use crate::documents::Documents;
@@ -191,15 +191,15 @@ impl ServedCrd {
             return None;
         }
         let identity = CrdIdentity {
-            uid: metadata_of(&crd).uid().to_owned(),
-            generation: metadata_of(&crd).generation(),
+            uid: object_meta(&crd).uid().to_owned(),
+            generation: object_meta(&crd).generation(),
             spec_hash: BuildHasherDefault::<DefaultHasher>::default().hash_one(&crd[CustomResourceDefinition::SPEC]),
             names: CustomResourceDefinition::of(&crd).status().accepted_names().to_value(),
         };
         let existing = existing.filter(|existing| existing.identity == identity);
         let parsed_crd = existing.as_ref().and_then(ServedCrd::parsed_crd);
         let kinds = custom::build_kinds(&crd, object.shared_json(), parsed_crd);
-        Some(ServedCrd { identity, terminating: metadata_of(&crd).deletion_timestamp().is_some(), kinds })
+        Some(ServedCrd { identity, terminating: object_meta(&crd).deletion_timestamp().is_some(), kinds })
     }
 
     fn parsed_crd(&self) -> Option<Arc<Crd>> {

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::codec::{self, DecodeError, Decoded, TypeMeta};
+use kuorum_schema::value::name;
 use kuorum_schema::{Schema, catalog, cbor, protobuf, yaml};
 
 use crate::audit;
@@ -173,8 +174,8 @@ fn typed_replacement(
         } else {
             format!("{}/{}", expected.group, expected.version)
         };
-        map.insert("apiVersion".to_owned(), api_version.into());
-        map.insert("kind".to_owned(), expected.kind.into());
+        map.insert(name::API_VERSION, api_version.into());
+        map.insert(name::KIND, expected.kind.into());
     } else {
         value = kuorum_schema::json!({});
     }
@@ -236,10 +237,11 @@ pub fn patched(registry: &Registry, object: &Value, text: &[u8], kind: &Kind, ol
         // Custom resource validation reports a changed kind.
         return decode(expected.schema).map_err(|e| e.to_string());
     }
-    if ["apiVersion", "kind"].iter().any(|key| !matches!(json::get(object, key), Value::Null | Value::String(_))) {
+    if [name::API_VERSION, name::KIND].iter().any(|key| !matches!(object[key], Value::Null | Value::String(_))) {
         codec::type_meta(text).map_err(|reason| format!("couldn't get version/kind; json parse error: {reason}"))?;
     }
-    let gvk = resolve_gvk(json::text(object, "apiVersion"), json::text(object, "kind"), expected);
+    let type_meta = PartialObjectMetadata::of(object);
+    let gvk = resolve_gvk(type_meta.api_version(), type_meta.kind(), expected);
     let Some(gvk) = gvk.filter(|gvk| *gvk != (expected.group, expected.version, expected.kind)) else {
         return decode(expected.schema).map_err(|e| e.to_string());
     };

@@ -2,10 +2,10 @@
 
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::metadata;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::Value;
 
 use super::ObjectStorage;
-use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::context::ResourceRequest;
 use crate::status::ApiError;
 
@@ -15,7 +15,7 @@ const GENERATE_NAME_ATTEMPTS: usize = 8;
 /// Defaults the object's namespace to the request's, and fails with 400 on a mismatch. Upstream:
 /// `EnsureObjectNamespaceMatchesRequestNamespace`.
 pub fn ensure_namespace_matches(request: &ResourceRequest<'_>, object: &mut Value) -> Result<(), ApiError> {
-    let meta = metadata_of_mut(object);
+    let meta = object_meta_mut(object);
     if request.kind.descriptor.scope == Scope::Cluster {
         meta.namespace_mut().remove();
         return Ok(());
@@ -34,7 +34,7 @@ pub fn ensure_namespace_matches(request: &ResourceRequest<'_>, object: &mut Valu
 
 /// Checks that the object's name matches the URL. Upstream: `checkName`.
 pub fn check_name(request: &ResourceRequest<'_>, object: &Value) -> Result<(), ApiError> {
-    let (name, url_name) = (metadata_of(object).name(), request.info.name());
+    let (name, url_name) = (object_meta(object).name(), request.info.name());
     if name.is_empty() {
         return Err(ApiError::bad_request(format!(
             "the name of the object ({url_name} based on URL) was undeterminable: name must be provided"
@@ -50,8 +50,8 @@ pub fn check_name(request: &ResourceRequest<'_>, object: &Value) -> Result<(), A
 
 /// Generates a name for an object with `generateName` and no name, trying a few times for one that is not in the cache.
 pub fn generate_unused_name(objects: &ObjectStorage<'_>, object: &Value) -> Option<String> {
-    let prefix = metadata_of(object).generate_name();
-    if prefix.is_empty() || !metadata_of(object).name().is_empty() {
+    let prefix = object_meta(object).generate_name();
+    if prefix.is_empty() || !object_meta(object).name().is_empty() {
         return None;
     }
     let exists = |name: &String| objects.resource.get(objects.namespace(), name).is_some();
@@ -97,7 +97,7 @@ pub fn dedup_owner_references(request: &ResourceRequest<'_>, object: &mut Value,
 }
 
 pub fn uid_of(object: &Value) -> Option<&str> {
-    Some(metadata_of(object).uid()).filter(|uid| !uid.is_empty())
+    Some(object_meta(object).uid()).filter(|uid| !uid.is_empty())
 }
 
 #[cfg(test)]

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use http::HeaderMap;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
-use kuorum_kinds::value as json;
 use kuorum_schema::Schema;
 use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::fields::{
     ApplyError, FieldTracker, ResetFields, SingleVersion, VersionConverter, equal_ignoring_timestamps,
     managed_fields_of, set_managed_fields, take_managed_fields,
@@ -90,7 +90,7 @@ impl RegistryVersions<'_> {
 impl VersionConverter for RegistryVersions<'_> {
     fn convert(&self, object: &Value, api_version: &str) -> Option<(Value, Arc<Schema>)> {
         let to = self.sibling(api_version)?;
-        let from = self.sibling(json::text(object, "apiVersion"))?;
+        let from = self.sibling(PartialObjectMetadata::of(object).api_version())?;
         if to.conversion_webhook().is_some() && !Arc::ptr_eq(from, to) {
             // Without the webhook's result, the object stays in its version. After a failed call, a manager therefore
             // loses the changed fields that have the same path in both versions, and keeps the others.
@@ -155,8 +155,8 @@ pub fn record_server_write(
 
 /// Records the manager in the body of an action (a TokenRequest), which has its own kind and is not stored.
 pub fn record_action(request: &ResourceRequest<'_>, body: &mut Value, schema: &Schema, manager: &str) {
-    let text = |key: &str| json::text(body, key).to_owned();
-    let (api_version, kind) = (text("apiVersion"), text("kind"));
+    let type_meta = PartialObjectMetadata::of(body);
+    let (api_version, kind) = (type_meta.api_version().to_owned(), type_meta.kind().to_owned());
     let tracker = FieldTracker {
         schema,
         api_version: &api_version,

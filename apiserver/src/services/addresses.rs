@@ -7,12 +7,12 @@ use kuorum_cache::{Expect, Resource, Txn};
 use kuorum_kinds::builtin::core_v1::service::allocations::{cluster_ips, ip_address_object, parent_ref};
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::api::core_v1::{Service, ServiceSpec};
 use kuorum_schema::api::networking_v1::{IPAddress, ServiceCIDR};
 use kuorum_schema::{Value, json};
 
 use super::invalid;
-use crate::accessors::metadata_of_mut;
 use crate::app::App;
 use crate::clock::now;
 use crate::context::ResourceRequest;
@@ -185,7 +185,7 @@ fn encode_ip_address(
     service: &Value,
 ) -> bytes::Bytes {
     let mut object = ip_address_object(address, parent_ref(service));
-    let meta = metadata_of_mut(&mut object);
+    let meta = object_meta_mut(&mut object);
     meta.uid_mut().set(new_uid());
     meta.creation_timestamp_mut().set(now());
     managed_fields::record_server_write(request, kind, "", None, &mut object);

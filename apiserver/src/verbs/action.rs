@@ -62,7 +62,6 @@ pub fn set_condition(status: &mut Value, mut condition: Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kuorum_kinds::value as json;
     use kuorum_schema::json;
 
     #[test]
@@ -76,7 +75,8 @@ mod tests {
         set_condition(&mut status, json!({"type": "A", "status": "False"}));
         assert_ne!(status["conditions"][0]["lastTransitionTime"], time);
         set_condition(&mut status, json!({"type": "C", "status": "True"}));
-        let types: Vec<&Value> = json::items(&status, "conditions").iter().map(|c| &c["type"]).collect();
+        let types: Vec<&Value> =
+            status["conditions"].as_array().map_or(&[][..], Vec::as_slice).iter().map(|c| &c["type"]).collect();
         assert_eq!(types, ["A", "B", "C"]);
     }
 }

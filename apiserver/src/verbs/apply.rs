@@ -1,7 +1,7 @@
 //! Server-side apply. The apply configuration is parsed once and merged into the current object on each attempt.
 
 use bytes::Bytes;
-use kuorum_kinds::value as json;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::{Map, Value};
 use kuorum_schema::{cbor, yaml};
 
@@ -80,7 +80,7 @@ impl ApplyConfiguration {
     ) -> Result<Value, ApiError> {
         let field_manager = FieldManager::new(request, subresource);
         let object = self.apply(request, &field_manager, current.map(|current| &current.value), options)?;
-        let uid = json::text(&object, "metadata.uid");
+        let uid = object_meta(&object).uid();
         if current.is_none() && !uid.is_empty() {
             let descriptor = &request.kind.descriptor;
             let reason =

@@ -2,11 +2,11 @@
 
 use http::StatusCode;
 use kuorum_kinds::field::FieldError;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::core_v1::{Binding, ObjectReference, Pod};
 use kuorum_schema::{Value, json};
 
 use super::action::{self, set_condition};
-use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::admission::{Chain, Operation, Review};
 use crate::body::Payload;
 use crate::context::{ResourceRequest, Response};
@@ -22,7 +22,7 @@ use crate::write::{Write, WriteIntent};
 /// POST pods/binding.
 pub async fn bind(request: &ResourceRequest<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
     let (object, options) = action::decode_body(request, payload, ("", "v1", "Binding"), |_| ()).await?;
-    if metadata_of(&object).name() != request.info.name() {
+    if object_meta(&object).name() != request.info.name() {
         return Err(ApiError::bad_request("name in URL does not match name in Binding object"));
     }
     let review = Review::new(request, Operation::Create, options.dry_run).with_object_kind("", "v1", "Binding");
@@ -36,12 +36,12 @@ pub async fn bind_object(
     mut object: Value,
 ) -> Result<Response, ApiError> {
     ensure_namespace_matches(request, &mut object)?;
-    metadata_of_mut(&mut object).uid_mut().remove();
+    object_meta_mut(&mut object).uid_mut().remove();
     let options = WriteOptions::parse(request.query, WriteOperation::Create)?;
     fence(request.app, request.deadline).await?;
     let served = request.app.kinds.load_full();
     let pods = served.registry.resource("", "v1", "pods").ok_or_else(ApiError::no_such_path)?;
-    let name = Segment::new(metadata_of(&object).name());
+    let name = Segment::new(object_meta(&object).name());
     let (Some(name), Some(subresource)) = (name, Segment::new("binding")) else {
         return Err(ApiError::bad_request("Name parameter required."));
     };
@@ -85,7 +85,7 @@ async fn assign(
         let version = current.object.revision().to_string();
         let requested = binding.metadata();
         for (field, expected, actual) in [
-            ("UID", requested.uid(), metadata_of(&current.value).uid()),
+            ("UID", requested.uid(), object_meta(&current.value).uid()),
             ("ResourceVersion", requested.resource_version(), version.as_str()),
         ] {
             if !expected.is_empty() && expected != actual {
@@ -102,7 +102,7 @@ async fn assign(
 fn bound_pod(request: &ResourceRequest<'_>, pod: &Value, binding: &Value, node: &str) -> Result<Value, ApiError> {
     let name = request.info.name();
     let conflict = |reason: String| Err(ApiError::conflict("", "pods/binding", name, reason));
-    if metadata_of(pod).deletion_timestamp().is_some() {
+    if object_meta(pod).deletion_timestamp().is_some() {
         return conflict(format!("pod {name} is being deleted, cannot be assigned to a host"));
     }
     let before = Pod::of(pod).spec().node_name();
@@ -114,11 +114,11 @@ fn bound_pod(request: &ResourceRequest<'_>, pod: &Value, binding: &Value, node: 
     }
     let mut pod = pod.clone();
     Pod::of_mut(&mut pod).spec_mut().or_insert().node_name_mut().set(node);
-    for (key, value) in metadata_of(binding).annotations().iter() {
-        metadata_of_mut(&mut pod).annotations_mut().insert(key, value);
+    for (key, value) in object_meta(binding).annotations().iter() {
+        object_meta_mut(&mut pod).annotations_mut().insert(key, value);
     }
-    for (key, value) in metadata_of(binding).labels().iter() {
-        metadata_of_mut(&mut pod).labels_mut().insert(key, value);
+    for (key, value) in object_meta(binding).labels().iter() {
+        object_meta_mut(&mut pod).labels_mut().insert(key, value);
     }
     let status = Pod::of_mut(&mut pod).status_mut().or_insert();
     // The nominated node is obsolete once the pod is bound.

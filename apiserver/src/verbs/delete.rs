@@ -6,10 +6,10 @@ use bytes::Bytes;
 use http::StatusCode;
 use kuorum_cache::Txn;
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 
 use super::delete_options::DeleteOptions;
-use crate::accessors::metadata_of;
 use crate::admission::{Chain, Operation, Review};
 use crate::body::Payload;
 use crate::clock::unix_now;
@@ -127,7 +127,7 @@ impl DeleteAttempt<'_> {
             }
         };
         let object = (still_exists || objects.request.kind.descriptor.return_deleted_object).then_some(rendered);
-        Ok(DeleteResult { object, uid: metadata_of(&current.value).uid().to_owned(), still_exists })
+        Ok(DeleteResult { object, uid: object_meta(&current.value).uid().to_owned(), still_exists })
     }
 
     /// Writes the object with its deletion metadata. Returns its response JSON and revision.
@@ -169,7 +169,7 @@ pub fn check_preconditions(
     let descriptor = &kind.descriptor;
     let version = current.object.revision().to_string();
     for (field, expected, actual, reason) in [
-        ("UID", &options.uid, metadata_of(&current.value).uid(), "deleted and then recreated"),
+        ("UID", &options.uid, object_meta(&current.value).uid(), "deleted and then recreated"),
         ("ResourceVersion", &options.resource_version, version.as_str(), "modified"),
     ] {
         let Some(expected) = expected.as_deref().filter(|expected| *expected != actual) else { continue };

@@ -3,6 +3,7 @@
 use http::StatusCode;
 use kuorum_cache::Txn;
 use kuorum_kinds::field::FieldError;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::api::meta_v1::Condition;
 use kuorum_schema::api::policy_v1::{Eviction, PodDisruptionBudget};
@@ -14,7 +15,6 @@ use super::action::{self, set_condition};
 use super::delete::decision::{DeleteDecision, decide};
 use super::delete::{self, DeleteAttempt};
 use super::delete_options::{DeleteOptions, IGNORE_READ_ERRORS};
-use crate::accessors::metadata_of;
 use crate::admission::{Chain, Operation, Review};
 use crate::body::Payload;
 use crate::clock::{now, unix_now};
@@ -37,7 +37,7 @@ pub async fn evict(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
     let mut review =
         Review::new(request, Operation::Create, options.dry_run).with_object_kind("policy", "v1", "Eviction");
     admission.admit(&mut review, Some(&mut object), None).await?;
-    if metadata_of(&object).name() != request.info.name() {
+    if object_meta(&object).name() != request.info.name() {
         return Err(ApiError::bad_request("name in URL does not match name in Eviction object"));
     }
     let delete_options = Eviction::of(&object).delete_options();

@@ -7,12 +7,12 @@ mod token;
 
 use bytes::Bytes;
 use http::StatusCode;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::codec;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 use kuorum_schema::value::name::{METADATA, SPEC, STATUS};
 use kuorum_schema::{Value, json};
 
-use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::admission::{Chain, Operation, Review};
 use crate::clock::now;
 use crate::context::{ResourceRequest, Response};
@@ -56,7 +56,7 @@ async fn run_admission(
     dry_run: bool,
 ) -> Result<(), ApiError> {
     ensure_namespace_matches(request, object)?;
-    let name = metadata_of(object).name().to_owned();
+    let name = object_meta(object).name().to_owned();
     let mut review = Review::new(request, Operation::Create, dry_run).with_name(&name);
     admission.admit(&mut review, Some(object), None).await?;
     admission.validate(&review, Some(object), None).await
@@ -65,7 +65,7 @@ async fn run_admission(
 /// Clears the system-managed metadata of a review.
 fn reset_metadata(request: &ResourceRequest<'_>, review: &mut Value) -> Result<(), ApiError> {
     if request.kind.descriptor.group == "authorization.k8s.io" {
-        let meta = metadata_of_mut(review);
+        let meta = object_meta_mut(review);
         meta.creation_timestamp_mut().remove();
         meta.deletion_timestamp_mut().remove();
         meta.deletion_grace_period_seconds_mut().remove();
@@ -80,7 +80,7 @@ fn reset_metadata(request: &ResourceRequest<'_>, review: &mut Value) -> Result<(
         set_managed_fields(review, managed_fields);
     }
     if request.kind.descriptor.kind == "SelfSubjectReview" {
-        metadata_of_mut(review).creation_timestamp_mut().set(now());
+        object_meta_mut(review).creation_timestamp_mut().set(now());
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use kuorum_kinds::descriptor::ResourceDescriptor;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::hooks::Hooks;
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::autoscaling_v1::{Scale, ScaleSpec, ScaleStatus};
 use kuorum_schema::api::meta_v1::{LabelSelector, ObjectMeta};
 use kuorum_schema::fields::{ScaleHandler, managed_fields_of, set_managed_fields, take_managed_fields};
@@ -17,7 +18,6 @@ use kuorum_schema::value::name::{REPLICAS, SELECTOR, SPEC, STATUS};
 use kuorum_schema::{Value, Verb, codec, json};
 
 use super::patch::{self, Patch};
-use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::admission::Chain;
 use crate::body::Payload;
 use crate::context::{ResourceRequest, Response};
@@ -180,16 +180,16 @@ fn to_parent(request: &ResourceRequest<'_>, scale: &Value, current: &Value) -> R
     take_managed_fields(&mut object);
     set_managed_fields(&mut object, managed_fields);
     // A `resourceVersion` from the client is a precondition. Without one the update is unconditional.
-    let version = metadata_of(scale).resource_version();
+    let version = object_meta(scale).resource_version();
     if !version.is_empty() {
-        metadata_of_mut(&mut object).resource_version_mut().set(version);
+        object_meta_mut(&mut object).resource_version_mut().set(version);
     }
     Ok(object)
 }
 
 /// Treats the UID in a patched Scale as a precondition.
 fn check_uid(request: &ResourceRequest<'_>, scale: &Value, object: &Value) -> Result<(), ApiError> {
-    let (desired, uid) = (metadata_of(scale).uid(), metadata_of(object).uid());
+    let (desired, uid) = (object_meta(scale).uid(), object_meta(object).uid());
     if desired.is_empty() || desired == uid {
         return Ok(());
     }
@@ -214,7 +214,7 @@ fn to_scale(kind: &Kind, object: &Value) -> Value {
     ];
     let metadata: Value = fields
         .into_iter()
-        .map(|field| (field, metadata_of(object)[field].clone()))
+        .map(|field| (field, object_meta(object)[field].clone()))
         .filter(|(_, value)| value.is_set())
         .collect();
     let (desired, actual, selector) = match kind.scale_paths() {

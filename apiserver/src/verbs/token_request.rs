@@ -7,6 +7,7 @@ use kuorum_auth::authn::service_account::{
     BoundTo, EXTENDED_EXPIRATION_SECONDS, Reference, TokenSpec, WARN_AFTER_SECONDS,
 };
 use kuorum_kinds::field::{Errors, FieldError};
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::authentication_v1::{TokenRequest, TokenRequestSpec};
 use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::api::meta_v1::ObjectMeta;
@@ -15,7 +16,6 @@ use kuorum_schema::time::Timestamp;
 use kuorum_schema::{Value, json};
 
 use super::action;
-use crate::accessors::metadata_of;
 use crate::admission::{Chain, Operation, Review};
 use crate::auth::setup::audiences;
 use crate::body::Payload;
@@ -50,7 +50,7 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     }
 
     let account = get_cached(request, "serviceaccounts", request.info.namespace, name)?;
-    let uid = metadata_of(&account).uid().to_owned();
+    let uid = object_meta(&account).uid().to_owned();
     check_uid(token_request, name, &uid)?;
     let now = unix_now();
     set_audiences_and_metadata(request, token_request, &uid, now);
@@ -190,7 +190,7 @@ fn resolve_bound_object(request: &ResourceRequest<'_>, token_request: &TokenRequ
         "" => ("", ""),
         text => text.split_once('/').unwrap_or(("", text)),
     };
-    let reference = |object: &Value| Reference { name: name.to_owned(), uid: metadata_of(object).uid().to_owned() };
+    let reference = |object: &Value| Reference { name: name.to_owned(), uid: object_meta(object).uid().to_owned() };
     let namespace = request.info.namespace;
     let bound_to = match (group, kind) {
         ("", "Pod") => {
@@ -207,7 +207,7 @@ fn resolve_bound_object(request: &ResourceRequest<'_>, token_request: &TokenRequ
                 node => {
                     // The node's name is included even if the node does not exist.
                     let uid = get_cached(request, "nodes", "", node).ok();
-                    let uid = uid.map(|n| metadata_of(&n).uid().to_owned()).unwrap_or_default();
+                    let uid = uid.map(|n| object_meta(&n).uid().to_owned()).unwrap_or_default();
                     Some(Reference { name: node.to_owned(), uid })
                 }
             };

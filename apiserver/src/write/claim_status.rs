@@ -6,8 +6,8 @@ use std::collections::{BTreeSet, HashMap};
 
 use kuorum_auth::authn::service_account::{NODE_NAME, split_username};
 use kuorum_auth::authz::message::forbidden;
+use kuorum_kinds::equality;
 use kuorum_kinds::field::FieldError;
-use kuorum_kinds::value as json;
 use kuorum_schema::Value;
 use kuorum_schema::api::resource_v1::{AllocatedDeviceStatus, AllocationResult, ResourceClaim, ResourceClaimStatus};
 use kuorum_schema::api::{FromValue, Items};
@@ -24,7 +24,7 @@ pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) ->
     let mut errors = Vec::new();
     if [ResourceClaimStatus::ALLOCATION, ResourceClaimStatus::RESERVED_FOR]
         .iter()
-        .any(|field| !json::deep_equal(&status[field], &old[field]))
+        .any(|field| !equality::deep_equal(&status[field], &old[field]))
     {
         let binding = Attributes { subresource: "binding", namespace: "", name: "", ..attributes };
         if let Err(message) = authorize(request, &binding).await {
@@ -111,7 +111,7 @@ fn changed_drivers<'a>(new: &'a ResourceClaimStatus, old: &'a ResourceClaimStatu
     let mut changed: Vec<_> = new
         .devices()
         .iter()
-        .filter(|device| unmatched.remove(&id(device)).is_none_or(|before| !json::deep_equal(device, before)))
+        .filter(|device| unmatched.remove(&id(device)).is_none_or(|before| !equality::deep_equal(device, before)))
         .collect();
     changed.extend(unmatched.into_values());
     changed.into_iter().map(|device| device.driver()).collect()

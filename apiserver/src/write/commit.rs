@@ -3,8 +3,9 @@
 use http::StatusCode;
 use kuorum_cache::{Object, Txn};
 use kuorum_kinds::descriptor::Deletion;
-use kuorum_kinds::value as json;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::Namespace;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 
 use super::{Draft, WriteIntent, WriteResult};
@@ -19,16 +20,17 @@ impl<'a> Draft<'a> {
     /// Returns the old object if this update removes the last finalizer that blocks its deletion. Upstream:
     /// `ShouldDeleteDuringUpdate`.
     pub fn deleted_by_update(&self) -> Option<&'a CurrentObject> {
-        let (old, meta) = (self.old?, json::get(&self.object, "metadata"));
-        if !json::is_set(meta, "deletionTimestamp") || json::is_set(meta, "finalizers") {
+        let (old, meta) = (self.old?, object_meta(&self.object));
+        if meta.deletion_timestamp().is_none() || !meta.finalizers().is_empty() {
             return None;
         }
         let waits = match self.write.request.kind.descriptor.deletion {
-            Deletion::AfterContents => json::is_set(&self.object, "spec.finalizers"),
+            Deletion::AfterContents => !Namespace::of(&self.object).spec().finalizers().is_empty(),
             // An object in its grace period is deleted by its kubelet.
             _ => {
-                !json::is_set(&old.value, "metadata.deletionTimestamp")
-                    || json::int(&old.value, "metadata.deletionGracePeriodSeconds").is_some_and(|seconds| seconds > 0)
+                let old = object_meta(&old.value);
+                old.deletion_timestamp().is_none()
+                    || old.deletion_grace_period_seconds().is_some_and(|seconds| seconds > 0)
             }
         };
         (!waits).then_some(old)
@@ -53,7 +55,7 @@ impl<'a> Draft<'a> {
         if self.old.is_none() {
             // kube-apiserver ignores a non-numeric version, and any version in a dry run.
             if !self.write.options.dry_run
-                && json::text(&self.object, "metadata.resourceVersion").parse::<u64>().is_ok_and(|version| version != 0)
+                && object_meta(&self.object).resource_version().parse::<u64>().is_ok_and(|version| version != 0)
             {
                 return Err(ApiError::plain_500("resourceVersion should not be set on objects to be created"));
             }
@@ -146,9 +148,9 @@ impl<'a> Draft<'a> {
 
 /// Builds the 409 for a name that `existing` already has. A client that used `generateName` is told to retry.
 fn already_exists(request: &ResourceRequest<'_>, object: &Value, existing: Option<&Object>) -> ApiError {
-    let (descriptor, name) = (&request.kind.descriptor, json::text(object, "metadata.name"));
+    let (descriptor, name) = (&request.kind.descriptor, object_meta(object).name());
     let mut text = format!("{} {name:?} already exists", request.kind.qualified_resource());
-    let generates = json::is_set(object, "metadata.generateName");
+    let generates = !object_meta(object).generate_name().is_empty();
     if generates {
         text.push_str(", the server was not able to generate a unique name for the object");
     }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use kuorum_auth::authz::rbac::rule::PolicyRule;
 use kuorum_auth::authz::rbac::{GROUP, escalation};
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::rbac_v1::{ClusterRole, RoleBinding};
 
-use crate::accessors::metadata_of;
 use crate::admission::changes_only_gc_fields;
 use crate::auth::MASTERS;
 use crate::auth::authorizer::Attributes;
@@ -111,7 +111,7 @@ async fn confirm_no_escalation(
 }
 
 fn forbidden(request: &ResourceRequest<'_>, object: &Value, reason: impl std::fmt::Display) -> ApiError {
-    ApiError::forbidden(GROUP, request.kind.descriptor.plural, metadata_of(object).name(), reason)
+    ApiError::forbidden(GROUP, request.kind.descriptor.plural, object_meta(object).name(), reason)
 }
 
 #[cfg(test)]

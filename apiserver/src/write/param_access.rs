@@ -2,6 +2,7 @@
 //! references them in a policy or binding must be allowed to read them.
 
 use kuorum_kinds::field::FieldError;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_request::Attributes;
 use kuorum_schema::api::admissionregistration_v1::{
     ParamKind, ValidatingAdmissionPolicyBindingSpec, ValidatingAdmissionPolicySpec,
@@ -9,7 +10,6 @@ use kuorum_schema::api::admissionregistration_v1::{
 use kuorum_schema::value::name::{PARAM_KIND, PARAM_REF, POLICY_NAME, SPEC};
 use kuorum_schema::{Value, Verb};
 
-use crate::accessors::metadata_of;
 use crate::context::ResourceRequest;
 use crate::objects::fence;
 use crate::request::info::group_version;
@@ -49,7 +49,7 @@ pub async fn check(request: &ResourceRequest<'_>, object: &Value, old: Option<&V
     Err(ApiError::invalid(
         request.kind.descriptor.group,
         request.kind.descriptor.kind,
-        metadata_of(object).name(),
+        object_meta(object).name(),
         &[error],
     ))
 }

@@ -4,9 +4,10 @@ use std::borrow::Cow;
 
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::hooks::Context;
-use kuorum_kinds::value as json;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::Value;
 use kuorum_schema::Verb;
+use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata};
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 
 use super::{Draft, Write, WriteIntent, escalation};
@@ -36,7 +37,7 @@ impl<'a> Draft<'a> {
             set_resource_version(&mut object, 0);
         }
         Draft {
-            had_labels: json::is_set(&object, "metadata.labels"),
+            had_labels: !object_meta(&object).labels().is_empty(),
             generated_name: false,
             write,
             objects,
@@ -101,7 +102,7 @@ impl<'a> Draft<'a> {
     pub fn check_resource_version(&mut self) -> Result<(), ApiError> {
         let Some(old) = self.old else { return Ok(()) };
         let (descriptor, name, revision) = (&self.write.request.kind.descriptor, self.name(), old.object.revision());
-        let text = json::text(&self.object, "metadata.resourceVersion");
+        let text = object_meta(&self.object).resource_version();
         let requested = if text.is_empty() { 0 } else { parse_uint(text).map_err(ApiError::plain_500)? };
         if requested == 0 && !descriptor.unconditional_update {
             let error = FieldError::invalid("metadata.resourceVersion", &0.into(), "must be specified for an update");
@@ -121,9 +122,8 @@ impl<'a> Draft<'a> {
     pub fn generate_name(&mut self) {
         if self.write.intent == WriteIntent::Create
             && let Some(name) = generate_unused_name(self.objects, &self.object)
-            && let Some(meta) = json::child(&mut self.object, "metadata")
         {
-            json::set(meta, "name", name);
+            object_meta_mut(&mut self.object).name_mut().set(name);
             self.generated_name = true;
         }
     }
@@ -145,10 +145,9 @@ impl<'a> Draft<'a> {
             take_managed_fields(&mut self.object);
             return set_managed_fields(&mut self.object, managed_fields);
         }
-        if let Some(meta) = json::child(&mut self.object, "metadata") {
-            json::set(meta, "uid", new_uid());
-            json::set(meta, "creationTimestamp", time.as_str());
-        }
+        let meta = object_meta_mut(&mut self.object);
+        meta.uid_mut().set(new_uid());
+        meta.creation_timestamp_mut().set(time.as_str());
         request.kind.early_warnings(&self.object).into_iter().for_each(|warning| request.warnings.add(warning));
         request.kind.prepare_create(&mut self.object, &Context { had_labels: self.had_labels, ..context });
     }
@@ -171,7 +170,7 @@ impl<'a> Draft<'a> {
             return Ok(());
         }
         let (group, ..) = request.kind.descriptor.storage_kind();
-        Err(ApiError::invalid(group, request.kind.name_in_errors(object), json::text(object, "metadata.name"), &errors))
+        Err(ApiError::invalid(group, request.kind.name_in_errors(object), object_meta(object).name(), &errors))
     }
 
     /// A PUT or apply that creates the object also needs the `create` permission.
@@ -200,7 +199,7 @@ impl<'a> Draft<'a> {
     }
 
     pub fn name(&self) -> &str {
-        if self.old.is_some() { self.write.request.info.name() } else { json::text(&self.object, "metadata.name") }
+        if self.old.is_some() { self.write.request.info.name() } else { object_meta(&self.object).name() }
     }
 
     pub fn key(&self) -> String {
@@ -220,10 +219,15 @@ impl<'a> Draft<'a> {
     }
 
     fn drop_server_fields(&mut self) {
-        if let Some(meta) = json::existing(&mut self.object, "metadata") {
-            for key in ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"] {
-                json::remove(meta, key);
-            }
+        let Some(meta) = PartialObjectMetadata::of_mut(&mut self.object).metadata_mut().existing() else { return };
+        for name in [
+            ObjectMeta::UID,
+            ObjectMeta::CREATION_TIMESTAMP,
+            ObjectMeta::DELETION_TIMESTAMP,
+            ObjectMeta::DELETION_GRACE_PERIOD_SECONDS,
+            ObjectMeta::SELF_LINK,
+        ] {
+            meta.set_member(name, Value::Null);
         }
     }
 

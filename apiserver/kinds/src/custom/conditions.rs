@@ -11,7 +11,7 @@ use kuorum_schema::value::{Name, ToValue};
 use kuorum_schema::{Value, json};
 
 use crate::builtin::apiextensions_v1::approval::{self, Approval};
-use crate::value::equal;
+use crate::equality::equal;
 
 /// The finalizer that keeps a CRD until its custom resources are deleted.
 pub const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";

@@ -3,7 +3,6 @@
 use super::*;
 use crate::hooks::Context;
 use crate::registry::Registry;
-use crate::value::items;
 use kuorum_schema::json;
 
 /// Returns the errors' field paths, separated by spaces.
@@ -155,6 +154,9 @@ fn duplicate_owner_references_are_removed() {
         let mut object = json!({"metadata": {"ownerReferences": owners}});
         assert_eq!(dedup_owner_references(&mut object).as_deref(), removed, "{owners:?}");
         let expected: Vec<&Value> = kept.iter().map(|index| &owners[*index]).collect();
-        assert_eq!(items(&object, "metadata.ownerReferences").iter().collect::<Vec<_>>(), expected);
+        assert_eq!(
+            object["metadata"]["ownerReferences"].as_array().map_or(&[][..], Vec::as_slice).iter().collect::<Vec<_>>(),
+            expected
+        );
     }
 }

@@ -5,7 +5,6 @@ use kuorum_schema::api::core_v1::{ContainerStatus, PodSpec, PodStatus, PodTempla
 use kuorum_schema::value::Name;
 
 use crate::pod_template::{CONTAINER_LISTS, all_containers, container_list_mut};
-use crate::value::{get, get_mut};
 
 /// The fields of a feature whose gate is off.
 struct Feature {
@@ -37,15 +36,14 @@ const FEATURES: [Feature; 4] = [
 ];
 
 /// Drops disabled fields from the pod template at `path`, if any. Upstream: `DropDisabledTemplateFields`.
-pub fn drop_from_template(object: &mut Value, path: Option<&str>, old: Option<&Value>) {
+pub fn drop_from_template(object: &mut Value, path: Option<&[Name]>, old: Option<&Value>) {
     let Some(path) = path else { return };
-    let old = old.map(|old| PodTemplateSpec::of(get(old, path)));
-    if old.is_some_and(|old| old.is_shared_with(get(object, path))) {
+    let old = old.map(|old| super::at(old, path));
+    if old.is_some_and(|old| old.is_shared_with(super::at(object, path))) {
         return;
     }
-    if let Some(spec) =
-        get_mut(object, path).and_then(|template| PodTemplateSpec::of_mut(template).spec_mut().existing())
-    {
+    let template = path.iter().try_fold(object, |value, name| value.get_mut(name));
+    if let Some(spec) = template.and_then(|template| PodTemplateSpec::of_mut(template).spec_mut().existing()) {
         drop_from_spec(spec, old.map(PodTemplateSpec::spec));
     }
 }

@@ -13,7 +13,7 @@ use kuorum_encryption::ReencryptError;
 use kuorum_kinds::builtin::core_v1::service::allocations::{
     NODE_PORTS_PREFIX, cluster_ips, ip_address_object, node_port_json, node_ports, parent_ref,
 };
-use kuorum_kinds::value as json;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_proto::Record;
 use kuorum_schema::Value;
 use sha2::{Digest, Sha256};
@@ -87,10 +87,10 @@ impl Allocations {
 
 /// Builds an IPAddress whose UID and creation time derive from its Service, so that every import agrees on them.
 fn ip_address(address: IpAddr, service: &Value) -> Value {
-    let digest = Sha256::digest(format!("{}/{address}", json::text(service, "metadata.uid")));
+    let digest = Sha256::digest(format!("{}/{address}", object_meta(service).uid()));
     let uid = uuid::Builder::from_custom_bytes(std::array::from_fn(|index| digest[index])).into_uuid();
     let mut object = ip_address_object(address, parent_ref(service));
     object["metadata"]["uid"] = uid.to_string().into();
-    object["metadata"]["creationTimestamp"] = json::get(service, "metadata.creationTimestamp").clone();
+    object_meta_mut(&mut object).creation_timestamp_mut().copy_from(object_meta(service));
     object
 }

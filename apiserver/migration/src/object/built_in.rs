@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::untyped::set;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
-use kuorum_kinds::value::set;
 use kuorum_schema::Schema;
 
 use super::document::Document;

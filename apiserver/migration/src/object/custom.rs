@@ -6,9 +6,9 @@
 
 use std::sync::{Arc, LazyLock};
 
+use crate::untyped::{existing, set, set_default_int, text};
 use kuorum_kinds::custom::build_kinds;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value::{existing, set, set_default_int, text};
 use kuorum_schema::{Schema, codec, custom};
 use kuorum_schema::{Value, json};
 

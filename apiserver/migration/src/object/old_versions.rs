@@ -16,8 +16,8 @@ mod workloads;
 
 use std::sync::{Arc, LazyLock};
 
+use crate::untyped::{child, remove, set};
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value::{child, remove, set};
 use kuorum_schema::Value;
 use kuorum_schema::{Catalog, Schema, catalog};
 

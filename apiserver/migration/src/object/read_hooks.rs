@@ -1,10 +1,10 @@
 //! What kube-apiserver changes on a read besides defaulting. Front-ends make these changes when they write.
 
+use crate::untyped::{existing, int, is_set, items, set, text};
 use kuorum_kinds::builtin::core_v1::persistent_volume_claim::normalize_data_sources;
 use kuorum_kinds::builtin::core_v1::service::drop_unused_traffic_policy;
 use kuorum_kinds::builtin::core_v1::service::ip_families::normalize_cluster_ips;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::value::{existing, int, is_set, items, set, text};
 use kuorum_schema::Value;
 
 #[derive(Clone, Copy)]

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::admissionregistration_v1::{MatchResources, MutatingWebhook, NamedRuleWithOperations};
 use kuorum_schema::selector::Selector;
 use kuorum_schema::{Value, json};
 
-use crate::accessors::metadata_of;
 use crate::admission::{Operation, Review};
 use crate::objects::{LabelView, fence};
 use crate::status::ApiError;
@@ -107,7 +107,7 @@ impl MatchCriteria {
         }
         if review.kind.descriptor.is_namespace {
             let namespace_object = object.filter(|_| review.subresource.is_empty()).or(old).unwrap_or(&Value::Null);
-            return Ok(namespaces.matches(metadata_of(namespace_object).labels().raw()));
+            return Ok(namespaces.matches(object_meta(namespace_object).labels().raw()));
         }
         Ok(get_namespace(review).await?.is_none_or(|namespace| namespaces.matches(&LabelView(namespace.labels()))))
     }
@@ -120,7 +120,7 @@ pub fn object_labels<'a>(
     old: Option<&'a Value>,
 ) -> [Option<&'a Value>; 2] {
     [object, old]
-        .map(|object| Some(metadata_of(object.filter(|_| review.operation != Operation::Connect)?).labels().raw()))
+        .map(|object| Some(object_meta(object.filter(|_| review.operation != Operation::Connect)?).labels().raw()))
 }
 
 /// Parses a label selector. An absent selector matches everything.

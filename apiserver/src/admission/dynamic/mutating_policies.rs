@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use http::StatusCode;
 use kuorum_cache::Resource;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{MutatingAdmissionPolicySpec, Mutation};
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
@@ -14,7 +15,6 @@ use super::configuration::Matched;
 use super::expressions::Expression;
 use super::policy::{BoundPolicy, Denial, EvaluationPlan, Invocation, Policies};
 use super::versioned::{VersionedRequest, VersionedRequests};
-use crate::accessors::metadata_of;
 use crate::admission::{AdmissionFuture, Plugin, Review};
 use crate::app::App;
 use crate::status::ApiError;
@@ -75,7 +75,7 @@ async fn mutate(
     review.policies.begin_pass(Some(object));
     let mut pass = MutationPass { object, old, versions: VersionedRequests::default(), denials, patched: false };
     for invocation in &invocations {
-        let id = format!("{}/{}", invocation.binding.name, metadata_of(&invocation.params).name());
+        let id = format!("{}/{}", invocation.binding.name, object_meta(&invocation.params).name());
         if review.is_reinvocation() && !review.policies.should_reinvoke(&id)
             || !pass.matches(review, invocation).await?
         {

@@ -8,6 +8,7 @@ use kuorum_cache::Resource;
 use kuorum_cel::Program;
 use kuorum_kinds::descriptor::Backend;
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{
     ParamKind, ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding, Variable,
@@ -20,7 +21,6 @@ use super::expressions::{Expression, Inputs};
 use super::matching::{MatchCriteria, get_namespace, object_labels};
 use super::params::{ParamRef, param_kind};
 use super::versioned::VersionedRequest;
-use crate::accessors::metadata_of;
 use crate::admission::Review;
 use crate::app::App;
 
@@ -124,7 +124,7 @@ impl<R: for<'a> From<&'a Value>> Policy<R> {
         let variable =
             |variable: &Variable| Some((variable.name().to_owned(), Program::parse(variable.expression()).ok()?));
         Arc::new(Policy {
-            name: metadata_of(policy).name().to_owned(),
+            name: object_meta(policy).name().to_owned(),
             criteria: MatchCriteria::from_policy(spec.match_constraints()),
             conditions: Expression::compile_match_conditions(spec.match_conditions()),
             variables: spec.variables().iter().filter_map(variable).collect(),
@@ -140,7 +140,7 @@ impl Binding {
     fn compile(binding: &Value) -> Arc<Self> {
         let spec = ValidatingAdmissionPolicyBinding::of(binding).spec();
         Arc::new(Binding {
-            name: metadata_of(binding).name().to_owned(),
+            name: object_meta(binding).name().to_owned(),
             policy: spec.policy_name().to_owned(),
             criteria: MatchCriteria::from_policy(spec.match_resources()),
             params: spec.param_ref().present().map(ParamRef::parse),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_outbound::HostCredentials;
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration};
@@ -19,7 +20,6 @@ use super::expressions::{Expression, Inputs};
 use super::matching::MatchCriteria;
 use super::response::WebhookResponse;
 use super::versioned::{VersionedRequest, VersionedRequests};
-use crate::accessors::metadata_of;
 use crate::admission::latency::Phase;
 use crate::admission::{Review, settings};
 use crate::backends::webhook::{Webhook, WebhookCallError, review_version};
@@ -74,7 +74,7 @@ impl Webhooks {
         // A validating webhook has the same fields, except for the reinvocation policy.
         let hook = |hook: &MutatingWebhook| Hook {
             phase: self.phase,
-            configuration: metadata_of(configuration).name().to_owned(),
+            configuration: object_meta(configuration).name().to_owned(),
             name: hook.name().to_owned(),
             criteria: MatchCriteria::from_webhook(hook),
             conditions: Expression::compile_match_conditions(hook.match_conditions()),

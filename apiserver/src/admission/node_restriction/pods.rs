@@ -1,12 +1,12 @@
 //! The pod operations allowed to a node: creating mirror pods, and deleting, evicting and updating the status of its
 //! own pods.
 
-use kuorum_kinds::value as json;
+use kuorum_kinds::equality;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::api::meta_v1::OwnerReference;
 
-use crate::accessors::metadata_of;
 use crate::admission::lister::{Lister, PartialObject};
 use crate::admission::{Operation, Review, references};
 use crate::status::ApiError;
@@ -83,7 +83,7 @@ pub fn admit_pod_status(operation: Operation, node: &str, new: &Pod, old: Option
     match protected_fields(new)
         .into_iter()
         .zip(protected_fields(old))
-        .find(|((new, _), (old, _))| !json::equal(new, old))
+        .find(|((new, _), (old, _))| !equality::equal(new, old))
     {
         None => Ok(()),
         Some(((_, description), _)) => Err(format!("node {node:?} cannot update {description}")),
@@ -106,7 +106,7 @@ pub fn admit_eviction(review: &Review<'_>, node: &str, eviction: &Value) -> Resu
         return Err(review.forbidden(format!("unexpected operation {}", review.operation)));
     }
     let name = match review.name {
-        "" => metadata_of(eviction).name(),
+        "" => object_meta(eviction).name(),
         name => name,
     };
     if name.is_empty() {

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use kuorum_cache::Resource;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::api::meta_v1::OwnerReference;
 use kuorum_schema::api::resource_v1::DeviceClass;
 
-use crate::accessors::metadata_of;
 use crate::admission::resource_list::ResourceList;
 use crate::app::App;
 use crate::objects::store_error;
@@ -72,20 +72,20 @@ impl Devices {
     /// named in its status or, until that is set, its oldest. Upstream: `getVerifiedPodUsage`.
     pub fn accounting_pod(&self, claim: &Value) -> Option<Value> {
         let ((pods, claims), owner) = (self.pods_and_claims.as_ref()?, owning_pod(claim)?);
-        let (namespace, uid) = (metadata_of(claim).namespace(), owner.uid());
+        let (namespace, uid) = (object_meta(claim).namespace(), owner.uid());
         let pod = pods.get(namespace, owner.name())?.value();
         let is_pods_claim = match Pod::of(&pod).status().extended_resource_claim_status().resource_claim_name() {
             "" => !has_older_sibling(claims, claim, uid),
-            name => name == metadata_of(claim).name(),
+            name => name == object_meta(claim).name(),
         };
-        (is_pods_claim && metadata_of(&pod).uid() == uid).then_some(pod)
+        (is_pods_claim && object_meta(&pod).uid() == uid).then_some(pod)
     }
 }
 
 /// Returns the owner reference of a claim that was created for a pod's extended resources.
 fn owning_pod(claim: &Value) -> Option<&OwnerReference> {
-    let controller = metadata_of(claim).owner_references().iter().find(|owner| owner.controller() == Some(true))?;
-    let is_for_pod = metadata_of(claim).annotations().get(FOR_POD_ANNOTATION) == Some("true");
+    let controller = object_meta(claim).owner_references().iter().find(|owner| owner.controller() == Some(true))?;
+    let is_for_pod = object_meta(claim).annotations().get(FOR_POD_ANNOTATION) == Some("true");
     (is_for_pod && controller.api_version() == "v1" && controller.kind() == "Pod").then_some(controller)
 }
 
@@ -93,8 +93,8 @@ fn owning_pod(claim: &Value) -> Option<&OwnerReference> {
 /// name, which also exempts a claim created in the same second with a lower name. This uses the create revision
 /// instead.
 fn has_older_sibling(claims: &Resource, claim: &Value, pod_uid: &str) -> bool {
-    let namespace = metadata_of(claim).namespace();
-    let created = claims.get(namespace, metadata_of(claim).name()).map_or(u64::MAX, |stored| stored.create_revision());
+    let namespace = object_meta(claim).namespace();
+    let created = claims.get(namespace, object_meta(claim).name()).map_or(u64::MAX, |stored| stored.create_revision());
     let (mentions_pod, mut cursor) = (memchr::memmem::Finder::new(pod_uid), claims.snapshot().cursor(namespace, ""));
     while let Some(other) = cursor.next_object() {
         if other.create_revision() < created

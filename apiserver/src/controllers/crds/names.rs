@@ -169,7 +169,6 @@ fn group_of(name: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use kuorum_cache::{Resource, ResourceSpec, Store, Txn, value};
-    use kuorum_kinds::value::text;
     use tokio::time::{Duration, Instant};
 
     use super::*;
@@ -212,7 +211,7 @@ mod tests {
             names
                 .accepted_in_group("a.example.com")
                 .iter()
-                .any(|other| text(other, "status.acceptedNames.kind") == "Same")
+                .any(|other| other["status"]["acceptedNames"]["kind"].as_str().unwrap_or_default() == "Same")
         );
     }
 }

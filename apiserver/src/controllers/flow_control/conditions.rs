@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::flowcontrol_v1::FlowSchema;
 use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
 use super::{GROUP, SCHEMAS, VERSION, path};
-use crate::accessors::metadata_of;
 use crate::loopback::{Client, LoopbackError};
 
 /// The field manager that kube-apiserver uses, so that `managedFields` match.
@@ -49,7 +49,7 @@ impl ConditionWriter {
         for schema in schemas {
             let level = FlowSchema::of(schema).spec().priority_level_configuration().name();
             let Some(condition) = desired_condition(schema, level, level_exists(level), &timestamp) else { continue };
-            let name = metadata_of(schema).name().to_owned();
+            let name = object_meta(schema).name().to_owned();
             let (since, count) = self.written.entry(name.clone()).or_insert((now, 0));
             if *count >= WRITES_MAX {
                 let at = *since + PERIOD;

@@ -7,14 +7,14 @@
 use futures_util::future::join_all;
 use kuorum_fairness::bootstrap::{AUTO_UPDATE, BootstrapObject};
 use kuorum_fairness::spec::EXEMPT;
-use kuorum_kinds::value::equal;
+use kuorum_kinds::equality::equal;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::Value;
 use kuorum_schema::api::flowcontrol_v1::{PriorityLevelConfiguration, PriorityLevelConfigurationSpec};
 use kuorum_schema::value::ToValue;
 use kuorum_schema::value::name::SPEC;
 
 use super::path;
-use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::loopback::{Client, LoopbackError};
 
 /// The field manager that kube-apiserver uses, so that `managedFields` match.
@@ -47,7 +47,7 @@ enum Action {
 }
 
 fn actions(desired: &[BootstrapObject], current: &[Value]) -> Vec<Action> {
-    let name = |object: &Value| metadata_of(object).name().to_owned();
+    let name = |object: &Value| object_meta(object).name().to_owned();
     let mut actions = Vec::new();
     for bootstrap_object in desired {
         match current.iter().find(|object| name(object) == bootstrap_object.name) {
@@ -68,7 +68,7 @@ fn actions(desired: &[BootstrapObject], current: &[Value]) -> Vec<Action> {
 
 /// Parses the auto-update annotation. Returns `None` if it is absent or not a boolean.
 fn auto_update_annotation(object: &Value) -> Option<bool> {
-    match metadata_of(object).annotations().get(AUTO_UPDATE)? {
+    match object_meta(object).annotations().get(AUTO_UPDATE)? {
         "true" | "True" | "TRUE" | "t" | "T" | "1" => Some(true),
         "false" | "False" | "FALSE" | "f" | "F" | "0" => Some(false),
         _ => None,
@@ -78,14 +78,14 @@ fn auto_update_annotation(object: &Value) -> Option<bool> {
 /// Returns the updated object, or `None` if it is up to date.
 fn reconciled(bootstrap_object: &BootstrapObject, object: &Value) -> Option<Value> {
     let annotated = auto_update_annotation(object);
-    let untouched = metadata_of(object).generation() == 1;
+    let untouched = object_meta(object).generation() == 1;
     let managed = bootstrap_object.mandatory || annotated.unwrap_or(untouched);
     let spec_differs = managed && !same_spec(bootstrap_object, object);
     if annotated == Some(managed) && !spec_differs {
         return None;
     }
     let mut object = object.clone();
-    metadata_of_mut(&mut object).annotations_mut().insert(AUTO_UPDATE, managed.to_string());
+    object_meta_mut(&mut object).annotations_mut().insert(AUTO_UPDATE, managed.to_string());
     if spec_differs {
         object[SPEC] = bootstrap_object.object[SPEC].clone();
     }

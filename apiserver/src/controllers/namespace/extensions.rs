@@ -3,13 +3,13 @@
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::apidiscovery_v2::APIResourceDiscovery;
 use kuorum_schema::value::name::ITEMS;
 
 use super::SERVICE_ACCOUNT;
 use super::remaining::RemainingContent;
-use crate::accessors::metadata_of;
 use crate::app::App;
 use crate::app::extensions::Extension;
 use crate::backends::extension::{CallError, ExtensionEndpoint, JSON, resolve};
@@ -65,7 +65,7 @@ async fn delete_all(
         async |path: &str| send(&server, Method::DELETE, &format!("{path}?propagationPolicy=Background")).await;
     if !has_verb(resource, "deletecollection") || delete(&collection).await?.is_none() {
         for object in first_page(&server, &collection).await? {
-            delete(&format!("{collection}/{}", escape_segment(metadata_of(&object).name()))).await?;
+            delete(&format!("{collection}/{}", escape_segment(object_meta(&object).name()))).await?;
         }
     }
     first_page(&server, &collection).await

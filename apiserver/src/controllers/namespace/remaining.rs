@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::core_v1::{Namespace, NamespaceCondition};
 use kuorum_schema::{Value, json};
 
-use crate::accessors::metadata_of;
 use crate::clock::now;
 
 #[derive(Default)]
@@ -29,7 +29,7 @@ impl RemainingContent {
         let mut count = 0;
         for object in objects {
             count += 1;
-            for finalizer in metadata_of(&object).finalizers().iter() {
+            for finalizer in object_meta(&object).finalizers().iter() {
                 *self.finalizers.entry(finalizer.to_owned()).or_default() += 1;
             }
         }

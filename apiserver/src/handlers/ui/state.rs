@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kuorum_cache::{MemberState, Object};
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::coordination_v1::Lease;
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::{Value, json};
 use serde::Serialize;
 
-use crate::accessors::metadata_of;
 use crate::app::{ADDRESS_ANNOTATION, App, IDENTITY_LABEL, READINESS_ANNOTATION};
 use crate::clock::unix_now;
 use crate::documents::VERSION;
@@ -122,7 +122,7 @@ fn front_ends(app: &App, members: &[MemberState]) -> Result<Value, ApiError> {
     let snapshot = leases.snapshot();
     let entries = snapshot.iter().filter(|lease| is_identity(lease)).filter_map(|lease| {
         let object = lease.value();
-        let annotation = |key: &str| metadata_of(&object).annotations().get(key);
+        let annotation = |key: &str| object_meta(&object).annotations().get(key);
         let renewed = Timestamp::parse(Lease::of(&object).spec().renew_time().unwrap_or_default()).ok()?;
         let silent_seconds = (unix_now() - renewed.seconds).max(0);
         Some(json!({

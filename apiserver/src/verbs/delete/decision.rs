@@ -4,11 +4,11 @@
 use kuorum_kinds::custom::conditions;
 use kuorum_kinds::descriptor::{DefaultDelete, Deletion};
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Namespace, Pod};
 use kuorum_schema::time::Timestamp;
 
-use crate::accessors::{metadata_of, metadata_of_mut};
 use crate::verbs::delete_options::{DeleteOptions, PropagationPolicy};
 
 /// The effect of a delete.
@@ -26,7 +26,7 @@ impl DeleteDecision {
     /// Returns the grace period in seconds, for kinds that support graceful deletion.
     pub fn grace_period(&self, kind: &Kind) -> Option<i64> {
         let (DeleteDecision::Mark(marked) | DeleteDecision::Remove(Some(marked))) = self else { return None };
-        metadata_of(marked).deletion_grace_period_seconds().filter(|_| kind.descriptor.deletion == Deletion::Graceful)
+        object_meta(marked).deletion_grace_period_seconds().filter(|_| kind.descriptor.deletion == Deletion::Graceful)
     }
 }
 
@@ -39,7 +39,7 @@ pub fn decide(kind: &Kind, object: &Value, options: &DeleteOptions, now: i64) ->
     {
         return decision;
     }
-    if descriptor.deletion == Deletion::AfterInstances && metadata_of(object).deletion_timestamp().is_none() {
+    if descriptor.deletion == Deletion::AfterInstances && object_meta(object).deletion_timestamp().is_none() {
         // A CRD gets the cleanup finalizer, so that its custom resources are deleted first.
         let mut marked = object.clone();
         conditions::mark_deleted(&mut marked, &timestamp(now));
@@ -67,12 +67,12 @@ pub fn decide(kind: &Kind, object: &Value, options: &DeleteOptions, now: i64) ->
 
 /// A namespace is first marked as terminating, and is only removed once `spec.finalizers` is empty.
 fn decide_namespace(object: &Value, options: &DeleteOptions, now: i64) -> Option<DeleteDecision> {
-    if metadata_of(object).deletion_timestamp().is_some() {
+    if object_meta(object).deletion_timestamp().is_some() {
         let has_finalizers = !Namespace::of(object).spec().finalizers().is_empty();
         return has_finalizers.then_some(DeleteDecision::Pending);
     }
     let mut marked = object.clone();
-    metadata_of_mut(&mut marked).deletion_timestamp_mut().set(timestamp(now));
+    object_meta_mut(&mut marked).deletion_timestamp_mut().set(timestamp(now));
     let legacy_policy = options
         .orphan_dependents
         .map(|orphan| if orphan { PropagationPolicy::Orphan } else { PropagationPolicy::Foreground });
@@ -98,7 +98,7 @@ fn apply_grace_period(kind: &Kind, object: &mut Value, options: &DeleteOptions, 
         return Grace::None;
     }
     let requested = options.grace_period_seconds.map(at_least_one_if_negative);
-    let meta = metadata_of(object);
+    let meta = object_meta(object);
     if meta.deletion_timestamp().is_some() {
         let remaining = meta.deletion_grace_period_seconds().map_or(0, at_least_one_if_negative);
         if remaining == 0 {
@@ -136,7 +136,7 @@ fn at_least_one_if_negative(seconds: i64) -> i64 {
 
 /// Marks an object of a kind without graceful deletion. Upstream: `markAsDeleting`.
 fn mark_deleting(object: &mut Value, now: i64) {
-    let deleted = Timestamp::parse(metadata_of(object).deletion_timestamp().unwrap_or_default()).ok();
+    let deleted = Timestamp::parse(object_meta(object).deletion_timestamp().unwrap_or_default()).ok();
     let first = deleted.is_none();
     let deletion_time = deleted.map_or(now, |t| t.seconds.min(now));
     set_deletion(object, deletion_time, 0, first);
@@ -144,7 +144,7 @@ fn mark_deleting(object: &mut Value, now: i64) {
 
 /// Sets the deletion timestamp and grace period. The first time, also increments a non-zero generation.
 fn set_deletion(object: &mut Value, deletion_time: i64, grace_seconds: i64, first: bool) {
-    let meta = metadata_of_mut(object);
+    let meta = object_meta_mut(object);
     meta.deletion_timestamp_mut().set(timestamp(deletion_time));
     meta.deletion_grace_period_seconds_mut().set(grace_seconds);
     let generation = meta.generation();
@@ -158,7 +158,7 @@ fn timestamp(seconds: i64) -> String {
 }
 
 fn set_finalizers(object: &mut Value, finalizers: Vec<Value>) {
-    let meta = metadata_of_mut(object);
+    let meta = object_meta_mut(object);
     if finalizers.is_empty() {
         meta.finalizers_mut().remove();
     } else {
@@ -172,7 +172,7 @@ const FOREGROUND: &str = "foregroundDeletion";
 /// Returns the object's finalizers, adjusted for the propagation policy. Upstream:
 /// `deletionFinalizersForGarbageCollection`.
 fn gc_finalizers(default: DefaultDelete, object: &Value, options: &DeleteOptions) -> Vec<Value> {
-    let existing = metadata_of(object).finalizers();
+    let existing = object_meta(object).finalizers();
     let policy = if default == DefaultDelete::Unsupported {
         PropagationPolicy::Background
     } else if let Some(orphan) = options.orphan_dependents {
@@ -192,7 +192,7 @@ fn gc_finalizers(default: DefaultDelete, object: &Value, options: &DeleteOptions
 
 /// Returns the object's finalizers, with the garbage collector's replaced by the one for `policy`.
 fn with_gc_finalizer(object: &Value, policy: PropagationPolicy) -> Vec<Value> {
-    let existing = metadata_of(object).finalizers();
+    let existing = object_meta(object).finalizers();
     let desired = match policy {
         PropagationPolicy::Orphan => Some(ORPHAN),
         PropagationPolicy::Foreground => Some(FOREGROUND),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use kuorum_auth::authz::{Operator, Requirement};
 use kuorum_kinds::builtin::authorization_v1::review;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_request::selector::{parse_field_selector, parse_label_selector};
 use kuorum_schema::api::Items;
 use kuorum_schema::api::authorization_v1::{
@@ -16,7 +17,6 @@ use kuorum_schema::selector::{self, label};
 use kuorum_schema::value::Name;
 use kuorum_schema::{Value, json};
 
-use crate::accessors::metadata_of;
 use crate::auth::User;
 use crate::auth::authorizer::{Attributes, Decision, Selector};
 use crate::context::ResourceRequest;
@@ -50,7 +50,7 @@ fn format_metadata(request: &ResourceRequest<'_>, review: &Value) -> String {
         metadata: &'a serde_json::value::RawValue,
     }
     let mut out = Vec::new();
-    codec::encode(&json!({"metadata": metadata_of(review)}), &request.kind.schema, &mut out);
+    codec::encode(&json!({"metadata": object_meta(review)}), &request.kind.schema, &mut out);
     serde_json::from_slice::<MetadataOnly<'_>>(&out).map(|part| part.metadata.get().to_owned()).unwrap_or_default()
 }
 

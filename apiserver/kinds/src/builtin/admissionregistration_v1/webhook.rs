@@ -8,13 +8,13 @@ use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebh
 use kuorum_schema::{Value, json};
 
 use super::{rules, webhook_client};
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 use crate::validators::optional_one_of;
-use crate::value::equal;
 
 pub const VALIDATING: Hooks = Hooks {
     default: Some(default_validating),

@@ -18,12 +18,12 @@ use super::ca_bundle;
 use super::cel_validation;
 use super::schema_validation::{self, CelRules};
 use crate::builtin::admissionregistration_v1::webhook_client;
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::internal;
 use crate::path::Path;
 use crate::validators::{invalid_joined, required_one_of, validate_immutable};
-use crate::value::equal;
 
 const WARNING_MAX: usize = 256;
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];

@@ -4,12 +4,12 @@ use kuorum_schema::Value;
 use kuorum_schema::api::apps_v1::{DaemonSet, DaemonSetSpec, DaemonSetStatus, DaemonSetUpdateStrategy};
 
 use super::workload::{self, SPEC_PATH};
+use crate::equality::deep_equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::pod_template::defaults;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
 use crate::validators::{int_or_percent_value, non_negative, validate_int_or_percent, validate_max_100_percent};
-use crate::value::deep_equal;
 
 /// Annotation that counts template changes. It carries the `templateGeneration` field of extensions/v1beta1.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
@@ -22,7 +22,7 @@ pub const HOOKS: Hooks = Hooks {
     validate_update: Some(validate_update),
     fill_zero_values: Some(|set| set_template_generation(DaemonSet::of_mut(set), 0)),
     table: Some(TABLE),
-    pod_template: Some("spec.template"),
+    pod_template: Some(crate::pod_template::IN_SPEC),
     template_revision: |set| template_generation(DaemonSet::of(set)),
     ..Hooks::NONE
 };

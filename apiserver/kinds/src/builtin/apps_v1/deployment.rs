@@ -4,12 +4,12 @@ use kuorum_schema::Value;
 use kuorum_schema::api::apps_v1::{Deployment, DeploymentSpec, DeploymentStatus, DeploymentStrategy};
 
 use super::workload::{self, SPEC_PATH};
+use crate::equality::{deep_equal, equal};
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::pod_template::defaults;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
 use crate::validators::{int_or_percent_value, non_negative, validate_int_or_percent, validate_max_100_percent};
-use crate::value::{deep_equal, equal};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -24,7 +24,7 @@ pub const HOOKS: Hooks = Hooks {
     validate_update: Some(validate_update),
     fill_zero_values: Some(workload::zero_replicas),
     table: Some(TABLE),
-    pod_template: Some("spec.template"),
+    pod_template: Some(crate::pod_template::IN_SPEC),
     name_used_in: Some("Pod names and hostnames"),
     ..Hooks::NONE
 };

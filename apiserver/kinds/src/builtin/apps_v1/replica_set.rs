@@ -17,7 +17,7 @@ pub const HOOKS: Hooks = Hooks {
     validate_update: Some(validate_update),
     fill_zero_values: Some(workload::zero_replicas),
     table: Some(TABLE),
-    pod_template: Some("spec.template"),
+    pod_template: Some(crate::pod_template::IN_SPEC),
     name_used_in: Some("Pod names and hostnames"),
     ..Hooks::NONE
 };

@@ -12,12 +12,12 @@ use kuorum_schema::{Value, json};
 
 use super::workload::{self, SPEC_PATH};
 use crate::builtin::core_v1::persistent_volume_claim;
+use crate::equality::deep_equal;
 use crate::field::{Errors, FieldError, name_is_dns_label};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::pod_template::{defaults, validate};
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
 use crate::validators::non_negative;
-use crate::value::deep_equal;
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -29,7 +29,7 @@ pub const HOOKS: Hooks = Hooks {
     fill_zero_values: Some(workload::zero_replicas),
     table: Some(TABLE),
     validate_name: name_is_dns_label,
-    pod_template: Some("spec.template"),
+    pod_template: Some(crate::pod_template::IN_SPEC),
     ..Hooks::NONE
 };
 

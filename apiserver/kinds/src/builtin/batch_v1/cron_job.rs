@@ -2,6 +2,7 @@
 
 use kuorum_schema::Value;
 use kuorum_schema::api::batch_v1::{CronJob, CronJobSpec, JobTemplateSpec};
+use kuorum_schema::value::name;
 
 use super::{job, schedule, validate};
 use crate::field::{Errors, FieldError};
@@ -20,7 +21,7 @@ pub const HOOKS: Hooks = Hooks {
         _ => validate_cron(CronJob::of(new), Some(CronJob::of(old))),
     }),
     table: Some(TABLE),
-    pod_template: Some("spec.jobTemplate.spec.template"),
+    pod_template: Some(&[name::SPEC, name::JOB_TEMPLATE, name::SPEC, name::TEMPLATE]),
     name_used_in: Some("Pod names and hostnames"),
     warnings: Some(warnings),
     ..Hooks::NONE

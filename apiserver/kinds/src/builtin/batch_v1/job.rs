@@ -25,7 +25,7 @@ pub const HOOKS: Hooks = Hooks {
     validate_update: Some(validate_update),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate, Pass::MetadataUpdate],
-    pod_template: Some("spec.template"),
+    pod_template: Some(crate::pod_template::IN_SPEC),
     name_used_in: Some("Pod names and hostnames"),
     warnings: Some(warnings),
     ..Hooks::NONE

@@ -9,10 +9,10 @@ use kuorum_schema::api::batch_v1::{Job, JobStatus};
 use kuorum_schema::value::Name;
 
 use super::indexes;
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::validators::non_negative;
-use crate::value::equal;
 
 const PATH: Path = Path::new("status");
 

@@ -7,10 +7,10 @@ use kuorum_schema::api::core_v1::{PodSpec, PodTemplateSpec};
 use kuorum_schema::value::{Name, ToValue};
 
 use super::job_status::is_condition_true;
+use crate::equality::deep_equal;
 use crate::field::{Errors, FieldError};
 use crate::pod_template::{container_list, container_list_mut};
 use crate::validators::validate_immutable;
-use crate::value::deep_equal;
 
 /// Rejects changes to immutable fields. Upstream: `ValidateJobSpecUpdate`.
 pub fn validate(new: &Job, old: &Job, errors: &mut Errors) {

@@ -6,11 +6,11 @@ use kuorum_schema::api::events_v1;
 use kuorum_schema::value::Name;
 
 use crate::descriptor::SelectableField;
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Column, Doc, Hooks, TablePrinter};
 use crate::internal;
 use crate::table::{self, NAME};
-use crate::value::equal;
 
 pub const HOOKS: Hooks = Hooks {
     validate_create: Some(|event, _| validate(Event::of(event), "reportingComponent")),

@@ -182,7 +182,6 @@ fn validate_bounds(limit: &LimitRangeItem, lists: &[Name], name: &str, path: &Pa
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::value::text;
     use kuorum_schema::json;
 
     #[test]
@@ -206,7 +205,7 @@ mod tests {
         for (given, name) in [(json!({"uid": "u"}), "u"), (json!({"uid": "u", "name": "n"}), "n")] {
             let mut range = json!({"metadata": given});
             name_if_unnamed(LimitRange::of_mut(&mut range));
-            assert_eq!(text(&range, "metadata.name"), name);
+            assert_eq!(range["metadata"]["name"].as_str().unwrap_or_default(), name);
         }
     }
 }

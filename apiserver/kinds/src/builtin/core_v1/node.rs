@@ -315,7 +315,6 @@ fn validate_pod_cidrs(node: &Node, errors: &mut Errors) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::value::{get, text};
     use kuorum_schema::json;
 
     #[test]
@@ -328,7 +327,11 @@ mod tests {
         ] {
             let mut node = json!({"spec": spec});
             default(&mut node);
-            assert_eq!((text(&node, "spec.podCIDR"), get(&node, "spec.podCIDRs")), (single, &all), "{spec}");
+            assert_eq!(
+                (node["spec"]["podCIDR"].as_str().unwrap_or_default(), &node["spec"]["podCIDRs"]),
+                (single, &all),
+                "{spec}"
+            );
         }
     }
 

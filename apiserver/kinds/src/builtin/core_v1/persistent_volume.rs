@@ -135,7 +135,6 @@ fn warnings(new: &Value, _: Option<&Value>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::value::text;
 
     #[test]
     fn phase_change_updates_the_transition_time() {
@@ -149,7 +148,7 @@ mod tests {
         ] {
             let mut new = json!({"status": status});
             prepare_update(&mut new, &old, &context);
-            assert_eq!(text(&new, "status.lastPhaseTransitionTime"), time, "{status}");
+            assert_eq!(new["status"]["lastPhaseTransitionTime"].as_str().unwrap_or_default(), time, "{status}");
         }
     }
 }

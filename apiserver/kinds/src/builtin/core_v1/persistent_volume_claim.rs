@@ -159,7 +159,6 @@ pub fn spec_warnings(spec: &Value, path: &Path, warnings: &mut Vec<String>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::value::is_set;
 
     #[test]
     fn an_unsupported_data_source_is_dropped_only_for_legacy_clients() {
@@ -176,7 +175,7 @@ mod tests {
                 PersistentVolumeClaimSpec::of_mut(&mut spec),
                 PersistentVolumeClaimSpec::of(&old_spec),
             );
-            assert_eq!(is_set(&spec, "dataSource"), is_kept, "{spec} {old_spec}");
+            assert_eq!(spec["dataSource"].is_set(), is_kept, "{spec} {old_spec}");
         }
     }
 }

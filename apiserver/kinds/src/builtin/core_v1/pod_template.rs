@@ -3,12 +3,12 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::PodTemplate;
 
+use crate::equality::equal;
 use crate::field::Errors;
 use crate::hooks::{Column, Hooks, TablePrinter};
 use crate::path::Path;
 use crate::pod_template::{defaults, validate::validate_template};
 use crate::table::{self, CONTAINERS, IMAGES, NAME};
-use crate::value::equal;
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -16,7 +16,7 @@ pub const HOOKS: Hooks = Hooks {
     validate_create: Some(|object, _| validate(object)),
     validate_update: Some(|new, _, _| validate(new)),
     table: Some(TABLE),
-    pod_template: Some("template"),
+    pod_template: Some(&[PodTemplate::TEMPLATE]),
     ..Hooks::NONE
 };
 

@@ -18,7 +18,7 @@ pub const HOOKS: Hooks = Hooks {
     validate_create: Some(validate_create),
     validate_update: Some(validate_update),
     table: Some(TABLE),
-    pod_template: Some("spec.template"),
+    pod_template: Some(crate::pod_template::IN_SPEC),
     name_used_in: Some("Pod names and hostnames"),
     ..Hooks::NONE
 };

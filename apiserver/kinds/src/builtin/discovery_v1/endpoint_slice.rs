@@ -8,13 +8,13 @@ use kuorum_schema::api::discovery_v1::{Endpoint, EndpointHints, EndpointPort, En
 use kuorum_schema::names;
 
 use crate::builtin::core_v1::service::validate::validate_external_ip;
+use crate::equality::deep_equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
 use crate::metadata::{Pass, labels_equal};
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 use crate::validators::{invalid_each, one_of, validate_immutable};
-use crate::value::deep_equal;
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),

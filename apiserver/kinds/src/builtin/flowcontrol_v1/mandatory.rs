@@ -6,8 +6,8 @@ use kuorum_schema::api::flowcontrol_v1::{FlowSchema, PriorityLevelConfiguration,
 use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, json};
 
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
-use crate::value::equal;
 
 static SCHEMAS: LazyLock<[(&str, Value); 2]> = LazyLock::new(|| {
     let group = |name: &str| json!({"kind": "Group", "group": {"name": name}});

@@ -70,7 +70,7 @@ fn validate(address: &IPAddress) -> Errors {
 fn validate_update(new: &IPAddress, old: &IPAddress) -> Errors {
     let mut errors = Errors::new();
     let reference = new.spec().parent_ref();
-    if !crate::value::equal(reference, old.spec().parent_ref()) {
+    if !crate::equality::equal(reference, old.spec().parent_ref()) {
         let rendered = format!(
             "{{\"Group\":{},\"Resource\":{},\"Namespace\":{},\"Name\":{}}}",
             Value::from(reference.group()),

@@ -4,11 +4,11 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::rbac_v1::{ClusterRole, RoleBinding, RoleRef, Subject};
 
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::label_selector;
 use crate::path::Path;
 use crate::validators::{invalid_each, one_of};
-use crate::value::equal;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 

@@ -7,12 +7,12 @@ use kuorum_schema::api::resource_v1::{
 use kuorum_schema::value::name;
 
 use super::{claim_status, validate};
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
-use crate::value::equal;
 
 pub const CLAIM: Hooks = Hooks {
     default: Some(default_claim),

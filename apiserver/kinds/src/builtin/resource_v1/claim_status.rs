@@ -16,12 +16,12 @@ use super::validate::{
     has_request, validate_configuration, validate_list, validate_raw_extension, validate_request_ref,
     validate_request_refs, validate_set, validate_tolerations,
 };
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::metadata::validate_label_name;
 use crate::path::Path;
 use crate::validators::{invalid_each, required, required_one_of};
-use crate::value::equal;
 
 const CONSUMERS_MAX: usize = 256;
 const RESULTS_MAX: usize = 32;

@@ -6,12 +6,12 @@ use kuorum_schema::names::validate_dns1123_subdomain;
 
 use super::{devices, names};
 use crate::descriptor::SelectableField;
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 use crate::validators::{invalid_each, validate_immutable};
-use crate::value::equal;
 
 pub const HOOKS: Hooks = Hooks {
     prepare_create: Some(prepare),

@@ -6,11 +6,11 @@ use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::storage_v1::{CSIDriver, CSIDriverSpec, TokenRequest};
 
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
-use crate::value::equal;
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),

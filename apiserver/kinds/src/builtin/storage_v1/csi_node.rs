@@ -7,6 +7,7 @@ use kuorum_schema::api::storage_v1::{CSINode, CSINodeDriver, VolumeNodeResources
 use kuorum_schema::names;
 use kuorum_schema::value::ToValue;
 
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::internal;
@@ -15,7 +16,6 @@ use crate::path::Path;
 use crate::pod_template::validate::volumes::validate_csi_driver_name;
 use crate::table::{self, AGE, NAME};
 use crate::validators::{invalid_each, non_negative};
-use crate::value::equal;
 
 pub const HOOKS: Hooks = Hooks {
     validate_create: Some(validate),

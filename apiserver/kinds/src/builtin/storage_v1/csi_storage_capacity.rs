@@ -5,13 +5,13 @@ use kuorum_schema::api::storage_v1::CSIStorageCapacity;
 use kuorum_schema::names;
 
 use crate::builtin::core_v1::node_labels;
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::resources::quantity;
 use crate::validators::{invalid_each, validate_immutable};
-use crate::value::equal;
 use crate::{internal, label_selector};
 
 pub const HOOKS: Hooks = Hooks {

@@ -3,11 +3,11 @@
 use kuorum_schema::api::storage_v1::{VolumeAttachment, VolumeAttachmentStatus};
 
 use crate::builtin::core_v1::persistent_volume;
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Column, Context, Doc, Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::table::{self, AGE, NAME};
-use crate::value::equal;
 
 pub const HOOKS: Hooks = Hooks {
     prepare_update: Some(|new, old, context: &Context| {

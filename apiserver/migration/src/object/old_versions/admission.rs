@@ -1,6 +1,6 @@
 //! Old versions of webhook configurations and admission policies, whose defaults differ.
 
-use kuorum_kinds::value::{get_mut, items_mut, set_default, set_default_if_empty};
+use crate::untyped::{get_mut, items_mut, set_default, set_default_if_empty};
 use kuorum_schema::{Value, json};
 
 pub fn webhook_configuration(configuration: &mut Value) {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::untyped::{child, existing, get, items, items_mut, set, set_default, set_default_text, text};
 use kuorum_certificates::pem;
-use kuorum_kinds::value::{child, existing, get, items, items_mut, set, set_default, set_default_text, text};
 use kuorum_schema::{Value, json};
 use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509CertificationRequest};
 

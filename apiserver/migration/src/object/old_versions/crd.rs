@@ -1,6 +1,6 @@
 //! CustomResourceDefinition in v1beta1, which is still kube-apiserver's storage version.
 
-use kuorum_kinds::value::{
+use crate::untyped::{
     child, existing, items_mut, remove, set, set_default, set_default_if_empty, set_default_text, text,
 };
 use kuorum_schema::{Value, json};

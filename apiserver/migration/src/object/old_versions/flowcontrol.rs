@@ -1,6 +1,6 @@
 //! Old versions of PriorityLevelConfiguration, which differ in how they state a level's shares.
 
-use kuorum_kinds::value::{get_mut, remove, set_default};
+use crate::untyped::{get_mut, remove, set_default};
 use kuorum_schema::Value;
 
 use super::rename;

@@ -1,6 +1,6 @@
 //! Old versions of Ingress, NetworkPolicy and EndpointSlice.
 
-use kuorum_kinds::value::{child, existing, is_set, items_mut, remove, set, set_default, set_default_if_empty};
+use crate::untyped::{child, existing, is_set, items_mut, remove, set, set_default, set_default_if_empty};
 use kuorum_schema::{Value, json};
 
 use super::rename;

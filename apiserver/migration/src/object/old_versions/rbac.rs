@@ -1,6 +1,6 @@
 //! Role bindings in v1alpha1.
 
-use kuorum_kinds::value::{items_mut, remove, set, text};
+use crate::untyped::{items_mut, remove, set, text};
 use kuorum_schema::Value;
 
 /// In v1alpha1, a subject has an `apiVersion` in place of a group, and the user `*` stands for all users.

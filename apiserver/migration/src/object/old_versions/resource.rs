@@ -1,6 +1,6 @@
 //! The kinds of dynamic resource allocation in v1beta1.
 
-use kuorum_kinds::value::{existing, get_mut, items_mut};
+use crate::untyped::{existing, get_mut, items_mut};
 use kuorum_schema::{Map, Value};
 
 use super::flatten;

@@ -1,9 +1,9 @@
 //! Tests of the conversions. Each object is read from protobuf and from JSON.
 
+use crate::untyped::{get, text};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_kinds::registry::Registry;
-use kuorum_kinds::value::{get, text};
 use kuorum_schema::json;
 use kuorum_schema::protobuf::{wrap_in_envelope, write_nested, write_string};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};

@@ -1,10 +1,10 @@
 //! Old versions of the workload kinds, their autoscalers and their disruption budgets.
 
-use kuorum_kinds::builtin::autoscaling_v1::{CURRENT_METRICS, convert_to_v2};
-use kuorum_kinds::value::{
+use crate::untyped::{
     child, existing, get, get_mut, int, is_set, items, items_mut, remove, set_default, set_default_if_empty,
     set_default_text, text,
 };
+use kuorum_kinds::builtin::autoscaling_v1::{CURRENT_METRICS, convert_to_v2};
 use kuorum_schema::{Value, json};
 
 use super::annotate;

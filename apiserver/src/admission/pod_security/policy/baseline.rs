@@ -7,7 +7,7 @@ use kuorum_schema::api::core_v1::{Container, ContainerPort, LifecycleHandler, Po
 
 use super::containers::{self, plural, quoted};
 use super::{Pod, Violation};
-use crate::accessors::all_containers;
+use crate::containers::all_containers;
 
 const APP_ARMOR_ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
 const SECCOMP_POD_ANNOTATION: &str = "seccomp.security.alpha.kubernetes.io/pod";

@@ -7,7 +7,7 @@ use kuorum_schema::api::core_v1::{Container, SeccompProfile, SecurityContext};
 use kuorum_schema::value::Name;
 
 use super::Pod;
-use crate::accessors::all_containers;
+use crate::containers::all_containers;
 
 /// Returns the names of the containers for which `bad` is true.
 pub fn names<'a>(pod: &Pod<'a>, mut bad: impl FnMut(&'a Container) -> bool) -> Vec<&'a str> {

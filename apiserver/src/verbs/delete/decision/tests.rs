@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use kuorum_kinds::registry::Registry;
-use kuorum_kinds::value as json;
 use kuorum_schema::json;
 
 use super::*;
@@ -23,19 +22,19 @@ fn pod(node: &str, grace: i64) -> Value {
 fn grace_period_of_a_scheduled_pod_can_only_shrink() {
     let pods = kind("", "v1", "pods");
     let DeleteDecision::Mark(marked) = decide(&pods, &pod("n", 30), &DeleteOptions::default(), NOW) else { panic!() };
-    assert_eq!(json::int(&marked, "metadata.deletionGracePeriodSeconds"), Some(30));
-    assert_eq!(json::int(&marked, "metadata.generation"), Some(2));
+    assert_eq!(marked["metadata"]["deletionGracePeriodSeconds"].as_i64(), Some(30));
+    assert_eq!(marked["metadata"]["generation"].as_i64(), Some(2));
     let with_grace = |seconds| DeleteOptions { grace_period_seconds: Some(seconds), ..Default::default() };
     assert_eq!(decide(&pods, &marked, &with_grace(60), NOW), DeleteDecision::Pending);
     assert_eq!(decide(&pods, &marked, &DeleteOptions::default(), NOW), DeleteDecision::Pending);
     let DeleteDecision::Mark(shorter) = decide(&pods, &marked, &with_grace(5), NOW) else { panic!() };
-    assert_eq!(json::text(&shorter, "metadata.deletionTimestamp"), timestamp(NOW + 5));
-    assert_eq!(json::int(&shorter, "metadata.generation"), Some(2));
+    assert_eq!(shorter["metadata"]["deletionTimestamp"].as_str().unwrap_or_default(), timestamp(NOW + 5));
+    assert_eq!(shorter["metadata"]["generation"].as_i64(), Some(2));
     assert!(matches!(decide(&pods, &shorter, &with_grace(0), NOW), DeleteDecision::Remove(Some(_))));
     // The deletion timestamp is never moved into the past.
     let DeleteDecision::Mark(late) = decide(&pods, &marked, &with_grace(5), NOW + 20) else { panic!() };
-    assert_eq!(json::text(&late, "metadata.deletionTimestamp"), timestamp(NOW + 20));
-    assert_eq!(json::int(&late, "metadata.deletionGracePeriodSeconds"), Some(1));
+    assert_eq!(late["metadata"]["deletionTimestamp"].as_str().unwrap_or_default(), timestamp(NOW + 20));
+    assert_eq!(late["metadata"]["deletionGracePeriodSeconds"].as_i64(), Some(1));
 }
 
 #[test]
@@ -79,8 +78,8 @@ fn a_namespace_is_marked_first() {
     let object =
         json!({"metadata": {"name": "a"}, "spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"}});
     let DeleteDecision::Mark(marked) = decide(&namespaces, &object, &DeleteOptions::default(), NOW) else { panic!() };
-    assert_eq!(json::text(&marked, "status.phase"), "Terminating");
-    assert_eq!(json::get(&marked, "metadata.finalizers"), &Value::Null);
+    assert_eq!(marked["status"]["phase"].as_str().unwrap_or_default(), "Terminating");
+    assert_eq!(&marked["metadata"]["finalizers"], &Value::Null);
     assert_eq!(decide(&namespaces, &marked, &DeleteOptions::default(), NOW), DeleteDecision::Pending);
 }
 
@@ -99,6 +98,6 @@ fn namespace_gets_the_finalizer_of_the_propagation_policy() {
         (orphans(false), json!(["example.com/f", "foregroundDeletion"])),
     ] {
         let DeleteDecision::Mark(marked) = decide(&namespaces, &object, &options, NOW) else { panic!() };
-        assert_eq!(json::get(&marked, "metadata.finalizers"), &want, "{options:?}");
+        assert_eq!(&marked["metadata"]["finalizers"], &want, "{options:?}");
     }
 }

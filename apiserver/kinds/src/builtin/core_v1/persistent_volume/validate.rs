@@ -10,13 +10,13 @@ use kuorum_schema::names;
 use kuorum_schema::value::{Name, ToValue};
 
 use super::super::{node_labels, storage};
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::path::Path;
 use crate::pod_template::resources;
 use crate::pod_template::validate::volumes;
 use crate::validators::{invalid_each, optional_one_of, validate_immutable};
-use crate::value::equal;
 use crate::{diff, internal};
 
 /// The volume sources in upstream's validation order, each with its name in field paths.

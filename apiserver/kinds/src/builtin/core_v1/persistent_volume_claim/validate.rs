@@ -7,12 +7,12 @@ use kuorum_schema::names;
 use kuorum_schema::value::ToValue;
 
 use super::super::storage::{self, CLASS_ANNOTATION};
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::path::Path;
 use crate::pod_template::resources;
 use crate::validators::{invalid_each, optional_one_of, required, validate_immutable};
-use crate::value::equal;
 use crate::{diff, internal, label_selector};
 
 const RESIZE_STATES: [&str; 5] = [

@@ -9,11 +9,11 @@ use std::collections::HashMap;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{EphemeralContainer, Pod};
 
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::path::Path;
 use crate::pod_template::validate as template;
-use crate::value::equal;
 use crate::{diff, internal};
 
 /// Upstream: `ValidatePodCreate`.

@@ -197,7 +197,6 @@ mod tests {
     use kuorum_schema::json;
 
     use super::*;
-    use crate::value::{int, items, text};
 
     const BOTH: &[&str] = &["IPv4", "IPv6"];
 
@@ -213,7 +212,10 @@ mod tests {
     }
 
     fn families(spec: &Value) -> (&str, Vec<&str>) {
-        (text(spec, "ipFamilyPolicy"), items(spec, "ipFamilies").iter().filter_map(Value::as_str).collect())
+        (
+            spec["ipFamilyPolicy"].as_str().unwrap_or_default(),
+            spec["ipFamilies"].as_array().map_or(&[][..], Vec::as_slice).iter().filter_map(Value::as_str).collect(),
+        )
     }
 
     #[test]
@@ -293,7 +295,12 @@ mod tests {
             {"name": "b", "port": 82}, {"name": "c", "port": 80}, {"name": "a", "port": 80, "nodePort": 30002},
         ]});
         let spec = resolved(new, Some(old), &["IPv4"]).unwrap();
-        let ports: Vec<Option<i64>> = items(&spec, "ports").iter().map(|port| int(port, "nodePort")).collect();
+        let ports: Vec<Option<i64>> = spec["ports"]
+            .as_array()
+            .map_or(&[][..], Vec::as_slice)
+            .iter()
+            .map(|port| port["nodePort"].as_i64())
+            .collect();
         // Port `a` has taken 30002.
         assert_eq!(ports, [None, None, Some(30002)]);
     }

@@ -7,11 +7,11 @@ use kuorum_schema::api::core_v1::{Container, ContainerResizePolicy, Pod, PodSpec
 use kuorum_schema::value::{Name, ToValue};
 
 use super::template;
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::pod_template::container_list;
 use crate::pod_template::resources::qos_class;
-use crate::value::equal;
 
 const LISTS: [Name; 2] = [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS];
 const RESIZABLE: [&str; 2] = ["cpu", "memory"];

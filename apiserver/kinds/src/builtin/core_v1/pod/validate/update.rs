@@ -8,12 +8,12 @@ use kuorum_schema::api::core_v1::{NodeAffinity, NodeSelectorTerm, Pod, PodSchedu
 use kuorum_schema::value::{Name, ToValue};
 
 use super::{format_diff, template};
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::internal;
 use crate::path::Path;
 use crate::pod_template::validate::validate_tolerations;
 use crate::pod_template::{container_list, container_list_mut};
-use crate::value::equal;
 
 const DETAIL: &str = "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 

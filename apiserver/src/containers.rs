@@ -1,22 +1,12 @@
-//! Typed access to the parts that several kinds, or several lists of a pod, have in common.
+//! Typed access to a pod's three lists of containers.
 
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Container, PodSpec};
-use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata};
 use kuorum_schema::value::Name;
 
 /// The lists of containers of a pod, in the order in which Kubernetes visits them.
 pub const CONTAINER_LISTS: [Name; 3] = [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS, PodSpec::EPHEMERAL_CONTAINERS];
-
-pub fn metadata_of(object: &Value) -> &ObjectMeta {
-    PartialObjectMetadata::of(object).metadata()
-}
-
-/// Returns the metadata for writing. It is created if it is absent.
-pub fn metadata_of_mut(object: &mut Value) -> &mut ObjectMeta {
-    PartialObjectMetadata::of_mut(object).metadata_mut().or_insert()
-}
 
 /// Returns the containers in one of the [`CONTAINER_LISTS`].
 pub fn containers_in(spec: &PodSpec, list: Name) -> Items<'_, &Container> {

@@ -1,9 +1,7 @@
-//! Accessors for plain JSON objects. Absent, `null` and, for non-pointer Go fields, zero are equivalent.
+//! Accessors by name, for old API versions, which have no generated ones. Absent, `null` and, for non-pointer Go fields, zero are equivalent.
 //!
 //! Paths are dotted field names such as `spec.template.spec`. They cannot address map keys that contain dots, so they
 //! are for struct fields only.
-
-use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::{Map, Value};
 
@@ -47,33 +45,9 @@ pub fn int(object: &Value, path: &str) -> Option<i64> {
     get(object, path).as_i64()
 }
 
-/// The boolean at `path`, false where it is unset.
-pub fn flag(object: &Value, path: &str) -> bool {
-    get(object, path).as_bool().unwrap_or(false)
-}
-
 /// The items of the list at `path`, none where it is unset.
 pub fn items<'a>(object: &'a Value, path: &str) -> &'a [Value] {
     get(object, path).as_array().map_or(&[], Vec::as_slice)
-}
-
-/// Collects the string at `path` of each item.
-pub fn text_set<'a>(list: impl IntoIterator<Item = &'a Value>, path: &str) -> HashSet<&'a str> {
-    list.into_iter().map(|item| text(item, path)).collect()
-}
-
-/// Indexes items by the string at `path`. If keys are duplicated, the first item wins.
-pub fn index_by<'a>(list: impl IntoIterator<Item = &'a Value>, path: &str) -> HashMap<&'a str, &'a Value> {
-    let mut index = HashMap::new();
-    for item in list {
-        index.entry(text(item, path)).or_insert(item);
-    }
-    index
-}
-
-/// The entries of the map at `path` in key order, none where it is unset.
-pub fn entries<'a>(object: &'a Value, path: &str) -> impl Iterator<Item = (&'a str, &'a Value)> {
-    get(object, path).as_object().into_iter().flatten().map(|(k, v)| (k.as_str(), v))
 }
 
 /// Returns whether the value at `path` is present and is not `null` or an empty string, list or map.
@@ -169,74 +143,10 @@ pub fn remove(object: &mut Value, key: &str) -> Option<Value> {
     object.as_object_mut()?.remove(key)
 }
 
-/// Copies field `key` from `old` to `new`, or removes it if `old` lacks it.
-pub fn copy_field(new: &mut Value, old: &Value, key: &str) {
-    match old.get(key) {
-        Some(value) => set(new, key, value.clone()),
-        None => {
-            remove(new, key);
-        }
-    }
-}
-
-/// Equality that treats absence, `null` and empty lists and maps as equal. An empty string is significant, because the
-/// decoder has already dropped those that Go treats as unset.
-pub fn equal(a: &Value, b: &Value) -> bool {
-    equal_ignoring(is_empty, a, b)
-}
-
-/// Like [`equal`], but an empty object is significant, as it is behind a Go pointer (`emptyDir: {}`).
-pub fn deep_equal(a: &Value, b: &Value) -> bool {
-    equal_ignoring(|value| value.is_null() || value.as_array().is_some_and(Vec::is_empty), a, b)
-}
-
-fn equal_ignoring(ignorable: fn(&Value) -> bool, a: &Value, b: &Value) -> bool {
-    match (a, b) {
-        _ if a.is_shared_with(b) => true,
-        (Value::Object(x), Value::Object(y)) => {
-            x.iter().all(|(k, v)| equal_ignoring(ignorable, v, y.get(k).unwrap_or(&NULL)))
-                && y.iter().all(|(k, v)| x.contains_key(k) || ignorable(v))
-        }
-        (Value::Array(x), Value::Array(y)) => {
-            x.len() == y.len() && x.iter().zip(y).all(|(v, w)| equal_ignoring(ignorable, v, w))
-        }
-        _ => a == b || (ignorable(a) && ignorable(b)),
-    }
-}
-
-fn is_empty(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::Array(a) => a.is_empty(),
-        Value::Object(o) => o.values().all(is_empty),
-        _ => false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use kuorum_schema::json;
-
-    #[test]
-    fn empty_and_absent_are_equal() {
-        assert!(equal(&json!({"a": {}, "b": null, "c": 1}), &json!({"c": 1, "d": []})));
-        assert!(!equal(&json!({"c": 1}), &json!({"c": 1, "d": [0]})));
-        assert!(!equal(&json!({"labels": {"a": ""}}), &json!({})));
-    }
-
-    #[test]
-    fn empty_objects_and_strings_are_significant() {
-        for (value, ignorable) in [(json!(null), true), (json!([]), true), (json!({}), false), (json!(""), false)] {
-            let with = json!({"a": {"b": value}});
-            assert_eq!(
-                (deep_equal(&with, &json!({"a": {}})), deep_equal(&json!({"a": {}}), &with)),
-                (ignorable, ignorable),
-                "{with}"
-            );
-            assert!(deep_equal(&with, &with));
-        }
-    }
 
     #[test]
     fn defaults_respect_zero_values() {
