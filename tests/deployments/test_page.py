@@ -2,7 +2,7 @@
 import base64, itertools, json, os, re, shutil, signal, unittest
 from pathlib import Path
 import websocket
-from support import BALANCER, Case, get, until
+from support import BALANCER, KUORUM, Case, get, until
 
 BROWSER = next(filter(None, map(shutil.which, ["chromium-headless-shell", "chromium", "google-chrome"])), None)
 
@@ -70,6 +70,11 @@ class Page(Case):
         until("usage", lambda: re.search(r"^configmaps\t\d+\t9\d\d kB", tab.text("#resources")))
         rates = r"LIST\t[\d,]+\t[\d.,]+\t[\d.]+ ms\t≤ "
         until("rates", lambda: cluster.ok("GET", "/api/v1/pods") and re.search(rates, tab.text("#requests")))
+        self.assertEqual(tab.text("#backups"), "No continuous backup is running")
+        store = cluster.dir / "pki/store"
+        self.start(KUORUM, "ctl", "backup", "run", self.dir / "backup", f"--endpoints=https://127.0.0.1:{BALANCER + 101}",
+                   f"--cacert={store}/ca.crt", f"--cert={store}/backup.crt", f"--key={store}/backup.key")
+        until("a backup", lambda: re.fullmatch(r"Backup default is [\d.]+ m?s behind", tab.text("#backups")))
         self.assertGreater(tab.show("desk", 1280, 720, "light"), 200)
 
         first, second = (name for name, role in roles.items() if role == "follower")
