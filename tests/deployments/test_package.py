@@ -109,6 +109,7 @@ class Package(unittest.TestCase):
             inside(change)
             self.assertEqual(self.keys_of("kuorum"), FRONT_END_KEYS)
             self.assertEqual(self.keys_of("kuorum-storage"), ["store-1.key", "store-2.key", "store-3.key"])
+            self.assertEqual(self.keys_of("kuorum-backup"), ["backup.key"])
         wait_for("journalctl --unit=kuorum-apiserver --grep='serving certificates reloaded'")
 
         inside(f"kill -KILL $(systemctl show --value --property=MainPID {MEMBERS})")
