@@ -3,12 +3,19 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::ManagedFieldsEntry;
 
+use crate::api::FIELD_MANAGER;
 use crate::manifest::identity;
 use crate::metadata::metadata;
 
 /// Returns the field manager that turned `old` into `new`, with its subresource if it has one. Managed fields do not
 /// record who removes a field or deletes an object. Without `old`, this is the manager that wrote last.
 pub fn field_manager(old: Option<&Value>, new: &Value) -> Option<String> {
+    // A recovery's last write gives the fields back to their former managers, which have not written anything.
+    let is_recovering =
+        |object: &Value| metadata(object).managed_fields().iter().any(|entry| entry.manager() == FIELD_MANAGER);
+    if old.is_some_and(is_recovering) && !is_recovering(new) {
+        return Some(FIELD_MANAGER.to_owned());
+    }
     let is_renewed = |entry: &ManagedFieldsEntry| {
         let mut before = old.into_iter().flat_map(|old| metadata(old).managed_fields());
         !before.any(|earlier| identity(earlier) == identity(entry) && earlier.time() == entry.time())
@@ -71,6 +78,8 @@ mod tests {
         let mut terminating = old.clone();
         terminating["metadata"]["deletionTimestamp"] = "4".into();
         assert_eq!(manager(terminating), None);
+        let recovered = json!({"metadata": {"managedFields": [{"manager": FIELD_MANAGER}]}});
+        assert_eq!(field_manager(Some(&recovered), &old).unwrap(), FIELD_MANAGER);
         assert_eq!(field_manager(None, &old).unwrap(), "hpa (scale)");
     }
 }

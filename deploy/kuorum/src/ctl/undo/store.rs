@@ -48,8 +48,8 @@ impl StoreSource {
         let found = response.map_err(|status| self.error(status))?.into_inner();
         match found.time_ms {
             0 => bail!(
-                "the store's history has no times: it is empty, or `kuorum ctl feature-level show` is below 2. Use \
-                 --revision or --backup"
+                "the store's history has no change with a time at or before that moment. Choose a later one, or use \
+                 --revision or --backup. Times are recorded from feature level 2 on"
             ),
             oldest if oldest > time_ms => bail!(
                 "the store's history begins at {} (revision {}). For an earlier moment, use --backup",
