@@ -1,6 +1,7 @@
 //! The server state that all requests share.
 
 pub mod crds;
+mod eager_encoder;
 pub mod extensions;
 pub mod node_clients;
 
@@ -26,7 +27,6 @@ use crate::key_locks::KeyLocks;
 use crate::options::ranges::ServiceRanges;
 use crate::options::{Config, ConfigError, Features};
 use crate::overload::Overload;
-use crate::response::protobuf::EagerEncoder;
 use crate::scheduler::Scheduler;
 use crate::status::ApiError;
 use crate::tls::expiry::Expiries;
@@ -122,7 +122,7 @@ impl App {
     ) -> Result<Arc<Self>, AppError> {
         let registry = Registry::builtin()?;
         for kind in registry.stored() {
-            store.register(resource_spec(kind)).follow(Arc::new(EagerEncoder(kind.schema.clone())));
+            store.register(resource_spec(kind)).follow(Arc::new(eager_encoder::EagerEncoder(kind.schema.clone())));
         }
 
         let authorization = Authorization::from_config(&config)?;

@@ -5,7 +5,6 @@
 
 use std::sync::{Arc, LazyLock};
 
-use kuorum_cache::{Object, Observer};
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::{Schema, catalog, json, protobuf};
@@ -76,23 +75,6 @@ pub fn encode_frame(kind: &str, object: &[u8], out: &mut Vec<u8>) {
     // Objects are limited to a few MiB.
     let len = u32::try_from(out.len() - start - 4).unwrap_or(u32::MAX);
     out[start..start + 4].copy_from_slice(&len.to_be_bytes());
-}
-
-/// Encodes large objects of a built-in type as they change. In a cluster, nearly every change is sent to a protobuf
-/// watcher at once, and a list that finds all messages cached is a mere copy.
-pub struct EagerEncoder(pub Arc<Schema>);
-
-impl Observer for EagerEncoder {
-    /// Encoding everything would delay the start of the front-end.
-    fn replaced(&self, _: &[Arc<Object>]) {}
-
-    fn changed(&self, _: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
-        /// Smaller objects are quick to encode on request. Larger ones are mostly strings, and are not cached.
-        const SIZES: std::ops::Range<usize> = 2 << 10..64 << 10;
-        if let Some(object) = after.filter(|object| SIZES.contains(&object.json().len())) {
-            object.message(&self.0);
-        }
-    }
 }
 
 static OBJECT_META: LazyLock<Option<Arc<Schema>>> =

@@ -182,7 +182,11 @@ impl Client {
             format!("{}?fieldSelector=metadata.name={}", sample.collection, path.rsplit('/').next().unwrap());
         let listed = self.request("GET", &selected, media_type, None).await.is(200);
         let listed = self.format.read(&listed.body, &api_version, &list_kind);
-        assert_eq!(listed, self.get_json(&selected, &api_version, &list_kind).await);
+        let mut as_json = self.get_json(&selected, &api_version, &list_kind).await;
+        // The server's own writes may advance the revision between the two lists.
+        assert!(listed["metadata"]["resourceVersion"].is_string());
+        as_json["metadata"]["resourceVersion"] = listed["metadata"]["resourceVersion"].clone();
+        assert_eq!(listed, as_json);
         assert_eq!(listed["items"].as_array().unwrap().len(), 1);
         if self.format != Format::Yaml {
             let event = self.event(&format!("{selected}&watch=true&resourceVersion=0")).await;

@@ -1,0 +1,22 @@
+//! Encodes large objects of a built-in type as protobuf when they change. In a cluster, nearly every change is sent to a
+//! protobuf watcher at once, and a list that finds all messages cached is a mere copy.
+
+use std::sync::Arc;
+
+use kuorum_cache::{Object, Observer};
+use kuorum_schema::Schema;
+
+pub struct EagerEncoder(pub Arc<Schema>);
+
+impl Observer for EagerEncoder {
+    /// Encoding everything would delay the start of the front-end.
+    fn replaced(&self, _: &[Arc<Object>]) {}
+
+    fn changed(&self, _: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
+        /// Smaller objects are quick to encode on request. Larger ones are mostly strings, and are not cached.
+        const SIZES: std::ops::Range<usize> = 2 << 10..64 << 10;
+        if let Some(object) = after.filter(|object| SIZES.contains(&object.json().len())) {
+            object.message(&self.0);
+        }
+    }
+}
