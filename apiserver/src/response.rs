@@ -65,5 +65,6 @@ pub struct RejectedUpgrade;
 
 /// Parses, as far as it is read, an object that this server has encoded.
 fn parse_own(json: &[u8]) -> kuorum_schema::Value {
-    kuorum_schema::codec::stored::parse(&str::from_utf8(json).unwrap_or_default().into()).unwrap_or_default()
+    use kuorum_schema::codec::stored;
+    stored::parse(&stored::Document::new(str::from_utf8(json).unwrap_or_default())).unwrap_or_default()
 }

@@ -28,17 +28,17 @@ fn encode(kind: &Kind, pod: &Value) -> Vec<u8> {
     json
 }
 
-fn stored_pod(kind: &Kind) -> Arc<str> {
+fn stored_pod(kind: &Kind) -> Arc<stored::Document> {
     let manifest = PodSpec { containers: 3, image_tag: "1", config_map: "a", secret: "b" }.pod("web", "web", "node");
     let mut pod = codec::decode_json(manifest.to_string().as_bytes(), &kind.schema).expect("a valid Pod").value;
     kind.default(&mut pod);
     tracker(kind, "").update(None, &mut pod, "bench");
     kind.prepare_create(&mut pod, &Context { now: NOW, ..Context::default() });
-    String::from_utf8(encode(kind, &pod)).expect("JSON is UTF-8").into()
+    stored::Document::new(String::from_utf8(encode(kind, &pod)).expect("JSON is UTF-8"))
 }
 
 /// Runs the steps of a status patch, apart from admission and the store.
-fn patch_status(kind: &Kind, json: &Arc<str>) -> Vec<u8> {
+fn patch_status(kind: &Kind, json: &Arc<stored::Document>) -> Vec<u8> {
     let old = stored::decode(json, &kind.schema).expect("a stored Pod");
     let patch = StrategicPatch::decode(STATUS).expect("a valid patch");
     let mut patched = patch.apply(stored::parse(json).expect("a stored Pod"), &kind.schema).expect("it applies");
@@ -63,7 +63,7 @@ fn bench(c: &mut Criterion) {
     };
     let message = to_protobuf();
     let mut group = c.benchmark_group("stored pod");
-    group.bench_function("decode everything", |b| b.iter(|| codec::decode_json(json.as_bytes(), &kind.schema)));
+    group.bench_function("decode everything", |b| b.iter(|| codec::decode_json(json.text().as_bytes(), &kind.schema)));
     group.bench_function("read one field", |b| b.iter(|| Pod::of(&read()).spec().node_name().len()));
     group.bench_function("table row", |b| b.iter(|| kind.cells(&read(), 0)));
     group.bench_function("patch status", |b| b.iter(|| patch_status(kind, &json)));

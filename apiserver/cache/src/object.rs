@@ -9,7 +9,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use kuorum_schema::codec::{DecodeError, stored};
+use kuorum_schema::codec::DecodeError;
+use kuorum_schema::codec::stored::{self, Document};
 use kuorum_schema::{Schema, Value};
 
 use crate::transform::KeyTag;
@@ -22,7 +23,7 @@ use selectable::SelectableAttributes;
 /// An immutable object version. Kept compact: a front-end holds one for every object of the cluster.
 pub struct Object {
     /// The JSON and a newline. The unparsed parts of a [`Value`] refer to it.
-    json_line: Arc<str>,
+    json_line: Arc<Document>,
     /// In one allocation: the key, the labels, the fields.
     text: Box<str>,
     labels_start: u32,
@@ -65,7 +66,7 @@ impl Object {
         let (offset, json) = value::unpack(stored)?;
         let json = str::from_utf8(json).map_err(|_| ValueError::Encoding)?;
         let (head, tail) = json.split_at_checked(offset as usize).ok_or(ValueError::Encoding)?;
-        let json_line: Arc<str> = [head, &value::revision_member(revision), tail, "\n"].concat().into();
+        let json_line = Document::new([head, &value::revision_member(revision), tail, "\n"].concat());
         let SelectableAttributes { deleting, owned, labels, fields: values } =
             SelectableAttributes::read(&json_line, fields);
         let mut fields = String::new();
@@ -99,9 +100,9 @@ impl Object {
 
     /// Returns a copy with another resourceVersion, as needed for a DELETED event.
     pub(crate) fn at_revision(&self, revision: u64) -> Self {
-        let (head, rest) = self.json_line.split_at(self.revision_offset as usize);
+        let (head, rest) = self.json_line.text().split_at(self.revision_offset as usize);
         let tail = &rest[value::revision_member(self.revision).len()..];
-        let json_line = [head, &value::revision_member(revision), tail].concat().into();
+        let json_line = Document::new([head, &value::revision_member(revision), tail].concat());
         Object { json_line, text: self.text.clone(), revision, encodings: OnceLock::new(), ..*self }
     }
 
@@ -133,7 +134,8 @@ impl Object {
 
     /// The object in its storage version, resourceVersion included.
     pub fn json(&self) -> &[u8] {
-        &self.json_line.as_bytes()[..self.json_line.len() - 1]
+        let line = self.json_line.text().as_bytes();
+        &line[..line.len() - 1]
     }
 
     /// Returns the object as clients see it. Only the parts that are read get parsed, and each of them keeps the JSON
@@ -154,7 +156,7 @@ impl Object {
 
     /// Returns [`Object::json`] and a newline without copying, for the body of a GET response.
     pub fn json_line(&self) -> Bytes {
-        Bytes::from_owner(Arc::<[u8]>::from(self.json_line.clone()))
+        Bytes::from_owner(JsonLine(self.json_line.clone()))
     }
 
     /// Returns the JSON that [`Object::cache_variant`] stored for `form`.
@@ -208,7 +210,15 @@ impl Object {
 
     /// Returns the approximate memory size of this version, in bytes. Its protobuf message has a separate budget.
     pub fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + self.text.len() + self.json_line.len()
+        size_of::<Self>() + self.text.len() + self.json_line.memory_bytes()
+    }
+}
+
+struct JsonLine(Arc<Document>);
+
+impl AsRef<[u8]> for JsonLine {
+    fn as_ref(&self) -> &[u8] {
+        self.0.text().as_bytes()
     }
 }
 

@@ -3,15 +3,37 @@
 use bytes::Bytes;
 use http::StatusCode;
 use kuorum_kinds::kind::Kind;
+use kuorum_schema::codec::stored;
 
 use crate::context::{ResourceRequest, Response};
-use crate::request::negotiate::View;
+use crate::request::negotiate::{Format, View};
+use crate::response::render::Renderer;
 use crate::response::respond;
 use crate::status::{ApiError, Status, StatusDetails, go_package};
 
 /// Responds with one object, given as compact JSON in the served version.
 pub fn object(request: &ResourceRequest<'_>, code: StatusCode, json: impl Into<Bytes>) -> Result<Response, ApiError> {
-    object_of_kind(request, request.kind, code, json.into())
+    let json = json.into();
+    if let Some(body) = cached_protobuf(request, &json) {
+        return Ok(respond::with_bytes(code, body, Format::Protobuf.content_type()));
+    }
+    object_of_kind(request, request.kind, code, json)
+}
+
+/// Returns the protobuf response for an object that was just written, if the cache has already encoded that version.
+fn cached_protobuf(request: &ResourceRequest<'_>, json: &[u8]) -> Option<Vec<u8>> {
+    if request.accept.format != Format::Protobuf || request.accept.view != View::Object {
+        return None;
+    }
+    let resource = request.app.store.resource(&request.kind.storage_prefix)?;
+    let name = match request.info.name() {
+        "" => stored::member(stored::member(str::from_utf8(json).ok()?, "metadata")?, "name")?.trim_matches('"'),
+        name => name,
+    };
+    let object = resource.get(request.info.namespace, name).filter(|object| object.json() == json)?;
+    let mut body = Vec::new();
+    Renderer::for_request(request).ok()?.write_single(&object, true, 0, &mut body);
+    Some(body)
 }
 
 /// Like [`object`], for an object of a different kind than the request's (a Scale).

@@ -27,10 +27,15 @@ pub fn object(request: &ResourceRequest<'_>, code: StatusCode, json: &Bytes) -> 
 
 /// Appends the PartialObjectMetadata of an object.
 pub fn encode(json: &[u8], view_version: &str, out: &mut Vec<u8>) {
+    wrap(metadata(json).as_deref().unwrap_or("{}"), view_version, out);
+}
+
+/// Appends the PartialObjectMetadata with this metadata.
+pub fn wrap(metadata: &str, view_version: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(b"{\"kind\":\"PartialObjectMetadata\",\"apiVersion\":\"");
     out.extend_from_slice(api_version(view_version).as_bytes());
     out.extend_from_slice(b"\",\"metadata\":");
-    out.extend_from_slice(metadata(json).as_deref().unwrap_or("{}").as_bytes());
+    out.extend_from_slice(metadata.as_bytes());
     out.push(b'}');
 }
 

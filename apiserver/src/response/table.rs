@@ -5,6 +5,7 @@ use http::StatusCode;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::table::ColumnDefinition;
 use kuorum_schema::Value;
+use kuorum_schema::value::name;
 use serde::Serialize;
 
 use super::partial;
@@ -134,7 +135,12 @@ impl Row<'_> {
         }
         out.extend_from_slice(b",\"object\":");
         match include {
-            IncludeObject::Metadata => partial::encode(self.stored, view_version, out),
+            IncludeObject::Metadata => match self.printed[name::METADATA].stored_json() {
+                Some(metadata) if std::ptr::eq(self.served, self.stored) && !partial::hides_annotation(self.stored) => {
+                    partial::wrap(metadata, view_version, out);
+                }
+                _ => partial::encode(self.stored, view_version, out),
+            },
             IncludeObject::Object => out.extend_from_slice(self.served),
             IncludeObject::None => out.extend_from_slice(b"null"),
         }

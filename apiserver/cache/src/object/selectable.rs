@@ -50,7 +50,7 @@ pub struct SelectableAttributes {
 
 impl SelectableAttributes {
     /// Extracts the attributes. Stored values were validated, so invalid JSON simply yields empty attributes.
-    pub fn read(json: &Arc<str>, fields: &[Field]) -> Self {
+    pub fn read(json: &Arc<stored::Document>, fields: &[Field]) -> Self {
         let Ok(object) = stored::parse(json) else { return SelectableAttributes::default() };
         let metadata = PartialObjectMetadata::of(&object).metadata();
         let mut labels = String::new();

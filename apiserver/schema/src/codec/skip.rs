@@ -1,36 +1,69 @@
-//! Finds the end of a list or map in JSON that is known to be valid, eight bytes at a time.
+//! Finds the ends of lists and maps in JSON that is known to be valid, eight bytes at a time.
+
+use std::ops::Range;
 
 const ONES: u64 = 0x0101_0101_0101_0101;
 
 /// Returns the length of the list or map at the start of `json`, or `None` if it does not end.
 pub(super) fn container_len(json: &[u8]) -> Option<usize> {
-    let (mut at, mut depth, mut in_string) = (1, 1, false);
-    loop {
-        while let Some(word) = json.get(at..).and_then(<[u8]>::first_chunk) {
-            let word = u64::from_le_bytes(*word);
-            // The multiplication gives each byte the number of quotes up to it.
-            let strings = (bytes_equal(word, b'"').wrapping_mul(ONES) ^ (ONES * u64::from(in_string))) & ONES;
-            // The bit 0x20 is all that distinguishes brackets from braces.
-            let count = |brace| (bytes_equal(word | (ONES * 0x20), brace) & !strings).wrapping_mul(ONES) >> 56;
-            let closed = count(b'}');
-            if closed >= depth || bytes_equal(word, b'\\') != 0 {
-                break;
-            }
-            (at, depth, in_string) = (at + 8, depth + count(b'{') - closed, strings >> 56 != 0);
+    let mut depth = 0_usize;
+    let end = find_bracket(json, |_, opens| {
+        depth = if opens { depth + 1 } else { depth.saturating_sub(1) };
+        depth == 0
+    });
+    end.map(|end| end + 1)
+}
+
+/// Returns the lists and maps of at least `len_min` bytes down to a depth of `depth_max`, ordered by their start.
+pub(super) fn large_containers(json: &[u8], len_min: usize, depth_max: usize) -> Vec<Range<u32>> {
+    let (mut found, mut starts, mut depth) = (Vec::new(), vec![0; depth_max + 1], 0_usize);
+    find_bracket(json, |at, opens| {
+        if opens {
+            starts.get_mut(depth).into_iter().for_each(|start| *start = at);
+            depth += 1;
+        } else {
+            depth = depth.saturating_sub(1);
+            let start = starts.get(depth).filter(|start| at + 1 - **start >= len_min);
+            found.extend(start.map(|start| *start as u32..at as u32 + 1));
         }
-        let word_end = at + 8;
-        while at < word_end {
-            match (json.get(at)?, in_string) {
-                (b'"', _) => in_string = !in_string,
-                (b'\\', _) => at += 1,
-                (b'{' | b'[', false) => depth += 1,
-                (b'}' | b']', false) if depth == 1 => return Some(at + 1),
-                (b'}' | b']', false) => depth -= 1,
-                _ => {}
+        false
+    });
+    found.sort_unstable_by_key(|range| range.start);
+    found
+}
+
+/// Calls `found` with the offset of each bracket or brace outside strings, and with whether it opens, until it returns
+/// true. Returns that offset.
+#[inline]
+fn find_bracket(json: &[u8], mut found: impl FnMut(usize, bool) -> bool) -> Option<usize> {
+    let (words, rest) = json.as_chunks();
+    let mut last = [b' '; 8];
+    last[..rest.len()].copy_from_slice(rest);
+    // Each is 1 if the previous word ended within a string, or with a backslash that escapes the next byte.
+    let (mut in_string, mut escaping) = (0, 0);
+    for (index, word) in words.iter().chain([&last]).enumerate() {
+        let word = u64::from_le_bytes(*word);
+        let mut backslashes = bytes_equal(word, b'\\') & !escaping;
+        if backslashes & (backslashes << 8) != 0 {
+            (0..7).for_each(|byte| backslashes &= !((backslashes & (1 << (8 * byte))) << 8));
+        }
+        let quotes = bytes_equal(word, b'"') & !(backslashes << 8 | escaping);
+        // The multiplication gives each byte the number of quotes up to it.
+        let strings = (quotes ^ in_string).wrapping_mul(ONES) & ONES;
+        (in_string, escaping) = (strings >> 56, backslashes >> 56);
+        // The bit 0x20 is all that distinguishes brackets from braces.
+        let [opens, closes] = [b'{', b'}'].map(|brace| bytes_equal(word | (ONES * 0x20), brace) & !strings);
+        let mut brackets = opens | closes;
+        while brackets != 0 {
+            let bit = brackets.trailing_zeros();
+            let at = 8 * index + bit as usize / 8;
+            if found(at, opens >> bit & 1 == 1) {
+                return Some(at);
             }
-            at += 1;
+            brackets &= brackets - 1;
         }
     }
+    None
 }
 
 /// Returns the length of a prefix that has no quote, backslash or control character. Up to seven more bytes may have
@@ -63,8 +96,16 @@ mod tests {
 
     #[test]
     fn the_end_is_found_at_every_alignment() {
-        let values =
-            [r#""}]""#, r#""\\""#, r#""\"{[""#, r#""é\\\"]""#, "[[[[[[[[[[]]]]]]]]]]", r#"{"a":{"b":[{}]}}"#, "1"];
+        let values = [
+            r#""}]""#,
+            r#""\\""#,
+            r#""\\\\\\\\\\\"]""#,
+            r#""\"{[""#,
+            r#""é\\\"]""#,
+            "[[[[[[[[[[]]]]]]]]]]",
+            r#"{"a":{"b":[{}]}}"#,
+            "1",
+        ];
         for padding in 0..20 {
             for first in values {
                 for second in values {
@@ -75,6 +116,15 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn only_large_and_shallow_containers_are_listed() {
+        let json = br#"{"a":[[1,2,3],[]],"b":"[[[[[[[","c":{"d":{"e":[1,2,3]}}}"#;
+        let listed =
+            large_containers(json, 7, 2).into_iter().map(|range| &json[range.start as usize..range.end as usize]);
+        let expected: [&[u8]; 5] = [json, b"[[1,2,3],[]]", b"[1,2,3]", br#"{"d":{"e":[1,2,3]}}"#, br#"{"e":[1,2,3]}"#];
+        assert!(listed.eq(expected));
     }
 
     #[test]

@@ -12,17 +12,49 @@ use super::{DOCUMENT_DEPTH_MAX, DecodeError, skip};
 use crate::model::{Node, Object, Schema};
 use crate::value::{Array, Map, Members, Value};
 
-/// Each unparsed level scans its text once more, so deeper levels are parsed at once.
+/// Each unparsed level adds to the index, or scans its text once more, so deeper levels are parsed at once.
 const LAZY_DEPTH_MAX: usize = 7;
+/// The end of a smaller list or map is quickly found by scanning.
+const INDEXED_BYTES_MIN: usize = 256;
+
+/// The JSON of a stored object, and an index that lets a reader skip its large parts.
+pub struct Document {
+    text: Box<str>,
+    containers: Box<[Range<u32>]>,
+}
+
+impl Document {
+    pub fn new(text: impl Into<Box<str>>) -> Arc<Document> {
+        let text = text.into();
+        let containers = skip::large_containers(text.as_bytes(), INDEXED_BYTES_MIN, LAZY_DEPTH_MAX).into();
+        Arc::new(Document { text, containers })
+    }
+
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.text.len() + size_of_val(&*self.containers)
+    }
+
+    /// Returns the length of the list or map at `start`, which is the beginning of `rest`.
+    fn container_len(&self, start: usize, rest: &[u8]) -> Option<usize> {
+        match self.containers.binary_search_by_key(&start, |range| range.start as usize) {
+            Ok(index) => Some(self.containers[index].len()).filter(|len| *len <= rest.len()),
+            Err(_) => skip::container_len(rest),
+        }
+    }
+}
 
 /// Reads a stored object as [`decode_json`](super::decode_json) would: without the zero
 /// values that Go serializes.
-pub fn decode(document: &Arc<str>, schema: &Arc<Schema>) -> Result<Value, DecodeError> {
+pub fn decode(document: &Arc<Document>, schema: &Arc<Schema>) -> Result<Value, DecodeError> {
     read(document, Some(schema))
 }
 
 /// Reads a stored object as [`parse`](super::parse) would.
-pub fn parse(document: &Arc<str>) -> Result<Value, DecodeError> {
+pub fn parse(document: &Arc<Document>) -> Result<Value, DecodeError> {
     read(document, None)
 }
 
@@ -45,8 +77,8 @@ pub fn member<'j>(json: &'j str, name: &str) -> Option<&'j str> {
     None
 }
 
-fn read(document: &Arc<str>, schema: Option<&Arc<Schema>>) -> Result<Value, DecodeError> {
-    let mut parser = Parser::new(document, 0..document.len());
+fn read(document: &Arc<Document>, schema: Option<&Arc<Schema>>) -> Result<Value, DecodeError> {
+    let mut parser = Parser::new(document, 0..document.text.len());
     let members = parser.members(schema, 0).map_err(|NotJson| DecodeError::Syntax("invalid JSON".to_owned()))?;
     Ok(Value::Object(members.into()))
 }
@@ -54,7 +86,7 @@ fn read(document: &Arc<str>, schema: Option<&Arc<Schema>>) -> Result<Value, Deco
 /// The JSON of a list or map within a stored object.
 #[derive(Clone)]
 pub(crate) struct Source {
-    document: Arc<str>,
+    document: Arc<Document>,
     start: u32,
     end: u32,
     depth: u8,
@@ -64,7 +96,7 @@ pub(crate) struct Source {
 
 impl Source {
     pub fn text(&self) -> &str {
-        &self.document[self.range()]
+        &self.document.text[self.range()]
     }
 
     /// Returns whether the text is what the encoder writes for a value of type `schema`.
@@ -104,15 +136,15 @@ impl PartialEq for Source {
 type Type<'s> = Option<&'s Arc<Schema>>;
 
 struct Parser<'d> {
-    document: &'d Arc<str>,
+    document: &'d Arc<Document>,
     /// The position of the reader's text in the document.
     offset: usize,
     reader: Reader<'d>,
 }
 
 impl<'d> Parser<'d> {
-    fn new(document: &'d Arc<str>, range: Range<usize>) -> Self {
-        Parser { document, offset: range.start, reader: Reader::new(document.get(range).unwrap_or_default()) }
+    fn new(document: &'d Arc<Document>, range: Range<usize>) -> Self {
+        Parser { document, offset: range.start, reader: Reader::new(document.text.get(range).unwrap_or_default()) }
     }
 
     fn value(&mut self, schema: Type<'_>, depth: usize) -> Result<Value, NotJson> {
@@ -144,11 +176,11 @@ impl<'d> Parser<'d> {
         if depth > LAZY_DEPTH_MAX || matches!(rest.get(1), Some(b'}' | b']')) {
             return Ok(None);
         }
-        let len = skip::container_len(rest).ok_or(NotJson)?;
+        let start = self.offset + self.reader.position();
+        let len = self.document.container_len(start, rest).ok_or(NotJson)?;
         if schema.is_some_and(|schema| schema.as_object().is_some()) && !has_set_field(&rest[..len]) {
             return Ok(None);
         }
-        let start = self.offset + self.reader.position();
         self.reader.advance_by(len);
         let (start, end) = (start as u32, (start + len) as u32);
         Ok(Some(Source { document: self.document.clone(), start, end, depth: depth as u8, schema: schema.cloned() }))

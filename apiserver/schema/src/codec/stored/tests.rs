@@ -5,13 +5,21 @@ use crate::codec::{self, decode_json, decode_modified, decode_update, encode_sto
 use crate::protobuf::tests::ValueGenerator;
 use crate::{catalog, json};
 
-fn stored(value: &Value, schema: &Schema) -> Arc<str> {
+fn stored(value: &Value, schema: &Schema) -> String {
     let mut json = Vec::new();
     encode_stored(value, schema, &mut json);
-    String::from_utf8(json).unwrap().into()
+    String::from_utf8(json).unwrap()
 }
 
-fn pod() -> (Arc<str>, Arc<Schema>) {
+fn decode(json: &str, schema: &Arc<Schema>) -> Result<Value, DecodeError> {
+    super::decode(&Document::new(json), schema)
+}
+
+fn parse(json: &str) -> Result<Value, DecodeError> {
+    super::parse(&Document::new(json))
+}
+
+fn pod() -> (String, Arc<Schema>) {
     let schema = catalog().kind("", "v1", "Pod").unwrap();
     let pod = json!({
         "metadata": {"name": "a", "managedFields": [{"manager": "m", "fieldsV1": {"f:spec": {}}}]},
@@ -56,7 +64,7 @@ fn a_patched_object_shares_everything_but_the_path_of_its_change() {
     ] {
         assert_eq!(new.pointer(path).unwrap().is_stored(), shared, "{path}");
     }
-    assert_eq!(&*stored(&new, &schema), json.replace(r#""image":"b""#, r#""image":"c""#));
+    assert_eq!(stored(&new, &schema), json.replace(r#""image":"b""#, r#""image":"c""#));
 }
 
 /// JSON Patch can move a part of the stored object to a field of another type.
@@ -74,25 +82,25 @@ fn a_moved_part_is_decoded_as_its_new_type() {
 #[test]
 fn an_unmodified_part_keeps_the_fields_of_a_later_release() {
     let (json, schema) = pod();
-    let json: Arc<str> = json.replace(r#""image":"b""#, r#""image":"b","future":[1]"#).into();
+    let json = json.replace(r#""image":"b""#, r#""image":"b","future":[1]"#);
     let mut object = decode(&json, &schema).unwrap();
     assert_eq!(object["spec"]["containers"][1], json!({"name": "b", "image": "b"}));
     object["status"]["phase"] = "Running".into();
-    assert_eq!(&*stored(&object, &schema), json.replace("Pending", "Running"));
+    assert_eq!(stored(&object, &schema), json.replace("Pending", "Running"));
 }
 
 #[test]
 fn damaged_or_deep_text_does_not_panic() {
     let (json, schema) = pod();
     for len in 0..json.len() {
-        assert!(decode(&json[..len].into(), &schema).is_err());
+        assert!(decode(&json[..len], &schema).is_err());
         for replacement in ["\"", "\\", "]", "{", "é"] {
             let damaged = [&json[..len], replacement, &json[len + 1..]].concat();
-            let _ = parse(&damaged.into()).map(|value| value.to_string());
+            let _ = parse(&damaged).map(|value| value.to_string());
         }
     }
     let deep = format!(r#"{{"a":{}{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
-    assert!(parse(&deep.into()).unwrap().to_string().len() < 100);
+    assert!(parse(&deep).unwrap().to_string().len() < 100);
 }
 
 #[test]
