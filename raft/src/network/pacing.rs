@@ -67,8 +67,12 @@ impl Pacer {
             return None;
         }
         (self.commit_update, self.has_sent_entries) = (None, true);
+        // No commit update follows entries that are committed already.
+        let last = request.entries.last().and_then(|entry| entry.id);
+        let is_committed = request.commit.zip(last).is_some_and(|(commit, last)| commit.index >= last.index);
+        let may_defer = !self.is_urgent && !is_committed;
         match &mut self.announced {
-            Some((at, bytes)) if !self.is_urgent && now < *at + BATCH_INTERVAL && *bytes < APPLY_BATCH_BYTES => {
+            Some((at, bytes)) if may_defer && now < *at + BATCH_INTERVAL && *bytes < APPLY_BATCH_BYTES => {
                 *bytes += request.encoded_len();
                 request.commit = None;
             }
@@ -134,6 +138,15 @@ mod tests {
         assert!(announces(&mut pacer, 1, later));
         assert!(!announces(&mut pacer, APPLY_BATCH_BYTES, later));
         assert!(announces(&mut pacer, 1, later));
+    }
+
+    #[test]
+    fn committed_entries_always_carry_the_commit_index() {
+        let (mut pacer, now) = (Pacer::default(), Instant::now());
+        assert!(announces(&mut pacer, 1, now));
+        let mut committed = append(2, 1);
+        committed.entries[0].id = committed.commit;
+        assert_eq!(pacer.offer(committed.clone(), now), Some(committed));
     }
 
     #[test]
