@@ -137,6 +137,11 @@ impl Reader<'_> {
         let mut vanished = seen.existing();
         self.source.state(*range.start(), keys, &mut |change| {
             vanished.remove(&change.key);
+            // A restore of the cluster may have brought back an earlier version.
+            let undone = change.revision + 1..=*range.start();
+            if seen.0.get(&change.key).is_some_and(|(revision, _)| undone.contains(revision)) {
+                seen.0.remove(&change.key);
+            }
             seen.pass_if_new(change, visit)
         })?;
         // These keys were deleted in the gap before this range.

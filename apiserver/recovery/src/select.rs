@@ -62,10 +62,20 @@ pub fn select(reader: &Reader, target: &ObjectId, revision: Option<u64>, skip_un
     Ok(loader.selection)
 }
 
+/// That a namespace or a CRD is unchanged at a later revision says nothing about its contents.
+fn locate_with_contents(reader: &Reader, target: &ObjectId, revision: u64) -> Result<u64> {
+    match reader.locate(target, revision)? {
+        next if next != revision && matches!(target.resource.as_str(), NAMESPACES | CRDS) => {
+            Err(Error::UnknownRevision { revision, known: format!("from {next} on") })
+        }
+        located => Ok(located),
+    }
+}
+
 fn choose_moment(reader: &Reader, target: &ObjectId, revision: Option<u64>) -> Result<Selection> {
     let (items, warnings) = Default::default();
     let mut selection = Selection { revision: 0, deleted_at_ms: None, warnings, items, cluster_uid: None };
-    let revision = revision.map(|revision| reader.locate(target, revision)).transpose()?;
+    let revision = revision.map(|revision| locate_with_contents(reader, target, revision)).transpose()?;
     if let Some(revision) = revision {
         let object = reader.get(target, revision)?.ok_or_else(|| Error::Absent { id: target.clone(), revision })?;
         if !is_terminating(&object) {
@@ -88,7 +98,12 @@ fn choose_moment(reader: &Reader, target: &ObjectId, revision: Option<u64>) -> R
     let ranges = reader.source.ranges()?;
     selection.deleted_at_ms = Some(time_ms).filter(|time_ms| *time_ms != 0);
     selection.revision = match ranges.iter().rfind(|range| *range.start() < began) {
-        Some(range) => (began - 1).min(*range.end()),
+        Some(range) if *range.end() < began - 1 => {
+            let warning = "the deletion began in a gap of the backup, so later changes and dependents may be missing";
+            selection.warnings.push(warning.to_owned());
+            *range.end()
+        }
+        Some(_) => began - 1,
         None => {
             let warning =
                 "the deletion began before the history does, so objects may be missing. A backup may have them";

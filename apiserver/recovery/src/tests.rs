@@ -252,7 +252,10 @@ fn deletion_in_a_gap_of_the_backup_recovers_the_last_known_version() {
     };
     history.reader().versions(&id(SETTINGS), &mut visit).unwrap();
     assert_eq!(operations, ["create", "delete"]);
-    assert_eq!(select(&history.reader(), &id(SETTINGS), None, false).unwrap().revision, known);
+    let selection = select(&history.reader(), &id(SETTINGS), None, false).unwrap();
+    assert!(selection.revision == known && selection.warnings[0].contains("gap"));
+    let in_gap = select(&history.reader(), &id(NAMESPACE), Some(known + 1), false);
+    assert!(matches!(in_gap, Err(Error::UnknownRevision { .. })), "the namespace's contents have changed");
     assert!(matches!(history.reader().object_at(&id(SETTINGS), known + 1), Err(Error::UnknownRevision { .. })));
     assert!(history.reader().object_at(&id(DEPLOYMENT), known + 1).is_ok(), "it has not changed in the gap");
 }
