@@ -113,7 +113,13 @@ impl<'a> ObjectStorage<'a> {
         } else {
             conversion::in_served_version(self.request.kind, object).map_err(|e| unreadable(object, &e))?
         };
-        if value.is_null() { Err(unreadable(object, &"invalid JSON")) } else { Ok(value) }
+        if value.is_null() {
+            return Err(unreadable(object, &"invalid JSON"));
+        }
+        // An object may have outlived an earlier CRD of the same name.
+        let predates_crd = self.request.crd_revision.is_some_and(|revision| object.revision() < revision);
+        let is_stale = predates_crd && !self.request.kind.is_revised();
+        Ok(if is_stale { conversion::prune_and_default(self.request.kind, value) } else { value })
     }
 
     pub async fn encode(&self, object: &Value) -> Result<EncodedObject, ApiError> {

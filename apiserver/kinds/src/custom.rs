@@ -21,7 +21,7 @@ use bytes::Bytes;
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::{CustomResourceDefinition, CustomResourceDefinitionVersion};
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
-use kuorum_schema::value::name;
+use kuorum_schema::value::{from_value, name};
 use kuorum_schema::{Schema, Verb, custom};
 
 use crate::descriptor::{ResourceDescriptor, Scope, Subresource};
@@ -140,13 +140,14 @@ fn build_kind(
         index,
         served: version.served(),
         revised,
-        status_by_default: has_status
+        status_by_default: crd.spec().versions().iter().any(|version| version.subresources().status().is_object())
             && schema.properties().get(name::STATUS).is_some_and(|status| !status.default().is_null()),
         terminating: crd.metadata().deletion_timestamp().is_some(),
         stored,
         scale: ScalePaths::parse(scale),
+        // A copy, because a part of the CRD would keep all its JSON in memory.
         conversion_webhook: (crd.spec().conversion().strategy() == "Webhook")
-            .then(|| Value::clone(crd.spec().conversion().webhook())),
+            .then(|| from_value(crd.spec().conversion().webhook()).unwrap_or_default()),
         fields: fields.filter_map(|path| SelectableField::parse(path, schema, revised)).collect(),
     };
     Kind {

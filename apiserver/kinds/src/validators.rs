@@ -50,7 +50,7 @@ pub fn one_of(object: &Value, key: impl AsKey, allowed: &[&str], path: &Path, er
 
 /// Like [`one_of`], but reports an unset field as "Required value".
 pub fn required_one_of(object: &Value, key: impl AsKey, allowed: &[&str], path: &Path, errors: &mut Errors) {
-    if !object[&key].is_set() {
+    if object[&key].as_str().is_none_or(str::is_empty) {
         errors.push(FieldError::required(path.child(key.text()), ""));
     } else {
         one_of(object, key, allowed, path, errors);

@@ -165,7 +165,7 @@ impl TokenSecret {
             name: secret.name().to_owned(),
             uid: object_meta(&value).uid().to_owned(),
             account: Reference { name: annotation(ACCOUNT_NAME), uid: annotation(ACCOUNT_UID) },
-            has_token: Secret::of(&value).data().contains_key("token"),
+            has_token: !Secret::of(&value).data().raw()["token"].is_null(),
         })
     }
 }

@@ -13,7 +13,6 @@ use kuorum_kinds::metadata::object_meta;
 use kuorum_kinds::registry::Registry;
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::CustomResourceDefinition;
-use kuorum_schema::value::ToValue;
 use tokio::time::Instant;
 
 use crate::app::crds::ChangedCrds;
@@ -51,7 +50,8 @@ struct CrdIdentity {
     generation: i64,
     /// After a restore, the same generation can have another spec.
     spec_hash: u64,
-    names: Value,
+    /// As text, because a part of the CRD would keep all its JSON in memory.
+    names: String,
 }
 
 /// Keeps the registry in sync with the CRDs.
@@ -194,7 +194,7 @@ impl ServedCrd {
             uid: object_meta(&crd).uid().to_owned(),
             generation: object_meta(&crd).generation(),
             spec_hash: BuildHasherDefault::<DefaultHasher>::default().hash_one(&crd[CustomResourceDefinition::SPEC]),
-            names: CustomResourceDefinition::of(&crd).status().accepted_names().to_value(),
+            names: CustomResourceDefinition::of(&crd).status().accepted_names().to_string(),
         };
         let existing = existing.filter(|existing| existing.identity == identity);
         let parsed_crd = existing.as_ref().and_then(ServedCrd::parsed_crd);

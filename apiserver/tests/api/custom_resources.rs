@@ -339,6 +339,24 @@ async fn creates_are_rejected_while_the_crd_terminates() {
 }
 
 #[tokio::test]
+async fn object_that_outlived_its_crd_is_pruned_and_defaulted_by_a_write() {
+    let server = Server::start().await;
+    let (crd, path) = (format!("{CRDS}/widgets.example.com"), format!("{WIDGETS}/held"));
+    create_crd(&server, &widget_crd(json!({"type": "object", "properties": {"old": {"type": "integer"}}}))).await;
+    let mut held = widget("held", json!({"old": 1}));
+    held["metadata"]["finalizers"] = json!(["example.com/hold"]);
+    server.post(WIDGETS, &held).await.is(201);
+    server.delete(&crd).await.is(200);
+    poll_until(&server, &path, |_, held| held["metadata"]["deletionTimestamp"].is_string()).await;
+    server.patch(&crd, MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
+    poll_until(&server, "/apis/example.com", |code, _| code == 404).await;
+    let spec = json!({"type": "object", "properties": {"size": {"type": "integer", "default": 3}}});
+    create_crd(&server, &widget_crd(spec)).await;
+    let patched = server.patch(&path, MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await.is(200).json();
+    assert_eq!(patched["spec"], json!({"size": 3}));
+}
+
+#[tokio::test]
 async fn group_versions_have_api_services() {
     let server = Server::start().await;
     let services = "/apis/apiregistration.k8s.io/v1/apiservices";

@@ -214,7 +214,7 @@ pub fn validate_tolerations(list: &[Value], path: &Path, errors: &mut Errors) {
             let detail = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
             errors.push(FieldError::invalid(field_path, &operator.into(), detail));
         }
-        if toleration.toleration_seconds().is_some() && toleration.effect() != "NoExecute" {
+        if !toleration[Toleration::TOLERATION_SECONDS].is_null() && toleration.effect() != "NoExecute" {
             let detail = "effect must be 'NoExecute' when `tolerationSeconds` is set";
             errors.push(FieldError::invalid(path.child("effect"), &toleration.effect().into(), detail));
         }
