@@ -7,8 +7,8 @@ use std::sync::{Arc, LazyLock};
 use kuorum_cel::check::{self, Scope};
 use kuorum_cel::{Budget, Error, Program, Rule, Schema, Value};
 use kuorum_fuzz::{Step, add_generated_seeds, add_recorded_seeds};
-use libfuzzer_sys::fuzz_target;
 use kuorum_schema::{Value as Json, json};
+use libfuzzer_sys::fuzz_target;
 
 /// A hundredth of the per-rule cost limit, which allows more executions per second.
 const COST_MAX: u64 = 10_000;

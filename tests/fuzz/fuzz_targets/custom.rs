@@ -7,8 +7,8 @@ use kuorum_fuzz::{add_recorded_seeds, rules};
 use kuorum_kinds::custom;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
-use libfuzzer_sys::fuzz_target;
 use kuorum_schema::Value;
+use libfuzzer_sys::fuzz_target;
 
 static DEFINITION: LazyLock<Arc<Kind>> = LazyLock::new(|| {
     let registry = Registry::builtin().expect("every kind has a type");

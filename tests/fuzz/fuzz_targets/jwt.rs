@@ -8,8 +8,8 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use kuorum_auth::jwt::{self, Jwt, PublicKey, SigningKey};
 use kuorum_certificates::pem;
 use kuorum_fuzz::{KEYS, add_generated_seeds};
-use libfuzzer_sys::fuzz_target;
 use kuorum_schema::{Value, json};
+use libfuzzer_sys::fuzz_target;
 
 /// Separates the parts of a token before Base64 encoding, so that mutations reach the JSON.
 const SEPARATOR: u8 = 0;

@@ -3,9 +3,9 @@
 #![no_main]
 
 use kuorum_fuzz::{add_recorded_seeds, print};
+use kuorum_schema::Value;
 use kuorum_schema::yaml;
 use libfuzzer_sys::fuzz_target;
-use kuorum_schema::Value;
 
 fuzz_target!(init: add_recorded_seeds("yaml", |step| Some(step.text.clone().into_bytes())), |input| run(input));
 

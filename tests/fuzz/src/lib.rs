@@ -8,9 +8,9 @@ mod seeds;
 
 use std::sync::{Arc, LazyLock};
 
+use kuorum_schema::Value;
 use kuorum_schema::codec::{self, DecodeError};
 use kuorum_schema::{Schema, catalog};
-use kuorum_schema::Value;
 
 pub use seeds::{Step, add_generated_seeds, add_recorded_seeds};
 

@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kuorum_schema::yaml;
 use kuorum_schema::Value;
+use kuorum_schema::yaml;
 
 use crate::with_object;
 
