@@ -1,7 +1,5 @@
 //! Tests of writes to pod subresources.
 
-use std::sync::Arc;
-
 use kuorum_schema::codec::stored;
 use kuorum_schema::{Value, json};
 
@@ -80,7 +78,7 @@ fn non_canonical_status_ips_produce_warnings() {
 
 #[test]
 fn status_update_leaves_a_stored_spec_shared() {
-    let text: Arc<str> = running(json!({"limits": {"cpu": "1"}}), Value::Null).to_string().into();
+    let text = stored::Document::new(running(json!({"limits": {"cpu": "1"}}), Value::Null).to_string());
     let old = stored::parse(&text).unwrap();
     let mut new = old.clone();
     new["status"]["podIP"] = "10.0.0.1".into();
