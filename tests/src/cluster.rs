@@ -189,11 +189,15 @@ impl Cluster {
         statuses.filter_map(|status| Some((status["member"]["name"].as_str()?.to_owned(), status))).collect()
     }
 
-    /// Waits until all members report the same hash at one revision.
+    /// Waits until all members have applied the newest revision, and report the same hash for it.
     pub fn wait_for_equal_hashes(&self) -> Result<()> {
         wait::until("equal hashes on all members", || {
+            let revisions = Vec::from_iter(self.statuses().values().filter_map(|status| status["revision"].as_u64()));
+            let Some(newest) = revisions.iter().max().filter(|_| revisions.len() == self.stores) else {
+                return Ok(None);
+            };
             // A lagging or compacting member briefly has no hash for that revision.
-            let Ok(responses) = self.ctl(&["hashkv"]) else { return Ok(None) };
+            let Ok(responses) = self.ctl(&["hashkv", "--rev", &newest.to_string()]) else { return Ok(None) };
             let hash = |entry: &Value| (entry["HashKV"]["hash"].as_u64(), entry["HashKV"]["compact_revision"].as_u64());
             let hashes: Vec<_> = responses.as_array().into_iter().flatten().map(hash).collect();
             let equal = hashes.len() == self.stores && hashes.windows(2).all(|pair| pair[0] == pair[1]);

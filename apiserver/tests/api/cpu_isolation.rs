@@ -17,18 +17,13 @@ fn on_one_worker(test: impl Future<Output = ()>) {
     tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).enable_all().build().unwrap().block_on(test);
 }
 
+/// Writes the ConfigMaps `c0000`, `c0001` and so on directly to the store.
 async fn populate(server: &Server, count: usize) -> Resource {
-    store_objects(server, ("configmaps", "ConfigMap"), count, "").await
-}
-
-/// Writes the objects `c0000`, `c0001` and so on directly to the store. `metadata` is appended to each object's
-/// metadata.
-async fn store_objects(server: &Server, (plural, kind): (&str, &str), count: usize, metadata: &str) -> Resource {
-    let (_, resource) = server.app.resource_named("", "v1", plural).unwrap();
-    let head = format!(r#"{{"kind":"{kind}","apiVersion":"v1","metadata":{{"#);
+    let (_, resource) = server.app.resource_named("", "v1", "configmaps").unwrap();
+    let head = r#"{"kind":"ConfigMap","apiVersion":"v1","metadata":{"#;
     for number in 0..count {
         let name = format!("c{number:04}");
-        let json = format!(r#"{head}"name":"{name}","namespace":"default","uid":"{name}"{metadata}}}}}"#);
+        let json = format!(r#"{head}"name":"{name}","namespace":"default","uid":"{name}"}}}}"#);
         let txn = Txn::new().put(resource.key("default", &name), value::pack(json.as_bytes(), head.len() as u32));
         server.store.commit(txn, Instant::now() + Duration::from_secs(30)).await.unwrap();
     }
@@ -88,11 +83,8 @@ fn probes_complete_during_large_requests() {
 #[tokio::test]
 async fn a_list_stops_at_its_deadline() {
     let server = Server::start().await;
-    let annotations: Vec<_> = (0..2000).map(|number| format!(r#""k{number}":"v""#)).collect();
-    store_objects(&server, ("events", "Event"), 300, &format!(r#","annotations":{{{}}}"#, annotations.join(","))).await;
-    // The field only exists in this version, so each object must be decoded and converted for matching.
-    let events = "/apis/events.k8s.io/v1/events?fieldSelector=regarding.kind=Pod&resourceVersion=0";
-    server.get(&format!("{events}&timeout=1ms")).await.is(504);
+    populate(&server, 3000).await;
+    server.get(&format!("{CONFIG_MAPS}?{}&resourceVersion=0&timeout=1ms", long_selector())).await.is(504);
 }
 
 #[tokio::test]

@@ -200,10 +200,9 @@ async fn disk_failure_is_fatal_only_to_that_member() {
     assert!(reason.contains("cannot write the raft log"), "{reason}");
     assert!(proposal.await.is_err());
     expected.extend(cluster.propose_many("b", 5).await);
-    let followers = cluster.followers().await;
-    for commands in [followers[0].machine.commands(), cluster.leader().await.machine.commands()] {
-        let without: Vec<_> = commands.into_iter().filter(|command| command != "doomed").collect();
-        assert!(expected.starts_with(&without) && without.len() >= 5);
+    for member in cluster.running().filter(|member| member.node().fatal().borrow().is_none()) {
+        let applied = || member.machine.commands().into_iter().filter(|command| command != "doomed");
+        harness::eventually("the other members apply every command", || applied().eq(expected.iter().cloned())).await;
     }
     cluster.stop().await;
 }

@@ -299,6 +299,9 @@ fn emptied_first_member_does_not_keep_a_second_cluster() -> Result<()> {
 fn emptied_majority_founds_a_cluster_only_on_request() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(3, 1)?;
+    wait::until("the history on the survivor", || {
+        Ok(cluster.statuses().get("storage-3").filter(|status| status["historyID"] != "").map(drop))
+    })?;
     let (front_end, survivor) = (cluster.crash("apiserver-1")?, cluster.crash("storage-3")?);
     for name in ["storage-1", "storage-2"] {
         let member = cluster.crash(name)?;

@@ -214,7 +214,9 @@ fn one_address_changed() -> Result<()> {
         operator.set("PEER_URL", &next);
         operator.run(&update, name)?;
         operator.wait_for_log(name, &format!("but the cluster has recorded {next}"))?;
-        ensure!(operator.shell("kuorum ctl member list", "")?.contains(&next));
+        wait::until("the next URL", || {
+            Ok(operator.shell("kuorum ctl member list", "")?.contains(&next).then_some(()))
+        })?;
         operator.reconfigure(name, &new, &next)?;
         operator.run(&restart, name).map(drop)
     })
