@@ -3,7 +3,7 @@
 //!
 //! - A [`Reader`] decodes the objects of one cluster from a [`Source`], which is the store's history or a backup.
 //! - [`history`] lists the versions of an object, masks them and compares them.
-//! - A recovery has three steps: [`select`] reads the objects, [`Plan::new`] orders them and compares them with the
+//! - A recovery has three steps: [`select()`] reads the objects, [`Plan::new`] orders them and compares them with the
 //!   running cluster, and [`Plan::apply`] writes them.
 //!
 //! The crate opens no file or socket. Its calls of [`Source`] and [`Api`] block.

@@ -17,13 +17,17 @@ fn on_one_worker(test: impl Future<Output = ()>) {
     tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).enable_all().build().unwrap().block_on(test);
 }
 
-/// Writes the ConfigMaps `c0000`, `c0001` and so on directly to the store.
 async fn populate(server: &Server, count: usize) -> Resource {
-    let (_, resource) = server.app.resource_named("", "v1", "configmaps").unwrap();
-    let head = r#"{"kind":"ConfigMap","apiVersion":"v1","metadata":{"#;
+    store_objects(server, ("configmaps", "ConfigMap"), count, "").await
+}
+
+/// Writes the objects `c0000`, `c0001` and so on directly to the store. `members` is appended to each object.
+async fn store_objects(server: &Server, (plural, kind): (&str, &str), count: usize, members: &str) -> Resource {
+    let (_, resource) = server.app.resource_named("", "v1", plural).unwrap();
+    let head = format!(r#"{{"kind":"{kind}","apiVersion":"v1","metadata":{{"#);
     for number in 0..count {
         let name = format!("c{number:04}");
-        let json = format!(r#"{head}"name":"{name}","namespace":"default","uid":"{name}"}}}}"#);
+        let json = format!(r#"{head}"name":"{name}","namespace":"default","uid":"{name}"}}{members}}}"#);
         let txn = Txn::new().put(resource.key("default", &name), value::pack(json.as_bytes(), head.len() as u32));
         server.store.commit(txn, Instant::now() + Duration::from_secs(30)).await.unwrap();
     }
@@ -83,8 +87,12 @@ fn probes_complete_during_large_requests() {
 #[tokio::test]
 async fn a_list_stops_at_its_deadline() {
     let server = Server::start().await;
-    populate(&server, 3000).await;
-    server.get(&format!("{CONFIG_MAPS}?{}&resourceVersion=0&timeout=1ms", long_selector())).await.is(504);
+    // Only the parts that the selector reads are parsed, so those must be large.
+    let members: Vec<_> = (0..2000).map(|number| format!(r#""k{number}":"v""#)).collect();
+    store_objects(&server, ("events", "Event"), 300, &format!(r#","involvedObject":{{{}}}"#, members.join(","))).await;
+    // The field only exists in this version, so each object must be decoded and converted for matching.
+    let events = "/apis/events.k8s.io/v1/events?fieldSelector=regarding.kind=Pod&resourceVersion=0";
+    server.get(&format!("{events}&timeout=1ms")).await.is(504);
 }
 
 #[tokio::test]
