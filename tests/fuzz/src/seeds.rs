@@ -89,7 +89,7 @@ fn step(text: &str, object: &Value) -> Option<Step> {
     let (_, query) = request["do"].as_str()?.split_once('?').unwrap_or_default();
     let body = match &request["body"] {
         Value::Null => Vec::new(),
-        Value::String(text) => text.clone().into_bytes(),
+        Value::String(text) => text.clone().into_string().into_bytes(),
         other => other.to_string().into_bytes(),
     };
     let content_type = request["headers"]["Content-Type"].as_str().unwrap_or_default().to_owned();
