@@ -5,7 +5,6 @@
 
 // Basic types and configuration
 pub mod clock;
-pub mod containers;
 pub mod key_locks;
 pub mod monitoring;
 pub mod options;

@@ -5,13 +5,14 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use http::{Method, StatusCode};
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::core_v1::{PersistentVolume, PersistentVolumeClaim, Service};
 use kuorum_schema::{Value, json};
 
 use crate::api::{Api, Location, Response, concurrently};
 use crate::error::Result;
 use crate::manifest::{self, Uids};
-use crate::metadata::{is_terminating, metadata, metadata_mut, uid};
+use crate::metadata::{is_terminating, uid};
 use crate::plan::{Action, Plan, Step};
 use crate::resources::ObjectId;
 
@@ -143,7 +144,7 @@ impl Wave<'_> {
             false => manifest::for_create(&step.id, &step.object),
         };
         warnings.extend(manifest::rewrite_owners(&mut object, self.uids));
-        metadata_mut(&mut object).resource_version_mut().copy_from(metadata(live));
+        object_meta_mut(&mut object).resource_version_mut().copy_from(object_meta(live));
         if step.id.resource == "services" {
             warnings.extend(manifest::keep_cluster_ips(Service::of_mut(&mut object), Service::of(live)));
         }

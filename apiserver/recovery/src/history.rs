@@ -2,13 +2,14 @@
 
 mod manager;
 
+use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::api::Entries;
 use kuorum_schema::api::core_v1::Secret;
 use kuorum_schema::{Map, Value, yaml};
 use similar::TextDiff;
 
 pub use self::manager::field_manager;
-use crate::metadata::{is_terminating, metadata_mut};
+use crate::metadata::is_terminating;
 use crate::reader::Version;
 
 /// What the output shows of an object.
@@ -41,7 +42,7 @@ impl View {
         let text = |object: Option<&Value>, other, label| {
             object.map_or_else(String::new, |object| {
                 let mut shown = self.show_beside(object, other, label);
-                metadata_mut(&mut shown).resource_version_mut().remove();
+                object_meta_mut(&mut shown).resource_version_mut().remove();
                 yaml::write(&shown)
             })
         };
@@ -53,13 +54,13 @@ impl View {
     fn show_beside(self, object: &Value, other: Option<&Value>, label: &str) -> Value {
         let mut shown = object.clone();
         if !self.managed_fields {
-            metadata_mut(&mut shown).managed_fields_mut().remove();
+            object_meta_mut(&mut shown).managed_fields_mut().remove();
         }
         if !self.secrets && Secret::of(object).kind() == "Secret" {
             let (secret, other) = (Secret::of_mut(&mut shown), Secret::of(other.unwrap_or(object)));
             mask(secret.data_mut().existing(), other.data(), label);
             // Tools copy whole manifests into annotations.
-            mask(metadata_mut(secret).annotations_mut().existing(), other.metadata().annotations(), label);
+            mask(object_meta_mut(secret).annotations_mut().existing(), other.metadata().annotations(), label);
         }
         shown
     }

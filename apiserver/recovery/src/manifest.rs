@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use kuorum_kinds::equality::equal;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::batch_v1::Job;
 use kuorum_schema::api::core_v1::{Pod, Secret, Service};
 use kuorum_schema::api::meta_v1::{ManagedFieldsEntry, ObjectMeta, Status};
@@ -10,7 +11,7 @@ use kuorum_schema::value::{Name, ToValue, name};
 use kuorum_schema::{Value, json};
 
 use crate::api::FIELD_MANAGER;
-use crate::metadata::{is_terminating, metadata, metadata_mut, owner_uids, uid};
+use crate::metadata::{is_terminating, owner_uids, uid};
 use crate::resources::ObjectId;
 
 /// The UID that each recovered or existing object has now, by the UID that it had.
@@ -30,7 +31,7 @@ const SET_BY_THE_SERVER: [Name; 7] = [
 /// create an empty claim in its place. It adds the reference again.
 pub(crate) fn detach_claim(id: &ObjectId, object: &mut Value) {
     if id.resource == "persistentvolumeclaims" {
-        let owners = metadata_mut(object).owner_references_mut();
+        let owners = object_meta_mut(object).owner_references_mut();
         owners.retain(|owner| (owner.api_version(), owner.kind()) != ("apps/v1", "StatefulSet"));
     }
 }
@@ -38,10 +39,10 @@ pub(crate) fn detach_claim(id: &ObjectId, object: &mut Value) {
 /// Returns the object without what the server sets. The server ignores `status` where that is a subresource.
 pub(crate) fn for_update(stored: &Value) -> Value {
     let mut object = stored.clone();
-    let meta = metadata_mut(&mut object);
+    let meta = object_meta_mut(&mut object);
     if is_terminating(stored) {
         let kept =
-            metadata(stored).finalizers().iter().filter(|name| !matches!(*name, "foregroundDeletion" | "orphan"));
+            object_meta(stored).finalizers().iter().filter(|name| !matches!(*name, "foregroundDeletion" | "orphan"));
         meta.finalizers_mut().set(kept.collect::<Value>());
     }
     SET_BY_THE_SERVER.into_iter().for_each(|field| meta.set_member(field, Value::Null));
@@ -63,16 +64,16 @@ pub(crate) fn for_create(id: &ObjectId, stored: &Value) -> Value {
             job.spec_mut().or_insert().selector_mut().remove();
             for label in ["controller-uid", "batch.kubernetes.io/controller-uid"] {
                 job.metadata_mut().or_insert().labels_mut().remove_key(label);
-                metadata_mut(job.spec_mut().or_insert().template_mut().or_insert()).labels_mut().remove_key(label);
+                object_meta_mut(job.spec_mut().or_insert().template_mut().or_insert()).labels_mut().remove_key(label);
             }
         }
         "persistentvolumeclaims" => {
             for annotation in ["pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller"] {
-                metadata_mut(&mut object).annotations_mut().remove_key(annotation);
+                object_meta_mut(&mut object).annotations_mut().remove_key(annotation);
             }
         }
         "secrets" if Secret::of(stored).r#type() == "kubernetes.io/service-account-token" => {
-            metadata_mut(&mut object).annotations_mut().remove_key("kubernetes.io/service-account.uid");
+            object_meta_mut(&mut object).annotations_mut().remove_key("kubernetes.io/service-account.uid");
             Secret::of_mut(&mut object).data_mut().remove_key("token");
         }
         _ => {}
@@ -85,7 +86,7 @@ pub(crate) fn differs(id: &ObjectId, a: &Value, b: &Value) -> bool {
     let [a, b] = [a, b].map(|object| {
         let mut object = for_create(id, object);
         object.set_member(name::STATUS, Value::Null);
-        metadata_mut(&mut object).owner_references_mut().remove();
+        object_meta_mut(&mut object).owner_references_mut().remove();
         object
     });
     !equal(&a, &b)
@@ -94,10 +95,10 @@ pub(crate) fn differs(id: &ObjectId, a: &Value, b: &Value) -> bool {
 /// Gives the owner references their owners' new UIDs. Removes and describes those whose owner is gone, for which the
 /// garbage collector would delete the object again.
 pub(crate) fn rewrite_owners(object: &mut Value, uids: &Uids) -> Vec<String> {
-    let lost = metadata(object).owner_references().iter().filter(|owner| !uids.contains_key(owner.uid()));
+    let lost = object_meta(object).owner_references().iter().filter(|owner| !uids.contains_key(owner.uid()));
     let warnings = lost.map(|owner| format!("it has lost its owner {}/{}", owner.kind(), owner.name())).collect();
-    metadata_mut(object).owner_references_mut().retain(|owner| uids.contains_key(owner.uid()));
-    for owner in metadata_mut(object).owner_references_mut().items() {
+    object_meta_mut(object).owner_references_mut().retain(|owner| uids.contains_key(owner.uid()));
+    for owner in object_meta_mut(object).owner_references_mut().items() {
         let new = uids[owner.uid()].as_str();
         owner.uid_mut().set(new);
     }
@@ -137,7 +138,7 @@ pub(crate) fn keep_cluster_ips(service: &mut Service, live: &Service) -> Option<
 /// Otherwise their next server-side apply would conflict with it.
 pub(crate) fn former_managers(stored: &Value, live: &Value, uids: &Uids) -> Option<Value> {
     let is_ours = |entry: &ManagedFieldsEntry| entry.manager() == FIELD_MANAGER;
-    let [former, current] = [stored, live].map(|object| metadata(object).managed_fields().iter());
+    let [former, current] = [stored, live].map(|object| object_meta(object).managed_fields().iter());
     let former = Vec::from_iter(former.filter(|entry| !is_ours(entry) && entry.subresource() != "status"));
     if former.is_empty() || !current.clone().any(is_ours) {
         return None;

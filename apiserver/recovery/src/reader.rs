@@ -5,12 +5,12 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use kuorum_encryption::Reencryptor;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_proto::Prefix;
 use kuorum_proto::prefix::REGISTRY;
 use kuorum_schema::Value;
 
 use crate::error::{Error, Result};
-use crate::metadata::{metadata, metadata_mut};
 use crate::resources::{CRDS, ObjectId, Resources, directory};
 use crate::source::{Change, Keys, Source, Visit};
 
@@ -72,7 +72,7 @@ impl Reader<'_> {
         let ranges = self.source.ranges()?;
         let next = ranges.iter().find(|range| *range.end() >= revision).map(|range| revision.max(*range.start()));
         let is_unchanged =
-            |object: Value| metadata(&object).resource_version().parse().is_ok_and(|at: u64| at <= revision);
+            |object: Value| object_meta(&object).resource_version().parse().is_ok_and(|at: u64| at <= revision);
         match next {
             Some(next) if next == revision || self.get(id, next)?.is_some_and(is_unchanged) => Ok(next),
             _ => {
@@ -179,7 +179,7 @@ impl Reader<'_> {
         if !object.is_object() {
             return Err(unreadable("it is not an object".to_owned()));
         }
-        metadata_mut(&mut object).resource_version_mut().set(revision.to_string());
+        object_meta_mut(&mut object).resource_version_mut().set(revision.to_string());
         Ok(object)
     }
 }

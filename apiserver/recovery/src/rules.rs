@@ -1,10 +1,10 @@
 //! What a recovery knows about built-in kinds: which objects it leaves out, and in which order it creates the others.
 
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::batch_v1::{Job, JobCondition};
 use kuorum_schema::api::core_v1::{Pod, ServiceAccount};
 
-use crate::metadata::metadata;
 use crate::resources::{CRDS, NAMESPACES, ObjectId};
 
 const RECREATED: &str = "a controller recreates it";
@@ -19,10 +19,10 @@ pub(crate) fn is_state(resource: &str) -> bool {
 ///
 /// What an operator owns is recovered, except for pods: it would recreate a Secret with another password.
 pub(crate) fn reason_to_leave_out(id: &ObjectId, object: &Value, is_named: bool) -> Option<&'static str> {
-    let controller = metadata(object).owner_references().iter().find(|owner| owner.controller() == Some(true));
+    let controller = object_meta(object).owner_references().iter().find(|owner| owner.controller() == Some(true));
     let has_finished =
         |condition: &JobCondition| matches!((condition.r#type(), condition.status()), ("Complete" | "Failed", "True"));
-    let label = |name: &str| metadata(object).labels().get(name);
+    let label = |name: &str| object_meta(object).labels().get(name);
     match (id.resource.as_str(), controller.map(|owner| owner.kind())) {
         ("pods" | "controllerrevisions.apps" | "endpointslices.discovery.k8s.io", Some(_))
         | ("replicasets.apps", Some("Deployment"))

@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::{Value, json};
 
 use crate::error::{Error, Result};
-use crate::metadata::{api_version, is_terminating, metadata, owner_uids, uid};
+use crate::metadata::{api_version, is_terminating, owner_uids, uid};
 use crate::reader::Reader;
 use crate::resources::{CRDS, NAMESPACES, ObjectId, Resources};
 use crate::source::Keys;
@@ -207,7 +208,7 @@ impl Loader<'_> {
             let needed = wanted.flat_map(|(id, item)| {
                 let namespace = (!id.namespace.is_empty()).then(|| ObjectId::of_namespace(&id.namespace));
                 let crd = self.resources.is_custom(&id.resource).then(|| ObjectId::new(CRDS, "", &id.resource));
-                let references = metadata(&item.object).owner_references().iter();
+                let references = object_meta(&item.object).owner_references().iter();
                 references
                     .filter_map(|reference| self.resources.owner(reference, &id.namespace))
                     .chain(namespace)
@@ -248,7 +249,7 @@ impl Item {
         let left_out = rules::reason_to_leave_out(id, &object, role == Role::Target);
         manifest::detach_claim(id, &mut object);
         if left_out.is_some() {
-            let kept = json!({"uid": uid(&object), "ownerReferences": metadata(&object).owner_references()});
+            let kept = json!({"uid": uid(&object), "ownerReferences": object_meta(&object).owner_references()});
             object = json!({"apiVersion": api_version(&object), "metadata": kept});
         }
         Self { role, object, left_out }

@@ -4,11 +4,11 @@
 use std::collections::HashSet;
 
 use kuorum_kinds::field::FieldError;
+use kuorum_kinds::pod_template::{CONTAINER_LISTS, all_containers, container_list, container_list_mut};
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, ImageVolumeSource, Pod, PodSpec};
 
 use super::{AdmissionFuture, Operation, Plugin, Review, aggregate, reject};
-use crate::containers::{CONTAINER_LISTS, all_containers, containers_in, containers_in_mut};
 
 pub struct AlwaysPullImages;
 
@@ -58,13 +58,13 @@ fn applies_to(review: &Review<'_>) -> bool {
 /// was enabled stay writable.
 fn has_new_images(pod: &Pod, old: Option<&Pod>) -> bool {
     let Some(old) = old else { return true };
-    let known: HashSet<&str> = all_containers(old.spec()).map(Container::image).collect();
-    all_containers(pod.spec()).any(|container| !known.contains(container.image()))
+    let known: HashSet<&str> = all_containers(old.spec()).map(|(_, _, container)| container.image()).collect();
+    all_containers(pod.spec()).any(|(_, _, container)| !known.contains(container.image()))
 }
 
 fn force_pull_policy(spec: &mut PodSpec) {
     for list in CONTAINER_LISTS {
-        for container in containers_in_mut(spec, list) {
+        for container in container_list_mut(spec, list) {
             container.image_pull_policy_mut().set(ALWAYS);
         }
     }
@@ -80,7 +80,7 @@ fn validate_pull_policies(spec: &PodSpec) -> Vec<String> {
         (policy != ALWAYS).then(|| FieldError::not_supported(path, policy, &[ALWAYS]).full_message())
     };
     let containers = CONTAINER_LISTS.into_iter().flat_map(|list| {
-        containers_in(spec, list).iter().enumerate().filter_map(move |(index, container)| {
+        container_list(spec, list).iter().enumerate().filter_map(move |(index, container)| {
             error(format!("spec.{list}[{index}].imagePullPolicy"), &container[Container::IMAGE_PULL_POLICY])
         })
     });

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use kuorum_kinds::pod_template::container_list;
 use kuorum_outbound::{Backoff, Client, Kubeconfig, ResponseCache};
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::value::Name;
@@ -10,7 +11,6 @@ use kuorum_schema::{Map, Value, configuration, json};
 use serde::Deserialize;
 
 use super::{AdmissionFuture, Operation, Plugin, Review};
-use crate::containers::containers_in;
 
 /// Maximum number of cached responses.
 const CACHE_SIZE: usize = 1024;
@@ -153,7 +153,7 @@ impl Plugin for ImagePolicyWebhook {
 
 /// Builds the ImageReview spec for the containers in the fields `lists`.
 fn image_review_spec(pod: &Pod, lists: &[Name], namespace: &str) -> Value {
-    let containers = lists.iter().flat_map(|list| containers_in(pod.spec(), *list));
+    let containers = lists.iter().flat_map(|list| container_list(pod.spec(), *list));
     let images: Vec<Value> = containers.map(|container| json!({"image": container.image()})).collect();
     let forwarded = pod.metadata().annotations().iter().filter(|(key, _)| key.contains(FORWARDED_ANNOTATION));
     let annotations: Map = forwarded.map(|(key, value)| (key, value.into())).collect();

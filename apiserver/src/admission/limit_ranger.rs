@@ -2,6 +2,7 @@
 //! pods, containers and PersistentVolumeClaims.
 
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
+use kuorum_kinds::pod_template::container_list_mut;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec};
 use kuorum_schema::quantity::Quantity;
@@ -10,7 +11,6 @@ use kuorum_schema::value::Name;
 use super::lister::{Lister, check_with_fresh_retry};
 use super::resource_list::{self, LIMITS, REQUESTS, ResourceList};
 use super::{AdmissionFuture, Operation, Plugin, Review, aggregate, reject};
-use crate::containers::containers_in_mut;
 
 pub struct LimitRanger;
 
@@ -101,7 +101,7 @@ fn set_defaults(pod: &mut Pod, range: &LimitRange) {
     let mut notes = Vec::new();
     let Some(spec) = pod.spec_mut().existing() else { return };
     for (list, container_type) in [(PodSpec::CONTAINERS, "container"), (PodSpec::INIT_CONTAINERS, "init container")] {
-        for container in containers_in_mut(spec, list) {
+        for container in container_list_mut(spec, list) {
             let name = container.name().to_owned();
             let resources = container.resources_mut().or_insert();
             // Limits are defaulted first but listed last in the annotation.

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use kuorum_cache::Object;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::object_meta;
+use kuorum_kinds::pod_template::container_list;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, PodSpec};
 use kuorum_schema::value::Name;
@@ -22,7 +23,6 @@ use kuorum_schema::value::name::{JOB_TEMPLATE, SPEC, TEMPLATE};
 use self::config::Exemptions;
 use self::policy::{EnforceChange, LabelError, LevelVersion, PREFIX, Pod, Policy, evaluate};
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
-use crate::containers::containers_in;
 use crate::status::ApiError;
 
 /// Limits on the number of pods evaluated, and on the time spent, when a namespace's labels change.
@@ -334,7 +334,7 @@ fn invalid(name: &str, errors: &[LabelError]) -> ApiError {
 /// `isSignificantPodUpdate`.
 fn is_significant_update(new: &Value, old: &Value) -> bool {
     let (new, old) = (Pod::of(new).spec, Pod::of(old).spec);
-    let images = |spec, list| containers_in(spec, list).iter().map(Container::image);
+    let images = |spec, list| container_list(spec, list).iter().map(Container::image);
     if [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS].into_iter().any(|list| images(new, list).ne(images(old, list))) {
         return true;
     }

@@ -1,16 +1,15 @@
 //! Finds the other API objects that a pod references.
 
 use kuorum_auth::authz::node::volume_secrets;
+use kuorum_kinds::pod_template::all_containers;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Pod, PodSpec, Volume, VolumeProjection};
 use kuorum_schema::value::Name;
 
-use crate::containers::all_containers;
-
 /// Returns the names of the Secrets that a pod references. Upstream: `VisitPodSecretNames`.
 pub fn secrets(pod: &Pod) -> impl Iterator<Item = &str> {
     let spec = pod.spec();
-    let from_containers = all_containers(spec).flat_map(|container| {
+    let from_containers = all_containers(spec).flat_map(|(_, _, container)| {
         let keys = container.env().iter().map(|variable| variable.value_from().secret_key_ref().name());
         keys.chain(container.env_from().iter().map(|source| source.secret_ref().name()))
     });
@@ -25,7 +24,7 @@ pub fn secrets(pod: &Pod) -> impl Iterator<Item = &str> {
 /// Returns the names of the ConfigMaps that a pod references. Upstream: `VisitPodConfigmapNames`.
 fn config_maps(pod: &Pod) -> impl Iterator<Item = &str> {
     let spec = pod.spec();
-    let from_containers = all_containers(spec).flat_map(|container| {
+    let from_containers = all_containers(spec).flat_map(|(_, _, container)| {
         let keys = container.env().iter().map(|variable| variable.value_from().config_map_key_ref().name());
         keys.chain(container.env_from().iter().map(|source| source.config_map_ref().name()))
     });

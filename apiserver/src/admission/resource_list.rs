@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use kuorum_kinds::pod_template::container_list_mut;
 use kuorum_kinds::pod_template::resources::{aggregate, is_pod_level, quantity};
 use kuorum_schema::api::core_v1::{Container, ContainerStatus, Pod, PodSpec, ResourceRequirements};
 use kuorum_schema::quantity::Quantity;
 use kuorum_schema::value::{Name, ToValue};
 use kuorum_schema::{Map, Value};
-
-use crate::containers::containers_in_mut;
 
 /// Quantities by resource name (`cpu` to `500m`), sorted by name.
 pub type ResourceList = BTreeMap<String, Quantity>;
@@ -103,7 +102,7 @@ fn effective_spec(pod: &Pod, field: Name) -> Option<Value> {
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
         let is_long_running =
             |container: &&mut Container| list == PodSpec::CONTAINERS || container.restart_policy() == Some("Always");
-        for container in containers_in_mut(PodSpec::of_mut(&mut spec), list).filter(is_long_running) {
+        for container in container_list_mut(PodSpec::of_mut(&mut spec), list).filter(is_long_running) {
             let Some(status) = statuses.get(container.name()) else { continue };
             let mut quantities = parse(&status.resources()[field]);
             if field == REQUESTS {

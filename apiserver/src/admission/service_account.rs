@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kuorum_kinds::pod_template::{container_list, container_list_mut};
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Container, Pod, PodSpec};
 use kuorum_schema::{Value, json};
@@ -12,7 +13,6 @@ use tokio::time::Instant;
 
 use super::lister::{Lister, Metadata, null_as_default};
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
-use crate::containers::{containers_in, containers_in_mut};
 use crate::context::ResourceRequest;
 use crate::objects::fence;
 use crate::objects::identity::generate_name;
@@ -189,7 +189,7 @@ fn mount_token(spec: &mut PodSpec) {
     let mount = json!({"name": name, "readOnly": true, "mountPath": MOUNT_PATH});
     let mut used = false;
     for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
-        for container in containers_in_mut(spec, list) {
+        for container in container_list_mut(spec, list) {
             if !container.volume_mounts().iter().any(|mount| mount.mount_path() == MOUNT_PATH) {
                 container.volume_mounts_mut().push(mount.clone());
                 used = true;
@@ -256,7 +256,7 @@ fn check_ephemeral_secrets(pod: &Pod, account: &Account) -> Result<(), String> {
     }
     let mountable: BTreeSet<&str> = account.secrets.iter().map(|s| s.name.as_str()).collect();
     check_environment(
-        containers_in(pod.spec(), PodSpec::EPHEMERAL_CONTAINERS),
+        container_list(pod.spec(), PodSpec::EPHEMERAL_CONTAINERS),
         "ephemeral container",
         &mountable,
         &account.metadata.name,

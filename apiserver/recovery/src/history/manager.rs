@@ -1,28 +1,28 @@
 //! Infers from the managed fields of two versions who made the change between them.
 
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::ManagedFieldsEntry;
 
 use crate::api::FIELD_MANAGER;
 use crate::manifest::identity;
-use crate::metadata::metadata;
 
 /// Returns the field manager that turned `old` into `new`, with its subresource if it has one. Managed fields do not
 /// record who removes a field or deletes an object. Without `old`, this is the manager that wrote last.
 pub fn field_manager(old: Option<&Value>, new: &Value) -> Option<String> {
     // A recovery's last write gives the fields back to their former managers, which have not written anything.
     let is_recovering =
-        |object: &Value| metadata(object).managed_fields().iter().any(|entry| entry.manager() == FIELD_MANAGER);
+        |object: &Value| object_meta(object).managed_fields().iter().any(|entry| entry.manager() == FIELD_MANAGER);
     if old.is_some_and(is_recovering) && !is_recovering(new) {
         return Some(FIELD_MANAGER.to_owned());
     }
     let is_renewed = |entry: &ManagedFieldsEntry| {
-        let mut before = old.into_iter().flat_map(|old| metadata(old).managed_fields());
+        let mut before = old.into_iter().flat_map(|old| object_meta(old).managed_fields());
         !before.any(|earlier| identity(earlier) == identity(entry) && earlier.time() == entry.time())
     };
     // Times are in seconds, so a second write within one is recognized by the fields that it has changed.
     let owns_change = |entry: &ManagedFieldsEntry| old.is_some_and(|old| covers_change(entry.fields_v1(), old, new));
-    let ranked = metadata(new).managed_fields().iter().map(|entry| ((is_renewed(entry), owns_change(entry)), entry));
+    let ranked = object_meta(new).managed_fields().iter().map(|entry| ((is_renewed(entry), owns_change(entry)), entry));
     let (_, entry) = ranked.filter(|(rank, _)| rank.0 || rank.1).max_by_key(|&(rank, entry)| (rank, entry.time()))?;
     Some(match entry.subresource() {
         "" => entry.manager().to_owned(),

@@ -7,9 +7,10 @@ use std::sync::Mutex;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use kuorum_encryption::Reencryptor;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::{Value, json};
 
-use crate::metadata::{metadata, owner_uids, uid};
+use crate::metadata::{owner_uids, uid};
 use crate::{Api, Change, Error, Keys, ObjectId, Reader, Response, Result, Source, Visit};
 
 const PREFIX: &str = "/tenant/";
@@ -28,7 +29,7 @@ pub fn object(key: &str, kind: &str, mut fields: Value) -> Value {
 }
 
 pub fn owned(mut object: Value, owner: &Value) -> Value {
-    let (api_version, kind, name) = (&owner["apiVersion"], &owner["kind"], metadata(owner).name());
+    let (api_version, kind, name) = (&owner["apiVersion"], &owner["kind"], object_meta(owner).name());
     let reference =
         json!({"apiVersion": api_version, "kind": kind, "name": name, "uid": uid(owner), "controller": true});
     object["metadata"]["ownerReferences"] = json!([reference]);
@@ -157,7 +158,7 @@ impl Api for MockApi {
     fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response> {
         let mut cluster = self.0.lock().unwrap();
         let mut segments = Vec::from_iter(path.split('?').next().unwrap().split('/'));
-        segments.extend(body.filter(|_| method == Method::POST).map(|body| metadata(body).name()));
+        segments.extend(body.filter(|_| method == Method::POST).map(|body| object_meta(body).name()));
         let slot = segments[segments.len() - 2..].join("/");
         let respond = |code, body| Ok(Response { code, body });
         let (existing, mut object) = match (cluster.objects.get(&slot).cloned(), body) {

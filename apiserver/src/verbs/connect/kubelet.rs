@@ -1,12 +1,12 @@
 //! Resolves the container and the kubelet that a request targets.
 
 use kuorum_kinds::metadata::object_meta;
+use kuorum_kinds::pod_template::all_containers;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, Node, Pod};
 
 use crate::app::App;
 use crate::backends::service::host_port;
-use crate::containers::all_containers;
 use crate::context::Request;
 use crate::request::info::RequestInfo;
 use crate::request::query::escape;
@@ -68,7 +68,7 @@ impl Kubelet {
 /// Returns the requested container, or the pod's only one. Otherwise fails with 400. Upstream: `validateContainer`.
 pub fn resolve_container<'a>(pod: &'a Value, requested: &'a str) -> Result<&'a str, ApiError> {
     let (name, spec) = (object_meta(pod).name(), Pod::of(pod).spec());
-    let names: Vec<&str> = all_containers(spec).map(Container::name).collect();
+    let names: Vec<&str> = all_containers(spec).map(|(_, _, container)| container.name()).collect();
 
     if !requested.is_empty() {
         if names.contains(&requested) {

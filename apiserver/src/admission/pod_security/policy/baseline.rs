@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use kuorum_kinds::pod_template::all_containers;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, ContainerPort, LifecycleHandler, PodSpec, SecurityContext};
 
 use super::containers::{self, plural, quoted};
 use super::{Pod, Violation};
-use crate::containers::all_containers;
 
 const APP_ARMOR_ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
 const SECCOMP_POD_ANNOTATION: &str = "seccomp.security.alpha.kubernetes.io/pod";
@@ -235,7 +235,7 @@ pub fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
     let annotations = pod.metadata.annotations();
     let allowed = |v: &str| matches!(v, "runtime/default" | "docker/default") || v.starts_with("localhost/");
     let keys = std::iter::once(SECCOMP_POD_ANNOTATION.to_owned())
-        .chain(all_containers(pod.spec).map(|c| format!("{SECCOMP_CONTAINER_ANNOTATION}{}", c.name())));
+        .chain(all_containers(pod.spec).map(|(_, _, c)| format!("{SECCOMP_CONTAINER_ANNOTATION}{}", c.name())));
     let bad: BTreeSet<String> = keys
         .filter_map(|key| annotations.get(&key).map(|value| (key, value)))
         .filter(|(_, value)| !allowed(value))

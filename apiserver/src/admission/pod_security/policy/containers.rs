@@ -2,16 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use kuorum_kinds::pod_template::all_containers;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, SeccompProfile, SecurityContext};
 use kuorum_schema::value::Name;
 
 use super::Pod;
-use crate::containers::all_containers;
 
 /// Returns the names of the containers for which `bad` is true.
 pub fn names<'a>(pod: &Pod<'a>, mut bad: impl FnMut(&'a Container) -> bool) -> Vec<&'a str> {
-    all_containers(pod.spec).filter(|container| bad(container)).map(Container::name).collect()
+    all_containers(pod.spec)
+        .map(|(_, _, container)| container)
+        .filter(|container| bad(container))
+        .map(Container::name)
+        .collect()
 }
 
 /// Returns the security context of a container or a pod spec, for the fields that both have.
