@@ -15,8 +15,8 @@ use kuorum_schema::{Schema, Value};
 
 use crate::transform::KeyTag;
 use crate::value::{self, ValueError};
-use message::CachedMessage;
 pub use message::Message;
+use message::{CachedMessage, MessageLengths};
 pub use selectable::Field;
 use selectable::SelectableAttributes;
 
@@ -41,6 +41,7 @@ pub struct Object {
     revision_offset: u32,
     revision: u64,
     create_revision: u64,
+    message_lengths: MessageLengths,
     encodings: OnceLock<Box<Encodings>>,
 }
 
@@ -85,6 +86,7 @@ impl Object {
             revision_offset: offset,
             revision,
             create_revision,
+            message_lengths: MessageLengths::default(),
             encodings: OnceLock::new(),
         })
     }
@@ -103,7 +105,8 @@ impl Object {
         let (head, rest) = self.json_line.text().split_at(self.revision_offset as usize);
         let tail = &rest[value::revision_member(self.revision).len()..];
         let json_line = Document::new([head, &value::revision_member(revision), tail].concat());
-        Object { json_line, text: self.text.clone(), revision, encodings: OnceLock::new(), ..*self }
+        let (message_lengths, encodings) = Default::default();
+        Object { json_line, text: self.text.clone(), revision, message_lengths, encodings, ..*self }
     }
 
     /// `<namespace>/<name>`, or `<name>` for cluster-scoped objects: the order of lists.
@@ -136,6 +139,11 @@ impl Object {
     pub fn json(&self) -> &[u8] {
         let line = self.json_line.text().as_bytes();
         &line[..line.len() - 1]
+    }
+
+    /// The JSON of `metadata`.
+    pub fn metadata_json(&self) -> &str {
+        self.json_line.member("metadata").unwrap_or("{}")
     }
 
     /// Returns the object as clients see it. Only the parts that are read get parsed, and each of them keeps the JSON

@@ -30,7 +30,6 @@ pub struct Segments {
 
 enum Segment {
     Bytes(Bytes),
-    Static(&'static [u8]),
     /// The object's JSON, starting at an offset.
     Object(Arc<Object>, usize),
 }
@@ -39,7 +38,6 @@ impl Segment {
     fn as_slice(&self) -> &[u8] {
         match self {
             Segment::Bytes(bytes) => bytes,
-            Segment::Static(bytes) => bytes,
             Segment::Object(object, start) => object.json().get(*start..).unwrap_or_default(),
         }
     }
@@ -148,7 +146,7 @@ impl PartBuilder {
     }
 
     /// Appends `head`, then the object's JSON starting at `start`.
-    pub fn push_object(&mut self, head: &'static [u8], object: &Arc<Object>, start: usize) {
+    pub fn push_object(&mut self, head: &Bytes, object: &Arc<Object>, start: usize) {
         let json = object.json().get(start..).unwrap_or_default();
         if json.len() < SHARED_BYTES_MIN {
             self.copied.extend_from_slice(head);
@@ -156,7 +154,7 @@ impl PartBuilder {
             return;
         }
         if self.copied.is_empty() {
-            self.push(Segment::Static(head));
+            self.push(Segment::Bytes(head.clone()));
         } else {
             self.copied.extend_from_slice(head);
             self.flush_copied();
@@ -195,8 +193,8 @@ mod tests {
         let mut builder = PartBuilder::default();
         builder.copied().extend_from_slice(b"abc");
         builder.flush_copied();
-        builder.push(Segment::Static(b""));
-        builder.push(Segment::Static(b"de"));
+        builder.push(Segment::Bytes(Bytes::new()));
+        builder.push(Segment::Bytes(Bytes::from_static(b"de")));
         builder.copied().extend_from_slice(b"fghi");
         builder.finish()
     }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use http::StatusCode;
+use kuorum_cache::Object;
+use kuorum_kinds::kind::Kind;
 use kuorum_schema::codec::stored;
 
 use crate::context::ResourceRequest;
@@ -13,9 +15,8 @@ use crate::response::respond;
 use crate::status::ApiError;
 
 /// Returns `meta.k8s.io/<version>`, defaulting to `v1`.
-pub fn api_version(view_version: &str) -> String {
-    let version = if view_version.is_empty() { "v1" } else { view_version };
-    format!("meta.k8s.io/{version}")
+pub fn api_version(view_version: &str) -> &'static str {
+    if view_version == "v1beta1" { "meta.k8s.io/v1beta1" } else { "meta.k8s.io/v1" }
 }
 
 /// Responds with the metadata of one object, given as compact JSON.
@@ -42,16 +43,22 @@ pub fn wrap(metadata: &str, view_version: &str, out: &mut Vec<u8>) {
 /// Returns the raw JSON of `metadata`.
 pub fn metadata(json: &[u8]) -> Option<Cow<'_, str>> {
     let metadata = stored::member(str::from_utf8(json).ok()?, "metadata")?;
-    Some(if hides_annotation(json) {
+    Some(if json.starts_with(DAEMON_SET) {
         without_annotation(metadata, TEMPLATE_GENERATION).into()
     } else {
         metadata.into()
     })
 }
 
-/// Returns whether the object's metadata may have an annotation that a PartialObjectMetadata lacks.
-pub fn hides_annotation(json: &[u8]) -> bool {
-    json.starts_with(DAEMON_SET)
+/// Like [`metadata`], for a cached object of `kind`.
+pub fn cached_metadata<'o>(kind: &Kind, object: &'o Object) -> Cow<'o, str> {
+    let metadata = object.metadata_json();
+    if hides_annotation(kind) { without_annotation(metadata, TEMPLATE_GENERATION).into() } else { metadata.into() }
+}
+
+/// Returns whether objects of `kind` may have an annotation that a PartialObjectMetadata lacks.
+pub fn hides_annotation(kind: &Kind) -> bool {
+    (kind.descriptor.kind, kind.descriptor.group) == ("DaemonSet", "apps")
 }
 
 const DAEMON_SET: &[u8] = b"{\"kind\":\"DaemonSet\",\"apiVersion\":\"apps/v1\"";

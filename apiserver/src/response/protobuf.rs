@@ -5,11 +5,13 @@
 
 use std::sync::{Arc, LazyLock};
 
-use kuorum_schema::Value;
+use kuorum_cache::Message;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
-use kuorum_schema::{Schema, catalog, json, protobuf};
+use kuorum_schema::value::name;
+use kuorum_schema::{Schema, Value, catalog, protobuf};
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
-use super::{parse_own, partial};
+use super::parse_own;
 
 /// Appends the protobuf body for a JSON document. Returns `false` and appends nothing if the kind has no protobuf
 /// encoding (a Table, a custom resource).
@@ -46,17 +48,8 @@ fn encode_message(api_version: &str, kind: &str, value: &Value, out: &mut Vec<u8
     true
 }
 
-/// Appends a PartialObjectMetadata message, which has the object's metadata in field 1.
 fn encode_partial(object: &Value, out: &mut Vec<u8>) {
-    if let Some(schema) = &*OBJECT_META {
-        protobuf::write_nested(1, out, |out| protobuf::encode(&object["metadata"], schema, out));
-    }
-}
-
-/// Like [`encode_partial`], but takes the object's JSON.
-pub fn encode_partial_json(json: &[u8], out: &mut Vec<u8>) {
-    let metadata = partial::metadata(json).map(|text| parse_own(text.as_bytes()));
-    encode_partial(&json!({ "metadata": metadata }), out);
+    Message::of_metadata(&object[name::METADATA]).write(out);
 }
 
 /// Appends a list's metadata, which is field 1 of every list.
@@ -66,19 +59,35 @@ pub fn encode_list_meta(metadata: &Value, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends a watch frame: a four-byte length, then a `WatchEvent` without an envelope. `object` has its own envelope.
-pub fn encode_frame(kind: &str, object: &[u8], out: &mut Vec<u8>) {
+/// Appends a watch frame: a four-byte length, then a `WatchEvent` without an envelope. `write` appends the object, which
+/// has its own envelope.
+pub fn encode_frame(kind: &str, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
+    write(out);
+    let object_len = out.len() - start;
+    // The head depends on the object's length, so it is written last and then moved to the front.
     out.extend_from_slice(&[0; 4]);
     protobuf::write_string(1, kind, out);
-    protobuf::write_nested(2, out, |out| protobuf::write_bytes(1, object, out));
+    write_field_head(2, field_len(object_len), out);
+    write_field_head(1, object_len, out);
+    let frame = &mut out[start..];
+    frame.rotate_left(object_len);
     // Objects are limited to a few MiB.
-    let len = u32::try_from(out.len() - start - 4).unwrap_or(u32::MAX);
-    out[start..start + 4].copy_from_slice(&len.to_be_bytes());
+    let len = u32::try_from(frame.len() - 4).unwrap_or(u32::MAX);
+    frame[..4].copy_from_slice(&len.to_be_bytes());
 }
 
-static OBJECT_META: LazyLock<Option<Arc<Schema>>> =
-    LazyLock::new(|| catalog().definition("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"));
+/// Appends the key and length of a field whose `len` bytes follow.
+pub fn write_field_head(number: u32, len: usize, out: &mut Vec<u8>) {
+    encode_key(number, WireType::LengthDelimited, out);
+    encode_varint(len as u64, out);
+}
+
+/// Returns the size of a field of `len` bytes with its head. The field's number must be below 16.
+pub fn field_len(len: usize) -> usize {
+    1 + encoded_len_varint(len as u64) + len
+}
+
 static LIST_META: LazyLock<Option<Arc<Schema>>> =
     LazyLock::new(|| catalog().definition("io.k8s.apimachinery.pkg.apis.meta.v1.ListMeta"));
 
@@ -118,7 +127,7 @@ mod tests {
     #[test]
     fn a_frame_begins_with_its_length() {
         let mut out = b"before".to_vec();
-        encode_frame("ADDED", b"k8s\0x", &mut out);
+        encode_frame("ADDED", &mut out, |out| out.extend_from_slice(b"k8s\0x"));
         let frame = &out[6..];
         assert_eq!(u32::from_be_bytes(frame[..4].try_into().unwrap()) as usize, frame.len() - 4);
         assert_eq!(&frame[4..], b"\x0a\x05ADDED\x12\x07\x0a\x05k8s\0x");

@@ -19,6 +19,8 @@ use crate::status::ApiError;
 #[derive(Clone)]
 pub struct Renderer {
     kind: Arc<Kind>,
+    /// The kind in its storage version.
+    stored: Arc<Kind>,
     /// Set if the storage version differs from the served one, or objects were written under another schema.
     convert: bool,
     view: View,
@@ -26,8 +28,6 @@ pub struct Renderer {
     /// The view's API version: `v1` or `v1beta1`.
     view_version: &'static str,
     include: table::IncludeObject,
-    /// The prefix that list items omit, apart from its brace: `{"kind":"Pod","apiVersion":"v1",`.
-    type_meta: Box<[u8]>,
 }
 
 impl Renderer {
@@ -38,15 +38,14 @@ impl Renderer {
             View::Table => table::IncludeObject::parse(request.query.text("includeObject"))?,
             _ => table::IncludeObject::Metadata,
         };
-        let type_meta = request.kind.prefix_omitted_in_lists();
         Ok(Renderer {
             convert: !Arc::ptr_eq(&stored, request.kind) || request.kind.is_revised(),
             kind: request.kind.clone(),
+            stored,
             view: request.accept.view,
             format: request.accept.format,
             view_version: request.accept.view_version,
             include,
-            type_meta: type_meta.into_bytes().into(),
         })
     }
 
@@ -64,7 +63,7 @@ impl Renderer {
     }
 
     /// The view's `apiVersion`, such as `meta.k8s.io/v1`.
-    pub fn view_api_version(&self) -> String {
+    pub fn view_api_version(&self) -> &'static str {
         partial::api_version(self.view_version)
     }
 
@@ -100,53 +99,63 @@ impl Renderer {
         Cow::Owned(out)
     }
 
-    /// Returns a protobuf message, without the envelope, and how many of its first bytes are the rendered object.
-    pub fn message<'o>(&self, object: &'o Object) -> (Message<'o>, usize) {
-        let mut out = Vec::new();
-        let message = match self.view {
-            View::PartialObjectMetadata | View::PartialObjectMetadataList => {
-                if let Some(cached) = object.cached_message().filter(|_| !partial::hides_annotation(object.json())) {
-                    let len = cached.metadata_len();
-                    return (cached, len);
-                }
-                protobuf::encode_partial_json(object.json(), &mut out);
-                out.into()
-            }
+    /// Returns the protobuf message of the rendered object, without the envelope.
+    pub fn message<'o>(&self, object: &'o Object) -> Message<'o> {
+        match self.view {
             View::Object | View::Table if self.convert => {
-                let mut value = object.value();
+                let (mut value, mut out) = (object.value(), Vec::new());
                 self.kind.from_storage(&mut value);
                 kuorum_schema::protobuf::encode(&value, &self.kind.schema, &mut out);
                 out.into()
             }
             View::Object | View::Table => object.message(&self.kind.schema),
-        };
-        let len = message.encoded_len();
-        (message, len)
+            _ if partial::hides_annotation(&self.kind) => {
+                Message::of_metadata(&parse_own(partial::cached_metadata(&self.kind, object).as_bytes()))
+            }
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => object.metadata_message(),
+        }
+    }
+
+    /// Returns the length of [`Renderer::message`], which the cache mostly knows.
+    pub fn message_len(&self, object: &Object) -> usize {
+        match self.view {
+            View::Object | View::Table if !self.convert => object.message_len(&self.kind.schema),
+            View::PartialObjectMetadata | View::PartialObjectMetadataList if !partial::hides_annotation(&self.kind) => {
+                object.metadata_message_len()
+            }
+            _ => self.message(object).encoded_len(),
+        }
     }
 
     /// The `apiVersion` and `kind` of a rendered object.
-    pub fn type_meta(&self) -> (String, &str) {
+    pub fn type_meta(&self) -> (&str, &str) {
         match self.view {
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
                 (self.view_api_version(), "PartialObjectMetadata")
             }
-            View::Object | View::Table => (self.kind.api_version.clone(), self.kind.descriptor.kind),
+            View::Object | View::Table => (&self.kind.api_version, self.kind.descriptor.kind),
         }
     }
 
-    /// Returns the offset in the stored JSON at which a list item continues after `{`, if it can be sent verbatim.
-    pub fn verbatim_item_offset(&self, object: &Object) -> Option<usize> {
-        (self.is_verbatim() && object.json().starts_with(&self.type_meta)).then_some(self.type_meta.len())
+    /// If a list item is the stored JSON with another beginning, returns the stored beginning and that of the item.
+    pub fn item_prefixes(&self) -> Option<(String, String)> {
+        if self.is_verbatim() {
+            return Some((self.kind.prefix_omitted_in_lists(), "{".to_owned()));
+        }
+        let prefix = |kind: &Kind| format!("{{\"apiVersion\":\"{}\",", kind.api_version);
+        (self.view == View::Object && self.kind.differs_only_in_api_version())
+            .then(|| (prefix(&self.stored), prefix(&self.kind)))
     }
 
-    /// Appends the object as a list item or a Table row.
+    /// Appends the object in the negotiated view, or as a Table row.
     ///
     /// Metadata views use the storage version, so they omit annotations that a conversion adds.
     pub fn write_item(&self, object: &Object, now_unix: i64, out: &mut Vec<u8>) {
+        let metadata = || partial::cached_metadata(&self.kind, object);
         match self.view {
             View::Object => {
                 let json = self.json(object);
-                match json.strip_prefix(&*self.type_meta) {
+                match json.strip_prefix(self.kind.prefix_omitted_in_lists().as_bytes()) {
                     Some(rest) => {
                         out.push(b'{');
                         out.extend_from_slice(rest);
@@ -154,21 +163,24 @@ impl Renderer {
                     None => out.extend_from_slice(&json),
                 }
             }
-            View::Table if self.convert => self.write_row(&self.json(object), object.json(), now_unix, out),
+            View::Table if self.convert => {
+                self.write_row(&self.json(object), object.json(), &metadata(), now_unix, out)
+            }
             View::Table => {
-                let row = table::Row { printed: object.value(), served: object.json(), stored: object.json() };
+                let row = table::Row { printed: object.value(), served: object.json(), metadata: &metadata() };
                 row.write(&self.kind, self.view_version, self.include, now_unix, out);
             }
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
-                partial::encode(object.json(), self.view_version, out);
+                partial::wrap(&metadata(), self.view_version, out);
             }
         }
     }
 
-    fn write_row(&self, json: &[u8], stored: &[u8], now_unix: i64, out: &mut Vec<u8>) {
+    fn write_row(&self, json: &[u8], stored: &[u8], metadata: &str, now_unix: i64, out: &mut Vec<u8>) {
         // All versions of a built-in kind are printed from the storage version.
         let printed = parse_own(if self.kind.descriptor.hooks.to_storage.is_some() { stored } else { json });
-        table::Row { printed, served: json, stored }.write(&self.kind, self.view_version, self.include, now_unix, out);
+        let row = table::Row { printed, served: json, metadata };
+        row.write(&self.kind, self.view_version, self.include, now_unix, out);
     }
 
     /// Appends a standalone object, for a GET or a watch event. `columns` says whether a Table includes its column
@@ -176,16 +188,13 @@ impl Renderer {
     pub fn write_single(&self, object: &Object, columns: bool, now_unix: i64, out: &mut Vec<u8>) {
         if self.format == Format::Protobuf {
             let (api_version, kind) = self.type_meta();
-            let (message, len) = self.message(object);
+            let message = self.message(object);
+            let len = message.encoded_len();
             out.reserve(len + 128);
-            return kuorum_schema::protobuf::write_envelope(&api_version, kind, len, out, |out| {
-                message.write(len, out)
-            });
+            return kuorum_schema::protobuf::write_envelope(api_version, kind, len, out, |out| message.write(out));
         }
         match self.view {
-            View::PartialObjectMetadata | View::PartialObjectMetadataList => {
-                partial::encode(object.json(), self.view_version, out);
-            }
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => self.write_item(object, now_unix, out),
             View::Object | View::Table => self.write_view(&self.json(object), object.json(), columns, now_unix, out),
         }
     }
@@ -216,7 +225,7 @@ impl Renderer {
                 let columns =
                     columns || self.kind.descriptor.hooks.table.is_some_and(|printer| printer.repeats_columns);
                 table::write_head(self.view_version, &revision, columns.then_some(&*self.kind), out);
-                self.write_row(json, stored, now_unix, out);
+                self.write_row(json, stored, &partial::metadata(stored).unwrap_or("{}".into()), now_unix, out);
                 out.extend_from_slice(table::TAIL);
             }
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {

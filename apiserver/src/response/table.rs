@@ -5,7 +5,6 @@ use http::StatusCode;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::table::ColumnDefinition;
 use kuorum_schema::Value;
-use kuorum_schema::value::name;
 use serde::Serialize;
 
 use super::partial;
@@ -112,7 +111,8 @@ pub fn write_row(
 ) {
     let mut printed = super::parse_own(json);
     kind.to_storage(&mut printed);
-    Row { printed, served: json, stored: json }.write(kind, view_version, include, now_unix, out);
+    let metadata = partial::metadata(json).unwrap_or("{}".into());
+    Row { printed, served: json, metadata: &metadata }.write(kind, view_version, include, now_unix, out);
 }
 
 /// The forms of an object that make up its row.
@@ -121,8 +121,8 @@ pub struct Row<'a> {
     pub printed: Value,
     /// The JSON for `includeObject=Object`.
     pub served: &'a [u8],
-    /// The JSON whose metadata the row carries otherwise.
-    pub stored: &'a [u8],
+    /// The JSON of the metadata that the row carries otherwise.
+    pub metadata: &'a str,
 }
 
 impl Row<'_> {
@@ -135,12 +135,7 @@ impl Row<'_> {
         }
         out.extend_from_slice(b",\"object\":");
         match include {
-            IncludeObject::Metadata => match self.printed[name::METADATA].stored_json() {
-                Some(metadata) if std::ptr::eq(self.served, self.stored) && !partial::hides_annotation(self.stored) => {
-                    partial::wrap(metadata, view_version, out);
-                }
-                _ => partial::encode(self.stored, view_version, out),
-            },
+            IncludeObject::Metadata => partial::wrap(self.metadata, view_version, out),
             IncludeObject::Object => out.extend_from_slice(self.served),
             IncludeObject::None => out.extend_from_slice(b"null"),
         }

@@ -5,11 +5,12 @@
 //! because encoding them is little more than a copy.
 
 use std::ops::Range;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
-use kuorum_schema::{Schema, Value, protobuf};
+use kuorum_schema::value::name;
+use kuorum_schema::{Schema, Value, catalog, protobuf};
 
 use super::Object;
 
@@ -18,12 +19,28 @@ const BUDGET_BYTES: usize = 384 << 20;
 
 static CACHED_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// An object's protobuf message, without the envelope.
+static OBJECT_META: LazyLock<Option<Arc<Schema>>> =
+    LazyLock::new(|| catalog().definition("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"));
+
+/// A protobuf message, without the envelope.
 pub struct Message<'o>(Repr<'o>);
 
 enum Repr<'o> {
-    Cached(&'o CachedMessage, &'o [u8]),
+    /// The first `len` bytes of a cached message, with its gaps filled from `json`.
+    Cached {
+        cached: &'o CachedMessage,
+        json: &'o [u8],
+        len: usize,
+    },
     Encoded(Vec<u8>),
+}
+
+/// The lengths of an object's messages, or 0 while unknown. A list begins with its total length, and finds these without
+/// following a pointer or encoding an uncached message twice.
+#[derive(Default)]
+pub(super) struct MessageLengths {
+    whole: AtomicU32,
+    metadata: AtomicU32,
 }
 
 pub(super) struct CachedMessage {
@@ -40,45 +57,76 @@ struct Gap {
 impl Object {
     /// Returns the protobuf message of the object, whose type is `schema`.
     pub fn message(&self, schema: &Arc<Schema>) -> Message<'_> {
-        if let Some(cached) = self.cached_message() {
+        if let Some(cached) = self.cached_message(&self.message_lengths.whole) {
             return cached;
         }
         let value = self.decoded(schema).unwrap_or_default();
         let mut message = Vec::with_capacity(self.json().len());
         protobuf::encode(&value, schema, &mut message);
+        remember(&self.message_lengths.whole, message.len());
         if let Some(cached) = CachedMessage::new(&message, &value, self.json()) {
+            // The first field, `metadata`, is a PartialObjectMetadata message by itself.
+            remember(&self.message_lengths.metadata, protobuf::first_field_len(&message));
             self.encodings.get_or_init(Box::default).message.get_or_init(|| cached);
         }
-        Message(Repr::Encoded(message))
+        message.into()
     }
 
-    /// Returns the message if it needs no encoding.
-    pub fn cached_message(&self) -> Option<Message<'_>> {
-        Some(Message(Repr::Cached(self.encodings.get()?.message.get()?, self.json())))
+    /// Returns the length of [`Object::message`].
+    pub fn message_len(&self, schema: &Arc<Schema>) -> usize {
+        known(&self.message_lengths.whole).unwrap_or_else(|| self.message(schema).encoded_len())
+    }
+
+    /// Returns the object's PartialObjectMetadata message.
+    pub fn metadata_message(&self) -> Message<'_> {
+        self.cached_message(&self.message_lengths.metadata).unwrap_or_else(|| {
+            let message = Message::of_metadata(&self.value()[name::METADATA]);
+            remember(&self.message_lengths.metadata, message.encoded_len());
+            message
+        })
+    }
+
+    /// Returns the length of [`Object::metadata_message`].
+    pub fn metadata_message_len(&self) -> usize {
+        known(&self.message_lengths.metadata).unwrap_or_else(|| self.metadata_message().encoded_len())
+    }
+
+    fn cached_message(&self, len: &AtomicU32) -> Option<Message<'_>> {
+        let cached = self.encodings.get()?.message.get()?;
+        Some(Message(Repr::Cached { cached, json: self.json(), len: known(len)? }))
     }
 }
 
+fn known(len: &AtomicU32) -> Option<usize> {
+    Some(len.load(Ordering::Relaxed) as usize).filter(|len| *len > 0)
+}
+
+fn remember(slot: &AtomicU32, len: usize) {
+    debug_assert!(known(slot).is_none_or(|known| known == len), "two encodings of one object differ");
+    slot.store(u32::try_from(len).unwrap_or_default(), Ordering::Relaxed);
+}
+
 impl Message<'_> {
+    /// Encodes the PartialObjectMetadata with this `metadata`.
+    pub fn of_metadata(metadata: &Value) -> Self {
+        let mut message = Vec::with_capacity(metadata.stored_json().map_or(0, str::len));
+        if let Some(schema) = &*OBJECT_META {
+            protobuf::write_nested(1, &mut message, |out| protobuf::encode(metadata, schema, out));
+        }
+        message.into()
+    }
+
     pub fn encoded_len(&self) -> usize {
         match &self.0 {
-            Repr::Cached(cached, _) => cached.bytes.len() + cached.gaps.iter().map(|gap| gap.json.len()).sum::<usize>(),
+            Repr::Cached { len, .. } => *len,
             Repr::Encoded(bytes) => bytes.len(),
         }
     }
 
-    /// Returns the length of the first field, `metadata`. That field alone is a PartialObjectMetadata message.
-    pub fn metadata_len(&self) -> usize {
-        protobuf::first_field_len(match &self.0 {
-            Repr::Cached(cached, _) => &cached.bytes,
-            Repr::Encoded(bytes) => bytes,
-        })
-    }
-
-    /// Appends the first `len` bytes, which is either of the two lengths above.
-    pub fn write(&self, len: usize, out: &mut Vec<u8>) {
-        let (cached, json) = match &self.0 {
-            Repr::Cached(cached, json) => (cached, json),
-            Repr::Encoded(bytes) => return out.extend_from_slice(&bytes[..len]),
+    pub fn write(&self, out: &mut Vec<u8>) {
+        let (cached, json, len) = match &self.0 {
+            Repr::Cached { cached, json, len } => (cached, json, len),
+            Repr::Encoded(bytes) => return out.extend_from_slice(bytes),
         };
         let (end, mut at) = (out.len() + len, 0);
         // All gaps are within the metadata.
@@ -103,7 +151,7 @@ impl CachedMessage {
         let (mut bytes, mut gaps, mut rest) = (Vec::new(), Vec::new(), message);
         let entries = PartialObjectMetadata::of(value).metadata().managed_fields();
         for fields in entries.iter().filter_map(|entry| entry.fields_v1().stored_json()) {
-            let at = (0..rest.len()).find(|at| rest[*at..].starts_with(fields.as_bytes()))?;
+            let at = find(rest, fields.as_bytes())?;
             let start = fields.as_ptr().addr() - json.as_ptr().addr();
             bytes.extend_from_slice(&rest[..at]);
             gaps.push(Gap { at: bytes.len(), json: start..start + fields.len() });
@@ -122,6 +170,11 @@ impl CachedMessage {
     }
 }
 
+/// Returns the position of `fields` in a message. They are a JSON object, so only few positions need a comparison.
+fn find(message: &[u8], fields: &[u8]) -> Option<usize> {
+    (0..message.len()).find(|at| message[*at] == b'{' && message[*at..].starts_with(fields))
+}
+
 impl Drop for CachedMessage {
     fn drop(&mut self) {
         CACHED_BYTES.fetch_sub(self.memory_bytes(), Ordering::Relaxed);
@@ -130,7 +183,7 @@ impl Drop for CachedMessage {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_schema::{catalog, codec, json};
+    use kuorum_schema::{codec, json};
 
     use super::*;
     use crate::value;
@@ -146,28 +199,36 @@ mod tests {
         (Object::decode("a", &value::pack(&stored, offset), 1, 1, &[]).unwrap(), schema)
     }
 
-    fn prefix(message: &Message<'_>, len: usize) -> Vec<u8> {
+    fn bytes(message: &Message<'_>) -> Vec<u8> {
         let mut out = b"before".to_vec();
-        message.write(len, &mut out);
+        message.write(&mut out);
+        assert_eq!(out.len(), 6 + message.encoded_len());
         out.split_off(6)
+    }
+
+    fn is_cached(message: &Message<'_>) -> bool {
+        matches!(message.0, Repr::Cached { .. })
     }
 
     #[test]
     fn a_cached_message_equals_the_encoded_one() {
         let (object, schema) = config_map("v");
-        assert!(object.cached_message().is_none());
-        let (encoded, cached) = (object.message(&schema), object.cached_message().unwrap());
-        let whole = prefix(&cached, cached.encoded_len());
-        assert_eq!(whole, prefix(&encoded, encoded.encoded_len()));
+        let encoded = [object.metadata_message(), object.message(&schema)];
+        let cached = [object.metadata_message(), object.message(&schema)];
+        assert!(!encoded.iter().any(is_cached) && cached.iter().all(is_cached));
+        let [metadata, whole] = cached.each_ref().map(bytes);
+        assert_eq!(encoded.each_ref().map(bytes), [&metadata[..], &whole]);
+        assert_eq!((object.metadata_message_len(), object.message_len(&schema)), (metadata.len(), whole.len()));
         assert_eq!(protobuf::decode(&whole, &schema).unwrap(), object.value());
-        let partial = protobuf::decode(&prefix(&cached, cached.metadata_len()), &schema).unwrap();
-        assert_eq!(partial, json!({"metadata": object.value()["metadata"]}));
+        assert_eq!(protobuf::decode(&metadata, &schema).unwrap(), json!({"metadata": object.value()["metadata"]}));
     }
 
     #[test]
     fn long_strings_are_not_held_twice() {
         let (object, schema) = config_map(&"v".repeat(4000));
-        assert!(object.message(&schema).encoded_len() > 4000);
-        assert!(object.cached_message().is_none());
+        assert!(object.message_len(&schema) > 4000);
+        let message = object.message(&schema);
+        assert!(!is_cached(&message));
+        assert_eq!(message.encoded_len(), object.message_len(&schema));
     }
 }

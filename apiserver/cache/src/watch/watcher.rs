@@ -317,10 +317,12 @@ impl Watcher {
     }
 
     fn initial_chunk(&mut self, format: &dyn Format, limits: ChunkLimits) -> Chunk {
-        let mut out = Vec::with_capacity(limits.bytes.min(16 << 10));
+        let mut out = Vec::new();
         let mut remaining = limits.events;
         let mut initial_end = None;
         if let Some(cursor) = &mut self.initial {
+            // One more than there are objects, so that the chunk finds the end.
+            remaining = remaining.min(cursor.remaining() + 1);
             // Without a filter, passing over an object costs next to nothing.
             let mut examinable = if self.selection.filter.is_some() { EXAMINED_MAX } else { usize::MAX };
             while remaining > 0 && out.len() < limits.bytes && examinable > 0 {
@@ -330,6 +332,11 @@ impl Watcher {
                     break;
                 };
                 if self.selection.selects(object) {
+                    if out.is_empty() {
+                        // The last object of a chunk exceeds the limit.
+                        let line_bytes = object.json().len() + LINE_OVERHEAD_BYTES;
+                        out.reserve(line_bytes.saturating_mul(remaining).min(limits.bytes + line_bytes));
+                    }
                     format.line(EventType::Added, object, &mut out);
                     remaining -= 1;
                 }

@@ -54,6 +54,11 @@ impl Kind {
         }
     }
 
+    /// Returns whether converting a stored object to this version changes nothing but its `apiVersion`.
+    pub fn differs_only_in_api_version(&self) -> bool {
+        !self.is_revised() && self.custom.as_ref().is_some_and(|version| version.has_one_schema())
+    }
+
     /// Returns the prefix of an object's JSON that is replaced by `{` in a list.
     pub fn prefix_omitted_in_lists(&self) -> String {
         if self.is_unstructured() {

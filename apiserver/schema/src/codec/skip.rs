@@ -52,8 +52,9 @@ fn find_bracket(json: &[u8], mut found: impl FnMut(usize, bool) -> bool) -> Opti
         let strings = (quotes ^ in_string).wrapping_mul(ONES) & ONES;
         (in_string, escaping) = (strings >> 56, backslashes >> 56);
         // The bit 0x20 is all that distinguishes brackets from braces.
-        let [opens, closes] = [b'{', b'}'].map(|brace| bytes_equal(word | (ONES * 0x20), brace) & !strings);
-        let mut brackets = opens | closes;
+        let braces = word | (ONES * 0x20);
+        let opens = bytes_equal(braces, b'{');
+        let mut brackets = (opens | bytes_equal(braces, b'}')) & !strings;
         while brackets != 0 {
             let bit = brackets.trailing_zeros();
             let at = 8 * index + bit as usize / 8;

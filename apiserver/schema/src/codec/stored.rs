@@ -16,6 +16,8 @@ use crate::value::{Array, Map, Members, Value};
 const LAZY_DEPTH_MAX: usize = 7;
 /// The end of a smaller list or map is quickly found by scanning.
 const INDEXED_BYTES_MIN: usize = 256;
+/// The number of members of an untyped map is estimated from this, so that their vector seldom grows.
+const MEMBER_BYTES_TYPICAL: usize = 16;
 
 /// The JSON of a stored object, and an index that lets a reader skip its large parts.
 pub struct Document {
@@ -36,6 +38,11 @@ impl Document {
 
     pub fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.text.len() + size_of_val(&*self.containers)
+    }
+
+    /// Like [`member`], but skips large lists and maps without scanning them.
+    pub fn member(&self, name: &str) -> Option<&str> {
+        find_member(&self.text, name, |start, rest| self.container_len(start, rest))
     }
 
     /// Returns the length of the list or map at `start`, which is the beginning of `rest`.
@@ -60,6 +67,14 @@ pub fn parse(document: &Arc<Document>) -> Result<Value, DecodeError> {
 
 /// Returns the text of a member of an object that this server encoded, without reading the members after it.
 pub fn member<'j>(json: &'j str, name: &str) -> Option<&'j str> {
+    find_member(json, name, |_, rest| skip::container_len(rest))
+}
+
+fn find_member<'j>(
+    json: &'j str,
+    name: &str,
+    container_len: impl Fn(usize, &[u8]) -> Option<usize>,
+) -> Option<&'j str> {
     let mut reader = Reader::new(json);
     reader.expect(b'{').ok()?;
     let mut first = true;
@@ -67,7 +82,7 @@ pub fn member<'j>(json: &'j str, name: &str) -> Option<&'j str> {
         let key = reader.key().ok()?;
         let (next, start) = (reader.peek(), reader.position());
         match next {
-            b'{' | b'[' => reader.advance_by(skip::container_len(reader.rest().as_bytes())?),
+            b'{' | b'[' => reader.advance_by(container_len(start, reader.rest().as_bytes())?),
             _ => reader.skip(0).ok()?,
         }
         if key == name {
@@ -193,7 +208,7 @@ impl<'d> Parser<'d> {
             Some(Node::Map(map)) => Some(map.values()),
             _ => None,
         };
-        let mut members = Members::default();
+        let mut members = Members::for_fields(self.reader.rest().len() / MEMBER_BYTES_TYPICAL);
         while self.reader.next_element(b'}', members.len() == 0)? {
             let key = self.reader.key()?;
             members.insert(key.into(), self.value(values, depth + 1)?);

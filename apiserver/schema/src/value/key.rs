@@ -222,7 +222,11 @@ impl Ord for Key {
     fn cmp(&self, other: &Key) -> Ordering {
         match (&self.0, &other.0) {
             (Repr::Name(a), Repr::Name(b)) => a.cmp(b),
-            _ => self.as_str().cmp(other),
+            _ => {
+                // Most keys differ in their first byte, which saves the call to `memcmp`.
+                let (a, b) = (self.as_bytes(), other.as_bytes());
+                a.first().cmp(&b.first()).then_with(|| a.cmp(b))
+            }
         }
     }
 }

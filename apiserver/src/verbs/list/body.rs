@@ -54,10 +54,29 @@ impl Iterator for Items {
 impl Items {
     /// Like `next`, but does not touch the object's reference count, which other lists contend for. Returns `false` at
     /// the end.
-    fn visit_next(&mut self, visit: impl FnOnce(&Arc<Object>)) -> bool {
+    pub(super) fn visit_next(&mut self, visit: impl FnOnce(&Arc<Object>)) -> bool {
         match self {
             Items::Range(cursor) => cursor.next_object().map(visit).is_some(),
             Items::Selected(objects) => objects.next().as_ref().map(visit).is_some(),
+        }
+    }
+
+    /// Returns the sum of `size` over the remaining objects.
+    pub(super) fn total(&self, size: impl Fn(&Object) -> usize) -> usize {
+        match self {
+            Items::Range(cursor) => {
+                let mut cursor = cursor.clone();
+                std::iter::from_fn(|| Some(size(cursor.next_object()?))).sum()
+            }
+            Items::Selected(objects) => objects.as_slice().iter().map(|object| size(object)).sum(),
+        }
+    }
+
+    /// The memory that no other list shares.
+    pub(super) fn unshared_bytes(&self) -> usize {
+        match self {
+            Items::Range(_) => 0,
+            Items::Selected(objects) => size_of_val(objects.as_slice()),
         }
     }
 
@@ -69,9 +88,18 @@ impl Items {
     }
 }
 
+/// How to send an item as a slice of its stored JSON.
+struct VerbatimItems {
+    /// The beginning of the stored JSON that `head` replaces.
+    stored_prefix: String,
+    /// A comma, and the beginning of an item.
+    head: Bytes,
+}
+
 /// Encodes a list incrementally.
 pub struct ListEncoder {
     renderer: Renderer,
+    verbatim: Option<VerbatimItems>,
     items: Items,
     meta: ListMeta,
     now_unix: i64,
@@ -96,12 +124,14 @@ impl ListEncoder {
             Some(rank) if renderer.view() == View::Table => items.sorted_by_rank(rank),
             _ => items,
         };
-        ListEncoder { renderer, items, meta, now_unix: crate::clock::unix_now(), state: EncoderState::Begin }
+        let verbatim = (renderer.item_prefixes())
+            .map(|(stored_prefix, prefix)| VerbatimItems { stored_prefix, head: format!(",{prefix}").into() });
+        ListEncoder { renderer, verbatim, items, meta, now_unix: crate::clock::unix_now(), state: EncoderState::Begin }
     }
 
     /// Converts the list to protobuf.
     pub fn into_protobuf(self) -> ProtobufList {
-        ProtobufList::new(self.renderer, self.items.collect(), &self.meta)
+        ProtobufList::new(self.renderer, self.items, &self.meta)
     }
 
     /// Encodes the whole list as compact JSON, without a final newline.
@@ -117,7 +147,7 @@ impl ListEncoder {
         if self.state == EncoderState::Done {
             return Body::full(first.map_or_else(Bytes::new, BodyPart::into_bytes));
         }
-        let (mut first, verbatim) = (first, self.renderer.is_verbatim());
+        let (mut first, verbatim) = (first, self.verbatim.is_some());
         let parts = std::iter::from_fn(move || first.take().or_else(|| self.next_part(CHUNK_BYTES)));
         // Rendered parts are single buffers, and rendering keeps holding the request's seats.
         if verbatim { Body::parts(parts) } else { Body::pull(parts.map(BodyPart::into_bytes)) }
@@ -129,6 +159,10 @@ impl ListEncoder {
             return None;
         }
         let mut out = PartBuilder::default();
+        if self.verbatim.is_none() && self.state == EncoderState::Later {
+            // The last item of a part exceeds the limit.
+            out.copied().reserve(limit + limit / 4);
+        }
         self.fill(&mut out, limit);
         if self.state == EncoderState::Done {
             out.copied().push(b'\n');
@@ -144,10 +178,13 @@ impl ListEncoder {
         }
         while self.state != EncoderState::Done && out.bytes() < limit {
             let first = self.state == EncoderState::First;
-            let (renderer, now_unix) = (&self.renderer, self.now_unix);
+            let (renderer, verbatim, now_unix) = (&self.renderer, &self.verbatim, self.now_unix);
             let has_item = self.items.visit_next(|object| {
-                if let Some(start) = renderer.verbatim_item_offset(object) {
-                    return out.push_object(if first { b"{" } else { b",{" }, object, start);
+                if let Some(VerbatimItems { stored_prefix, head }) = verbatim
+                    && object.json().starts_with(stored_prefix.as_bytes())
+                {
+                    let head = if first { &head.slice(1..) } else { head };
+                    return out.push_object(head, object, stored_prefix.len());
                 }
                 let separator: &[u8] = match (first, renderer.view()) {
                     (false, _) => b",",
@@ -176,7 +213,7 @@ impl ListEncoder {
                 let kind = Some(&**self.renderer.kind());
                 return table::write_head_with_metadata(self.renderer.view_version(), &meta, kind, out);
             }
-            View::Object => (self.renderer.kind().descriptor.list_kind(), self.renderer.kind().api_version.clone()),
+            View::Object => (self.renderer.kind().descriptor.list_kind(), &*self.renderer.kind().api_version),
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
                 ("PartialObjectMetadataList".to_owned(), self.renderer.view_api_version())
             }

@@ -1,13 +1,9 @@
 //! Encodes a protobuf list. The total length comes first, so all items are measured before any is sent.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use kuorum_cache::Object;
 use kuorum_schema::protobuf as wire;
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
-use super::body::ListMeta;
+use super::body::{Items, ListMeta};
 use crate::body::Body;
 use crate::request::negotiate::View;
 use crate::response::protobuf;
@@ -23,34 +19,33 @@ pub struct ProtobufList {
     renderer: Renderer,
     /// Magic, envelope and metadata.
     head: Vec<u8>,
-    items: std::vec::IntoIter<Arc<Object>>,
+    items: Items,
     bytes: usize,
 }
 
 impl ProtobufList {
-    pub fn new(renderer: Renderer, objects: Vec<Arc<Object>>, meta: &ListMeta) -> Self {
+    pub fn new(renderer: Renderer, items: Items, meta: &ListMeta) -> Self {
         let mut metadata = Vec::with_capacity(64);
         protobuf::encode_list_meta(&kuorum_schema::value::to_value(meta).unwrap_or_default(), &mut metadata);
         // A message that is not cached is encoded again when it is sent, so that a list holds no memory of its own.
-        let items = objects.iter().map(|object| renderer.message(object).1);
-        let len = metadata.len() + items.map(|len| 1 + encoded_len_varint(len as u64) + len).sum::<usize>();
+        let len = metadata.len() + items.total(|object| protobuf::field_len(renderer.message_len(object)));
         let (api_version, kind) = match renderer.view() {
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
                 (renderer.view_api_version(), "PartialObjectMetadataList".to_owned())
             }
-            View::Object | View::Table => (renderer.kind().api_version.clone(), renderer.kind().descriptor.list_kind()),
+            View::Object | View::Table => (&*renderer.kind().api_version, renderer.kind().descriptor.list_kind()),
         };
         let mut head = Vec::with_capacity(128);
-        wire::write_envelope(&api_version, &kind, len, &mut head, |out| out.extend_from_slice(&metadata));
+        wire::write_envelope(api_version, &kind, len, &mut head, |out| out.extend_from_slice(&metadata));
         // The end of the envelope is written after the items.
         head.truncate(head.len() - wire::ENVELOPE_END.len());
         let bytes = head.len() - metadata.len() + len + wire::ENVELOPE_END.len();
-        ProtobufList { renderer, head, items: objects.into_iter(), bytes }
+        ProtobufList { renderer, head, items, bytes }
     }
 
     /// The memory that no other list shares.
     pub fn unshared_bytes(&self) -> usize {
-        size_of_val(self.items.as_slice())
+        self.items.unshared_bytes()
     }
 
     /// Returns the body: a single buffer if it is small, otherwise streamed in parts.
@@ -71,18 +66,15 @@ impl ProtobufList {
         // The last item of a part exceeds the limit.
         out.reserve((limit + limit / 4).min(self.bytes));
         while out.len() < limit {
-            match self.items.next() {
-                Some(object) => {
-                    let (message, len) = self.renderer.message(&object);
-                    encode_key(ITEMS, WireType::LengthDelimited, &mut out);
-                    encode_varint(len as u64, &mut out);
-                    message.write(len, &mut out);
-                }
-                None => {
-                    out.extend_from_slice(wire::ENVELOPE_END);
-                    self.bytes = out.len();
-                    break;
-                }
+            let has_item = self.items.visit_next(|object| {
+                let message = self.renderer.message(object);
+                protobuf::write_field_head(ITEMS, message.encoded_len(), &mut out);
+                message.write(&mut out);
+            });
+            if !has_item {
+                out.extend_from_slice(wire::ENVELOPE_END);
+                self.bytes = out.len();
+                break;
             }
         }
         self.bytes = self.bytes.saturating_sub(out.len());
