@@ -36,7 +36,7 @@ dist: setup-build ## An optimised binary as .deb, tarball and images, in DIST (d
 	  else echo "no Docker engine responds: the images were not built"; fi
 
 .PHONY: kubernetes
-kubernetes: setup-test ## Generate the type catalog for VERSION=1.37, and print what is new; docs/extending.md
+kubernetes: setup-test ## Add VERSION=1.38.0 of Kubernetes to the catalog, and print what is new; docs/extending.md
 	$(KUORUM_TOOLS)/venv/bin/python apiserver/schema/generate/release.py $(VERSION) $(ARGS)
 
 .PHONY: test

@@ -24,6 +24,7 @@ pub fn parse(catalog: &str) -> Vec<Type<'_>> {
                 let field = Field { name, notation, pointer: flags.contains('p') };
                 types.last_mut().expect("a field follows its type").fields.push(field);
             }
+            ["E", ..] => {}
             [line_type, definition, _, notation, ..] => {
                 types.push(Type { definition, alias_of: (line_type == "N").then_some(notation), fields: Vec::new() });
             }
@@ -50,7 +51,7 @@ pub fn modules(types: &[Type]) -> String {
     let mut modules: BTreeMap<String, String> = BTreeMap::new();
     for definition in types.iter().filter(|definition| definition.alias_of.is_none()) {
         let (module, name) = rust_name(definition.definition);
-        if module.contains("alpha") || module.contains("beta") || is_list_kind(definition) {
+        if !is_stable(&module) || is_list_kind(definition) {
             continue;
         }
         let fields: String = definition.fields.iter().map(|field| accessor(types, field)).collect();
@@ -58,6 +59,10 @@ pub fn modules(types: &[Type]) -> String {
     }
     let attributes = "#[allow(clippy::should_implement_trait, clippy::wrong_self_convention)]";
     modules.iter().map(|(name, types)| format!("{attributes}\npub mod {name} {{\nuse super::*;\n{types}}}\n")).collect()
+}
+
+fn is_stable(module: &str) -> bool {
+    !module.contains("alpha") && !module.contains("beta")
 }
 
 fn is_list_kind(definition: &Type) -> bool {
@@ -91,7 +96,7 @@ fn rust_types(types: &[Type], notation: &str) -> (String, String) {
             Type { alias_of: Some(notation), .. } => rust_types(types, notation),
             Type { definition, .. } => {
                 let (module, name) = rust_name(definition);
-                borrowed(&format!("{module}::{name}"))
+                if is_stable(&module) { borrowed(&format!("{module}::{name}")) } else { borrowed("Value") }
             }
         },
         ("b", _) => copied("bool"),

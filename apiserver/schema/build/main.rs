@@ -1,11 +1,14 @@
-//! Generates the field names and typed accessors from the catalog, and the descriptions for the OpenAPI documents.
+//! Generates the field names, typed accessors and feature gates from the catalog, and the descriptions for the OpenAPI
+//! documents.
 
 mod accessors;
 mod descriptions;
+mod gates;
 
 use std::path::Path;
 
 const CATALOG: &str = include_str!("../catalog/types.tsv");
+const GATES: &str = include_str!("../catalog/gates.tsv");
 
 fn main() {
     println!("cargo::rerun-if-changed=build");
@@ -16,5 +19,6 @@ fn main() {
     let types = accessors::parse(CATALOG);
     write("names.rs", accessors::names(&types).as_bytes());
     write("api.rs", accessors::modules(&types).as_bytes());
+    write("gates.rs", gates::source(GATES).as_bytes());
     write("descriptions.gz", &descriptions::compressed());
 }

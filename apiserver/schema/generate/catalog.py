@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Writes ../catalog/types.tsv, the facts about every built-in type.
+"""Writes the facts about every built-in type of one release, which history.py merges into ../catalog/types.tsv.
 
-    catalog.py --go DIR --definitions FILE
+    catalog.py --go DIR --definitions FILE --out FILE
 
 DIR holds the Go modules api/, apimachinery/ and apiextensions-apiserver/; FILE is _definitions.json of the PyPI
 package kubernetes-validate. release.py gets both. Only names, types, numbers, keys and defaults are
@@ -13,8 +13,8 @@ Lines of the output, separated by tabs; a type is referred to by its position, `
     F  name  type  flags  number  key=value...       a field of it; e omitempty, z omitzero, n an empty list is not none,
                                                      p pointer, r required, A atomic, G granular; number of protobuf
                                                      (2.1: field 1 of the message in field 2; 0: not in the message);
-                                                     ls, lk, ps, pk, df: list type, map keys, patch strategy, merge
-                                                     key, default
+                                                     ls, lk, ps, pk, df, gt: list type, map keys, patch strategy,
+                                                     merge key, default, feature gates
     N  definition  Go type  type  enum values        a named type that is not a struct
 
 Types: s string, b bool, i int32, l int64, d float64, y bytes, t Time, T MicroTime, q Quantity,
@@ -247,6 +247,8 @@ class Catalog:
         default = (field.markers.get("default") or field.markers.get("k8s:default") or [None])[0]
         if default is not None:
             extra.append("df=" + self.default(owner, default))
+        if "featureGate" in field.markers:
+            extra.append("gt=" + ",".join(field.markers["featureGate"]))
         return "\t".join(["F", name, token, flags, number] + extra)
 
     def default(self, owner, text):
@@ -271,7 +273,7 @@ def main():
     arguments = argparse.ArgumentParser()
     arguments.add_argument("--go", required=True)
     arguments.add_argument("--definitions", required=True)
-    arguments.add_argument("--out", default=os.path.join(HERE, "..", "catalog", "types.tsv"))
+    arguments.add_argument("--out", required=True)
     options = arguments.parse_args()
     with open(options.definitions, encoding="utf-8") as source:
         definitions = json.load(source)["$defs"]

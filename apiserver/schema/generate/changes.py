@@ -1,45 +1,40 @@
-"""What differs between two catalogs. Their diff does not say it: types refer to each other by position."""
+"""What differs between two releases. A diff of the tables does not say it: types refer to each other by position."""
+
 import re
-from dataclasses import dataclass, field
+
+from history import Types
 
 
-@dataclass
-class Type:
-    kinds: set[str] = field(default_factory=set)
-    values: set[str] = field(default_factory=set)
-    fields: dict[str, str] = field(default_factory=dict)
-
-
-def read(catalog: str) -> dict[str, Type]:
-    rows = [line.split("\t") for line in catalog.splitlines()]
-    names = [row[2] for row in rows if row[0] != "F"]
-    types: dict[str, Type] = {}
-    current = Type()
-    for tag, name, *rest in rows:
-        if tag == "F":
-            current.fields[name] = re.sub(r"#(\d+)", lambda position: names[int(position[1])], " ".join(rest))
-            continue
-        listed = set(re.findall(r"[^;|]+", rest[2]))
-        # Options and events are kinds of every group.
-        kinds = {kind for kind in listed if len(listed) == 1 and not kind.endswith("List")}
-        current = types[name.removeprefix("io.k8s.")] = Type(kinds=kinds) if tag == "T" else Type(values=listed)
-    return types
-
-
-def only_in(these: dict[str, Type], others: dict[str, Type]) -> dict[str, list[str]]:
+def only_in(these: Types, others: Types) -> dict[str, list[str]]:
     both = these.keys() & others.keys()
+    added = [these[name] for name in these.keys() - both]
+    # Options and events are kinds of every group.
+    kinds = [new.listed[0] for new in added if new.head[0] == "T" and len(new.listed) == 1]
+    enums = [name for name in both if these[name].head[0] == "N"]
     return {
-        "kinds": [kind for name in these.keys() - both for kind in these[name].kinds],
-        "fields": [f"{name}.{key}" for name in both for key in these[name].fields.keys() - others[name].fields.keys()],
-        "enum values": [f"{name}: {value}" for name in both for value in these[name].values - others[name].values],
+        "kinds": [kind for kind in kinds if not kind.endswith("List")],
+        "fields": [
+            f"{name}.{field} ({these[name].gates[field] or 'no gate'})"
+            for name in both
+            for field in these[name].fields.keys() - others[name].fields.keys()
+        ],
+        "enum values": [
+            f"{name}: {value}" for name in enums for value in {*these[name].listed} - {*others[name].listed}
+        ],
     }
 
 
-def report(before: str, after: str) -> str:
-    old, new = read(before), read(after)
+def report(old: Types, new: Types, gates: list[str]) -> str:
+    """`gates` describes the gates that differ."""
     sections = {f"New {what}": lines for what, lines in only_in(new, old).items()}
     sections |= {f"Removed {what}": lines for what, lines in only_in(old, new).items()}
-    sections["Changed fields"] = [f"{name}.{key}: {was} -> {now}" for name in old.keys() & new.keys()
-                                  for key, was in old[name].fields.items() if (now := new[name].fields.get(key, was)) != was]
+    sections["Changed fields"] = [
+        f"{name}.{field}: {' '.join(was)} -> {' '.join(now)}"
+        for name in old.keys() & new.keys()
+        for field, was in old[name].fields.items()
+        if (now := new[name].fields.get(field, was)) != was
+    ]
+    sections["Changed gates"] = gates
     blocks = ["\n  ".join([f"{title} ({len(lines)})", *sorted(lines)]) for title, lines in sections.items() if lines]
-    return "\n".join(blocks) or "No kind, field or enum value has changed."
+    text = re.sub(r"#\((.*?)\)", r"\1", "\n".join(blocks)).replace("io.k8s.api.", "")
+    return text or "No kind, field, enum value or gate has changed."

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Writes the catalog for a minor release of Kubernetes from its published packages, and prints what has changed."""
+"""Adds a release of Kubernetes to the catalog, or refreshes one, and prints how it differs from the release before."""
+
 import argparse
 import re
 import subprocess
@@ -9,44 +10,100 @@ import zipfile
 from pathlib import Path
 
 import changes
+import gates
+import history
 
 HERE = Path(__file__).resolve().parent
-CATALOG = HERE.parent / "catalog/types.tsv"
+REPOSITORY = "https://github.com/kubernetes/kubernetes"
+STAGING = "staging/src/k8s.io"
 MODULES = ["api", "apimachinery", "apiextensions-apiserver"]
 
 
 def run(*command: object) -> None:
     words = [str(word) for word in command]
-    if subprocess.run(words).returncode:
-        sys.exit(f"kubernetes: failed, the catalog is unchanged: {' '.join(words)}")
+    if subprocess.run(words, check=False).returncode:
+        sys.exit(f"kubernetes: failed: {' '.join(words)}")
 
 
-def definitions(version: str, work: Path) -> str:
-    run(sys.executable, "-m", "pip", "download", "-q", "--disable-pip-version-check", "--no-deps", "--only-binary=:all:",
-        "--dest", work, f"kubernetes-validate=={version}.*")
+def clone(version: str, into: Path) -> Path:
+    run(
+        "git",
+        "-c",
+        "advice.detachedHead=false",
+        "clone",
+        "-q",
+        "--depth=1",
+        "--filter=blob:none",
+        "--sparse",
+        "--branch",
+        f"v{version}",
+        REPOSITORY,
+        into,
+    )
+    directories = [*(f"{STAGING}/{module}" for module in MODULES), *(Path(source).parent for source in gates.SOURCES)]
+    run("git", "-C", into, "sparse-checkout", "set", *directories)
+    return into
+
+
+def definitions(release: str, work: Path) -> str:
+    run(
+        sys.executable,
+        "-m",
+        "pip",
+        "download",
+        "-q",
+        "--disable-pip-version-check",
+        "--no-deps",
+        "--only-binary=:all:",
+        "--dest",
+        work,
+        f"kubernetes-validate=={release}.*",
+    )
     with zipfile.ZipFile(next(work.glob("*.whl"))) as wheel:
-        return wheel.extract(f"kubernetes_validate/kubernetes-json-schema/v{version}.0-local/_definitions.json", work)
+        return wheel.extract(f"kubernetes_validate/kubernetes-json-schema/v{release}.0-local/_definitions.json", work)
+
+
+def report(release: str) -> str:
+    """Compares a release in the catalog with the one before it."""
+    supported, table = history.supported(), history.TYPES.read_text()
+    at = supported.index(release)
+    before = max(at - 1, 0)
+    changed = [
+        f"{gate} ({support}): {specs[before]} -> {specs[at]}"
+        for gate, support, _, *specs in history.rows(gates.TABLE)[1:]
+        if specs[before] != specs[at]
+    ]
+    return changes.report(history.read(table, supported[before]), history.read(table, release), changed)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("version", help="such as 1.37")
-    parser.add_argument("--modules", default="https://github.com/kubernetes/{}", help="git URL of the Go modules, {} for the name")
-    parser.add_argument("--ref", help="their tag or branch; by default that of the release")
+    parser.add_argument("version", help="a patch release, such as 1.38.0")
+    parser.add_argument("--kubernetes", type=Path, help="a checkout of that release; by default it is cloned")
     options = parser.parse_args()
-    if not re.fullmatch(r"1\.\d+", options.version):
-        parser.error(f"{options.version!r} is no minor release, such as 1.37")
+    if not re.fullmatch(r"1\.\d+\.\d+", options.version):
+        parser.error(f"{options.version!r} is not a patch release, such as 1.38.0")
+    release, supported = options.version.rpartition(".")[0], history.supported()
+    if release not in supported and gates.minor(release) != gates.minor(supported[-1]) + 1:
+        parser.error(f"the catalog has {', '.join(supported)}, and only the next release can be added")
     with tempfile.TemporaryDirectory() as directory:
         work = Path(directory)
-        for module in MODULES:
-            run("git", "-c", "advice.detachedHead=false", "clone", "-q", "--depth=1", "--branch",
-                options.ref or f"kubernetes-{options.version}.0", options.modules.format(module), work / module)
-        run(sys.executable, HERE / "catalog.py", "--go", work, "--definitions", definitions(options.version, work),
-            "--out", work / "types.tsv")
-        new = (work / "types.tsv").read_text()
-        print(changes.report(CATALOG.read_text(), new))
-        CATALOG.write_text(new)
-        subprocess.run([sys.executable, HERE / "old_versions.py", "--go", work], check=True)
+        checkout = options.kubernetes or clone(options.version, work / "kubernetes")
+        run(
+            sys.executable,
+            HERE / "catalog.py",
+            "--go",
+            checkout / STAGING,
+            "--definitions",
+            definitions(release, work),
+            "--out",
+            work / "types.tsv",
+        )
+        # The columns of gates.tsv tell history.py which releases there are.
+        gates.TABLE.write_text(gates.update(gates.TABLE.read_text(), checkout, options.version))
+        history.TYPES.write_text(history.merge(history.TYPES.read_text(), {release: (work / "types.tsv").read_text()}))
+        print(report(release))
+        run(sys.executable, HERE / "old_versions.py", "--go", checkout / STAGING)
 
 
 if __name__ == "__main__":

@@ -1,13 +1,15 @@
 //! The catalog of built-in types. Each type is parsed from an embedded table on first use.
 //!
-//! `catalog/types.tsv` is written by `generate/catalog.py`, which documents its notation.
+//! `catalog/types.tsv` has the types of every supported release. `generate/catalog.py` and `generate/history.py` write
+//! it, and document its notation.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, OnceLock};
 
+use crate::features::{Gate, Releases};
 use crate::model::{
-    AnyKind, Field, GroupVersionKind, List, ListType, Map, MapType, Node, Object, Omit, PatchStrategy, ProtoPath,
-    ScalarKind, Schema, Text, TypeRef, Union,
+    AnyKind, Field, GroupVersionKind, History, List, ListType, Map, MapType, Node, Object, Omit, PatchStrategy,
+    ProtoPath, ScalarKind, Schema, Text, TypeRef, Union,
 };
 
 use crate::value::Key;
@@ -15,7 +17,7 @@ use crate::value::Key;
 /// The embedded type table. A test parses every line, so the parser may assume that it is well-formed.
 const TYPES: &str = include_str!("../catalog/types.tsv");
 
-/// Every built-in type of the Kubernetes version that kuorum serves.
+/// Every built-in type of the Kubernetes releases that kuorum serves.
 pub struct Catalog {
     /// The table lines of each type, indexed by type number.
     sources: Vec<&'static str>,
@@ -67,7 +69,7 @@ impl Catalog {
         let mut starts = Vec::new();
         let mut offset = 0;
         for line in text.split_inclusive('\n') {
-            if !line.starts_with('F') {
+            if line.starts_with(['T', 'N']) {
                 starts.push(offset);
             }
             offset += line.len();
@@ -87,7 +89,7 @@ impl Catalog {
             }
             let number = number as u16;
             catalog.definitions.insert(head.next().unwrap_or_default(), number);
-            for kind in head.nth(2).unwrap_or_default().split(';').filter(|kind| !kind.is_empty()) {
+            for (kind, _) in listed(head.nth(2).unwrap_or_default(), ';') {
                 catalog.kinds.insert(kind, number);
             }
         }
@@ -106,21 +108,28 @@ fn parse_type(catalog: &Catalog, source: &'static str) -> Schema {
     let cell = |index: usize| head.get(index).copied().unwrap_or_default();
     if cell(0) == "N" {
         let (node, _) = parse_node(catalog, cell(3), &Extras::default());
-        let enum_values = cell(4).split('|').filter(|value| !value.is_empty()).map(Text::Borrowed).collect();
+        let enum_values = listed(cell(4), '|').map(|(value, releases)| (Text::Borrowed(value), releases)).collect();
         return Schema { node, go_type: Text::Borrowed(cell(2)), enum_values };
     }
-    let fields: Box<[Field]> = lines.map(|line| parse_field(catalog, line)).collect();
-    let mut object = Object::new(Text::Borrowed(cell(1)), fields);
+    let mut object = Object::new(Text::Borrowed(cell(1)), parse_fields(catalog, lines).into());
     if cell(3).contains('a') {
         object.map_type = MapType::Atomic;
     }
-    object.kinds = cell(4).split(';').filter_map(parse_kind).collect();
+    object.kinds = listed(cell(4), ';').filter_map(parse_kind).collect();
     Schema { node: Node::Object(object), go_type: Text::Borrowed(cell(2)), enum_values: Box::default() }
 }
 
-fn parse_kind(text: &'static str) -> Option<GroupVersionKind> {
+/// Splits a cell of kinds or enum values, each of which may name its releases after an `@`.
+fn listed(cell: &'static str, separator: char) -> impl Iterator<Item = (&'static str, Releases)> {
+    cell.split(separator).filter(|item| !item.is_empty()).map(|item| {
+        let (text, releases) = item.split_once('@').unwrap_or((item, ""));
+        (text, Releases::parse(releases))
+    })
+}
+
+fn parse_kind((text, releases): (&'static str, Releases)) -> Option<GroupVersionKind> {
     let mut parts = text.split('/').map(Text::Borrowed);
-    Some(GroupVersionKind { group: parts.next()?, version: parts.next()?, kind: parts.next()? })
+    Some(GroupVersionKind { group: parts.next()?, version: parts.next()?, kind: parts.next()?, releases })
 }
 
 /// The `key=value` cells at the end of a field's line.
@@ -131,6 +140,8 @@ struct Extras {
     patch_strategy: PatchStrategy,
     patch_merge_key: Option<Text>,
     default: Option<crate::Value>,
+    gates: Box<[Gate]>,
+    releases: Option<Releases>,
 }
 
 impl Extras {
@@ -143,6 +154,8 @@ impl Extras {
                 "ps" => extras.patch_strategy = PatchStrategy::from_tag(value),
                 "pk" => extras.patch_merge_key = Some(Text::Borrowed(value)),
                 "df" => extras.default = serde_json::from_str(value).ok(),
+                "gt" => extras.gates = value.split(',').filter_map(|gate| gate.parse().ok()).collect(),
+                "in" => extras.releases = Some(Releases::parse(value)),
                 _ => {}
             }
         }
@@ -150,15 +163,32 @@ impl Extras {
     }
 }
 
+fn parse_fields(catalog: &Catalog, lines: std::str::Lines<'static>) -> Vec<Field> {
+    let mut fields: Vec<Field> = Vec::new();
+    for line in lines {
+        let field = parse_field(catalog, line);
+        match fields.last_mut() {
+            Some(latest) if line.starts_with('E') => {
+                let unconditional = || History { releases: Releases::ALL, gates: Box::default(), earlier: Vec::new() };
+                latest.history.get_or_insert_with(|| Box::new(unconditional())).earlier.push(field);
+            }
+            _ => fields.push(field),
+        }
+    }
+    fields
+}
+
 fn parse_field(catalog: &Catalog, line: &'static str) -> Field {
     let cells: Vec<&'static str> = line.split('\t').collect();
     let cell = |index: usize| cells.get(index).copied().unwrap_or_default();
     let extras = Extras::parse(cells.get(5..).unwrap_or_default());
     let flags = cell(3);
+    // A release that lacks a field must not print its zero value.
+    let omits_zero = flags.contains('z') || (cell(0) == "F" && extras.releases.is_some());
     Field {
         key: Key::of_field(cell(1)),
         schema: parse_ref(catalog, cell(2), &extras),
-        omit: match (flags.contains('z'), flags.contains('e')) {
+        omit: match (omits_zero, flags.contains('e')) {
             (true, _) => Omit::Zero,
             (_, true) => Omit::Empty,
             _ => Omit::Never,
@@ -176,6 +206,10 @@ fn parse_field(catalog: &Catalog, line: &'static str) -> Field {
         patch_merge_key: extras.patch_merge_key,
         default: extras.default,
         proto_path: ProtoPath::parse(cell(4)),
+        history: (extras.releases.is_some() || !extras.gates.is_empty()).then(|| {
+            let releases = extras.releases.unwrap_or(Releases::ALL);
+            Box::new(History { releases, gates: extras.gates, earlier: Vec::new() })
+        }),
     }
 }
 
@@ -287,12 +321,30 @@ mod tests {
                     assert!(!field.name().is_empty());
                     assert!(!field.schema().go_type().is_empty() || matches!(field.schema().node(), Node::Union(_)));
                     assert!(std::ptr::eq(object.field(field.name()).unwrap(), field), "{}", field.name());
+                    let by_number = object.field_by_proto_path(field.proto_path());
+                    assert!(by_number.is_none_or(|same| std::ptr::eq(same, field)), "{} shares a number", field.name());
                 }
             }
         }
         let data_lines = TYPES.lines().filter(|line| !line.is_empty()).count();
-        let recognized_lines = TYPES.lines().filter(|line| matches!(line.as_bytes()[0], b'T' | b'F' | b'N')).count();
+        let recognized_lines =
+            TYPES.lines().filter(|line| matches!(line.as_bytes()[0], b'T' | b'F' | b'E' | b'N')).count();
         assert_eq!(data_lines, recognized_lines);
+    }
+
+    #[test]
+    fn every_gate_of_a_field_is_known() {
+        for gates in TYPES.split(['\t', '\n']).filter_map(|cell| cell.strip_prefix("gt=")) {
+            assert!(gates.split(',').all(|gate| gate.parse::<Gate>().is_ok()), "{gates}");
+        }
+    }
+
+    #[test]
+    fn a_field_that_an_older_release_lacks_is_not_printed_when_unset() {
+        let mut json = Vec::new();
+        crate::codec::encode(&crate::json!({}), &catalog().kind("storage.k8s.io", "v1", "CSINode").unwrap(), &mut json);
+        let printed = crate::codec::parse(&json).unwrap();
+        assert!(printed["spec"].is_object() && printed.get("status").is_none(), "{printed}");
     }
 
     #[test]

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::Value;
 
 use crate::catalog::catalog;
+use crate::features::Releases;
 use crate::model::{
     AnyKind, Field, GroupVersionKind, List, ListType, Map, MapType, Node, Object, Omit, PatchStrategy, ProtoPath,
     ScalarKind, Schema, Text, TypeRef,
@@ -28,6 +29,7 @@ pub fn compile(group: &str, version: &str, kind: &str, open_api_v3_schema: &Valu
         group: group.to_owned().into(),
         version: version.to_owned().into(),
         kind: kind.to_owned().into(),
+        releases: Releases::ALL,
     }]);
     let go_type = Text::Owned(format!("{version}.{kind}"));
     Arc::new(Schema { node: Node::Object(object), go_type, enum_values: Box::default() })
@@ -182,6 +184,7 @@ fn compile_field(name: &str, schema: TypeRef, json: &Value, required: bool) -> F
         patch_merge_key: None,
         default: default_of(json),
         proto_path: ProtoPath::default(),
+        history: None,
     }
 }
 
@@ -223,7 +226,7 @@ fn compile_value(json: &Value) -> Arc<Schema> {
         _ if json["properties"].is_object() => Node::Object(compile_object(json, false)),
         _ => return any(),
     };
-    let enum_values = strings(&json["enum"]).map(|value| value.to_owned().into()).collect();
+    let enum_values = strings(&json["enum"]).map(|value| (value.to_owned().into(), Releases::ALL)).collect();
     Arc::new(Schema { node, go_type: Text::Borrowed("interface {}"), enum_values })
 }
 

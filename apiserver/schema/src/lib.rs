@@ -6,12 +6,15 @@
 pub mod api;
 pub mod catalog;
 pub mod cbor;
+pub mod changes;
 pub mod codec;
 pub mod configuration;
 pub mod custom;
 pub mod der;
+pub mod features;
 pub mod fields;
 pub mod formats;
+pub mod gated;
 pub mod messages;
 pub mod model;
 pub mod names;

@@ -1,8 +1,10 @@
 //! The type model: the structure of a Kubernetes type, its Go serialization rules and its patch strategies.
 
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use crate::features::{Gate, Release, Releases};
+use crate::gated::Plan;
 use crate::value::{AsKey, Key, Value};
 
 /// Text that is borrowed from the catalog for a built-in type and owned for a custom one.
@@ -17,7 +19,7 @@ pub struct Schema {
     /// The type as Go prints it in decoding errors: `v1.ObjectMeta`, `[]v1.Container`, `map[string]string`, `int32`.
     pub(crate) go_type: Text,
     /// The values allowed by the published schema. Empty if unrestricted.
-    pub(crate) enum_values: Box<[Text]>,
+    pub(crate) enum_values: Box<[(Text, Releases)]>,
 }
 
 /// The kind of value that a [`Schema`] describes.
@@ -88,6 +90,8 @@ pub struct Object {
     pub(crate) metadata_defaults: Option<Arc<Schema>>,
     /// Empty unless the type is a top-level kind.
     pub(crate) kinds: Box<[GroupVersionKind]>,
+    /// The paths to its conditional fields, once an object of this type has been written.
+    pub(crate) plan: OnceLock<Box<Plan>>,
 }
 
 /// The name under which a type is served.
@@ -97,6 +101,7 @@ pub struct GroupVersionKind {
     pub group: Text,
     pub version: Text,
     pub kind: Text,
+    pub releases: Releases,
 }
 
 /// A list type.
@@ -202,6 +207,17 @@ pub struct Field {
     pub(crate) patch_merge_key: Option<Text>,
     pub(crate) default: Option<Value>,
     pub(crate) proto_path: ProtoPath,
+    /// `None` for a field without a gate that is the same in every release.
+    pub(crate) history: Option<Box<History>>,
+}
+
+/// How a built-in field depends on the release and its gates.
+#[derive(Debug)]
+pub(crate) struct History {
+    pub(crate) releases: Releases,
+    pub(crate) gates: Box<[Gate]>,
+    /// Its declarations in earlier releases, where they differ. Each has its own `releases`.
+    pub(crate) earlier: Vec<Field>,
 }
 
 /// A reference to a type, either direct or by catalog number. Numbers allow recursive types and lazy construction.
@@ -231,9 +247,9 @@ impl Schema {
         &self.go_type
     }
 
-    /// The values that the published schema allows; empty when it does not limit them.
-    pub fn enum_values(&self) -> &[Text] {
-        &self.enum_values
+    /// The values that the published schema of a release allows; none if it does not limit them.
+    pub fn enum_values(&self, release: Release) -> impl Iterator<Item = &str> {
+        self.enum_values.iter().filter(move |(_, releases)| releases.contains(release)).map(|(value, _)| &**value)
     }
 
     /// Returns the struct type, if this is a struct.
@@ -341,6 +357,7 @@ impl Object {
             embedded_resource: false,
             metadata_defaults: None,
             kinds: Box::default(),
+            plan: OnceLock::new(),
         }
     }
 
@@ -468,6 +485,23 @@ impl Field {
     /// encoded.
     pub(crate) fn is_omitted_empty_list(&self, value: &Value) -> bool {
         self.distinguishes_empty && matches!(value, Value::Array(items) if items.is_empty())
+    }
+
+    /// The releases in which its struct has the field.
+    pub fn releases(&self) -> Releases {
+        self.history.as_ref().map_or(Releases::ALL, |history| history.releases)
+    }
+
+    /// The feature gates that must all be on for the field to be written.
+    pub fn gates(&self) -> &[Gate] {
+        self.history.as_ref().map(|history| &*history.gates).unwrap_or_default()
+    }
+
+    /// Returns the field as `release` publishes it, or `None` if that release lacks it. Everything but OpenAPI follows
+    /// the latest declaration, so that stored objects mean the same to every front-end.
+    pub fn in_release(&self, release: Release) -> Option<&Field> {
+        let earlier = self.history.iter().flat_map(|history| &history.earlier);
+        earlier.chain([self]).find(|field| field.releases().contains(release))
     }
 
     /// The type of the field.

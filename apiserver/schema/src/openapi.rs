@@ -137,7 +137,9 @@ impl Resource {
         built_in.unwrap_or_else(|| {
             let mut parts: Vec<&str> = self.group.split('.').rev().collect();
             parts.extend([self.version.as_str(), kind]);
-            parts.join(".")
+            let name = parts.join(".");
+            // A document has each name once, and the built-in type keeps its own.
+            if self.is_custom() && catalog().definition(&name).is_some() { format!("{name}_v2") } else { name }
         })
     }
 }

@@ -4,6 +4,7 @@ use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::{Group, GroupVersion};
 use kuorum_schema::Verb;
+use kuorum_schema::features::{Features, Gate};
 use serde::Serialize;
 
 #[derive(Serialize)]
@@ -115,10 +116,10 @@ pub fn group(group: &Group) -> ApiGroup<'_> {
 }
 
 /// `/apis/<group>/<version>`
-pub fn resource_list<'a>(group: &'a Group, version: &'a GroupVersion) -> ApiResourceList<'a> {
+pub fn resource_list<'a>(group: &'a Group, version: &'a GroupVersion, features: Features) -> ApiResourceList<'a> {
     let mut resources = Vec::new();
     for kind in group.version_kinds(&version.version) {
-        resources.push(main_resource(kind));
+        resources.push(main_resource(kind, features));
         resources.extend(subresources(kind));
     }
     if !group.custom {
@@ -134,8 +135,10 @@ pub fn resource_list<'a>(group: &'a Group, version: &'a GroupVersion) -> ApiReso
     }
 }
 
-fn main_resource(kind: &Kind) -> ApiResource<'_> {
+fn main_resource(kind: &Kind, features: Features) -> ApiResource<'_> {
     let descriptor = &kind.descriptor;
+    // As upstream, the gate does not apply to custom resources.
+    let has_hash = kind.custom.is_some() || features.enabled(Gate::StorageVersionHash);
     ApiResource {
         name: descriptor.plural.to_owned(),
         singular_name: descriptor.singular,
@@ -146,7 +149,7 @@ fn main_resource(kind: &Kind) -> ApiResource<'_> {
         verbs: kind.discovered_verbs(),
         short_names: descriptor.short_names,
         categories: descriptor.categories,
-        storage_version_hash: kind.storage_version_hash(),
+        storage_version_hash: kind.storage_version_hash().filter(|_| has_hash),
     }
 }
 

@@ -9,18 +9,20 @@ use std::sync::{Arc, OnceLock};
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::{Group, Registry};
+use kuorum_schema::features::Features;
 use kuorum_schema::json;
 use kuorum_schema::openapi::{self, Builder, CustomSchema, Encoding, v2_frame};
 use sha2::{Digest, Sha512};
 
 use super::compressed::{CompressedPart, Document, hash_parts};
-use crate::documents::{VERSION, hex};
+use crate::documents::{git_version, hex};
 
 /// The documents of one registry. Cheap to clone.
 #[derive(Clone)]
 pub struct Documents(Arc<Inner>);
 
 struct Inner {
+    features: Features,
     /// Documents that belong to no group, such as `api` and `version`.
     general: Arc<BTreeMap<String, Encodings<Document>>>,
     /// The v2 fragment of the built-in kinds.
@@ -108,7 +110,8 @@ impl<T> Encodings<T> {
 impl Documents {
     /// Creates the documents for a registry, reusing the unchanged ones of `previous`.
     pub fn new(registry: &Registry, previous: Option<&Documents>) -> Self {
-        let previous = previous.map(|previous| &previous.0);
+        let features = registry.features();
+        let previous = previous.map(|previous| &previous.0).filter(|previous| previous.features == features);
         let existing: HashMap<&str, &Arc<GroupDocuments>> =
             previous.iter().flat_map(|previous| &previous.groups).map(|group| (&*group.group.name, group)).collect();
         let group_documents = |group: &Arc<Group>| match existing.get(&*group.name) {
@@ -116,6 +119,7 @@ impl Documents {
             existing => Arc::new(GroupDocuments::new(group.clone(), existing.copied())),
         };
         Documents(Arc::new(Inner {
+            features,
             groups: registry.groups().iter().map(group_documents).collect(),
             general: previous.map(|previous| previous.general.clone()).unwrap_or_else(|| {
                 let paths = openapi::v3_paths(&[]).into_iter();
@@ -139,7 +143,7 @@ impl Documents {
     /// `/openapi/v2`, including the additions of extension API servers.
     pub fn v2_with(&self, encoding: Encoding, extensions: Option<&ExtensionSpecs>) -> Document {
         let inner = &self.0;
-        let mut descriptions = Descriptions::default();
+        let mut descriptions = Descriptions::new(self.0.features);
         let mut fragments = inner.fragments(encoding, &mut descriptions);
         let hash = inner.v2_hash.get_or_init(|| match encoding {
             Encoding::Json => hash_parts(
@@ -158,7 +162,7 @@ impl Documents {
             || hash.clone(),
             |fragment| hash_parts(&[&CompressedPart::new(hash.as_bytes()), &fragment.paths, &fragment.definitions]),
         );
-        let [head, between, tail] = v2_frame(encoding).map(|text| CompressedPart::new(&text));
+        let [head, between, tail] = v2_frame(encoding, inner.features.release()).map(|text| CompressedPart::new(&text));
         let mut parts = vec![&head];
         parts.extend(fragments.iter().map(|fragment| &fragment.paths));
         parts.push(&between);
@@ -172,14 +176,14 @@ impl Documents {
         self.0
             .documents()
             .find(|document| document.path == path)
-            .map(|document| document.get(encoding, &mut Descriptions::default()))
+            .map(|document| document.get(encoding, &mut Descriptions::new(self.0.features)))
     }
 
     /// `/openapi/v3`: the index of the v3 documents. Each URL contains its document's hash, so clients can cache it
     /// forever.
     pub fn index(&self) -> Document {
         let build = || {
-            let mut descriptions = Descriptions::default();
+            let mut descriptions = Descriptions::new(self.0.features);
             let index_entry = |document: V3Source<'_>| {
                 let path = document.path;
                 let hash = document.hash(&mut descriptions);
@@ -303,7 +307,7 @@ impl V3Source<'_> {
             return json.hash.clone();
         }
         let mut digest = Sha512::new();
-        digest.update(VERSION);
+        digest.update(git_version(descriptions.features.release()));
         digest.update(option_env!("KUORUM_GIT_COMMIT").unwrap_or_default());
         for kind in self.kinds() {
             digest.update(format!("{:?}", resource(kind)));
@@ -315,12 +319,18 @@ impl V3Source<'_> {
 }
 
 /// The descriptions of the built-in types. They take several megabytes and are decompressed on first use.
-#[derive(Default)]
-struct Descriptions(Option<Builder<'static>>);
+struct Descriptions {
+    features: Features,
+    builder: Option<Builder<'static>>,
+}
 
 impl Descriptions {
+    fn new(features: Features) -> Self {
+        Descriptions { features, builder: None }
+    }
+
     fn builder<'r>(&mut self, resources: &'r [openapi::Resource]) -> Builder<'r> {
-        self.0.get_or_insert_with(|| Builder::new(&[])).with_resources(resources)
+        self.builder.get_or_insert_with(|| Builder::new(&[], self.features)).with_resources(resources)
     }
 }
 

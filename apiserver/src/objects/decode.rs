@@ -7,7 +7,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::codec::{self, DecodeError, Decoded, TypeMeta};
 use kuorum_schema::value::name;
-use kuorum_schema::{Schema, catalog, cbor, protobuf, yaml};
+use kuorum_schema::{Schema, catalog, cbor, gated, protobuf, yaml};
 
 use crate::audit;
 use crate::context::{ResourceRequest, Warnings};
@@ -164,7 +164,11 @@ fn typed_replacement(
             decode(body, format, schema, &Value::Null)
         })));
     }
-    let decoded = decode(body, format, expected.schema, old).map_err(|e| cannot_handle(&e.to_string()))?;
+    let mut decoded = decode(body, format, expected.schema, old).map_err(|e| cannot_handle(&e.to_string()))?;
+    if format != Format::Protobuf {
+        let release = registry.features().release();
+        decoded.strict_errors.extend(gated::unknown_fields(&decoded.value, expected.schema, old, release));
+    }
     apply_field_validation(&decoded, validation, warnings)
         .map_err(|errors| cannot_handle(&format!("strict decoding error: {errors}")))?;
     let mut value = decoded.value;
@@ -181,7 +185,7 @@ fn typed_replacement(
     }
     audit::record_request_object(&value, |value| {
         let mut defaulted = value.clone();
-        if let Some(kind) = registry.kind(expected.group, expected.version, expected.kind) {
+        if let Some(kind) = registry.known_kind(expected.group, expected.version, expected.kind) {
             kind.default(&mut defaulted);
         }
         let mut json = Vec::new();
@@ -245,7 +249,7 @@ pub fn patched(registry: &Registry, object: &Value, text: &[u8], kind: &Kind, ol
     let Some(gvk) = gvk.filter(|gvk| *gvk != (expected.group, expected.version, expected.kind)) else {
         return decode(expected.schema).map_err(|e| e.to_string());
     };
-    let version = registry.kind(gvk.0, gvk.1, gvk.2);
+    let version = registry.known_kind(gvk.0, gvk.1, gvk.2);
     let Some(version) = version.filter(|other| other.storage_prefix == kind.storage_prefix) else {
         return Err(wrong_kind_message(gvk, expected, decode));
     };
@@ -265,7 +269,7 @@ fn wrong_version_error(
     warnings: &Warnings,
 ) -> ApiError {
     let (group, version) = group_version(api_version).unwrap_or_default();
-    if let Some(kind) = registry.kind(group, version, expected.kind)
+    if let Some(kind) = registry.known_kind(group, version, expected.kind)
         && let Ok(decoded) = decode(body, format, &kind.schema, &Value::Null)
     {
         let _ = apply_field_validation(&decoded, FieldValidation::Warn, warnings);

@@ -77,7 +77,7 @@ impl RegistryVersions<'_> {
     fn sibling(&self, api_version: &str) -> Option<&Arc<Kind>> {
         let (group, version) = group_version(api_version)?;
         let name = self.kind.descriptor.kind;
-        let kind = self.registry.kind(group, version, name).or_else(|| {
+        let kind = self.registry.known_kind(group, version, name).or_else(|| {
             let mut unserved = self.registry.group(group)?.unserved().iter();
             unserved.find(|kind| kind.descriptor.version == version && kind.descriptor.kind == name)
         })?;
@@ -138,7 +138,11 @@ impl<'a> FieldManager<'a> {
 
     /// Merges an applied configuration into `live`.
     pub fn apply(&self, live: Option<&Value>, config: &Value, manager: &str, force: bool) -> Result<Value, ApiError> {
-        self.with_tracker(|tracker| tracker.apply(live, config, manager, force)).map_err(apply_error)
+        let applied = self.with_tracker(|tracker| {
+            tracker.check_release(live, config, self.served.registry.features().release())?;
+            tracker.apply(live, config, manager, force)
+        });
+        applied.map_err(apply_error)
     }
 }
 

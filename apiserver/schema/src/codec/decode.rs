@@ -37,13 +37,9 @@ pub(super) fn decode(text: &str, original: &[u8], schema: &Schema, old: &Value) 
             let value = value.unwrap_or_else(|| Value::Object(Map::new()));
             let mut strict_errors = decoder.strict_errors;
             if schema.as_object().is_some_and(|object| object.custom) {
-                // Upstream reports duplicate fields first, then unknown metadata fields, then the other unknown fields,
-                // sorted.
-                strict_errors.sort_by_cached_key(|error| {
-                    let unknown = error.strip_prefix("unknown field ").unwrap_or_default().to_owned();
-                    (!unknown.is_empty(), !unknown.starts_with("\"metadata."), unknown)
-                });
+                strict_errors.sort_by_cached_key(StrictError::rank_in_custom_resource);
             }
+            let strict_errors = strict_errors.into_iter().map(|error| error.message).collect();
             return Ok(Decoded { value, strict_errors });
         }
         Ok(_) => None,
@@ -79,6 +75,25 @@ impl From<NotJson> for FatalError {
     }
 }
 
+/// An unknown or duplicate field.
+struct StrictError {
+    message: String,
+    /// Whether the field's parent has a Go type. In a custom resource, only metadata does.
+    is_typed: bool,
+}
+
+impl StrictError {
+    /// Upstream reports duplicate fields first. The unknown ones follow: in the metadata, elsewhere, and in the metadata
+    /// of embedded resources.
+    fn rank_in_custom_resource(&self) -> (u8, String) {
+        match self.message.strip_prefix("unknown field ") {
+            None => (0, String::new()),
+            Some(path) if path.starts_with("\"metadata.") => (1, path.to_owned()),
+            Some(path) => (if self.is_typed { 3 } else { 2 }, path.to_owned()),
+        }
+    }
+}
+
 /// A segment of the path from the root to the current value.
 enum PathSegment<'s, 't> {
     /// A field and the struct that contains it.
@@ -92,7 +107,7 @@ struct Decoder<'s, 't> {
     path: SmallVec<[PathSegment<'s, 't>; 16]>,
     depth: usize,
     depth_max: usize,
-    strict_errors: Vec<String>,
+    strict_errors: Vec<StrictError>,
     /// Total size of the strict errors so far, including dropped duplicates.
     strict_bytes: usize,
     record_strict: bool,
@@ -163,18 +178,26 @@ impl<'s, 't> Decoder<'s, 't> {
         let lenient = std::mem::replace(&mut self.lenient, object.custom);
         let mut seen: SmallVec<[u64; 2]> = SmallVec::from_elem(0, object.fields.len().div_ceil(64));
         let mut members = Members::for_fields(object.fields.len());
+        let mut pruned = Vec::new();
         let mut expected = 0;
         let mut first = true;
         while self.reader.next_element(b'}', first)? {
             first = false;
             let key = self.reader.key()?;
             let Some(position) = object.position_from(expected, &key) else {
+                // Go decodes a custom resource into maps, where it notices a repeated name of any field.
+                if object.custom && (pruned.contains(&key) || members.get(&key).is_some()) {
+                    self.record_strict_error("duplicate", &key);
+                }
                 if object.preserve_unknown_fields {
                     let value = self.decode_any()?;
                     members.insert(key.into(), value);
                 } else {
                     self.record_strict_error("unknown", &key);
                     self.reader.skip(self.depth)?;
+                    if pruned.len() < STRICT_ERRORS_MAX {
+                        pruned.push(key);
+                    }
                 }
                 continue;
             };
@@ -515,8 +538,8 @@ impl<'s, 't> Decoder<'s, 't> {
         name(&mut path, key);
         let error = format!("{problem} field \"{path}\"");
         self.strict_bytes += error.len();
-        if !self.strict_errors.contains(&error) {
-            self.strict_errors.push(error);
+        if self.strict_errors.iter().all(|earlier| earlier.message != error) {
+            self.strict_errors.push(StrictError { message: error, is_typed: !self.lenient });
         }
     }
 }

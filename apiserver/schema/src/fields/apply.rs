@@ -15,10 +15,11 @@ use super::to_set::{to_field_set, to_unfiltered_field_set};
 use super::tracker::{
     FieldTracker, VersionedComparisons, is_custom, managed_fields_of, set_managed_fields, take_managed_fields,
 };
-use super::validate::validate;
-use crate::codec;
+use super::validate::{validate, validate_in};
+use crate::features::Release;
 use crate::model::Schema;
 use crate::patch::strategic;
+use crate::{codec, gated};
 
 /// The field manager whose objects may have been managed by client-side apply before.
 const KUBECTL: &str = "kubectl";
@@ -75,6 +76,37 @@ enum ApplyOutcome {
     Conflicts(ConflictSets),
 }
 
+impl FieldTracker<'_> {
+    /// Rejects a configuration with a field that `release` lacks, unless `live` already uses such fields.
+    ///
+    /// # Errors
+    /// As [`FieldTracker::apply`] for a field that no release has.
+    pub fn check_release(&self, live: Option<&Value>, config: &Value, release: Release) -> Result<(), ApplyError> {
+        if gated::unknown_fields(config, self.schema, live.unwrap_or(&Value::Null), release).is_empty() {
+            return Ok(());
+        }
+        self.validate_config(config, Some(release))
+    }
+
+    fn validate_config(&self, config: &Value, release: Option<Release>) -> Result<(), ApplyError> {
+        let limit = codec::depth_max(self.schema);
+        if codec::depth(config) > limit {
+            return Err(ApplyError::BadRequest(format!("the applied configuration {}", codec::too_deep(limit))));
+        }
+        validate_in(release, self.schema, config).map_err(|reason| {
+            let description = self.describe(config);
+            ApplyError::Internal(format!("failed to create typed patch object ({description}): {reason}"))
+        })
+    }
+
+    /// Describes the configuration for error messages: `default/web; apps/v1, Kind=Deployment`.
+    fn describe(&self, config: &Value) -> String {
+        let meta = |key: &str| config.get("metadata").and_then(|m| m.get(key)).and_then(Value::as_str);
+        let kind = format_gvk(self.api_version, self.kind);
+        format!("{}/{}; {kind}", meta("namespace").unwrap_or_default(), meta("name").unwrap_or_default())
+    }
+}
+
 impl Apply<'_> {
     pub fn run(&self, live: Option<&Value>, config: &Value) -> Result<Value, ApplyError> {
         let text = |key: &str| config.get(key).and_then(Value::as_str).unwrap_or_default();
@@ -91,7 +123,7 @@ impl Apply<'_> {
         if managed.entries.is_empty() {
             managed = self.tracker.before_first_apply(&base);
         }
-        self.validate_config(config)?;
+        self.tracker.validate_config(config, None)?;
         let mut merged = match self.try_apply(&base, config, managed.clone(), self.force)? {
             ApplyOutcome::Merged(object) => object,
             ApplyOutcome::Conflicts(conflicts) => {
@@ -114,24 +146,6 @@ impl Apply<'_> {
         let mut base = decoded.value;
         take_managed_fields(&mut base);
         Ok(base)
-    }
-
-    fn validate_config(&self, config: &Value) -> Result<(), ApplyError> {
-        let limit = codec::depth_max(self.tracker.schema);
-        if codec::depth(config) > limit {
-            return Err(ApplyError::BadRequest(format!("the applied configuration {}", codec::too_deep(limit))));
-        }
-        validate(self.tracker.schema, config).map_err(|reason| {
-            let description = self.describe(config);
-            ApplyError::Internal(format!("failed to create typed patch object ({description}): {reason}"))
-        })
-    }
-
-    /// Describes the configuration for error messages: `default/web; apps/v1, Kind=Deployment`.
-    fn describe(&self, config: &Value) -> String {
-        let meta = |key: &str| config.get("metadata").and_then(|m| m.get(key)).and_then(Value::as_str);
-        let kind = format_gvk(self.tracker.api_version, self.tracker.kind);
-        format!("{}/{}; {kind}", meta("namespace").unwrap_or_default(), meta("name").unwrap_or_default())
     }
 
     fn try_apply(
@@ -195,7 +209,7 @@ impl Apply<'_> {
             let kind = format_gvk(self.tracker.api_version, self.tracker.kind);
             ApplyError::Internal(format!(
                 "failed to convert new object ({}) to proper version: unable to convert unstructured object to {kind}: {reason}",
-                self.describe(config)
+                self.tracker.describe(config)
             ))
         })?;
         let mut object = decoded.value;

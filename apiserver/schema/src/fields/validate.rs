@@ -7,6 +7,7 @@ use crate::Value;
 use super::element::PathElement;
 use super::relation::{Relation, TypeUse, deduced, item_key, member_type};
 use super::set::format_path;
+use crate::features::Release;
 use crate::messages;
 use crate::model::{AnyKind, Node, ScalarKind, Schema};
 use crate::patch::gofmt;
@@ -16,7 +17,12 @@ use crate::patch::gofmt;
 /// # Errors
 /// The text that follows "failed to create typed patch object (…): ".
 pub fn validate(schema: &Schema, value: &Value) -> Result<(), String> {
-    let mut validator = TypeValidator { path: Vec::new(), errors: Vec::new(), bytes: 0, allow_duplicates: false };
+    validate_in(None, schema, value)
+}
+
+/// Like [`validate`]. Given a release, the fields that it lacks are unknown too.
+pub(super) fn validate_in(release: Option<Release>, schema: &Schema, value: &Value) -> Result<(), String> {
+    let mut validator = TypeValidator { release, ..TypeValidator::default() };
     validator.validate_value(TypeUse::new(schema), value, false);
     if messages::is_full(validator.errors.len(), validator.bytes) {
         validator.errors.push(messages::omitted());
@@ -30,7 +36,7 @@ pub fn validate(schema: &Schema, value: &Value) -> Result<(), String> {
 
 /// Like [`validate`], but for a complete object, in which duplicate items are allowed.
 pub(super) fn conforms(schema: &Schema, value: &Value) -> bool {
-    let mut validator = TypeValidator { path: Vec::new(), errors: Vec::new(), bytes: 0, allow_duplicates: true };
+    let mut validator = TypeValidator { allow_duplicates: true, ..TypeValidator::default() };
     validator.validate_value(TypeUse::new(schema), value, false);
     validator.errors.is_empty()
 }
@@ -53,6 +59,7 @@ impl Segment<'_> {
     }
 }
 
+#[derive(Default)]
 struct TypeValidator<'v> {
     path: Vec<Segment<'v>>,
     errors: Vec<String>,
@@ -60,6 +67,7 @@ struct TypeValidator<'v> {
     bytes: usize,
     /// Duplicate items are allowed.
     allow_duplicates: bool,
+    release: Option<Release>,
 }
 
 impl<'v> TypeValidator<'v> {
@@ -89,7 +97,9 @@ impl<'v> TypeValidator<'v> {
                 let Value::Object(members) = value else { return self.type_error("map", value) };
                 let preserve = preserve || object.preserve_unknown_fields();
                 for (name, value) in members {
-                    let is_declared = object.field(name).is_some();
+                    let is_declared = object
+                        .field(name)
+                        .is_some_and(|field| self.release.is_none_or(|release| field.releases().contains(release)));
                     self.with_segment(Segment::Field(name), |validator| {
                         if is_declared || preserve {
                             validator.validate_value(member_type(object, name), value, preserve);

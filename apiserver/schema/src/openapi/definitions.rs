@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{Map as JsonMap, Value, json};
 
 use super::OpenApiVersion;
-use super::descriptions::Descriptions;
+use super::descriptions::{self, Descriptions};
 use crate::catalog::catalog;
+use crate::features::{Features, Gate};
 use crate::model::{AnyKind, Field, List, MapType, Node, Object, Omit, ScalarKind, Schema};
 
 pub(super) const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.";
@@ -21,14 +22,20 @@ pub(super) struct Definitions<'d> {
     pub(super) dialect: OpenApiVersion,
     /// Whether the document contains only custom resources.
     custom: bool,
+    features: Features,
     pub(super) descriptions: &'d Descriptions,
     done: BTreeMap<String, Value>,
     pending: BTreeSet<String>,
 }
 
 impl<'d> Definitions<'d> {
-    pub(super) fn new(dialect: OpenApiVersion, custom: bool, descriptions: &'d Descriptions) -> Self {
-        Definitions { dialect, custom, descriptions, done: BTreeMap::new(), pending: BTreeSet::new() }
+    pub(super) fn new(
+        dialect: OpenApiVersion,
+        custom: bool,
+        features: Features,
+        descriptions: &'d Descriptions,
+    ) -> Self {
+        Definitions { dialect, custom, features, descriptions, done: BTreeMap::new(), pending: BTreeSet::new() }
     }
 
     /// Returns a reference to `name` and schedules its definition.
@@ -85,7 +92,8 @@ impl<'d> Definitions<'d> {
         }
         let mut properties = JsonMap::new();
         let mut required = Vec::new();
-        for field in object.fields() {
+        let release = self.features.release();
+        for field in object.fields().iter().filter_map(|field| field.in_release(release)) {
             properties.insert(field.name().to_owned(), self.field_schema(name, field));
             if field.required() {
                 required.push(Value::from(field.name()));
@@ -99,6 +107,7 @@ impl<'d> Definitions<'d> {
             schema.insert("required", required.into());
         }
         let kinds: Vec<Value> = (object.kinds().iter())
+            .filter(|served| served.releases.contains(release))
             .filter(|served| !self.custom || !GROUPS_NOT_IN_CRD_DOCUMENTS.contains(&&*served.group))
             .map(|served| json!({"group": served.group, "kind": served.kind, "version": served.version}))
             .collect();
@@ -114,7 +123,8 @@ impl<'d> Definitions<'d> {
     fn field_schema(&mut self, definition: &str, field: &Field) -> Value {
         let mut schema = self.type_schema(field.schema());
         let mut keywords = JsonMap::new();
-        if let Some(text) = self.descriptions.field(definition, field.name()) {
+        let published = self.descriptions.field(definition, field.name()).map(str::to_owned);
+        if let Some(text) = published.or_else(|| descriptions::of_gates(field.gates())) {
             keywords.insert("description", text.into());
         }
         if self.dialect == OpenApiVersion::V3
@@ -181,8 +191,9 @@ impl<'d> Definitions<'d> {
                 return self.reference_map(&format!("{APIEXTENSIONS}{name}"));
             }
         }
-        if !schema.enum_values().is_empty() {
-            out.insert("enum", schema.enum_values().iter().map(|value| Value::from(&**value)).collect());
+        let values: Value = schema.enum_values(self.features.release()).map(Value::from).collect();
+        if values.is_set() && self.features.enabled(Gate::OpenAPIEnums) {
+            out.insert("enum", values);
         }
         out
     }

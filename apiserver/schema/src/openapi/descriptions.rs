@@ -1,10 +1,18 @@
 //! Descriptions of the built-in types and their fields, which the build script extracts from `k8s-openapi`.
+//!
+//! A build can use only one release of that crate, which is the oldest that kuorum serves. A type that became stable
+//! later is described as its beta version was, and a later field by its feature gate.
 
 use std::collections::HashMap;
 use std::io::Read;
 
+use crate::features::Gate;
+
 /// gzip of `{definition: {"": text, field: text}}`.
 static COMPRESSED: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptions.gz"));
+
+/// The parts of a definition's name that may precede `.v1.`, newest first.
+const BETA_VERSIONS: [&str; 2] = [".v1beta2.", ".v1beta1."];
 
 /// The decompressed descriptions. They take several megabytes, so they are held only while documents are built.
 pub(super) struct Descriptions(HashMap<String, HashMap<String, String>>);
@@ -28,7 +36,8 @@ impl Descriptions {
     }
 
     fn lookup(&self, definition: &str, field: &str) -> Option<&str> {
-        self.0.get(definition)?.get(field).map(String::as_str)
+        let beta = || BETA_VERSIONS.iter().find_map(|version| self.0.get(&definition.replace(".v1.", version)));
+        self.0.get(definition).or_else(beta)?.get(field).map(String::as_str)
     }
 
     /// Describes the fields that all kinds share. List types are generic in `k8s-openapi` and have no descriptions.
@@ -40,6 +49,12 @@ impl Descriptions {
             _ => None,
         }
     }
+}
+
+/// Describes a field by the gates that it needs, if any.
+pub(super) fn of_gates(gates: &[Gate]) -> Option<String> {
+    let sentences: Vec<String> = gates.iter().map(|gate| format!("Requires the feature gate {gate}.")).collect();
+    (!sentences.is_empty()).then(|| sentences.join(" "))
 }
 
 /// The URL of the Kubernetes API conventions.

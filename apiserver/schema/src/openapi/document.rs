@@ -10,34 +10,37 @@ use super::operations::{self, Operation, Path, ResponseBody};
 use super::render::path_item;
 use super::writer::{Writer, frame};
 use super::{Encoding, OpenApiVersion, Resource, custom};
+use crate::features::{Features, Release};
 
 pub use super::writer::DocumentFragment;
 
 /// Builds the documents for a set of resources. It holds several megabytes of descriptions, so drop it afterwards.
 pub struct Builder<'r> {
     resources: &'r [Resource],
+    features: Features,
     descriptions: Arc<Descriptions>,
 }
 
 /// Returns the fixed parts of the v2 document: before the paths, between paths and definitions, and after the
 /// definitions.
-pub fn v2_frame(encoding: Encoding) -> [Vec<u8>; 3] {
-    frame(OpenApiVersion::V2, encoding, false)
+pub fn v2_frame(encoding: Encoding, release: Release) -> [Vec<u8>; 3] {
+    frame(OpenApiVersion::V2, encoding, false, release)
 }
 
 impl<'r> Builder<'r> {
-    pub fn new(resources: &'r [Resource]) -> Self {
-        Builder { resources, descriptions: Arc::new(Descriptions::decompress()) }
+    /// The built-in types are described as the release has them. As upstream, that includes fields whose gate is off.
+    pub fn new(resources: &'r [Resource], features: Features) -> Self {
+        Builder { resources, features, descriptions: Arc::new(Descriptions::decompress()) }
     }
 
     /// Returns a builder for other resources that shares the descriptions.
     pub fn with_resources<'o>(&self, resources: &'o [Resource]) -> Builder<'o> {
-        Builder { resources, descriptions: self.descriptions.clone() }
+        Builder { resources, features: self.features, descriptions: self.descriptions.clone() }
     }
 
     /// Builds the `/openapi/v2` document.
     pub fn v2(&self, encoding: Encoding) -> Vec<u8> {
-        self.write(OpenApiVersion::V2, encoding, &v3_paths(self.resources)).finish()
+        self.write(OpenApiVersion::V2, encoding, &v3_paths(self.resources)).finish(self.features.release())
     }
 
     /// Builds the resources' fragment of `/openapi/v2`, to be placed between the parts of [`v2_frame`]. If `custom` is
@@ -46,7 +49,7 @@ impl<'r> Builder<'r> {
         if !custom {
             return self.write(OpenApiVersion::V2, encoding, &v3_paths(self.resources)).into_fragment();
         }
-        let mut definitions = Definitions::new(OpenApiVersion::V2, false, &self.descriptions);
+        let mut definitions = Definitions::new(OpenApiVersion::V2, false, self.features, &self.descriptions);
         let mut writer = Writer::new(OpenApiVersion::V2, encoding, false);
         self.resources
             .iter()
@@ -57,7 +60,7 @@ impl<'r> Builder<'r> {
 
     /// Builds the `/openapi/v3/<path>` document for one of [`v3_paths`].
     pub fn v3(&self, path: &str, encoding: Encoding) -> Vec<u8> {
-        self.write(OpenApiVersion::V3, encoding, &BTreeSet::from([path.to_owned()])).finish()
+        self.write(OpenApiVersion::V3, encoding, &BTreeSet::from([path.to_owned()])).finish(self.features.release())
     }
 
     /// Writes one document that covers the v3 document paths in `parts`.
@@ -69,7 +72,7 @@ impl<'r> Builder<'r> {
             members.peek().is_some() && members.all(Resource::is_custom)
         };
         let only_custom = dialect == OpenApiVersion::V3 && parts.iter().all(|part| custom(part));
-        let mut definitions = Definitions::new(dialect, only_custom, &self.descriptions);
+        let mut definitions = Definitions::new(dialect, only_custom, self.features, &self.descriptions);
         let mut writer = Writer::new(dialect, encoding, only_custom);
         for part in parts.iter().filter(|part| !custom(part)) {
             if let Some(path) = discovery_path(part) {

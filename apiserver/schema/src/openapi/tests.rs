@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::features::{Features, Gate, Release};
 use crate::json;
 
 use super::*;
@@ -57,7 +58,7 @@ fn sample() -> Vec<Resource> {
 }
 
 fn v3(path: &str) -> Value {
-    serde_json::from_slice(&Builder::new(&sample()).v3(path, Encoding::Json)).unwrap()
+    serde_json::from_slice(&Builder::new(&sample(), Features::default()).v3(path, Encoding::Json)).unwrap()
 }
 
 /// Collects every `$ref` under `value`.
@@ -180,7 +181,7 @@ fn v3_of_a_custom_resource_matches_upstream() {
     let responses: Value =
         serde_json::from_str(&std::fs::read_to_string(format!("{scenario}.answers.json")).unwrap()).unwrap();
     let mut expected = responses[3]["body"].clone();
-    let actual = Builder::new(&[docs]).v3("apis/o-crd-openapi.io/v1", Encoding::Json);
+    let actual = Builder::new(&[docs], Features::default()).v3("apis/o-crd-openapi.io/v1", Encoding::Json);
     let mut actual: Value = serde_json::from_slice(&actual).unwrap();
     remove_descriptions(&mut expected);
     remove_descriptions(&mut actual);
@@ -206,7 +207,8 @@ fn each_group_version_has_a_document() {
 
 #[test]
 fn v2_lists_definitions_and_parameters() {
-    let document: Value = serde_json::from_slice(&Builder::new(&sample()).v2(Encoding::Json)).unwrap();
+    let document: Value =
+        serde_json::from_slice(&Builder::new(&sample(), Features::default()).v2(Encoding::Json)).unwrap();
     assert_references_resolve(&document);
     let definitions = document["definitions"].as_object().unwrap();
     let metadata = &definitions["io.k8s.api.core.v1.Pod"]["properties"]["metadata"];
@@ -223,7 +225,8 @@ fn v2_of(open_api_v3_schema: Value) -> Value {
     let mut docs = resource("example.com", "v1", "Doc", "docs", true);
     docs.schema = schema(open_api_v3_schema);
     docs.selectable_fields = vec!["spec.name".to_owned()];
-    let document: Value = serde_json::from_slice(&Builder::new(&[docs]).v2(Encoding::Json)).unwrap();
+    let document: Value =
+        serde_json::from_slice(&Builder::new(&[docs], Features::default()).v2(Encoding::Json)).unwrap();
     assert_references_resolve(&document);
     document["definitions"]["com.example.v1.Doc"].clone()
 }
@@ -280,16 +283,16 @@ fn v2_omits_properties_if_unknown_fields_are_preserved() {
 #[test]
 fn v2_can_be_assembled_from_fragments() {
     let (custom, built_in): (Vec<Resource>, Vec<Resource>) = sample().into_iter().partition(Resource::is_custom);
-    let builder = Builder::new(&built_in);
+    let builder = Builder::new(&built_in, Features::default());
     let fragments =
         [builder.v2_fragment(Encoding::Json, false), builder.with_resources(&custom).v2_fragment(Encoding::Json, true)];
-    let [head, between, tail] = v2_frame(Encoding::Json);
+    let [head, between, tail] = v2_frame(Encoding::Json, Release::OLDEST);
     let joined = |part: fn(&DocumentFragment) -> &Vec<u8>| {
         fragments.each_ref().map(|fragment| part(fragment).as_slice()).join(&b',')
     };
     let document =
         [head, joined(|fragment| &fragment.paths), between, joined(|fragment| &fragment.definitions), tail].concat();
-    let whole = Builder::new(&sample()).v2(Encoding::Json);
+    let whole = Builder::new(&sample(), Features::default()).v2(Encoding::Json);
     let parse = |document: &[u8]| serde_json::from_slice::<Value>(document).unwrap();
     assert_eq!(parse(&document), parse(&whole));
 }
@@ -334,7 +337,7 @@ fn child(bytes: &[u8], path: &[u32]) -> Vec<u8> {
 
 #[test]
 fn v2_encodes_as_protobuf() {
-    let document = Builder::new(&sample()).v2(Encoding::Protobuf);
+    let document = Builder::new(&sample(), Features::default()).v2(Encoding::Protobuf);
     assert_eq!(child(&document, &[1]), b"2.0");
     let definitions: Vec<Vec<u8>> =
         fields(&document).into_iter().filter(|(field, _)| *field == 9).map(|(_, entry)| child(&entry, &[1])).collect();
@@ -361,7 +364,7 @@ fn v2_encodes_as_protobuf() {
 
 #[test]
 fn v3_encodes_as_protobuf() {
-    let document = Builder::new(&sample()).v3("apis/o-crd-openapi.io/v1", Encoding::Protobuf);
+    let document = Builder::new(&sample(), Features::default()).v3("apis/o-crd-openapi.io/v1", Encoding::Protobuf);
     assert_eq!(child(&document, &[1]), b"3.0.0");
     assert_eq!(child(&document, &[2, 6]), b"v0.1.0");
     let components: Vec<Vec<u8>> =
@@ -382,4 +385,53 @@ fn v3_encodes_as_protobuf() {
         .unwrap();
     let reference = b"#/components/schemas/io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
     assert_eq!(child(&metadata, &[2, 1, 26, 2, 1]), reference);
+}
+
+#[test]
+fn definitions_follow_the_release() {
+    let mut resources = sample();
+    resources.push(resource("apps", "v1", "StatefulSet", "statefulsets", true));
+    let [old, new] = [36, 37].map(|minor| {
+        let document = Builder::new(&resources, Features::defaults(Release::new(minor))).v2(Encoding::Json);
+        serde_json::from_slice::<Value>(&document).unwrap()
+    });
+    assert_eq!([&old["info"]["version"], &new["info"]["version"]], [&json!("v1.36.2"), &json!("v1.37.0")]);
+    let both = |definition: &str, pointer: &str| {
+        [&old, &new].map(|document| {
+            document["definitions"][format!("io.k8s.{definition}")].pointer(pointer).cloned().unwrap_or_default()
+        })
+    };
+    assert_eq!(
+        both("api.core.v1.EmptyDirVolumeSource", "/properties/mode/description"),
+        [Value::Null, json!("Requires the feature gate EmptyDirVolumeMode.")]
+    );
+    assert_eq!(both("api.apps.v1.Deployment", "/required"), [Value::Null, json!(["spec"])]);
+    assert_eq!(
+        both("api.apps.v1.StatefulSetUpdateStrategy", "/properties/type/enum"),
+        [json!(["OnDelete", "RollingUpdate"]), json!(["OnDelete", "Recreate", "RollingUpdate"])]
+    );
+    assert_eq!(
+        both("api.core.v1.NodeAllocatableResourceClaimStatus", "/properties/resources/type"),
+        [json!("object"), Value::Null]
+    );
+    let kinds = both("apimachinery.pkg.apis.meta.v1.DeleteOptions", "/x-kubernetes-group-version-kind");
+    assert_eq!(kinds.map(|kinds| kinds.to_string().contains("lifecycle.k8s.io")), [false, true]);
+}
+
+#[test]
+fn enum_values_of_built_in_types_follow_their_gate() {
+    for enabled in [true, false] {
+        let features = Features::default().with(Gate::OpenAPIEnums, enabled);
+        let document: Value = serde_json::from_slice(&Builder::new(&sample(), features).v2(Encoding::Json)).unwrap();
+        let policy = &document["definitions"]["io.k8s.api.core.v1.PodSpec"]["properties"]["restartPolicy"];
+        assert_eq!((policy["type"].as_str(), policy["enum"].is_set()), (Some("string"), enabled));
+    }
+}
+
+#[test]
+fn a_kind_that_became_stable_has_the_descriptions_of_its_beta_version() {
+    let spec = |version: &str| format!("io.k8s.api.certificates.{version}.ClusterTrustBundleSpec");
+    let texts = field_descriptions(&[(&spec("v1"), "signerName"), (&spec("v1beta1"), "signerName")]);
+    assert!(texts[0].is_some());
+    assert_eq!(texts[0], texts[1]);
 }

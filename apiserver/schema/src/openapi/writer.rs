@@ -4,6 +4,7 @@ use crate::{Value, json};
 
 use super::{Encoding, OpenApiVersion, gnostic};
 use crate::codec::print;
+use crate::features::Release;
 
 pub(super) struct Writer {
     dialect: OpenApiVersion,
@@ -49,8 +50,8 @@ impl Writer {
         self.fragment
     }
 
-    pub(super) fn finish(self) -> Vec<u8> {
-        let [mut out, between, end] = frame(self.dialect, self.encoding, self.custom);
+    pub(super) fn finish(self, release: Release) -> Vec<u8> {
+        let [mut out, between, end] = frame(self.dialect, self.encoding, self.custom, release);
         for part in [&self.fragment.paths, &between, &self.fragment.definitions, &end] {
             out.extend_from_slice(part);
         }
@@ -59,11 +60,11 @@ impl Writer {
 }
 
 /// Returns the fixed parts of a document: before the paths, between paths and definitions, and after the definitions.
-pub(super) fn frame(dialect: OpenApiVersion, encoding: Encoding, custom: bool) -> [Vec<u8>; 3] {
+pub(super) fn frame(dialect: OpenApiVersion, encoding: Encoding, custom: bool, release: Release) -> [Vec<u8>; 3] {
     let info = match dialect {
         _ if custom => json!({"title": "Kubernetes CRD Swagger", "version": "v0.1.0"}),
-        OpenApiVersion::V2 => json!({"title": "Kubernetes", "version": "v1.36.2"}),
-        OpenApiVersion::V3 => json!({"title": "Kubernetes", "version": "1.36"}),
+        OpenApiVersion::V2 => json!({"title": "Kubernetes", "version": release.tag()}),
+        OpenApiVersion::V3 => json!({"title": "Kubernetes", "version": release.to_string()}),
     };
     let mut head = Vec::new();
     if encoding == Encoding::Protobuf {

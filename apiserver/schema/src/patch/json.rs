@@ -77,10 +77,13 @@ impl JsonPatch {
                 )));
             }
         };
-        let mut strict_errors: Vec<String> =
-            document.duplicates.iter().map(|path| format!("json patch duplicate field {path:?}")).collect();
+        let (mut strict_errors, mut duplicates) = (Vec::new(), document.duplicates.iter().peekable());
         let mut operations = Vec::with_capacity(items.len());
         for (index, item) in items.into_iter().enumerate() {
+            // Errors are reported in the order of the operations.
+            while let Some(path) = duplicates.next_if(|path| path.starts_with(&format!("[{index}]"))) {
+                strict_errors.push(format!("json patch duplicate field {path:?}"));
+            }
             operations.push(Operation::decode(item, index, &mut strict_errors).map_err(bad_request)?);
         }
         if operations.len() > OPERATIONS_MAX {

@@ -4,6 +4,7 @@
 use prost::Message;
 
 use super::*;
+use crate::features::Release;
 use crate::protobuf::tests::ValueGenerator;
 
 /// Decodes a message and encodes it again.
@@ -125,7 +126,7 @@ const KINDS: &[(&str, &str, &str, Reencode)] = &[
     ("", "v1", "APIVersions", reencode::<k8s_pb::apimachinery::pkg::apis::meta::v1::APIVersions>),
 ];
 
-/// Fields that Kubernetes 1.36 has and the crate's older files do not.
+/// Fields that the oldest served release has and the crate's older files do not.
 const NEWER: &[&str] = &[
     "schedulingGroup",
     "nodeAllocatableResourceClaimStatuses",
@@ -161,6 +162,7 @@ fn every_kind_round_trips_through_prost() {
         let schema = crate::catalog().kind(group, version, name).unwrap();
         for _ in 0..20 {
             let mut value = generator.value(&schema, 0);
+            crate::gated::drop_unknown(&mut value, &schema, &Value::Null, Release::OLDEST);
             remove_newer_fields(&mut value);
             let object = crate::codec::decode_value(&value, &schema).unwrap().value;
             let mut message = Vec::new();

@@ -1,0 +1,53 @@
+//! The behavior that Kubernetes changed without a feature gate.
+//!
+//! kube-apiserver applies such a change whatever its `--emulated-version` is. Here it follows the emulated release, so
+//! that upgrading kuorum changes no response, and front-ends that serve one release agree.
+
+use crate::features::{Features, Release};
+
+/// A change in behavior, as the first release that has it.
+#[derive(Clone, Copy, Debug)]
+pub struct Change(Release);
+
+impl Features {
+    /// Whether the release that is served has the change.
+    pub fn has(&self, change: Change) -> bool {
+        self.release() >= change.0
+    }
+}
+
+impl Change {
+    /// NamespaceLifecycle admits updates in a namespace that no longer exists.
+    pub const UPDATES_NEED_NO_NAMESPACE: Self = Self(Release::new(37));
+    /// The syntax of a patch is checked first, with other messages.
+    pub const PATCH_SYNTAX_MESSAGES: Self = Self(Release::new(37));
+    /// Unsafe deletion supports dry runs, and reports a readable object as a conflict and a missing one as not found.
+    pub const UNSAFE_DELETION_DRY_RUN: Self = Self(Release::new(37));
+    /// The audit annotation of validating policies lists all failures, not only the first.
+    pub const ALL_POLICY_FAILURES_AUDITED: Self = Self(Release::new(37));
+    /// A policy's named parameter counts as missing only if the store lacks it too, even if it is optional.
+    pub const FRESH_POLICY_PARAMS: Self = Self(Release::new(37));
+    /// Errors in an owner reference name its index. Empty fields of owner references, `managedFields` entries and
+    /// conditions are reported as required.
+    pub const REQUIRED_META_FIELDS: Self = Self(Release::new(37));
+    /// The table of CRDs shows their scope, versions and names.
+    pub const CRD_COLUMNS: Self = Self(Release::new(37));
+    /// A CRD gets a warning for a list of type `set` whose items are not scalars.
+    pub const NON_SCALAR_SET_WARNING: Self = Self(Release::new(37));
+    /// The cost estimate of a CRD's rule uses the maximum length of `metadata.name` and `metadata.generateName`.
+    pub const BOUNDED_NAMES_IN_CEL_COST: Self = Self(Release::new(37));
+    /// The values of a capacity range with a step must be between 0 and 2^63 - 1.
+    pub const BOUNDED_CAPACITY_RANGES: Self = Self(Release::new(37));
+    /// A node may request a pod certificate only from a signer that the pod mounts, unless it is authorized.
+    pub const POD_CERTIFICATE_SIGNER_RESTRICTION: Self = Self(Release::new(37));
+    /// The error for a token audience that a node may not request no longer mentions the pod.
+    pub const SHORT_AUDIENCE_ERROR: Self = Self(Release::new(37));
+    /// A pod or template that already adds `CAP_SYS_ADMIN` may be updated to forbid privilege escalation.
+    pub const SYS_ADMIN_RATCHET: Self = Self(Release::new(37));
+    /// An eviction that is forbidden because too many are pending has a cause.
+    pub const EVICTION_CAUSE: Self = Self(Release::new(37));
+    /// An image volume needs a reference in a pod template too, not only in a Pod.
+    pub const IMAGE_REFERENCE_IN_TEMPLATES: Self = Self(Release::new(37));
+    /// Each immutable field that an update of a StatefulSet changes has an error of its own.
+    pub const STATEFUL_SET_IMMUTABLE_FIELDS: Self = Self(Release::new(37));
+}
