@@ -4,6 +4,7 @@ pub mod crds;
 mod eager_encoder;
 pub mod extensions;
 pub mod node_clients;
+pub mod release;
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
@@ -16,6 +17,8 @@ use kuorum_encryption::Encryption;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::{Registry, UnknownKind};
+use kuorum_schema::features::{Features, Release};
+use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 
 use crate::auth::authorizer::Authorization;
@@ -25,11 +28,12 @@ use crate::body::{Body, Payload};
 use crate::documents::Documents;
 use crate::key_locks::KeyLocks;
 use crate::options::ranges::ServiceRanges;
-use crate::options::{Config, ConfigError, Features};
+use crate::options::{Config, ConfigError};
 use crate::overload::Overload;
 use crate::scheduler::Scheduler;
 use crate::status::ApiError;
 use crate::tls::expiry::Expiries;
+use crate::traces::Tracer;
 use crds::CrdTracker;
 use extensions::Extensions;
 use node_clients::NodeClients;
@@ -77,7 +81,10 @@ pub struct App {
 
     pub service_ranges: ServiceRanges,
     handler_chain: Box<dyn HandlerChain>,
-    pub features: Features,
+    /// Set once the cluster's release is known.
+    features: SetOnce<Features>,
+    /// `None` if tracing is disabled.
+    pub tracer: Option<Tracer>,
     /// Unset if auditing is disabled.
     pub auditor: OnceLock<Arc<Auditor>>,
     /// Unset if encryption at rest is disabled.
@@ -110,9 +117,20 @@ pub struct ServedKinds {
     pub documents: Documents,
 }
 
+impl ServedKinds {
+    fn built_in(config: &Config, release: Release) -> Result<Self, AppError> {
+        let apis = config.apis()?;
+        let registry = Registry::serving(config.gates()?.apply(release), &|descriptor| apis.enables(descriptor))?;
+        Ok(ServedKinds { documents: Documents::new(&registry, None), registry })
+    }
+}
+
 impl App {
-    /// Registers every stored kind with the store's cache and derives the discovery documents. Call before
-    /// [`Store::start`].
+    /// Registers the built-in kinds with the store's cache. Call before [`Store::start`], and run [`release::run`] after
+    /// it.
+    ///
+    /// Kinds that are turned off are cached too. One load then serves any release, and what is stored stays in force
+    /// for authorizers and admission plugins.
     pub fn new(
         config: Config,
         store: Store,
@@ -120,24 +138,25 @@ impl App {
         external_address: String,
         handler_chain: Box<dyn HandlerChain>,
     ) -> Result<Arc<Self>, AppError> {
-        let registry = Registry::builtin()?;
-        for kind in registry.stored() {
+        let kinds = ServedKinds::built_in(&config, config.emulated_version.unwrap_or(Release::LATEST))?;
+        let registry = &kinds.registry;
+        store.register(release::resource_spec());
+        for kind in registry.all_built_in_stored() {
             store.register(resource_spec(kind)).follow(Arc::new(eager_encoder::EagerEncoder(kind.schema.clone())));
         }
 
         let authorization = Authorization::from_config(&config)?;
         authorization.observe(|group, plural| {
-            let kind =
-                registry.stored().find(|kind| kind.descriptor.group == group && kind.descriptor.plural == plural)?;
+            let mut kinds = registry.all_built_in_stored();
+            let kind = kinds.find(|kind| kind.descriptor.group == group && kind.descriptor.plural == plural)?;
             store.resource(&kind.storage_prefix)
         });
-        let crds = registry.resource("apiextensions.k8s.io", "v1", "customresourcedefinitions");
+        let crds = registry.known_resource("apiextensions.k8s.io", "v1", "customresourcedefinitions");
         let crds = crds.map(|kind| CrdTracker::observe(&store.register(resource_spec(kind))));
         let extensions = Arc::<Extensions>::default();
-        if let Some(kind) = registry.resource("apiregistration.k8s.io", "v1", "apiservices") {
+        if let Some(kind) = registry.known_resource("apiregistration.k8s.io", "v1", "apiservices") {
             store.register(resource_spec(kind)).observe(extensions.clone());
         }
-        let documents = Documents::new(&registry, None);
         Ok(Arc::new(App {
             service_ranges: ServiceRanges::from_config(&config)?,
 
@@ -145,14 +164,15 @@ impl App {
             overload: Overload::from_config(&config),
             scheduler: Arc::default(),
 
-            kinds: ArcSwap::from_pointee(ServedKinds { registry, documents }),
+            kinds: ArcSwap::from_pointee(kinds),
             crds: crds.unwrap_or_default(),
             handler_chain,
-            features: config.features()?,
+            features: SetOnce::new(),
             extensions,
             node_clients: NodeClients::new(&config.backends)?,
             deliveries: Deliveries::default(),
             key_locks: KeyLocks::default(),
+            tracer: Tracer::from_config(&config, &external_address)?,
             auditor: OnceLock::new(),
             encryption: OnceLock::new(),
             authenticator,
@@ -166,6 +186,48 @@ impl App {
             store,
             config,
         }))
+    }
+
+    /// Returns the release that this front-end serves, and its gates. They are fixed once [`App::is_loaded`]. Before
+    /// that, the release is that of `--emulated-version`, or the latest.
+    pub fn features(&self) -> Features {
+        self.features.get().copied().unwrap_or_else(|| self.kinds.load().registry.features())
+    }
+
+    /// Whether the caches are loaded, and the cluster's release is known.
+    pub fn is_loaded(&self) -> bool {
+        self.store.ready() && self.features.initialized()
+    }
+
+    /// Waits until [`App::is_loaded`].
+    pub async fn wait_loaded(&self) {
+        self.features.wait().await;
+        self.store.wait_ready().await;
+    }
+
+    /// Fixes the release, and logs the settings that have no effect under it.
+    fn serve_release(&self, release: Release) -> Result<(), AppError> {
+        if release != self.features().release() {
+            self.kinds.store(Arc::new(ServedKinds::built_in(&self.config, release)?));
+        }
+        let features = self.features();
+        for warning in [self.config.gates()?.warnings(release), self.config.apis()?.warnings(features)].concat() {
+            tracing::warn!("{warning}");
+        }
+        tracing::info!(%release, "serving Kubernetes");
+        self.authorization.set_features(features);
+        // Only `release::run` calls this, and only while the value is unset.
+        let _ = self.features.set(features);
+        Ok(())
+    }
+
+    /// Whether clients can reach the resource in any version.
+    pub fn serves(&self, group: &str, plural: &str) -> bool {
+        let served = self.kinds.load();
+        served
+            .registry
+            .group(group)
+            .is_some_and(|group| group.kinds().iter().any(|kind| kind.descriptor.plural == plural))
     }
 
     /// Handles one request. Errors are returned as responses.
@@ -184,13 +246,13 @@ impl App {
             .ok_or_else(|| ApiError::internal(format!("{} is not stored", kind.qualified_resource())))
     }
 
-    /// Looks up a built-in kind and its cache.
+    /// Looks up a built-in kind and its cache, also if the kind is turned off.
     pub fn resource_named(&self, group: &str, version: &str, plural: &str) -> Result<(Arc<Kind>, Resource), ApiError> {
         let served = self.kinds.load();
         let kind = served
             .registry
-            .resource(group, version, plural)
-            .ok_or_else(|| ApiError::internal(format!("{plural}.{group} is not served")))?;
+            .known_resource(group, version, plural)
+            .ok_or_else(|| ApiError::internal(format!("{plural}.{group} is unknown")))?;
         Ok((kind.clone(), self.resource(kind)?))
     }
 }

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use crate::app::App;
 use crate::context::{Request, ResourceRequest, Response};
+use crate::loopback::Loopback;
 use crate::objects::transaction::{PreconditionReason, Transaction};
 use crate::objects::{fence, wait_loaded};
 use crate::request::info::RequestInfo;
@@ -29,7 +30,12 @@ pub use serving::is_built_in;
 
 /// Keeps the served kinds in sync with the CRDs until the server drains.
 pub async fn run(app: Arc<App>) {
-    app.drain.run_until_cancelled(serving::run(&app)).await;
+    let serve = async {
+        // The cluster's release may replace the registry, which is only safe while it has no custom kinds.
+        app.wait_loaded().await;
+        serving::run(&app).await;
+    };
+    app.drain.run_until_cancelled(serve).await;
 }
 
 /// Waits until this front-end serves every CRD change that has been acknowledged so far.
@@ -97,7 +103,10 @@ pub enum Freshness {
 pub async fn resolve_kind(request: &Request, freshness: Freshness) -> Result<ResolvedKind, ApiError> {
     let (app, info, query, deadline) = (&request.app, request.info(), request.query(), request.deadline);
     let find = || app.kinds.load().registry.resource(info.group, info.version, info.resource).cloned();
-    let kind = find();
+    let kind = find().or_else(|| {
+        request.parts().extensions.get::<Loopback>()?;
+        app.kinds.load().registry.known_resource(info.group, info.version, info.resource).cloned()
+    });
     if info.group.is_empty() || kind.as_ref().is_some_and(|kind| kind.custom.is_none()) {
         return Ok(ResolvedKind { kind, fenced: false, crd_revision: None });
     }

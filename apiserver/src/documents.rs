@@ -1,7 +1,7 @@
 //! Discovery and OpenAPI documents. Each is built lazily, once per registry, and then shared.
 
 pub mod aggregated;
-mod compressed;
+pub mod compressed;
 pub mod groups;
 pub mod merged;
 pub mod openapi;
@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kuorum_kinds::registry::{Group, Registry};
+use kuorum_schema::features::Release;
 use sha2::{Digest, Sha512};
 
 /// The lazily built documents of one registry, as compact JSON.
@@ -98,7 +99,7 @@ impl Documents {
             return Some(group.api_group.get_or_init(|| encode(&groups::group(&group.group))));
         };
         let index = group.group.versions.iter().position(|existing| existing.version == version)?;
-        let list = || encode(&groups::resource_list(&group.group, &group.group.versions[index]));
+        let list = || encode(&groups::resource_list(&group.group, &group.group.versions[index], registry.features()));
         Some(group.versions[index].get_or_init(list))
     }
 }
@@ -108,8 +109,10 @@ pub fn encode(value: &impl serde::Serialize) -> Bytes {
     Bytes::from(serde_json::to_vec(value).unwrap_or_default())
 }
 
-/// The compatible Kubernetes version, with kuorum's version as build metadata.
-pub const VERSION: &str = concat!("v1.36.2+kuorum.", env!("CARGO_PKG_VERSION"));
+/// Returns the compatible Kubernetes version, with kuorum's version as build metadata.
+pub fn git_version(release: Release) -> String {
+    format!("{}+kuorum.{}", release.tag(), env!("CARGO_PKG_VERSION"))
+}
 
 /// Returns the quoted ETag of a document.
 pub fn etag(body: &[u8]) -> String {

@@ -1,4 +1,6 @@
 //! The loopback client. Bootstrap and the built-in controllers go through the same handler chain as external clients.
+//! Unlike those, they also reach built-in kinds that are turned off, so the server keeps its own objects under any
+//! `--runtime-config`.
 
 use std::sync::Arc;
 
@@ -26,6 +28,10 @@ pub struct LoopbackError {
 /// Marks a request that bypasses admission. It is a request extension, which no network client can set.
 #[derive(Clone, Copy)]
 pub struct SkipAdmission;
+
+/// Marks a request of this client. It is a request extension, which no network client can set.
+#[derive(Clone, Copy)]
+pub struct Loopback;
 
 /// The user of a built-in controller: its service account in `kube-system`, as under kube-controller-manager's
 /// `--use-service-account-credentials`. The user is also in system:masters, so that the controller works with every
@@ -92,7 +98,7 @@ impl Client {
         self.send(Method::DELETE, path, None).await
     }
 
-    async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, LoopbackError> {
+    pub async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, LoopbackError> {
         self.send_with_content_type(method, path, "application/json", body).await
     }
 
@@ -110,10 +116,11 @@ impl Client {
             .method(method.clone())
             .uri(path)
             .header(http::header::CONTENT_TYPE, content_type)
-            .header(http::header::USER_AGENT, "kube-apiserver/v1.36.0")
+            .header(http::header::USER_AGENT, format!("kube-apiserver/{}", self.app.features().release().tag()))
+            .extension(Loopback)
             .body(Payload::from(payload))
             .map_err(|e| error(400, e.to_string()))?;
-        request.extensions_mut().clone_from(&self.extensions);
+        request.extensions_mut().extend(self.extensions.clone());
         let response = self.app.handle(self.peer.clone(), request).await;
         let status = response.status();
         let bytes = response.into_body().collect().await.map(|b| b.to_bytes()).unwrap_or_default();

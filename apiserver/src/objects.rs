@@ -232,9 +232,9 @@ pub async fn fence(app: &App, deadline: tokio::time::Instant) -> Result<u64, Api
 
 /// Waits for the initial load, before which the caches would look empty. Fails with 503 after a second without a store.
 pub async fn wait_loaded(app: &App, deadline: tokio::time::Instant) -> Result<(), ApiError> {
-    while !app.store.ready() {
+    while !app.is_loaded() {
         let next_check = deadline.min(tokio::time::Instant::now() + std::time::Duration::from_secs(1));
-        let timed_out = tokio::time::timeout_at(next_check, app.store.wait_ready()).await.is_err();
+        let timed_out = tokio::time::timeout_at(next_check, app.wait_loaded()).await.is_err();
         if timed_out && (next_check == deadline || !app.store.available()) {
             return Err(not_loaded());
         }

@@ -7,8 +7,10 @@ pub mod authentication;
 pub mod authorization;
 pub mod backends;
 pub mod features;
+pub mod observability;
 pub mod ranges;
 pub mod reported_version;
+pub mod runtime_config;
 pub mod serving;
 pub mod sni;
 
@@ -17,14 +19,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use kuorum_schema::features::{Features, Release};
 
 use backends::BackendOptions;
+use features::FeatureGates;
+use observability::ObservabilityOptions;
 use ranges::ServiceRanges;
+use runtime_config::RuntimeConfig;
 
 pub use audit::AuditOptions;
 pub use authentication::AuthenticationOptions;
 pub use authorization::AuthorizationOptions;
-pub use features::Features;
 pub use kuorum_schema::time::parse_duration;
 pub use serving::ServingOptions;
 
@@ -170,11 +175,21 @@ pub struct Config {
     pub serving: ServingOptions,
     #[command(flatten)]
     pub backends: BackendOptions,
-    /// Comma-separated `Name=true` or `Name=false` pairs. CBORServingAndStorage and AllowUnsafeMalformedObjectDeletion
-    /// (off by default) and UnauthenticatedHTTP2DOSMitigation (on by default) have an effect. Other gates are accepted
-    /// and ignored with a warning.
-    #[arg(long, value_delimiter = ',', help_heading = "Feature gates")]
+    #[command(flatten)]
+    pub observability: ObservabilityOptions,
+
+    /// Kubernetes release to serve, such as 1.36. Defaults to the cluster's, which for a new cluster is the latest. A
+    /// higher release raises the cluster's for good, and a lower one is rejected.
+    #[arg(long, value_name = "VERSION", value_parser = features::parse_release, help_heading = "APIs and features")]
+    pub emulated_version: Option<Release>,
+    /// Comma-separated `Name=true` or `Name=false` pairs. AllAlpha and AllBeta stand for all gates of that stage. A gate
+    /// that is unknown, locked or not built gets a warning.
+    #[arg(long, value_delimiter = ',', help_heading = "APIs and features")]
     pub feature_gates: Vec<String>,
+    /// Comma-separated `key=true` or `key=false` pairs that turn APIs on and off. A key is `group/version`,
+    /// `group/version/resource`, `api/all`, `api/ga`, `api/beta` or `api/alpha`. Only GA versions are on by default.
+    #[arg(long, value_delimiter = ',', help_heading = "APIs and features")]
+    pub runtime_config: Vec<String>,
 
     /// Built-in controllers to run, in kube-controller-manager's syntax: `*` enables all, `name` enables one, `-name`
     /// disables one, and `-*` disables all.
@@ -241,9 +256,19 @@ impl Config {
         self.storage_servers.iter().map(url).collect()
     }
 
-    /// Parses the feature gates.
-    pub fn features(&self) -> Result<Features, ConfigError> {
-        Features::parse(&self.feature_gates).map_err(|reason| ConfigError::Invalid { flag: "feature-gates", reason })
+    pub fn gates(&self) -> Result<FeatureGates, ConfigError> {
+        FeatureGates::parse(&self.feature_gates)
+            .map_err(|reason| ConfigError::Invalid { flag: "feature-gates", reason })
+    }
+
+    pub fn apis(&self) -> Result<RuntimeConfig, ConfigError> {
+        RuntimeConfig::parse(&self.runtime_config)
+            .map_err(|reason| ConfigError::Invalid { flag: "runtime-config", reason })
+    }
+
+    /// Returns the gates under `release`. [`Config::validate`] rejects a list that cannot be parsed.
+    pub fn features(&self, release: Release) -> Features {
+        self.gates().unwrap_or_default().apply(release)
     }
 
     /// Validates ranges, names and flags that depend on each other.
@@ -274,8 +299,8 @@ impl Config {
         }
         self.serving.validate()?;
         self.backends.validate()?;
-        self.features()?;
-
+        self.gates()?;
+        self.apis()?;
         Ok(())
     }
 }

@@ -15,13 +15,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::admission::Chain;
+use crate::app::release::{self, ReleaseError};
 use crate::app::{App, AppError};
 use crate::audit::setup::AuditError;
 use crate::controllers::Selection;
 use crate::handlers::health;
 use crate::layers::stack;
 use crate::objects::epoch;
-use crate::options::features::without_effect;
 use crate::options::{Config, ConfigError, sni};
 use crate::scheduler::watchdog::Watchdog;
 use crate::tls::{Certificates, ClientCa, TlsAcceptors, TlsError};
@@ -41,6 +41,8 @@ pub enum ServeError {
     Authentication(#[from] auth::setup::SetupError),
     #[error(transparent)]
     App(#[from] AppError),
+    #[error(transparent)]
+    Release(#[from] ReleaseError),
     #[error(transparent)]
     Audit(#[from] AuditError),
     #[error("encryption provider configuration: {0}")]
@@ -104,9 +106,6 @@ async fn start_and_serve(
     config.validate()?;
     let selection =
         Selection::parse(&config.controllers).map_err(|reason| ConfigError::Invalid { flag: "controllers", reason })?;
-    for gate in without_effect(&config.feature_gates) {
-        tracing::warn!(gate, "feature gate has no effect in kuorum");
-    }
     monitoring::start();
     let _watchdog = Watchdog::start(tokio::runtime::Handle::current()).map_err(ServeError::Watchdog)?;
     if let Some(path) = &config.backends.egress_selector_config_file {
@@ -145,6 +144,7 @@ async fn start_and_serve(
     let result = tokio::select! {
         () = serve(&app, listener, &tls, shutdown) => Ok(()),
         Err(error) = auth::setup::connect_signer(&app.config, &app.authenticator) => Err(error.into()),
+        error = release::run(app.clone()) => Err(error.into()),
         shortage = out_of_memory => Err(ServeError::Memory(shortage)),
         reason = app.store.wrong_prefix() => Err(ServeError::WrongPrefix(reason)),
     };
@@ -154,6 +154,9 @@ async fn start_and_serve(
     background.wait().await;
     if let Some(auditor) = auditor {
         auditor.close().await;
+    }
+    if let Some(tracer) = &app.tracer {
+        tracer.shutdown().await;
     }
     result
 }
@@ -178,6 +181,7 @@ pub fn assemble(
     let handler_chain = stack::build_handler_chain(routes::router(admission.clone()), &config);
     let app = App::new(config, store, authenticator, external_address, handler_chain)?;
     admission.observe(&app);
+    admission.load_manifests(&app)?;
     Ok(app)
 }
 

@@ -9,10 +9,12 @@ use prost::bytes::Bytes;
 /// The default prefix. Within a front-end, every key starts with it.
 pub const REGISTRY: &str = "/registry/";
 
-/// Exists while a restore or a drop of the cluster is unfinished. Like the next three, it is relative to the prefix.
+/// Exists while a restore or a drop of the cluster is unfinished. Like the next four, it is relative to the prefix.
 pub const INCOMPLETE_KEY: &str = "kuorum/prefix/state/incomplete";
 /// Was written by the last transaction of a restore. For the cluster's clients, earlier revisions are compacted.
 pub const RESTORED_KEY: &str = "kuorum/prefix/state/restored";
+/// Exists if the cluster's Kubernetes version is too new for the front-ends that do not read it. Members refuse those.
+pub const VERSION_GUARD_KEY: &str = "kuorum/cluster/guard";
 const SERVICE_KEY: &str = "core/services/default/kubernetes";
 const NAMESPACE_KEY: &str = "core/namespaces/kube-system";
 

@@ -19,6 +19,7 @@ mod snapshot;
 mod status;
 mod store;
 mod tenants;
+mod version_guard;
 mod write;
 
 pub use access::{peer_interceptor, require_role};

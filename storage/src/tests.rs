@@ -21,3 +21,4 @@ mod quota;
 mod roles;
 mod snapshots;
 mod speed;
+mod version_guard;

@@ -1,5 +1,6 @@
 """The command lines and probes of test tools; only paths and ports are this test's."""
-import os, select, shutil, socket, unittest
+import json, os, select, shutil, socket, unittest
+from subprocess import Popen
 from unittest import mock
 from support import KUORUM, Case, get, issue, run, until
 
@@ -26,19 +27,24 @@ class DropIn(Case):
     def ask(self, arguments, code=0):
         return self.kubectl(SERVER, self.ca, self.admin, arguments, code)
 
-    def test_envtest(self):
-        """controller-runtime's, which the Rust crate of the same name wraps for kube-rs."""
-        self.assertRegex(run(self.assets / "etcd", "--help"), r"(?m)^\s*--unsafe-no-fsync\b")
-        self.assertNotIn("--insecure-port", run(self.assets / "kube-apiserver", "--help"))
+    def serve_as_envtest(self, flags: str = "") -> tuple[Popen[bytes], Popen[bytes]]:
+        """Starts both servers with envtest's flags, and those that a suite adds."""
         issue(self.dir / "apiserver", "/CN=localhost", self.ca, "DNS:localhost")
         issue(self.dir / "sa-signer", "/CN=envtest-environment")
-        servers = self.serve(
+        return self.serve(
             """--advertise-client-urls=http://127.0.0.1:2379 --data-dir=$DIR/data --listen-client-urls=http://127.0.0.1:2379
             --listen-peer-urls=http://127.0.0.1:2380 --unsafe-no-fsync=true""",
             """--allow-privileged=true --authorization-mode=RBAC --bind-address=127.0.0.1 --cert-dir=$DIR --client-ca-file=$DIR/ca.crt
             --disable-admission-plugins=ServiceAccount --etcd-servers=http://127.0.0.1:2379 --secure-port=6443
             --service-account-issuer=https://127.0.0.1:6443/ --service-account-key-file=$DIR/sa-signer.crt
-            --service-account-signing-key-file=$DIR/sa-signer.key --service-cluster-ip-range=10.0.0.0/24""", ready="/healthz")
+            --service-account-signing-key-file=$DIR/sa-signer.key --service-cluster-ip-range=10.0.0.0/24 """ + flags,
+            ready="/healthz")
+
+    def test_envtest(self):
+        """controller-runtime's, which the Rust crate of the same name wraps for kube-rs."""
+        self.assertRegex(run(self.assets / "etcd", "--help"), r"(?m)^\s*--unsafe-no-fsync\b")
+        self.assertNotIn("--insecure-port", run(self.assets / "kube-apiserver", "--help"))
+        servers = self.serve_as_envtest()
         self.ask("run web --image=web")
         self.ask("create serviceaccount robot")
         self.assertEqual(self.ask("create token robot").count("."), 2)
@@ -46,9 +52,39 @@ class DropIn(Case):
             server.terminate()
             self.assertEqual(server.wait(20), 0)
 
+    def test_kueue_dra_suite(self) -> None:
+        """The suite turns on a beta API, and sets gates that are locked by now."""
+        self.serve_as_envtest("--feature-gates=DynamicResourceAllocation=true,DRAExtendedResource=true,DRAPartitionableDevices=true "
+                              "--runtime-config=resource.k8s.io/v1beta2=true")
+        self.assertNotRegex(self.log(), "feature gate|runtime-config")
+        versions = [line for line in self.ask("api-versions").split() if line.startswith("resource.k8s.io/")]
+        self.assertEqual(versions, ["resource.k8s.io/v1", "resource.k8s.io/v1beta2"])
+        selectors = [{"cel": {"expression": "device.attributes['gpu.example'].profile == 'small'"}}]
+        partition = {"name": "a", "attributes": {"profile": {"string": "small"}},
+                     "consumesCounters": [{"counterSet": "gpu", "counters": {"memory": {"value": "5Gi"}}}]}
+        request = {"name": "r", "exactly": {"deviceClassName": "gpu", "selectors": selectors, "allocationMode": "ExactCount", "count": 2}}
+        specs = {
+            "DeviceClass": {"selectors": selectors, "extendedResourceName": "example.com/gpu"},
+            "ResourceSlice": {"driver": "gpu.example", "nodeName": "node", "devices": [partition],
+                              "pool": {"name": "node", "generation": 1, "resourceSliceCount": 1}},
+            "ResourceClaimTemplate": {"metadata": {}, "spec": {"devices": {"requests": [request]}}},
+        }
+        for kind, spec in specs.items():
+            manifest = self.dir / "manifest.json"
+            manifest.write_text(json.dumps({"apiVersion": versions[0], "kind": kind, "metadata": {"name": "gpu"}, "spec": spec}))
+            self.ask(f"create -f {manifest}")
+            for version in ("v1", "v1beta2"):
+                listed = self.ask(f"get {kind}.{version}.resource.k8s.io -o jsonpath={{.items[0].spec}}")
+                self.assertEqual(json.loads(listed.partition("Warning: ")[0]), spec)
+
+    def test_a_server_that_does_not_start_says_why(self) -> None:
+        printed = run(self.assets / "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", f"--cert-dir={self.dir}/new",
+                      "--runtime-config=resource.k8s.io/v1beta2=on", code=1)
+        self.assertRegex(printed, "--runtime-config.*resource.k8s.io/v1beta2 is neither true nor false")
+
     def test_kwok(self):
         self.assertRegex(run(self.assets / "etcd", "--version"), r"^etcd Version: 3\.6\.\d")
-        self.assertRegex(run(self.assets / "kube-apiserver", "--version"), r"^Kubernetes v1\.36\.\d")
+        self.assertRegex(run(self.assets / "kube-apiserver", "--version"), r"^Kubernetes v1\.37\.\d")
         self.serve(
             """--name=node0 --auto-compaction-retention=1 --quota-backend-bytes=8589934592 --data-dir=$DIR/data
             --initial-advertise-peer-urls=http://0.0.0.0:2380 --listen-peer-urls=http://0.0.0.0:2380
@@ -144,6 +180,17 @@ class DropIn(Case):
         (self.dir / "etcd").write_text("the real one")
         self.assertIn("is not a symlink", run(KUORUM, "assets", self.dir, code=1))
         self.assertEqual((self.dir / "etcd").read_text(), "the real one")
+
+    def test_assets_of_an_earlier_release(self) -> None:
+        self.assets = self.dir / "it's 1.36"
+        for _ in range(2):
+            run(KUORUM, "assets", "--emulated-version=1.36", self.assets)
+        self.assertRegex(run(self.assets / "kube-apiserver", "--version"), r"^Kubernetes v1\.36\.\d")
+        self.serve("--data-dir=$DIR/data", "--etcd-servers=http://127.0.0.1:2379 --client-ca-file=$DIR/ca.crt "
+                   "--tls-cert-file=$DIR/admin.crt --tls-private-key-file=$DIR/admin.key")
+        self.assertIn('"emulationMinor":"36"', "".join(self.ask("get --raw=/version").split()))
+        run(KUORUM, "assets", self.assets)
+        self.assertRegex(run(self.assets / "kube-apiserver", "--version"), r"^Kubernetes v1\.37\.\d")
 
 
 if __name__ == "__main__":

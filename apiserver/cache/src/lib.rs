@@ -43,6 +43,7 @@ pub mod watch;
 pub use error::StoreError;
 pub use inner::{DataSize, LoadGuard};
 pub use kuorum_proto::Prefix;
+pub use kuorum_proto::prefix::VERSION_GUARD_KEY;
 pub use kuorum_proto::v1::UsageRow;
 pub use memory::MemoryBackend;
 pub use object::{Field, Labels, Message, Object};

@@ -1,6 +1,7 @@
 //! Resource descriptors: the static properties of a kind, as constants that form one table per group version.
 
 use kuorum_schema::Verb;
+use kuorum_schema::features::{Features, Gate, Release};
 
 use crate::hooks::Hooks;
 
@@ -105,6 +106,14 @@ pub struct ResourceDescriptor {
     pub list_kind: Option<&'static str>,
     pub short_names: &'static [&'static str],
     pub categories: &'static [&'static str],
+    /// The first release that has the resource in this version.
+    pub since: Release,
+    /// The last release that has it, if it has been removed.
+    pub until: Option<Release>,
+    /// The feature gate without which it is not served.
+    pub gate: Option<Gate>,
+    /// How later releases changed the resource, oldest first.
+    pub changes: &'static [(Release, Change)],
     pub scope: Scope,
     pub verbs: &'static [Verb],
     pub subresources: &'static [Subresource],
@@ -142,6 +151,9 @@ pub struct ResourceDescriptor {
     pub hooks: Hooks,
 }
 
+/// Amends a descriptor for a later release.
+pub type Change = fn(&mut ResourceDescriptor);
+
 /// A field that a field selector may name.
 #[derive(Clone, Copy)]
 pub struct SelectableField {
@@ -162,6 +174,10 @@ impl ResourceDescriptor {
         list_kind: None,
         short_names: &[],
         categories: &[],
+        since: Release::OLDEST,
+        until: None,
+        gate: None,
+        changes: &[],
         scope: Scope::Namespaced,
         verbs: Verb::ALL,
         subresources: &[],
@@ -188,6 +204,22 @@ impl ResourceDescriptor {
     /// Like `NAMESPACED`, but cluster-scoped.
     pub const CLUSTER: ResourceDescriptor = ResourceDescriptor { scope: Scope::Cluster, ..Self::NAMESPACED };
 
+    /// Returns this kind in a beta version that is stored as this one, shares its rules, and is in the oldest release.
+    pub const fn in_version(self, version: &'static str) -> Self {
+        ResourceDescriptor { version, storage: Some(self.storage_kind()), since: Release::OLDEST, ..self }
+    }
+
+    /// Returns the descriptor as it is in a release, with these gates.
+    pub fn under(mut self, features: Features) -> Self {
+        for (_, change) in self.changes.iter().filter(|(since, _)| *since <= features.release()) {
+            change(&mut self);
+        }
+        if let Some(adapt) = self.hooks.adapt {
+            adapt(&mut self, features);
+        }
+        self
+    }
+
     /// Returns the `apiVersion`, such as `v1` or `apps/v1`.
     pub fn api_version(&self) -> String {
         if self.group.is_empty() { self.version.to_owned() } else { format!("{}/{}", self.group, self.version) }
@@ -198,14 +230,27 @@ impl ResourceDescriptor {
         self.list_kind.map_or_else(|| format!("{}List", self.kind), str::to_owned)
     }
 
+    /// Whether `release` has the resource in this version.
+    pub fn exists_in(&self, release: Release) -> bool {
+        self.since <= release && self.until.is_none_or(|until| release <= until)
+    }
+
+    /// Whether the release has the resource and its gate is on. `--runtime-config` decides whether it is then served.
+    pub fn is_available(&self, features: Features) -> bool {
+        self.exists_in(features.release()) && self.gate.is_none_or(|gate| features.enabled(gate))
+    }
+
     /// Whether objects of this kind are kept in the store (reviews and bindings are not).
     pub fn is_stored(&self) -> bool {
         self.backend == Backend::Store
     }
 
     /// `(group, version, kind)` of the stored form.
-    pub fn storage_kind(&self) -> (&'static str, &'static str, &'static str) {
-        self.storage.unwrap_or((self.group, self.version, self.kind))
+    pub const fn storage_kind(&self) -> (&'static str, &'static str, &'static str) {
+        match self.storage {
+            Some(stored) => stored,
+            None => (self.group, self.version, self.kind),
+        }
     }
 
     pub fn subresource(&self, name: &str) -> Option<&'static Subresource> {

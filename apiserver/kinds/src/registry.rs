@@ -7,7 +7,8 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use kuorum_schema::{Schema, catalog};
+use kuorum_schema::catalog;
+use kuorum_schema::features::Features;
 
 use crate::builtin::GROUP_VERSIONS;
 use crate::custom::{GROUP_PRIORITY, VERSION_PRIORITY, compare_versions};
@@ -55,52 +56,82 @@ pub struct Registry {
     groups: Vec<Arc<Group>>,
     /// Positions in `groups`, ordered by name.
     by_name: Vec<u32>,
+    built_in: Arc<BuiltIn>,
+}
+
+/// The part of a registry that no CRD changes.
+struct BuiltIn {
+    features: Features,
+    /// The kinds that the release, a feature gate or `--runtime-config` turns off.
+    disabled: Vec<Arc<Kind>>,
+    /// Those of `disabled` in which the objects of a served version are stored.
+    storage_only: Vec<Arc<Kind>>,
 }
 
 impl Registry {
-    /// Builds the registry of built-in kinds with their schemas from the catalog.
+    /// Builds the registry of the built-in kinds of all releases and versions, for tools that read any cluster's data.
+    /// Their defaults are those of the oldest release, so they add no field that a cluster's release has turned off.
     ///
     /// # Errors
     ///
     /// Fails if the catalog lacks a descriptor's kind, which is a build defect.
     pub fn builtin() -> Result<Self, UnknownKind> {
-        Self::with_schemas(|descriptor| {
-            catalog().kind(descriptor.group, descriptor.version, descriptor.kind).ok_or(UnknownKind(
-                descriptor.group,
-                descriptor.version,
-                descriptor.kind,
-            ))
-        })
+        Self::build(Features::default(), &|_| true)
     }
 
-    fn with_schemas(
-        schema: impl Fn(&ResourceDescriptor) -> Result<Arc<Schema>, UnknownKind>,
-    ) -> Result<Self, UnknownKind> {
-        let mut groups: Vec<Group> = Vec::new();
+    /// Builds the registry that serves the built-in kinds which are available under `features`, and `enabled`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Registry::builtin`].
+    pub fn serving(features: Features, enabled: &dyn Fn(&ResourceDescriptor) -> bool) -> Result<Self, UnknownKind> {
+        Self::build(features, &|descriptor| descriptor.is_available(features) && enabled(descriptor))
+    }
+
+    fn build(features: Features, is_served: &dyn Fn(&ResourceDescriptor) -> bool) -> Result<Self, UnknownKind> {
+        let (mut groups, mut disabled) = (Vec::<Group>::new(), Vec::new());
         for gv in GROUP_VERSIONS {
-            let version = GroupVersion {
-                version: gv.version.to_owned(),
-                api_version: api_version(gv.group, gv.version),
-                priority: gv.version_priority,
-            };
+            let mut served = Vec::new();
+            for descriptor in gv.kinds {
+                let ResourceDescriptor { group, version, kind, .. } = *descriptor;
+                let schema = catalog().kind(group, version, kind).ok_or(UnknownKind(group, version, kind))?;
+                let kinds = if is_served(descriptor) { &mut served } else { &mut disabled };
+                kinds.push(Arc::new(Kind::new(descriptor.under(features), schema)));
+            }
+            if served.is_empty() {
+                continue;
+            }
             if groups.last().is_none_or(|last| last.name != gv.group) {
                 groups.push(Group::new(gv.group, gv.group_priority, false));
             }
             if let Some(group) = groups.last_mut() {
-                group.versions.push(version);
-                for descriptor in gv.kinds {
-                    group.kinds.push(Arc::new(Kind::new(*descriptor, schema(descriptor)?)));
-                }
+                group.versions.push(GroupVersion {
+                    version: gv.version.to_owned(),
+                    api_version: api_version(gv.group, gv.version),
+                    priority: gv.version_priority,
+                });
+                group.kinds.append(&mut served);
             }
         }
-        Ok(Self::from_groups(groups.into_iter().map(|group| Arc::new(group.indexed())).collect()))
+        let backs_served_version = |stored: &&Arc<Kind>| {
+            let mut served = groups.iter().flat_map(|group| &group.kinds);
+            is_storage_version(stored) && served.any(|kind| kind.storage_prefix == stored.storage_prefix)
+        };
+        let storage_only = disabled.iter().filter(backs_served_version).cloned().collect();
+        let groups = groups.into_iter().map(|group| Arc::new(group.indexed())).collect();
+        Ok(Self::from_groups(groups, Arc::new(BuiltIn { features, disabled, storage_only })))
     }
 
     /// `groups` must be in discovery order.
-    fn from_groups(groups: Vec<Arc<Group>>) -> Self {
+    fn from_groups(groups: Vec<Arc<Group>>, built_in: Arc<BuiltIn>) -> Self {
         let mut by_name: Vec<u32> = (0..groups.len() as u32).collect();
         by_name.sort_by(|&a, &b| groups[a as usize].name.cmp(&groups[b as usize].name));
-        Registry { groups, by_name }
+        Registry { groups, by_name, built_in }
+    }
+
+    /// The release and the gates that shaped the built-in kinds.
+    pub fn features(&self) -> Features {
+        self.built_in.features
     }
 
     /// Returns a registry in which the custom kinds of each group in `changed` are replaced.
@@ -116,7 +147,7 @@ impl Registry {
         groups.extend(changed.into_iter().filter_map(new));
         let custom = groups.iter().position(|group| group.custom).unwrap_or(groups.len());
         groups[custom..].sort_by(|a, b| a.name.cmp(&b.name));
-        Self::from_groups(groups)
+        Self::from_groups(groups, self.built_in.clone())
     }
 
     /// The kind of `/apis/<group>/<version>/<plural>` (group `""`: `/api`).
@@ -131,7 +162,31 @@ impl Registry {
         group.find(&group.by_kind, kind_key, (version, kind))
     }
 
-    /// Every kind, groups in discovery order, kinds of a version by plural.
+    /// The built-in kinds that are turned off.
+    pub fn disabled(&self) -> &[Arc<Kind>] {
+        &self.built_in.disabled
+    }
+
+    /// As [`Registry::resource`], but also finds a built-in kind that is turned off.
+    pub fn known_resource(&self, group: &str, version: &str, plural: &str) -> Option<&Arc<Kind>> {
+        self.resource(group, version, plural).or_else(|| self.find_disabled(group, resource_key, (version, plural)))
+    }
+
+    /// As [`Registry::kind`], but also finds a built-in kind that is turned off.
+    pub fn known_kind(&self, group: &str, version: &str, kind: &str) -> Option<&Arc<Kind>> {
+        self.kind(group, version, kind).or_else(|| self.find_disabled(group, kind_key, (version, kind)))
+    }
+
+    fn find_disabled(&self, group: &str, key: fn(&Kind) -> (&str, &str), target: (&str, &str)) -> Option<&Arc<Kind>> {
+        self.disabled().iter().find(|kind| kind.descriptor.group == group && key(kind) == target)
+    }
+
+    /// The storage version of every built-in resource, whether it is served or not.
+    pub fn all_built_in_stored(&self) -> impl Iterator<Item = &Arc<Kind>> {
+        self.iter().chain(self.disabled()).filter(|kind| kind.custom.is_none() && is_storage_version(kind))
+    }
+
+    /// Every served kind, groups in discovery order, kinds of a version by plural.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Kind>> {
         self.groups.iter().flat_map(|group| group.kinds())
     }
@@ -142,9 +197,10 @@ impl Registry {
     }
 
     /// The kinds that are read from and written to the store, one for each storage prefix (the stored version's).
+    /// A built-in resource is left out if all of its versions are turned off.
     pub fn stored(&self) -> impl Iterator<Item = &Arc<Kind>> {
         let all = self.groups.iter().flat_map(|group| group.kinds.iter().chain(&group.unserved));
-        all.filter(|kind| kind.descriptor.is_stored() && kind.descriptor.storage.is_none())
+        all.filter(|kind| is_storage_version(kind)).chain(&self.built_in.storage_only)
     }
 
     /// Returns the kind of the storage version of `kind`, which may be `kind` itself.
@@ -152,7 +208,7 @@ impl Registry {
         match (&kind.custom, kind.descriptor.storage) {
             (Some(version), _) => version.stored.as_ref().unwrap_or(kind),
             (None, None) => kind,
-            (None, Some((group, version, name))) => self.kind(group, version, name).unwrap_or(kind),
+            (None, Some((group, version, name))) => self.known_kind(group, version, name).unwrap_or(kind),
         }
     }
 
@@ -248,6 +304,10 @@ impl Group {
         let kind = &self.kinds[*index.get(position)? as usize];
         (key(kind) == target).then_some(kind)
     }
+}
+
+fn is_storage_version(kind: &Kind) -> bool {
+    kind.descriptor.is_stored() && kind.descriptor.storage.is_none()
 }
 
 fn api_version(group: &str, version: &str) -> String {

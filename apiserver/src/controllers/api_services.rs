@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_cache::Resource;
+use kuorum_cache::{Object, Resource};
 use kuorum_kinds::custom::{GROUP_PRIORITY, VERSION_PRIORITY};
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::apiregistration_v1::{APIService, APIServiceSpec};
@@ -39,7 +39,7 @@ enum SyncError {
     Api(#[from] ApiError),
 }
 
-/// Creates the missing APIServices of the built-in groups.
+/// Creates the missing APIServices of the built-in groups, and deletes those of versions that are turned off.
 pub async fn ensure_built_in(app: &App, client: &Client) -> Result<(), LoopbackError> {
     let served = app.kinds.load_full();
     let Ok((_, existing)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return Ok(()) };
@@ -51,7 +51,23 @@ pub async fn ensure_built_in(app: &App, client: &Client) -> Result<(), LoopbackE
             create(client, "onstart", (&group.name, &version.version), (group.priority, version.priority)).await?;
         }
     }
+    let is_obsolete = |service: &&Arc<Object>| {
+        let (version, group) = service.name().split_once('.').unwrap_or_default();
+        service.labels().get(AUTOMANAGED_LABEL) == Some("onstart")
+            && served.registry.version_kinds(group, version).next().is_none()
+    };
+    let obsolete: Vec<_> = existing.snapshot().iter().filter(is_obsolete).cloned().collect();
+    for service in obsolete {
+        delete(client, service.name()).await?;
+    }
     Ok(())
+}
+
+async fn delete(client: &Client, name: &str) -> Result<(), LoopbackError> {
+    match client.delete(&format!("{PATH}/{}", escape_segment(name))).await {
+        Err(error) if error.code != 404 => Err(error),
+        _ => Ok(()),
+    }
 }
 
 /// Creates the APIService of a local group version unless it exists. `priorities` holds the group and version
@@ -129,16 +145,12 @@ impl ApiServices<'_> {
             return Ok(());
         };
         let service = object.value();
-        let path = format!("{PATH}/{}", escape_segment(name));
         let managed = object_meta(&service).labels().get(AUTOMANAGED_LABEL);
         if managed == Some("true") && !self.is_custom(name) {
             // Another front-end may have created it for a CRD that this one has not loaded yet.
             custom::catch_up(self.app, Instant::now() + CATCH_UP_TIMEOUT).await?;
             if !self.is_custom(name) {
-                return match self.client.delete(&path).await {
-                    Err(error) if error.code != 404 => Err(error.into()),
-                    _ => Ok(()),
-                };
+                return Ok(delete(&self.client, name).await?);
             }
         }
         if !APIService::of(&service).spec().service().is_object() {

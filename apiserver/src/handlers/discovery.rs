@@ -4,24 +4,25 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE, VARY};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use kuorum_schema::json;
 
-use super::health;
+use super::{health, zpages};
 use crate::context::{Request, Response};
 use crate::custom;
-use crate::documents::{VERSION, aggregated, encode, groups};
+use crate::documents::{aggregated, encode, git_version, groups};
+use crate::objects::wait_loaded;
 use crate::request::negotiate::{Accept, Format, Offer, Views};
 use crate::response::{HandlerResponse, respond};
 use crate::status::ApiError;
 
 /// Paths of the index that come neither from the registry nor from health checks.
 const OTHER_PATHS: &[&str] =
-    &["/api", "/apis", "/apis/", "/metrics", "/openapi/v2", "/openapi/v3", "/openapi/v3/", "/version"];
+    &["/api", "/apis", "/apis/", "/metrics", "/metrics/slis", "/openapi/v2", "/openapi/v3", "/openapi/v3/", "/version"];
 
 /// `/`: the paths that are served.
 pub async fn index(request: Request) -> Result<HandlerResponse, ApiError> {
     custom::wait_for_discovery(&request).await?;
     let served = request.app.kinds.load_full();
     let mut paths: Vec<String> = OTHER_PATHS.iter().map(|&path| path.to_owned()).collect();
-    paths.extend(health::paths(&request.app));
+    paths.extend(health::paths(&request.app).chain(zpages::paths(&request.app)));
     for group in served.registry.groups().iter().filter(|group| !group.versions.is_empty()) {
         let base = if group.name.is_empty() { "/api".to_owned() } else { format!("/apis/{}", group.name) };
         paths.extend(group.versions.iter().map(|version| format!("{base}/{}", version.version)));
@@ -46,17 +47,20 @@ pub async fn version(request: Request) -> Result<HandlerResponse, ApiError> {
         return Err(ApiError::method_not_allowed());
     }
     Accept::check_routable(&request.parts().headers, ["application/json"].into_iter())?;
+    // Without a store, the cluster's release is unknown, and this front-end's default is reported.
+    let _ = wait_loaded(&request.app, request.deadline).await;
+    let release = request.app.features().release();
     let (minor, git_version) = match request.app.config.reported_version {
         Some(reported) => (reported.minor, reported.git_version()),
-        None => (36, VERSION.to_owned()),
+        None => (release.minor().into(), git_version(release)),
     };
     let body = json!({
         "major": "1",
         "minor": minor.to_string(),
         "emulationMajor": "1",
-        "emulationMinor": "36",
+        "emulationMinor": release.minor().to_string(),
         "minCompatibilityMajor": "1",
-        "minCompatibilityMinor": "35",
+        "minCompatibilityMinor": (release.minor() - 1).to_string(),
         "gitVersion": git_version,
         "gitCommit": option_env!("KUORUM_GIT_COMMIT").unwrap_or(""),
         "gitTreeState": "clean",

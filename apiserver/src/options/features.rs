@@ -1,72 +1,159 @@
-//! Parses `--feature-gates`.
+//! Parses `--feature-gates` and `--emulated-version`. Upstream: `featuregate` and `compatibility` in component-base.
+//!
+//! What kube-apiserver would reject, apart from bad syntax, is a warning here: installers pass one list of gates to
+//! every component and release.
+
+use std::collections::BTreeMap;
 
 use kuorum_go_syntax::parse_bool;
+use kuorum_schema::features::{Features, Gate, Release, Stage, Support, UnsupportedRelease};
 
-/// The feature gates that have an effect. Other gates are accepted and logged ([`without_effect`]), so that
-/// kube-apiserver's flags can be reused.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Features {
-    /// `CBORServingAndStorage`: requests and responses may be CBOR.
-    pub cbor: bool,
-    /// `AllowUnsafeMalformedObjectDeletion`: unreadable objects may be force-deleted.
-    pub unsafe_deletion: bool,
-    /// `UnauthenticatedHTTP2DOSMitigation=false`: an HTTP/2 connection stays open after an unauthenticated request.
-    pub keep_unauthenticated_http2: bool,
+/// The names that stand for all gates of a stage.
+const STAGES: [(&str, Stage); 2] = [("AllAlpha", Stage::Alpha), ("AllBeta", Stage::Beta)];
+
+/// Parses a release, which may follow the name of the component as in `kube=1.36`. Upstream's flag is a list with an
+/// item per component, and there is only one.
+pub fn parse_release(text: &str) -> Result<Release, UnsupportedRelease> {
+    let parse = |item: &str| item.trim().trim_start_matches("kube=").trim_start_matches('v').parse::<Release>();
+    let mut items = text.split(',').filter(|item| !item.trim().is_empty()).map(parse);
+    let first = items.next().unwrap_or_else(|| text.parse())?;
+    if items.all(|item| item == Ok(first)) { Ok(first) } else { text.parse() }
 }
 
-impl Features {
-    /// Parses `Name=true` and `Name=false` pairs. The last value of a name wins.
-    pub fn parse(gates: &[String]) -> Result<Self, String> {
-        let mut features = Features::default();
-        for gate in gates.iter().map(|gate| gate.trim()).filter(|gate| !gate.is_empty()) {
-            let (name, value) = gate.split_once('=').ok_or_else(|| format!("missing bool value for {gate}"))?;
-            let on = parse_bool(value.trim())
-                .ok_or_else(|| format!("invalid value of {}={value}: neither true nor false", name.trim()))?;
-            match gate_name(name) {
-                CBOR => features.cbor = on,
-                UNSAFE_DELETION => features.unsafe_deletion = on,
-                HTTP2_MITIGATION => features.keep_unauthenticated_http2 = !on,
-                _ => {}
+/// The value of `--feature-gates`: the requested position of each name.
+#[derive(Debug, Default)]
+pub struct FeatureGates(BTreeMap<String, bool>);
+
+impl FeatureGates {
+    /// Parses `Name=true` and `Name=false` pairs, with an optional `kube:` before the name. The last value wins.
+    pub fn parse(settings: &[String]) -> Result<Self, String> {
+        let parse = |setting: &str| {
+            let (name, value) = setting.split_once('=').ok_or_else(|| format!("missing bool value for {setting}"))?;
+            let name = name.trim().trim_start_matches("kube:");
+            let enabled = parse_bool(value.trim())
+                .ok_or_else(|| format!("invalid value of {name}={value}: neither true nor false"))?;
+            Ok((name.to_owned(), enabled))
+        };
+        let settings = settings.iter().map(|setting| setting.trim()).filter(|setting| !setting.is_empty());
+        settings.map(parse).collect::<Result<_, String>>().map(FeatureGates)
+    }
+
+    /// Returns the defaults of `release` with these settings. A gate whose requirement is off is turned off too.
+    pub fn apply(&self, release: Release) -> Features {
+        let requested = Gate::all().filter_map(|gate| Some((gate, self.requested(gate, release)?)));
+        let mut features = requested.fold(Features::defaults(release), |features, (gate, on)| features.with(gate, on));
+        loop {
+            let unmet = Gate::all().filter(|gate| missing_requirement(*gate, features).is_some());
+            let reduced = unmet.fold(features, |features, gate| features.with(gate, false));
+            if reduced == features {
+                return features;
             }
+            features = reduced;
         }
-        Ok(features)
+    }
+
+    /// Explains each setting that does not do what it says, and each gate that is off because of another.
+    pub fn warnings(&self, release: Release) -> Vec<String> {
+        let features = self.apply(release);
+        let is_known = |name: &str| name.parse::<Gate>().is_ok() || STAGES.iter().any(|(all, _)| *all == name);
+        let unknown = self.0.keys().filter(|name| !is_known(name)).map(|name| (name.as_str(), "is unknown".to_owned()));
+        let known = Gate::all().filter_map(|gate| Some((gate.name(), self.problem(gate, features)?)));
+        unknown.chain(known).map(|(name, problem)| format!("feature gate {name} {problem}")).collect()
+    }
+
+    /// A gate's own setting takes precedence over that of its stage.
+    fn requested(&self, gate: Gate, release: Release) -> Option<bool> {
+        let of_stage = || {
+            let spec = gate.spec(release).filter(|spec| !spec.locked)?;
+            self.0.get(STAGES.iter().find(|(_, stage)| *stage == spec.stage)?.0)
+        };
+        self.0.get(gate.name()).or_else(of_stage).copied()
+    }
+
+    fn problem(&self, gate: Gate, features: Features) -> Option<String> {
+        let (release, is_named) = (features.release(), self.0.contains_key(gate.name()));
+        let Some(spec) = gate.spec(release) else {
+            return is_named.then(|| format!("does not exist in Kubernetes {release}"));
+        };
+        if gate.support() == Support::Elsewhere {
+            return is_named.then(|| "has no effect: it concerns other components or Go's internals".to_owned());
+        }
+        let enabled = features.enabled(gate);
+        if self.requested(gate, release).unwrap_or_else(|| Features::defaults(release).enabled(gate)) == enabled {
+            return None;
+        }
+        Some(match missing_requirement(gate, features) {
+            _ if spec.locked => format!("is locked to {enabled} in Kubernetes {release}"),
+            Some(required) if gate.support() == Support::Works => format!("is false, because it requires {required}"),
+            _ => format!("is always {enabled} in kuorum"),
+        })
     }
 }
 
-/// Strips the name of the component, which kube-apiserver allows before a gate.
-fn gate_name(name: &str) -> &str {
-    name.trim().trim_start_matches("kube:")
-}
-
-const CBOR: &str = "CBORServingAndStorage";
-const UNSAFE_DELETION: &str = "AllowUnsafeMalformedObjectDeletion";
-const HTTP2_MITIGATION: &str = "UnauthenticatedHTTP2DOSMitigation";
-
-/// Returns the names of the gates that have no effect.
-pub fn without_effect(gates: &[String]) -> Vec<&str> {
-    let names = gates.iter().filter_map(|gate| gate.split_once('=')).map(|(name, _)| gate_name(name));
-    names.filter(|name| ![CBOR, UNSAFE_DELETION, HTTP2_MITIGATION].contains(name)).collect()
+fn missing_requirement(gate: Gate, features: Features) -> Option<Gate> {
+    gate.requires().iter().copied().find(|required| !features.enabled(*required))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parse(text: &str) -> Result<Features, String> {
-        Features::parse(&text.split(',').map(str::to_owned).collect::<Vec<_>>())
+    const V1_36: Release = Release::new(36);
+
+    fn parse(text: &str) -> Result<FeatureGates, String> {
+        FeatureGates::parse(&text.split(',').map(str::to_owned).collect::<Vec<_>>())
     }
 
     #[test]
-    fn gates_are_parsed_as_name_and_bool_pairs() {
-        assert_eq!(parse(""), Ok(Features::default()));
-        assert_eq!(
-            parse("WatchList=true, kube:CBORServingAndStorage=True"),
-            Ok(Features { cbor: true, ..Features::default() })
-        );
-        assert_eq!(parse("CBORServingAndStorage=true,CBORServingAndStorage=false"), Ok(Features::default()));
+    fn releases_may_name_the_component() {
+        for text in ["1.36", "v1.36", "kube=1.36", "1.36,kube=1.36"] {
+            assert_eq!(parse_release(text), Ok(V1_36), "{text}");
+        }
+        for text in ["", "1.20", "1.36.2", "wardle=1.36", "1.36,1.37"] {
+            assert!(parse_release(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_last_and_most_specific_setting_wins() {
+        for (settings, expected) in [
+            ("", false),
+            ("WatchList=true, kube:CBORServingAndStorage=True", true),
+            ("CBORServingAndStorage=true,CBORServingAndStorage=false", false),
+            ("AllAlpha=true", true),
+            ("AllBeta=true", false),
+            ("CBORServingAndStorage=false,AllAlpha=true", false),
+        ] {
+            let features = parse(settings).unwrap().apply(V1_36);
+            assert_eq!(features.enabled(Gate::CBORServingAndStorage), expected, "{settings}");
+        }
         assert!(parse("CBORServingAndStorage").is_err());
         assert!(parse("WatchList=perhaps").is_err());
-        let gates = ["WatchList=true".to_owned(), " CBORServingAndStorage=true".to_owned()];
-        assert_eq!(without_effect(&gates), ["WatchList"]);
+    }
+
+    #[test]
+    fn settings_without_effect_are_named() {
+        for (settings, warning) in [
+            ("Teleport=true", "Teleport is unknown"),
+            ("HPAGeneration=true", "HPAGeneration does not exist in Kubernetes 1.36"),
+            ("CRDValidationRatcheting=false", "CRDValidationRatcheting is locked to true in Kubernetes 1.36"),
+            ("GenericWorkload=true", "GenericWorkload is always false in kuorum"),
+            ("AllAlpha=true", "GenericWorkload is always false in kuorum"),
+            ("AtomicFIFO=false", "AtomicFIFO has no effect"),
+            ("ClusterTrustBundleProjection=true", "Projection is false, because it requires ClusterTrustBundle"),
+        ] {
+            let warnings = parse(settings).unwrap().warnings(V1_36);
+            assert!(warnings.iter().any(|text| text.contains(warning)), "{settings}: {warnings:?}");
+        }
+        for release in Release::all() {
+            let honoured = parse("CBORServingAndStorage=true,CRDValidationRatcheting=true").unwrap();
+            assert_eq!(honoured.warnings(release), [""; 0]);
+        }
+    }
+
+    #[test]
+    fn a_gate_goes_off_with_its_requirement() {
+        let features = parse("ClusterTrustBundle=false").unwrap().apply(Release::LATEST);
+        assert!(!features.enabled(Gate::ClusterTrustBundleProjection));
     }
 }

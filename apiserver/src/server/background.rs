@@ -57,7 +57,7 @@ impl Background {
         let this = self.clone();
         self.tasks.spawn(async move {
             let app = &this.app;
-            if app.drain.run_until_cancelled(app.store.wait_ready()).await.is_none() {
+            if app.drain.run_until_cancelled(app.wait_loaded()).await.is_none() {
                 return;
             }
             let custom_resources = run_once("custom-resources", custom::run(app.clone()));

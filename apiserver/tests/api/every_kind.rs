@@ -10,11 +10,13 @@ use kuorum_apiserver::body::Payload;
 use kuorum_apiserver::body::part::BodyPart;
 use kuorum_apiserver::options::Config;
 use kuorum_apiserver::request::negotiate::Format;
+use kuorum_kinds::kind::Kind;
+use kuorum_schema::features::Release;
 use kuorum_schema::{Schema, Verb, catalog, cbor, codec, protobuf};
 use kuorum_schema::{Value, json};
 
-use crate::harness::{MERGE, Server, TestResponse, without_service_accounts};
-use crate::samples::{Sample, samples};
+use crate::harness::{MERGE, Server, TestResponse};
+use crate::samples::{Sample, samples, serving_every_kind};
 
 /// Encodes and decodes wire formats independently of the server.
 trait FormatCodec {
@@ -230,25 +232,41 @@ fn response_content_type(headers: &HeaderMap) -> &str {
 
 #[tokio::test]
 async fn every_kind_works_in_every_format() {
-    let samples = samples();
-    let feature_gates = vec!["CBORServingAndStorage=true".to_owned()];
     for format in Format::ALL {
-        let server =
-            Server::with_config(Config { feature_gates: feature_gates.clone(), ..without_service_accounts() }).await;
-        let mut client = Client { server, format, responses: 0 };
-        for sample in &samples {
-            client.run_lifecycle(sample).await;
-        }
-        println!("{format:?}: {} kinds, {} responses", samples.len(), client.responses);
+        run_lifecycles(Release::LATEST, format).await;
     }
+}
+
+/// These releases serve some kinds only in a beta version, and store them in one that they do not serve.
+#[tokio::test]
+async fn every_kind_works_in_earlier_releases() {
+    for release in Release::all().filter(|release| *release != Release::LATEST) {
+        run_lifecycles(release, Format::Protobuf).await;
+    }
+}
+
+async fn run_lifecycles(release: Release, format: Format) {
+    let mut config = Config { emulated_version: Some(release), ..serving_every_kind() };
+    config.feature_gates.push("CBORServingAndStorage=true".to_owned());
+    let mut client = Client { server: Server::with_config(config).await, format, responses: 0 };
+    let (mut samples, served) = (samples(), client.server.app.kinds.load_full());
+    samples.retain(|sample| {
+        let is_of_kind = |kind: &Arc<Kind>| {
+            kind.api_version == sample.text("apiVersion") && kind.descriptor.kind == sample.text("kind")
+        };
+        served.registry.iter().any(is_of_kind)
+    });
+    for sample in &samples {
+        client.run_lifecycle(sample).await;
+    }
+    println!("{release}, {format:?}: {} kinds, {} responses", samples.len(), client.responses);
 }
 
 #[tokio::test]
 async fn every_kind_has_a_sample() {
-    let server = Server::start().await;
+    let server = Server::with_config(serving_every_kind()).await;
     let served = server.app.kinds.load();
-    let is_creatable =
-        |kind: &kuorum_kinds::kind::Kind| kind.descriptor.is_stored() && kind.descriptor.verbs.contains(&Verb::Create);
+    let is_creatable = |kind: &Kind| kind.descriptor.is_stored() && kind.descriptor.verbs.contains(&Verb::Create);
     let served: BTreeSet<(&str, &str)> = served
         .registry
         .iter()
@@ -257,5 +275,5 @@ async fn every_kind_has_a_sample() {
         .collect();
     let samples = samples();
     let sampled = samples.iter().map(|sample| (sample.text("apiVersion"), sample.text("kind"))).collect();
-    assert_eq!(served.difference(&sampled).collect::<Vec<_>>(), Vec::<&(&str, &str)>::new());
+    assert_eq!(served.symmetric_difference(&sampled).collect::<Vec<_>>(), Vec::<&(&str, &str)>::new());
 }

@@ -16,6 +16,7 @@ use kuorum_apiserver::tls::ClientCa;
 use kuorum_auth::authn::static_tokens::StaticTokens;
 use kuorum_cache::Store;
 use kuorum_schema::Value;
+use kuorum_schema::features::Release;
 
 /// A front-end on an in-memory store.
 pub struct Server {
@@ -74,6 +75,7 @@ impl Server {
         let app = kuorum_apiserver::server::assemble(config, store.clone(), authenticator, "127.0.0.1:6443".to_owned())
             .unwrap();
         store.start();
+        tokio::spawn(kuorum_apiserver::app::release::run(app.clone()));
         tokio::spawn(kuorum_apiserver::custom::run(app.clone()));
         tokio::spawn(kuorum_apiserver::controllers::crds::run(app.clone()));
         Server { app, store }
@@ -185,6 +187,11 @@ impl Server {
 pub fn without_service_accounts() -> Config {
     let disable_admission_plugins = vec!["ServiceAccount".to_owned()];
     Config { disable_admission_plugins, leader_elect: false, ..Config::default() }
+}
+
+/// Like [`without_service_accounts`], for a front-end of `release`.
+pub fn emulating(release: Release) -> Config {
+    Config { emulated_version: Some(release), ..without_service_accounts() }
 }
 
 pub const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";

@@ -14,14 +14,20 @@ mod quantities;
 mod sizes;
 mod type_errors;
 
+use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 
-use crate::harness::{Server, TestResponse};
+use crate::harness::{Server, TestResponse, emulating};
 
 pub const APPLY: &str = "application/apply-patch+yaml";
 pub const STRATEGIC: &str = "application/strategic-merge-patch+json";
 pub const JSON_PATCH: &str = "application/json-patch+json";
 pub const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
+
+/// Starts a front-end of the release whose responses these tests expect.
+async fn start() -> Server {
+    Server::with_config(emulating(Release::new(36))).await
+}
 
 /// Formats a Status response as `422 Invalid: message`.
 pub fn format_status(response: &TestResponse) -> String {

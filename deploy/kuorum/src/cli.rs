@@ -1,16 +1,19 @@
 //! The command line: the subcommands, their parsing and the runtime that each one uses.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use kuorum_apiserver::options::observability::Process;
 use kuorum_apiserver::scheduler::watchdog::WORKERS_MIN;
+use kuorum_schema::features::Release;
 
 use crate::drop_in::{self, Program, assets, tables, unsupported};
 use crate::settings::Environment;
-use crate::{completion, ctl, dev, kubeconfig, manual, pki, probe, servers, settings};
+use crate::{completion, ctl, dev, kubeconfig, logging, manual, pki, probe, servers, settings};
 
 /// A Kubernetes API server: stateless front-ends and a Raft store in one binary
 ///
@@ -90,7 +93,7 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
     });
     let program = arguments.first().and_then(|path| Program::from_argv0(path));
     if let Some(program) = program {
-        command = program.adapt(command);
+        command = program.adapt(command, env);
         arguments.splice(..1, ["kuorum", program.subcommand()].map(OsString::from));
     }
     let mut warnings = Vec::new();
@@ -100,13 +103,33 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
         }
         None => settings::merge_sources(command.clone(), arguments, |name| env.get(name).cloned()),
     };
-    let matches = command.try_get_matches_from(merged.map_err(ParseError::Settings)?).map_err(ParseError::Usage)?;
+    let matches = command.try_get_matches_from_mut(merged.map_err(ParseError::Settings)?).map_err(ParseError::Usage)?;
     for (name, table) in SERVERS {
         if let Some(server) = matches.subcommand_matches(name) {
             warnings.extend(unsupported::warnings(table, server).map_err(ParseError::Settings)?);
         }
     }
-    Ok(Invocation { command: Cli::from_arg_matches(&matches).map_err(ParseError::Usage)?.command, warnings })
+    let flags = flag_values(&command, &matches).unwrap_or_default();
+    let process = Process { flags, set_verbosity: Some(logging::set_verbosity), ..Process::default() };
+    let mut command = Cli::from_arg_matches(&matches).map_err(ParseError::Usage)?.command;
+    match &mut command {
+        Command::Dev(args) => args.config.observability.process = process,
+        Command::Apiserver(args) => args.config.observability.process = process,
+        _ => {}
+    }
+    Ok(Invocation { command, warnings })
+}
+
+/// Returns the value of each flag of the subcommand, for `/flagz`. The hidden flags are left out: they have no effect.
+fn flag_values(command: &clap::Command, matches: &ArgMatches) -> Option<BTreeMap<String, String>> {
+    let (name, matches) = matches.subcommand()?;
+    let flags = command.find_subcommand(name)?.get_arguments();
+    let values = flags.filter(|flag| !flag.is_hide_set() && flag.get_action().takes_values()).filter_map(|flag| {
+        let values = matches.try_get_raw(flag.get_id().as_str()).ok()?.into_iter().flatten();
+        let values: Vec<_> = values.map(|value| value.to_string_lossy()).collect();
+        Some((flag.get_long()?.to_owned(), values.join(",")))
+    });
+    Some(values.collect())
 }
 
 /// Returns the subcommand and its position, if it is a server. Only `--config` can precede it.
@@ -212,15 +235,13 @@ fn install_crypto() {
 }
 
 fn print_version(args: &VersionArgs) {
+    let kubernetes = Release::LATEST.to_string();
     if args.json {
-        println!("{}", serde_json::json!({"version": env!("CARGO_PKG_VERSION"), "kubernetes": KUBERNETES_VERSION}));
+        println!("{}", serde_json::json!({"version": env!("CARGO_PKG_VERSION"), "kubernetes": kubernetes}));
     } else {
-        println!("kuorum {} (Kubernetes {KUBERNETES_VERSION})", env!("CARGO_PKG_VERSION"));
+        println!("kuorum {} (Kubernetes {kubernetes})", env!("CARGO_PKG_VERSION"));
     }
 }
-
-/// The Kubernetes version whose API is served.
-const KUBERNETES_VERSION: &str = "1.36";
 
 #[cfg(test)]
 mod tests {
@@ -270,6 +291,18 @@ mod tests {
     fn parsed(line: &str) -> Invocation {
         parse(line.split(' ').map(OsString::from).collect(), &Environment::new())
             .unwrap_or_else(|_| panic!("rejected: {line}"))
+    }
+
+    #[test]
+    fn a_front_end_knows_the_values_of_its_flags() {
+        let Command::Apiserver(args) = parsed("kube-apiserver --etcd-servers=a:1,b:2 --watch-cache=false").command
+        else {
+            panic!("not a front-end");
+        };
+        let flags = args.config.observability.process.flags;
+        let values = ["storage-servers", "secure-port", "tls-cert-file"].map(|name| flags[name].as_str());
+        assert_eq!(values, ["a:1,b:2", "6443", ""]);
+        assert!(!flags.contains_key("watch-cache") && !flags.contains_key("help"));
     }
 
     #[test]

@@ -4,7 +4,6 @@ mod adjust;
 pub mod assets;
 mod command_line;
 pub mod etcd;
-mod runtime_config;
 pub mod tables;
 #[cfg(test)]
 mod tests;
@@ -15,9 +14,15 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 use clap::Command;
+use kuorum_apiserver::documents::git_version;
+use kuorum_apiserver::options::features::parse_release;
+use kuorum_schema::features::Release;
 
 use self::command_line::{CommandLine, Flag};
 use crate::settings::{self, Environment};
+
+/// The variable of `--emulated-version`.
+const RELEASE_VARIABLE: &str = "KUORUM_EMULATED_VERSION";
 
 /// A program that kuorum can stand in for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,9 +55,12 @@ impl Program {
     }
 
     /// Applies the program's defaults to `command`, and its `--version` output, which tools use to choose their flags.
-    pub fn adapt(self, command: Command) -> Command {
+    pub fn adapt(self, command: Command, env: &Environment) -> Command {
+        let release = env.get(RELEASE_VARIABLE).and_then(|text| parse_release(text.to_str()?).ok());
         command.mut_subcommand(self.subcommand(), |server| match self {
-            Program::KubeApiserver => server.display_name("Kubernetes").version(kuorum_apiserver::documents::VERSION),
+            Program::KubeApiserver => {
+                server.display_name("Kubernetes").version(&*git_version(release.unwrap_or(Release::LATEST)).leak())
+            }
             Program::Etcd => server
                 .display_name("etcd Version:")
                 .version(kuorum_storage::ETCD_VERSION)

@@ -1,4 +1,4 @@
-//! Generates the pages in `docs/reference` from the clap definitions and the tables of metrics.
+//! Generates the pages in `docs/reference` from the clap definitions and the tables of metrics and feature gates.
 //!
 //! The test fails when a page is stale. `make docs` rewrites the pages by running it with `KUORUM_UPDATE_DOCS=1`.
 
@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Arg, Command};
 use kuorum_apiserver::monitoring::METRICS_TABLE as FRONT_END_METRICS;
+use kuorum_schema::features::{Gate, Release, Support};
 use kuorum_storage::METRICS_TABLE as STORE_METRICS;
 
 const GENERATED: &str = "<!-- Generated from the code by `make docs`. Do not edit. -->";
@@ -146,12 +147,47 @@ fn metrics_page() -> String {
     page
 }
 
+fn feature_gates_page() -> String {
+    let mut page = format!(
+        "{GENERATED}\n# Feature gates\n\nThese are the gates of each Kubernetes release, with upstream's stage and \
+         default. [compatibility.md](../compatibility.md#feature-gates) explains how to set them. A setting that has no \
+         effect gets a warning in the log. An empty cell means that the release does not have the gate.\n"
+    );
+    let releases: String = Release::all().map(|release| format!(" {release} |")).collect();
+    let rule = "---|".repeat(Release::all().count() + 2);
+    for (support, title, meaning) in [
+        (Support::Works, "Can be turned on and off", "A gate is off while one that it requires is off."),
+        (Support::Always(true), "Always on", "The feature is built, and cannot be turned off."),
+        (Support::Always(false), "Always off", "The feature is not built. Its fields are dropped."),
+        (Support::Elsewhere, "No effect", "These concern other components, or internals of kube-apiserver."),
+    ] {
+        page += &format!("\n## {title}\n\n{meaning}\n\n| Gate |{releases} Requires |\n|{rule}\n");
+        page.extend(Gate::all().filter(|gate| gate.support() == support).map(gate_row));
+    }
+    page
+}
+
+fn gate_row(gate: Gate) -> String {
+    let cell = |release| {
+        let Some(spec) = gate.spec(release) else { return " |".to_owned() };
+        let default = if spec.default { "on" } else { "off" };
+        format!(" {}, {default}{} |", spec.stage, if spec.locked { ", locked" } else { "" })
+    };
+    let requires: Vec<_> = gate.requires().iter().map(|required| format!("`{required}`")).collect();
+    format!("| `{gate}` |{} {} |\n", Release::all().map(cell).collect::<String>(), requires.join(", "))
+}
+
 #[test]
 fn pages_are_current() {
     let root = crate::cli::command();
     let directory = repository().join("docs/reference");
     let update = std::env::var_os("KUORUM_UPDATE_DOCS").is_some_and(|value| value == "1");
-    for (name, page) in [("flags.md", flags_page(&root)), ("ctl.md", ctl_page(&root)), ("metrics.md", metrics_page())] {
+    for (name, page) in [
+        ("flags.md", flags_page(&root)),
+        ("ctl.md", ctl_page(&root)),
+        ("metrics.md", metrics_page()),
+        ("feature-gates.md", feature_gates_page()),
+    ] {
         let path = directory.join(name);
         if update {
             fs::create_dir_all(&directory).unwrap();

@@ -112,6 +112,7 @@ impl ClusterService {
         status.feature_level = self.store.counters().feature_level;
         status.supported_feature_level = SUPPORTED_LEVEL;
         status.front_ends = self.front_ends.list();
+        status.guards_kubernetes_version = true;
         for follower in &mut status.followers {
             if let Some(release) = self.node.announced_release(follower.member_id) {
                 (follower.version, follower.supported_feature_level) = (release.version.to_string(), release.level);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kuorum_proto::release::Release;
 use kuorum_proto::v1::FrontEnd;
+use kuorum_proto::v1::session_request::Open;
 use parking_lot::Mutex;
 use tonic::Request;
 
@@ -29,7 +30,7 @@ impl FrontEnds {
             name: request.extensions().get::<Identity>().map(|identity| identity.name.clone()).unwrap_or_default(),
             version: release.version.to_string(),
             supported_feature_level: release.level,
-            prefix: String::new(),
+            ..FrontEnd::default()
         };
         let mut sessions = self.0.lock();
         let number = sessions.last_key_value().map_or(0, |(last, _)| last + 1);
@@ -43,10 +44,11 @@ impl FrontEnds {
 }
 
 impl Registration {
-    /// Records the prefix that the session watches.
-    pub(super) fn set_prefix(&self, prefix: &[u8]) {
+    /// Records what the first message of the session says.
+    pub(super) fn record(&self, open: &Open) {
         if let Some(front_end) = self.front_ends.0.lock().get_mut(&self.number) {
-            front_end.prefix = String::from_utf8_lossy(prefix).into_owned();
+            front_end.prefix = String::from_utf8_lossy(&open.prefix).into_owned();
+            front_end.kubernetes_minor = open.kubernetes_minor;
         }
     }
 }

@@ -21,6 +21,7 @@ use super::StoreService;
 use super::front_ends::Registration;
 use super::status::from_mvcc;
 use super::store::corrupt_status;
+use super::version_guard::VersionGuard;
 use crate::confinement::Confinement;
 use crate::history::Refusal;
 use crate::mvcc;
@@ -76,7 +77,7 @@ async fn run(
     if open.prefix.len() > mvcc::KEY_BYTES_MAX {
         return Err(Status::invalid_argument("key is too large"));
     }
-    front_end.set_prefix(&open.prefix);
+    front_end.record(&open);
     if let Err(refusal) = service.history.admit(open.position.as_ref(), confinement).await {
         if matches!(refusal, Refusal::NotLeader) {
             let _ = send(responses, ResponseKind::Leader(service.leader())).await;
@@ -104,6 +105,7 @@ impl From<Disconnected> for SessionEnd {
 struct Session {
     service: StoreService,
     front_end: Registration,
+    guard: VersionGuard,
     /// The cluster's feature level as last sent.
     reported_level: u64,
     subscriber: Subscriber,
@@ -115,10 +117,11 @@ struct Session {
 
 impl Session {
     fn new(service: StoreService, front_end: Registration, open: Open) -> Self {
+        let guard = VersionGuard::new(&open);
         let prefix: Bytes = open.prefix;
         let subscriber = Subscriber::new(service.store.clone(), prefix, open.after_revision);
         let announced = HistoryIdentity::default();
-        Self { service, front_end, reported_level: 0, subscriber, pending_acks: VecDeque::new(), announced }
+        Self { service, front_end, guard, reported_level: 0, subscriber, pending_acks: VecDeque::new(), announced }
     }
 
     async fn run(mut self, mut requests: Streaming<SessionRequest>, responses: &Sender) -> Result<(), SessionEnd> {
@@ -132,6 +135,7 @@ impl Session {
                 format!("revision {position} is in the future (current revision is {})", current_progress.revision);
             return Err(SessionEnd::Failed(Status::unavailable(message)));
         }
+        self.guard.check_store(&self.service).await.map_err(SessionEnd::Failed)?;
         let opened = Opened {
             member_id: self.service.member_id,
             revision: current_progress.revision,
@@ -226,6 +230,7 @@ impl Session {
         loop {
             match self.subscriber.next().await {
                 Ok(Some(delivery)) => {
+                    self.guard.check_events(&delivery.events).map_err(SessionEnd::Failed)?;
                     if !delivery.events.is_empty() {
                         send(responses, ResponseKind::Events(EventBatch { events: delivery.events })).await?;
                     }

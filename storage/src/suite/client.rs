@@ -147,7 +147,7 @@ impl Client {
 
     pub async fn session(&self, member: usize, prefix: &str, after_revision: u64) -> Result<Session, String> {
         let (requests, receiver) = mpsc::channel(REQUESTS_AHEAD);
-        let open = Open { prefix: prefix.to_string().into(), after_revision, position: None };
+        let open = Open { prefix: prefix.to_string().into(), after_revision, ..Open::default() };
         let open = SessionRequest { request: Some(RequestKind::Open(open)) };
         requests.send(open).await.map_err(|e| e.to_string())?;
         let responses = self.member(member).session(ReceiverStream::new(receiver)).await.map_err(|s| s.to_string())?;

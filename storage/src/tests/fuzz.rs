@@ -168,7 +168,7 @@ fn message(message: impl Message) -> Vec<u8> {
 fn client_methods() -> Vec<(&'static str, Vec<u8>)> {
     use v1::session_request::{Fence, Open, Request};
     let open = v1::SessionRequest {
-        request: Some(Request::Open(Open { prefix: "/".into(), after_revision: 1, position: None })),
+        request: Some(Request::Open(Open { prefix: "/".into(), after_revision: 1, ..Open::default() })),
     };
     let fence = v1::SessionRequest { request: Some(Request::Fence(Fence { id: 7 })) };
     let txn = v1::Txn {

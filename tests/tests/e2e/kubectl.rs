@@ -47,7 +47,7 @@ fn session_with_debians_kubectl() -> Result<()> {
 #[test]
 fn output_matches_the_transcripts() -> Result<()> {
     let _machine = lock_machine();
-    let mut server = Dev::start(&FLAGS)?;
+    let mut server = Dev::start(&[&FLAGS[..], &["--emulated-version=1.36"]].concat())?;
     let k = Kubectl::newest(&server.kubeconfig())?;
     if k.version != transcript::WRITTEN_WITH {
         println!("SKIPPED: other versions of kubectl have different output");
@@ -107,7 +107,7 @@ fn run_session(mut server: Dev, choose: impl Fn(&Dev) -> Result<Kubectl>) -> Res
 
 fn discovery(k: &Kubectl) -> Result<()> {
     let version = k.json(&["version"])?;
-    ensure!(version["serverVersion"]["minor"].as_str().is_some_and(|minor| minor.starts_with("36")), "{version}");
+    ensure!(version["serverVersion"]["minor"].as_str().is_some_and(|minor| minor.starts_with("37")), "{version}");
     let resources = k.run(&["api-resources"])?;
     for name in ["pods", "deployments", "horizontalpodautoscalers", "priorityclasses", "csidrivers", "leases"] {
         ensure!(resources.contains(name), "{name} is not in {resources}");

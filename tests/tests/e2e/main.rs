@@ -22,6 +22,7 @@ mod histories;
 mod informers;
 mod installers;
 mod kubectl;
+mod kubernetes_versions;
 mod membership;
 mod migration;
 mod oracle;

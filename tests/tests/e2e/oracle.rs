@@ -9,8 +9,9 @@ use anyhow::Result;
 use kuorum_tests::dev::Dev;
 use kuorum_tests::{isolated, paths, script};
 
-/// The flags of the recorded server, as listed in README.md.
-const FLAGS: [&str; 8] = [
+/// The flags of the recorded server, as listed in README.md, and its release.
+const FLAGS: [&str; 9] = [
+    "--emulated-version=1.36",
     "--authorization-mode=Node,RBAC",
     "--disable-admission-plugins=ServiceAccount",
     "--service-cluster-ip-range=10.0.0.0/16",

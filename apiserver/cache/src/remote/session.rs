@@ -10,6 +10,7 @@ use kuorum_proto::error::failure_reason;
 use kuorum_proto::v1;
 use kuorum_proto::v1::session_response::Response;
 use kuorum_proto::v1::store_client::StoreClient;
+use kuorum_schema::features::Release;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::MESSAGE_BYTES_MAX;
@@ -141,7 +142,8 @@ impl Session {
         }
         let after_revision = self.revision();
         let position = self.position.with_fingerprints();
-        let open = v1::session_request::Open { prefix: self.keyspace.prefix.key(""), after_revision, position };
+        let (prefix, kubernetes_minor) = (self.keyspace.prefix.key(""), Release::LATEST.minor().into());
+        let open = v1::session_request::Open { prefix, after_revision, position, kubernetes_minor };
         let opening = client.session(Negotiation::request(self.fences.open(open)));
         let response = self.members.unless_superseded(url, opening).await.ok_or(SessionEnd::Move)??;
         let mut responses = self.store.upgrade().ok_or(SessionEnd::Dropped)?.context.negotiation.accept(response);

@@ -2,8 +2,8 @@
 
 use kuorum_schema::{Value, json};
 
-use super::{DEPLOYMENTS, deployment, format_status};
-use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
+use super::{DEPLOYMENTS, deployment, format_status, start};
+use crate::harness::{CONFIG_MAPS, MERGE, config_map};
 
 /// Returns `manager:operation` for each managedFields entry.
 fn managers(object: &Value) -> String {
@@ -20,7 +20,7 @@ fn merged(mut object: Value, path: &str, value: Value) -> Value {
 
 #[tokio::test]
 async fn removing_the_last_metadata_entry_keeps_the_object() {
-    let server = Server::start().await;
+    let server = start().await;
     let path = format!("{CONFIG_MAPS}/a");
     let plain = config_map("a");
     let owner = server.post(CONFIG_MAPS, &config_map("owner")).await.is(201).json();
@@ -47,7 +47,7 @@ async fn removing_the_last_metadata_entry_keeps_the_object() {
 
 #[tokio::test]
 async fn an_emptied_spec_has_its_defaults_again() {
-    let server = Server::start().await;
+    let server = start().await;
     let path = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies/a";
     let policy = |spec: Value| json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "a"}, "spec": spec});
     let full = policy(json!({"podSelector": {"matchLabels": {"a": "b"}}, "policyTypes": ["Egress"]}));
@@ -60,7 +60,7 @@ async fn an_emptied_spec_has_its_defaults_again() {
 
 #[tokio::test]
 async fn emptied_volume_source_is_kept() {
-    let server = Server::start().await;
+    let server = start().await;
     let path = format!("{DEPLOYMENTS}/a");
     let with = |source: Value| {
         let mut object = deployment("a", json!({}));
@@ -75,7 +75,7 @@ async fn emptied_volume_source_is_kept() {
 /// The user applies in one version, and a controller updates the status in another.
 #[tokio::test]
 async fn managers_in_two_api_versions() {
-    let server = Server::start().await;
+    let server = start().await;
     let text = json!({"type": "string"});
     let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {
         "spec": {"type": "object", "properties": {"a": text, "b": text}},
@@ -94,7 +94,7 @@ async fn managers_in_two_api_versions() {
 
 #[tokio::test]
 async fn managed_fields_can_be_reset() {
-    let server = Server::start().await;
+    let server = start().await;
     let path = format!("{CONFIG_MAPS}/c");
     server.post(&format!("{CONFIG_MAPS}?fieldManager=ci"), &config_map("c")).await.is(201);
     let changed = merged(config_map("c"), "/data/k", json!("2"));
@@ -112,7 +112,7 @@ async fn managed_fields_can_be_reset() {
 /// Two managers apply the same manifest. They only conflict if a value is not in its canonical stored form.
 #[tokio::test]
 async fn two_managers_apply_the_same_manifest() {
-    let server = Server::start().await;
+    let server = start().await;
     let conflict = |field: &str| {
         format!(
             r#"409 Conflict: Apply failed with 1 conflict: conflict with "one": .spec.template.spec.containers[name="c"].{field}"#
@@ -143,7 +143,7 @@ async fn two_managers_apply_the_same_manifest() {
 
 #[tokio::test]
 async fn every_conflict_is_reported_once() {
-    let server = Server::start().await;
+    let server = start().await;
     let probe =
         |n: i64| json!({"exec": {"command": ["cat", n.to_string()]}, "initialDelaySeconds": n, "periodSeconds": n});
     let file = |n: i64| {

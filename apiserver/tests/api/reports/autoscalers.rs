@@ -2,7 +2,8 @@
 
 use kuorum_schema::{Value, json};
 
-use crate::harness::{MERGE, Server};
+use super::start;
+use crate::harness::MERGE;
 
 const OLD: &str = "/apis/autoscaling/v1/namespaces/default/horizontalpodautoscalers";
 const NEW: &str = "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers";
@@ -22,7 +23,7 @@ fn resource(name: &str, target: Value) -> Value {
 
 #[tokio::test]
 async fn round_trip_through_v1_is_lossless() {
-    let server = Server::start().await;
+    let server = start().await;
     let metrics = json!([
         resource("cpu", json!({"type": "Utilization", "averageUtilization": 60})),
         resource("memory", json!({"type": "AverageValue", "averageValue": "0.5Gi"})),
@@ -54,7 +55,7 @@ async fn round_trip_through_v1_is_lossless() {
 
 #[tokio::test]
 async fn v1_annotations_are_parsed_case_insensitively() {
-    let server = Server::start().await;
+    let server = start().await;
     let behavior =
         r#"{"scaleDown":{"stabilizationWindowSeconds":5,"policies":[{"type":"Pods","value":1,"periodSeconds":60}]}}"#;
     let metrics = r#"[{"Type":"Resource","Resource":{"Name":"memory","TargetAverageValue":"1Gi"}}]"#;
@@ -74,7 +75,7 @@ async fn v1_annotations_are_parsed_case_insensitively() {
 
 #[tokio::test]
 async fn cpu_utilization_and_average_value_coexist() {
-    let server = Server::start().await;
+    let server = start().await;
     let metrics = json!([resource("cpu", json!({"type": "AverageValue", "averageValue": "500m"}))]);
     server.post(NEW, &autoscaler("d", json!({}), json!({"metrics": metrics}))).await.is(201);
     let patch = json!({"spec": {"targetCPUUtilizationPercentage": 33}});
@@ -96,7 +97,7 @@ async fn cpu_utilization_and_average_value_coexist() {
 
 #[tokio::test]
 async fn conditions_without_a_time_serialize_it_as_null() {
-    let server = Server::start().await;
+    let server = start().await;
     server.post(NEW, &autoscaler("f", json!({}), json!({}))).await.is(201);
     let status = json!({"status": {"currentReplicas": 1, "desiredReplicas": 1, "conditions": [{"type": "AbleToScale", "status": "True"}]}});
     server.patch(&format!("{NEW}/f/status"), MERGE, &status).await.is(200);

@@ -2,15 +2,15 @@
 
 use kuorum_schema::json;
 
-use super::{APPLY, STRATEGIC};
-use crate::harness::{CONFIG_MAPS, MERGE, Server};
+use super::{APPLY, STRATEGIC, start};
+use crate::harness::{CONFIG_MAPS, MERGE};
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const ONE_LINE: &str = "YWJjZGVmZ2hpamtsbW5vcA==";
 
 #[tokio::test]
 async fn line_breaks_in_base64_are_ignored() {
-    let server = Server::start().await;
+    let server = start().await;
     let wrapped = "YWJjZGVm\nZ2hpamts\nbW5vcA==\n";
     let windows = "YWJjZGVm\r\nZ2hpamts\r\nbW5vcA==\r\n";
     for (name, text) in [("a", wrapped), ("b", windows)] {

@@ -2,6 +2,7 @@
 
 use kuorum_schema::{Value, json};
 
+use super::start;
 use crate::harness::Server;
 
 async fn bookmark(server: &Server, path: &str) -> Value {
@@ -17,7 +18,7 @@ async fn bookmark(server: &Server, path: &str) -> Value {
 
 #[tokio::test]
 async fn bookmarks_contain_zero_valued_objects() {
-    let server = Server::start().await;
+    let server = start().await;
     let template = json!({"metadata": {}, "spec": {"containers": null}});
     let cases = [
         ("batch/v1", "jobs", "Job", json!({"spec": {"template": template}, "status": {}})),

@@ -2,8 +2,7 @@
 
 use kuorum_schema::{Value, json};
 
-use super::{DEPLOYMENTS, STRATEGIC, container, deployment, warnings};
-use crate::harness::Server;
+use super::{DEPLOYMENTS, STRATEGIC, container, deployment, start, warnings};
 
 fn env(object: &Value) -> String {
     let env = container(object)["env"].as_array().cloned().unwrap_or_default();
@@ -13,7 +12,7 @@ fn env(object: &Value) -> String {
 
 #[tokio::test]
 async fn duplicate_env_var() {
-    let server = Server::start().await;
+    let server = start().await;
     let var = |name: &str, value: &str| json!({"name": name, "value": value});
     let created = deployment("web", json!({"env": [var("D", "1"), var("A", "x"), var("D", "2")]}));
     assert_eq!(env(&server.post(DEPLOYMENTS, &created).await.is(201).json()), "D=1 A=x D=2");
@@ -33,7 +32,7 @@ async fn duplicate_env_var() {
 /// Operators list one container port twice to map it to two host ports.
 #[tokio::test]
 async fn duplicate_container_port() {
-    let server = Server::start().await;
+    let server = start().await;
     let two = json!([{"containerPort": 93, "name": "p"}, {"containerPort": 93, "name": "q"}]);
     let twice = |name: &str| {
         deployment(name, json!({"ports": two, "env": [{"name": "E", "value": "1"}, {"name": "E", "value": "2"}]}))

@@ -2,6 +2,7 @@
 
 use kuorum_schema::{Value, json};
 
+use super::start;
 use crate::harness::Server;
 
 fn with(mut object: Value, more: Value) -> Value {
@@ -18,7 +19,7 @@ async fn post(server: &Server, path: &str, event: &Value) -> (u16, Vec<String>) 
 
 #[tokio::test]
 async fn events_about_nodes() {
-    let server = Server::start().await;
+    let server = start().await;
     let node = json!({"apiVersion": "v1", "kind": "Node", "name": "n"});
     let elsewhere = json!({"apiVersion": "v1", "kind": "Node", "name": "n", "namespace": "kube-system"});
     let old = json!({"metadata": {"generateName": "e-"}, "reason": "R", "message": "m", "type": "Normal", "involvedObject": node});
@@ -50,7 +51,7 @@ async fn events_about_nodes() {
 
 #[tokio::test]
 async fn events_are_selected_by_involved_object_and_source() {
-    let server = Server::start().await;
+    let server = start().await;
     let events = "/api/v1/namespaces/default/events";
     for (name, pod, kind, more) in [
         ("a", "web-0", "Warning", json!({"source": {"component": "kubelet"}})),

@@ -2,6 +2,7 @@
 
 use kuorum_schema::{Value, json};
 
+use super::start;
 use crate::harness::{CONFIG_MAPS, Server, config_map};
 
 async fn create_labeled(server: &Server) {
@@ -23,7 +24,7 @@ fn continue_token(list: &Value) -> String {
 
 #[tokio::test]
 async fn pages_with_a_selector() {
-    let server = Server::start().await;
+    let server = start().await;
     create_labeled(&server).await;
     for (query, pages) in [
         ("limit=3", "[a b c +4][d e f +1][g]"),
@@ -49,7 +50,7 @@ async fn pages_with_a_selector() {
 
 #[tokio::test]
 async fn resource_version_zero_ignores_the_limit() {
-    let server = Server::start().await;
+    let server = start().await;
     create_labeled(&server).await;
     let first = server.get(&format!("{CONFIG_MAPS}?limit=2")).await.json();
     server.post(CONFIG_MAPS, &config_map("bb")).await.is(201);
@@ -65,7 +66,7 @@ async fn resource_version_zero_ignores_the_limit() {
 
 #[tokio::test]
 async fn watch_from_a_future_version_sends_no_events() {
-    let server = Server::start().await;
+    let server = start().await;
     let created = server.post(CONFIG_MAPS, &config_map("a")).await.is(201).json();
     let version: u64 = created["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
     let path =

@@ -2,12 +2,12 @@
 
 use kuorum_schema::{Value, json};
 
-use super::{format_status, warnings};
-use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
+use super::{format_status, start, warnings};
+use crate::harness::{CONFIG_MAPS, MERGE, config_map};
 
 #[tokio::test]
 async fn update_with_a_wrong_uid_or_malformed_version() {
-    let server = Server::start().await;
+    let server = start().await;
     let mut with_uid = config_map("a");
     with_uid["metadata"]["uid"] = json!("u");
     let path = format!("{CONFIG_MAPS}/a");
@@ -26,7 +26,7 @@ async fn update_with_a_wrong_uid_or_malformed_version() {
 
 #[tokio::test]
 async fn dry_run_returns_placeholder_node_ports() {
-    let server = Server::start().await;
+    let server = start().await;
     let ports = json!([{"name": "a", "port": 80}, {"name": "b", "port": 81}]);
     let service = json!({"metadata": {"name": "a"}, "spec": {"type": "NodePort", "ports": ports}});
     let created = server.post("/api/v1/namespaces/default/services?dryRun=All", &service).await.is(201).json();
@@ -36,7 +36,7 @@ async fn dry_run_returns_placeholder_node_ports() {
 
 #[tokio::test]
 async fn deprecated_version_warns_on_every_response() {
-    let server = Server::start().await;
+    let server = start().await;
     let schema = json!({"openAPIV3Schema": {"type": "object"}});
     let version = json!({"name": "v1", "served": true, "storage": true, "deprecated": true, "schema": schema});
     server.create_crd("olds", "Old", json!([version])).await;
@@ -49,7 +49,7 @@ async fn deprecated_version_warns_on_every_response() {
 
 #[tokio::test]
 async fn forbidden_responses_set_nosniff() {
-    let server = Server::start().await;
+    let server = start().await;
     let alice = [("authorization", "Bearer alice-token")];
     let impersonating = [alice[0], ("impersonate-user", "bob")];
     for headers in [&alice[..], &impersonating] {
@@ -63,7 +63,7 @@ async fn forbidden_responses_set_nosniff() {
 /// An approver needs the requester's full user info.
 #[tokio::test]
 async fn csr_records_the_requesting_user() {
-    let server = Server::start().await;
+    let server = start().await;
     let key = rcgen::KeyPair::generate().unwrap();
     let pem = rcgen::CertificateParams::default().serialize_request(&key).unwrap().pem().unwrap();
     let request = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, pem);
@@ -83,7 +83,7 @@ async fn csr_records_the_requesting_user() {
 
 #[tokio::test]
 async fn openapi_describes_enums_and_delete_responses() {
-    let server = Server::start().await;
+    let server = start().await;
     let v2 = server.get("/openapi/v2").await.is(200).json();
     let slice = &v2["definitions"]["io.k8s.api.discovery.v1.EndpointSlice"]["properties"]["addressType"];
     assert_eq!(slice["enum"], json!(["FQDN", "IPv4", "IPv6"]));

@@ -2,7 +2,8 @@
 
 use kuorum_schema::{Value, json};
 
-use crate::harness::{CONFIG_MAPS, Server, config_map};
+use super::start;
+use crate::harness::{CONFIG_MAPS, config_map};
 
 const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
 
@@ -15,7 +16,7 @@ fn owned_by(mut object: Value, owner: &Value) -> Value {
 
 #[tokio::test]
 async fn an_owner_in_another_namespace_is_reported() {
-    let server = Server::start().await;
+    let server = start().await;
     let controllers = server.run_controllers("garbage-collector-controller");
     let parent = server.post(CONFIG_MAPS, &config_map("parent")).await.is(201).json();
     let elsewhere = "/api/v1/namespaces/kube-public";

@@ -2,8 +2,8 @@
 
 use kuorum_schema::{Value, json};
 
-use super::{DEPLOYMENTS, container, deployment, warnings};
-use crate::harness::{CONFIG_MAPS, MERGE, Server};
+use super::{DEPLOYMENTS, container, deployment, start, warnings};
+use crate::harness::{CONFIG_MAPS, MERGE};
 
 const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
 
@@ -14,7 +14,7 @@ fn quota(name: &str, hard: Value) -> Value {
 /// A Helm chart leaves `cpu: null` in the limits.
 #[tokio::test]
 async fn null_in_a_map_becomes_the_zero_value() {
-    let server = Server::start().await;
+    let server = start().await;
     let created = server.post(QUOTAS, &quota("q", json!({"limits.cpu": null, "pods": "5"}))).await.is(201).json();
     assert_eq!(created["spec"]["hard"], json!({"limits.cpu": "0", "pods": "5"}));
     let patch = json!({"spec": {"hard": {"limits.cpu": null}}});
@@ -36,7 +36,7 @@ async fn null_in_a_map_becomes_the_zero_value() {
 
 #[tokio::test]
 async fn quantities_are_stored_as_upstream_formats_them() {
-    let server = Server::start().await;
+    let server = start().await;
     let written = json!({
         "cpu": "0.1e1", "memory": "1.0Gi", "pods": "1k", "requests.storage": "1048576Ki", "services": "+5", "secrets": 10,
         "configmaps": "010", "limits.cpu": "1500m", "limits.memory": "1E", "requests.cpu": ".5", "requests.memory": "129M",
@@ -61,7 +61,7 @@ async fn quantities_are_stored_as_upstream_formats_them() {
 
 #[tokio::test]
 async fn fractional_bytes_cause_a_warning() {
-    let server = Server::start().await;
+    let server = start().await;
     for (memory, value) in [("1.1Gi", Some("1181116006400m")), ("512m", Some("512m")), ("1.5Gi", None)] {
         let object = deployment("w", json!({"resources": {"requests": {"memory": memory}}}));
         let created = server.post(&format!("{DEPLOYMENTS}?dryRun=All"), &object).await.is(201);

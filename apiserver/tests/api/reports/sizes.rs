@@ -2,7 +2,7 @@
 
 use kuorum_schema::{Value, json};
 
-use super::format_status;
+use super::{format_status, start};
 use crate::harness::{CONFIG_MAPS, MERGE, Server};
 
 const FLOWS: &str = "/apis/example.org/v1/namespaces/default/flows";
@@ -21,7 +21,7 @@ async fn create_flow_crd(server: &Server) {
 
 #[tokio::test]
 async fn object_size_limit_matches_etcd() {
-    let server = Server::start().await;
+    let server = start().await;
     create_flow_crd(&server).await;
     server.post(FLOWS, &flow("a", 1_400_000)).await.is(201);
     let too_large = "500 : etcdserver: request is too large";
@@ -46,7 +46,7 @@ async fn object_size_limit_matches_etcd() {
 /// managedFields can be larger than the fields themselves, so they are dropped when an object would be too large.
 #[tokio::test]
 async fn managed_fields_are_dropped_before_an_object_is_rejected() {
-    let server = Server::start().await;
+    let server = start().await;
     create_flow_crd(&server).await;
     let keys = |count: usize| (0..count).map(|n| (format!("key-{n:040}"), json!(1))).collect::<kuorum_schema::Map>();
     let mut flow = flow("a", 0);
@@ -62,7 +62,7 @@ async fn managed_fields_are_dropped_before_an_object_is_rejected() {
 
 #[tokio::test]
 async fn config_map_of_the_maximum_size() {
-    let server = Server::start().await;
+    let server = start().await;
     // 1 MiB of zeros in base64.
     let text = format!("{}AA==", "A".repeat(1_398_100));
     let created =

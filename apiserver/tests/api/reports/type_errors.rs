@@ -2,13 +2,13 @@
 
 use kuorum_schema::json;
 
-use super::{DEPLOYMENTS, STRATEGIC, deployment, format_status};
-use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
+use super::{DEPLOYMENTS, STRATEGIC, deployment, format_status, start};
+use crate::harness::{CONFIG_MAPS, MERGE, config_map};
 
 /// A tool writes an unquoted hash that happens to be a number.
 #[tokio::test]
 async fn a_number_in_a_config_map() {
-    let server = Server::start().await;
+    let server = start().await;
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
     let path = format!("{CONFIG_MAPS}/a");
     for (data, expected) in [
@@ -42,7 +42,7 @@ async fn a_number_in_a_config_map() {
 
 #[tokio::test]
 async fn replicas_of_the_wrong_type() {
-    let server = Server::start().await;
+    let server = start().await;
     server.post(DEPLOYMENTS, &deployment("d", json!({}))).await.is(201);
     let path = format!("{DEPLOYMENTS}/d");
     for (replicas, expected) in [
@@ -66,7 +66,7 @@ async fn replicas_of_the_wrong_type() {
 
 #[tokio::test]
 async fn quoted_default_mode() {
-    let server = Server::start().await;
+    let server = start().await;
     let mut quoted = deployment("e", json!({}));
     quoted["spec"]["template"]["spec"]["volumes"] =
         json!([{"name": "v", "configMap": {"name": "a", "defaultMode": "0644"}}]);

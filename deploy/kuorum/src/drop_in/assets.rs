@@ -1,36 +1,47 @@
 //! `kuorum assets`: creates the directory in which envtest and similar tools look for their server binaries.
 
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
-use std::{env, fs};
+use std::{env, fs, io};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use kuorum_apiserver::options::features::parse_release;
+use kuorum_schema::features::Release;
 
-use super::Program;
+use super::{Program, RELEASE_VARIABLE};
 
 /// Arguments of `kuorum assets`.
 #[derive(Debug, Args)]
 pub struct AssetsArgs {
-    /// Directory in which to create the links. Defaults to kuorum/assets in the user's cache directory
+    /// Directory in which to create the links. Defaults to kuorum/assets in the user's cache directory, or to
+    /// kuorum/assets-VERSION with --emulated-version
     dir: Option<PathBuf>,
+    /// Kubernetes release that the directory's kube-apiserver serves, such as 1.36. Defaults to the latest
+    #[arg(long, value_name = "VERSION", value_parser = parse_release)]
+    emulated_version: Option<Release>,
 }
 
 /// Creates the symlinks and prints their directory.
 pub fn run(args: AssetsArgs) -> Result<()> {
-    let dir = args.dir.or_else(default_directory).context("HOME is not set: specify a directory")?;
+    let release = args.emulated_version;
+    let dir = args.dir.or_else(|| default_directory(release)).context("HOME is not set: specify a directory")?;
     fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
     let dir = dir.canonicalize()?;
     let kuorum = env::current_exe().context("locate the kuorum executable")?;
-    let links = Program::ALL.map(|program| dir.join(program.name()));
-    for path in &links {
+    let [apiserver, etcd] = [Program::KubeApiserver, Program::Etcd].map(|program| dir.join(program.name()));
+    for path in [&apiserver, &etcd] {
         ensure!(
             path.is_symlink() || !path.exists(),
             "{} exists and is not a symlink: specify another directory",
             path.display()
         );
     }
-    links.iter().try_for_each(|path| link(&kuorum, path))?;
+    match release {
+        Some(release) => link(&write_launcher(&kuorum, &dir, release)?, &apiserver)?,
+        None => link(&kuorum, &apiserver)?,
+    }
+    link(&kuorum, &etcd)?;
     if !dir.join("kubectl").exists() {
         match find_kubectl() {
             Some(kubectl) => link(&kubectl, &dir.join("kubectl"))?,
@@ -41,9 +52,26 @@ pub fn run(args: AssetsArgs) -> Result<()> {
     Ok(())
 }
 
-fn default_directory() -> Option<PathBuf> {
+/// Writes a script that runs kuorum as kube-apiserver of `release`, since a link cannot carry a setting, and returns
+/// its path.
+fn write_launcher(kuorum: &Path, dir: &Path, release: Release) -> Result<PathBuf> {
+    let dir = dir.join(".kuorum");
+    fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
+    let (apiserver, launcher) = (dir.join(Program::KubeApiserver.name()), dir.join("launcher"));
+    link(kuorum, &apiserver)?;
+    let quoted = apiserver.to_str().context("the directory's path is not UTF-8")?.replace('\'', r"'\''");
+    let script = format!("#!/bin/sh\nexport {RELEASE_VARIABLE}={release}\nexec '{quoted}' \"$@\"\n");
+    replace(&launcher, |temporary| {
+        fs::write(temporary, script)?;
+        fs::set_permissions(temporary, fs::Permissions::from_mode(0o755))
+    })?;
+    Ok(launcher)
+}
+
+fn default_directory(release: Option<Release>) -> Option<PathBuf> {
+    let name = release.map_or_else(|| "assets".to_owned(), |release| format!("assets-{release}"));
     let chosen = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
-    Some(chosen.or_else(|| Some(env::home_dir()?.join(".cache")))?.join("kuorum/assets"))
+    Some(chosen.or_else(|| Some(env::home_dir()?.join(".cache")))?.join("kuorum").join(name))
 }
 
 fn find_kubectl() -> Option<PathBuf> {
@@ -51,9 +79,13 @@ fn find_kubectl() -> Option<PathBuf> {
     std::path::absolute(found).ok()
 }
 
-/// Creates a symlink atomically, because other test suites may be using the same directory.
 fn link(target: &Path, path: &Path) -> Result<()> {
+    replace(path, |temporary| symlink(target, temporary))
+}
+
+/// Creates a file atomically, because other test suites may be using the same directory.
+fn replace(path: &Path, create: impl FnOnce(&Path) -> io::Result<()>) -> Result<()> {
     let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
-    let linked = symlink(target, &temporary).and_then(|()| fs::rename(&temporary, path));
-    linked.with_context(|| format!("link {}", path.display()))
+    let created = create(&temporary).and_then(|()| fs::rename(&temporary, path));
+    created.with_context(|| format!("create {}", path.display()))
 }

@@ -108,7 +108,7 @@ fn the_kube_apiserver_flags_of_installers_are_accepted() {
             "--anonymous-auth=True --profiling=False --enable-aggregator-routing=False --service-account-lookup=True
              --apiserver-count=3 --event-ttl=1h0m0s --request-timeout=120s --audit-log-maxage=30 --kubelet-https=True
              --tls-cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305 --tls-min-version=VersionTLS12",
-            "--profiling has no effect",
+            "--apiserver-count has no effect",
         ),
         (
             "kOps",
@@ -124,10 +124,25 @@ fn the_kube_apiserver_flags_of_installers_are_accepted() {
         ),
         ("k0s, k3s and Talos", "--anonymous-auth=false --profiling=false --feature-gates= -v1", "--v has no effect"),
         ("Kamaji", "--etcd-compaction-interval=0 --enable-bootstrap-token-auth=true", "compaction-interval"),
-        ("the hard way", "--runtime-config=api/all=true --event-ttl=1h", "not served: alpha and beta APIs"),
+        ("the hard way", "--runtime-config=api/all=true --event-ttl=1h --apiserver-count=3", "--apiserver-count"),
     ] {
         let (_, warnings) = front_end(&format!("kube-apiserver {flags}"));
         assert!(warnings.contains(warning), "{installer}: {warnings}");
+    }
+}
+
+#[test]
+fn the_emulated_version_takes_upstreams_spellings() {
+    for (line, expected) in [
+        ("kube-apiserver", None),
+        ("kube-apiserver --emulated-version=", None),
+        ("kube-apiserver --emulated-version 1.36", Some(36)),
+        ("kube-apiserver --emulated-version=1.36 --emulated-version=kube=1.36", Some(36)),
+        ("kube-apiserver --emulated-version=kube=1.36,1.36", Some(36)),
+        ("KUORUM_EMULATED_VERSION=1.36 kube-apiserver", Some(36)),
+        ("KUORUM_EMULATED_VERSION=1.36 kube-apiserver --emulated-version=1.37", Some(37)),
+    ] {
+        assert_eq!(front_end(line).0.emulated_version.map(|release| release.minor()), expected, "{line}");
     }
 }
 
@@ -197,7 +212,7 @@ fn what_cannot_be_enforced_stops_the_start() {
         ("etcd --discovery-srv=example.org", "--initial-cluster"),
         ("etcd --no-such-flag", "unexpected argument"),
         ("etcd --name --data-dir=d", "a value is required"),
-        ("kube-apiserver --runtime-config=api/all=true --runtime-config=batch/v1=false", "would disable batch/v1"),
+        ("kube-apiserver --emulated-version=1.20", "not among the supported"),
         ("kube-apiserver --etcd-servers-overrides=events#https://a:1", "group/resource#servers"),
         ("kube-apiserver --etcd-servers-overrides=/events", "group/resource#servers"),
         ("kube-apiserver --enable-garbage-collector=F", "propagation policy"),

@@ -99,15 +99,14 @@ mod tests {
             parse("--watch-cache=false").unwrap(),
             ["flag --watch-cache has no effect: all resources are always cached"]
         );
-        assert_eq!(parse("--profiling --v 2 --v=3 --runtime-config=api/all=true").unwrap().len(), 3);
+        assert_eq!(parse("--contention-profiling --v 2 --v=3 --kubelet-port=10250").unwrap().len(), 3);
     }
 
     #[test]
     fn unsupported_values_are_rejected_with_the_reason() {
-        for (line, reason) in [
-            ("--runtime-config=api/ga=true,apps/v1=false", "default APIs"),
-            ("--disable-http2-serving", "always offered"),
-        ] {
+        for (line, reason) in
+            [("--etcd-servers-overrides=events", "single store"), ("--disable-http2-serving", "always offered")]
+        {
             assert!(parse(line).unwrap_err().contains(reason), "{line}");
         }
     }

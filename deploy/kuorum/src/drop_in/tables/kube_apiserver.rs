@@ -1,6 +1,5 @@
-//! The flags of kube-apiserver 1.30 to 1.36 that have no effect in kuorum.
+//! The flags of kube-apiserver since 1.30 that have no effect in kuorum.
 
-use crate::drop_in::runtime_config;
 use crate::drop_in::unsupported::Accepts::{Anything, Checked, Only};
 use crate::drop_in::unsupported::FlagGroup;
 
@@ -69,7 +68,7 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
     },
     FlagGroup { names: &["show-hidden-metrics-for-version"], accepts: Anything, reason: "no metric is hidden" },
     FlagGroup {
-        names: &["profiling", "contention-profiling", "debug-socket-path"],
+        names: &["contention-profiling", "debug-socket-path"],
         accepts: Anything,
         reason: "Go's pprof is not available; use perf",
     },
@@ -94,7 +93,7 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
             "min-compatibility-version",
         ],
         accepts: Anything,
-        reason: "no older version is emulated",
+        reason: "an emulated release has exactly its own APIs and defaults",
     },
     FlagGroup {
         names: &[
@@ -133,16 +132,6 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
     },
     FlagGroup { names: &["insecure-port"], accepts: Only(&["0"]), reason: "the API is served over TLS only" },
     FlagGroup {
-        names: &["emulated-version"],
-        accepts: Only(&["1.36", "kube=1.36"]),
-        reason: "no older version is emulated",
-    },
-    FlagGroup {
-        names: &["runtime-config"],
-        accepts: Checked("unless it disables a served API", runtime_config::check),
-        reason: "the served APIs are fixed to the default APIs of 1.36",
-    },
-    FlagGroup {
         names: &["etcd-servers-overrides"],
         accepts: Checked("if it is well-formed", check_overrides),
         reason: "all resources are kept in a single store",
@@ -157,7 +146,6 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         accepts: Only(&[]),
         reason: "drop metrics and labels in the scraper",
     },
-    FlagGroup { names: &["tracing-config-file"], accepts: Only(&[]), reason: "traces are not exported" },
 ];
 
 /// Checks the syntax of `--etcd-servers-overrides`, and returns a remark that names the resources.

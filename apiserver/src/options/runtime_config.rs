@@ -1,0 +1,158 @@
+//! Parses `--runtime-config`, which turns API versions and resources on and off. Upstream: `MergeAPIResourceConfigs`.
+
+use std::collections::BTreeMap;
+
+use kuorum_go_syntax::parse_bool;
+use kuorum_kinds::builtin::GROUP_VERSIONS;
+use kuorum_kinds::descriptor::ResourceDescriptor;
+use kuorum_schema::features::Features;
+
+const ALL: &str = "api/all";
+const GA: &str = "api/ga";
+const BETA: &str = "api/beta";
+const ALPHA: &str = "api/alpha";
+
+/// The value of `--runtime-config`: whether each key is on. Keys of the core group start with `api/v1`.
+#[derive(Debug, Default)]
+pub struct RuntimeConfig(BTreeMap<String, bool>);
+
+impl RuntimeConfig {
+    /// Parses `key=value` pairs. The last value of a key wins.
+    pub fn parse(settings: &[String]) -> Result<Self, String> {
+        let settings = settings.iter().filter(|setting| !setting.trim().is_empty());
+        let mut config = RuntimeConfig(settings.map(|setting| parse_setting(setting)).collect::<Result<_, _>>()?);
+        // Upstream ignores this key.
+        config.0.remove("api/legacy");
+        // Clients start their discovery at the core group, and the server's own objects need namespaces.
+        if !descriptors().any(|descriptor| descriptor.is_namespace && config.enables(descriptor)) {
+            return Err("the server cannot run without namespaces: add api/v1/namespaces=true".to_owned());
+        }
+        Ok(config)
+    }
+
+    /// Whether the resource is on. The most specific key decides, and without one only GA versions are on.
+    pub fn enables(&self, descriptor: &ResourceDescriptor) -> bool {
+        let decided = keys(descriptor).iter().find_map(|key| self.0.get(key).copied());
+        decided.unwrap_or(stage_key(descriptor) == GA)
+    }
+
+    /// Explains each key that enables more than is served.
+    pub fn warnings(&self, features: Features) -> Vec<String> {
+        let enabled = self.0.iter().filter(|(_, enabled)| **enabled);
+        let problems = enabled.filter_map(|(key, _)| Some((key, problem(key, features)?)));
+        problems.map(|(key, problem)| format!("--runtime-config enables {key}, but {problem}")).collect()
+    }
+}
+
+/// A key without a value is on, and the core group may lack its prefix `api/`.
+fn parse_setting(setting: &str) -> Result<(String, bool), String> {
+    let (key, value) = setting.split_once('=').unwrap_or((setting, ""));
+    let (key, value) = (key.trim().trim_start_matches('/'), value.trim());
+    let enabled = if value.is_empty() { Some(true) } else { parse_bool(value) };
+    let enabled = enabled.ok_or_else(|| format!("the value of {key} is neither true nor false"))?;
+    let key = if key == "v1" || key.starts_with("v1/") { format!("api/{key}") } else { key.to_owned() };
+    match key.split('/').count() {
+        2 | 3 if key == key.to_lowercase() => Ok((key, enabled)),
+        _ => Err(format!("{key} is not of the form group/version or group/version/resource, in lower case")),
+    }
+}
+
+fn descriptors() -> impl Iterator<Item = &'static ResourceDescriptor> {
+    GROUP_VERSIONS.iter().flat_map(|version| version.kinds)
+}
+
+/// Returns the keys that cover a resource, the most specific first.
+fn keys(descriptor: &ResourceDescriptor) -> [String; 4] {
+    let group = if descriptor.group.is_empty() { "api" } else { descriptor.group };
+    let version = format!("{group}/{}", descriptor.version);
+    [format!("{version}/{}", descriptor.plural), version, stage_key(descriptor).to_owned(), ALL.to_owned()]
+}
+
+fn stage_key(descriptor: &ResourceDescriptor) -> &'static str {
+    match descriptor.version {
+        version if version.contains("alpha") => ALPHA,
+        version if version.contains("beta") => BETA,
+        _ => GA,
+    }
+}
+
+fn problem(key: &str, features: Features) -> Option<String> {
+    let release = features.release();
+    let existing = descriptors().filter(|descriptor| descriptor.exists_in(release));
+    if [ALL, BETA, ALPHA].contains(&key) {
+        let served = existing.filter(|descriptor| stage_key(descriptor) != GA && descriptor.is_available(features));
+        let mut versions: Vec<_> = served.map(ResourceDescriptor::api_version).collect();
+        versions.dedup();
+        return Some(format!("of the alpha and beta APIs only these can be served: {}", versions.join(", ")));
+    }
+    let covered: Vec<_> = existing.filter(|descriptor| keys(descriptor).iter().any(|own| own == key)).collect();
+    if covered.iter().any(|descriptor| descriptor.is_available(features)) {
+        return None;
+    }
+    Some(match covered.iter().find_map(|descriptor| descriptor.gate) {
+        Some(gate) => format!("the feature gate {gate} is off"),
+        None => format!("kuorum does not serve it in Kubernetes {release}"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema::features::Release;
+
+    use super::*;
+
+    fn parse(text: &str) -> Result<RuntimeConfig, String> {
+        RuntimeConfig::parse(&text.split(',').map(str::to_owned).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn the_most_specific_key_decides() {
+        const CLAIMS: &str = "resource.k8s.io/v1beta1/resourceclaims";
+        for (settings, resource, expected) in [
+            ("", "batch/v1/jobs", true),
+            ("", CLAIMS, false),
+            ("api/all", CLAIMS, true),
+            ("api/beta=true", CLAIMS, true),
+            ("api/alpha=true", CLAIMS, false),
+            ("api/beta=false,api/all=true", CLAIMS, false),
+            ("resource.k8s.io/v1beta1=True,api/beta=false", CLAIMS, true),
+            ("api/all=false,v1=true", "batch/v1/jobs", false),
+            ("api/all=false,api/ga=true", "batch/v1/jobs", true),
+            ("batch/v1/jobs=true,batch/v1=0", "batch/v1/jobs", true),
+            ("batch/v1/jobs=true,batch/v1=0", "batch/v1/cronjobs", false),
+            ("batch/v1=false,batch/v1=true", "batch/v1/jobs", true),
+            ("v1/secrets=false", "api/v1/secrets", false),
+            ("api/legacy=false", "api/v1/secrets", true),
+        ] {
+            let descriptor = descriptors().find(|descriptor| keys(descriptor)[0] == resource).unwrap();
+            assert_eq!(parse(settings).unwrap().enables(descriptor), expected, "{settings}: {resource}");
+        }
+    }
+
+    #[test]
+    fn bad_syntax_and_disabled_namespaces_are_rejected() {
+        for (settings, reason) in [
+            ("api/all=false", "namespaces"),
+            ("v1/namespaces=false", "namespaces"),
+            ("apps/v1/Deployments=false", "lower case"),
+            ("apps=false", "group/version"),
+            ("apps/v1=no", "neither true nor false"),
+        ] {
+            assert!(parse(settings).unwrap_err().contains(reason), "{settings}");
+        }
+    }
+
+    #[test]
+    fn keys_that_enable_more_than_is_served_are_named() {
+        let warnings = |settings| parse(settings).unwrap().warnings(Features::defaults(Release::new(36))).concat();
+        assert_eq!(warnings("api/ga,apps/v1,resource.k8s.io/v1beta1,batch/v1beta1=false"), "");
+        for (settings, warning) in [
+            ("batch/v1beta1", "enables batch/v1beta1, but kuorum does not serve it in Kubernetes 1.36"),
+            ("storagemigration.k8s.io/v1", "does not serve it in Kubernetes 1.36"),
+            ("certificates.k8s.io/v1beta1/clustertrustbundles", "the feature gate ClusterTrustBundle is off"),
+            ("api/all", "only these can be served: admissionregistration.k8s.io/v1beta1, resource.k8s.io/v1beta2"),
+        ] {
+            assert!(warnings(settings).contains(warning), "{settings}: {}", warnings(settings));
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! What a front-end serves: the cluster's release, feature gates, and APIs that are turned on and off.
+
+use kuorum_apiserver::app::release;
+use kuorum_apiserver::bootstrap;
+use kuorum_apiserver::options::Config;
+use kuorum_cache::{Store, Txn, VERSION_GUARD_KEY};
+use kuorum_schema::features::Release;
+use kuorum_schema::{Value, json};
+use tokio::time::Instant;
+
+use crate::harness::{CONFIG_MAPS, MERGE, Server, TIMEOUT, config_map, emulating, without_service_accounts};
+
+const V1_36: Release = Release::new(36);
+const V1_37: Release = Release::new(37);
+const VERSION_KEY: &str = "/registry/kuorum/cluster/version";
+
+const API_SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
+const JOBS: &str = "/apis/batch/v1/namespaces/work/jobs";
+const STATEFUL_SETS: &str = "/apis/apps/v1/namespaces/default/statefulsets";
+
+fn with_apis(config: Config, settings: &str) -> Config {
+    Config { runtime_config: settings.split(',').map(str::to_owned).collect(), ..config }
+}
+
+/// Starts another front-end on the store of `first`.
+pub async fn join(first: &Server, config: Config) -> Server {
+    let server = Server::on_store(config, first.store.clone());
+    assert!(bootstrap::run(server.app.clone(), 6443).await);
+    server
+}
+
+async fn minor(server: &Server) -> Value {
+    server.get("/version").await.is(200).json()["minor"].clone()
+}
+
+async fn commit(store: &Store, txn: Txn) {
+    store.commit(txn, Instant::now() + TIMEOUT).await.unwrap();
+}
+
+/// Returns the error with which the front-end's process would exit.
+async fn exit_reason(server: &Server) -> String {
+    tokio::time::timeout(TIMEOUT, release::run(server.app.clone())).await.unwrap().to_string()
+}
+
+fn template() -> Value {
+    json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}})
+}
+
+/// `maxUnavailable` is behind a gate that is off in 1.36 and on in 1.37.
+fn stateful_set(name: &str) -> Value {
+    json!({"metadata": {"name": name}, "spec": {
+        "selector": {"matchLabels": {"a": "b"}}, "template": template(),
+        "updateStrategy": {"rollingUpdate": {"maxUnavailable": 2}},
+    }})
+}
+
+fn max_unavailable(stateful_set: &Value) -> Option<i64> {
+    stateful_set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"].as_i64()
+}
+
+#[tokio::test]
+async fn a_new_cluster_serves_the_latest_release_or_the_one_that_its_first_front_end_names() {
+    for (config, release) in [(without_service_accounts(), Release::LATEST), (emulating(V1_36), V1_36)] {
+        let first = Server::with_config(config).await;
+        let second = join(&first, without_service_accounts()).await;
+        for server in [first, second] {
+            let version = server.get("/version").await.is(200).json();
+            assert_eq!(version["minor"], release.minor().to_string().as_str());
+            assert_eq!(version["emulationMinor"], version["minor"]);
+            assert!(version["gitVersion"].as_str().unwrap().starts_with(&format!("v{release}.")), "{version}");
+            let code = server.get("/apis/certificates.k8s.io/v1/clustertrustbundles").await.code;
+            assert_eq!(code, if release == V1_36 { 404 } else { 200 });
+        }
+    }
+}
+
+#[tokio::test]
+async fn front_ends_that_start_together_on_an_empty_store_agree() {
+    let store = Store::memory();
+    store.memory_backend().unwrap().interleave_transactions();
+    let [old, any] =
+        [emulating(V1_36), without_service_accounts()].map(|config| Server::on_store(config, store.clone()));
+    let cluster = minor(&any).await;
+    if cluster == "36" {
+        assert_eq!(minor(&old).await, cluster);
+    } else {
+        assert!(exit_reason(&old).await.contains("cannot be lowered"));
+    }
+}
+
+#[tokio::test]
+async fn a_cluster_from_before_the_key_stays_at_1_36_without_a_write() {
+    let first = Server::with_config(emulating(V1_36)).await;
+    commit(&first.store, Txn::new().delete(VERSION_KEY)).await;
+    let restarted = join(&first, without_service_accounts()).await;
+    assert_eq!(minor(&restarted).await, "36");
+    assert_eq!(first.store.memory_backend().unwrap().keys(VERSION_KEY), [""; 0]);
+    assert_eq!(minor(&join(&first, emulating(V1_37)).await).await, "37");
+}
+
+#[tokio::test]
+async fn after_a_raise_the_older_front_end_keeps_what_the_newer_one_stores() {
+    let old = Server::with_config(emulating(V1_36)).await;
+    let is_guarded = || !old.store.memory_backend().unwrap().keys(&format!("/registry/{VERSION_GUARD_KEY}")).is_empty();
+    assert!(!is_guarded(), "earlier builds of kuorum can serve 1.36");
+    let epoch = || old.store.resource("/registry/kuorum/admission/")?.get("", "epoch").map(|key| key.revision());
+    let epoch_before = epoch();
+    let new = join(&old, emulating(V1_37)).await;
+    assert!(is_guarded());
+    assert!(epoch() > epoch_before, "a front-end that has missed the raise could still write");
+    assert_eq!((minor(&old).await, minor(&new).await), (json!("36"), json!("37")));
+
+    assert_eq!(max_unavailable(&old.post(STATEFUL_SETS, &stateful_set("old")).await.is(201).json()), None);
+    assert_eq!(max_unavailable(&new.post(STATEFUL_SETS, &stateful_set("new")).await.is(201).json()), Some(2));
+    let path = format!("{STATEFUL_SETS}/new");
+    let patched = old.patch(&path, MERGE, &json!({"spec": {"replicas": 3}})).await.is(200).json();
+    old.put(&path, &patched).await.is(200);
+    assert_eq!(max_unavailable(&new.get(&path).await.is(200).json()), Some(2));
+
+    assert_eq!(minor(&join(&old, without_service_accounts()).await).await, "37");
+    let lowering = Server::on_store(emulating(V1_36), old.store.clone());
+    assert!(exit_reason(&lowering).await.contains("serves Kubernetes 1.37, and cannot be lowered to 1.36"));
+    lowering.get("/readyz").await.is(500);
+}
+
+#[tokio::test]
+async fn a_front_end_stops_if_the_cluster_becomes_one_that_it_cannot_serve() {
+    let server = Server::start().await;
+    commit(&server.store, Txn::new().delete(VERSION_KEY)).await;
+    assert!(exit_reason(&server).await.contains("now holds a cluster of Kubernetes 1.36"));
+    let future = kuorum_cache::value::pack(br#"{"metadata":{"name":"version"},"emulatedVersion":"1.99"}"#, 13);
+    commit(&server.store, Txn::new().put(VERSION_KEY, future)).await;
+    assert!(exit_reason(&server).await.contains("\"1.99\" is not among the supported"));
+}
+
+#[tokio::test]
+async fn a_group_that_is_off_is_served_nowhere_and_its_objects_stay() {
+    let first = Server::start().await;
+    first.post("/api/v1/namespaces", &json!({"metadata": {"name": "work"}})).await.is(201);
+    let mut job = json!({"metadata": {"name": "a"}, "spec": {"template": template()}});
+    job["spec"]["template"]["spec"]["restartPolicy"] = "Never".into();
+    let job = first.post(JOBS, &job).await.is(201).json();
+
+    let without = join(&first, with_apis(without_service_accounts(), "batch/v1=false")).await;
+    for path in
+        [JOBS, "/apis/batch", "/apis/batch/v1", "/openapi/v3/apis/batch/v1", &format!("{API_SERVICES}/v1.batch")]
+    {
+        without.get(path).await.is(404);
+    }
+    for path in ["/", "/apis", "/openapi/v3"] {
+        let document = String::from_utf8(without.get(path).await.is(200).body).unwrap();
+        assert!(document.contains("apps") && !document.contains("batch"), "{path}");
+    }
+    let controllers = without.run_controllers("*");
+    without.delete("/api/v1/namespaces/work").await.is(200);
+    without.wait_until_gone("/api/v1/namespaces/work").await;
+    controllers.stop().await;
+
+    let again = join(&first, without_service_accounts()).await;
+    assert_eq!(again.get(&format!("{JOBS}/a")).await.is(200).json(), job);
+    again.get(&format!("{API_SERVICES}/v1.batch")).await.is(200);
+}
+
+#[tokio::test]
+async fn a_single_resource_can_be_turned_off() {
+    let server = Server::with_config(with_apis(without_service_accounts(), "batch/v1/cronjobs=false")).await;
+    server.get("/apis/batch/v1/cronjobs").await.is(404);
+    server.get("/apis/batch/v1/jobs").await.is(200);
+    for path in ["/apis/batch/v1", "/openapi/v3/apis/batch/v1"] {
+        let document = String::from_utf8(server.get(path).await.is(200).body).unwrap();
+        assert!(document.contains("jobs/") && !document.contains("cronjobs"), "{path}");
+    }
+}
+
+#[tokio::test]
+async fn the_server_and_its_controllers_work_with_only_the_core_group() {
+    let config = Config { leader_elect: true, ..Config::default() };
+    let server = Server::with_config(with_apis(config, "api/all=false,api/v1=true")).await;
+    let controllers = server.run_controllers("*");
+    server.get("/readyz").await.is(200);
+    assert_eq!(server.get("/apis").await.is(200).json()["groups"], json!([]));
+
+    server.wait_until("/api/v1/namespaces/default/serviceaccounts/default", |found| found["kind"] != "Status").await;
+    let pod = json!({"metadata": {"name": "a"}, "spec": template()["spec"]});
+    server.post("/api/v1/namespaces/default/pods", &pod).await.is(201);
+    let service = json!({"metadata": {"name": "a"}, "spec": {"ports": [{"port": 80}]}});
+    assert!(
+        server.post("/api/v1/namespaces/default/services", &service).await.is(201).json()["spec"]["clusterIP"]
+            .is_string()
+    );
+
+    // The default roles are in force, although nobody can read them.
+    let as_alice = [("authorization", "Bearer alice-token")];
+    server.call_with("GET", "/api", &as_alice, None::<String>).await.is(200);
+    server.call_with("POST", CONFIG_MAPS, &as_alice, Some(config_map("a").to_string())).await.is(403);
+    server.get("/apis/rbac.authorization.k8s.io/v1/clusterroles").await.is(404);
+    controllers.stop().await;
+}
+
+#[tokio::test]
+async fn a_kind_that_is_served_only_as_beta_is_stored_as_v1() {
+    const V1: &str = "/apis/certificates.k8s.io/v1/clustertrustbundles";
+    const BETA: &str = "/apis/certificates.k8s.io/v1beta1/clustertrustbundles";
+    let beta = || with_apis(emulating(V1_36), "certificates.k8s.io/v1beta1");
+    let without_gate = Server::with_config(beta()).await;
+    without_gate.get(BETA).await.is(404);
+
+    let old = join(&without_gate, Config { feature_gates: vec!["ClusterTrustBundle=true".to_owned()], ..beta() }).await;
+    let sample = crate::samples::samples().into_iter().find(|sample| sample.collection == BETA).unwrap();
+    let created = old.post(BETA, &sample.object).await.is(201).json();
+    assert_eq!(old.get(&sample.path()).await.is(200).json(), created);
+    old.get(V1).await.is(404);
+
+    let new = join(&old, emulating(V1_37)).await;
+    new.get(BETA).await.is(404);
+    let read = new.get(&sample.path().replace(BETA, V1)).await.is(200).json();
+    assert_eq!((&read["apiVersion"], &read["spec"]), (&json!("certificates.k8s.io/v1"), &created["spec"]));
+}
