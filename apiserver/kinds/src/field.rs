@@ -177,6 +177,11 @@ pub fn name_is_dns_label(name: &str, prefix: bool) -> Vec<String> {
     kuorum_schema::names::validate_dns1123_label(&if prefix { mask_trailing_dash(name) } else { name.into() })
 }
 
+/// The strict name rule for Services: one label that starts with a letter. Upstream: `NameIsDNS1035Label`.
+pub fn name_is_dns1035_label(name: &str, prefix: bool) -> Vec<String> {
+    kuorum_schema::names::validate_dns1035_label(&if prefix { mask_trailing_dash(name) } else { name.into() })
+}
+
 /// Lets a `generateName` prefix end with a dash, since a suffix will follow. Upstream: `maskTrailingDash`.
 fn mask_trailing_dash(prefix: &str) -> Cow<'_, str> {
     match prefix.strip_suffix('-') {

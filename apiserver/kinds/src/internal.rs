@@ -401,6 +401,7 @@ mod tests {
     /// Every field of the external type is rendered somewhere in the internal type.
     #[test]
     fn no_external_field_is_missing() {
+        use kuorum_schema::features::Support;
         use kuorum_schema::{Node, Schema, catalog};
 
         fn find<'a>(name: &str, wire: &str) -> Option<&'a GoType> {
@@ -432,6 +433,8 @@ mod tests {
                             walk(inner, field.schema(), seen, missing);
                         }
                     }
+                    // No write can set it.
+                    None if field.gates().iter().any(|gate| gate.support() == Support::Always(false)) => {}
                     None => missing.push(format!("{name}.{}", field.name())),
                 }
             }

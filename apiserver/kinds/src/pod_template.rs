@@ -1,9 +1,9 @@
 //! Defaulting, validation, warnings and resource arithmetic for pod specs, in Pods and in workload templates.
 
 pub mod defaults;
-pub mod disabled;
 pub mod image;
 pub mod resources;
+pub mod restart_rules;
 pub mod validate;
 pub mod volumes;
 pub mod warnings;

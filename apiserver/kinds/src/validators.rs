@@ -1,6 +1,7 @@
 //! Small validators that many kinds share. Each appends errors with kube-apiserver's messages.
 
 use kuorum_schema::Value;
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 use kuorum_schema::value::AsKey;
 
@@ -19,6 +20,27 @@ pub fn invalid_joined(path: Path, value: &str, messages: Vec<String>, errors: &m
     if !messages.is_empty() {
         errors.push(FieldError::invalid(path, &value.into(), &messages.join(",")));
     }
+}
+
+/// Returns the messages for an IP address in a field that predates strict validation. Upstream:
+/// `IsValidIPForLegacyField`.
+pub fn legacy_ip_messages(value: &str, features: Features) -> Vec<String> {
+    if features.enabled(Gate::StrictIPCIDRValidation) {
+        names::validate_ip_strict(value)
+    } else {
+        names::validate_ip(value)
+    }
+}
+
+pub fn validate_legacy_ip(path: Path, value: &str, features: Features, errors: &mut Errors) {
+    invalid_each(path, value, legacy_ip_messages(value, features), errors);
+}
+
+/// Validates a CIDR value in a field that predates strict validation. Upstream: `IsValidCIDRForLegacyField`.
+pub fn validate_legacy_cidr(path: Path, value: &str, features: Features, errors: &mut Errors) {
+    let strict = features.enabled(Gate::StrictIPCIDRValidation);
+    let messages = if strict { names::validate_cidr_strict(value) } else { names::validate_cidr(value) };
+    invalid_each(path, value, messages, errors);
 }
 
 /// Validates a path such as `acme.io/foo`. Each error reports the offending part. Upstream: `IsDomainPrefixedPath`.

@@ -3,6 +3,7 @@
 
 use kuorum_kinds::pod_template::resources::qos_class;
 use kuorum_schema::api::core_v1::Pod;
+use kuorum_schema::features::Features;
 use kuorum_schema::{Value, json};
 use serde::Deserialize;
 
@@ -67,7 +68,7 @@ impl Plugin for PodTolerationRestriction {
                 Err(error) => return Some(reject(error)),
             }
         }
-        add_tolerations(pod, added);
+        add_tolerations(pod, added, review.request.app.features());
         None
     }
 
@@ -97,8 +98,8 @@ impl Plugin for PodTolerationRestriction {
 }
 
 /// Merges `added` into the pod's tolerations. Pods that are not BestEffort also tolerate memory pressure.
-fn add_tolerations(pod: &mut Pod, mut added: Vec<Value>) {
-    if qos_class(pod) != "BestEffort" {
+fn add_tolerations(pod: &mut Pod, mut added: Vec<Value>, features: Features) {
+    if qos_class(pod, features) != "BestEffort" {
         added.push(json!({"key": "node.kubernetes.io/memory-pressure", "operator": "Exists", "effect": "NoSchedule"}));
     }
     if !added.is_empty() {
@@ -120,10 +121,10 @@ mod tests {
     fn tolerations_are_added() {
         let exists = |key: &str| json!({"key": key, "operator": "Exists", "effect": "NoSchedule"});
         let mut pod = json!({"spec": {"containers": [{"name": "c"}], "tolerations": [exists("own")]}});
-        add_tolerations(Pod::of_mut(&mut pod), vec![exists("added"), exists("own")]);
+        add_tolerations(Pod::of_mut(&mut pod), vec![exists("added"), exists("own")], Features::default());
         assert_eq!(pod["spec"]["tolerations"], json!([exists("own"), exists("added")]));
         let mut pod = json!({"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": "1"}}}]}});
-        add_tolerations(Pod::of_mut(&mut pod), Vec::new());
+        add_tolerations(Pod::of_mut(&mut pod), Vec::new(), Features::default());
         assert_eq!(pod["spec"]["tolerations"], json!([exists("node.kubernetes.io/memory-pressure")]));
     }
 

@@ -6,6 +6,7 @@
 use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Binding, Pod};
+use kuorum_schema::features::Gate;
 
 use super::lister::{Lister, Metadata, PartialObject};
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
@@ -37,7 +38,7 @@ impl Plugin for PodTopologyLabels {
             "binding" if target.kind() == "Node" => target.name(),
             _ => return None,
         };
-        if node.is_empty() {
+        if node.is_empty() || !review.request.app.features().enabled(Gate::PodTopologyLabelsAdmission) {
             return None;
         }
         match NODES.get::<PartialObject>(review.request, node) {

@@ -4,6 +4,7 @@ use http::StatusCode;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::core_v1::{Binding, ObjectReference, Pod};
+use kuorum_schema::features::Gate;
 use kuorum_schema::{Value, json};
 
 use super::action::{self, set_condition};
@@ -117,12 +118,17 @@ fn bound_pod(request: &ResourceRequest<'_>, pod: &Value, binding: &Value, node: 
     for (key, value) in object_meta(binding).annotations().iter() {
         object_meta_mut(&mut pod).annotations_mut().insert(key, value);
     }
-    for (key, value) in object_meta(binding).labels().iter() {
-        object_meta_mut(&mut pod).labels_mut().insert(key, value);
+    let features = request.app.features();
+    if features.enabled(Gate::PodTopologyLabelsAdmission) {
+        for (key, value) in object_meta(binding).labels().iter() {
+            object_meta_mut(&mut pod).labels_mut().insert(key, value);
+        }
     }
     let status = Pod::of_mut(&mut pod).status_mut().or_insert();
     // The nominated node is obsolete once the pod is bound.
-    status.nominated_node_name_mut().remove();
+    if features.enabled(Gate::ClearingNominatedNodeNameAfterBinding) {
+        status.nominated_node_name_mut().remove();
+    }
     set_condition(status, json!({"type": "PodScheduled", "status": "True"}));
     Ok(pod)
 }

@@ -7,6 +7,8 @@ use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::api::meta_v1::Condition;
 use kuorum_schema::api::policy_v1::{Eviction, PodDisruptionBudget};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::selector::Selector;
 use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, json};
@@ -126,7 +128,8 @@ fn budget_update(request: &ResourceRequest<'_>, pod: &CurrentObject) -> Result<T
     if !ready && may_evict_unhealthy(PodDisruptionBudget::of(&budget)) {
         return Ok(Txn::new());
     }
-    let mut decremented = check_and_decrement(PodDisruptionBudget::of(&budget), pod.object.name())?;
+    let mut decremented =
+        check_and_decrement(PodDisruptionBudget::of(&budget), pod.object.name(), request.app.features())?;
     managed_fields::record_server_write(request, &kind, "status", Some(&budget), &mut decremented);
 
     let key = budgets.key(object.namespace(), object.name());
@@ -153,7 +156,7 @@ fn may_evict_unhealthy(budget: &PodDisruptionBudget) -> bool {
 }
 
 /// Returns the budget with one disruption fewer, or fails with 429. Upstream: `checkAndDecrement`.
-fn check_and_decrement(budget: &PodDisruptionBudget, pod: &str) -> Result<Value, ApiError> {
+fn check_and_decrement(budget: &PodDisruptionBudget, pod: &str, features: Features) -> Result<Value, ApiError> {
     let name = budget.metadata().name();
     let reject = |message: String, with_retry_after: bool| {
         let error = ApiError::new(
@@ -170,7 +173,16 @@ fn check_and_decrement(budget: &PodDisruptionBudget, pod: &str) -> Result<Value,
     }
     if budget.status().disrupted_pods().len() > DISRUPTED_PODS_MAX {
         let message = "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
-        return Err(ApiError::forbidden("policy", "poddisruptionbudget", name, message));
+        let error = ApiError::forbidden("policy", "poddisruptionbudget", name, message);
+        let cause = format!(
+            "The disruption budget {name} does not allow evicting pods currently: too many pending evictions not \
+             confirmed by PDB controller"
+        );
+        return Err(if features.has(Change::EVICTION_CAUSE) {
+            error.with_cause("DisruptionBudget", cause, "")
+        } else {
+            error
+        });
     }
     let allowed = budget.status().disruptions_allowed();
     if allowed <= 0 {
@@ -213,7 +225,22 @@ fn rejection_cause(budget: &PodDisruptionBudget) -> String {
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema::features::Release;
+
     use super::*;
+
+    #[test]
+    fn too_many_pending_evictions_have_a_cause_in_later_releases() {
+        let pending: kuorum_schema::Map =
+            (0..=DISRUPTED_PODS_MAX).map(|i| (format!("p{i}"), Value::from(now()))).collect();
+        let budget = json!({"metadata": {"name": "b"}, "status": {"disruptedPods": Value::from(pending)}});
+        for (release, has_cause) in [(Release::OLDEST, false), (Release::LATEST, true)] {
+            let error = check_and_decrement(PodDisruptionBudget::of(&budget), "p", Features::defaults(release));
+            let error = format!("{:?}", error.unwrap_err());
+            assert!(error.contains("DisruptedPods map too big"), "{error}");
+            assert_eq!(error.contains("too many pending evictions"), has_cause, "{error}");
+        }
+    }
 
     #[test]
     fn rejection_cause_explains_the_budget() {

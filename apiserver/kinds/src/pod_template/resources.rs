@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use kuorum_schema::Value;
 use kuorum_schema::api::Entries;
 use kuorum_schema::api::core_v1::{Container, Pod, PodSpec, ResourceRequirements};
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::quantity::Quantity;
 use kuorum_schema::value::{AsKey, ToValue};
 
-use crate::pod_template::container_list_mut;
+use crate::pod_template::{all_containers, container_list_mut};
 
 /// Parses a quantity. Invalid ones, which the decoder rejects, yield `None`.
 pub fn quantity(value: &Value) -> Option<Quantity> {
@@ -58,36 +59,78 @@ fn fill_requests(resources: &mut ResourceRequirements, applies: impl Fn(&str) ->
     }
 }
 
-/// Defaults pod-level resources, if any are set. Huge page limits are the containers' sum. If there are limits,
-/// requests default to the containers' sum or else to the limits. Upstream: `defaultHugePagePodLimits`,
-/// `defaultPodRequests`.
+/// Defaults pod-level resources, if any are set, while a request is decoded. Requests are defaulted only if there are
+/// limits. Upstream: `SetDefaults_Pod`.
 pub fn default_pod_level(spec: &mut PodSpec) {
-    if spec.resources().limits().is_empty() && spec.resources().requests().is_empty() {
-        return;
+    if has_pod_level(spec) {
+        default_huge_page_limits(spec);
+        if !spec.resources().limits().is_empty() {
+            default_pod_requests(spec);
+        }
     }
-    let huge = |name: &str| name.starts_with("hugepages-");
-    let limits = aggregate(spec, ResourceRequirements::LIMITS);
-    let requests = aggregate(spec, ResourceRequirements::REQUESTS);
+}
+
+/// Replaces [`default_pod_level`] under `PodLevelResourcesFixDefaulting`. It runs once, after mutating admission has
+/// added its containers. Upstream: `DefaultPodLevelResources`.
+pub fn complete_pod_level(spec: &mut PodSpec) {
+    if has_pod_level(spec) {
+        default_huge_page_limits(spec);
+        default_pod_requests(spec);
+        default_pod_limits(spec);
+    }
+}
+
+/// Returns whether the pod as a whole has requests or limits.
+pub fn has_pod_level(spec: &PodSpec) -> bool {
+    !spec.resources().limits().is_empty() || !spec.resources().requests().is_empty()
+}
+
+fn is_huge_pages(name: &str) -> bool {
+    name.starts_with("hugepages-")
+}
+
+/// Huge page limits default to the containers' sum. Upstream: `defaultHugePagePodLimits`.
+fn default_huge_page_limits(spec: &mut PodSpec) {
+    let totals = aggregate(spec, ResourceRequirements::LIMITS);
     let resources = spec.resources_mut().or_insert();
-    for (name, total) in limits {
-        if huge(&name) && !resources.requests().contains_key(&name) && !resources.limits().contains_key(&name) {
+    for (name, total) in totals {
+        if is_huge_pages(&name) && !resources.requests().contains_key(&name) && !resources.limits().contains_key(&name)
+        {
             resources.limits_mut().insert(name, total.to_string());
         }
     }
-    if resources.limits().is_empty() {
-        return;
-    }
-    for (name, total) in requests {
-        if is_pod_level(&name) && !huge(&name) && !resources.requests().contains_key(&name) {
+}
+
+/// Requests default to the containers' sum, or else to the limits. Upstream: `defaultPodRequests`.
+fn default_pod_requests(spec: &mut PodSpec) {
+    let totals = aggregate(spec, ResourceRequirements::REQUESTS);
+    let resources = spec.resources_mut().or_insert();
+    for (name, total) in totals {
+        if is_pod_level(&name) && !is_huge_pages(&name) && !resources.requests().contains_key(&name) {
             resources.requests_mut().insert(name, total.to_string());
         }
     }
     fill_requests(resources, is_pod_level);
 }
 
+/// A resource that every container limits gets their sum as its limit, or the pod's request if that is larger.
+/// Upstream: `defaultPodLevelLimits`.
+fn default_pod_limits(spec: &mut PodSpec) {
+    for (name, total) in aggregate(spec, ResourceRequirements::LIMITS) {
+        let Some(request) = spec.resources().requests().get(&name).and_then(parse_quantity) else { continue };
+        if is_pod_level(&name)
+            && !spec.resources().limits().contains_key(&name)
+            && all_containers(spec).all(|(.., container)| container.resources().limits().contains_key(&name))
+        {
+            let limit = if request > total { request } else { total };
+            spec.resources_mut().or_insert().limits_mut().insert(name, limit.to_string());
+        }
+    }
+}
+
 /// Returns whether `name` is supported in pod-level resources.
 pub fn is_pod_level(name: &str) -> bool {
-    name == "cpu" || name == "memory" || name.starts_with("hugepages-")
+    name == "cpu" || name == "memory" || is_huge_pages(name)
 }
 
 /// Sums `which` (requests or limits) over a pod: the larger of all concurrently running containers and the largest init
@@ -138,9 +181,14 @@ fn raise_to(total: &mut BTreeMap<String, Quantity>, floor: &BTreeMap<String, Qua
 }
 
 /// Returns a pod's QoS class: `Guaranteed`, `Burstable` or `BestEffort`. Upstream: `ComputePodQOS`.
-pub fn qos_class(pod: &Value) -> &'static str {
+pub fn qos_class(pod: &Value, features: Features) -> &'static str {
     let spec = Pod::of(pod).spec();
-    match spec.resources().present() {
+    let decides = |resources: &&ResourceRequirements| {
+        let mut names = resources.requests().keys().chain(resources.limits().keys());
+        features.enabled(Gate::PodLevelResources)
+            && (!features.enabled(Gate::PodLevelResourcesFixKubeletQOSClass) || names.any(is_pod_level))
+    };
+    match spec.resources().present().filter(decides) {
         Some(resources) => qos_class_of([resources]),
         None => qos_class_of(spec.init_containers().iter().chain(spec.containers()).map(Container::resources)),
     }
@@ -166,6 +214,7 @@ fn qos_class_of<'a>(requirements: impl IntoIterator<Item = &'a ResourceRequireme
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kuorum_schema::features::Release;
     use kuorum_schema::json;
 
     #[test]
@@ -173,7 +222,7 @@ mod tests {
         let qos_for = |resources: Value| {
             let mut spec = json!({"containers": [{"resources": resources}]});
             default_requests_from_limits(PodSpec::of_mut(&mut spec));
-            qos_class(&json!({"spec": spec}))
+            qos_class(&json!({"spec": spec}), Features::default())
         };
         let all = json!({"cpu": "1", "memory": "1Gi"});
         for (resources, class) in [
@@ -208,5 +257,47 @@ mod tests {
         );
         let requested = json!({"requests": {"hugepages-2Mi": "4Mi"}});
         assert_eq!(defaulted(requested.clone(), &container_resources), requested);
+    }
+
+    #[test]
+    fn empty_pod_level_resources_decide_the_qos_class_only_without_the_fix() {
+        let pod = json!({"spec": {"resources": {}, "containers": [{"resources": {"requests": {"cpu": "1"}}}]}});
+        for (gate, enabled, class) in [
+            (Gate::PodLevelResourcesFixKubeletQOSClass, true, "Burstable"),
+            (Gate::PodLevelResourcesFixKubeletQOSClass, false, "BestEffort"),
+            (Gate::PodLevelResources, false, "Burstable"),
+        ] {
+            assert_eq!(
+                qos_class(&pod, Features::defaults(Release::LATEST).with(gate, enabled)),
+                class,
+                "{gate} {enabled}"
+            );
+        }
+    }
+
+    #[test]
+    fn pod_level_limits_are_completed_if_every_container_has_one() {
+        let both =
+            json!({"resources": {"requests": {"cpu": "1", "memory": "1Gi"}, "limits": {"cpu": "2", "memory": "1Gi"}}});
+        let cpu = json!({"resources": {"requests": {"cpu": "1"}, "limits": {"cpu": "1"}}});
+        for (given, expected) in [
+            (json!({}), json!({})),
+            (
+                json!({"requests": {"cpu": "2"}}),
+                json!({"requests": {"cpu": "2", "memory": "1Gi"}, "limits": {"cpu": "3"}}),
+            ),
+            (
+                json!({"requests": {"cpu": "4"}}),
+                json!({"requests": {"cpu": "4", "memory": "1Gi"}, "limits": {"cpu": "4"}}),
+            ),
+            (
+                json!({"limits": {"cpu": "9"}}),
+                json!({"requests": {"cpu": "2", "memory": "1Gi"}, "limits": {"cpu": "9"}}),
+            ),
+        ] {
+            let mut spec = json!({"containers": [both, cpu], "resources": given});
+            complete_pod_level(PodSpec::of_mut(&mut spec));
+            assert_eq!(spec["resources"], expected, "{given}");
+        }
     }
 }

@@ -4,26 +4,32 @@ pub mod annotations;
 mod containers;
 mod env;
 mod mounts;
+mod options;
 mod probes;
 mod resource_lists;
 mod scheduling;
 mod security;
+mod stop_signal;
 #[cfg(test)]
 mod tests;
 pub mod volumes;
 mod windows;
+
+pub use options::Options;
+pub use scheduling::validate_tolerations;
 
 use std::collections::{BTreeSet, HashMap};
 
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{NodeSelector, Pod, PodResourceClaim, PodSpec, PodTemplateSpec, Volume};
 use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 
 use crate::field::{Errors, FieldError};
 use crate::metadata;
 use crate::path::Path;
-use crate::validators::{invalid_each, required_one_of};
+use crate::validators::{invalid_each, required_one_of, validate_legacy_ip};
 
 /// Resolver limits on the total size and number of DNS search domains.
 const DNS_SEARCH_BYTES_MAX: usize = 2048;
@@ -61,11 +67,6 @@ pub fn validate_quantity(name: &str, value: &Value, path: &Path, errors: &mut Er
     resource_lists::validate_quantity(name, super::resources::quantity(value), path, errors);
 }
 
-/// Upstream: `ValidateTolerations`.
-pub fn validate_tolerations(list: &[Value], path: &Path, errors: &mut Errors) {
-    scheduling::validate_tolerations(list, path, errors);
-}
-
 /// Upstream: `ValidateNodeSelector`.
 pub fn validate_node_selector(selector: &Value, path: &Path, errors: &mut Errors) {
     scheduling::validate_node_selector(NodeSelector::of(selector), path, errors);
@@ -81,14 +82,15 @@ pub(super) struct PodSpecContext<'a> {
     pub grace_period_seconds: i64,
     /// Whether this is a Pod rather than a template.
     pub is_pod: bool,
+    pub options: &'a Options<'a>,
 }
 
 /// Validates a Pod's annotations and spec, on create and update. Upstream: `validatePodMetadataAndSpec`.
-pub fn validate_pod(pod: &Pod, errors: &mut Errors) {
+pub fn validate_pod(pod: &Pod, options: &Options, errors: &mut Errors) {
     let (meta, spec) = (pod.metadata(), pod.spec());
     let path = Path::new("spec");
-    annotations::validate(meta, spec, &Path::new("metadata.annotations"), errors);
-    validate_pod_spec(spec, meta, true, &path, errors);
+    annotations::validate(meta, spec, options, &Path::new("metadata.annotations"), errors);
+    validate_pod_spec(spec, meta, true, options, &path, errors);
     validate_token_volumes(spec, &path, errors);
     containers::validate_images_trimmed(spec, &path, errors);
 }
@@ -112,23 +114,34 @@ fn validate_token_volumes(spec: &PodSpec, path: &Path, errors: &mut Errors) {
 }
 
 /// Validates the spec at `path`. `meta` is the pod's or template's metadata. Upstream: `ValidatePodSpec`.
-fn validate_pod_spec(spec: &PodSpec, meta: &ObjectMeta, is_pod: bool, path: &Path, errors: &mut Errors) {
+fn validate_pod_spec(
+    spec: &PodSpec,
+    meta: &ObjectMeta,
+    is_pod: bool,
+    options: &Options,
+    path: &Path,
+    errors: &mut Errors,
+) {
     if spec.termination_grace_period_seconds().is_none() {
         errors.push(FieldError::required(path.child("terminationGracePeriodSeconds"), ""));
     }
     let name = if is_pod { meta.name() } else { "" };
-    let volumes = volumes::validate(spec.volumes(), name, is_pod, &path.child("volumes"), errors);
+    let requires_image = is_pod || options.requires_image_reference();
+    let volumes = volumes::validate(spec.volumes(), name, requires_image, &path.child("volumes"), errors);
     let pod = PodSpecContext {
         spec,
         volumes,
         claims: spec.resource_claims().iter().map(PodResourceClaim::name).filter(|name| !name.is_empty()).collect(),
         grace_period_seconds: spec.termination_grace_period_seconds().unwrap_or(30),
         is_pod,
+        options,
     };
     let is_static = is_pod && annotations::is_mirror(meta);
     resource_lists::validate_pod_claims(spec.resource_claims(), is_static, &path.child("resourceClaims"), errors);
     containers::validate(&pod, path, errors);
-    resource_lists::validate_pod_level(&pod, path, errors);
+    if options.features.enabled(Gate::PodLevelResources) {
+        resource_lists::validate_pod_level(&pod, path, errors);
+    }
     containers::validate_host_network_ports(&pod, path, errors);
     required_one_of(spec, PodSpec::RESTART_POLICY, &["Always", "OnFailure", "Never"], path, errors);
     let dns_policies = ["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"];
@@ -136,16 +149,21 @@ fn validate_pod_spec(spec: &PodSpec, meta: &ObjectMeta, is_pod: bool, path: &Pat
     metadata::validate_labels(spec.node_selector().raw(), &path.child("nodeSelector"), errors);
     security::validate_pod_context(&pod, path, errors);
     scheduling::validate_affinity(spec.affinity(), &path.child("affinity"), errors);
-    validate_dns_config(spec, path, errors);
+    validate_dns_config(spec, options.features, path, errors);
     validate_readiness_gates(spec, path, errors);
     scheduling::validate_gates(spec, path, errors);
-    scheduling::validate_spread_constraints(spec, path, errors);
+    scheduling::validate_spread_constraints(&pod, path, errors);
     windows::validate_windows_host_process(spec, path, errors);
-    security::validate_host_users(spec, path, errors);
+    security::validate_host_users(&pod, path, errors);
     validate_hostname_override(spec, path, errors);
     validate_names_and_deadline(spec, path, errors);
-    scheduling::validate_tolerations(spec.tolerations().as_slice(), &path.child("tolerations"), errors);
-    validate_host_aliases(spec, path, errors);
+    validate_tolerations(
+        spec.tolerations().as_slice(),
+        options.allows_comparisons(),
+        &path.child("tolerations"),
+        errors,
+    );
+    validate_host_aliases(spec, options.features, path, errors);
     validate_optional_name(
         path.child("priorityClassName"),
         spec.priority_class_name(),
@@ -167,11 +185,11 @@ fn validate_pod_spec(spec: &PodSpec, meta: &ObjectMeta, is_pod: bool, path: &Pat
 }
 
 /// Upstream: `ValidatePodTemplateSpec`.
-pub fn validate_template(template: &PodTemplateSpec, path: &Path, errors: &mut Errors) {
+pub fn validate_template(template: &PodTemplateSpec, options: &Options, path: &Path, errors: &mut Errors) {
     let meta = template.metadata();
-    validate_template_metadata(template, path, errors);
+    validate_template_metadata(template, options, path, errors);
     let spec_path = path.child("spec");
-    validate_pod_spec(template.spec(), meta, false, &spec_path, errors);
+    validate_pod_spec(template.spec(), meta, false, options, &spec_path, errors);
     annotations::validate_against_fields(meta, template.spec(), &spec_path, errors);
     if !template.spec().ephemeral_containers().is_empty() {
         let detail = "ephemeral containers not allowed in pod template";
@@ -180,12 +198,12 @@ pub fn validate_template(template: &PodTemplateSpec, path: &Path, errors: &mut E
 }
 
 /// Validates a template's labels and annotations.
-pub fn validate_template_metadata(template: &PodTemplateSpec, path: &Path, errors: &mut Errors) {
+pub fn validate_template_metadata(template: &PodTemplateSpec, options: &Options, path: &Path, errors: &mut Errors) {
     let meta = template.metadata();
     // kube-apiserver leaves `metadata` out of these two paths.
     metadata::validate_labels(meta.labels().raw(), &path.child("labels"), errors);
     metadata::validate_annotations(meta.annotations().raw(), &path.child("annotations"), errors);
-    annotations::validate(meta, template.spec(), &path.child("annotations"), errors);
+    annotations::validate(meta, template.spec(), options, &path.child("annotations"), errors);
 }
 
 fn validate_names_and_deadline(spec: &PodSpec, path: &Path, errors: &mut Errors) {
@@ -236,7 +254,7 @@ fn validate_hostname_override(spec: &PodSpec, path: &Path, errors: &mut Errors) 
 }
 
 /// Upstream: `validatePodDNSConfig`.
-fn validate_dns_config(spec: &PodSpec, path: &Path, errors: &mut Errors) {
+fn validate_dns_config(spec: &PodSpec, features: Features, path: &Path, errors: &mut Errors) {
     let config = spec.dns_config();
     let field = path.child("dnsConfig");
     if spec.dns_policy() == "None" && config.nameservers().is_empty() {
@@ -255,7 +273,7 @@ fn validate_dns_config(spec: &PodSpec, path: &Path, errors: &mut Errors) {
         errors.push(FieldError::invalid(field.child("nameservers"), config.nameservers().raw(), &detail));
     }
     for (i, server) in servers.iter().enumerate() {
-        invalid_each(field.child("nameservers").index(i), server, names::validate_ip_strict(server), errors);
+        validate_legacy_ip(field.child("nameservers").index(i), server, features, errors);
     }
     let searches = config.searches();
     if searches.len() > DNS_SEARCHES_MAX {
@@ -293,12 +311,11 @@ fn validate_readiness_gates(spec: &PodSpec, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateHostAliases`.
-fn validate_host_aliases(spec: &PodSpec, path: &Path, errors: &mut Errors) {
+fn validate_host_aliases(spec: &PodSpec, features: Features, path: &Path, errors: &mut Errors) {
     let field = path.child("hostAliases");
     for (i, alias) in spec.host_aliases().iter().enumerate() {
         let field = field.index(i);
-        let ip = alias.ip();
-        invalid_each(field.child("ip"), ip, names::validate_ip_strict(ip), errors);
+        validate_legacy_ip(field.child("ip"), alias.ip(), features, errors);
         for (j, name) in alias.hostnames().iter().enumerate() {
             invalid_each(field.child("hostnames").index(j), name, names::validate_dns1123_subdomain(name), errors);
         }

@@ -8,6 +8,7 @@ use crate::equality::deep_equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::pod_template::defaults;
+use crate::pod_template::validate::Options;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
 use crate::validators::{int_or_percent_value, non_negative, validate_int_or_percent, validate_max_100_percent};
 
@@ -109,9 +110,9 @@ fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
 }
 
 /// Upstream: `ValidateDaemonSet`.
-fn validate_create(set: &Value, _: &Context) -> Errors {
+fn validate_create(set: &Value, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(DaemonSet::of(set), &mut errors);
+    validate_spec(DaemonSet::of(set), &Options::for_create(context.features), &mut errors);
     errors
 }
 
@@ -137,18 +138,18 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
         return errors;
     }
     workload::validate_selector_unchanged(new.spec().selector(), old.spec().selector(), &mut errors);
-    validate_spec(new, &mut errors);
+    validate_spec(new, &Options::for_update(context.features, old.spec().template()), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateDaemonSetSpec`.
-fn validate_spec(set: &DaemonSet, errors: &mut Errors) {
+fn validate_spec(set: &DaemonSet, options: &Options, errors: &mut Errors) {
     let spec = set.spec();
     workload::validate_selector(spec.selector(), "daemonset", false, errors);
     if crate::label_selector::is_valid(spec.selector()) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);
     }
-    workload::validate_template(spec.template(), "DaemonSet", errors);
+    workload::validate_template(spec.template(), "DaemonSet", options, errors);
     non_negative(spec, DaemonSetSpec::MIN_READY_SECONDS, &SPEC_PATH, errors);
     validate_update_strategy(spec.update_strategy(), errors);
     non_negative(spec, DaemonSetSpec::REVISION_HISTORY_LIMIT, &SPEC_PATH, errors);

@@ -8,6 +8,7 @@ use crate::equality::{deep_equal, equal};
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::pod_template::defaults;
+use crate::pod_template::validate::Options;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
 use crate::validators::{int_or_percent_value, non_negative, validate_int_or_percent, validate_max_100_percent};
 
@@ -87,9 +88,9 @@ fn desired_state_changed(new: &Value, old: &Value) -> bool {
 }
 
 /// Upstream: `ValidateDeployment`.
-fn validate_create(deployment: &Value, _: &Context) -> Errors {
+fn validate_create(deployment: &Value, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(Deployment::of(deployment), &mut errors);
+    validate_spec(Deployment::of(deployment), &Options::for_create(context.features), &mut errors);
     errors
 }
 
@@ -124,19 +125,19 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
         workload::validate_collision_count(status.collision_count(), old.status().collision_count(), &mut errors);
         return errors;
     }
-    validate_spec(new, &mut errors);
+    validate_spec(new, &Options::for_update(context.features, old.spec().template()), &mut errors);
     workload::validate_selector_unchanged(new.spec().selector(), old.spec().selector(), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateDeploymentSpec`.
-fn validate_spec(deployment: &Deployment, errors: &mut Errors) {
+fn validate_spec(deployment: &Deployment, options: &Options, errors: &mut Errors) {
     let spec = deployment.spec();
     non_negative(spec, DeploymentSpec::REPLICAS, &SPEC_PATH, errors);
     workload::validate_selector(spec.selector(), "deployment", true, errors);
     if !workload::report_invalid_selector(spec.selector(), "invalid label selector", errors) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);
-        workload::validate_template(spec.template(), "ReplicaSet", errors);
+        workload::validate_template(spec.template(), "ReplicaSet", options, errors);
     }
     validate_strategy(spec.strategy(), errors);
     for key in [

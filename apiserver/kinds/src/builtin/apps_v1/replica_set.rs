@@ -7,6 +7,7 @@ use super::workload::{self, SPEC_PATH};
 use crate::field::Errors;
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::pod_template::defaults;
+use crate::pod_template::validate::Options;
 use crate::table;
 use crate::validators::non_negative;
 
@@ -44,9 +45,9 @@ fn prepare_create(replica_set: &mut Value, _: &Context) {
 }
 
 /// Upstream: `ValidateReplicaSet`.
-fn validate_create(set: &Value, _: &Context) -> Errors {
+fn validate_create(set: &Value, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(ReplicaSet::of(set), &mut errors);
+    validate_spec(ReplicaSet::of(set), &Options::for_create(context.features), &mut errors);
     errors
 }
 
@@ -78,19 +79,19 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
         );
         return errors;
     }
-    validate_spec(new, &mut errors);
+    validate_spec(new, &Options::for_update(context.features, ReplicaSet::of(old).spec().template()), &mut errors);
     workload::validate_selector_unchanged(new.spec().selector(), ReplicaSet::of(old).spec().selector(), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateReplicaSetSpec`.
-fn validate_spec(set: &ReplicaSet, errors: &mut Errors) {
+fn validate_spec(set: &ReplicaSet, options: &Options, errors: &mut Errors) {
     let spec = set.spec();
     non_negative(spec, ReplicaSetSpec::REPLICAS, &SPEC_PATH, errors);
     non_negative(spec, ReplicaSetSpec::MIN_READY_SECONDS, &SPEC_PATH, errors);
     workload::validate_selector(spec.selector(), "deployment", true, errors);
     if !workload::report_invalid_selector(spec.selector(), "invalid label selector", errors) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);
-        workload::validate_template(spec.template(), "ReplicaSet", errors);
+        workload::validate_template(spec.template(), "ReplicaSet", options, errors);
     }
 }

@@ -7,22 +7,26 @@ use kuorum_schema::api::apps_v1::{
     StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec, StatefulSetStatus, StatefulSetUpdateStrategy,
 };
 use kuorum_schema::api::core_v1::{PodTemplateSpec, Volume};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::{Name, ToValue};
 use kuorum_schema::{Value, json};
 
 use super::workload::{self, SPEC_PATH};
 use crate::builtin::core_v1::persistent_volume_claim;
+use crate::descriptor::ResourceDescriptor;
 use crate::equality::deep_equal;
 use crate::field::{Errors, FieldError, name_is_dns_label};
 use crate::hooks::{Context, Hooks, TablePrinter};
-use crate::pod_template::{defaults, validate};
+use crate::path::Path;
+use crate::pod_template::defaults;
+use crate::pod_template::validate::{self, Options};
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
-use crate::validators::non_negative;
+use crate::validators::{int_or_percent_value, non_negative, validate_int_or_percent, validate_max_100_percent};
 
 pub const HOOKS: Hooks = Hooks {
+    adapt: Some(adapt),
     default: Some(default),
-    prepare_create: Some(|set, _| drop_disabled(StatefulSet::of_mut(set), None)),
-    prepare_update: Some(|new, old, _| drop_disabled(StatefulSet::of_mut(new), Some(StatefulSet::of(old)))),
     validate_create: Some(validate_create),
     validate_update: Some(validate_update),
     warnings: Some(warnings),
@@ -43,6 +47,37 @@ const TABLE: TablePrinter = TablePrinter::new(
         vec![table::name(set), format!("{ready}/{desired}").into(), table::age(set, now), names, images]
     },
 );
+
+fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if !features.enabled(Gate::MaxUnavailableStatefulSet) {
+        return;
+    }
+    descriptor.hooks.default = Some(|set| {
+        default(set);
+        if !StatefulSet::of(set).spec().is_stored() {
+            default_max_unavailable(StatefulSet::of_mut(set).spec_mut().or_insert());
+        }
+    });
+    // A set that was stored while the gate was off lacks the default, and gaining it is not a change.
+    descriptor.hooks.desired_state_changed = Some(|new, old| {
+        let (new, old) = (StatefulSet::of(new).spec(), StatefulSet::of(old).spec());
+        let defaulted = |spec: &StatefulSetSpec| {
+            let mut spec = spec.to_value();
+            default_max_unavailable(StatefulSetSpec::of_mut(&mut spec));
+            spec
+        };
+        !deep_equal(new, old) && !deep_equal(&defaulted(new), &defaulted(old))
+    });
+}
+
+fn default_max_unavailable(spec: &mut StatefulSetSpec) {
+    if let Some(strategy) = spec.update_strategy_mut().existing()
+        && strategy.r#type() == "RollingUpdate"
+        && let Some(rolling) = strategy.rolling_update_mut().existing()
+    {
+        rolling.max_unavailable_mut().set_default(1);
+    }
+}
 
 /// Upstream: `SetDefaults_StatefulSet`.
 fn default(stateful_set: &mut Value) {
@@ -97,21 +132,18 @@ fn warnings(set: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 /// Upstream: `ValidateStatefulSet`.
-fn validate_create(set: &Value, _: &Context) -> Errors {
+fn validate_create(set: &Value, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(StatefulSet::of(set), true, &mut errors);
+    validate_spec(StatefulSet::of(set), None, context.features, &mut errors);
     errors
 }
 
-/// The spec fields that an update may change.
-const MUTABLE: [Name; 7] = [
-    StatefulSetSpec::REPLICAS,
-    StatefulSetSpec::ORDINALS,
-    StatefulSetSpec::TEMPLATE,
-    StatefulSetSpec::UPDATE_STRATEGY,
-    StatefulSetSpec::REVISION_HISTORY_LIMIT,
-    StatefulSetSpec::PERSISTENT_VOLUME_CLAIM_RETENTION_POLICY,
-    StatefulSetSpec::MIN_READY_SECONDS,
+/// The spec fields that an update may not change, in the order of their errors.
+const IMMUTABLE: [Name; 4] = [
+    StatefulSetSpec::SELECTOR,
+    StatefulSetSpec::VOLUME_CLAIM_TEMPLATES,
+    StatefulSetSpec::SERVICE_NAME,
+    StatefulSetSpec::POD_MANAGEMENT_POLICY,
 ];
 
 /// Upstream: `ValidateStatefulSetUpdate`, `ValidateStatefulSetStatusUpdate`.
@@ -145,26 +177,32 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
         workload::validate_collision_count(status.collision_count(), old.status().collision_count(), &mut errors);
         return errors;
     }
-    validate_spec(new, false, &mut errors);
-    let (after, before) = (new.spec(), old.spec());
-    let rest = |spec: &StatefulSetSpec| {
-        let mut rest = spec.to_value();
-        for key in MUTABLE {
-            rest.set_member(key, Value::Null);
-        }
-        rest
-    };
-    if !deep_equal(&rest(after), &rest(before)) {
-        let detail = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden";
-        errors.push(FieldError::forbidden("spec", detail));
-    }
+    validate_spec(new, Some(old), context.features, &mut errors);
+    validate_immutable_fields(new.spec(), old.spec(), context.features, &mut errors);
     errors
+}
+
+fn validate_immutable_fields(
+    after: &StatefulSetSpec,
+    before: &StatefulSetSpec,
+    features: Features,
+    errors: &mut Errors,
+) {
+    let is_changed =
+        |key: &Name| (after[key].is_set() || before[key].is_set()) && !deep_equal(&after[key], &before[key]);
+    for key in IMMUTABLE.into_iter().filter(is_changed) {
+        if !features.has(Change::STATEFUL_SET_IMMUTABLE_FIELDS) {
+            let detail = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden";
+            return errors.push(FieldError::forbidden("spec", detail));
+        }
+        errors.push(FieldError::invalid(SPEC_PATH.child(key.as_str()), &after[key], "field is immutable"));
+    }
 }
 
 /// `serviceName` and the claim templates are immutable, so they are validated only on create. Upstream:
 /// `ValidateStatefulSetSpec`.
-fn validate_spec(set: &StatefulSet, is_new: bool, errors: &mut Errors) {
-    let spec = set.spec();
+fn validate_spec(set: &StatefulSet, old: Option<&StatefulSet>, features: Features, errors: &mut Errors) {
+    let (spec, is_new) = (set.spec(), old.is_none());
     match spec.pod_management_policy() {
         "" => errors.push(FieldError::required(SPEC_PATH.child("podManagementPolicy"), "")),
         "OrderedReady" | "Parallel" => {}
@@ -173,7 +211,9 @@ fn validate_spec(set: &StatefulSet, is_new: bool, errors: &mut Errors) {
             errors.push(FieldError::invalid(SPEC_PATH.child("podManagementPolicy"), &other.into(), detail));
         }
     }
-    validate_update_strategy(spec.update_strategy(), errors);
+    let may_recreate = features.enabled(Gate::StatefulSetRecreateStrategy)
+        || old.is_some_and(|old| old.spec().update_strategy().r#type() == "Recreate");
+    validate_update_strategy(spec.update_strategy(), may_recreate, errors);
     validate_retention_policy(spec.persistent_volume_claim_retention_policy(), errors);
     let list = SPEC_PATH.child("volumeClaimTemplates");
     for (i, claim) in spec.volume_claim_templates().iter().enumerate().filter(|_| is_new) {
@@ -193,9 +233,11 @@ fn validate_spec(set: &StatefulSet, is_new: bool, errors: &mut Errors) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);
         let (template, path) = (effective_pod_template(spec), SPEC_PATH.child("template"));
         let template = PodTemplateSpec::of(&template);
-        validate::validate_template(template, &path, errors);
+        let options =
+            old.map_or(Options::for_create(features), |old| Options::for_update(features, old.spec().template()));
+        validate::validate_template(template, &options, &path, errors);
         // kube-apiserver validates the template metadata a second time for this kind.
-        validate::validate_template_metadata(template, &path, errors);
+        validate::validate_template_metadata(template, &options, &path, errors);
     }
     workload::validate_long_running(spec.template(), "StatefulSet", errors);
 }
@@ -219,33 +261,41 @@ fn effective_pod_template(set: &StatefulSetSpec) -> Value {
     template
 }
 
-fn validate_update_strategy(strategy: &StatefulSetUpdateStrategy, errors: &mut Errors) {
+fn validate_update_strategy(strategy: &StatefulSetUpdateStrategy, may_recreate: bool, errors: &mut Errors) {
     let path = SPEC_PATH.child("updateStrategy");
     let rolling = strategy.rolling_update();
-    match strategy.r#type() {
-        "" => errors.push(FieldError::required(path, "")),
-        "OnDelete" => {
+    match (strategy.r#type(), may_recreate) {
+        ("", _) => errors.push(FieldError::required(path, "")),
+        ("OnDelete", _) | ("Recreate", true) => {
             if rolling.is_object() {
                 let detail = "only allowed for updateStrategy 'RollingUpdate'";
                 let rendered = crate::internal::render("RollingUpdateStatefulSetStrategy", rolling);
                 errors.push(FieldError::invalid_rendered(path.child("rollingUpdate"), &rendered, detail));
             }
         }
-        "RollingUpdate" => {
-            if rolling.is_object() {
-                non_negative(
-                    rolling,
-                    RollingUpdateStatefulSetStrategy::PARTITION,
-                    &path.child("rollingUpdate"),
-                    errors,
-                );
-            }
-        }
+        ("RollingUpdate", _) => validate_rolling_update(rolling, errors),
         _ => {
             let rendered = crate::internal::render("StatefulSetUpdateStrategy", strategy);
-            errors.push(FieldError::invalid_rendered(path, &rendered, "must be 'RollingUpdate' or 'OnDelete'"));
+            let detail = if may_recreate {
+                "must be 'RollingUpdate', 'OnDelete', or 'Recreate'"
+            } else {
+                "must be 'RollingUpdate' or 'OnDelete'"
+            };
+            errors.push(FieldError::invalid_rendered(path, &rendered, detail));
         }
     }
+}
+
+/// Upstream: `validateRollingUpdateStatefulSet`.
+fn validate_rolling_update(rolling: &RollingUpdateStatefulSetStrategy, errors: &mut Errors) {
+    let path = Path::new("spec.updateStrategy.rollingUpdate");
+    non_negative(rolling, RollingUpdateStatefulSetStrategy::PARTITION, &path, errors);
+    let (unavailable, path) = (rolling.max_unavailable(), path.child("maxUnavailable"));
+    validate_int_or_percent(unavailable, path, errors);
+    if !unavailable.is_null() && int_or_percent_value(unavailable) == 0 {
+        errors.push(FieldError::invalid(path, unavailable, "cannot be 0"));
+    }
+    validate_max_100_percent(unavailable, path, errors);
 }
 
 /// Upstream: `ValidatePersistentVolumeClaimRetentionPolicy`.
@@ -258,15 +308,6 @@ fn validate_retention_policy(policy: &StatefulSetPersistentVolumeClaimRetentionP
         ] {
             crate::validators::one_of(policy, key, &["Retain", "Delete"], &path, errors);
         }
-    }
-}
-
-/// Drops `maxUnavailable`, whose feature gate is off. Upstream: `dropStatefulSetDisabledFields`.
-fn drop_disabled(set: &mut StatefulSet, old: Option<&StatefulSet>) {
-    let is_used = |set: &StatefulSet| !set.spec().update_strategy().rolling_update().max_unavailable().is_null();
-    if is_used(set) && !old.is_some_and(is_used) {
-        let strategy = set.spec_mut().or_insert().update_strategy_mut().or_insert();
-        strategy.rolling_update_mut().or_insert().max_unavailable_mut().remove();
     }
 }
 

@@ -9,7 +9,7 @@ use kuorum_schema::value::Name;
 use crate::field::{Errors, FieldError};
 use crate::label_selector;
 use crate::path::Path;
-use crate::pod_template::validate;
+use crate::pod_template::validate::{self, Options};
 use crate::validators::{non_negative, render_labels};
 
 pub const SPEC_PATH: Path = Path::new("spec");
@@ -58,8 +58,8 @@ pub fn validate_template_labels(selector: &LabelSelector, template: &PodTemplate
 }
 
 /// Validates the pod template of a long-running workload. Upstream: `ValidatePodTemplateSpecForReplicaSet`.
-pub fn validate_template(template: &PodTemplateSpec, kind: &str, errors: &mut Errors) {
-    validate::validate_template(template, &SPEC_PATH.child("template"), errors);
+pub fn validate_template(template: &PodTemplateSpec, kind: &str, options: &Options, errors: &mut Errors) {
+    validate::validate_template(template, options, &SPEC_PATH.child("template"), errors);
     validate_long_running(template, kind, errors);
 }
 

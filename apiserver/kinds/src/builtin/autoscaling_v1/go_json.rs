@@ -10,6 +10,7 @@ use kuorum_schema::{Map, Value};
 pub enum GoType {
     Text,
     Int32,
+    Int64,
     Quantity,
     Time,
     List(&'static GoType),
@@ -150,6 +151,7 @@ pub const CONDITIONS: GoType = GoType::List(&GoType::Struct(&[
     always("lastTransitionTime", GoType::Time),
     optional("reason", GoType::Text),
     optional("message", GoType::Text),
+    optional("observedGeneration", GoType::Int64),
 ]));
 
 const SCALING_RULES: GoType = GoType::Struct(&[
@@ -181,6 +183,7 @@ fn decode_value(value: &Value, go_type: &GoType) -> Option<Option<Value>> {
         (_, Value::Null) => return Some(None),
         (GoType::Text, Value::String(_)) => value.clone(),
         (GoType::Int32, Value::Number(number)) => i32::try_from(number.as_i64()?).ok()?.into(),
+        (GoType::Int64, Value::Number(number)) => number.as_i64()?.into(),
         (GoType::Quantity, Value::String(text)) => Quantity::print(text.trim()).ok()?.into(),
         (GoType::Quantity, Value::Number(number)) => Quantity::print(&number.to_string()).ok()?.into(),
         (GoType::Time, Value::String(text)) => Timestamp::parse(text).ok()?.to_rfc3339().into(),
@@ -216,7 +219,7 @@ fn decode_fields(fields: &[Field], members: &Map) -> Option<Map> {
 fn zero(go_type: &GoType) -> Value {
     match go_type {
         GoType::Text => "".into(),
-        GoType::Int32 => 0.into(),
+        GoType::Int32 | GoType::Int64 => 0.into(),
         GoType::Quantity => "0".into(),
         GoType::Struct(fields) => Value::Object(decode_fields(fields, &Map::new()).unwrap_or_default()),
         GoType::Time | GoType::List(_) | GoType::Labels => Value::Null,

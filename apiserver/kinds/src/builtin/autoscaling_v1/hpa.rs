@@ -7,23 +7,30 @@ use kuorum_schema::api::autoscaling_v1::{
 use kuorum_schema::api::autoscaling_v2::{
     HorizontalPodAutoscaler as Hpa, HorizontalPodAutoscalerBehavior as Behavior, MetricSpec, MetricStatus,
 };
+use kuorum_schema::features::Features;
 use kuorum_schema::value::name;
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Value, catalog, gated, json};
 
 use super::annotations;
 use super::go_json::{self, GoType};
 use crate::builtin::autoscaling_v2::{hpa as v2, validate};
+use crate::equality::deep_equal;
 use crate::hooks::{Context, Hooks};
 
 pub const HOOKS: Hooks = Hooks {
+    adapt: Some(v2::adapt),
     default: Some(default),
+    prepare_create: Some(prepare_create),
     prepare_update: Some(prepare_update),
+    desired_state_changed: Some(|new, old| !deep_equal(&as_stored(new)[Hpa::SPEC], &as_stored(old)[Hpa::SPEC])),
     from_storage: Some(from_v2),
     to_storage: Some(to_v2),
-    validate_create: Some(|hpa, _| validate::validate_autoscaler(Hpa::of(&as_stored(hpa)), None)),
+    validate_create: Some(|hpa, context| {
+        validate::validate_autoscaler(Hpa::of(&as_stored(hpa)), None, context.features)
+    }),
     validate_update: Some(|new, old, context| match context.subresource {
         "status" => validate::validate_status(Hpa::of(&as_stored(new))),
-        _ => validate::validate_autoscaler(Hpa::of(&as_stored(new)), Some(Hpa::of(&as_stored(old)))),
+        _ => validate::validate_autoscaler(Hpa::of(&as_stored(new)), Some(Hpa::of(&as_stored(old))), context.features),
     }),
     table: Some(v2::TABLE),
     ..Hooks::NONE
@@ -44,12 +51,29 @@ fn default(hpa: &mut Value) {
     from_v2(hpa);
 }
 
+/// Clears the part of the status that annotations hold.
+fn prepare_create(hpa: &mut Value, context: &Context) {
+    convert_to_v2(hpa);
+    hpa.set_member(Hpa::STATUS, Value::Null);
+    drop_disabled(hpa, &Value::Null, context.features);
+    from_v2(hpa);
+}
+
+/// Drops the disabled fields of an autoscaler in v2. The schema of v1 does not show those that annotations carry.
+fn drop_disabled(hpa: &mut Value, old: &Value, features: Features) {
+    if let Some(schema) = catalog().kind("autoscaling", "v2", "HorizontalPodAutoscaler") {
+        gated::drop_disabled(hpa, &schema, old, features);
+    }
+}
+
 /// Restores the part that the request may not change, which is partly held in annotations that the client may have
 /// omitted.
 fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
     let kept = if context.subresource == "status" { Hpa::SPEC } else { Hpa::STATUS };
     convert_to_v2(new);
-    new.set_member(kept, as_stored(old)[kept].clone());
+    let old = as_stored(old);
+    new.set_member(kept, old[kept].clone());
+    drop_disabled(new, &old, context.features);
     from_v2(new);
 }
 
@@ -140,6 +164,10 @@ pub fn convert_to_v2(hpa: &mut Value) {
         if let Some(behavior) = behavior.filter(|behavior| behavior != &json!({})) {
             spec.behavior_mut().set(behavior);
         }
+    }
+    // A status without counters may consist of its annotations alone.
+    if [annotations::CURRENT_METRICS, annotations::CONDITIONS].iter().any(|key| annotation_values.get(*key).is_some()) {
+        hpa.status_mut().or_insert();
     }
     if let Some(status) = hpa.status_mut().existing() {
         let percent =
@@ -240,7 +268,7 @@ mod tests {
             (r#"{"ScaleUp":null,"ScaleDown":null}"#, None),
             ("no JSON", None),
         ] {
-            let errors = validate::validate_autoscaler(Hpa::of(&as_stored(&hpa(behavior))), None);
+            let errors = validate::validate_autoscaler(Hpa::of(&as_stored(&hpa(behavior))), None, Features::default());
             assert_eq!(errors.first().map(|error| &*error.field), field, "{behavior}");
         }
         let mut empty = hpa("{}");

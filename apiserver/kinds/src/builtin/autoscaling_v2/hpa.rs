@@ -3,22 +3,29 @@
 use kuorum_schema::api::autoscaling_v2::{
     HPAScalingRules, HorizontalPodAutoscaler as Hpa, MetricSpec, MetricStatus, MetricTarget,
 };
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::{Value, json};
 
 use super::validate;
+use crate::descriptor::ResourceDescriptor;
 use crate::hooks::{Column, Hooks, TablePrinter};
 use crate::table::{self, AGE, NAME};
 
 pub const HOOKS: Hooks = Hooks {
+    adapt: Some(adapt),
     default: Some(default),
-    validate_create: Some(|hpa, _| validate::validate_autoscaler(Hpa::of(hpa), None)),
+    validate_create: Some(|hpa, context| validate::validate_autoscaler(Hpa::of(hpa), None, context.features)),
     validate_update: Some(|new, old, context| match context.subresource {
         "status" => validate::validate_status(Hpa::of(new)),
-        _ => validate::validate_autoscaler(Hpa::of(new), Some(Hpa::of(old))),
+        _ => validate::validate_autoscaler(Hpa::of(new), Some(Hpa::of(old)), context.features),
     }),
     table: Some(TABLE),
     ..Hooks::NONE
 };
+
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    descriptor.generation = features.enabled(Gate::HPAGeneration);
+}
 
 /// Default target CPU utilization, in percent, for an autoscaler without metrics.
 pub const CPU_PERCENT: i64 = 80;

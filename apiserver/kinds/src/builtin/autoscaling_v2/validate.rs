@@ -3,9 +3,11 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::autoscaling_v2::{
     ContainerResourceMetricSource, CrossVersionObjectReference, HPAScalingPolicy, HPAScalingRules,
-    HorizontalPodAutoscaler as Hpa, HorizontalPodAutoscalerBehavior, HorizontalPodAutoscalerSpec,
-    HorizontalPodAutoscalerStatus, MetricIdentifier, MetricSpec, MetricTarget, ObjectMetricSource,
+    HorizontalPodAutoscaler as Hpa, HorizontalPodAutoscalerBehavior, HorizontalPodAutoscalerCondition,
+    HorizontalPodAutoscalerSpec, HorizontalPodAutoscalerStatus, MetricIdentifier, MetricSpec, MetricTarget,
+    ObjectMetricSource,
 };
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names::{validate_dns1123_label, validate_path_segment_name};
 use kuorum_schema::value::Name;
 
@@ -29,19 +31,25 @@ const METRIC_SOURCES: [(&str, Name); 5] = [
 ];
 
 /// Validates a new autoscaler, or an update of `old`. Upstream: `validateHorizontalPodAutoscalerSpec`.
-pub fn validate_autoscaler(hpa: &Hpa, old: Option<&Hpa>) -> Errors {
+pub fn validate_autoscaler(hpa: &Hpa, old: Option<&Hpa>, features: Features) -> Errors {
     let mut errors = Errors::new();
     let spec = hpa.spec();
     let path = Path::new("spec");
     let (min_replicas, max_replicas) = (spec.min_replicas(), spec.max_replicas());
+    let may_be_zero =
+        features.enabled(Gate::HPAScaleToZero) || old.is_some_and(|old| old.spec().min_replicas() == Some(0));
+    let lowest = i64::from(!may_be_zero);
     if let Some(n) = min_replicas
-        && n < 1
+        && n < lowest
     {
-        let detail = "must be greater than or equal to 1";
-        errors.push(FieldError::invalid(path.child("minReplicas"), &n.into(), detail));
+        let detail = format!("must be greater than or equal to {lowest}");
+        errors.push(FieldError::invalid(path.child("minReplicas"), &n.into(), &detail));
     }
-    if max_replicas < 1 {
+    if max_replicas == 0 {
         errors.push(FieldError::required(path.child("maxReplicas"), "must be set and greater than 0"));
+    } else if max_replicas < 0 {
+        let detail = "must be greater than or equal to 1";
+        errors.push(FieldError::invalid(path.child("maxReplicas"), &max_replicas.into(), detail));
     }
     if min_replicas.is_some_and(|n| max_replicas < n) {
         let detail = "must be greater than or equal to `minReplicas`";
@@ -68,6 +76,15 @@ pub fn validate_autoscaler(hpa: &Hpa, old: Option<&Hpa>) -> Errors {
 pub fn validate_status(hpa: &Hpa) -> Errors {
     let mut errors = Errors::new();
     let path = Path::new("status");
+    let conditions = path.child("conditions");
+    for (i, condition) in hpa.status().conditions().iter().enumerate() {
+        non_negative(
+            condition,
+            HorizontalPodAutoscalerCondition::OBSERVED_GENERATION,
+            &conditions.index(i),
+            &mut errors,
+        );
+    }
     for key in [HorizontalPodAutoscalerStatus::CURRENT_REPLICAS, HorizontalPodAutoscalerStatus::DESIRED_REPLICAS] {
         non_negative(hpa.status(), key, &path, &mut errors);
     }

@@ -2,23 +2,25 @@
 
 use kuorum_schema::Value;
 use kuorum_schema::api::batch_v1::{CronJob, CronJobSpec, JobTemplateSpec};
+use kuorum_schema::features::Features;
 use kuorum_schema::value::name;
 
 use super::{job, schedule, validate};
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
 use crate::path::Path;
+use crate::pod_template::validate::Options;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
 use crate::validators::{non_negative, required_one_of};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
-    validate_create: Some(|cron, _| validate_cron(CronJob::of(cron), None)),
+    validate_create: Some(|cron, context| validate_cron(CronJob::of(cron), None, context.features)),
     // Upstream does not validate status updates.
     status_passes: &[],
     validate_update: Some(|new, old, context| match context.subresource {
         "status" => Errors::new(),
-        _ => validate_cron(CronJob::of(new), Some(CronJob::of(old))),
+        _ => validate_cron(CronJob::of(new), Some(CronJob::of(old)), context.features),
     }),
     table: Some(TABLE),
     pod_template: Some(&[name::SPEC, name::JOB_TEMPLATE, name::SPEC, name::TEMPLATE]),
@@ -80,7 +82,7 @@ fn default(cron: &mut Value) {
 const NAME_BYTES_MAX: usize = 52;
 
 /// Upstream: `ValidateCronJobCreate`, `ValidateCronJobUpdate`.
-fn validate_cron(cron: &CronJob, old: Option<&CronJob>) -> Errors {
+fn validate_cron(cron: &CronJob, old: Option<&CronJob>, features: Features) -> Errors {
     let mut errors = Errors::new();
     let spec = cron.spec();
     let path = Path::new("spec");
@@ -90,7 +92,9 @@ fn validate_cron(cron: &CronJob, old: Option<&CronJob>) -> Errors {
         validate_time_zone(spec, &path, &mut errors);
     }
     required_one_of(spec, CronJobSpec::CONCURRENCY_POLICY, &["Allow", "Forbid", "Replace"], &path, &mut errors);
-    validate_job_template(spec.job_template(), &path.child("jobTemplate"), &mut errors);
+    let old_template = old.map(|old| old.spec().job_template().spec().template());
+    let options = old_template.map_or(Options::for_create(features), |old| Options::for_update(features, old));
+    validate_job_template(spec.job_template(), &options, &path.child("jobTemplate"), &mut errors);
     non_negative(spec, CronJobSpec::SUCCESSFUL_JOBS_HISTORY_LIMIT, &path, &mut errors);
     non_negative(spec, CronJobSpec::FAILED_JOBS_HISTORY_LIMIT, &path, &mut errors);
     let name = cron.metadata().name();
@@ -141,10 +145,10 @@ fn warnings(cron: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 /// Upstream: `ValidateJobTemplateSpec`.
-fn validate_job_template(template: &JobTemplateSpec, path: &Path, errors: &mut Errors) {
+fn validate_job_template(template: &JobTemplateSpec, options: &Options, path: &Path, errors: &mut Errors) {
     let spec = template.spec();
     let path = path.child("spec");
-    validate::validate_job_spec(spec, &path, errors);
+    validate::validate_job_spec(spec, options, &path, errors);
     if spec.selector().is_object() {
         let rendered = crate::label_selector::render(spec.selector());
         errors.push(FieldError::invalid_rendered(

@@ -12,6 +12,7 @@ use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::defaults;
+use crate::pod_template::validate::Options;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME, unix_seconds};
 
 /// The labels that tie pods to their Job: the legacy name, which clients still select on, and the prefixed one.
@@ -154,22 +155,22 @@ fn prepare_create(job: &mut Value, context: &Context) {
     }
 }
 
-fn validate_create(job: &Value, _: &Context) -> Errors {
-    validate_job(Job::of(job), true)
+fn validate_create(job: &Value, context: &Context) -> Errors {
+    validate_job(Job::of(job), true, &Options::for_create(context.features))
 }
 
 /// `prefixed` requires the `batch.kubernetes.io/` labels on the template. Upstream: `ValidateJob`.
-fn validate_job(job: &Job, prefixed: bool) -> Errors {
+fn validate_job(job: &Job, prefixed: bool, options: &Options) -> Errors {
     let mut errors = Errors::new();
     validate::validate_generated_selector(job, prefixed, &mut errors);
-    validate_spec_and_selector(job, &mut errors);
+    validate_spec_and_selector(job, options, &mut errors);
     validate::validate_name_with_index(job, &mut errors);
     errors
 }
 
 /// Upstream: `ValidateJobSpec`.
-fn validate_spec_and_selector(job: &Job, errors: &mut Errors) {
-    validate::validate_job_spec(job.spec(), &Path::new("spec"), errors);
+fn validate_spec_and_selector(job: &Job, options: &Options, errors: &mut Errors) {
+    validate::validate_job_spec(job.spec(), options, &Path::new("spec"), errors);
     validate::validate_selector(job, errors);
 }
 
@@ -181,9 +182,10 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
     // Upstream runs both `ValidateJob` and `ValidateJobUpdate`, so some errors are reported twice.
     let labels = old.spec().template().metadata().labels();
     let prefixed = [NAME_LABELS[1], UID_LABELS[1]].iter().all(|label| labels.contains_key(label));
-    let mut errors = validate_job(new, prefixed);
-    validate_spec_and_selector(new, &mut errors);
-    job_update::validate(new, old, &mut errors);
+    let options = Options::for_update(context.features, old.spec().template());
+    let mut errors = validate_job(new, prefixed, &options);
+    validate_spec_and_selector(new, &options, &mut errors);
+    job_update::validate(new, old, context.features, &mut errors);
     validate::validate_name_with_index(new, &mut errors);
     errors
 }

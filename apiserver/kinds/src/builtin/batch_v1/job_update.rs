@@ -1,9 +1,9 @@
 //! Validation of Job spec updates. A Job's size may change, and so may its pods' scheduling directives and resources
 //! while it is suspended.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::batch_v1::{Job, JobSpec};
 use kuorum_schema::api::core_v1::{PodSpec, PodTemplateSpec};
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::{Name, ToValue};
 
 use super::job_status::is_condition_true;
@@ -13,7 +13,7 @@ use crate::pod_template::{container_list, container_list_mut};
 use crate::validators::validate_immutable;
 
 /// Rejects changes to immutable fields. Upstream: `ValidateJobSpecUpdate`.
-pub fn validate(new: &Job, old: &Job, errors: &mut Errors) {
+pub fn validate(new: &Job, old: &Job, features: Features, errors: &mut Errors) {
     let (spec, before) = (new.spec(), old.spec());
     let completions = spec.completions();
     if spec.completion_mode() != Some("Indexed") {
@@ -28,7 +28,7 @@ pub fn validate(new: &Job, old: &Job, errors: &mut Errors) {
         errors.push(FieldError::invalid("spec.completions", &completions.into(), detail));
     }
     validate_field_unchanged(spec, before, JobSpec::SELECTOR, errors);
-    validate_template_update(spec.template(), old, errors);
+    validate_template_update(spec.template(), old, features, errors);
     for key in [
         JobSpec::COMPLETION_MODE,
         JobSpec::POD_FAILURE_POLICY,
@@ -55,28 +55,39 @@ fn validate_field_unchanged(spec: &JobSpec, before: &JobSpec, key: Name, errors:
 }
 
 /// Upstream: `validatePodTemplateUpdate`.
-fn validate_template_update(template: &PodTemplateSpec, old: &Job, errors: &mut Errors) {
+fn validate_template_update(template: &PodTemplateSpec, old: &Job, features: Features, errors: &mut Errors) {
     let before = old.spec().template();
-    let started = old.status().start_time().is_some() && !is_condition_true(old, "Suspended");
-    let adjustable = old.spec().suspend() == Some(true) && !started && old.status().active() == 0;
-    if !adjustable {
-        if !deep_equal(template, before) {
-            let rendered = crate::internal::render("PodTemplateSpec", template);
-            errors.push(FieldError::invalid_rendered("spec.template", &rendered, "field is immutable"));
-        }
-        return;
+    let (suspended, never_started) = (old.spec().suspend() == Some(true), old.status().start_time().is_none());
+    let idle = suspended && (never_started || is_condition_true(old, "Suspended")) && old.status().active() == 0;
+    let may_resize = idle && features.enabled(Gate::MutablePodResourcesForSuspendedJobs);
+    let may_reschedule = if features.enabled(Gate::MutableSchedulingDirectivesForSuspendedJobs) {
+        idle
+    } else {
+        suspended && never_started
+    };
+    let [mut rest, mut old_rest] = [template.to_value(), before.to_value()];
+    let (rest, old_rest) = (PodTemplateSpec::of_mut(&mut rest), PodTemplateSpec::of_mut(&mut old_rest));
+    if may_reschedule {
+        clear_scheduling_directives(rest);
+        clear_scheduling_directives(old_rest);
     }
-    let (spec, before) = (template.spec(), before.spec());
-    if !deep_equal(&immutable_part(spec, before), &immutable_part(before, before)) {
-        let rendered = crate::internal::render("PodSpec", spec);
-        errors.push(FieldError::invalid_rendered("spec.template.spec", &rendered, "field is immutable"));
+    if may_resize {
+        restore_resources(rest.spec_mut().or_insert(), before.spec());
+        if !deep_equal(rest.spec(), old_rest.spec()) {
+            let rendered = crate::internal::render("PodSpec", template.spec());
+            errors.push(FieldError::invalid_rendered("spec.template.spec", &rendered, "field is immutable"));
+        }
+    } else if !deep_equal(rest, old_rest) {
+        let rendered = crate::internal::render("PodTemplateSpec", template);
+        errors.push(FieldError::invalid_rendered("spec.template", &rendered, "field is immutable"));
     }
 }
 
-/// Returns the pod spec without the fields that a suspended Job may change.
-fn immutable_part(spec: &PodSpec, before: &PodSpec) -> Value {
-    let mut rest = spec.to_value();
-    let spec = PodSpec::of_mut(&mut rest);
+fn clear_scheduling_directives(template: &mut PodTemplateSpec) {
+    let meta = template.metadata_mut().or_insert();
+    meta.labels_mut().remove();
+    meta.annotations_mut().remove();
+    let spec = template.spec_mut().or_insert();
     spec.node_selector_mut().remove();
     spec.tolerations_mut().remove();
     spec.scheduling_gates_mut().remove();
@@ -87,23 +98,20 @@ fn immutable_part(spec: &PodSpec, before: &PodSpec) -> Value {
             spec.affinity_mut().remove();
         }
     }
+}
+
+/// Gives the containers their resources from `before`, so that the remainder can be compared.
+fn restore_resources(spec: &mut PodSpec, before: &PodSpec) {
     for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
-        let before = container_list(before, list);
-        if container_list(spec, list).len() != before.len() {
-            continue;
-        }
-        for (container, before) in container_list_mut(spec, list).zip(before) {
-            if container.name() == before.name() {
-                container.resources_mut().copy_from(before);
-            }
+        for (container, before) in container_list_mut(spec, list).zip(container_list(before, list)) {
+            container.resources_mut().copy_from(before);
         }
     }
-    rest
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Errors, Job, validate};
+    use super::{Errors, Features, Gate, Job, validate};
     use kuorum_schema::{Value, json};
 
     #[test]
@@ -123,7 +131,12 @@ mod tests {
             (false, &empty_affinity, Some("spec.template")),
         ] {
             let mut errors = Errors::new();
-            validate(Job::of(&job(suspended, changed.clone())), Job::of(&job(suspended, plain.clone())), &mut errors);
+            validate(
+                Job::of(&job(suspended, changed.clone())),
+                Job::of(&job(suspended, plain.clone())),
+                Features::default(),
+                &mut errors,
+            );
             let fields: Vec<&str> = errors.iter().map(|error| error.field.as_str()).collect();
             assert_eq!(fields, Vec::from_iter(field), "{suspended} {changed}");
         }
@@ -134,8 +147,31 @@ mod tests {
         let job = |completions: i64, parallelism: i64| json!({"spec": {"completionMode": "Indexed", "completions": completions, "parallelism": parallelism}});
         for (new, error_count) in [(job(3, 3), 0), (job(3, 1), 1), (job(1, 3), 0)] {
             let mut errors = Errors::new();
-            validate(Job::of(&new), Job::of(&job(1, 1)), &mut errors);
+            validate(Job::of(&new), Job::of(&job(1, 1)), Features::default(), &mut errors);
             assert_eq!(errors.len(), error_count, "{new}");
+        }
+    }
+
+    #[test]
+    fn gates_decide_what_a_suspended_job_may_change() {
+        let (resources, scheduling) =
+            (Gate::MutablePodResourcesForSuspendedJobs, Gate::MutableSchedulingDirectivesForSuspendedJobs);
+        let with_selector = json!({"containers": [{"name": "c"}], "nodeSelector": {"a": "b"}});
+        let larger = json!({"containers": [{"name": "c", "resources": {"limits": {"cpu": "1"}}}]});
+        let started =
+            json!({"startTime": "2026-01-01T00:00:00Z", "conditions": [{"type": "Suspended", "status": "True"}]});
+        for (off, status, changed, field) in [
+            (resources, &started, &with_selector, None),
+            (resources, &started, &larger, Some("spec.template")),
+            (scheduling, &started, &larger, None),
+            (scheduling, &started, &with_selector, Some("spec.template.spec")),
+            (scheduling, &json!({}), &with_selector, None),
+        ] {
+            let job = |spec: &Value| json!({"spec": {"suspend": true, "template": {"spec": spec}}, "status": status});
+            let old = job(&json!({"containers": [{"name": "c"}]}));
+            let mut errors = Errors::new();
+            validate(Job::of(&job(changed)), Job::of(&old), Features::default().with(off, false), &mut errors);
+            assert_eq!(errors.first().map(|error| error.field.as_str()), field, "{off} {status} {changed}");
         }
     }
 }

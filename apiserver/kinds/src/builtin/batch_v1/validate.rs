@@ -9,7 +9,7 @@ use super::policies;
 use crate::field::{Errors, FieldError};
 use crate::label_selector;
 use crate::path::Path;
-use crate::pod_template::validate;
+use crate::pod_template::validate::{self, Options};
 use crate::validators::{non_negative, optional_one_of, render_labels, validate_domain_prefixed_path};
 
 /// Upper bound for an indexed Job's `parallelism` and `maxFailedIndexes`, because the status lists the indexes.
@@ -20,7 +20,7 @@ const HIGH_COMPLETIONS_LIMIT: i64 = 10_000;
 const MANAGED_BY_BYTES_MAX: usize = 63;
 
 /// Validates a Job spec except for its selector. Upstream: `validateJobSpec`.
-pub fn validate_job_spec(spec: &JobSpec, path: &Path, errors: &mut Errors) {
+pub fn validate_job_spec(spec: &JobSpec, options: &Options, path: &Path, errors: &mut Errors) {
     for key in [
         JobSpec::PARALLELISM,
         JobSpec::COMPLETIONS,
@@ -65,7 +65,7 @@ pub fn validate_job_spec(spec: &JobSpec, path: &Path, errors: &mut Errors) {
         if spec.pod_failure_policy().is_object() { &["Failed"] } else { &["Failed", "TerminatingOrFailed"] };
     optional_one_of(spec, JobSpec::POD_REPLACEMENT_POLICY, replacements, path, errors);
     let template_path = path.child("template");
-    validate::validate_template(spec.template(), &template_path, errors);
+    validate::validate_template(spec.template(), options, &template_path, errors);
     validate_restart_policy(spec, &template_path, errors);
 }
 

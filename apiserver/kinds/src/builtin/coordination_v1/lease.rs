@@ -1,14 +1,11 @@
-//! Validation, strategy hooks and table printer for Lease.
+//! Validation and table printer for Lease.
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
 use crate::table::{self, AGE, NAME};
-use kuorum_schema::Value;
-use kuorum_schema::api::coordination_v1::{Lease, LeaseSpec};
+use kuorum_schema::api::coordination_v1::Lease;
 
 pub const HOOKS: Hooks = Hooks {
-    prepare_create: Some(|lease, _| drop_disabled(Lease::of_mut(lease), Lease::of(&Value::Null))),
-    prepare_update: Some(|new, old, _| drop_disabled(Lease::of_mut(new), Lease::of(old))),
     validate_create: Some(|lease, _| validate(Lease::of(lease))),
     validate_update: Some(|new, _, _| validate(Lease::of(new))),
     table: Some(TABLE),
@@ -25,15 +22,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         ]
     },
 );
-
-/// Drops the fields of coordinated leader election, whose feature gate is off.
-fn drop_disabled(lease: &mut Lease, old: &Lease) {
-    for key in [LeaseSpec::STRATEGY, LeaseSpec::PREFERRED_HOLDER] {
-        if !lease.spec()[key].is_null() && old.spec()[key].is_null() {
-            lease.spec_mut().or_insert().set_member(key, Value::Null);
-        }
-    }
-}
 
 /// Upstream: `ValidateLeaseSpec`.
 fn validate(lease: &Lease) -> Errors {

@@ -3,6 +3,7 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints};
+use kuorum_schema::features::Features;
 
 use super::service::validate::validate_endpoint_ip;
 use crate::field::{Errors, FieldError};
@@ -10,13 +11,13 @@ use crate::hooks::{Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
-use crate::validators::{invalid_each, required_one_of, validate_port};
+use crate::validators::{invalid_each, required_one_of, validate_legacy_ip, validate_port};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
     warnings: Some(warnings),
-    validate_create: Some(|endpoints, _| validate(Endpoints::of(endpoints))),
-    validate_update: Some(|new, _, _| validate(Endpoints::of(new))),
+    validate_create: Some(|endpoints, context| validate(Endpoints::of(endpoints), context.features)),
+    validate_update: Some(|new, _, context| validate(Endpoints::of(new), context.features)),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
     ..Hooks::NONE
@@ -91,7 +92,7 @@ fn warnings(endpoints: &Value, _: Option<&Value>) -> Vec<String> {
 }
 
 /// Upstream: `validateEndpointSubsets`.
-fn validate(endpoints: &Endpoints) -> Errors {
+fn validate(endpoints: &Endpoints, features: Features) -> Errors {
     let mut errors = Errors::new();
     let list = Path::new("subsets");
     for (i, subset) in endpoints.subsets().iter().enumerate() {
@@ -102,7 +103,7 @@ fn validate(endpoints: &Endpoints) -> Errors {
         for (key, addresses) in address_lists(subset) {
             let list = path.child(key);
             for (j, entry) in addresses.iter().enumerate() {
-                validate_address(entry, &list.index(j), &mut errors);
+                validate_address(entry, &list.index(j), features, &mut errors);
             }
         }
         let list = path.child("ports");
@@ -115,9 +116,9 @@ fn validate(endpoints: &Endpoints) -> Errors {
 }
 
 /// Upstream: `validateEndpointAddress`.
-fn validate_address(entry: &EndpointAddress, path: &Path, errors: &mut Errors) {
+fn validate_address(entry: &EndpointAddress, path: &Path, features: Features, errors: &mut Errors) {
     let ip = entry.ip();
-    invalid_each(path.child("ip"), ip, kuorum_schema::names::validate_ip_strict(ip), errors);
+    validate_legacy_ip(path.child("ip"), ip, features, errors);
     let host = entry.hostname();
     if !host.is_empty() {
         invalid_each(path.child("hostname"), host, kuorum_schema::names::validate_dns1123_label(host), errors);

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Node, NodeSwapStatus, Taint};
+use kuorum_schema::features::Features;
 use kuorum_schema::names;
 
 use super::node_annotations;
@@ -16,14 +17,14 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::resources;
 use crate::table::{self, AGE, NAME};
-use crate::validators::{invalid_each, non_negative, required_one_of};
+use crate::validators::{non_negative, required_one_of, validate_legacy_cidr};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
     prepare_update: Some(prepare_update),
     keeps_status: true,
     prepare_create: Some(|node, _| drop_config_source(Node::of_mut(node), None)),
-    validate_create: Some(|node, _| validate(Node::of(node))),
+    validate_create: Some(|node, context| validate(Node::of(node), context.features)),
     validate_update: Some(validate_update),
     warnings: Some(warnings),
     table: Some(TABLE),
@@ -175,7 +176,7 @@ fn warnings(node: &Value, _: Option<&Value>) -> Vec<String> {
 }
 
 /// Upstream: `ValidateNode`.
-fn validate(node: &Node) -> Errors {
+fn validate(node: &Node, features: Features) -> Errors {
     let mut errors = Errors::new();
     node_annotations::validate(node, validate_taints, &mut errors);
     validate_spec_taints(node, &mut errors);
@@ -187,7 +188,7 @@ fn validate(node: &Node) -> Errors {
         &mut errors,
     );
     validate_declared_features(node, &mut errors);
-    validate_pod_cidrs(node, &mut errors);
+    validate_pod_cidrs(node, features, &mut errors);
     errors
 }
 
@@ -289,11 +290,11 @@ fn validate_taints(taints: Items<&Taint>, list: &Path, errors: &mut Errors) {
     }
 }
 
-fn validate_pod_cidrs(node: &Node, errors: &mut Errors) {
+fn validate_pod_cidrs(node: &Node, features: Features, errors: &mut Errors) {
     let list = Path::new("spec.podCIDRs");
     let cidrs = node.spec().pod_cidrs();
     for (i, text) in cidrs.iter().enumerate() {
-        invalid_each(list.index(i), text, names::validate_cidr_strict(text), errors);
+        validate_legacy_cidr(list.index(i), text, features, errors);
     }
     if cidrs.len() < 2 {
         return;
@@ -360,7 +361,7 @@ mod tests {
             (json!(["10.0.0.0/24", "x"]), vec!["spec.podCIDRs[1]", "spec.podCIDRs", "spec.podCIDRs"]),
         ] {
             let mut errors = Errors::new();
-            validate_pod_cidrs(Node::of(&json!({"spec": {"podCIDRs": cidrs}})), &mut errors);
+            validate_pod_cidrs(Node::of(&json!({"spec": {"podCIDRs": cidrs}})), Features::default(), &mut errors);
             assert_eq!(errors.iter().map(|error| error.field.as_str()).collect::<Vec<_>>(), fields, "{cidrs}");
         }
     }

@@ -9,15 +9,17 @@ mod validate;
 
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Pod, PodIP, PodStatus};
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::{Value, json};
 
-use crate::descriptor::SelectableField;
+use crate::descriptor::{ResourceDescriptor, SelectableField};
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::{defaults, resources, warnings};
 
 pub const HOOKS: Hooks = Hooks {
+    adapt: Some(adapt),
     default: Some(default),
     prepare_create: Some(prepare::create),
     prepare_update: Some(prepare::update),
@@ -75,8 +77,22 @@ fn node_name(pod: &Value) -> String {
     Pod::of(pod).spec().node_name().to_owned()
 }
 
+fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    // With the fix, `prepare::create` defaults the pod-level resources.
+    if !features.enabled(Gate::PodLevelResources) || features.enabled(Gate::PodLevelResourcesFixDefaulting) {
+        descriptor.hooks.default = Some(default_except_pod_level);
+    }
+}
+
 /// Upstream: `SetDefaults_Pod`.
 fn default(pod: &mut Value) {
+    default_except_pod_level(pod);
+    if !Pod::of(pod).spec().is_stored() {
+        resources::default_pod_level(Pod::of_mut(pod).spec_mut().or_insert());
+    }
+}
+
+fn default_except_pod_level(pod: &mut Value) {
     let pod = Pod::of_mut(pod);
     if let Some(meta) = pod.metadata_mut().existing() {
         defaults::drop_init_container_annotations(meta);
@@ -86,7 +102,6 @@ fn default(pod: &mut Value) {
         defaults::default_pod_spec(spec);
         spec.enable_service_links_mut().set_default(true);
         resources::default_requests_from_limits(spec);
-        resources::default_pod_level(spec);
         defaults::default_host_ports(spec);
     }
     if let Some(status) = pod.status_mut().existing()

@@ -7,14 +7,17 @@ use crate::equality::equal;
 use crate::field::Errors;
 use crate::hooks::{Column, Hooks, TablePrinter};
 use crate::path::Path;
-use crate::pod_template::{defaults, validate::validate_template};
+use crate::pod_template::defaults;
+use crate::pod_template::validate::{Options, validate_template};
 use crate::table::{self, CONTAINERS, IMAGES, NAME};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
     desired_state_changed: Some(|new, old| !equal(PodTemplate::of(new).template(), PodTemplate::of(old).template())),
-    validate_create: Some(|object, _| validate(object)),
-    validate_update: Some(|new, _, _| validate(new)),
+    validate_create: Some(|object, context| validate(object, &Options::for_create(context.features))),
+    validate_update: Some(|new, old, context| {
+        validate(new, &Options::for_update(context.features, PodTemplate::of(old).template()))
+    }),
     table: Some(TABLE),
     pod_template: Some(&[PodTemplate::TEMPLATE]),
     ..Hooks::NONE
@@ -39,8 +42,8 @@ fn default(object: &mut Value) {
 }
 
 /// Upstream: `ValidatePodTemplate`.
-fn validate(object: &Value) -> Errors {
+fn validate(object: &Value, options: &Options) -> Errors {
     let mut errors = Errors::new();
-    validate_template(PodTemplate::of(object).template(), &Path::new("template"), &mut errors);
+    validate_template(PodTemplate::of(object).template(), options, &Path::new("template"), &mut errors);
     errors
 }

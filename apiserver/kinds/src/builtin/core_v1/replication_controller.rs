@@ -9,6 +9,7 @@ use crate::descriptor::SelectableField;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::pod_template::defaults;
+use crate::pod_template::validate::Options;
 use crate::table;
 use crate::validators::{non_negative, render_labels};
 
@@ -55,14 +56,14 @@ fn prepare_create(controller: &mut Value, _: &Context) {
 }
 
 /// Upstream: `ValidateReplicationController`.
-fn validate_create(controller: &Value, _: &Context) -> Errors {
+fn validate_create(controller: &Value, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(ReplicationController::of(controller), &mut errors);
+    validate_spec(ReplicationController::of(controller), &Options::for_create(context.features), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateReplicationControllerUpdate`, `ValidateReplicationControllerStatusUpdate`.
-fn validate_update(new: &Value, _: &Value, context: &Context) -> Errors {
+fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
     let new = ReplicationController::of(new);
     let mut errors = Errors::new();
     if context.subresource == "status" {
@@ -88,12 +89,16 @@ fn validate_update(new: &Value, _: &Value, context: &Context) -> Errors {
         );
         return errors;
     }
-    validate_spec(new, &mut errors);
+    validate_spec(
+        new,
+        &Options::for_update(context.features, ReplicationController::of(old).spec().template()),
+        &mut errors,
+    );
     errors
 }
 
 /// Upstream: `ValidateReplicationControllerSpec`.
-fn validate_spec(controller: &ReplicationController, errors: &mut Errors) {
+fn validate_spec(controller: &ReplicationController, options: &Options, errors: &mut Errors) {
     let spec = controller.spec();
     non_negative(spec, ReplicationControllerSpec::MIN_READY_SECONDS, &SPEC_PATH, errors);
     if spec.selector().is_empty() {
@@ -114,5 +119,5 @@ fn validate_spec(controller: &ReplicationController, errors: &mut Errors) {
             detail,
         ));
     }
-    workload::validate_template(spec.template(), "ReplicationController", errors);
+    workload::validate_template(spec.template(), "ReplicationController", options, errors);
 }

@@ -11,13 +11,15 @@ use std::collections::HashSet;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Service, ServicePort, ServiceSpec};
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
 
-use crate::descriptor::SelectableField;
+use crate::descriptor::{ResourceDescriptor, SelectableField};
 use crate::hooks::{Context, Hooks};
 
 pub const HOOKS: Hooks = Hooks {
+    adapt: Some(adapt),
     default: Some(default),
     prepare_create: Some(|service, _| drop_unused_traffic_policy(service)),
     prepare_update: Some(prepare_update),
@@ -34,6 +36,12 @@ pub const FIELDS: &[SelectableField] = &[
     SelectableField { name: "spec.clusterIP", value: |service| Service::of(service).spec().cluster_ip().to_owned() },
     SelectableField { name: "spec.type", value: |service| Service::of(service).spec().r#type().to_owned() },
 ];
+
+fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if !features.enabled(Gate::RelaxedServiceNameValidation) {
+        descriptor.hooks.validate_name = crate::field::name_is_dns1035_label;
+    }
+}
 
 /// Default timeout for `sessionAffinity: ClientIP`, in seconds.
 const AFFINITY_SECONDS: i64 = 10800;

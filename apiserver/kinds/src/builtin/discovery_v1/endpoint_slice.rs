@@ -5,16 +5,17 @@ use std::collections::HashSet;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::discovery_v1::{Endpoint, EndpointHints, EndpointPort, EndpointSlice};
+use kuorum_schema::features::Features;
 use kuorum_schema::names;
 
-use crate::builtin::core_v1::service::validate::validate_external_ip;
+use crate::builtin::core_v1::service::validate::validate_endpoint_ip;
 use crate::equality::deep_equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
 use crate::metadata::{Pass, labels_equal};
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
-use crate::validators::{invalid_each, one_of, validate_immutable};
+use crate::validators::{invalid_each, legacy_ip_messages, one_of, validate_immutable};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -26,8 +27,10 @@ pub const HOOKS: Hooks = Hooks {
     }),
     desired_state_changed: Some(desired_state_changed),
     warnings: Some(warnings),
-    validate_create: Some(|slice, _| validate(EndpointSlice::of(slice), None)),
-    validate_update: Some(|new, old, _| validate_update(EndpointSlice::of(new), EndpointSlice::of(old))),
+    validate_create: Some(|slice, context| validate(EndpointSlice::of(slice), None, context.features)),
+    validate_update: Some(|new, old, context| {
+        validate_update(EndpointSlice::of(new), EndpointSlice::of(old), context.features)
+    }),
     update_passes: &[Pass::MetadataCreate],
     table: Some(TABLE),
     ..Hooks::NONE
@@ -120,7 +123,7 @@ const PORTS_MAX: usize = 20_000;
 const HINTS_MAX: usize = 8;
 
 /// Endpoints that an update leaves unchanged are not revalidated. Upstream: `ValidateEndpointSlice`.
-fn validate(slice: &EndpointSlice, old: Option<&EndpointSlice>) -> Errors {
+fn validate(slice: &EndpointSlice, old: Option<&EndpointSlice>, features: Features) -> Errors {
     let mut errors = Errors::new();
     let kind = slice.address_type();
     if kind.is_empty() {
@@ -130,13 +133,13 @@ fn validate(slice: &EndpointSlice, old: Option<&EndpointSlice>) -> Errors {
     }
     validate_ports(slice, &mut errors);
     if !old.is_some_and(|old| deep_equal(slice.endpoints().raw(), old.endpoints().raw())) {
-        validate_endpoints(slice, kind, &mut errors);
+        validate_endpoints(slice, kind, features, &mut errors);
     }
     errors
 }
 
 /// Upstream: `validateEndpoints`.
-fn validate_endpoints(slice: &EndpointSlice, kind: &str, errors: &mut Errors) {
+fn validate_endpoints(slice: &EndpointSlice, kind: &str, features: Features, errors: &mut Errors) {
     let list = Path::new("endpoints");
     let endpoints = slice.endpoints();
     if endpoints.len() > ENDPOINTS_MAX {
@@ -153,7 +156,7 @@ fn validate_endpoints(slice: &EndpointSlice, kind: &str, errors: &mut Errors) {
             errors.push(FieldError::too_many(field_path, addresses.len(), ADDRESSES_MAX));
         }
         for (j, address) in addresses.iter().enumerate() {
-            validate_address(address, kind, &field_path, j, errors);
+            validate_address(address, kind, &field_path, j, features, errors);
         }
         if let Some(node) = endpoint.node_name() {
             invalid_each(path.child("nodeName"), node, names::validate_dns1123_subdomain(node), errors);
@@ -165,20 +168,24 @@ fn validate_endpoints(slice: &EndpointSlice, kind: &str, errors: &mut Errors) {
     }
 }
 
-fn validate_address(address: &str, kind: &str, list: &Path, index: usize, errors: &mut Errors) {
+fn validate_address(address: &str, kind: &str, list: &Path, index: usize, features: Features, errors: &mut Errors) {
     match kind {
         "IPv4" | "IPv6" => {
             // IPv6 addresses must be in canonical form, because no legacy data needs to be tolerated.
-            let messages =
-                if kind == "IPv6" { names::validate_ip_canonical(address) } else { names::validate_ip_strict(address) };
+            let messages = if kind == "IPv6" {
+                names::validate_ip_canonical(address)
+            } else {
+                legacy_ip_messages(address, features)
+            };
             if !messages.is_empty() {
                 return invalid_each(list.index(index), address, messages, errors);
             }
-            if address.contains(':') != (kind == "IPv6") {
+            // An IPv4-mapped address counts as IPv4.
+            if names::ip::parse_ip_sloppy(address).is_some_and(|ip| ip.to_canonical().is_ipv6()) != (kind == "IPv6") {
                 let detail = format!("must be an {kind} address");
                 errors.push(FieldError::invalid(list, &address.into(), &detail));
             }
-            validate_external_ip(address, false, list.index(index), errors);
+            validate_endpoint_ip(address, list.index(index), errors);
         }
         "FQDN" if address.is_empty() => errors.push(FieldError::required(list.index(index), "")),
         "FQDN" => {
@@ -241,8 +248,8 @@ fn validate_ports(slice: &EndpointSlice, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateEndpointSliceUpdate`.
-fn validate_update(new: &EndpointSlice, old: &EndpointSlice) -> Errors {
-    let mut errors = validate(new, Some(old));
+fn validate_update(new: &EndpointSlice, old: &EndpointSlice, features: Features) -> Errors {
+    let mut errors = validate(new, Some(old), features);
     validate_immutable(
         &new[EndpointSlice::ADDRESS_TYPE],
         &old[EndpointSlice::ADDRESS_TYPE],
@@ -273,7 +280,7 @@ mod tests {
             ),
             ("FQDN", "", Some("Required value")),
         ] {
-            let errors = validate(EndpointSlice::of(&slice(kind, address)), None);
+            let errors = validate(EndpointSlice::of(&slice(kind, address)), None, Features::default());
             assert_eq!(errors.len(), usize::from(msg.is_some()), "{errors:?}");
             assert!(errors.iter().all(|error| error.message.ends_with(msg.unwrap_or(""))), "{errors:?}");
         }

@@ -2,11 +2,13 @@
 
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
-use kuorum_schema::api::core_v1::{LoadBalancerIngress, LoadBalancerStatus, TypedLocalObjectReference};
+use kuorum_schema::api::core_v1::{LoadBalancerStatus, TypedLocalObjectReference};
 use kuorum_schema::api::networking_v1::{HTTPIngressPath, Ingress, IngressBackend, IngressRule, IngressServiceBackend};
+use kuorum_schema::features::{Features, Gate};
+use kuorum_schema::names;
 
 use crate::builtin::core_v1::service::table::format_load_balancer;
-use crate::builtin::core_v1::service::validate::{load_balancer_warnings, validate_load_balancer_ingress};
+use crate::builtin::core_v1::service::validate::{load_balancer_warnings, validate_ingress_status};
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::metadata::Pass;
@@ -15,7 +17,7 @@ use crate::table::{self, AGE, NAME};
 use crate::validators::invalid_each;
 
 pub const HOOKS: Hooks = Hooks {
-    validate_create: Some(|ingress, _| validate_create(Ingress::of(ingress))),
+    validate_create: Some(|ingress, context| validate_create(Ingress::of(ingress), context.features)),
     validate_update: Some(validate_update),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
     warnings: Some(warnings),
@@ -87,9 +89,9 @@ fn warnings(ingress: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 /// Upstream: `ValidateIngressCreate`.
-fn validate_create(ingress: &Ingress) -> Errors {
+fn validate_create(ingress: &Ingress, features: Features) -> Errors {
     let mut errors = Errors::new();
-    validate(ingress, &mut errors);
+    validate(ingress, service_name_format(Ingress::of(&Value::Null), features), &mut errors);
     let annotated = ingress.metadata().annotations().get(CLASS_ANNOTATION);
     if let (Some(annotated), Some(named)) = (annotated, ingress.spec().ingress_class_name())
         && annotated != named
@@ -101,22 +103,31 @@ fn validate_create(ingress: &Ingress) -> Errors {
 }
 
 /// Upstream: `ValidateIngressUpdate`, `ValidateIngressStatusUpdate`.
-fn validate_update(new: &Value, _: &Value, context: &Context) -> Errors {
-    let new = Ingress::of(new);
+fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource == "status" {
-        let list = Path::new("status.loadBalancer.ingress");
-        for (i, entry) in new.status().load_balancer().ingress().iter().enumerate() {
-            validate_load_balancer_ingress(LoadBalancerIngress::of(entry), &list.index(i), &mut errors);
-        }
+        validate_ingress_status(new, old, context.features, &mut errors);
         return errors;
     }
-    validate(new, &mut errors);
+    validate(Ingress::of(new), service_name_format(Ingress::of(old), context.features), &mut errors);
     errors
 }
 
+/// Returns the messages for an invalid name.
+type NameFormat = fn(&str) -> Vec<String>;
+
+/// A backend's name may start with a digit if the gate is on, or if one in `old` does. Upstream:
+/// `allowRelaxedServiceNameValidation`.
+fn service_name_format(old: &Ingress, features: Features) -> NameFormat {
+    let paths = old.spec().rules().iter().flat_map(|rule| rule.http().paths());
+    let mut backends = paths.map(HTTPIngressPath::backend).chain([old.spec().default_backend()]);
+    let is_relaxed = features.enabled(Gate::RelaxedServiceNameValidation)
+        || backends.any(|backend| backend.service().name().starts_with(|c: char| c.is_ascii_digit()));
+    if is_relaxed { names::validate_dns1123_label } else { names::validate_dns1035_label }
+}
+
 /// Upstream: `ValidateIngressSpec`.
-fn validate(ingress: &Ingress, errors: &mut Errors) {
+fn validate(ingress: &Ingress, service_name: NameFormat, errors: &mut Errors) {
     let spec = ingress.spec();
     let path = Path::new("spec");
     let default = spec.default_backend();
@@ -125,14 +136,14 @@ fn validate(ingress: &Ingress, errors: &mut Errors) {
         errors.push(FieldError::invalid(path, spec.rules().raw(), detail));
     }
     if default.is_object() {
-        validate_backend(default, &path.child("defaultBackend"), errors);
+        validate_backend(default, service_name, &path.child("defaultBackend"), errors);
     }
     let rules = path.child("rules");
     for (i, rule) in spec.rules().iter().enumerate() {
         let path = rules.index(i);
         let host = rule.host();
         if !host.is_empty() {
-            if kuorum_schema::names::validate_ip(host).is_empty() {
+            if names::validate_ip(host).is_empty() {
                 let detail = "must be a DNS name, not an IP address";
                 errors.push(FieldError::invalid(path.child("host"), &host.into(), detail));
             }
@@ -144,7 +155,7 @@ fn validate(ingress: &Ingress, errors: &mut Errors) {
             errors.push(FieldError::required(paths, ""));
         }
         for (j, http_path) in list.iter().enumerate() {
-            validate_http_path(http_path, &paths.index(j), errors);
+            validate_http_path(http_path, service_name, &paths.index(j), errors);
         }
     }
     let list = path.child("tls");
@@ -155,31 +166,26 @@ fn validate(ingress: &Ingress, errors: &mut Errors) {
         }
         let secret = tls.secret_name();
         if !secret.is_empty() {
-            invalid_each(
-                path.child("secretName"),
-                secret,
-                kuorum_schema::names::validate_dns1123_subdomain(secret),
-                errors,
-            );
+            invalid_each(path.child("secretName"), secret, names::validate_dns1123_subdomain(secret), errors);
         }
     }
     if let Some(class) = spec.ingress_class_name() {
-        let messages = kuorum_schema::names::validate_dns1123_subdomain(class);
+        let messages = names::validate_dns1123_subdomain(class);
         invalid_each(path.child("ingressClassName"), class, messages, errors);
     }
 }
 
 fn validate_host(host: &str, path: Path, errors: &mut Errors) {
     let messages = if host.contains('*') {
-        kuorum_schema::names::validate_wildcard_dns1123_subdomain(host)
+        names::validate_wildcard_dns1123_subdomain(host)
     } else {
-        kuorum_schema::names::validate_dns1123_subdomain(host)
+        names::validate_dns1123_subdomain(host)
     };
     invalid_each(path, host, messages, errors);
 }
 
 /// Upstream: `validateHTTPIngressPath`.
-fn validate_http_path(http_path: &HTTPIngressPath, path: &Path, errors: &mut Errors) {
+fn validate_http_path(http_path: &HTTPIngressPath, service_name: NameFormat, path: &Path, errors: &mut Errors) {
     let value = http_path.path();
     let field_path = path.child("path");
     if http_path.path_type().is_none() {
@@ -222,11 +228,11 @@ fn validate_http_path(http_path: &HTTPIngressPath, path: &Path, errors: &mut Err
             errors.push(FieldError::not_supported(path.child("pathType"), &other.into(), &supported));
         }
     }
-    validate_backend(http_path.backend(), &path.child("backend"), errors);
+    validate_backend(http_path.backend(), service_name, &path.child("backend"), errors);
 }
 
 /// Upstream: `validateIngressBackend`.
-fn validate_backend(backend: &IngressBackend, path: &Path, errors: &mut Errors) {
+fn validate_backend(backend: &IngressBackend, service_name: NameFormat, path: &Path, errors: &mut Errors) {
     let (resource, service) = (backend.resource(), backend.service());
     match (resource.is_object(), service.is_object()) {
         (true, true) => {
@@ -237,37 +243,42 @@ fn validate_backend(backend: &IngressBackend, path: &Path, errors: &mut Errors) 
             errors.push(FieldError::invalid(path, &"".into(), "resource or service backend is required"));
         }
         (true, false) => validate_typed_reference(resource, &path.child("resource"), errors),
-        (false, true) => validate_service_backend(service, path, errors),
+        (false, true) => validate_service_backend(service, service_name, path, errors),
     }
 }
 
 /// Upstream: `validateIngressTypedLocalObjectReference`.
 pub fn validate_typed_reference(reference: &TypedLocalObjectReference, path: &Path, errors: &mut Errors) {
     if let Some(group) = reference.api_group() {
-        invalid_each(path.child("apiGroup"), group, kuorum_schema::names::validate_dns1123_subdomain(group), errors);
+        invalid_each(path.child("apiGroup"), group, names::validate_dns1123_subdomain(group), errors);
     }
     for (key, value) in [("kind", reference.kind()), ("name", reference.name())] {
         if value.is_empty() {
             errors.push(FieldError::required(path.child(key), ""));
         } else {
-            invalid_each(path.child(key), value, kuorum_schema::names::validate_path_segment_name(value), errors);
+            invalid_each(path.child(key), value, names::validate_path_segment_name(value), errors);
         }
     }
 }
 
-fn validate_service_backend(service: &IngressServiceBackend, path: &Path, errors: &mut Errors) {
+fn validate_service_backend(
+    service: &IngressServiceBackend,
+    service_name: NameFormat,
+    path: &Path,
+    errors: &mut Errors,
+) {
     let field_path = path.child("service");
     let name = service.name();
     if name.is_empty() {
         errors.push(FieldError::required(field_path.child("name"), ""));
     } else {
-        invalid_each(field_path.child("name"), name, kuorum_schema::names::validate_dns1123_label(name), errors);
+        invalid_each(field_path.child("name"), name, service_name(name), errors);
     }
     let port_name = service.port().name();
     let number = service.port().number();
     match (port_name.is_empty(), number) {
         (false, 0) => {
-            let messages = kuorum_schema::names::validate_port_name(port_name);
+            let messages = names::validate_port_name(port_name);
             invalid_each(field_path.child("port.name"), port_name, messages, errors);
         }
         (false, _) => errors.push(FieldError::invalid(path, &"".into(), "cannot set both port name & port number")),
@@ -300,7 +311,7 @@ mod tests {
     #[test]
     fn missing_rules_are_reported_as_sent() {
         for (spec, rendered) in [(json!({}), "null"), (json!({"rules": []}), "[]")] {
-            let errors = validate_create(Ingress::of(&json!({"spec": spec})));
+            let errors = validate_create(Ingress::of(&json!({"spec": spec})), Features::default());
             let detail = "either `defaultBackend` or `rules` must be specified";
             assert_eq!(errors[0].message, format!("Invalid value: {rendered}: {detail}"));
         }

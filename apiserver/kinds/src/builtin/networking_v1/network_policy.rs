@@ -8,8 +8,9 @@ use kuorum_schema::api::networking_v1::{
     IPBlock, NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
     NetworkPolicySpec,
 };
+use kuorum_schema::features::Features;
+use kuorum_schema::names::cidr_warnings;
 use kuorum_schema::names::ip::{mask, parse_cidr_sloppy};
-use kuorum_schema::names::{cidr_warnings, validate_cidr_strict};
 use kuorum_schema::value::Name;
 use kuorum_schema::{Value, json};
 
@@ -18,12 +19,16 @@ use crate::hooks::{Hooks, TablePrinter};
 use crate::label_selector;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME};
-use crate::validators::{invalid_each, one_of, validate_port, validate_port_or_name};
+use crate::validators::{one_of, validate_legacy_cidr, validate_port, validate_port_or_name};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
-    validate_create: Some(|policy, _| validate(NetworkPolicy::of(policy), NetworkPolicy::of(&Value::Null))),
-    validate_update: Some(|new, old, _| validate(NetworkPolicy::of(new), NetworkPolicy::of(old))),
+    validate_create: Some(|policy, context| {
+        validate(NetworkPolicy::of(policy), NetworkPolicy::of(&Value::Null), context.features)
+    }),
+    validate_update: Some(|new, old, context| {
+        validate(NetworkPolicy::of(new), NetworkPolicy::of(old), context.features)
+    }),
     warnings: Some(|policy, _| warnings(NetworkPolicy::of(policy))),
     table: Some(TABLE),
     ..Hooks::NONE
@@ -80,11 +85,16 @@ fn warnings(policy: &NetworkPolicy) -> Vec<String> {
 }
 
 /// The format of CIDRs that `old` already has is not revalidated. Upstream: `ValidateNetworkPolicySpec`.
-fn validate(policy: &NetworkPolicy, old: &NetworkPolicy) -> Errors {
+fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> Errors {
     let mut errors = Errors::new();
     let path = Path::new("spec");
     let spec = policy.spec();
     let old_cidrs: HashSet<&str> = address_blocks(old).into_iter().map(|(_, cidr)| cidr).collect();
+    let validate_cidr = |path: Path, cidr: &str, errors: &mut Errors| {
+        if !old_cidrs.contains(cidr) {
+            validate_legacy_cidr(path, cidr, features, errors);
+        }
+    };
     label_selector::validate(spec.pod_selector(), &path.child("podSelector"), &mut errors);
     for (direction, peers) in DIRECTIONS {
         let list = path.child(direction.as_str());
@@ -96,7 +106,7 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy) -> Errors {
             }
             let list = path.child(peers.as_str());
             for (j, entry) in Items::<&NetworkPolicyPeer>::of(&rule[peers]).iter().enumerate() {
-                validate_peer(entry, &old_cidrs, &list.index(j), &mut errors);
+                validate_peer(entry, &validate_cidr, &list.index(j), &mut errors);
             }
         }
     }
@@ -144,8 +154,11 @@ fn validate_policy_port(entry: &NetworkPolicyPort, path: &Path, errors: &mut Err
     }
 }
 
+/// Validates the format of a CIDR value.
+type CidrRule<'a> = &'a dyn Fn(Path, &str, &mut Errors);
+
 /// Upstream: `ValidateNetworkPolicyPeer`.
-fn validate_peer(peer: &NetworkPolicyPeer, old_cidrs: &HashSet<&str>, path: &Path, errors: &mut Errors) {
+fn validate_peer(peer: &NetworkPolicyPeer, validate_cidr: CidrRule, path: &Path, errors: &mut Errors) {
     let mut count = 0;
     for (key, selector) in [("podSelector", peer.pod_selector()), ("namespaceSelector", peer.namespace_selector())] {
         if selector.is_object() {
@@ -155,7 +168,7 @@ fn validate_peer(peer: &NetworkPolicyPeer, old_cidrs: &HashSet<&str>, path: &Pat
     }
     let block = peer.ip_block();
     if block.is_object() {
-        validate_ip_block(block, old_cidrs, &path.child("ipBlock"), errors);
+        validate_ip_block(block, validate_cidr, &path.child("ipBlock"), errors);
     }
     if count == 0 && !block.is_object() {
         errors.push(FieldError::required(path, "must specify a peer"));
@@ -165,18 +178,17 @@ fn validate_peer(peer: &NetworkPolicyPeer, old_cidrs: &HashSet<&str>, path: &Pat
 }
 
 /// Upstream: `ValidateIPBlock`.
-fn validate_ip_block(block: &IPBlock, old_cidrs: &HashSet<&str>, path: &Path, errors: &mut Errors) {
-    let format_errors = |cidr: &str| if old_cidrs.contains(cidr) { Vec::new() } else { validate_cidr_strict(cidr) };
+fn validate_ip_block(block: &IPBlock, validate_cidr: CidrRule, path: &Path, errors: &mut Errors) {
     let cidr = block.cidr();
     if cidr.is_empty() {
         errors.push(FieldError::required(path.child("cidr"), ""));
         return;
     }
-    invalid_each(path.child("cidr"), cidr, format_errors(cidr), errors);
+    validate_cidr(path.child("cidr"), cidr, errors);
     let Some((network, length)) = parse_cidr_sloppy(cidr) else { return };
     let list = path.child("except");
     for (i, text) in block.except().iter().enumerate() {
-        invalid_each(list.index(i), text, format_errors(text), errors);
+        validate_cidr(list.index(i), text, errors);
         let inside = |(address, except_length): (IpAddr, u8)| {
             except_length > length && mask(address, length) == mask(network, length)
         };
@@ -195,10 +207,12 @@ mod tests {
         let policy = |cidr: &str, except: &str| json!({"spec": {"podSelector": {}, "egress": [{"to": [{"ipBlock": {"cidr": cidr, "except": [except]}}]}]}});
         let non_strict = policy("10.0.0.1/8", "10.1.0.0/16");
         assert_eq!(
-            validate(NetworkPolicy::of(&non_strict), NetworkPolicy::of(&Value::Null))[0].field,
+            validate(NetworkPolicy::of(&non_strict), NetworkPolicy::of(&Value::Null), Features::default())[0].field,
             "spec.egress[0].to[0].ipBlock.cidr"
         );
-        assert!(validate(NetworkPolicy::of(&non_strict), NetworkPolicy::of(&non_strict)).is_empty());
+        assert!(
+            validate(NetworkPolicy::of(&non_strict), NetworkPolicy::of(&non_strict), Features::default()).is_empty()
+        );
         assert_eq!(
             warnings(NetworkPolicy::of(&policy("FD00::/8", "fd00:0::/16"))),
             [
@@ -222,7 +236,7 @@ mod tests {
             (port(Value::Null, 90.into()), Some("may not be specified when `port` is not specified")),
         ] {
             let policy = json!({"spec": {"podSelector": {}, "ingress": [rule]}});
-            let errors = validate(NetworkPolicy::of(&policy), NetworkPolicy::of(&Value::Null));
+            let errors = validate(NetworkPolicy::of(&policy), NetworkPolicy::of(&Value::Null), Features::default());
             assert_eq!(errors.len(), usize::from(msg.is_some()), "{policy}: {errors:?}");
             assert!(errors.iter().all(|error| error.message.ends_with(msg.unwrap_or(""))), "{errors:?}");
         }

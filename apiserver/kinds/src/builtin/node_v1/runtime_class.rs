@@ -63,7 +63,7 @@ fn validate(class: &RuntimeClass) -> Errors {
     crate::metadata::validate_labels(selector, &scheduling.child("nodeSelector"), &mut errors);
     let tolerations = class.scheduling().tolerations();
     let list = scheduling.child("tolerations");
-    crate::pod_template::validate::validate_tolerations(tolerations.as_slice(), &list, &mut errors);
+    crate::pod_template::validate::validate_tolerations(tolerations.as_slice(), false, &list, &mut errors);
     let mut seen = HashSet::new();
     for (i, toleration) in tolerations.iter().enumerate() {
         if !seen.insert([toleration.key(), toleration.operator(), toleration.value(), toleration.effect()]) {

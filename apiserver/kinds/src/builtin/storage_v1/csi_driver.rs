@@ -1,11 +1,14 @@
-//! Defaulting, validation, strategy hooks and table printer for CSIDriver.
+//! Defaulting, validation and table printer for CSIDriver.
 
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::storage_v1::{CSIDriver, CSIDriverSpec, TokenRequest};
+use kuorum_schema::features::{Features, Gate};
+use kuorum_schema::value::ToValue;
 
+use crate::descriptor::ResourceDescriptor;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
@@ -13,11 +16,10 @@ use crate::path::Path;
 use crate::table::{self, AGE, NAME};
 
 pub const HOOKS: Hooks = Hooks {
+    adapt: Some(adapt),
     default: Some(default),
-    prepare_create: Some(|driver, _| drop_disabled(CSIDriver::of_mut(driver), None)),
-    prepare_update: Some(|new, old, _| drop_disabled(CSIDriver::of_mut(new), Some(CSIDriver::of(old)))),
     first_generation: 0,
-    desired_state_changed: Some(|new, old| !equal(CSIDriver::of(new).spec(), CSIDriver::of(old).spec())),
+    desired_state_changed: Some(desired_state_changed),
     warnings: Some(warnings),
     validate_create: Some(|driver, _| validate(CSIDriver::of(driver))),
     validate_update: Some(|new, old, _| validate_update(CSIDriver::of(new), CSIDriver::of(old))),
@@ -68,13 +70,23 @@ fn default(driver: &mut Value) {
     spec.volume_lifecycle_modes_mut().set_default(vec!["Persistent"]);
 }
 
-/// Drops a field whose feature gate is off, unless the old object already has it.
-fn drop_disabled(driver: &mut CSIDriver, old: Option<&CSIDriver>) {
-    if old.is_none_or(|old| old.spec().prevent_pod_scheduling_if_missing().is_none())
-        && let Some(spec) = driver.spec_mut().existing()
-    {
-        spec.prevent_pod_scheduling_if_missing_mut().remove();
+fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if features.enabled(Gate::VolumeLimitScaling) {
+        descriptor.hooks.default = Some(|driver| {
+            default(driver);
+            CSIDriver::of_mut(driver).spec_mut().or_insert().prevent_pod_scheduling_if_missing_mut().set_default(false);
+        });
     }
+}
+
+/// A driver that was stored while `VolumeLimitScaling` was off lacks its default, and gaining it is not a change.
+fn desired_state_changed(new: &Value, old: &Value) -> bool {
+    let [new, old] = [new, old].map(|driver| {
+        let mut spec = CSIDriver::of(driver).spec().to_value();
+        CSIDriverSpec::of_mut(&mut spec).prevent_pod_scheduling_if_missing_mut().set_default(false);
+        spec
+    });
+    !equal(&new, &old)
 }
 
 fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
@@ -177,12 +189,16 @@ mod tests {
     }
 
     #[test]
-    fn disabled_field_is_kept_if_already_set() {
-        let with = json!({"spec": {"preventPodSchedulingIfMissing": true}});
-        for (old, kept) in [(None, false), (Some(json!({"spec": {}})), false), (Some(with.clone()), true)] {
-            let mut driver = with.clone();
-            drop_disabled(CSIDriver::of_mut(&mut driver), old.as_ref().map(CSIDriver::of));
-            assert_eq!(driver["spec"].is_set(), kept, "{old:?}");
+    fn volume_limit_scaling_adds_a_default_that_is_not_a_change() {
+        let mut old = json!({});
+        default(&mut old);
+        for (enabled, expected) in [(false, Value::Null), (true, false.into())] {
+            let mut descriptor = ResourceDescriptor { hooks: HOOKS, ..ResourceDescriptor::NAMESPACED };
+            adapt(&mut descriptor, Features::default().with(Gate::VolumeLimitScaling, enabled));
+            let mut driver = old.clone();
+            descriptor.hooks.default.unwrap()(&mut driver);
+            assert_eq!(driver["spec"]["preventPodSchedulingIfMissing"], expected);
+            assert!(!desired_state_changed(&driver, &old));
         }
     }
 }

@@ -5,9 +5,10 @@ use std::cell::LazyCell;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, Pod, PodSpec, SeccompProfile};
 use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::features::Gate;
 
-use super::scheduling;
 use super::volumes::validate_local_descending_path;
+use super::{Options, scheduling};
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::pod_template::{
@@ -24,7 +25,7 @@ pub fn is_mirror(meta: &ObjectMeta) -> bool {
 }
 
 /// Validates the annotations of a pod or template. Upstream: `ValidatePodSpecificAnnotations`.
-pub fn validate(meta: &ObjectMeta, spec: &PodSpec, path: &Path, errors: &mut Errors) {
+pub fn validate(meta: &ObjectMeta, spec: &PodSpec, options: &Options, path: &Path, errors: &mut Errors) {
     let annotations = meta.annotations();
     if let Some(value) = annotations.get(MIRROR)
         && spec.node_name().is_empty()
@@ -34,12 +35,16 @@ pub fn validate(meta: &ObjectMeta, spec: &PodSpec, path: &Path, errors: &mut Err
     }
     if let Some(list) = annotations.get(TOLERATIONS).filter(|list| !list.is_empty()) {
         match serde_json::from_str::<Vec<Value>>(list) {
-            Ok(list) => scheduling::validate_tolerations(&list, &path.child(TOLERATIONS), errors),
+            Ok(list) => {
+                scheduling::validate_tolerations(&list, options.allows_comparisons(), &path.child(TOLERATIONS), errors)
+            }
             Err(error) => errors.push(FieldError::invalid(path, &TOLERATIONS.into(), &error.to_string())),
         }
     }
     if let Some(value) = annotations.get(DELETION_COST)
         && !is_deletion_cost(value)
+        && options.features.enabled(Gate::PodDeletionCost)
+        && options.old.metadata().annotations().get(DELETION_COST).is_none_or(is_deletion_cost)
     {
         errors.push(FieldError::invalid(path.key(DELETION_COST), &value.into(), "must be a 32bit integer"));
     }
@@ -171,7 +176,8 @@ mod tests {
     fn error_messages(meta: &Value, spec: &Value) -> Vec<String> {
         let (meta, spec) = (ObjectMeta::of(meta), PodSpec::of(spec));
         let mut errors = Errors::new();
-        validate(meta, spec, &Path::new("metadata.annotations"), &mut errors);
+        let options = Options::for_create(Default::default());
+        validate(meta, spec, &options, &Path::new("metadata.annotations"), &mut errors);
         validate_against_fields(meta, spec, &Path::new("spec"), &mut errors);
         errors.iter().map(crate::field::FieldError::full_message).collect()
     }

@@ -10,7 +10,7 @@ use kuorum_schema::api::core_v1::{
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
 
-use super::{PodSpecContext, env, mounts, probes, resource_lists, security, validate_required_name};
+use super::{PodSpecContext, env, mounts, probes, resource_lists, security, stop_signal, validate_required_name};
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::pod_template::{container_list, containers_by_name};
@@ -50,7 +50,7 @@ pub fn validate(pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
         validate_unique_name(item, &mut names, &field, errors);
         validate_lifecycle(pod, item, &field, errors);
         probes::validate(item, &field, errors);
-        validate_restart_policy(item, &field, errors);
+        validate_restart_policy(pod, item, &field, errors);
     }
     check_host_port_conflicts(list.iter(), &field, errors);
     validate_init_and_ephemeral(pod, &mut names, path, errors);
@@ -67,11 +67,7 @@ fn validate_init_and_ephemeral<'a>(
     for (i, item) in pod.spec.init_containers().iter().enumerate() {
         let field = list.index(i);
         validate_container(pod, item, &field, errors);
-        if item.restart_policy().is_none() && !item.restart_policy_rules().is_empty() {
-            errors.push(FieldError::required(field.child("restartPolicy"), RULES_WITHOUT_POLICY));
-        } else {
-            validate_restart_policy(item, &field, errors);
-        }
+        validate_init_restart_policy(pod, item, &field, errors);
         // An unnamed init container is a duplicate only if a regular container is also unnamed.
         if !item.name().is_empty() || names.contains("") {
             validate_unique_name(item, names, &field, errors);
@@ -158,7 +154,7 @@ fn validate_container(pod: &PodSpecContext, item: &Container, field: &Path, erro
     let policies = ["File", "FallbackToLogsOnError"];
     required_one_of(item, Container::TERMINATION_MESSAGE_POLICY, &policies, field, errors);
     validate_ports(item, &field.child("ports"), errors);
-    env::validate(item, field, errors);
+    env::validate(item, pod.options, field, errors);
     mounts::validate_volume_mounts(pod, item, field, errors);
     mounts::validate_volume_devices(pod, item, field, errors);
     required_one_of(item, Container::IMAGE_PULL_POLICY, &["Always", "IfNotPresent", "Never"], field, errors);
@@ -280,8 +276,21 @@ fn validate_resize_policy(pod: &PodSpecContext, item: &Container, field: &Path, 
     }
 }
 
+/// Upstream: `validateInitContainerRestartPolicy`.
+fn validate_init_restart_policy(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
+    let has_rules = !item.restart_policy_rules().is_empty();
+    match item.restart_policy() {
+        None if has_rules => errors.push(FieldError::required(field.child("restartPolicy"), RULES_WITHOUT_POLICY)),
+        Some("Always") if has_rules && !pod.options.allows_restarting_all() => {
+            let detail = "restartPolicyRules are not allowed for init containers with restart policy Always";
+            errors.push(FieldError::forbidden(field.child("restartPolicyRules"), detail));
+        }
+        _ => validate_restart_policy(pod, item, field, errors),
+    }
+}
+
 /// Upstream: `validateContainerRestartPolicy`.
-fn validate_restart_policy(item: &Container, field: &Path, errors: &mut Errors) {
+fn validate_restart_policy(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
     optional_one_of(item, Container::RESTART_POLICY, &["Always", "Never", "OnFailure"], field, errors);
     let rules = item.restart_policy_rules();
     if rules.is_empty() {
@@ -294,9 +303,11 @@ fn validate_restart_policy(item: &Container, field: &Path, errors: &mut Errors) 
     if rules.len() > RESTART_RULES_MAX {
         errors.push(FieldError::too_many(field, rules.len(), RESTART_RULES_MAX));
     }
+    let actions: &[&str] =
+        if pod.options.allows_restarting_all() { &["Restart", "RestartAllContainers"] } else { &["Restart"] };
     for (i, rule) in rules.iter().enumerate() {
         let field = field.index(i);
-        one_of(rule, ContainerRestartRule::ACTION, &["Restart", "RestartAllContainers"], &field, errors);
+        one_of(rule, ContainerRestartRule::ACTION, actions, &field, errors);
         if rule.exit_codes().is_object() {
             let field_path = field.child("exitCodes");
             one_of(rule.exit_codes(), ContainerRestartRuleOnExitCodes::OPERATOR, &["In", "NotIn"], &field_path, errors);
@@ -325,5 +336,8 @@ fn validate_lifecycle(pod: &PodSpecContext, item: &Container, field: &Path, erro
             let detail = format!("must be non-negative and less than terminationGracePeriodSeconds ({grace})");
             errors.push(FieldError::invalid(field.child("sleep"), &seconds.into(), &detail));
         }
+    }
+    if let Some(signal) = item.lifecycle().stop_signal() {
+        stop_signal::validate(signal, pod.spec.os(), field.child("stopSignal"), errors);
     }
 }

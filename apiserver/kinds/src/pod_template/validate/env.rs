@@ -9,7 +9,7 @@ use kuorum_schema::api::core_v1::{
 };
 use kuorum_schema::names;
 
-use super::{validate_optional_name, validate_required_name};
+use super::{Options, validate_optional_name, validate_required_name};
 use crate::field::{Errors, FieldError, name_is_dns_subdomain};
 use crate::path::Path;
 use crate::pod_template::all_containers;
@@ -30,13 +30,13 @@ const ENV_FIELDS: [&str; 9] = [
 ];
 
 /// Upstream: `ValidateEnv`, `ValidateEnvFrom`.
-pub fn validate(container: &Container, field: &Path, errors: &mut Errors) {
+pub fn validate(container: &Container, options: &Options, field: &Path, errors: &mut Errors) {
     let field_path = field.child("env");
     for (i, variable) in container.env().iter().enumerate() {
         let field_path = field_path.index(i);
         validate_required_name(field_path.child("name"), variable.name(), names::validate_relaxed_env_var_name, errors);
         if variable.value_from().is_object() {
-            validate_value_from(variable, &field_path.child("valueFrom"), errors);
+            validate_value_from(variable, options, &field_path.child("valueFrom"), errors);
         }
     }
     let field_path = field.child("envFrom");
@@ -46,7 +46,7 @@ pub fn validate(container: &Container, field: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateEnvVarValueFrom`.
-fn validate_value_from(variable: &EnvVar, field: &Path, errors: &mut Errors) {
+fn validate_value_from(variable: &EnvVar, options: &Options, field: &Path, errors: &mut Errors) {
     let source = variable.value_from();
     let mut count = 0;
     for kind in [
@@ -76,6 +76,9 @@ fn validate_value_from(variable: &EnvVar, field: &Path, errors: &mut Errors) {
         }
     }
     let detail = match count {
+        0 if !options.allows_env_files() => {
+            "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`"
+        }
         0 => "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`",
         _ if !variable.value().is_empty() => "may not be specified when `value` is not empty",
         1 => return,

@@ -1,14 +1,18 @@
 //! Validation of affinity, tolerations, topology spread constraints and scheduling gates.
 
 use std::collections::{HashMap, HashSet};
+use std::num::IntErrorKind;
 
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{
     Affinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodAffinity, PodAffinityTerm, PodSpec,
     Toleration, TopologySpreadConstraint,
 };
+use kuorum_schema::features::Gate;
+use kuorum_schema::messages::abbreviate;
 use kuorum_schema::names;
 
+use super::{Options, PodSpecContext};
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::validators::{invalid_each, one_of, optional_one_of};
@@ -201,8 +205,8 @@ fn repeated_keys(term: &PodAffinityTerm) -> Vec<usize> {
     repeated
 }
 
-/// Upstream: `ValidateTolerations`.
-pub fn validate_tolerations(list: &[Value], path: &Path, errors: &mut Errors) {
+/// `comparisons` allows the operators `Lt` and `Gt`. Upstream: `ValidateTolerations`.
+pub fn validate_tolerations(list: &[Value], comparisons: bool, path: &Path, errors: &mut Errors) {
     for (i, toleration) in list.iter().map(Toleration::of).enumerate() {
         let path = path.index(i);
         let (key, value, operator) = (toleration.key(), toleration.value(), toleration.operator());
@@ -230,7 +234,8 @@ pub fn validate_tolerations(list: &[Value], path: &Path, errors: &mut Errors) {
                 errors.push(FieldError::invalid(field_path, &value.into(), detail));
             }
             "Exists" => {}
-            // Known, but behind a feature gate that is off.
+            "Lt" | "Gt" if comparisons => validate_compared_value(value, path.child("value"), errors),
+            // Upstream lists the operators that it rejects here as supported.
             "Lt" | "Gt" => {
                 let supported = ["Equal", "Exists", "Lt", "Gt"];
                 errors.push(FieldError::not_supported(field_path, &operator.into(), &supported));
@@ -240,6 +245,24 @@ pub fn validate_tolerations(list: &[Value], path: &Path, errors: &mut Errors) {
         if !toleration.effect().is_empty() {
             one_of(toleration, Toleration::EFFECT, &EFFECTS, &path, errors);
         }
+    }
+}
+
+/// Requires a 64-bit integer without a plus sign or leading zeros.
+fn validate_compared_value(value: &str, path: Path, errors: &mut Errors) {
+    let digits = value.strip_prefix('-').unwrap_or(value);
+    let is_canonical =
+        value == "0" || (matches!(digits.as_bytes(), [b'1'..=b'9', ..]) && digits.bytes().all(|b| b.is_ascii_digit()));
+    if !is_canonical {
+        let detail =
+            if value.is_empty() { "must be non-empty" } else { "must be a valid decimal integer in canonical form" };
+        errors.push(FieldError::invalid(path, &value.into(), detail));
+    }
+    if let Err(error) = value.parse::<i64>() {
+        let overflows = matches!(error.kind(), IntErrorKind::PosOverflow | IntErrorKind::NegOverflow);
+        let cause = if overflows { "value out of range" } else { "invalid syntax" };
+        let detail = format!("strconv.ParseInt: parsing {:?}: {cause}", abbreviate(value));
+        errors.push(FieldError::invalid(path, &value.into(), &detail));
     }
 }
 
@@ -258,9 +281,13 @@ pub fn validate_gates(spec: &PodSpec, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateTopologySpreadConstraints`.
-pub fn validate_spread_constraints(spec: &PodSpec, path: &Path, errors: &mut Errors) {
+pub fn validate_spread_constraints(pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
     let path = path.child("topologySpreadConstraints");
-    let constraints = spec.topology_spread_constraints();
+    let constraints = pod.spec.topology_spread_constraints();
+    if constraints.is_empty() {
+        return;
+    }
+    let validate_keys = spread_keys_rule(pod.options);
     let pairs = constraints.iter().map(|c| (c.topology_key(), c.when_unsatisfiable()));
     let last: HashMap<(&str, &str), usize> = pairs.clone().zip(0..).collect();
     for (i, (constraint, pair)) in constraints.iter().zip(pairs).enumerate() {
@@ -298,9 +325,48 @@ pub fn validate_spread_constraints(spec: &PodSpec, path: &Path, errors: &mut Err
         for key in [TopologySpreadConstraint::NODE_AFFINITY_POLICY, TopologySpreadConstraint::NODE_TAINTS_POLICY] {
             optional_one_of(constraint, key, &["Honor", "Ignore"], &path, errors);
         }
-        validate_match_label_keys(PodAffinityTerm::of(constraint), &path, errors);
+        validate_keys(PodAffinityTerm::of(constraint), &path, errors);
         if constraint.label_selector().is_object() {
             label_selector::validate(constraint.label_selector(), &path.child("labelSelector"), errors);
+        }
+    }
+}
+
+/// Validates the `matchLabelKeys` of a spread constraint, which is cast to an affinity term.
+type KeysRule = fn(&PodAffinityTerm, &Path, &mut Errors);
+
+/// Chooses the rule by whether keys are merged into the selector. An object that was written while the gate had its
+/// other position keeps the other rule, because a pod's constraints are immutable.
+fn spread_keys_rule(options: &Options) -> KeysRule {
+    let (merged, unmerged): (KeysRule, KeysRule) = (validate_match_label_keys, validate_unmerged_keys);
+    if !options.features.enabled(Gate::MatchLabelKeysInPodTopologySpread) {
+        return unmerged;
+    }
+    let merges = options.features.enabled(Gate::MatchLabelKeysInPodTopologySpreadSelectorMerge);
+    let (current, other) = if merges { (merged, unmerged) } else { (unmerged, merged) };
+    let mut old_errors = Errors::new();
+    for constraint in options.old.spec().topology_spread_constraints() {
+        current(PodAffinityTerm::of(constraint), &Path::new("old"), &mut old_errors);
+    }
+    if old_errors.is_empty() { current } else { other }
+}
+
+/// The selector may not use any of the keys. Upstream: `ValidateMatchLabelKeysInTopologySpread`.
+fn validate_unmerged_keys(term: &PodAffinityTerm, path: &Path, errors: &mut Errors) {
+    let (keys, selector, path) = (term.match_label_keys(), term.label_selector(), path.child("matchLabelKeys"));
+    if !keys.is_empty() && !selector.is_object() {
+        errors.push(FieldError::forbidden(path, "must not be specified when labelSelector is not set"));
+    }
+    let expressions = selector.match_expressions().iter().map(|expression| expression.key());
+    let selected: HashSet<&str> = selector.match_labels().keys().chain(expressions).collect();
+    for (i, key) in keys.iter().enumerate() {
+        metadata::validate_label_name(key, &path.index(i), errors);
+        if selected.contains(key) {
+            errors.push(FieldError::invalid(
+                path.index(i),
+                &key.into(),
+                "exists in both matchLabelKeys and labelSelector",
+            ));
         }
     }
 }

@@ -9,7 +9,7 @@ use kuorum_schema::api::core_v1::{
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
 
-use super::{PodSpecContext, windows};
+use super::{Options, PodSpecContext, windows};
 use crate::field::{Errors, FieldError};
 use crate::internal;
 use crate::path::Path;
@@ -123,8 +123,11 @@ pub fn validate_pod_context(pod: &PodSpecContext, path: &Path, errors: &mut Erro
     windows::validate_windows_options(context.windows_options(), &path, errors);
     validate_app_armor(context.app_armor_profile(), &path, errors);
     optional_one_of(context, PodSecurityContext::SUPPLEMENTAL_GROUPS_POLICY, &["Merge", "Strict"], &path, errors);
-    // MountOption is behind a feature gate that is off.
-    optional_one_of(context, PodSecurityContext::SE_LINUX_CHANGE_POLICY, &["Recursive"], &path, errors);
+    if context.se_linux_change_policy().is_some() {
+        let policies: &[&str] =
+            if pod.options.allows_se_linux_mount() { &["MountOption", "Recursive"] } else { &["Recursive"] };
+        one_of(context, PodSecurityContext::SE_LINUX_CHANGE_POLICY, policies, &path, errors);
+    }
 }
 
 /// Upstream: `validateSysctls`.
@@ -189,12 +192,12 @@ pub fn validate_container_context(pod: &PodSpecContext, container: &Container, f
         }
     }
     validate_seccomp(context.seccomp_profile(), &path, errors);
-    validate_privilege_escalation(context, &path, errors);
+    validate_privilege_escalation(context, pod.options, &path, errors);
     windows::validate_windows_options(context.windows_options(), &path, errors);
     validate_app_armor(context.app_armor_profile(), &path, errors);
 }
 
-fn validate_privilege_escalation(context: &SecurityContext, path: &Path, errors: &mut Errors) {
+fn validate_privilege_escalation(context: &SecurityContext, options: &Options, path: &Path, errors: &mut Errors) {
     if context.allow_privilege_escalation() != Some(false) {
         return;
     }
@@ -202,19 +205,21 @@ fn validate_privilege_escalation(context: &SecurityContext, path: &Path, errors:
         let detail = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true";
         errors.push(FieldError::invalid_rendered(path, &internal::render("SecurityContext", context), detail));
     }
-    if context.capabilities().add().contains("CAP_SYS_ADMIN") {
+    if context.capabilities().add().contains("CAP_SYS_ADMIN") && !options.allows_sys_admin_without_escalation() {
         let detail = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
         errors.push(FieldError::invalid_rendered(path, &internal::render("SecurityContext", context), detail));
     }
 }
 
 /// A pod in its own user namespace cannot share other host namespaces. Upstream: `validateHostUsers`.
-pub fn validate_host_users(spec: &PodSpec, path: &Path, errors: &mut Errors) {
+pub fn validate_host_users(pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
+    let spec = pod.spec;
     if spec.host_users() != Some(false) {
         return;
     }
+    let host_network = spec.host_network() && !pod.options.allows_host_network_in_user_namespace();
     for (path_name, is_shared) in
-        [("hostNetwork", spec.host_network()), ("HostPID", spec.host_pid()), ("HostIPC", spec.host_ipc())]
+        [("hostNetwork", host_network), ("HostPID", spec.host_pid()), ("HostIPC", spec.host_ipc())]
     {
         if is_shared {
             errors.push(FieldError::forbidden(path.child(path_name), "when `hostUsers` is false"));

@@ -3,7 +3,7 @@
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::{Value, json};
 
-use super::validate_pod;
+use super::{Options, validate_pod};
 use crate::field::{Errors, FieldError};
 use crate::pod_template::defaults;
 
@@ -13,7 +13,8 @@ fn error_messages(more: Value) -> Vec<String> {
     spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     defaults::default_pod_spec(PodSpec::of_mut(&mut spec));
     let mut errors = Errors::new();
-    validate_pod(Pod::of(&json!({"metadata": {"name": "p"}, "spec": spec})), &mut errors);
+    let options = Options::for_create(Default::default());
+    validate_pod(Pod::of(&json!({"metadata": {"name": "p"}, "spec": spec})), &options, &mut errors);
     errors.iter().map(FieldError::full_message).collect()
 }
 

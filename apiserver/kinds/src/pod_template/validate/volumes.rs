@@ -30,10 +30,11 @@ use crate::validators::{invalid_each, one_of, optional_one_of, required};
 /// Validates all volumes, whose names must be unique, and returns the valid ones by name. Upstream: `ValidateVolumes`.
 ///
 /// `pod` is the pod's name, which prefixes the claim names of ephemeral volumes. It is empty for a template.
+/// `requires_image` is whether an image volume must have a reference.
 pub fn validate<'a>(
     volumes: Items<'a, &'a Volume>,
     pod: &str,
-    is_pod: bool,
+    requires_image: bool,
     path: &Path,
     errors: &mut Errors,
 ) -> HashMap<&'a str, &'a Volume> {
@@ -44,7 +45,7 @@ pub fn validate<'a>(
         let path = path.index(i);
         let before = errors.len();
         let name = volume.name();
-        validate_sources(volume, pod, is_pod, &path, errors);
+        validate_sources(volume, pod, requires_image, &path, errors);
         validate_required_name(path.child("name"), name, names::validate_dns1123_label, errors);
         if seen.contains_key(name) {
             errors.push(FieldError::duplicate(path.child("name"), &name.into()));
@@ -97,7 +98,7 @@ const SOURCES: [Name; 30] = [
 ];
 
 /// Upstream: `validateVolumeSource`.
-fn validate_sources(volume: &Volume, pod: &str, is_pod: bool, path: &Path, errors: &mut Errors) {
+fn validate_sources(volume: &Volume, pod: &str, requires_image: bool, path: &Path, errors: &mut Errors) {
     let name = volume.name();
     let mut count = 0;
     for key in SOURCES.into_iter().filter(|key| !volume[key].is_null()) {
@@ -112,8 +113,7 @@ fn validate_sources(volume: &Volume, pod: &str, is_pod: bool, path: &Path, error
             errors.push(FieldError::forbidden(path.child(conflict_name), "may not specify more than 1 volume type"));
         } else {
             let path = path.child(if key == Volume::GCE_PERSISTENT_DISK { "persistentDisk" } else { key.as_str() });
-            // A template may omit the image reference.
-            if key == Volume::IMAGE && is_pod {
+            if key == Volume::IMAGE && requires_image {
                 required(volume.image(), ImageVolumeSource::REFERENCE, &path, errors);
             }
             validate_source(key, volume, &path, errors);

@@ -1,6 +1,7 @@
 //! Warnings about removed volume plugins and overlapping file paths.
 
 use std::collections::HashMap;
+use std::iter::once;
 
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
@@ -173,10 +174,19 @@ fn projected_files<'a>(source: &'a VolumeProjection) -> Vec<File<'a>> {
         listed(&mut secret.items().iter().map(KeyToPath::path), &format!("Secret {:?}", abbreviate(secret.name())))
     } else if downward.items().raw().is_array() {
         listed(&mut downward.items().iter().map(DownwardAPIVolumeFile::path), "DownwardAPI")
+    } else if let Some(token) = source.service_account_token().present() {
+        listed(&mut once(token.path()), "ServiceAccountToken")
+    } else if let Some(bundle) = source.cluster_trust_bundle().present() {
+        let name = bundle.name().or(bundle.signer_name()).unwrap_or_default();
+        listed(&mut once(bundle.path()), &format!("ClusterTrustBundle {:?}", abbreviate(name)))
     } else {
-        listed(
-            &mut source.service_account_token().present().map(|token| token.path()).into_iter(),
-            "ServiceAccountToken",
-        )
+        let certificate = source.pod_certificate();
+        let files = [
+            (certificate.certificate_chain_path(), "PodCertificate chain"),
+            (certificate.key_path(), "PodCertificate key"),
+            (certificate.credential_bundle_path(), "PodCertificate credential bundle"),
+        ];
+        let given = files.into_iter().filter(|(path, _)| !path.is_empty());
+        given.map(|(path, origin)| File { path, source: origin.to_owned() }).collect()
     }
 }

@@ -6,6 +6,7 @@ use kuorum_schema::api::core_v1::{
     GlusterfsPersistentVolumeSource, NodeSelectorRequirement, PersistentVolume, PersistentVolumeSpec as Spec, Volume,
     VolumeNodeAffinity,
 };
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 use kuorum_schema::value::{Name, ToValue};
 
@@ -79,7 +80,7 @@ pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
     if context.subresource.is_empty() {
         // kube-apiserver validates the whole volume a second time on update.
         validate_spec(new, &mut errors);
-        validate_immutable_fields(new, PersistentVolume::of(old), &mut errors);
+        validate_immutable_fields(new, PersistentVolume::of(old), context.features, &mut errors);
     }
     errors
 }
@@ -314,7 +315,7 @@ fn validate_csi_source(source: &CSIPersistentVolumeSource, path: &Path, errors: 
 }
 
 /// Rejects changes to the source, volume mode and node affinity.
-fn validate_immutable_fields(new: &PersistentVolume, old: &PersistentVolume, errors: &mut Errors) {
+fn validate_immutable_fields(new: &PersistentVolume, old: &PersistentVolume, features: Features, errors: &mut Errors) {
     let before = old.spec();
     let mut copy = new.spec().to_value();
     let after = Spec::of_mut(&mut copy);
@@ -335,7 +336,8 @@ fn validate_immutable_fields(new: &PersistentVolume, old: &PersistentVolume, err
     }
     validate_immutable(&after.volume_mode().into(), &before.volume_mode().into(), Path::new("volumeMode"), errors);
     let (affinity, old_affinity) = (after.node_affinity(), before.node_affinity());
-    if old_affinity.is_object() && !equal(affinity, old_affinity) && !only_renamed_labels(affinity, old_affinity) {
+    let is_fixed = old_affinity.is_object() && !features.enabled(Gate::MutablePVNodeAffinity);
+    if is_fixed && !equal(affinity, old_affinity) && !only_renamed_labels(affinity, old_affinity) {
         let rendered = internal::render("VolumeNodeAffinity", affinity);
         let detail = "field is immutable, except for updating from beta label to GA";
         errors.push(FieldError::invalid_rendered("nodeAffinity", &rendered, detail));

@@ -5,23 +5,26 @@ use std::collections::HashMap;
 
 use kuorum_schema::api::Entries;
 use kuorum_schema::api::core_v1::{Affinity, Container, Pod, PodAffinity, PodAffinityTerm, PodSpec, PodStatus};
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::{Name, ToValue};
 use kuorum_schema::{Value, json};
 
 use super::app_armor;
 use crate::hooks::Context;
 use crate::metadata;
-use crate::pod_template::{container_list, container_list_mut};
-use crate::pod_template::{disabled, resources::qos_class};
+use crate::pod_template::{container_list, container_list_mut, resources, restart_rules};
 
 /// Upstream: `PrepareForCreate`.
 pub fn create(pod: &mut Value, context: &Context) {
-    let pod = Pod::of_mut(pod);
+    let (pod, features) = (Pod::of_mut(pod), context.features);
     if let Some(spec) = pod.spec_mut().existing() {
-        disabled::drop_from_spec(spec, None);
+        restart_rules::drop_from_spec(spec, None, features);
         clamp_grace_period(spec);
+        if features.enabled(Gate::PodLevelResourcesFixDefaulting) {
+            resources::complete_pod_level(spec);
+        }
     }
-    let mut status = json!({"phase": "Pending", "qosClass": qos_class(pod)});
+    let mut status = json!({"phase": "Pending", "qosClass": resources::qos_class(pod, features)});
     if !pod.spec().scheduling_gates().is_empty() {
         status[PodStatus::CONDITIONS] = json!([{
             "type": "PodScheduled",
@@ -33,7 +36,7 @@ pub fn create(pod: &mut Value, context: &Context) {
         }]);
     }
     pod.status_mut().set(status);
-    merge_match_label_keys(pod);
+    merge_match_label_keys(pod, features);
     app_armor::copy_annotations_to_fields(pod);
 }
 
@@ -46,12 +49,19 @@ fn clamp_grace_period(spec: &mut PodSpec) {
 
 /// Upstream: `PrepareForUpdate` of the pod strategy and of its subresource strategies.
 pub fn update(new: &mut Value, old: &Value, context: &Context) {
-    let (new, old) = (Pod::of_mut(new), Pod::of(old));
+    let (new, old, features) = (Pod::of_mut(new), Pod::of(old), context.features);
     match context.subresource {
         "" => {
             if let Some(spec) = new.spec_mut().existing() {
-                disabled::drop_from_spec(spec, Some(old.spec()));
+                restart_rules::drop_from_spec(spec, Some(old.spec()), features);
                 clamp_grace_period(spec);
+                // A client that does not know pod-level resources omits them.
+                if features.enabled(Gate::PodLevelResourcesFixDefaulting)
+                    && spec.resources().is_null()
+                    && !old.spec().resources().is_null()
+                {
+                    spec.resources_mut().copy_from(old.spec());
+                }
             }
         }
         "status" => {
@@ -63,14 +73,15 @@ pub fn update(new: &mut Value, old: &Value, context: &Context) {
                 status.qos_class_mut().copy_from(old.status());
             }
             keep_observed_generations(status, old.status());
-            disabled::drop_from_status(status, old.status());
         }
         "ephemeralcontainers" => {
             let requested = new.spec().to_value();
             restore_from_old(new, old);
-            new.spec_mut().or_insert().ephemeral_containers_mut().copy_from(&requested);
+            let spec = new.spec_mut().or_insert();
+            spec.ephemeral_containers_mut().copy_from(&requested);
+            restart_rules::drop_from_spec(spec, Some(old.spec()), features);
         }
-        "resize" => drop_non_resize_updates(new, old),
+        "resize" => drop_non_resize_updates(new, old, features),
         _ => {}
     }
 }
@@ -106,7 +117,7 @@ fn restore_from_old(new: &mut Pod, old: &Pod) {
 /// Keeps only changes to resources and resize policies. Upstream: `dropNonResizeUpdates`.
 ///
 /// Added, removed or reordered containers are left for validation to reject.
-fn drop_non_resize_updates(new: &mut Pod, old: &Pod) {
+fn drop_non_resize_updates(new: &mut Pod, old: &Pod, features: Features) {
     const LISTS: [Name; 2] = [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS];
     for list in LISTS {
         let names = |spec| container_list(spec, list).iter().map(Container::name);
@@ -124,17 +135,23 @@ fn drop_non_resize_updates(new: &mut Pod, old: &Pod) {
             container.resize_policy_mut().copy_from(requested);
         }
     }
-    spec.resources_mut().copy_from(&requested);
+    if features.enabled(Gate::InPlacePodLevelResourcesVerticalScaling) {
+        spec.resources_mut().copy_from(&requested);
+    }
 }
 
 /// Expands `matchLabelKeys` into selector requirements using the pod's labels. Upstream: `mutatePodAffinity`,
 /// `mutateTopologySpreadConstraints`.
-fn merge_match_label_keys(pod: &mut Pod) {
+fn merge_match_label_keys(pod: &mut Pod, features: Features) {
     let labels = pod.metadata().labels().to_value();
     let labels = Entries::of(&labels);
     let Some(spec) = pod.spec_mut().existing() else { return };
-    for constraint in spec.topology_spread_constraints_mut().items() {
-        add_requirements(PodAffinityTerm::of_mut(constraint), labels);
+    if features.enabled(Gate::MatchLabelKeysInPodTopologySpread)
+        && features.enabled(Gate::MatchLabelKeysInPodTopologySpreadSelectorMerge)
+    {
+        for constraint in spec.topology_spread_constraints_mut().items() {
+            add_requirements(PodAffinityTerm::of_mut(constraint), labels);
+        }
     }
     let Some(affinity) = spec.affinity_mut().existing() else { return };
     for kind in [Affinity::POD_AFFINITY, Affinity::POD_ANTI_AFFINITY] {

@@ -13,14 +13,14 @@ use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::path::Path;
-use crate::pod_template::validate as template;
+use crate::pod_template::validate::{self as template, Options};
 use crate::{diff, internal};
 
 /// Upstream: `ValidatePodCreate`.
-pub fn create(pod: &Value, _: &Context) -> Errors {
+pub fn create(pod: &Value, context: &Context) -> Errors {
     let pod = Pod::of(pod);
     let mut errors = Errors::new();
-    template::validate_pod(pod, &mut errors);
+    template::validate_pod(pod, &Options::for_create(context.features), &mut errors);
     let spec = pod.spec();
     if !spec.ephemeral_containers().is_empty() {
         errors.push(FieldError::forbidden("spec.ephemeralContainers", "cannot be set on create"));
@@ -36,11 +36,12 @@ pub fn create(pod: &Value, _: &Context) -> Errors {
 pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
     let (new, old) = (Pod::of(new), Pod::of(old));
     let mut errors = Errors::new();
+    let options = Options::for_update(context.features, old);
     match context.subresource {
-        "" => update::validate_pod_update(new, old, &mut errors),
-        "status" => status::update(new, old, &mut errors),
-        "ephemeralcontainers" => validate_ephemeral_update(new, old, &mut errors),
-        "resize" => resize::update(new, old, &mut errors),
+        "" => update::validate_pod_update(new, old, &options, &mut errors),
+        "status" => status::update(new, old, &options, &mut errors),
+        "ephemeralcontainers" => validate_ephemeral_update(new, old, &options, &mut errors),
+        "resize" => resize::update(new, old, &options, &mut errors),
         _ => {}
     }
     errors
@@ -52,8 +53,8 @@ fn format_diff(kind: &'static str, before: &Value, after: &Value) -> String {
 }
 
 /// Ephemeral containers can be added but not changed or removed. Upstream: `ValidatePodEphemeralContainersUpdate`.
-fn validate_ephemeral_update(new: &Pod, old: &Pod, errors: &mut Errors) {
-    template::validate_pod(new, errors);
+fn validate_ephemeral_update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
+    template::validate_pod(new, options, errors);
     template::annotations::validate_update(new, old, errors);
     if template::annotations::is_mirror(old.metadata()) {
         *errors = FieldError::forbidden("[]", "static pods do not support ephemeral containers").into();

@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{LoadBalancerIngress, Service, ServicePort, ServiceSpec};
 use kuorum_schema::api::{Entries, Items};
+use kuorum_schema::features::Features;
 use kuorum_schema::names;
 
 use super::{is_externally_accessible, needs_health_check_port};
@@ -14,7 +15,10 @@ use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::metadata;
 use crate::path::Path;
-use crate::validators::{invalid_each, one_of, optional_one_of, required_one_of, validate_port, validate_port_or_name};
+use crate::validators::{
+    invalid_each, legacy_ip_messages, one_of, optional_one_of, required_one_of, validate_legacy_cidr,
+    validate_legacy_ip, validate_port, validate_port_or_name,
+};
 
 const SPEC: Path = Path::new("spec");
 const TYPES: [&str; 4] = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
@@ -28,9 +32,9 @@ pub const TOPOLOGY_HINTS: &str = "service.kubernetes.io/topology-aware-hints";
 const AFFINITY_SECONDS_MAX: i64 = 86400;
 
 /// Upstream: `ValidateServiceCreate`.
-pub fn create(service: &Value, _: &Context) -> Errors {
+pub fn create(service: &Value, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate(Service::of(service), None, &mut errors);
+    validate(Service::of(service), None, context.features, &mut errors);
     errors
 }
 
@@ -39,7 +43,7 @@ pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
     let (new, old) = (Service::of(new), Service::of(old));
     let mut errors = Errors::new();
     if context.subresource == "status" {
-        validate_load_balancer_status(new, old, &mut errors);
+        validate_load_balancer_status(new, old, context.features, &mut errors);
         return errors;
     }
     addresses::validate_upgrade_downgrade(new.spec(), old.spec(), &mut errors);
@@ -55,7 +59,7 @@ pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
     {
         errors.push(FieldError::forbidden("spec.healthCheckNodePort", "field is immutable"));
     }
-    validate(new, Some(old), &mut errors);
+    validate(new, Some(old), context.features, &mut errors);
     errors
 }
 
@@ -63,7 +67,7 @@ fn is_headless(service: &Service) -> bool {
     addresses::is_headless(service.spec())
 }
 
-fn validate(service: &Service, old: Option<&Service>, errors: &mut Errors) {
+fn validate(service: &Service, old: Option<&Service>, features: Features, errors: &mut Errors) {
     let spec = service.spec();
     let kind = spec.r#type();
     validate_topology_annotations(service.metadata().annotations(), errors);
@@ -78,11 +82,11 @@ fn validate(service: &Service, old: Option<&Service>, errors: &mut Errors) {
     let old_ips: HashSet<&str> = old.into_iter().flat_map(|old| old.spec().external_ips()).collect();
     for (i, ip) in spec.external_ips().iter().enumerate() {
         let path = SPEC.child("externalIPs");
-        validate_external_ip(ip, old_ips.contains(ip), path.index(i), errors);
+        validate_external_ip(ip, old_ips.contains(ip), path.index(i), features, errors);
     }
     required_one_of(spec, ServiceSpec::TYPE, &TYPES, &SPEC, errors);
     validate_port_conflicts(spec, kind, errors);
-    validate_source_ranges(service, old, errors);
+    validate_source_ranges(service, old, features, errors);
     if spec.allocate_load_balancer_node_ports().is_some() && kind != "LoadBalancer" {
         errors.push(FieldError::forbidden(SPEC.child("allocateLoadBalancerNodePorts"), LOAD_BALANCER_ONLY));
     }
@@ -169,10 +173,10 @@ fn validate_session_affinity(spec: &ServiceSpec, errors: &mut Errors) {
     }
 }
 
-/// Requires a strictly formatted, routable address. The format check is skipped if the old object had the address
+/// Requires a well-formed, routable address. The format check is skipped if the old object had the address
 /// (`is_existing`).
-pub fn validate_external_ip(text: &str, is_existing: bool, path: Path, errors: &mut Errors) {
-    let messages = if is_existing { Vec::new() } else { names::validate_ip_strict(text) };
+fn validate_external_ip(text: &str, is_existing: bool, path: Path, features: Features, errors: &mut Errors) {
+    let messages = if is_existing { Vec::new() } else { legacy_ip_messages(text, features) };
     if messages.is_empty() {
         validate_endpoint_ip(text, path, errors);
     } else {
@@ -232,7 +236,7 @@ fn validate_port_conflicts(spec: &ServiceSpec, kind: &str, errors: &mut Errors) 
 
 /// Validates the source ranges in the field or, if that is empty, in the annotation. Surrounding whitespace is allowed,
 /// and existing values are not revalidated.
-fn validate_source_ranges(service: &Service, old: Option<&Service>, errors: &mut Errors) {
+fn validate_source_ranges(service: &Service, old: Option<&Service>, features: Features, errors: &mut Errors) {
     let is_load_balancer = service.spec().r#type() == "LoadBalancer";
     let ranges = service.spec().load_balancer_source_ranges();
     if !ranges.is_empty() {
@@ -244,7 +248,7 @@ fn validate_source_ranges(service: &Service, old: Option<&Service>, errors: &mut
         let old_ranges: HashSet<&str> = before.map(str::trim).collect();
         for (i, range) in ranges.iter().map(str::trim).enumerate() {
             if !old_ranges.contains(range) {
-                invalid_each(path.index(i), range, names::validate_cidr_strict(range), errors);
+                validate_legacy_cidr(path.index(i), range, features, errors);
             }
         }
         return;
@@ -258,7 +262,7 @@ fn validate_source_ranges(service: &Service, old: Option<&Service>, errors: &mut
     let text = value.trim();
     if !text.is_empty() && old.and_then(|old| old.metadata().annotations().get(SOURCE_RANGES)) != Some(value) {
         for range in text.split(',').map(str::trim) {
-            invalid_each(path, range, names::validate_cidr_strict(range), errors);
+            validate_legacy_cidr(path, range, features, errors);
         }
     }
 }
@@ -302,7 +306,7 @@ fn validate_traffic_policies(service: &Service, errors: &mut Errors) {
 }
 
 /// Addresses that `old` already has are not revalidated. Upstream: `ValidateLoadBalancerStatus`.
-fn validate_load_balancer_status(service: &Service, old: &Service, errors: &mut Errors) {
+fn validate_load_balancer_status(service: &Service, old: &Service, features: Features, errors: &mut Errors) {
     let path = Path::new("status.loadBalancer.ingress");
     let ingresses = service.status().load_balancer().ingress();
     if !ingresses.is_empty() && service.spec().r#type() != "LoadBalancer" {
@@ -313,9 +317,7 @@ fn validate_load_balancer_status(service: &Service, old: &Service, errors: &mut 
     for (i, ingress) in ingresses.iter().enumerate() {
         let path = path.index(i);
         let ip = ingress.ip();
-        if !old_ips.contains(ip) {
-            validate_ingress_ip(ip, &path, errors);
-        }
+        validate_ingress_ip(ip, &old_ips, &path, features, errors);
         match (ip, ingress.ip_mode()) {
             ("", None) => {}
             ("", _) => {
@@ -330,10 +332,16 @@ fn validate_load_balancer_status(service: &Service, old: &Service, errors: &mut 
     }
 }
 
-/// Validates one load balancer entry in an Ingress status.
-pub fn validate_load_balancer_ingress(ingress: &LoadBalancerIngress, path: &Path, errors: &mut Errors) {
-    validate_ingress_ip(ingress.ip(), path, errors);
-    validate_ingress_hostname(ingress.hostname(), path, errors);
+/// Validates the load balancer entries of an Ingress, whose status has the shape of a Service's. Upstream:
+/// `ValidateIngressLoadBalancerStatus`.
+pub fn validate_ingress_status(new: &Value, old: &Value, features: Features, errors: &mut Errors) {
+    let [after, before] = [new, old].map(|object| Service::of(object).status().load_balancer().ingress());
+    let old_ips: HashSet<&str> = before.iter().map(LoadBalancerIngress::ip).collect();
+    let list = Path::new("status.loadBalancer.ingress");
+    for (i, entry) in after.iter().enumerate() {
+        validate_ingress_ip(entry.ip(), &old_ips, &list.index(i), features, errors);
+        validate_ingress_hostname(entry.hostname(), &list.index(i), errors);
+    }
 }
 
 /// Warns about non-canonical load balancer addresses in a Service or Ingress status.
@@ -343,9 +351,9 @@ pub fn load_balancer_warnings(object: &Value) -> Vec<String> {
     warning.map(|(i, warning)| format!("status.loadBalancer.ingress[{i}]: {warning}")).collect()
 }
 
-fn validate_ingress_ip(ip: &str, path: &Path, errors: &mut Errors) {
-    if !ip.is_empty() {
-        invalid_each(path.child("ip"), ip, names::validate_ip_strict(ip), errors);
+fn validate_ingress_ip(ip: &str, old_ips: &HashSet<&str>, path: &Path, features: Features, errors: &mut Errors) {
+    if !ip.is_empty() && !old_ips.contains(ip) {
+        validate_legacy_ip(path.child("ip"), ip, features, errors);
     }
 }
 

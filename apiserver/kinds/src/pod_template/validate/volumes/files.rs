@@ -1,17 +1,17 @@
-//! Validation of file-based volumes: Secrets, ConfigMaps, the downward API, tokens and trust bundles.
+//! Validation of file-based volumes: Secrets, ConfigMaps, the downward API, tokens, trust bundles and certificates.
 
 use std::collections::HashSet;
 
 use kuorum_schema::api::core_v1::{
-    ClusterTrustBundleProjection, DownwardAPIVolumeFile, DownwardAPIVolumeSource, KeyToPath, ProjectedVolumeSource,
-    SecretProjection, SecretVolumeSource, ServiceAccountTokenProjection, VolumeProjection,
+    ClusterTrustBundleProjection, DownwardAPIVolumeFile, DownwardAPIVolumeSource, KeyToPath, PodCertificateProjection,
+    ProjectedVolumeSource, SecretProjection, SecretVolumeSource, ServiceAccountTokenProjection, VolumeProjection,
 };
 
 use super::super::env;
 use crate::builtin::certificates_v1::signers;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::validators::required;
+use crate::validators::{one_of, required};
 use crate::{internal, label_selector};
 
 /// The pod fields that a downward API file may select.
@@ -20,6 +20,9 @@ const DOWNWARD_FIELDS: [&str; 5] =
 /// Bounds for a projected token's lifetime, in seconds.
 const TOKEN_SECONDS_MIN: i64 = 10 * 60;
 const TOKEN_SECONDS_MAX: i64 = 1 << 32;
+/// The shortest lifetime that a pod may ask for its certificate, in seconds.
+const CERTIFICATE_SECONDS_MIN: i64 = 60 * 60;
+const KEY_TYPES: [&str; 6] = ["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"];
 
 /// Requires a relative path without `..`. Upstream: `validateLocalDescendingPath`.
 pub fn validate_local_descending_path(value: &str, path: Path, errors: &mut Errors) {
@@ -115,6 +118,7 @@ pub fn validate_projected(source: &ProjectedVolumeSource, path: &Path, errors: &
             VolumeProjection::DOWNWARD_API,
             VolumeProjection::SERVICE_ACCOUNT_TOKEN,
             VolumeProjection::CLUSTER_TRUST_BUNDLE,
+            VolumeProjection::POD_CERTIFICATE,
         ] {
             if !part[kind].is_object() {
                 continue;
@@ -139,6 +143,10 @@ pub fn validate_projected(source: &ProjectedVolumeSource, path: &Path, errors: &
                 }
                 VolumeProjection::SERVICE_ACCOUNT_TOKEN => {
                     validate_token(part.service_account_token(), &projection_path, path, errors)
+                }
+                VolumeProjection::POD_CERTIFICATE => {
+                    validate_certificate(part.pod_certificate(), &projection_path, errors);
+                    validate_certificate_files(part.pod_certificate(), &mut paths, &projection_path, path, errors);
                 }
                 _ => {
                     validate_trust_bundle(part.cluster_trust_bundle(), &projection_path, errors);
@@ -204,6 +212,44 @@ fn validate_trust_bundle(source: &ClusterTrustBundleProjection, path: &Path, err
     }
     required(source, ClusterTrustBundleProjection::PATH, path, errors);
     validate_local_file_path(source.path(), path.child("path"), errors);
+}
+
+/// Validates what a pod certificate projection asks of its signer.
+fn validate_certificate(source: &PodCertificateProjection, path: &Path, errors: &mut Errors) {
+    signers::validate_signer_name(source.signer_name(), path.child("signerName"), errors);
+    signers::validate_user_annotations(source.user_annotations().raw(), &path.child("userAnnotations"), errors);
+    one_of(source, PodCertificateProjection::KEY_TYPE, &KEY_TYPES, path, errors);
+    let longest = signers::longest_expiration_seconds(source.signer_name());
+    let (seconds, bound) = match source.max_expiration_seconds() {
+        Some(seconds) if seconds < CERTIFICATE_SECONDS_MIN => (seconds, format!(">= {CERTIFICATE_SECONDS_MIN}")),
+        Some(seconds) if seconds > longest => (seconds, format!("<= {longest}")),
+        _ => return,
+    };
+    let detail = format!("if provided, maxExpirationSeconds must be {bound}");
+    errors.push(FieldError::invalid(path.child("maxExpirationSeconds"), &seconds.into(), &detail));
+}
+
+/// Requires at least one file, and adds the files to the `paths` of the volume at `projected`.
+fn validate_certificate_files<'a>(
+    source: &'a PodCertificateProjection,
+    paths: &mut HashSet<&'a str>,
+    path: &Path,
+    projected: &Path,
+    errors: &mut Errors,
+) {
+    let files = [
+        ("credentialBundlePath", source.credential_bundle_path()),
+        ("keyPath", source.key_path()),
+        ("certificateChainPath", source.certificate_chain_path()),
+    ];
+    for (key, file_path) in files {
+        validate_local_file_path(file_path, path.child(key), errors);
+        reserve_path(file_path, file_path, paths, projected, errors);
+    }
+    if files.iter().all(|(_, file_path)| file_path.is_empty()) {
+        let detail = "specify at least one of credentialBundlePath, keyPath, and certificateChainPath";
+        errors.push(FieldError::required(path, detail));
+    }
 }
 
 fn validate_token(source: &ServiceAccountTokenProjection, path: &Path, projected: &Path, errors: &mut Errors) {

@@ -4,22 +4,25 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::Entries;
 use kuorum_schema::api::core_v1::{Container, ContainerResizePolicy, Pod, PodSpec, ResourceRequirements};
+use kuorum_schema::features::Gate;
 use kuorum_schema::value::{Name, ToValue};
 
-use super::template;
+use super::{Options, template};
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::pod_template::container_list;
-use crate::pod_template::resources::qos_class;
+use crate::pod_template::resources::{has_pod_level, qos_class};
 
 const LISTS: [Name; 2] = [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS];
 const RESIZABLE: [&str; 2] = ["cpu", "memory"];
 const MUTABLE: &str = "only cpu and memory resources are mutable";
+const POD_LEVEL_DISABLED: &str = "resize of pods with pod-level resources is forbidden when \
+    InPlacePodLevelResourcesVerticalScalingEnabled feature gate is disabled";
 
 /// Upstream: `ValidatePodResize`.
-pub fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
-    template::validate_pod(new, errors);
+pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
+    template::validate_pod(new, options, errors);
     if template::annotations::is_mirror(old.metadata()) {
         *errors = FieldError::forbidden("[]", "static pods cannot be resized").into();
         return;
@@ -30,10 +33,10 @@ pub fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
     }
     let path = Path::new("spec");
     let class = match old.status().qos_class() {
-        "" => qos_class(old),
+        "" => qos_class(old, options.features),
         class => class,
     };
-    if class != qos_class(new) {
+    if class != qos_class(new, options.features) {
         let rendered = new.status().qos_class().into();
         let detail = "Pod QOS Class may not change as a result of resizing";
         errors.push(FieldError::invalid(path, &rendered, detail));
@@ -44,16 +47,26 @@ pub fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
     let (after, before) = (new.spec(), old.spec());
     let mut rest = after.to_value();
     let rest = PodSpec::of_mut(&mut rest);
-    validate_pod_level_resize(rest, before, &path, errors);
+    if has_pod_level(after) || has_pod_level(before) {
+        if !options.features.enabled(Gate::InPlacePodLevelResourcesVerticalScaling) {
+            return errors.push(FieldError::forbidden("[]", POD_LEVEL_DISABLED));
+        }
+        validate_pod_level_resize(rest, before, &path, errors);
+    }
     if !validate_container_order(after, before, &path, errors) {
         return;
     }
+    let is_resizable = |list: Name, container: &Container| {
+        list == PodSpec::CONTAINERS
+            || container.restart_policy() == Some("Always")
+            || options.features.enabled(Gate::InPlacePodVerticalScalingInitContainers)
+    };
     for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
         let field_path = path.child(list.as_str());
         for (i, (container, old)) in container_list(after, list).iter().zip(container_list(before, list)).enumerate() {
             let field_path = field_path.index(i);
             for which in LISTS {
-                if has_removed_resources(container.resources(), old.resources(), which) {
+                if is_resizable(list, old) && has_removed_resources(container.resources(), old.resources(), which) {
                     let detail = format!("resource {which} cannot be removed");
                     errors.push(FieldError::forbidden(field_path.child("resources").child(which.as_str()), &detail));
                 }
@@ -67,6 +80,10 @@ pub fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
     }
     let field_path = path.child("initContainers");
     for (i, (container, old)) in after.init_containers().iter().zip(before.init_containers()).enumerate() {
+        if !is_resizable(PodSpec::INIT_CONTAINERS, container) && !equal(container, old) {
+            errors.push(FieldError::forbidden(path, "resources for non-sidecar init containers are immutable"));
+            continue;
+        }
         if !equal(&with_old_sizes(container, old), old) {
             let detail = "only cpu and memory resources for init or sidecar containers are mutable";
             errors.push(FieldError::forbidden(field_path.index(i), detail));
@@ -92,10 +109,6 @@ pub fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
 /// Validates a pod-level resize, then resets CPU and memory in `spec` to their old values.
 fn validate_pod_level_resize(spec: &mut PodSpec, before: &PodSpec, path: &Path, errors: &mut Errors) {
     let (new, old) = (spec.resources(), before.resources());
-    let given = |resources: &ResourceRequirements| LISTS.iter().any(|list| resources[list].is_set());
-    if !given(new) && !given(old) {
-        return;
-    }
     let field_path = path.child("resources");
     if old.is_object() {
         if !new.is_object() {

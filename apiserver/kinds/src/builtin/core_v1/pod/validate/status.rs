@@ -9,15 +9,16 @@ use kuorum_schema::api::core_v1::{
     Container, ContainerRestartRule, ContainerStatus, HostIP, Pod, PodExtendedResourceClaimStatus, PodIP,
     PodResourceClaim, PodSpec, PodStatus, ResourceClaim, ResourceHealth,
 };
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
 
-use super::template;
+use super::{Options, template};
 use crate::field::{Errors, FieldError};
 use crate::internal;
 use crate::path::Path;
 use crate::pod_template::containers_by_name;
-use crate::validators::{invalid_each, one_of};
+use crate::validators::{invalid_each, one_of, validate_legacy_ip};
 
 const PATH: Path = Path::new("status");
 
@@ -40,9 +41,9 @@ fn container_statuses(status: &PodStatus, list: Name) -> Items<'_, &ContainerSta
 
 /// Each rule reads the spec only if the status has something to check against it, so that the spec of a typical update
 /// stays unparsed. Upstream: `ValidatePodStatusUpdate`.
-pub fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
+pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     template::annotations::validate_update(new, old, errors);
-    template::annotations::validate(new.metadata(), new.spec(), &Path::new("metadata.annotations"), errors);
+    template::annotations::validate(new.metadata(), new.spec(), options, &Path::new("metadata.annotations"), errors);
     let (status, before) = (new.status(), old.status());
     validate_conditions(status, errors);
     if !new.spec().is_shared_with(old.spec()) && new.spec().node_name() != old.spec().node_name() {
@@ -51,7 +52,7 @@ pub fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
     let nominated = status.nominated_node_name();
     if nominated != before.nominated_node_name() && !nominated.is_empty() {
         invalid_each(PATH.child("nominatedNodeName"), nominated, names::validate_dns1123_subdomain(nominated), errors);
-        if !old.spec().node_name().is_empty() {
+        if options.features.enabled(Gate::ClearingNominatedNodeNameAfterBinding) && !old.spec().node_name().is_empty() {
             let detail = "may not be set on pods that are already bound to a node";
             errors.push(FieldError::forbidden(PATH.child("nominatedNodeName"), detail));
         }
@@ -65,8 +66,9 @@ pub fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
     }
     validate_claim_statuses(status, new.spec(), errors);
     validate_extended_claim_status(status.extended_resource_claim_status(), new.spec(), errors);
-    validate_ips(status.pod_ips(), &PATH.child("podIPs"), errors);
-    validate_host_ips(status, errors);
+    validate_ips(status, before, PodStatus::POD_IPS, options.features, errors);
+    validate_first_host_ip(status, errors);
+    validate_ips(status, before, PodStatus::HOST_IPS, options.features, errors);
     for (list, _) in STATUSES {
         validate_users(status, list, new.spec(), errors);
     }
@@ -226,26 +228,27 @@ fn validate_claim_statuses(status: &PodStatus, spec: &PodSpec, errors: &mut Erro
     }
 }
 
-/// Requires valid addresses, at most one per IP family. Upstream: `validatePodIPs`.
-fn validate_ips(list: Items<&PodIP>, path: &Path, errors: &mut Errors) {
+/// Requires valid addresses in `podIPs` or `hostIPs`, at most one per IP family. An unchanged list is not revalidated,
+/// because it may predate strict validation. Upstream: `validatePodIPs`, `validateHostIPs`.
+fn validate_ips(status: &PodStatus, before: &PodStatus, key: Name, features: Features, errors: &mut Errors) {
+    if status[key] == before[key] {
+        return;
+    }
+    let (list, path) = (Items::<&PodIP>::of(&status[key]), PATH.child(key.as_str()));
     for (i, ip) in list.iter().enumerate() {
-        invalid_each(path.index(i), ip.ip(), names::validate_ip_strict(ip.ip()), errors);
+        validate_legacy_ip(path.index(i), ip.ip(), features, errors);
     }
     if list.len() > 1 {
-        validate_dual_stack(list, path, errors);
+        validate_dual_stack(list, &path, errors);
     }
 }
 
-/// Upstream: `validateHostIPs`.
-fn validate_host_ips(status: &PodStatus, errors: &mut Errors) {
-    let path = PATH.child("hostIPs");
-    let list = status.host_ips();
-    if let Some(first) = list.first().map(HostIP::ip)
+fn validate_first_host_ip(status: &PodStatus, errors: &mut Errors) {
+    if let Some(first) = status.host_ips().first().map(HostIP::ip)
         && first != status.host_ip()
     {
-        errors.push(FieldError::invalid(path.index(0).child("ip"), &first.into(), "must be equal to `hostIP`"));
+        errors.push(FieldError::invalid("status.hostIPs[0].ip", &first.into(), "must be equal to `hostIP`"));
     }
-    validate_ips(Items::of(list.raw()), &path, errors);
 }
 
 fn validate_dual_stack(list: Items<&PodIP>, path: &Path, errors: &mut Errors) {

@@ -7,7 +7,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{NodeAffinity, NodeSelectorTerm, Pod, PodSchedulingGate, PodSpec, Toleration};
 use kuorum_schema::value::{Name, ToValue};
 
-use super::{format_diff, template};
+use super::{Options, format_diff, template};
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::internal;
@@ -20,10 +20,10 @@ const DETAIL: &str = "pod updates may not change fields other than `spec.contain
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
 /// Upstream: `ValidatePodUpdate`.
-pub fn validate_pod_update(new: &Pod, old: &Pod, errors: &mut Errors) {
-    template::validate_pod(new, errors);
+pub fn validate_pod_update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
+    template::validate_pod(new, options, errors);
     template::annotations::validate_update(new, old, errors);
-    template::annotations::validate(new.metadata(), new.spec(), &Path::new("metadata.annotations"), errors);
+    template::annotations::validate(new.metadata(), new.spec(), options, &Path::new("metadata.annotations"), errors);
     let path = Path::new("spec");
     let (after, before) = (new.spec(), old.spec());
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
@@ -34,7 +34,7 @@ pub fn validate_pod_update(new: &Pod, old: &Pod, errors: &mut Errors) {
     if !validate_deadline_update(after, before, errors) {
         return;
     }
-    validate_only_added_tolerations(after, before, &path, errors);
+    validate_only_added_tolerations(after, before, options, &path, errors);
     validate_only_deleted_gates(after, before, &path, errors);
     if equal(after, before) {
         return;
@@ -96,7 +96,13 @@ fn validate_deadline_update(after: &PodSpec, before: &PodSpec, errors: &mut Erro
 }
 
 /// Upstream: `validateOnlyAddedTolerations`.
-fn validate_only_added_tolerations<'a>(after: &'a PodSpec, before: &'a PodSpec, path: &Path, errors: &mut Errors) {
+fn validate_only_added_tolerations<'a>(
+    after: &'a PodSpec,
+    before: &'a PodSpec,
+    options: &Options,
+    path: &Path,
+    errors: &mut Errors,
+) {
     let path = path.child("tolerations");
     let without_seconds = |t: &'a Toleration| [t.key(), t.operator(), t.value(), t.effect()];
     let list = after.tolerations();
@@ -106,7 +112,7 @@ fn validate_only_added_tolerations<'a>(after: &'a PodSpec, before: &'a PodSpec, 
         errors.push(FieldError::forbidden(path, detail));
         return;
     }
-    validate_tolerations(list.as_slice(), &path, errors);
+    validate_tolerations(list.as_slice(), options.allows_comparisons(), &path, errors);
 }
 
 /// Upstream: `validateOnlyDeletedSchedulingGates`.

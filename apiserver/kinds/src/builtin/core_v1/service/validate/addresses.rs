@@ -66,6 +66,7 @@ pub fn validate_cluster_ips(spec: &ServiceSpec, old: Option<&Service>, errors: &
             continue;
         }
         if !old.is_some_and(|old| old.spec().cluster_ips().contains(ip)) {
+            // Strict whatever `StrictIPCIDRValidation` says, because the address names an IPAddress object.
             let messages = kuorum_schema::names::validate_ip_strict(ip);
             valid &= messages.is_empty();
             invalid_each(path.index(i), ip, messages, errors);

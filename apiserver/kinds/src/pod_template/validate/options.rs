@@ -1,0 +1,84 @@
+//! The rules of pod validation that depend on a feature gate or on the old object. Upstream: `PodValidationOptions`.
+//!
+//! An object that uses a feature must stay updatable after the gate is turned off. Each question reads the old object
+//! only when it is asked, and only if the gate does not decide it.
+
+use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Container, PodSpec, PodTemplateSpec};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::{Features, Gate};
+
+use crate::pod_template::all_containers;
+
+#[derive(Clone, Copy)]
+pub struct Options<'a> {
+    pub features: Features,
+    /// The pod or template before the update, or null on create.
+    pub(super) old: &'a PodTemplateSpec,
+}
+
+impl<'a> Options<'a> {
+    pub fn for_create(features: Features) -> Self {
+        Options::for_update(features, &Value::Null)
+    }
+
+    /// `old` is a Pod or a pod template.
+    pub fn for_update(features: Features, old: &'a Value) -> Self {
+        Options { features, old: PodTemplateSpec::of(old) }
+    }
+
+    fn allows(&self, gate: Gate, is_used: fn(&PodSpec) -> bool) -> bool {
+        self.features.enabled(gate) || is_used(self.old.spec())
+    }
+
+    /// Whether tolerations may have the operators `Lt` and `Gt`.
+    pub fn allows_comparisons(&self) -> bool {
+        self.allows(Gate::TaintTolerationComparisonOperators, |old| {
+            old.tolerations().iter().any(|toleration| matches!(toleration.operator(), "Lt" | "Gt"))
+        })
+    }
+
+    pub(super) fn allows_env_files(&self) -> bool {
+        self.allows(Gate::EnvFiles, |old| {
+            let mut variables = all_containers(old).flat_map(|(.., container)| container.env());
+            variables.any(|variable| variable.value_from().file_key_ref().is_object())
+        })
+    }
+
+    pub(super) fn allows_host_network_in_user_namespace(&self) -> bool {
+        self.allows(Gate::UserNamespacesHostNetworkSupport, |old| old.host_network() && old.host_users() == Some(false))
+    }
+
+    /// Whether a restart rule may have the action `RestartAllContainers`, and whether sidecars may have rules.
+    pub(super) fn allows_restarting_all(&self) -> bool {
+        self.allows(Gate::RestartAllContainersOnContainerExits, |old| {
+            let is_sidecar_with_rules = |container: &Container| {
+                container.restart_policy() == Some("Always") && !container.restart_policy_rules().is_empty()
+            };
+            let mut rules = all_containers(old).flat_map(|(.., container)| container.restart_policy_rules());
+            rules.any(|rule| rule.action() == "RestartAllContainers")
+                || old.init_containers().iter().any(is_sidecar_with_rules)
+        })
+    }
+
+    /// Whether `seLinuxChangePolicy` may be `MountOption`.
+    pub(super) fn allows_se_linux_mount(&self) -> bool {
+        self.allows(Gate::SELinuxMount, |old| old.security_context().se_linux_change_policy().is_some())
+    }
+
+    /// Whether a container may add `CAP_SYS_ADMIN` although `allowPrivilegeEscalation` is false.
+    pub(super) fn allows_sys_admin_without_escalation(&self) -> bool {
+        let mut contexts = all_containers(self.old.spec()).map(|(.., container)| container.security_context());
+        self.features.has(Change::SYS_ADMIN_RATCHET)
+            && contexts.any(|context| {
+                context.allow_privilege_escalation() != Some(true)
+                    && context.capabilities().add().contains("CAP_SYS_ADMIN")
+            })
+    }
+
+    /// Whether the image volumes of a template need a reference, as those of a Pod always do.
+    pub(super) fn requires_image_reference(&self) -> bool {
+        let mut images = self.old.spec().volumes().iter().filter_map(|volume| volume.image().present());
+        self.features.has(Change::IMAGE_REFERENCE_IN_TEMPLATES) && images.all(|image| !image.reference().is_empty())
+    }
+}
