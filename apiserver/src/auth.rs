@@ -158,6 +158,8 @@ impl Anonymous {
 /// All authenticators of a front-end.
 pub struct Authenticator {
     pub client_ca: Option<Arc<ClientCa>>,
+    /// Whether the UID in a client certificate is read, or ignored.
+    pub reads_certificate_uids: bool,
     pub front_proxy: Option<FrontProxy>,
     pub tokens: TokenChain,
     /// Replaced when the configuration file changes.
@@ -291,6 +293,7 @@ impl Authenticator {
         let now = unix_now();
         let verified = verification.verify(chain, ca, now, |subject| {
             let expires = subject.expires;
+            let subject = if self.reads_certificate_uids { subject } else { subject.without_uid() };
             let user = subject.user()?.map(|user| Arc::new(Authenticated::new(user.authenticated())));
             Ok(CertificateUser { user, expires })
         })?;

@@ -44,13 +44,27 @@ pub async fn run(app: Arc<App>, port: u16) -> bool {
     let is_complete = if was_bootstrapped(&app) {
         let client = Client::new(app.clone());
         matches!(tokio::time::timeout(RESTART_TIMEOUT, ensure_all(&app, &client, port)).await, Ok(Ok(())))
-    } else if app.drain.run_until_cancelled(retry_until_complete(app.clone(), port)).await.is_some() {
-        true
+    } else if let Some(is_complete) = app.drain.run_until_cancelled(first_start(&app, port)).await {
+        is_complete
     } else {
         return false;
     };
     app.bootstrapped.store(true, Ordering::Release);
     is_complete
+}
+
+/// Retries until the cluster counts as bootstrapped, and returns whether all objects are in place. The last ones must not
+/// delay readiness: a webhook from a manifest file may reject them until it runs, as a pod of this cluster.
+async fn first_start(app: &Arc<App>, port: u16) -> bool {
+    let client = Client::new(app.clone());
+    while let Err(error) = ensure_all(app, &client, port).await {
+        tracing::warn!(%error, "bootstrap objects could not be written; retrying");
+        if was_bootstrapped(app) {
+            return false;
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+    true
 }
 
 /// Creates the missing objects, retrying until it succeeds.
@@ -59,10 +73,7 @@ pub async fn retry_until_complete(app: Arc<App>, port: u16) {
     while let Err(error) = ensure_all(&app, &client, port).await {
         tracing::warn!(%error, "bootstrap objects could not be written; retrying");
         tokio::time::sleep(backoff).await;
-        // Back off only once the front-end is ready; until then, retry quickly.
-        if app.bootstrapped.load(Ordering::Acquire) {
-            backoff = (backoff * 2).min(RENEW_INTERVAL);
-        }
+        backoff = (backoff * 2).min(RENEW_INTERVAL);
     }
 }
 
@@ -138,7 +149,7 @@ async fn ensure_namespaces(client: &Client) -> Result<(), LoopbackError> {
 
 async fn ensure_all(app: &App, client: &Client, port: u16) -> Result<(), endpoints::ReconcileError> {
     ensure_namespaces(client).await?;
-    rbac::ensure(client).await?;
+    rbac::ensure(client, app.features()).await?;
     ensure_service_cidr(app, client).await?;
     for (name, value, description) in [
         (
@@ -206,7 +217,7 @@ async fn ensure_config_maps(app: &App, client: &Client) -> Result<(), LoopbackEr
         "data": {"since": today.split('T').next().unwrap_or_default()},
     });
     ensure(client, path, name, &object).await?;
-    crate::controllers::extension_trust::reconcile(&app.config, client).await
+    crate::controllers::extension_trust::reconcile(app, client).await
 }
 
 /// Creates an object if it is absent. Returns whether it was created.

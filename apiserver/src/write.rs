@@ -5,6 +5,7 @@ mod claim_status;
 mod commit;
 mod escalation;
 mod param_access;
+mod pod_certificate;
 mod steps;
 
 use bytes::Bytes;

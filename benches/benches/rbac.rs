@@ -4,13 +4,14 @@ use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use kuorum_auth::authz::rbac::{Kind, Rbac};
 use kuorum_auth::authz::{Attributes, Authorizer, MaybeDecision, policy};
 use kuorum_request::user::User;
+use kuorum_schema::features::Features;
 use kuorum_schema::json;
 
 /// Returns the bootstrap policy plus `bindings` bindings of one user each, spread over 100 namespaces and the cluster
 /// scope.
 fn rbac(bindings: usize) -> Rbac {
     let rbac = Rbac::default();
-    for object in policy::objects().expect("the policy of this build") {
+    for object in policy::objects(Features::default()).expect("the policy of this build") {
         rbac.put(object.kind, object.namespace(), object.name(), &object.object);
     }
     let pods = json!({"rules": [{"verbs": ["get", "list"], "apiGroups": [""], "resources": ["pods", "configmaps"]}]});

@@ -16,6 +16,7 @@ use crate::error::VerificationError;
 use crate::names::{Constraints, Name};
 use crate::policies::Policies;
 use crate::signature::{PublicKey, SigningAlgorithm};
+use crate::subject_key::SubjectKey;
 
 /// The OID prefix `id-ce` of the RFC 5280 extensions.
 const ID_CE: [u8; 2] = [0x55, 0x1d];
@@ -71,6 +72,38 @@ struct Usage {
 /// Returns [`VerificationError::Malformed`] if it is not.
 pub fn check_syntax(der: &[u8]) -> Result<(), VerificationError> {
     Certificate::parse(der).map(drop)
+}
+
+/// What the validation of API objects reads from a certificate.
+#[derive(Debug)]
+pub struct Summary {
+    pub is_ca: bool,
+    /// `None` if the key is of an unsupported type.
+    pub key: Option<SubjectKey>,
+    /// The validity period, in seconds since 1970.
+    pub not_before: i64,
+    pub not_after: i64,
+    pub dns_names: Vec<String>,
+    pub email_addresses: Vec<String>,
+}
+
+/// Parses a DER certificate, without verifying its signature.
+///
+/// # Errors
+///
+/// Returns [`VerificationError::Malformed`] if it is not well formed.
+pub fn summarize(der: &[u8]) -> Result<Summary, VerificationError> {
+    let Certificate { key, not_before, not_after, extensions, .. } = Certificate::parse(der)?;
+    let (mut dns_names, mut email_addresses) = (Vec::new(), Vec::new());
+    for name in extensions.names.unwrap_or_default() {
+        match name {
+            Name::Dns(name) => dns_names.push(name),
+            Name::Email(address) => email_addresses.push(address),
+            _ => {}
+        }
+    }
+    let is_ca = matches!(extensions.basic_constraints, Some((true, _)));
+    Ok(Summary { is_ca, key: key.map(SubjectKey), not_before, not_after, dns_names, email_addresses })
 }
 
 impl Certificate {

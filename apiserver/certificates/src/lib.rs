@@ -18,11 +18,13 @@ mod policies;
 mod request;
 mod roots;
 mod signature;
+mod subject_key;
 pub mod tls;
 
-pub use certificate::check_syntax;
+pub use certificate::{Summary, check_syntax, summarize};
 pub use chain::Purpose;
 pub use error::VerificationError;
 pub use identity::{Identity, IdentityError, identity};
-pub use request::{RequestError, verify_request};
+pub use request::{RequestError, request_key, verify_request};
 pub use roots::{BundleError, Roots};
+pub use subject_key::{KeyError, SubjectKey};

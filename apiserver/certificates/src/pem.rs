@@ -44,6 +44,9 @@ pub(crate) fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> 
     key.ok_or_else(|| "not found in the file".to_owned())
 }
 
+/// What Go's parser ignores at the ends of a line.
+const BLANKS: [char; 3] = [' ', '\t', '\r'];
+
 /// A decoded PEM block.
 pub struct Block {
     pub label: String,
@@ -69,7 +72,7 @@ pub fn blocks(text: &str) -> Vec<Block> {
         if !is_end || label.contains('\n') {
             continue;
         }
-        let lines = || inside.lines().map(str::trim).filter(|line| !line.is_empty());
+        let lines = || inside.lines().map(|line| line.trim_matches(BLANKS)).filter(|line| !line.is_empty());
         let headers = lines().any(|line| line.contains(':'));
         let encoded: String = lines().filter(|line| !line.contains(':')).collect();
         if let Ok(bytes) = STANDARD.decode(encoded) {
@@ -77,6 +80,15 @@ pub fn blocks(text: &str) -> Vec<Block> {
         }
     }
     blocks
+}
+
+/// Whether every PEM parser finds the same `blocks` in `text`. Parsers differ in the malformed blocks that they skip, so
+/// each BEGIN and END marker must belong to one of the blocks, and have a line to itself.
+pub fn is_unambiguous(text: &str, blocks: &[Block]) -> bool {
+    let markers = text.lines().filter(|line| line.contains("-----BEGIN ") || line.contains("-----END "));
+    let expected =
+        blocks.iter().flat_map(|block| ["BEGIN", "END"].map(|end| format!("-----{end} {}-----", block.label)));
+    expected.eq(markers.map(|line| line.trim_end_matches(BLANKS)))
 }
 
 #[cfg(test)]
@@ -92,6 +104,22 @@ mod tests {
         assert!(blocks("-----BEGIN A-----\nAQID\n-----END B-----").is_empty());
         let cut = "-----BEGIN A-----\nAQID\n-----BEGIN B-----\nBA==\n-----END B-----\n-----END A-----";
         assert_eq!(blocks(cut).iter().map(|block| block.label.as_str()).collect::<Vec<_>>(), ["B"]);
+    }
+
+    #[test]
+    fn text_is_ambiguous_if_a_parser_could_skip_or_find_a_block() {
+        let block = "-----BEGIN A-----\nAQID\n-----END A-----";
+        for (text, expected) in [
+            (format!("# comment\n{block}\n\n{block}"), true),
+            (format!("{block} \n").replace('\n', "\r\n"), true),
+            (format!(" {block}"), false),
+            (format!("{block}{block}"), false),
+            (format!("{block}x"), false),
+            (format!("{}\n{block}", block.replace("AQ", "AQ ")), false),
+            (format!("{block}\n-----BEGIN A-----\n"), false),
+        ] {
+            assert_eq!(is_unambiguous(&text, &blocks(&text)), expected, "{text:?}");
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@ use x509_parser::x509::{AlgorithmIdentifier, SubjectPublicKeyInfo, X509Name};
 
 use crate::error::VerificationError;
 use crate::signature::{PublicKey, SigningAlgorithm};
+use crate::subject_key::{KeyError, SubjectKey};
 
 /// The reason why a certificate signing request is rejected. The messages are Go's where it has one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -39,10 +40,20 @@ pub fn verify_request(der: &[u8]) -> Result<(), RequestError> {
     })
 }
 
+/// Returns the key of a DER request, without verifying the signature.
+///
+/// # Errors
+///
+/// Fails if the request or its key is malformed, or if the key is of an unsupported type.
+pub fn request_key(der: &[u8]) -> Result<SubjectKey, KeyError> {
+    SignedRequest::parse(der).ok_or(KeyError::Malformed)?.subject_key
+}
+
 /// The parts of a request needed to verify its signature.
 struct SignedRequest {
     signed: Vec<u8>,
     key: Option<PublicKey>,
+    subject_key: Result<SubjectKey, KeyError>,
     algorithm: Result<SigningAlgorithm, VerificationError>,
     signature: Vec<u8>,
 }
@@ -65,6 +76,7 @@ impl SignedRequest {
         Some(SignedRequest {
             signed: signed.to_vec(),
             key: PublicKey::from_spki(&key),
+            subject_key: SubjectKey::from_spki(&key),
             algorithm: SigningAlgorithm::from_identifier(&identifier),
             signature: signature.data.to_vec(),
         })

@@ -19,10 +19,11 @@ const LEGACY_RSA_BITS_MIN: usize = 1024;
 const RSA_BITS_MAX: usize = 8192;
 
 /// DER-encoded object identifiers.
-mod oid {
+pub mod oid {
     pub const RSA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01];
     pub const EC: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
     pub const ED25519: &[u8] = &[0x2b, 0x65, 0x70];
+    pub const P224: &[u8] = &[0x2b, 0x81, 0x04, 0x00, 0x21];
     pub const P256: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
     pub const P384: &[u8] = &[0x2b, 0x81, 0x04, 0x00, 0x22];
     pub const P521: &[u8] = &[0x2b, 0x81, 0x04, 0x00, 0x23];
@@ -117,7 +118,7 @@ fn parse_pss(algorithm: &AlgorithmIdentifier<'_>) -> Option<SigningAlgorithm> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum KeyType {
+pub enum KeyType {
     Rsa,
     P256,
     P384,
@@ -126,11 +127,11 @@ enum KeyType {
 }
 
 /// A public key of a supported type.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublicKey {
-    kind: KeyType,
+    pub kind: KeyType,
     /// The key as encoded in the certificate: PKCS#1 for RSA, otherwise a curve point.
-    bytes: Vec<u8>,
+    pub bytes: Vec<u8>,
 }
 
 impl PublicKey {
@@ -195,13 +196,18 @@ impl PublicKey {
         self.verify_with(algorithm, message, signature)
     }
 
+    /// Returns the size of the modulus, rounded up to whole bytes, if this is a well-formed RSA key.
+    pub fn rsa_bits(&self) -> Option<usize> {
+        let (_, key) = RSAPublicKey::from_der(&self.bytes).ok().filter(|_| self.kind == KeyType::Rsa)?;
+        Some(key.modulus.iter().skip_while(|byte| **byte == 0).count() * 8)
+    }
+
     /// Checks the RSA key size, which `ring` would otherwise report as a bad signature.
     fn check_size(&self, min: usize) -> Result<(), VerificationError> {
         if self.kind != KeyType::Rsa {
             return Ok(());
         }
-        let (_, key) = RSAPublicKey::from_der(&self.bytes).map_err(|_| VerificationError::BadSignature)?;
-        let bits = key.modulus.iter().skip_while(|byte| **byte == 0).count() * 8;
+        let bits = self.rsa_bits().ok_or(VerificationError::BadSignature)?;
         if (min..=RSA_BITS_MAX).contains(&bits) {
             Ok(())
         } else {

@@ -4,6 +4,7 @@
 //! Upstream: `plugin/pkg/admission/noderestriction`.
 
 mod audiences;
+mod pod_certificates;
 mod pods;
 
 use std::collections::BTreeSet;
@@ -15,9 +16,10 @@ use kuorum_kinds::equality;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::Value;
 use kuorum_schema::api::authentication_v1::TokenRequest;
-use kuorum_schema::api::certificates_v1::CertificateSigningRequest;
+use kuorum_schema::api::certificates_v1::{CertificateSigningRequest, PodCertificateRequest};
 use kuorum_schema::api::core_v1::{Node, NodeSpec, PersistentVolumeClaim, Pod};
 use kuorum_schema::api::resource_v1::ResourceSlice;
+use kuorum_schema::features::Gate;
 use kuorum_schema::value::Name;
 use kuorum_schema::value::name::{METADATA, SPEC, STATUS};
 use rustls_pki_types::CertificateSigningRequestDer;
@@ -72,6 +74,9 @@ impl Plugin for NodeRestriction {
         let review: &'a Review<'_> = review;
         if review.is_kind("", "ServiceAccount") && review.subresource == "token" && !node.is_empty() {
             return admit_token_request(review, node, TokenRequest::of(object?));
+        }
+        if review.creates("certificates.k8s.io", "PodCertificateRequest") && !node.is_empty() {
+            return Some(Box::pin(pod_certificates::admit_create(review, node, PodCertificateRequest::of(object?))));
         }
         admit_node_request(review, node, object.as_deref(), old).err().map(reject)
     }
@@ -133,6 +138,9 @@ fn admit_node_request(
         ("resource.k8s.io", "resourceslices", _) => admit_resource_slice(review.operation, node, object, old),
         ("certificates.k8s.io", "certificatesigningrequests", "") => {
             admit_csr(review, node, CertificateSigningRequest::of(object))
+        }
+        ("certificates.k8s.io", "podcertificaterequests", _) => {
+            Err(format!("unexpected operation {}", review.operation))
         }
         _ => Ok(()),
     };
@@ -232,6 +240,9 @@ fn admit_token_request<'a>(
     request: &'a TokenRequest,
 ) -> Option<AdmissionFuture<'a>> {
     let unreferenced = bound_pod(review, node, request).and_then(|pod| {
+        if !review.request.app.features().enabled(Gate::ServiceAccountNodeAudienceRestriction) {
+            return Ok(None);
+        }
         audiences::unreferenced_audience(review, request, Pod::of(&pod)).map_err(|reason| review.forbidden(reason))
     });
     match unreferenced {
@@ -289,7 +300,8 @@ fn admit_resource_slice(operation: Operation, node: &str, new: &Value, old: Opti
 
 fn admit_csr(review: &Review<'_>, node: &str, csr: &CertificateSigningRequest) -> Result<(), String> {
     let is_node_signer = NODE_SIGNERS.contains(&csr.spec().signer_name());
-    if review.operation != Operation::Create || !is_node_signer {
+    let is_exempt = review.request.app.features().enabled(Gate::AllowInsecureKubeletCertificateSigningRequests);
+    if review.operation != Operation::Create || !is_node_signer || is_exempt {
         return Ok(());
     }
     let name = common_name(csr.spec().request()).map_err(|reason| format!("unable to parse csr: {reason}"))?;

@@ -17,6 +17,7 @@ use kuorum_kinds::metadata::object_meta;
 use kuorum_kinds::pod_template::container_list;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, PodSpec};
+use kuorum_schema::features::Release;
 use kuorum_schema::value::Name;
 use kuorum_schema::value::name::{JOB_TEMPLATE, SPEC, TEMPLATE};
 
@@ -174,6 +175,7 @@ impl PodSecurity {
             &all,
             name,
             enforce,
+            review.request.app.features().release(),
             &self.exemptions.runtime_classes,
             Instant::now() + NAMESPACE_CHECK_TIMEOUT,
         ))
@@ -254,14 +256,15 @@ impl PodSecurity {
             let texts: Vec<String> = errors.iter().map(|e| field_error(e).full_message()).collect();
             annotate(review, "error", format!("Failed to parse policy: {}", crate::admission::aggregate(&texts)));
         }
+        let release = review.request.app.features().release();
         let enforced = enforce.then(|| {
             annotate(review, "enforce-policy", policy.enforce);
-            evaluate(policy.enforce, pod)
+            evaluate(policy.enforce, release, pod)
         });
         // Reuse the enforce result for an identical level and version.
         let result_for = |level_version: LevelVersion| match &enforced {
             Some(enforce_result) if level_version == policy.enforce => enforce_result.clone(),
-            _ => evaluate(level_version, pod),
+            _ => evaluate(level_version, release, pod),
         };
         if let Some(result) = &enforced {
             record_evaluation(review, "enforce", policy.enforce, result.is_allowed());
@@ -348,6 +351,7 @@ fn evaluate_pods(
     pods: &[Arc<Object>],
     namespace: &str,
     enforce: LevelVersion,
+    release: Release,
     exempt_classes: &[String],
     deadline: Instant,
 ) -> Vec<String> {
@@ -366,7 +370,7 @@ fn evaluate_pods(
     let mut checked = queue.len();
     let mut violations: BTreeMap<String, (String, usize)> = BTreeMap::new();
     for (index, pod) in queue.iter().enumerate() {
-        let result = evaluate(enforce, &Pod::of(pod));
+        let result = evaluate(enforce, release, &Pod::of(pod));
         if !result.is_allowed() {
             let name = object_meta(pod).name();
             let (first, count) = violations.entry(result.reasons()).or_insert_with(|| (name.to_owned(), 0));

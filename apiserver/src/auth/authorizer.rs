@@ -2,7 +2,7 @@
 //! caches.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -12,8 +12,10 @@ use kuorum_auth::authz::node::{Graph, PodReferences, Referenced, VolumeReference
 use kuorum_auth::authz::rbac::{GROUP, Kind, Rbac};
 use kuorum_cache::{Object, Observer, Resource};
 use kuorum_schema::Value;
+use kuorum_schema::api::certificates_v1::PodCertificateRequest;
 use kuorum_schema::api::resource_v1::ResourceSlice;
 use kuorum_schema::api::storage_v1::VolumeAttachment;
+use kuorum_schema::features::Features;
 
 use super::User;
 use super::auth_metrics::{AuthorizationMetrics, record_reload};
@@ -33,6 +35,8 @@ pub struct Authorization {
     pub rbac: Arc<Rbac>,
     /// The graph of objects that each node may access. Maintained only if the Node authorizer is enabled.
     graph: Arc<Graph>,
+    /// The gates of the Node authorizer.
+    features: Arc<OnceLock<Features>>,
     /// The non-webhook modes, which cannot change after startup.
     static_modes: Vec<&'static str>,
     pub metrics: AuthorizationMetrics,
@@ -49,17 +53,23 @@ impl Authorization {
     /// Builds the authorizers from `--authorization-mode` or `--authorization-config`.
     pub fn from_config(config: &Config) -> Result<Self, ConfigError> {
         let modes = config.authorization.modes(&config.authorization_mode)?;
-        let shared = AuthorizerState { rbac: Arc::default(), graph: Arc::default() };
+        let shared = AuthorizerState::default();
         let chain = config::chain(&modes, &shared)
             .map_err(|e| ConfigError::Invalid { flag: "authorization-mode", reason: e.to_string() })?;
-        let AuthorizerState { rbac, graph } = shared;
+        let AuthorizerState { rbac, graph, features } = shared;
         Ok(Authorization {
             chain: ArcSwap::from_pointee(chain),
             rbac,
             graph,
+            features,
             static_modes: static_modes(&modes),
             metrics: Default::default(),
         })
+    }
+
+    /// Fixes the release and the gates, once the cluster's release is known.
+    pub fn set_features(&self, features: Features) {
+        self.features.get_or_init(|| features);
     }
 
     /// Reloads the configuration file whenever it changes. An invalid file leaves the current configuration in place.
@@ -73,7 +83,7 @@ impl Authorization {
                 continue;
             }
             let result = self.reload(options, path);
-            record_reload("apiserver_authorization_config_controller_automatic_reloads_total", result.is_ok());
+            record_reload("authorization", result.is_ok());
             match result {
                 Ok(()) => tracing::info!(path = %path.display(), "authorization configuration reloaded"),
                 Err(error) => {
@@ -92,7 +102,8 @@ impl Authorization {
                 path.display()
             ));
         }
-        let shared = AuthorizerState { rbac: self.rbac.clone(), graph: self.graph.clone() };
+        let shared =
+            AuthorizerState { rbac: self.rbac.clone(), graph: self.graph.clone(), features: self.features.clone() };
         self.chain.store(Arc::new(config::chain(&modes, &shared).map_err(|e| e.to_string())?));
         Ok(())
     }
@@ -121,6 +132,7 @@ impl Authorization {
             ("", "persistentvolumes", GraphSource::Volumes),
             ("storage.k8s.io", "volumeattachments", GraphSource::Attachments),
             ("resource.k8s.io", "resourceslices", GraphSource::Slices),
+            ("certificates.k8s.io", "podcertificaterequests", GraphSource::CertificateRequests),
         ] {
             if let Some(resource) = resource(group, plural) {
                 let node_field = resource.field_index("spec.nodeName");
@@ -164,6 +176,19 @@ enum GraphSource {
     Volumes,
     Attachments,
     Slices,
+    CertificateRequests,
+}
+
+impl GraphSource {
+    fn kind(self) -> Referenced {
+        match self {
+            GraphSource::Pods => Referenced::Pod,
+            GraphSource::Volumes => Referenced::Volume,
+            GraphSource::Attachments => Referenced::Attachment,
+            GraphSource::Slices => Referenced::Slice,
+            GraphSource::CertificateRequests => Referenced::CertificateRequest,
+        }
+    }
 }
 
 /// Maintains the node graph.
@@ -197,6 +222,7 @@ impl GraphObserver {
 
     fn put(&self, object: &Object) {
         let value = decode(object);
+        let link_to = |node| self.graph.put_direct(self.source.kind(), object.namespace(), object.name(), node);
         match self.source {
             GraphSource::Pods => {
                 let references = PodReferences::from_pod(&value);
@@ -206,18 +232,9 @@ impl GraphObserver {
                 Some(references) => self.graph.put_volume(object.name(), references),
                 None => self.graph.remove_volume(object.name()),
             },
-            GraphSource::Attachments => {
-                self.graph.put_direct(
-                    Referenced::Attachment,
-                    object.name(),
-                    VolumeAttachment::of(&value).spec().node_name(),
-                );
-            }
-            GraphSource::Slices => self.graph.put_direct(
-                Referenced::Slice,
-                object.name(),
-                ResourceSlice::of(&value).spec().node_name().unwrap_or_default(),
-            ),
+            GraphSource::Attachments => link_to(VolumeAttachment::of(&value).spec().node_name()),
+            GraphSource::Slices => link_to(ResourceSlice::of(&value).spec().node_name().unwrap_or_default()),
+            GraphSource::CertificateRequests => link_to(PodCertificateRequest::of(&value).spec().node_name()),
         }
     }
 }
@@ -226,13 +243,7 @@ impl Observer for GraphObserver {
     fn replaced(&self, objects: &[Arc<Object>]) {
         let fresh = GraphObserver { graph: Arc::default(), ..*self };
         objects.iter().for_each(|object| fresh.changed(None, Some(object)));
-        let kind = match self.source {
-            GraphSource::Pods => Referenced::Pod,
-            GraphSource::Volumes => Referenced::Volume,
-            GraphSource::Attachments => Referenced::Attachment,
-            GraphSource::Slices => Referenced::Slice,
-        };
-        self.graph.replace(kind, &fresh.graph);
+        self.graph.replace(self.source.kind(), &fresh.graph);
     }
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
@@ -251,8 +262,7 @@ impl Observer for GraphObserver {
             (Some(deleted), None) => match self.source {
                 GraphSource::Pods => self.graph.remove_pod(deleted.namespace(), deleted.name()),
                 GraphSource::Volumes => self.graph.remove_volume(deleted.name()),
-                GraphSource::Attachments => self.graph.put_direct(Referenced::Attachment, deleted.name(), ""),
-                GraphSource::Slices => self.graph.put_direct(Referenced::Slice, deleted.name(), ""),
+                direct => self.graph.put_direct(direct.kind(), deleted.namespace(), deleted.name(), ""),
             },
             (None, None) => {}
         }

@@ -43,6 +43,10 @@ impl Subject {
         })
     }
 
+    pub fn without_uid(self) -> Self {
+        Subject { uids: Vec::new(), ..self }
+    }
+
     /// Maps CN to the user name and O to the groups. Returns `Ok(None)` if there is no CN. Upstream:
     /// `CommonNameUserConversion`.
     pub fn user(self) -> Result<Option<User>, String> {

@@ -10,6 +10,7 @@ use kuorum_auth::authn::service_account::{group_names, split_username};
 use kuorum_auth::authz::message::{forbidden, quoted, quoted_list};
 use kuorum_kinds::field::name_is_dns_subdomain;
 use kuorum_request::user::ANONYMOUS;
+use kuorum_schema::features::{Features, Gate};
 use parking_lot::Mutex;
 
 use super::authorizer::Authorization;
@@ -125,6 +126,7 @@ impl LastModes {
 /// impersonate.
 pub async fn impersonate(
     authorization: &Authorization,
+    features: Features,
     last_modes: &LastModes,
     caller: &User,
     headers: &Impersonation<'_>,
@@ -147,7 +149,8 @@ pub async fn impersonate(
     let mut modes = MODES;
     modes.sort_by_key(|mode| Some(*mode) != last);
     for mode in modes {
-        if !mode.applies(caller, &requested) {
+        let is_enabled = mode == Mode::Legacy || features.enabled(Gate::ConstrainedImpersonation);
+        if !is_enabled || !mode.applies(caller, &requested) {
             continue;
         }
         match (ModeCheck { authorization, caller, requested: &requested, info, mode }).run().await {

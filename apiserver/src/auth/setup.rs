@@ -16,6 +16,7 @@ use kuorum_auth::authn::tokens::TokenChain;
 use kuorum_auth::authn::webhook_tokens::{self, WebhookTokens};
 use kuorum_auth::jwt::{KeyError, PublicKey, SigningKey, keys_in_pem};
 use kuorum_cache::Store;
+use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::text::to_utf8_bytes;
 use tokio::sync::mpsc;
 
@@ -98,9 +99,11 @@ pub fn authenticators(
         None => None,
     };
     let (issuers, anonymous) = oidc_and_anonymous(config)?;
+    let features = config.features(config.emulated_version.unwrap_or(Release::LATEST));
     let authenticator = Authenticator {
         client_ca: Some(client_ca),
-        front_proxy: front_proxy(config)?,
+        reads_certificate_uids: features.enabled(Gate::AllowParsingUserUIDFromCertAuth),
+        front_proxy: front_proxy(config, features)?,
         tokens: TokenChain {
             audiences: audiences(config).to_vec(),
             static_tokens: config.token_auth_file.as_deref().map(StaticTokens::load).transpose()?.unwrap_or_default(),
@@ -174,12 +177,16 @@ fn verifying_keys(files: &[std::path::PathBuf], signing: Option<&SigningKey>) ->
     Ok(keys)
 }
 
-fn front_proxy(config: &Config) -> Result<Option<FrontProxy>, SetupError> {
+fn front_proxy(config: &Config, features: Features) -> Result<Option<FrontProxy>, SetupError> {
     let flags = &config.authentication;
     let Some(ca) = &flags.requestheader_client_ca_file else { return Ok(None) };
+    let uid = flags.uid_headers(features);
+    if uid != flags.requestheader_uid_headers {
+        tracing::warn!("--requestheader-uid-headers has no effect: the feature gate RemoteRequestHeaderUID is off");
+    }
     let names = RequestHeaderNames {
         user: flags.requestheader_username_headers.clone(),
-        uid: flags.requestheader_uid_headers.clone(),
+        uid: uid.to_vec(),
         group: flags.requestheader_group_headers.clone(),
         extra_prefix: flags.requestheader_extra_headers_prefix.clone(),
     };
@@ -247,10 +254,7 @@ pub async fn run_reload_loop(config: &Config, authenticator: &Authenticator) {
         }
         last_stamp = current_stamp;
         let loaded = read_configuration(config, path);
-        super::auth_metrics::record_reload(
-            "apiserver_authentication_config_controller_automatic_reloads_total",
-            loaded.is_ok(),
-        );
+        super::auth_metrics::record_reload("authentication", loaded.is_ok());
         match loaded {
             Ok((issuers, anonymous)) => {
                 authenticator.tokens.oidc.store(Arc::new(issuers));

@@ -31,6 +31,7 @@ impl TestCa {
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, name);
         params.distinguished_name.push(DnType::OrganizationName, "staff");
+        params.distinguished_name.push(DnType::CustomDnType(vec![1, 3, 6, 1, 4, 1, 57683, 2]), "from-certificate");
         params.extended_key_usages = vec![usage];
         let leaf = params.signed_by(&KeyPair::generate().unwrap(), &self.signer).unwrap();
         Peer::new(([127, 0, 0, 1], 1).into(), vec![leaf.der().clone()])
@@ -153,6 +154,23 @@ async fn only_the_front_proxy_can_assert_identities() {
     assert_eq!(name(&auth, &plain_peer(), &with_token).await.unwrap(), "alice");
     // A client CA certificate is not a front proxy certificate, even with the proxy's name.
     assert_eq!(name(&auth, &clients.client("front"), &SPOOFED).await.unwrap(), "front");
+}
+
+#[tokio::test]
+async fn gates_decide_whether_uids_are_read() {
+    let (clients, proxies) = (TestCa::new("clients"), TestCa::new("proxies"));
+    for (gates, expected) in [
+        ("", ["from-certificate", "0"]),
+        ("AllowParsingUserUIDFromCertAuth=false", ["", "0"]),
+        ("RemoteRequestHeaderUID=false", ["from-certificate", ""]),
+    ] {
+        let config = Config { feature_gates: vec![gates.to_owned()], ..with_front_proxy(&proxies, &[]) };
+        let auth = authenticator(&config, Some(&clients));
+        let credentials = Credentials::take(&mut headers(&SPOOFED), auth.header_names());
+        for (peer, uid) in [clients.client("bob"), proxies.client("front")].iter().zip(expected) {
+            assert_eq!(auth.authenticate(peer, &credentials, "/").await.unwrap().user.uid, uid, "{gates}");
+        }
+    }
 }
 
 #[tokio::test]

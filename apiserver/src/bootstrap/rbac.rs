@@ -4,6 +4,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::Method;
 use kuorum_auth::authz::policy::{self, Action, PolicyObject, reconcile};
 use kuorum_auth::authz::rbac::{GROUP, Kind};
+use kuorum_schema::features::Features;
 
 use crate::loopback::{Client, LoopbackError};
 
@@ -13,8 +14,8 @@ const CONCURRENCY: usize = 16;
 const ATTEMPTS_MAX: usize = 5;
 
 /// Reconciles roles before bindings, because requests would see errors about a binding's missing role.
-pub async fn ensure(client: &Client) -> Result<(), LoopbackError> {
-    let objects = policy::objects().map_err(|error| LoopbackError {
+pub async fn ensure(client: &Client, features: Features) -> Result<(), LoopbackError> {
+    let objects = policy::objects(features).map_err(|error| LoopbackError {
         method: Method::GET,
         path: "bootstrap policy".to_owned(),
         code: 500,

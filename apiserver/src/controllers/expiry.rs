@@ -1,4 +1,4 @@
-//! The CSR cleaner and TTL-after-finished controllers, which delete old CertificateSigningRequests and finished Jobs.
+//! The controllers that delete old CertificateSigningRequests, old PodCertificateRequests and finished Jobs.
 //!
 //! They do not poll: each changed object is scheduled for its expiry time and checked again then.
 
@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use futures_util::future::BoxFuture;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::batch_v1::{Job, JobCondition};
 use kuorum_schema::api::certificates_v1::CertificateSigningRequest;
@@ -31,6 +32,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long completed and pending CSRs are kept, in seconds, as in kube-controller-manager.
 const COMPLETED_SECONDS: i64 = 3600;
 const PENDING_SECONDS: i64 = 24 * 3600;
+/// How long a PodCertificateRequest is kept, in seconds.
+const POD_REQUEST_SECONDS: i64 = 15 * 60;
 
 /// Returns an object's expiry as a Unix time, or `None` if it does not expire in its current state.
 type ExpiryFn = fn(&Value) -> Option<i64>;
@@ -51,15 +54,27 @@ pub fn signing_requests(app: Arc<App>) -> Result<ExpiryController, ApiError> {
     ExpiryController::new(
         app,
         "certificate-controller",
-        ("certificates.k8s.io", "certificatesigningrequests"),
+        ("certificates.k8s.io", "v1", "certificatesigningrequests"),
         csr_expiry,
         "Background",
     )
 }
 
+/// Deletes a PodCertificateRequest in any state once it is old. The kubelet then has the certificate, or asks again.
+/// Returns `None` if no version of the resource is served.
+pub fn pod_certificate_requests(app: Arc<App>) -> Result<Option<ExpiryController>, ApiError> {
+    let (group, plural) = ("certificates.k8s.io", "podcertificaterequests");
+    let is_served = |version: &&str| app.kinds.load().registry.resource(group, version, plural).is_some();
+    let Some(version) = ["v1", "v1beta1"].into_iter().find(is_served) else { return Ok(None) };
+    let expires_at: ExpiryFn =
+        |request| Some(unix_time(object_meta(request).creation_timestamp())? + POD_REQUEST_SECONDS);
+    ExpiryController::new(app, "podcertificaterequestcleaner", (group, version, plural), expires_at, "Background")
+        .map(Some)
+}
+
 /// Deletes a Job `ttlSecondsAfterFinished` after it finishes.
 pub fn finished_jobs(app: Arc<App>) -> Result<ExpiryController, ApiError> {
-    ExpiryController::new(app, "ttl-after-finished-controller", ("batch", "jobs"), job_expiry, "Foreground")
+    ExpiryController::new(app, "ttl-after-finished-controller", ("batch", "v1", "jobs"), job_expiry, "Foreground")
 }
 
 impl Controller for ExpiryController {
@@ -72,11 +87,11 @@ impl ExpiryController {
     fn new(
         app: Arc<App>,
         service_account: &str,
-        (group, plural): (&str, &str),
+        (group, version, plural): (&str, &str, &str),
         expires_at: ExpiryFn,
         propagation: &'static str,
     ) -> Result<Self, ApiError> {
-        let (kind, objects) = app.resource_named(group, "v1", plural)?;
+        let (kind, objects) = app.resource_named(group, version, plural)?;
         let queue = Arc::new(Queue::default());
         queue
             .follow(&objects, |_: Option<&Object>, after: Option<&Object>| after.map(|object| object.key().to_owned()));

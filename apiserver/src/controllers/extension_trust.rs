@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kuorum_kinds::equality;
 use kuorum_schema::api::core_v1::ConfigMap;
+use kuorum_schema::features::Features;
 use kuorum_schema::text::to_utf8_bytes;
 use kuorum_schema::{Value, json};
 
@@ -24,15 +25,15 @@ pub async fn run(app: Arc<App>) {
     let client = Client::new(app.clone());
     loop {
         tokio::time::sleep(INTERVAL).await;
-        if let Err(error) = reconcile(&app.config, &client).await {
+        if let Err(error) = reconcile(&app, &client).await {
             tracing::warn!(%error, "ConfigMap extension-apiserver-authentication not updated; retrying in a minute");
         }
     }
 }
 
 /// Creates the ConfigMap, or adds any missing entries to it.
-pub async fn reconcile(config: &Config, client: &Client) -> Result<(), LoopbackError> {
-    let desired = desired_data(config);
+pub async fn reconcile(app: &App, client: &Client) -> Result<(), LoopbackError> {
+    let desired = desired_data(&app.config, app.features());
     let path = format!("{PATH}/{NAME}");
     let mut current = match client.get(&path).await {
         Ok(current) => current,
@@ -64,7 +65,7 @@ pub async fn reconcile(config: &Config, client: &Client) -> Result<(), LoopbackE
     client.put(&path, &current).await.map(drop)
 }
 
-fn desired_data(config: &Config) -> BTreeMap<String, String> {
+fn desired_data(config: &Config, features: Features) -> BTreeMap<String, String> {
     let text = |bytes: Vec<u8>| String::from_utf8(to_utf8_bytes(&bytes).into_owned()).ok();
     let read = |path: &Option<std::path::PathBuf>| path.as_ref().and_then(|p| std::fs::read(p).ok()).and_then(text);
     let mut data = BTreeMap::new();
@@ -75,11 +76,11 @@ fn desired_data(config: &Config) -> BTreeMap<String, String> {
     if let Some(ca) = read(&flags.requestheader_client_ca_file) {
         data.insert("requestheader-client-ca-file".to_owned(), ca);
         for (key, list) in [
-            ("requestheader-allowed-names", &flags.requestheader_allowed_names),
-            ("requestheader-username-headers", &flags.requestheader_username_headers),
-            ("requestheader-uid-headers", &flags.requestheader_uid_headers),
-            ("requestheader-group-headers", &flags.requestheader_group_headers),
-            ("requestheader-extra-headers-prefix", &flags.requestheader_extra_headers_prefix),
+            ("requestheader-allowed-names", flags.requestheader_allowed_names.as_slice()),
+            ("requestheader-username-headers", flags.requestheader_username_headers.as_slice()),
+            ("requestheader-uid-headers", flags.uid_headers(features)),
+            ("requestheader-group-headers", flags.requestheader_group_headers.as_slice()),
+            ("requestheader-extra-headers-prefix", flags.requestheader_extra_headers_prefix.as_slice()),
         ] {
             data.insert(key.to_owned(), json!(list).to_string());
         }

@@ -20,9 +20,16 @@ impl<N> Impersonation<N> {
     }
 
     async fn impersonated_request(&self, request: &Request) -> Result<Option<Request>, ApiError> {
-        let requested = request.credentials.impersonation();
-        let permitted =
-            impersonate(&request.app.authorization, &self.last_modes, &request.user, &requested, request.info()).await;
+        let (app, requested) = (&request.app, request.credentials.impersonation());
+        let permitted = impersonate(
+            &app.authorization,
+            app.features(),
+            &self.last_modes,
+            &request.user,
+            &requested,
+            request.info(),
+        )
+        .await;
         let Some(impersonated) = permitted.inspect_err(|_| request.forbid_sniffing())? else { return Ok(None) };
         audit::record_impersonation(&impersonated.user, impersonated.constraint);
         Ok(Some(Request { user: Arc::new(impersonated.user), ..request.clone() }))

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use kuorum_schema::features::{Features, Gate};
 
 use crate::options::{ConfigError, parse_duration};
 
@@ -145,5 +146,10 @@ impl AuthenticationOptions {
             return invalid("requestheader-username-headers", "is required with --requestheader-client-ca-file");
         }
         Ok(())
+    }
+
+    /// Returns `--requestheader-uid-headers`, or nothing while its gate is off.
+    pub fn uid_headers(&self, features: Features) -> &[String] {
+        if features.enabled(Gate::RemoteRequestHeaderUID) { &self.requestheader_uid_headers } else { &[] }
     }
 }

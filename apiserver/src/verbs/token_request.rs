@@ -12,6 +12,7 @@ use kuorum_schema::api::authentication_v1::{TokenRequest, TokenRequestSpec};
 use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::codec;
+use kuorum_schema::features::Gate;
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::{Value, json};
 
@@ -51,7 +52,7 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
 
     let account = get_cached(request, "serviceaccounts", request.info.namespace, name)?;
     let uid = object_meta(&account).uid().to_owned();
-    check_uid(token_request, name, &uid)?;
+    check_uid(request, token_request.metadata().uid(), name, &uid)?;
     let now = unix_now();
     set_audiences_and_metadata(request, token_request, &uid, now);
     validate_expiration(token_request)?;
@@ -108,17 +109,17 @@ fn set_defaults(object: &mut Value) {
 }
 
 /// Checks the TokenRequest's UID, if it has one, against that of the service account.
-fn check_uid(token_request: &TokenRequest, name: &str, uid: &str) -> Result<(), ApiError> {
-    match token_request.metadata().uid() {
-        "" => Ok(()),
-        same if same == uid => Ok(()),
-        other => Err(ApiError::conflict(
-            GROUP,
-            KIND,
-            name,
-            format!("the UID in the token request ({other}) does not match the UID of the service account ({uid})"),
-        )),
+fn check_uid(request: &ResourceRequest<'_>, requested: &str, name: &str, uid: &str) -> Result<(), ApiError> {
+    if requested.is_empty() || requested == uid {
+        return Ok(());
     }
+    let mismatch =
+        format!("the UID in the token request ({requested}) does not match the UID of the service account ({uid})");
+    if request.app.features().enabled(Gate::TokenRequestServiceAccountUIDValidation) {
+        return Err(ApiError::conflict(GROUP, KIND, name, mismatch));
+    }
+    request.annotations.add("authentication.k8s.io/token-request-uid-mismatch", mismatch);
+    Ok(())
 }
 
 fn set_audiences_and_metadata(request: &ResourceRequest<'_>, token_request: &mut TokenRequest, uid: &str, now: i64) {
@@ -175,8 +176,7 @@ fn get_cached(request: &ResourceRequest<'_>, plural: &str, namespace: &str, name
     }
     let (_, resource) = request.app.resource_named("", "v1", plural)?;
     let object = resource.get(namespace, name).ok_or_else(|| ApiError::not_found("", plural, name))?;
-    serde_json::from_slice(object.json())
-        .map_err(|e| ApiError::internal(format!("stored object {} is not JSON: {e}", object.key())))
+    Ok(object.value())
 }
 
 /// Resolves `boundObjectRef`, whose object must exist.

@@ -32,6 +32,9 @@ pub async fn check(request: &ResourceRequest<'_>, object: &Value, old: Option<&V
         ("resource.k8s.io", "ResourceClaim", Some(old)) if request.info.subresource() == "status" => {
             Box::pin(super::claim_status::check(request, object, old)).await
         }
+        ("certificates.k8s.io", "PodCertificateRequest", Some(old)) if request.info.subresource() == "status" => {
+            Box::pin(super::pod_certificate::check(request, object, old)).await
+        }
         _ => Ok(()),
     }
 }

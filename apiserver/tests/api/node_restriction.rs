@@ -1,6 +1,7 @@
 //! The NodeRestriction admission plugin: a kubelet's permissions through all layers.
 
 use kuorum_apiserver::options::Config;
+use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 
 use crate::authentication::with_tokens;
@@ -9,9 +10,13 @@ use crate::harness::{MERGE, Server, TestResponse};
 const DEFAULT: &str = "/api/v1/namespaces/default";
 
 async fn server() -> Server {
+    restricted(with_tokens()).await
+}
+
+/// Starts a server with NodeRestriction, the ServiceAccount `bot`, and the nodes n1 and n2.
+pub async fn restricted(config: Config) -> Server {
     let server =
-        Server::with_config(Config { enable_admission_plugins: vec!["NodeRestriction".to_owned()], ..with_tokens() })
-            .await;
+        Server::with_config(Config { enable_admission_plugins: vec!["NodeRestriction".to_owned()], ..config }).await;
     server.post(&format!("{DEFAULT}/serviceaccounts"), &json!({"metadata": {"name": "bot"}})).await.is(201);
     for name in ["n1", "n2"] {
         server.post("/api/v1/nodes", &json!({"metadata": {"name": name}})).await.is(201);
@@ -20,14 +25,14 @@ async fn server() -> Server {
 }
 
 /// Sends a request as the kubelet of n1.
-async fn as_kubelet(server: &Server, method: &str, path: &str, body: Option<&Value>) -> TestResponse {
+pub async fn as_kubelet(server: &Server, method: &str, path: &str, body: Option<&Value>) -> TestResponse {
     let headers = [("impersonate-user", "system:node:n1"), ("impersonate-group", "system:nodes")];
     let kind = ("content-type", if method == "PATCH" { MERGE } else { "application/json" });
     server.call_with(method, path, &[headers[0], headers[1], kind], body.map(Value::to_string)).await
 }
 
 /// Creates a pod with the ServiceAccount `bot` and returns its UID.
-async fn create_pod(server: &Server, name: &str, node: &str, volumes: Value) -> String {
+pub async fn create_pod(server: &Server, name: &str, node: &str, volumes: Value) -> String {
     let spec = json!({
         "nodeName": node, "serviceAccountName": "bot", "volumes": volumes, "containers": [{"name": "c", "image": "i"}],
     });
@@ -38,7 +43,7 @@ async fn create_pod(server: &Server, name: &str, node: &str, volumes: Value) -> 
 
 #[tokio::test]
 async fn tokens_are_for_audiences_that_a_pod_uses() {
-    let server = server().await;
+    let server = restricted(Config { emulated_version: Some(Release::new(36)), ..with_tokens() }).await;
     let driver = json!({
         "metadata": {"name": "disk.example.com"}, "spec": {"tokenRequests": [{"audience": "disk"}]},
     });

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kuorum_outbound::{Backoff, Client, Kubeconfig, KubeconfigError, TrustError};
 use kuorum_request::user::User;
 use kuorum_schema::configuration;
+use kuorum_schema::features::Features;
 use kuorum_schema::time::parse_duration;
 use serde::Deserialize;
 
@@ -83,10 +84,12 @@ impl Mode {
 }
 
 /// The state that authorizers share with the cache observers that update it.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct AuthorizerState {
     pub rbac: Arc<Rbac>,
     pub graph: Arc<Graph>,
+    /// Unset until the cluster's release is known, which is after the chain is built.
+    pub features: Arc<OnceLock<Features>>,
 }
 
 /// Builds the chain for `modes`, preceded by the `system:masters` authorizer.
@@ -96,7 +99,7 @@ pub fn chain(modes: &[Mode], shared: &AuthorizerState) -> Result<Chain, SetupErr
         let authorizer: Box<dyn Authorizer> = match mode {
             Mode::AlwaysAllow => Box::new(AlwaysAllow),
             Mode::AlwaysDeny => Box::new(AlwaysDeny),
-            Mode::Node => Box::new(NodeAuthorizer::new(shared.graph.clone(), node_rules()?)),
+            Mode::Node => Box::new(NodeAuthorizer::new(shared.graph.clone(), shared.features.clone(), node_rules()?)),
             Mode::Rbac => Box::new(SharedRbac(shared.rbac.clone())),
             Mode::Abac(path) => Box::new(Abac::load(path)?),
             Mode::Webhook(webhook) => {
@@ -438,7 +441,7 @@ authorizers:
 
     #[tokio::test]
     async fn a_chain_is_built_from_modes() {
-        let shared = AuthorizerState { rbac: Arc::default(), graph: Arc::default() };
+        let shared = AuthorizerState::default();
         let user = User::default();
         let attributes = Attributes::for_resource(&user, "get", "", "pods");
         let build = |modes: &[Mode]| chain(modes, &shared).unwrap();

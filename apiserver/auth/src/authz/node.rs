@@ -9,13 +9,15 @@ pub use graph::{Graph, Referenced};
 pub use identity::{NODES, NodeIdentity, USER_PREFIX, node_identity};
 pub use references::{PodReferences, VolumeReferences, volume_secrets};
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use kuorum_request::Attributes;
 use kuorum_request::user::User;
 use kuorum_schema::Verb;
+use kuorum_schema::features::{Features, Gate};
 
 use super::decision::{Authorizer, Decision, MaybeDecision, Reason, RuleList};
+use super::policy::Condition;
 use super::rbac::rule::PolicyRule;
 
 /// The namespace of node Leases.
@@ -24,8 +26,9 @@ const LEASE_NAMESPACE: &str = "kube-node-lease";
 /// Authorizes requests from nodes, and has no opinion on other users.
 pub struct NodeAuthorizer {
     graph: Arc<Graph>,
+    features: Arc<OnceLock<Features>>,
     /// The static rules for all nodes, applied to the resources without a dedicated check.
-    rules: Vec<PolicyRule>,
+    rules: Vec<(Condition, PolicyRule)>,
 }
 
 /// `Err` holds the reason why the request is not allowed, which may be empty.
@@ -36,8 +39,13 @@ fn not_allowed(reason: &str) -> NodeDecision {
 }
 
 impl NodeAuthorizer {
-    pub fn new(graph: Arc<Graph>, rules: Vec<PolicyRule>) -> Self {
-        NodeAuthorizer { graph, rules }
+    pub fn new(graph: Arc<Graph>, features: Arc<OnceLock<Features>>, rules: Vec<(Condition, PolicyRule)>) -> Self {
+        NodeAuthorizer { graph, features, rules }
+    }
+
+    /// No resource is served before the features are known, so the fallback decides nothing that they would.
+    fn features(&self) -> Features {
+        self.features.get().copied().unwrap_or_default()
     }
 
     fn decide(&self, node: &str, a: &Attributes<'_>) -> NodeDecision {
@@ -61,12 +69,14 @@ impl NodeAuthorizer {
             ("resource.k8s.io", "resourceslices") => self.authorize_resource_slice(node, a),
             ("", "nodes") => authorize_node(node, a),
             ("", "pods") => self.authorize_pod(node, a),
+            ("certificates.k8s.io", "podcertificaterequests") => self.authorize_certificate_request(node, a),
             _ => self.authorize_by_rules(a),
         }
     }
 
     fn authorize_by_rules(&self, a: &Attributes<'_>) -> NodeDecision {
-        if self.rules.iter().any(|rule| rule.allows(a)) { Ok(()) } else { not_allowed("") }
+        let allows = |(condition, rule): &(Condition, PolicyRule)| rule.allows(a) && condition.holds(self.features());
+        if self.rules.iter().any(allows) { Ok(()) } else { not_allowed("") }
     }
 
     /// Allows the request if the graph links the object to the node.
@@ -104,9 +114,14 @@ impl NodeAuthorizer {
         self.authorize_related(node, kind, a)
     }
 
-    /// Kubelets create tokens for their pods' service accounts, and read the accounts for image pulls.
+    /// Kubelets create tokens for their pods' service accounts, and read the accounts for image pulls and pod
+    /// certificates.
     fn authorize_service_account(&self, node: &str, a: &Attributes<'_>) -> NodeDecision {
         if a.api_verb() == Some(Verb::Get) {
+            let gates = [Gate::KubeletServiceAccountTokenForCredentialProviders, Gate::PodCertificateRequest];
+            if !gates.into_iter().any(|gate| self.features().enabled(gate)) {
+                return not_allowed("not allowed to get service accounts");
+            }
             return self.authorize_read(node, Referenced::ServiceAccount, a);
         }
         if a.api_verb() != Some(Verb::Create) || a.name.is_empty() {
@@ -140,6 +155,25 @@ impl NodeAuthorizer {
                 "only the following verbs are allowed for a ResourceSlice: get, watch, list, create, update, patch, \
                  delete, deletecollection",
             ),
+        }
+    }
+
+    fn authorize_certificate_request(&self, node: &str, a: &Attributes<'_>) -> NodeDecision {
+        if !self.features().enabled(Gate::PodCertificateRequest) {
+            return not_allowed("");
+        }
+        if !a.subresource.is_empty() {
+            return not_allowed("nodes may not access the status subresource of PodCertificateRequests");
+        }
+        match a.api_verb() {
+            // NodeRestriction checks the node and the pod, because the object is not available here.
+            Some(Verb::Create) => Ok(()),
+            Some(Verb::Get) => self.authorize_related(node, Referenced::CertificateRequest, a),
+            Some(Verb::List | Verb::Watch) if a.fields.requires_field("spec.nodeName", node) => Ok(()),
+            Some(Verb::List | Verb::Watch) => {
+                not_allowed("can only list/watch podcertificaterequests with nodeName field selector")
+            }
+            _ => Err(format!("nodes may not {} podcertificaterequests", a.verb)),
         }
     }
 

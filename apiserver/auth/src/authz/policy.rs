@@ -1,11 +1,14 @@
 //! The RBAC bootstrap policy: the default roles and bindings of every cluster, and their reconciliation.
 
+mod condition;
 mod reconcile;
 
+pub use condition::Condition;
 pub use reconcile::{Action, reconcile};
 
 use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata};
 use kuorum_schema::api::rbac_v1::{self, ClusterRole, RoleBinding};
+use kuorum_schema::features::Features;
 use kuorum_schema::{Value, json};
 use serde::Deserialize;
 
@@ -59,6 +62,8 @@ struct Role {
     aggregate_to: Vec<String>,
     subjects: Option<Vec<String>>,
     rules: Option<Vec<Rule>>,
+    #[serde(default)]
+    when: Condition,
 }
 
 #[derive(Deserialize)]
@@ -69,6 +74,8 @@ struct Rule {
     resources: Option<Vec<String>>,
     names: Option<Vec<String>>,
     urls: Option<Vec<String>>,
+    #[serde(default)]
+    when: Condition,
 }
 
 #[derive(Deserialize)]
@@ -90,9 +97,15 @@ fn parse_policy() -> Result<Policy, BootstrapPolicyError> {
     kuorum_schema::value::from_value(&document.value).map_err(|e| BootstrapPolicyError(e.to_string()))
 }
 
-/// Returns all objects, with roles before the bindings that reference them.
-pub fn objects() -> Result<Vec<PolicyObject>, BootstrapPolicyError> {
-    let policy = parse_policy()?;
+/// Returns the objects of a release and its gates, with roles before the bindings that reference them.
+pub fn objects(features: Features) -> Result<Vec<PolicyObject>, BootstrapPolicyError> {
+    let mut policy = parse_policy()?;
+    for roles in [&mut policy.cluster_roles, &mut policy.controller_roles, &mut policy.roles] {
+        roles.retain(|role| role.when.holds(features));
+        for rules in roles.iter_mut().filter_map(|role| role.rules.as_mut()) {
+            rules.retain(|rule| rule.when.holds(features));
+        }
+    }
     let mut objects = Vec::with_capacity(160);
     let mut bindings = Vec::with_capacity(64);
     for role in &policy.cluster_roles {
@@ -118,12 +131,13 @@ pub fn objects() -> Result<Vec<PolicyObject>, BootstrapPolicyError> {
     Ok(objects)
 }
 
-/// Returns the static rules for all nodes.
-pub fn node_rules() -> Result<Vec<PolicyRule>, BootstrapPolicyError> {
+/// Returns the static rules for all nodes, each with the condition under which it applies.
+pub fn node_rules() -> Result<Vec<(Condition, PolicyRule)>, BootstrapPolicyError> {
     let policy = parse_policy()?;
     let role = policy.cluster_roles.iter().find(|role| role.name == NODE_ROLE);
     let role = role.ok_or_else(|| BootstrapPolicyError(format!("there is no role {NODE_ROLE}")))?;
-    Ok(PolicyRule::from_role(&role_object(NODE_ROLE, role)))
+    let conditions = role.rules.iter().flatten().map(|rule| rule.when);
+    Ok(conditions.zip(PolicyRule::from_role(&role_object(NODE_ROLE, role))).collect())
 }
 
 fn metadata(name: &str, namespace: Option<&str>) -> Value {
@@ -195,11 +209,48 @@ fn subject_object(text: &str) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema::features::{Gate, Release};
+
     use super::*;
+
+    /// Returns the roles with the resources of each rule, and the bindings, that only `features` have and `base` lack.
+    fn added(base: Features, features: Features) -> Vec<String> {
+        let entries = |features| -> Vec<String> {
+            let describe = |o: &PolicyObject| match o.object["rules"].as_array() {
+                Some(rules) => rules.iter().map(|rule| format!("{} {}", o.name(), rule["resources"])).collect(),
+                None => vec![o.name().to_owned()],
+            };
+            objects(features).unwrap().iter().flat_map(describe).collect()
+        };
+        let base = entries(base);
+        entries(features).into_iter().filter(|entry| !base.contains(entry)).collect()
+    }
+
+    #[test]
+    fn gates_and_releases_add_their_rules() {
+        let old = Features::defaults(Release::new(36));
+        let expected = [
+            r#"system:node ["podcertificaterequests"]"#,
+            r#"system:controller:podcertificaterequestcleaner ["podcertificaterequests"]"#,
+            "system:controller:podcertificaterequestcleaner",
+        ];
+        assert_eq!(added(old, old.with(Gate::PodCertificateRequest, true)), expected);
+
+        let gates = [
+            Gate::ClusterTrustBundle,
+            Gate::DRADeviceTaintRules,
+            Gate::PodCertificateRequest,
+            Gate::StorageVersionMigrator,
+        ];
+        let with_gates = gates.into_iter().fold(old, |features, gate| features.with(gate, true));
+        let new = Features::defaults(Release::new(37));
+        assert_eq!(added(with_gates, new), [r#"system:controller:node-controller ["leases"]"#]);
+        assert_eq!(added(new, with_gates), [""; 0]);
+    }
 
     #[test]
     fn the_policy_matches_kube_apiserver() {
-        let objects = objects().unwrap();
+        let objects = objects(Features::defaults(Release::new(36))).unwrap();
         let count = |kind: Kind| objects.iter().filter(|o| o.kind == kind).count();
         assert_eq!(Kind::ALL.map(count), [7, 69, 7, 50]);
         let find =

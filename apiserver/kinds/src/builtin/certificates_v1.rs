@@ -1,15 +1,19 @@
 //! Resource descriptors for certificates.k8s.io/v1.
 
 mod csr;
+pub(super) mod pod_request;
 pub mod signers;
+mod trust_bundle;
 mod validate;
 
-use crate::descriptor::{GET_PATCH_UPDATE, ResourceDescriptor, Subresource, SubresourceRole};
+use kuorum_schema::features::{Gate, Release};
+
+use crate::descriptor::{GET_PATCH_UPDATE, ResourceDescriptor, Scope, Subresource, SubresourceRole};
 
 const CLUSTER: ResourceDescriptor =
     ResourceDescriptor { group: "certificates.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
 
-pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
+const SIGNING_REQUEST: ResourceDescriptor = ResourceDescriptor {
     kind: "CertificateSigningRequest",
     plural: "certificatesigningrequests",
     singular: "certificatesigningrequest",
@@ -21,4 +25,34 @@ pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     fields: csr::FIELDS,
     hooks: csr::HOOKS,
     ..CLUSTER
-}];
+};
+
+pub(super) const TRUST_BUNDLE: ResourceDescriptor = ResourceDescriptor {
+    kind: "ClusterTrustBundle",
+    plural: "clustertrustbundles",
+    singular: "clustertrustbundle",
+    since: Release::new(37),
+    gate: Some(Gate::ClusterTrustBundle),
+    hash_version: Some("v1beta1"),
+    fields: trust_bundle::FIELDS,
+    unconditional_update: false,
+    hooks: trust_bundle::HOOKS,
+    ..CLUSTER
+};
+
+pub(super) const POD_REQUEST: ResourceDescriptor = ResourceDescriptor {
+    kind: "PodCertificateRequest",
+    plural: "podcertificaterequests",
+    singular: "podcertificaterequest",
+    since: Release::new(37),
+    gate: Some(Gate::PodCertificateRequest),
+    scope: Scope::Namespaced,
+    subresources: &[Subresource::STATUS],
+    hash_version: Some("v1beta1"),
+    fields: pod_request::FIELDS,
+    unconditional_update: false,
+    hooks: pod_request::HOOKS,
+    ..CLUSTER
+};
+
+pub const KINDS: &[ResourceDescriptor] = &[SIGNING_REQUEST, TRUST_BUNDLE, POD_REQUEST];

@@ -6,6 +6,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::authentication_v1::TokenRequest;
 use kuorum_schema::api::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod, Volume};
 use kuorum_schema::api::storage_v1::CSIDriver;
+use kuorum_schema::changes::Change;
 use kuorum_schema::value::Name;
 
 use crate::admission::lister::Lister;
@@ -56,6 +57,9 @@ pub async fn authorize_audience(review: &Review<'_>, audience: &str) -> Result<(
     };
     permission::authorize(review.request, &attributes).await.map_err(|_| {
         let name = &user.name;
+        if review.request.app.features().has(Change::SHORT_AUDIENCE_ERROR) {
+            return format!("{name} is not authorized to request tokens for audience {audience:?}");
+        }
         format!(
             "audience {audience:?} not found in pod spec volume, {name} is not authorized to request tokens for this audience"
         )

@@ -11,9 +11,9 @@ use crate::admission::lister::{Lister, PartialObject};
 use crate::admission::{Operation, Review, references};
 use crate::status::ApiError;
 
-const PODS: Lister = Lister("", "v1", "pods");
-const NODES: Lister = Lister("", "v1", "nodes");
-const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
+pub const PODS: Lister = Lister("", "v1", "pods");
+pub const NODES: Lister = Lister("", "v1", "nodes");
+pub const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
 
 pub fn admit_pod(review: &Review<'_>, node: &str, pod: &Pod, old: Option<&Pod>) -> Result<(), ApiError> {
     let forbid = |reason: String| review.forbidden_for(pod, reason);

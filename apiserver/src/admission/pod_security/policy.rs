@@ -16,6 +16,7 @@ use std::fmt;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{PodSpec, PodTemplateSpec};
 use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::features::Release;
 
 pub use labels::{EnforceChange, LabelError, PREFIX, Policy};
 
@@ -154,10 +155,11 @@ const CHECKS: &[Check] = &[
     baseline(
         "sysctls",
         &[
-            (0, baseline::sysctls),
-            (27, baseline::sysctls_1_27),
-            (29, baseline::sysctls_1_29),
-            (32, baseline::sysctls_1_32),
+            (0, baseline::sysctls::<0>),
+            (27, baseline::sysctls::<27>),
+            (29, baseline::sysctls::<29>),
+            (32, baseline::sysctls::<32>),
+            (37, baseline::sysctls::<37>),
         ],
     ),
     baseline("windowsHostProcess", &[(0, baseline::windows_host_process)]),
@@ -207,9 +209,9 @@ impl EvaluationResult {
     }
 }
 
-/// Evaluates a pod against a level and version.
-pub fn evaluate(policy: LevelVersion, pod: &Pod<'_>) -> EvaluationResult {
-    let LevelVersion { level, version } = policy;
+/// Evaluates a pod against a level and version. `latest` and any version after `release` mean that of `release`.
+pub fn evaluate(policy: LevelVersion, release: Release, pod: &Pod<'_>) -> EvaluationResult {
+    let (level, version) = (policy.level, policy.version.min(Version(release.minor().into())));
     if level == Level::Privileged {
         return EvaluationResult::default();
     }

@@ -23,10 +23,11 @@ pub enum Referenced {
     Attachment,
     /// A ResourceSlice.
     Slice,
+    /// A PodCertificateRequest.
+    CertificateRequest,
 }
 
-/// The graph, updated from changes to pods, PVs, VolumeAttachments and ResourceSlices. Each query takes a few hash
-/// lookups.
+/// The graph, updated from changes to pods, PVs and the objects that name a node. Each query takes a few hash lookups.
 #[derive(Default)]
 pub struct Graph {
     state: RwLock<GraphState>,
@@ -44,7 +45,7 @@ struct GraphState {
     volumes: HashMap<Key, VolumeReferences>,
     /// For each Secret, the PVs that reference it.
     volumes_of_secret: HashMap<Key, BTreeSet<Key>>,
-    /// The node named by each VolumeAttachment and ResourceSlice.
+    /// The node named by each VolumeAttachment, ResourceSlice and PodCertificateRequest.
     direct: HashMap<(Referenced, Key), Node>,
 }
 
@@ -87,17 +88,17 @@ impl Graph {
         self.state.write().remove_volume(name);
     }
 
-    /// Sets the node of a VolumeAttachment or ResourceSlice. An empty `node` removes the entry.
-    pub fn put_direct(&self, kind: Referenced, name: &str, node: &str) {
+    /// Sets the node of an object that names one. An empty `node` removes the entry.
+    pub fn put_direct(&self, kind: Referenced, namespace: &str, name: &str, node: &str) {
         let mut state = self.state.write();
         if node.is_empty() {
-            state.direct.remove(&(kind, name.into()));
+            state.direct.remove(&(kind, key(namespace, name)));
         } else {
-            state.direct.insert((kind, name.into()), node.into());
+            state.direct.insert((kind, key(namespace, name)), node.into());
         }
     }
 
-    /// Replaces all pods (or volumes, attachments, slices) with those in `fresh`, which holds no other kind. Concurrent
+    /// Replaces all pods (or objects of another kind) with those in `fresh`, which holds no other kind. Concurrent
     /// requests see either the old objects or the new ones.
     pub fn replace(&self, kind: Referenced, fresh: &Graph) {
         // The old entries are swapped into `fresh`, so that they are freed after the lock is released.
@@ -125,7 +126,9 @@ impl Graph {
         let key = key(namespace, name);
         match kind {
             Referenced::Pod => state.pods.get(&key).is_some_and(|pod| &*pod.node == node),
-            Referenced::Attachment | Referenced::Slice => state.direct.get(&(kind, key)).is_some_and(|n| &**n == node),
+            Referenced::Attachment | Referenced::Slice | Referenced::CertificateRequest => {
+                state.direct.get(&(kind, key)).is_some_and(|n| &**n == node)
+            }
             Referenced::Volume => state.volume_has_path(&key, node),
             Referenced::Secret => {
                 let volumes = state.volumes_of_secret.get(&key);

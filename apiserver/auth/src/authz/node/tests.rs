@@ -11,7 +11,8 @@ fn node(name: &str) -> User {
 
 fn authorizer() -> NodeAuthorizer {
     let rules = json!({"rules": [{"verbs": ["get", "list"], "apiGroups": [""], "resources": ["services"]}]});
-    NodeAuthorizer::new(Arc::new(Graph::default()), PolicyRule::from_role(&rules))
+    let rules = PolicyRule::from_role(&rules).into_iter().map(|rule| (Condition::default(), rule));
+    NodeAuthorizer::new(Arc::default(), Arc::default(), rules.collect())
 }
 
 fn put(authorizer: &NodeAuthorizer, pod: &Value) {
@@ -171,8 +172,8 @@ fn a_claim_grants_access_to_its_volume_and_the_volumes_secrets() {
 fn node_requests_are_authorized_per_resource() {
     let authorizer = authorizer();
     put(&authorizer, &pod());
-    authorizer.graph.put_direct(Referenced::Attachment, "va", "n1");
-    authorizer.graph.put_direct(Referenced::Slice, "slice", "n1");
+    authorizer.graph.put_direct(Referenced::Attachment, "", "va", "n1");
+    authorizer.graph.put_direct(Referenced::Slice, "", "slice", "n1");
     let leases = "coordination.k8s.io";
     let needs_selector = "can only list/watch pods with spec.nodeName field selector";
     let table: &[([&str; 5], Result<(), &str>)] = &[
@@ -259,4 +260,24 @@ fn node_requests_are_authorized_per_resource() {
     assert_eq!(error, Err("unknown node for user \"system:node:\"".into()));
     let bob = User { name: "bob".into(), groups: vec![NODES.into()], ..User::default() };
     assert_eq!(authorize(&authorizer, &bob, ["get", "", "services", "a", "s"]), Err(String::new()));
+}
+
+#[test]
+fn gates_decide_what_nodes_may_read() {
+    let allowed = |features: Features| {
+        let rules = crate::authz::policy::node_rules().unwrap();
+        let authorizer = NodeAuthorizer::new(Arc::default(), Arc::new(features.into()), rules);
+        put(&authorizer, &pod());
+        [
+            ["list", "certificates.k8s.io", "clustertrustbundles", "", ""],
+            ["create", "certificates.k8s.io", "podcertificaterequests", "a", ""],
+            ["get", "", "serviceaccounts", "a", "sa"],
+        ]
+        .map(|request| authorize(&authorizer, &node("n1"), request).is_ok())
+    };
+    assert_eq!(allowed(Features::default()), [false, false, true]);
+    let none = Features::default().with(Gate::KubeletServiceAccountTokenForCredentialProviders, false);
+    assert_eq!(allowed(none), [false, false, false]);
+    assert_eq!(allowed(none.with(Gate::ClusterTrustBundle, true)), [true, false, false]);
+    assert_eq!(allowed(none.with(Gate::PodCertificateRequest, true)), [false, true, true]);
 }

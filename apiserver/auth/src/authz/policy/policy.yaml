@@ -1,7 +1,9 @@
-# The default roles and bindings of Kubernetes 1.36: names, rules and labels. `../policy.rs` builds the objects.
+# The default roles and bindings of Kubernetes: names, rules and labels. `../policy.rs` builds the objects.
 # A cluster role with `subjects` has a binding of its name; a controller's role is bound to the ServiceAccount of its
 # name in kube-system. `aggregates` is the label that selects what an aggregated role is made of, `aggregateTo` the
-# aggregated roles that a role is a part of.
+# aggregated roles that a role is a part of. `when` limits a role, with its binding, or a rule: to a `gate` that is on,
+# and to the releases from `since` to `until`. The rules of gates that kuorum does not implement are left out.
+# `system:monitoring` keeps /flagz and /statusz while their gates are off, since the paths are then not served.
 
 clusterRoles:
 - name: admin
@@ -102,6 +104,11 @@ clusterRoles:
 - name: system:certificates.k8s.io:legacy-unknown-approver
   rules:
   - {verbs: [approve], groups: [certificates.k8s.io], resources: [signers], names: [kubernetes.io/legacy-unknown]}
+- name: system:cluster-trust-bundle-discovery
+  when: {gate: ClusterTrustBundle}
+  subjects: [Group/system:serviceaccounts]
+  rules:
+  - {verbs: [get, list, watch], groups: [certificates.k8s.io], resources: [clustertrustbundles]}
 - name: system:discovery
   subjects: [Group/system:authenticated]
   rules:
@@ -161,8 +168,12 @@ clusterRoles:
   - {verbs: [get, list, patch, update, watch], groups: [resource.k8s.io], resources: [resourceclaims/status]}
   - {verbs: [update], groups: [""], resources: [pods/finalizers]}
   - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [resourceslices]}
-  - {verbs: [create, delete], groups: [resource.k8s.io], resources: [resourceclaims]}
-  - {verbs: [patch, update], groups: [resource.k8s.io], resources: [resourceclaims/binding]}
+  - {verbs: [create, delete], groups: [resource.k8s.io], resources: [resourceclaims],
+     when: {gate: DRAExtendedResource}}
+  - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [devicetaintrules],
+     when: {gate: DRADeviceTaintRules}}
+  - {verbs: [patch, update], groups: [resource.k8s.io], resources: [resourceclaims/binding],
+     when: {gate: DRAResourceClaimGranularStatusAuthorization}}
 - name: system:kubelet-api-admin
   rules:
   - {verbs: [get, list, watch], groups: [""], resources: [nodes]}
@@ -202,7 +213,12 @@ clusterRoles:
   - {verbs: [get, list, watch], groups: [node.k8s.io], resources: [runtimeclasses]}
   - {verbs: [get], groups: [resource.k8s.io], resources: [resourceclaims]}
   - {verbs: [deletecollection], groups: [resource.k8s.io], resources: [resourceslices]}
-  - {verbs: [get], groups: [""], resources: [serviceaccounts]}
+  - {verbs: [get, list, watch], groups: [certificates.k8s.io], resources: [clustertrustbundles],
+     when: {gate: ClusterTrustBundle}}
+  - {verbs: [get], groups: [""], resources: [serviceaccounts],
+     when: {gate: KubeletServiceAccountTokenForCredentialProviders}}
+  - {verbs: [create, get, list, watch], groups: [certificates.k8s.io], resources: [podcertificaterequests],
+     when: {gate: PodCertificateRequest}}
 - name: system:node-bootstrapper
   rules:
   - {verbs: [create, get, list, watch], groups: [certificates.k8s.io], resources: [certificatesigningrequests]}
@@ -297,6 +313,7 @@ controllerRoles:
   - {verbs: [get, list, update, watch], groups: [""], resources: [pods]}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
 - name: device-taint-eviction-controller
+  when: {gate: DRADeviceTaints}
   rules:
   - {verbs: [delete, get, list, watch], groups: [""], resources: [pods]}
   - {verbs: [patch, update], groups: [""], resources: [pods/status]}
@@ -304,6 +321,10 @@ controllerRoles:
   - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [resourceslices]}
   - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [deviceclasses]}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+  - {verbs: [patch, update], groups: [resource.k8s.io], resources: [devicetaintrules/status],
+     when: {gate: DRADeviceTaintRules}}
+  - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [devicetaintrules],
+     when: {gate: DRADeviceTaintRules}}
 - name: disruption-controller
   rules:
   - {verbs: [get, list, watch], groups: [apps, extensions], resources: [deployments]}
@@ -367,6 +388,13 @@ controllerRoles:
   - {verbs: [update], groups: [batch], resources: [jobs/finalizers]}
   - {verbs: [create, delete, list, patch, watch], groups: [""], resources: [pods]}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+- name: kube-apiserver-serving-clustertrustbundle-publisher
+  when: {gate: ClusterTrustBundle}
+  rules:
+  - {verbs: [attest], groups: [certificates.k8s.io], resources: [signers],
+     names: [kubernetes.io/kube-apiserver-serving]}
+  - {verbs: [create, delete, list, update, watch], groups: [certificates.k8s.io], resources: [clustertrustbundles]}
+  - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
 - name: legacy-service-account-token-cleaner
   rules:
   - {verbs: [get], groups: [""], resources: [configmaps], names: [kube-apiserver-legacy-service-account-token-tracking]}
@@ -382,6 +410,7 @@ controllerRoles:
   - {verbs: [patch, update], groups: [""], resources: [nodes/status]}
   - {verbs: [patch, update], groups: [""], resources: [pods/status]}
   - {verbs: [delete, get, list, watch], groups: [""], resources: [pods]}
+  - {verbs: [get, list, watch], groups: [coordination.k8s.io], resources: [leases], when: {since: "1.37"}}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
 - name: persistent-volume-binder
   rules:
@@ -399,6 +428,10 @@ controllerRoles:
   - {verbs: [delete, list, watch], groups: [""], resources: [pods]}
   - {verbs: [get, list, watch], groups: [""], resources: [nodes]}
   - {verbs: [patch], groups: [""], resources: [pods/status]}
+- name: podcertificaterequestcleaner
+  when: {gate: PodCertificateRequest}
+  rules:
+  - {verbs: [delete, get, list, watch], groups: [certificates.k8s.io], resources: [podcertificaterequests]}
 - name: pv-protection-controller
   rules:
   - {verbs: [get, list, update, watch], groups: [""], resources: [persistentvolumes]}
@@ -431,7 +464,8 @@ controllerRoles:
   - {verbs: [patch, update], groups: [resource.k8s.io], resources: [resourceclaims, resourceclaims/status]}
   - {verbs: [patch, update], groups: [""], resources: [pods/status]}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
-  - {verbs: [patch, update], groups: [resource.k8s.io], resources: [resourceclaims/binding]}
+  - {verbs: [patch, update], groups: [resource.k8s.io], resources: [resourceclaims/binding],
+     when: {gate: DRAResourceClaimGranularStatusAuthorization}}
 - name: resourcequota-controller
   rules:
   - {verbs: [list, watch], groups: ["*"], resources: ["*"]}
@@ -482,6 +516,14 @@ controllerRoles:
   - {verbs: [delete, update], groups: [""], resources: [persistentvolumeclaims]}
   - {verbs: [update], groups: [""], resources: [pods/finalizers]}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+- name: storage-version-migrator-controller
+  when: {gate: StorageVersionMigrator}
+  rules:
+  - {verbs: [create, list, patch], groups: ["*"], resources: ["*"], when: {until: "1.36"}}
+  - {verbs: [list, patch], groups: ["*"], resources: ["*"], when: {since: "1.37"}}
+  - {verbs: [get], groups: [apiextensions.k8s.io], resources: [customresourcedefinitions]}
+  - {verbs: [patch], groups: [apiextensions.k8s.io], resources: [customresourcedefinitions/status]}
+  - {verbs: [update], groups: [storagemigration.k8s.io], resources: [storageversionmigrations/status]}
 - name: ttl-after-finished-controller
   rules:
   - {verbs: [delete, get, list, watch], groups: [batch], resources: [jobs]}

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use http_body_util::{BodyExt, Full};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use kuorum_https_server::{MockResponses, TestServer};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 
@@ -180,4 +181,16 @@ async fn match_conditions_select_requests() {
         &["request.nonResourceAttributes.path == 'a'", "request.user == 'bob'"],
     );
     assert!(matches!(authorize(&both, &in_namespace("a")).await, Decision::NoOpinion(r) if r == Denial::default()));
+}
+
+#[tokio::test]
+async fn a_minimal_server_is_understood() {
+    let server = TestServer::start_minimal(MockResponses::default()).await;
+    server.responses.set_text("/review", 201, "status: {allowed: true, denied: null, reason: fine}".to_owned());
+    let roots = kuorum_certificates::Roots::from_pem(server.ca_pem.as_bytes()).unwrap();
+    let client = Client::new(&format!("{}/review/", server.url), Some(roots.into())).unwrap();
+    let webhook = Webhook::new(client, Settings { version: "v1", ..Settings::default() }, Vec::new());
+    let decision = authorize(&webhook, &Attributes::for_path(&user(), "get", "/metrics")).await;
+    assert!(matches!(decision, Decision::Allow(reason) if reason.to_string() == "fine"));
+    assert_eq!(server.responses.requests()[0].body["spec"]["user"], "alice");
 }

@@ -1,13 +1,19 @@
-//! Validation of signer names (`example.com/name`) and of trust bundle names, which may start with a signer name.
+//! The rules that certificate kinds share with pods' projected volumes: for signer names (`example.com/name`), for
+//! trust bundle names, and for what a pod may ask of a signer.
 
-use kuorum_schema::names;
+use kuorum_schema::api::Entries;
+use kuorum_schema::{Value, names};
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
+use crate::validators::invalid_each;
 
 /// Maximum lengths of a signer's domain and of its full name (domain, slash, DNS label, dot, DNS subdomain).
 const DOMAIN_BYTES_MAX: usize = 253;
 const NAME_BYTES_MAX: usize = DOMAIN_BYTES_MAX + 1 + 253 + 63 + 1;
+const ANNOTATIONS_BYTES_MAX: usize = 256 * 1024;
+/// A day in seconds.
+pub const DAY: i64 = 24 * 60 * 60;
 
 /// Upstream: `ValidateSignerName`.
 pub fn validate_signer_name(signer: &str, path: Path, errors: &mut Errors) {
@@ -46,4 +52,29 @@ fn validate_labels(dotted: &str, rule: fn(&str) -> Vec<String>, path: Path, erro
 /// Validates a trust bundle's name, ignoring any colon-separated signer prefix.
 pub fn validate_trust_bundle_name(name: &str) -> Vec<String> {
     names::validate_dns1123_subdomain(name.rsplit_once(':').map_or(name, |(_, suffix)| suffix))
+}
+
+/// Returns the longest lifetime that a pod may request. It is shorter for the signers of the Kubernetes project.
+pub fn longest_expiration_seconds(signer: &str) -> i64 {
+    let domain = signer.split('/').next().unwrap_or_default();
+    if domain == "kubernetes.io" || domain.ends_with(".kubernetes.io") { DAY } else { 91 * DAY }
+}
+
+/// Validates the annotations that a pod passes to a signer. Upstream: `ValidateUserAnnotations`.
+pub fn validate_user_annotations(annotations: &Value, path: &Path, errors: &mut Errors) {
+    let annotations = Entries::<&str>::of(annotations);
+    for key in annotations.keys().map(str::to_lowercase) {
+        if key.is_empty() {
+            errors.push(FieldError::required(path, ""));
+            continue;
+        }
+        let mut messages = names::validate_label_key(&key);
+        if messages.is_empty() && !key.contains('/') {
+            messages.push(r#"must be a domain-prefixed key (such as "acme.io/foo")"#.to_owned());
+        }
+        invalid_each(*path, &key, messages, errors);
+    }
+    if annotations.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() > ANNOTATIONS_BYTES_MAX {
+        errors.push(FieldError::too_long(path, ANNOTATIONS_BYTES_MAX));
+    }
 }

@@ -270,7 +270,7 @@ pub fn seccomp_1_19(pod: &Pod<'_>) -> Option<Violation> {
 }
 
 /// The safe sysctls, each with the minor version that first allowed it.
-const SAFE_SYSCTLS: [(u32, &str); 12] = [
+const SAFE_SYSCTLS: [(u32, &str); 14] = [
     (0, "kernel.shm_rmid_forced"),
     (0, "net.ipv4.ip_local_port_range"),
     (0, "net.ipv4.tcp_syncookies"),
@@ -283,22 +283,13 @@ const SAFE_SYSCTLS: [(u32, &str); 12] = [
     (29, "net.ipv4.tcp_keepalive_probes"),
     (32, "net.ipv4.tcp_rmem"),
     (32, "net.ipv4.tcp_wmem"),
+    (37, "net.ipv4.tcp_slow_start_after_idle"),
+    (37, "net.ipv4.tcp_notsent_lowat"),
 ];
 
-pub fn sysctls(pod: &Pod<'_>) -> Option<Violation> {
-    sysctls_as_of(pod, 0)
-}
-
-pub fn sysctls_1_27(pod: &Pod<'_>) -> Option<Violation> {
-    sysctls_as_of(pod, 27)
-}
-
-pub fn sysctls_1_29(pod: &Pod<'_>) -> Option<Violation> {
-    sysctls_as_of(pod, 29)
-}
-
-pub fn sysctls_1_32(pod: &Pod<'_>) -> Option<Violation> {
-    sysctls_as_of(pod, 32)
+/// Allows the sysctls that are safe as of the minor version `MINOR`.
+pub fn sysctls<const MINOR: u32>(pod: &Pod<'_>) -> Option<Violation> {
+    sysctls_as_of(pod, MINOR)
 }
 
 fn sysctls_as_of(pod: &Pod<'_>, minor: u32) -> Option<Violation> {

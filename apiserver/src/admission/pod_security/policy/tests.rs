@@ -7,7 +7,7 @@ use super::*;
 fn evaluate_spec(policy: &str, metadata: &Value, spec: &Value) -> EvaluationResult {
     let (level, version) = policy.split_once(':').unwrap();
     let policy = LevelVersion { level: Level::parse(level).unwrap(), version: Version::parse(version).unwrap() };
-    evaluate(policy, &Pod::of(&json!({"metadata": metadata, "spec": spec})))
+    evaluate(policy, Release::LATEST, &Pod::of(&json!({"metadata": metadata, "spec": spec})))
 }
 
 fn details(policy: &str, spec: &Value) -> String {
@@ -357,5 +357,20 @@ fn stricter_enforcement_is_detected() {
     ];
     for (old, new, expected) in cases {
         assert_eq!(policy(new).enforce_change_from(&policy(old)), expected, "{old} -> {new}");
+    }
+}
+
+#[test]
+fn no_version_is_later_than_the_served_release() {
+    let pod = json!({"spec": {"securityContext": {"sysctls": [{"name": "net.ipv4.tcp_notsent_lowat"}]}}});
+    for (version, minor, allowed) in
+        [("latest", 37, true), ("v1.99", 37, true), ("v1.36", 37, false), ("latest", 36, false), ("v1.37", 36, false)]
+    {
+        let policy = LevelVersion { level: Level::Baseline, version: Version::parse(version).unwrap() };
+        assert_eq!(
+            evaluate(policy, Release::new(minor), &Pod::of(&pod)).is_allowed(),
+            allowed,
+            "{version} on 1.{minor}"
+        );
     }
 }
