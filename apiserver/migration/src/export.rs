@@ -1,13 +1,16 @@
 //! Converts the records of kuorum's store to what kube-apiserver reads from etcd.
 
+mod versions;
+
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use kuorum_encryption::ReencryptError;
 use kuorum_proto::Record;
 use kuorum_proto::prefix::{INCOMPLETE_KEY, Prefix};
 
 use crate::conversion::{Converted, Error, Options, Outcome, Output, Sink, Source, unreadable};
-use crate::keys::{self, ObjectKey};
+use crate::keys::{self, ObjectKey, Resource};
 use crate::object;
 use crate::parallel::convert_in_order;
 use crate::report::{Reason, Report};
@@ -17,7 +20,8 @@ pub fn export(source: &dyn Source, options: Options, sink: &mut dyn Sink) -> Res
     if source.records(&options.prefix.key(INCOMPLETE_KEY)).next().transpose()?.is_some() {
         return Err(Error::Incomplete(options.prefix));
     }
-    let converter = Converter { options: &options, clusters: find_clusters(source, &options.prefix)? };
+    let (clusters, superseded) = (find_clusters(source, &options.prefix)?, find_superseded(source, &options.prefix)?);
+    let converter = Converter { options: &options, clusters, superseded };
     let mut report = Report::new(&options.prefix, source.revision());
     let others = converter.clusters.iter().filter(|prefix| **prefix != options.prefix);
     report.other_clusters = others.map(Prefix::to_string).collect();
@@ -36,9 +40,27 @@ fn find_clusters(source: &dyn Source, own: &Prefix) -> Result<BTreeSet<Prefix>, 
     Ok(clusters)
 }
 
+/// Returns the keys in kube-apiserver's layout that an object of the store also maps to. An import keeps the keys of a
+/// kind that its kuorum does not serve, and a later one may serve the kind.
+fn find_superseded(source: &dyn Source, prefix: &Prefix) -> Result<BTreeSet<Bytes>, Error> {
+    let mut superseded = BTreeSet::new();
+    for resource in Resource::built_in().filter(|resource| !keys::is_reserved(resource.etcd_directory.as_bytes())) {
+        for record in source.records(&resource.etcd_key(prefix, "")) {
+            let key = record?.key;
+            let Some(object) = keys::path(prefix, &key).and_then(ObjectKey::from_etcd) else { continue };
+            let own = keys::store_key(prefix, &object.registry_key());
+            if source.records(&own).next().transpose()?.is_some_and(|record| record.key == own) {
+                superseded.insert(key);
+            }
+        }
+    }
+    Ok(superseded)
+}
+
 struct Converter<'a> {
     options: &'a Options,
     clusters: BTreeSet<Prefix>,
+    superseded: BTreeSet<Bytes>,
 }
 
 impl Converter<'_> {
@@ -57,6 +79,9 @@ impl Converter<'_> {
         if path.starts_with(keys::INTERNAL.as_bytes()) {
             return Outcome::LeftOut { key, reason: Reason::Internal };
         }
+        if self.superseded.contains(&key) {
+            return Outcome::LeftOut { key, reason: Reason::Superseded };
+        }
         if !keys::is_reserved(path) {
             return Outcome::Kept { key, record, reason: Reason::UnknownResource };
         }
@@ -69,6 +94,7 @@ impl Converter<'_> {
         let (store_prefix, encryption) = (&key.resource.store_prefix, &self.options.encryption);
         let plaintext = encryption.decrypt(store_prefix, key.registry_key().as_bytes(), &record.value)?;
         let json = plaintext.slice_ref(object::to_etcd(&plaintext).map_err(unreadable)?);
+        let json = versions::readable_by_all_releases(store_prefix, json).map_err(unreadable)?;
         let etcd_key = key.etcd_key(&self.options.prefix);
         let value = encryption.encrypt(store_prefix, &etcd_key, json, &record.value)?;
         Ok(Converted::new(record, key.resource.clone(), etcd_key, value))

@@ -75,6 +75,7 @@ pub enum Reason {
     NotOverridden,
     Internal,
     OtherCluster,
+    Superseded,
 }
 
 impl Reason {
@@ -90,6 +91,7 @@ impl Reason {
             Reason::NotOverridden => "in a source of --etcd-servers-overrides, but not of its resources",
             Reason::Internal => "kuorum's internal keys",
             Reason::OtherCluster => "another cluster in kuorum's format",
+            Reason::Superseded => "kept by an import before their kind was served, and since created again",
         }
     }
 }

@@ -122,6 +122,61 @@ fn objects_keep_their_prefix_revisions_and_ttl() {
 }
 
 #[test]
+fn a_kind_that_the_oldest_release_lacks_in_v1_is_exported_as_beta() {
+    let taint = json!({"taint": {"key": "k", "effect": "NoExecute", "timeAdded": "2020-01-01T00:00:00Z"}});
+    let request = json!({
+        "signerName": "a.io/b", "podName": "p", "podUID": "1", "serviceAccountName": "s", "serviceAccountUID": "2",
+        "nodeName": "n", "nodeUID": "3", "maxExpirationSeconds": 3600, "stubPKCS10Request": "YQ==",
+    });
+    let (bundle, migration) = (json!({"trustBundle": "a"}), json!({"resource": {"group": "apps", "resource": "a"}}));
+    // The versions that etcd may hold start with the one that is exported.
+    for (group, kind, path, versions, spec) in [
+        ("resource", "DeviceTaintRule", "devicetaintrules/a", "v1beta2 v1alpha3 v1", taint),
+        ("certificates", "ClusterTrustBundle", "clustertrustbundles/a", "v1beta1 v1alpha1 v1", bundle),
+        ("certificates", "PodCertificateRequest", "podcertificaterequests/default/a", "v1beta1 v1", request),
+        ("storagemigration", "StorageVersionMigration", "storageversionmigrations/a", "v1beta1 v1", migration),
+    ] {
+        let versions: Vec<String> = versions.split(' ').map(|version| format!("{group}.k8s.io/{version}")).collect();
+        let etcd_key = format!("/registry/{path}");
+        for version in &versions {
+            let etcd = Store::default().with(&etcd_key, object(version, kind, "a", json!({"spec": spec})));
+            let (store, _) = etcd.imported(options("/registry")).unwrap();
+            let stored = store.object(&format!("/registry/{group}.k8s.io/{path}"));
+            assert_eq!(stored["apiVersion"], format!("{group}.k8s.io/v1").as_str());
+            assert_eq!(stored["spec"], spec, "{version}");
+            let (back, _) = store.exported(options("/registry")).unwrap();
+            let exported: Value = serde_json::from_slice(&back.get(&etcd_key).value).unwrap();
+            assert_eq!(exported["apiVersion"], versions[0].as_str());
+            spec.as_object().unwrap().iter().for_each(|(key, value)| assert_eq!(&exported["spec"][key], value));
+        }
+    }
+}
+
+#[test]
+fn an_object_takes_the_place_of_a_key_that_an_earlier_import_kept() {
+    let key = |name: &str| format!("/registry/clustertrustbundles/{name}");
+    let bundle = object("certificates.k8s.io/v1", "ClusterTrustBundle", "ab", json!({"spec": {"trustBundle": "new"}}));
+    let (store, _) = Store::default().with(&key("ab"), bundle).imported(options("/registry")).unwrap();
+    let (etcd, report) = store.with(&key("a"), "old").with(&key("ab"), "old").exported(options("/registry")).unwrap();
+    assert_eq!(etcd.get(&key("a")).value, "old");
+    assert_eq!(serde_json::from_slice::<Value>(&etcd.get(&key("ab")).value).unwrap()["spec"]["trustBundle"], "new");
+    assert_eq!(examples(&report.left_out, Reason::Superseded), [key("ab")]);
+}
+
+#[test]
+fn an_import_keeps_the_fields_of_every_release_and_adds_no_gated_default() {
+    let spec = json!({"driver": "d.io", "pool": {"name": "p", "generation": 1, "resourceSliceCount": 1},
+        "allNodes": true, "skipNodeOperations": ["*"]});
+    let slice = object("resource.k8s.io/v1", "ResourceSlice", "a", json!({"spec": spec}));
+    let set = object("apps/v1", "StatefulSet", "a", json!({"spec": {}}));
+    let etcd = Store::default().with("/registry/resourceslices/a", slice).with("/registry/statefulsets/default/a", set);
+    let (store, _) = etcd.imported(options("/registry")).unwrap();
+    assert_eq!(store.object("/registry/resource.k8s.io/resourceslices/a")["spec"], spec);
+    let set = store.object("/registry/apps/statefulsets/default/a");
+    assert_eq!(set["spec"]["updateStrategy"]["rollingUpdate"], json!({"partition": 0}));
+}
+
+#[test]
 fn services_keep_their_ports_and_addresses() {
     let service = |name, spec| object("v1", "Service", name, json!({"spec": spec}));
     let ports = json!([{"port": 53, "nodePort": 30053}, {"port": 53, "protocol": "UDP", "nodePort": 30053}]);

@@ -12,6 +12,7 @@ pub mod quota;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use kuorum_cache::{Object, Txn};
@@ -81,7 +82,24 @@ impl Plugin for ResourceQuota {
         }
         Some(Box::pin(async move {
             let context = &evaluator.context(review.request.app)?;
-            let request = QuotaRequest { descriptor, evaluator, subresource: review.subresource, object, old, context };
+            // Evaluators read the storage version, whose fields a beta version may have in other places.
+            let as_stored = |object: &'a Value| {
+                let mut stored: Cow<'a, Value> = Cow::Borrowed(object);
+                if let Some(convert) = descriptor.hooks.to_storage {
+                    convert(stored.to_mut());
+                }
+                stored
+            };
+            let (stored, old) = (as_stored(object), old.map(as_stored));
+            let object: &Value = &stored;
+            let request = QuotaRequest {
+                descriptor,
+                evaluator,
+                subresource: review.subresource,
+                object,
+                old: old.as_deref(),
+                context,
+            };
             self.charge_quotas(review, request, transaction).await
         }))
     }

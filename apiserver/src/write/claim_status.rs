@@ -11,6 +11,7 @@ use kuorum_kinds::field::FieldError;
 use kuorum_schema::Value;
 use kuorum_schema::api::resource_v1::{AllocatedDeviceStatus, AllocationResult, ResourceClaim, ResourceClaimStatus};
 use kuorum_schema::api::{FromValue, Items};
+use kuorum_schema::features::Gate;
 
 use crate::auth::User;
 use crate::auth::authorizer::{Attributes, Decision};
@@ -19,6 +20,9 @@ use crate::status::ApiError;
 
 /// Checks an update of the status subresource, as upstream's `AuthorizedForBinding` and `AuthorizedForDeviceStatus` do.
 pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) -> Result<(), ApiError> {
+    if !request.app.features().enabled(Gate::DRAResourceClaimGranularStatusAuthorization) {
+        return Ok(());
+    }
     let (attributes, status, old) =
         (request.info.attributes(request.user), ResourceClaim::of(claim).status(), ResourceClaim::of(old).status());
     let mut errors = Vec::new();

@@ -1,7 +1,10 @@
 //! A valid object of every kind that can be stored.
 
+use kuorum_apiserver::options::Config;
 use kuorum_schema::Value;
 use kuorum_schema::yaml;
+
+use crate::harness::without_service_accounts;
 
 /// The oracle scenarios. Each `kind-*` scenario starts by creating a valid object.
 const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/oracle/scenarios");
@@ -23,6 +26,13 @@ impl Sample {
     pub fn path(&self) -> String {
         format!("{}/{}", self.collection, self.object["metadata"]["name"].as_str().unwrap())
     }
+}
+
+/// Returns a configuration that serves every kind and version of its release.
+pub fn serving_every_kind() -> Config {
+    let gates = ["ClusterTrustBundle", "PodCertificateRequest", "StorageVersionMigrator"];
+    let feature_gates = gates.map(|gate| format!("{gate}=true")).into();
+    Config { feature_gates, runtime_config: vec!["api/all=true".to_owned()], ..without_service_accounts() }
 }
 
 pub fn samples() -> Vec<Sample> {

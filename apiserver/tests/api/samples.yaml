@@ -86,3 +86,148 @@
     kind: MutatingAdmissionPolicyBinding
     metadata: {name: changes}
     spec: {policyName: changes}
+- do: POST /apis/resource.k8s.io/v1/devicetaintrules
+  body:
+    apiVersion: resource.k8s.io/v1
+    kind: DeviceTaintRule
+    metadata: {name: repair}
+    spec: {deviceSelector: {driver: gpu.example}, taint: {key: repair, effect: NoSchedule}}
+- do: POST /apis/resource.k8s.io/v1beta2/devicetaintrules
+  body:
+    apiVersion: resource.k8s.io/v1beta2
+    kind: DeviceTaintRule
+    metadata: {name: repair-v1beta2}
+    spec: {deviceSelector: {driver: gpu.example}, taint: {key: repair, effect: NoSchedule}}
+- do: POST /apis/resource.k8s.io/v1beta2/deviceclasses
+  body:
+    apiVersion: resource.k8s.io/v1beta2
+    kind: DeviceClass
+    metadata: {name: gpu-v1beta2}
+    spec: {selectors: [{cel: {expression: device.driver == 'gpu.example'}}]}
+- do: POST /apis/resource.k8s.io/v1beta2/namespaces/{ns}/resourceclaims
+  body:
+    apiVersion: resource.k8s.io/v1beta2
+    kind: ResourceClaim
+    metadata: {name: gpu-v1beta2}
+    spec:
+      devices:
+        requests:
+        - {name: gpu, exactly: {deviceClassName: gpu.example}}
+        - {name: any, firstAvailable: [{name: big, deviceClassName: gpu.example}]}
+- do: POST /apis/resource.k8s.io/v1beta2/namespaces/{ns}/resourceclaimtemplates
+  body:
+    apiVersion: resource.k8s.io/v1beta2
+    kind: ResourceClaimTemplate
+    metadata: {name: gpu-v1beta2}
+    spec: {spec: {devices: {requests: [{name: gpu, exactly: {deviceClassName: gpu.example}}]}}}
+- do: POST /apis/resource.k8s.io/v1beta2/resourceslices
+  body:
+    apiVersion: resource.k8s.io/v1beta2
+    kind: ResourceSlice
+    metadata: {name: gpu-v1beta2}
+    spec:
+      driver: gpu.example
+      nodeName: node-a
+      pool: {name: node-a, resourceSliceCount: 1}
+      devices: [{name: a, capacity: {memory: {value: 8Gi}}}, {name: b}]
+- do: POST /apis/resource.k8s.io/v1beta1/deviceclasses
+  body:
+    apiVersion: resource.k8s.io/v1beta1
+    kind: DeviceClass
+    metadata: {name: gpu-v1beta1}
+    spec: {selectors: [{cel: {expression: device.driver == 'gpu.example'}}]}
+- do: POST /apis/resource.k8s.io/v1beta1/namespaces/{ns}/resourceclaims
+  body:
+    apiVersion: resource.k8s.io/v1beta1
+    kind: ResourceClaim
+    metadata: {name: gpu-v1beta1}
+    spec:
+      devices:
+        requests:
+        - {name: gpu, deviceClassName: gpu.example}
+        - {name: any, firstAvailable: [{name: big, deviceClassName: gpu.example}]}
+- do: POST /apis/resource.k8s.io/v1beta1/namespaces/{ns}/resourceclaimtemplates
+  body:
+    apiVersion: resource.k8s.io/v1beta1
+    kind: ResourceClaimTemplate
+    metadata: {name: gpu-v1beta1}
+    spec: {spec: {devices: {requests: [{name: gpu, deviceClassName: gpu.example}]}}}
+- do: POST /apis/resource.k8s.io/v1beta1/resourceslices
+  body:
+    apiVersion: resource.k8s.io/v1beta1
+    kind: ResourceSlice
+    metadata: {name: gpu-v1beta1}
+    spec:
+      driver: gpu.example
+      nodeName: node-a
+      pool: {name: node-a, resourceSliceCount: 1}
+      devices: [{name: a, basic: {capacity: {memory: {value: 8Gi}}}}, {name: b}]
+- do: POST /apis/admissionregistration.k8s.io/v1beta1/mutatingadmissionpolicies
+  body:
+    apiVersion: admissionregistration.k8s.io/v1beta1
+    kind: MutatingAdmissionPolicy
+    metadata: {name: changes-v1beta1}
+    spec:
+      failurePolicy: Ignore
+      reinvocationPolicy: Never
+      matchConstraints: {resourceRules: [{apiGroups: [none.example.com], apiVersions: [v1], resources: [nothings], operations: [CREATE]}]}
+      mutations: [{patchType: ApplyConfiguration, applyConfiguration: {expression: 'Object{}'}}]
+- do: POST /apis/admissionregistration.k8s.io/v1beta1/mutatingadmissionpolicybindings
+  body:
+    apiVersion: admissionregistration.k8s.io/v1beta1
+    kind: MutatingAdmissionPolicyBinding
+    metadata: {name: changes-v1beta1}
+    spec: {policyName: changes-v1beta1}
+- do: POST /apis/storagemigration.k8s.io/v1/storageversionmigrations
+  body:
+    apiVersion: storagemigration.k8s.io/v1
+    kind: StorageVersionMigration
+    metadata: {name: deployments-v1}
+    spec: {resource: {group: apps, resource: deployments}}
+- do: POST /apis/storagemigration.k8s.io/v1beta1/storageversionmigrations
+  body:
+    apiVersion: storagemigration.k8s.io/v1beta1
+    kind: StorageVersionMigration
+    metadata: {name: deployments-v1beta1}
+    spec: {resource: {group: apps, resource: deployments}}
+- do: POST /apis/certificates.k8s.io/v1/clustertrustbundles
+  body:
+    apiVersion: certificates.k8s.io/v1
+    kind: ClusterTrustBundle
+    metadata: {name: roots-v1}
+    spec: &bundle
+      trustBundle: |
+        -----BEGIN CERTIFICATE-----
+        MIHwMIGjoAMCAQICFGJj4+hTslmXxjo99Rn0lCDS6DnLMAUGAytlcDANMQswCQYD
+        VQQDDAJjYTAgFw0yNjEyMjYxMzE4MDBaGA8yMTI2MTIwMjEzMTgwMFowDTELMAkG
+        A1UEAwwCY2EwKjAFBgMrZXADIQBrHSFN2+NZPkntlVhvFCFI34aZdWbiQK48MSAM
+        vpHyCqMTMBEwDwYDVR0TAQH/BAUwAwEB/zAFBgMrZXADQQApGiKWWDL+0QLRfJCO
+        fd7XPPp9Rw3vyXVhvUTCziDAhnO3onqGvM+7gR7RwTL3VGt1rpe2klD6y6Fl1VQA
+        bwEK
+        -----END CERTIFICATE-----
+- do: POST /apis/certificates.k8s.io/v1/namespaces/{ns}/podcertificaterequests
+  body:
+    apiVersion: certificates.k8s.io/v1
+    kind: PodCertificateRequest
+    metadata: {name: web-v1}
+    spec: &pod-request
+      signerName: example.com/web
+      podName: web
+      podUID: pod-uid
+      serviceAccountName: default
+      serviceAccountUID: account-uid
+      nodeName: node-a
+      nodeUID: node-uid
+      stubPKCS10Request: MH8wMwIBADAAMCowBQYDK2VwAyEAax0hTdvjWT5J7ZVYbxQhSN+GmXVm4kCuPDEgDL6R8gqgADAFBgMrZXADQQCOwDY/G2KC7NjXsDIRnK+Y/754d0wr/roFoJ6Hly2T8DKj/6aIJH9fW9kiCDx5odGfarDDAQCkrsCB3vTviRsF
+- do: POST /apis/certificates.k8s.io/v1beta1/clustertrustbundles
+  body:
+    apiVersion: certificates.k8s.io/v1beta1
+    kind: ClusterTrustBundle
+    metadata: {name: roots-v1beta1}
+    spec: *bundle
+- do: POST /apis/certificates.k8s.io/v1beta1/namespaces/{ns}/podcertificaterequests
+  body:
+    apiVersion: certificates.k8s.io/v1beta1
+    kind: PodCertificateRequest
+    metadata: {name: web-v1beta1}
+    spec: *pod-request

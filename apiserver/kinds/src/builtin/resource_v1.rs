@@ -1,4 +1,4 @@
-//! Resource descriptors for resource.k8s.io/v1.
+//! Resource descriptors for resource.k8s.io/v1. Its hooks also serve the beta versions.
 
 mod capacity;
 mod claim;
@@ -7,53 +7,80 @@ mod device_class;
 mod devices;
 mod names;
 mod slice;
+mod taint_rule;
 mod validate;
+
+use kuorum_schema::features::Release;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
 
-const NAMESPACED: ResourceDescriptor =
-    ResourceDescriptor { group: "resource.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
-const CLUSTER: ResourceDescriptor =
-    ResourceDescriptor { group: "resource.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
+const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
+    group: "resource.k8s.io",
+    version: "v1",
+    return_deleted_object: true,
+    ..ResourceDescriptor::NAMESPACED
+};
+const CLUSTER: ResourceDescriptor = ResourceDescriptor {
+    group: "resource.k8s.io",
+    version: "v1",
+    return_deleted_object: true,
+    ..ResourceDescriptor::CLUSTER
+};
 
-pub const KINDS: &[ResourceDescriptor] = &[
-    ResourceDescriptor {
-        kind: "DeviceClass",
-        plural: "deviceclasses",
-        singular: "deviceclass",
-        return_deleted_object: true,
-        generation: true,
-        hooks: device_class::HOOKS,
-        ..CLUSTER
-    },
-    ResourceDescriptor {
-        kind: "ResourceClaim",
-        plural: "resourceclaims",
-        singular: "resourceclaim",
-        return_deleted_object: true,
-        subresources: &[Subresource::STATUS],
-        hooks: claim::CLAIM,
-        ..NAMESPACED
-    },
-    ResourceDescriptor {
-        kind: "ResourceClaimTemplate",
-        plural: "resourceclaimtemplates",
-        singular: "resourceclaimtemplate",
-        return_deleted_object: true,
-        hooks: claim::TEMPLATE,
-        ..NAMESPACED
-    },
-    ResourceDescriptor {
-        kind: "ResourceSlice",
-        plural: "resourceslices",
-        singular: "resourceslice",
-        unknown_field_error: |field| {
-            format!("field label not supported for resource.k8s.io/v1, Kind=ResourceSlice: {field}")
-        },
-        return_deleted_object: true,
-        fields: slice::FIELDS,
-        generation: true,
-        hooks: slice::HOOKS,
-        ..CLUSTER
-    },
-];
+pub const KINDS: &[ResourceDescriptor] = &[CLASS, TAINT_RULE, CLAIM, TEMPLATE, SLICE];
+
+pub(super) const CLASS: ResourceDescriptor = ResourceDescriptor {
+    kind: "DeviceClass",
+    plural: "deviceclasses",
+    singular: "deviceclass",
+    generation: true,
+    hooks: device_class::HOOKS,
+    ..CLUSTER
+};
+
+pub(super) const TAINT_RULE: ResourceDescriptor = ResourceDescriptor {
+    kind: "DeviceTaintRule",
+    plural: "devicetaintrules",
+    singular: "devicetaintrule",
+    since: Release::new(37),
+    subresources: &[Subresource::STATUS],
+    hash_version: Some("v1alpha3"),
+    changes: &[(Release::new(37), |rules| rules.hash_version = Some("v1beta2"))],
+    generation: true,
+    unconditional_update: false,
+    hooks: taint_rule::HOOKS,
+    ..CLUSTER
+};
+
+pub(super) const CLAIM: ResourceDescriptor = ResourceDescriptor {
+    kind: "ResourceClaim",
+    plural: "resourceclaims",
+    singular: "resourceclaim",
+    subresources: &[Subresource::STATUS],
+    hooks: claim::CLAIM,
+    ..NAMESPACED
+};
+
+pub(super) const TEMPLATE: ResourceDescriptor = ResourceDescriptor {
+    kind: "ResourceClaimTemplate",
+    plural: "resourceclaimtemplates",
+    singular: "resourceclaimtemplate",
+    hooks: claim::TEMPLATE,
+    ..NAMESPACED
+};
+
+pub(super) const SLICE: ResourceDescriptor = ResourceDescriptor {
+    kind: "ResourceSlice",
+    plural: "resourceslices",
+    singular: "resourceslice",
+    unknown_field_error: |field| unknown_slice_field("v1", field),
+    fields: &[slice::NODE_NAME, slice::DRIVER],
+    changes: &[(Release::new(37), |slices| slices.fields = &[slice::NODE_NAME, slice::DRIVER, slice::POOL_NAME])],
+    generation: true,
+    hooks: slice::HOOKS,
+    ..CLUSTER
+};
+
+pub(super) fn unknown_slice_field(version: &str, field: &str) -> String {
+    format!("field label not supported for resource.k8s.io/{version}, Kind=ResourceSlice: {field}")
+}

@@ -46,14 +46,19 @@ fn every_descriptor_is_well_formed() {
         let cells = kind.cells(&json!({}), 0);
         assert!(cells.len() >= kind.column_definitions().len(), "{resource}: cells of an empty object");
     }
-    assert_eq!(resources.len(), 68);
+}
+
+#[test]
+fn the_recorded_release_has_its_resources() {
+    let registry = scenario::registry();
+    assert_eq!(registry.iter().count(), 68);
     assert_eq!(registry.iter().map(|k| k.descriptor.subresources.len()).sum::<usize>(), 45);
     assert_eq!(registry.stored().count(), 58);
 }
 
 #[test]
 fn unknown_resources_are_not_found() {
-    let registry = Registry::builtin().expect("schemas");
+    let registry = scenario::registry();
     assert!(registry.resource("", "v1", "deployments").is_none());
     assert!(registry.resource("zzz", "v1", "pods").is_none());
     assert!(registry.kind("apps", "v1beta1", "Deployment").is_none());
@@ -61,7 +66,7 @@ fn unknown_resources_are_not_found() {
 
 #[test]
 fn groups_are_in_discovery_order() {
-    let registry = Registry::builtin().expect("schemas");
+    let registry = scenario::registry();
     let response = &scenario::read("machinery-discovery-groups")[1].response;
     let actual: Vec<Value> = registry
         .groups()
@@ -82,7 +87,7 @@ fn groups_are_in_discovery_order() {
 
 #[test]
 fn resources_match_recorded_discovery() {
-    let registry = Registry::builtin().expect("schemas");
+    let registry = scenario::registry();
     for step in scenario::read("machinery-discovery-resources") {
         if step.response["kind"] != "APIResourceList" || !step.headers.is_null() {
             continue;

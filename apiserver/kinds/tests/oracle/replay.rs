@@ -411,7 +411,7 @@ fn remove_path(object: &mut Value, path: &str) {
 }
 
 fn run(prefixes: &[&str]) -> ReplayReport {
-    let registry = Registry::builtin().expect("schemas");
+    let registry = scenario::registry();
     let mut total = ReplayReport::default();
     for name in scenario::names(prefixes) {
         let mut replay =

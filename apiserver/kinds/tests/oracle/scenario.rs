@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use kuorum_kinds::registry::Registry;
 use kuorum_schema::Value;
+use kuorum_schema::features::{Features, Release};
 
 /// One request of a scenario and the real server's response.
 pub struct RecordedStep {
@@ -16,6 +18,12 @@ pub struct RecordedStep {
     pub status: u64,
     pub response: Value,
     pub warnings: Vec<String>,
+}
+
+/// The kinds that the recorded server served: the GA versions of its release, under the default gates.
+pub fn registry() -> Registry {
+    Registry::serving(Features::defaults(Release::new(36)), &|descriptor| !descriptor.version.contains("beta"))
+        .expect("every descriptor has a schema")
 }
 
 /// The directory of the scenarios, in the repository.

@@ -11,12 +11,12 @@ mod flowcontrol;
 mod networking;
 mod node;
 mod rbac;
-mod resource;
 mod workloads;
 
 use std::sync::{Arc, LazyLock};
 
 use crate::untyped::{child, remove, set};
+use kuorum_kinds::builtin::resource_v1beta1;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
 use kuorum_schema::{Catalog, Schema, catalog};
@@ -107,6 +107,7 @@ pub const OLD_VERSIONS: &[OldVersion] = &[
     old("autoscaling/v1", "autoscaling/v2", &[("HorizontalPodAutoscaler", Complete(workloads::autoscaler))]),
     old("autoscaling/v2beta2", "autoscaling/v2", &[("HorizontalPodAutoscaler", Same)]),
     old("batch/v1beta1", "batch/v1", &[("CronJob", Same)]),
+    old("certificates.k8s.io/v1alpha1", "certificates.k8s.io/v1", &[("ClusterTrustBundle", Same)]),
     old("certificates.k8s.io/v1beta1", "certificates.k8s.io/v1", &[
         ("CertificateSigningRequest", Convert(certificates::signing_request)),
     ]),
@@ -155,14 +156,16 @@ pub const OLD_VERSIONS: &[OldVersion] = &[
         ("Role", Same),
         ("RoleBinding", Same),
     ]),
+    old("resource.k8s.io/v1alpha3", "resource.k8s.io/v1", &[("DeviceTaintRule", Same)]),
     old("resource.k8s.io/v1beta1", "resource.k8s.io/v1", &[
         ("DeviceClass", Same),
-        ("ResourceClaim", Convert(resource::claim)),
-        ("ResourceClaimTemplate", Convert(resource::claim_template)),
-        ("ResourceSlice", Convert(resource::slice)),
+        ("ResourceClaim", Convert(resource_v1beta1::to_v1)),
+        ("ResourceClaimTemplate", Convert(resource_v1beta1::to_v1)),
+        ("ResourceSlice", Convert(resource_v1beta1::to_v1)),
     ]),
     old("resource.k8s.io/v1beta2", "resource.k8s.io/v1", &[
         ("DeviceClass", Same),
+        ("DeviceTaintRule", Same),
         ("ResourceClaim", Same),
         ("ResourceClaimTemplate", Same),
         ("ResourceSlice", Same),

@@ -9,6 +9,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::api::meta_v1::OwnerReference;
 use kuorum_schema::api::resource_v1::DeviceClass;
+use kuorum_schema::features::Gate;
 
 use crate::admission::resource_list::ResourceList;
 use crate::app::App;
@@ -25,6 +26,8 @@ const FOR_POD_ANNOTATION: &str = "resource.kubernetes.io/extended-resource-claim
 /// The objects on which a ResourceClaim's usage depends. The default value has none.
 #[derive(Default)]
 pub struct Devices {
+    /// Whether the gate is off, so that devices have no extended resource names, not even implicit ones.
+    disabled: bool,
     /// The `extendedResourceName` of each DeviceClass, or an empty string if it has none.
     classes: BTreeMap<String, String>,
     pods_and_claims: Option<(Resource, Resource)>,
@@ -32,6 +35,9 @@ pub struct Devices {
 
 impl Devices {
     pub fn from_cache(app: &App) -> Result<Self, ApiError> {
+        if !app.features().enabled(Gate::DRAExtendedResource) {
+            return Ok(Devices { disabled: true, ..Devices::default() });
+        }
         let resource = |group, plural| app.resource_named(group, "v1", plural).map(|(_, resource)| resource);
         let classes = resource("resource.k8s.io", "deviceclasses")?;
         classes.check_all_readable("").map_err(store_error)?;
@@ -43,7 +49,7 @@ impl Devices {
             )
         });
         let pods_and_claims = Some((resource("", "pods")?, resource("resource.k8s.io", "resourceclaims")?));
-        Ok(Devices { classes: names.collect(), pods_and_claims })
+        Ok(Devices { disabled: false, classes: names.collect(), pods_and_claims })
     }
 
     /// Whether a quota resource is `requests.` and an extended resource name of an existing DeviceClass.
@@ -57,6 +63,9 @@ impl Devices {
     /// Returns the devices in `usage` under their extended resource names.
     pub fn as_extended_requests(&self, usage: &ResourceList) -> ResourceList {
         let mut requests = ResourceList::new();
+        if self.disabled {
+            return requests;
+        }
         for (class, count) in
             usage.iter().filter_map(|(name, count)| Some((name.strip_suffix(DEVICE_CLASS_SUFFIX)?, *count)))
         {

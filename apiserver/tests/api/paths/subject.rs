@@ -11,7 +11,7 @@ use super::Probe;
 use super::shapes::PathParams;
 use crate::custom_resources::{create_crd, widget, widget_crd};
 use crate::harness::Server;
-use crate::samples::samples;
+use crate::samples::{samples, serving_every_kind};
 
 pub struct Subject {
     pub server: Server,
@@ -23,7 +23,7 @@ pub struct Subject {
 impl Subject {
     /// Every built-in resource, a namespaced CRD and a cluster-scoped one.
     pub async fn all() -> Vec<impl Future<Output = Subject>> {
-        let server = Server::start().await;
+        let server = Server::with_config(serving_every_kind()).await;
         create_crds(&server).await;
         let mut objects: Vec<Value> = samples().into_iter().map(|sample| sample.object).collect();
         objects.push(widget("sample", json!({})));
@@ -40,7 +40,7 @@ impl Subject {
     }
 
     async fn start(kind: Arc<Kind>, mut object: Value) -> Subject {
-        let server = Server::start().await;
+        let server = Server::with_config(serving_every_kind()).await;
         if kind.custom.is_some() {
             create_crds(&server).await;
         }

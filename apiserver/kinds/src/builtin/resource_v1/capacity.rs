@@ -2,6 +2,8 @@
 
 use kuorum_schema::Value;
 use kuorum_schema::api::resource_v1::{CapacityRequestPolicy, CapacityRequestPolicyRange as Range, DeviceCapacity};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::quantity::Quantity;
 use kuorum_schema::value::Name;
 
@@ -13,7 +15,7 @@ const VALUES_MAX: usize = 10;
 
 /// Only a device that allows multiple allocations (`shared`) may have a request policy. Upstream:
 /// `validateMultiAllocatableDeviceCapacity`, `validateRequestPolicy`.
-pub fn validate(capacity: &DeviceCapacity, shared: bool, path: &Path, errors: &mut Errors) {
+pub fn validate(capacity: &DeviceCapacity, shared: bool, features: Features, path: &Path, errors: &mut Errors) {
     let (policy, path) = (capacity.request_policy(), path.child("requestPolicy"));
     if !policy.is_object() {
         return;
@@ -37,10 +39,15 @@ pub fn validate(capacity: &DeviceCapacity, shared: bool, path: &Path, errors: &m
     };
     match default {
         None => errors.push(FieldError::required(path.child("default"), &format!("required when {key} is defined"))),
-        Some(default) if key == "validValues" => {
-            self::validate_valid_values(values.as_slice(), &default, &capacity_value, &path.child(key), errors)
-        }
-        Some(default) => self::validate_range(range, &default, &capacity_value, &path.child(key), errors),
+        Some(default) if key == "validValues" => self::validate_valid_values(
+            values.as_slice(),
+            &default,
+            &capacity_value,
+            features,
+            &path.child(key),
+            errors,
+        ),
+        Some(default) => self::validate_range(range, &default, &capacity_value, features, &path.child(key), errors),
     }
 }
 
@@ -55,6 +62,7 @@ fn validate_valid_values(
     list: &[Value],
     default: &Quantity,
     capacity_value: &Quantity,
+    features: Features,
     path: &Path,
     errors: &mut Errors,
 ) {
@@ -71,10 +79,17 @@ fn validate_valid_values(
             let detail = format!("option is larger than capacity value: {capacity_value}");
             errors.push(invalid(path.index(i), candidate, &detail));
         }
-        for (i, candidate) in candidates.iter().enumerate() {
-            if candidates[..i].iter().any(|earlier| earlier.value() == candidate.value()) {
-                errors.push(FieldError::duplicate(path.index(i), &candidate.value().to_string().into()));
+        let fractions = features.enabled(Gate::DRAFractionalCapacityRange);
+        let key = |candidate: &Quantity| {
+            if fractions && is_fractional(candidate) {
+                candidate.as_f64().to_string()
+            } else {
+                candidate.value().to_string()
             }
+        };
+        let keys: Vec<String> = candidates.iter().map(key).collect();
+        for (i, key) in keys.iter().enumerate().filter(|(i, key)| keys[..*i].contains(key)) {
+            errors.push(FieldError::duplicate(path.index(i), &key.as_str().into()));
         }
     }
     if candidates.len() > VALUES_MAX || !candidates.contains(default) {
@@ -83,7 +98,14 @@ fn validate_valid_values(
 }
 
 /// Upstream: `validateRequestPolicyRange`.
-fn validate_range(range: &Range, default: &Quantity, capacity_value: &Quantity, path: &Path, errors: &mut Errors) {
+fn validate_range(
+    range: &Range,
+    default: &Quantity,
+    capacity_value: &Quantity,
+    features: Features,
+    path: &Path,
+    errors: &mut Errors,
+) {
     let bound = |key: Name| quantity(&range[key]);
     let Some(min) = bound(Range::MIN) else {
         errors.push(FieldError::required(path.child("min"), "required when validRange is defined"));
@@ -111,16 +133,52 @@ fn validate_range(range: &Range, default: &Quantity, capacity_value: &Quantity, 
             errors.push(invalid(path.child("default"), default, &detail));
         }
     }
-    if let Some(step) = bound(Range::STEP) {
-        self::validate_step(&step, &min, [Some(default), max.as_ref()], capacity_value, &path.child("step"), errors);
+    let step = bound(Range::STEP);
+    let named = [("default", Some(*default)), ("min", Some(min)), ("max", max), ("step", step)];
+    let Some(scale) = step_scale(&named, features, path, errors) else { return };
+    if let Some(step) = step {
+        validate_step(&step, &min, [Some(*default), max], scale, capacity_value, &path.child("step"), errors);
     }
 }
 
-/// Requires each of `candidates` to be a whole number of steps above `min`.
+fn is_fractional(candidate: &Quantity) -> bool {
+    candidate.round_up(0) != *candidate
+}
+
+/// Returns the power of ten in whose units steps are counted, or `None` if a value does not fit into 64 bits of them.
+fn step_scale(
+    named: &[(&'static str, Option<Quantity>)],
+    features: Features,
+    path: &Path,
+    errors: &mut Errors,
+) -> Option<i32> {
+    let values = || named.iter().filter_map(|(name, value)| Some((*name, (*value)?)));
+    let in_millis =
+        features.enabled(Gate::DRAFractionalCapacityRange) && values().any(|(_, value)| is_fractional(&value));
+    let checks_whole = features.has(Change::BOUNDED_CAPACITY_RANGES)
+        && values().any(|(name, value)| name == "step" && value.sign() > 0);
+    let problem = |value: Quantity| {
+        if in_millis {
+            let fits = Quantity::from_millis(value.milli_value(), DECIMAL) == value;
+            (!fits).then_some("value cannot be represented as a milli value")
+        } else if value.sign() < 0 {
+            checks_whole.then_some("must be greater than or equal to 0")
+        } else {
+            (checks_whole && value > Quantity::from_i64(i64::MAX, DECIMAL))
+                .then_some("must not be larger than 9223372036854775807")
+        }
+    };
+    let before = errors.len();
+    errors.extend(values().filter_map(|(name, value)| Some(invalid(path.child(name), &value, problem(value)?))));
+    (errors.len() == before).then_some(if in_millis { -3 } else { 0 })
+}
+
+/// Requires each of `candidates` to be a whole number of steps above `min`, in units of 10^`scale`.
 fn validate_step(
     step: &Quantity,
     min: &Quantity,
-    candidates: [Option<&Quantity>; 2],
+    candidates: [Option<Quantity>; 2],
+    scale: i32,
     capacity_value: &Quantity,
     path: &Path,
     errors: &mut Errors,
@@ -129,15 +187,16 @@ fn validate_step(
         errors.push(invalid(*path, step, "must be greater than zero"));
         return;
     }
-    let next = Quantity::from_i64(min.value().saturating_add(step.value()), min.format());
+    let from_units = if scale == 0 { Quantity::from_i64 } else { Quantity::from_millis };
+    let next = from_units(min.scaled_value(scale).saturating_add(step.scaled_value(scale)), min.format());
     if next > *capacity_value {
         let detail = format!("one step {next} is larger than capacity value: {capacity_value}");
         errors.push(invalid(*path, step, &detail));
     }
-    for candidate in candidates.into_iter().flatten() {
-        let distance = i128::from(candidate.value()) - i128::from(min.value());
-        // A positive step below one is treated as one.
-        if distance % i128::from(step.value().max(1)) != 0 {
+    let units = |value: &Quantity| i128::from(value.scaled_value(scale));
+    for candidate in candidates.iter().flatten() {
+        // A positive step below one unit is treated as one.
+        if (units(candidate) - units(min)) % units(step).max(1) != 0 {
             let detail = format!("value is not a multiple of a given step ({step}) from ({min})");
             errors.push(invalid(*path, candidate, &detail));
         }
@@ -147,6 +206,7 @@ fn validate_step(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kuorum_schema::features::Release;
     use kuorum_schema::json;
 
     #[test]
@@ -161,12 +221,34 @@ mod tests {
             (json!({"default": "2", "validRange": {"min": "2", "max": "9", "step": "2"}}), true, "not a multiple"),
             (json!({"default": "2", "validRange": {"max": "9"}}), true, "required when validRange is defined"),
         ] {
-            let mut errors = Errors::new();
-            let capacity = json!({"value": "10", "requestPolicy": policy});
-            validate(DeviceCapacity::of(&capacity), shared, &Path::new("c"), &mut errors);
-            let actual: String = errors.iter().map(FieldError::full_message).collect();
-            assert_eq!(actual.is_empty(), msg.is_empty(), "{policy}: {actual}");
-            assert!(actual.contains(msg), "{policy}: {actual}");
+            assert_error(&policy, shared, Features::default(), msg);
         }
+    }
+
+    #[test]
+    fn fractions_count_only_with_their_gate() {
+        let range = |default: &str, min: &str, step: &str| json!({"default": default, "validRange": {"min": min, "step": step}});
+        for (policy, without_gate, with_gate) in [
+            (json!({"default": "200m", "validValues": ["200m", "500m"]}), "Duplicate value", ""),
+            (range("500m", "100m", "200m"), "", ""),
+            (range("400m", "100m", "200m"), "", "not a multiple"),
+            (range("1", "1", "1500u"), "", "cannot be represented as a milli value"),
+            (range("1", "-1", "1"), "greater than or equal to 0", "greater than or equal to 0"),
+        ] {
+            for (enabled, msg) in [(false, without_gate), (true, with_gate)] {
+                let features = Features::defaults(Release::LATEST).with(Gate::DRAFractionalCapacityRange, enabled);
+                assert_error(&policy, true, features, msg);
+            }
+        }
+    }
+
+    /// Asserts that the errors for a capacity of 10 contain `msg`, or that there are none if it is empty.
+    fn assert_error(policy: &Value, shared: bool, features: Features, msg: &str) {
+        let mut errors = Errors::new();
+        let capacity = json!({"value": "10", "requestPolicy": policy});
+        validate(DeviceCapacity::of(&capacity), shared, features, &Path::new("c"), &mut errors);
+        let actual: String = errors.iter().map(FieldError::full_message).collect();
+        assert_eq!(actual.is_empty(), msg.is_empty(), "{policy}: {actual}");
+        assert!(actual.contains(msg), "{policy}: {actual}");
     }
 }

@@ -21,9 +21,14 @@ pub const CLAIM: Hooks = Hooks {
         None => validate_admin_access(ResourceClaim::of(new).spec(), context),
         Some(old) => claim_status::validate_admin_access(ResourceClaim::of(new), ResourceClaim::of(old), context),
     }),
-    validate_create: Some(|claim, _| {
+    validate_create: Some(|claim, context| {
         let mut errors = Errors::new();
-        validate::validate_claim_spec(ResourceClaim::of(claim).spec(), &Path::new("spec"), &mut errors);
+        validate::validate_claim_spec(
+            ResourceClaim::of(claim).spec(),
+            context.features,
+            &Path::new("spec"),
+            &mut errors,
+        );
         errors
     }),
     prepare_update: Some(prepare_update),
@@ -40,7 +45,9 @@ pub const TEMPLATE: Hooks = Hooks {
         // A template's spec is immutable.
         Some(_) => Errors::new(),
     }),
-    validate_create: Some(|template, _| validate::validate_template(ResourceClaimTemplate::of(template))),
+    validate_create: Some(|template, context| {
+        validate::validate_template(ResourceClaimTemplate::of(template), context.features)
+    }),
     validate_update: Some(|new, old, _| validate_template_update(new, old)),
     table: Some(table::NAME_AND_AGE),
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
@@ -135,7 +142,7 @@ fn validate_template_update(new: &Value, old: &Value) -> Errors {
 /// Upstream: `ValidateResourceClaimUpdate`.
 fn validate_claim_update(new: &Value, old: &Value, context: &Context) -> Errors {
     if context.subresource == "status" {
-        return claim_status::validate(ResourceClaim::of(new), ResourceClaim::of(old));
+        return claim_status::validate(ResourceClaim::of(new), ResourceClaim::of(old), context);
     }
     validate_spec_unchanged("ResourceClaimSpec", new, old)
 }

@@ -34,7 +34,7 @@ const HARDWARE_ADDRESS_BYTES_MAX: usize = 128;
 const ADDRESSES_MAX: usize = 16;
 
 /// Upstream: `validateResourceClaimStatusUpdate`.
-pub fn validate(new: &ResourceClaim, old: &ResourceClaim) -> Errors {
+pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> Errors {
     let mut errors = Errors::new();
     let (status, path) = (new.status(), Path::new("status"));
     let (reserved, field_path) = (status.reserved_for(), path.child("reservedFor"));
@@ -45,7 +45,7 @@ pub fn validate(new: &ResourceClaim, old: &ResourceClaim) -> Errors {
         }
     });
     let allocation = status.allocation();
-    validate_device_statuses(status.devices(), allocation, &path.child("devices"), &mut errors);
+    validate_device_statuses(status.devices(), allocation, context, &path.child("devices"), &mut errors);
     if !reserved.is_empty() && !allocation.is_object() {
         errors.push(FieldError::forbidden(field_path, "may not be specified when `allocated` is not set"));
     } else if new.metadata().deletion_timestamp().is_some()
@@ -155,6 +155,7 @@ fn validate_share_id(device: &AllocatedDeviceStatus, path: &Path, errors: &mut E
 fn validate_device_statuses(
     devices: Items<&AllocatedDeviceStatus>,
     allocation: &AllocationResult,
+    context: &Context,
     path: &Path,
     errors: &mut Errors,
 ) {
@@ -173,7 +174,7 @@ fn validate_device_statuses(
         if conditions.len() > CONDITIONS_MAX {
             errors.push(FieldError::too_many(field_path, conditions.len(), CONDITIONS_MAX));
         }
-        crate::conditions::validate(conditions.as_slice(), &field_path, errors);
+        crate::conditions::validate(conditions.as_slice(), &field_path, context.features, errors);
         if !device.data().is_null() {
             validate_raw_extension(device.data(), &path.child("data"), errors);
         }

@@ -8,8 +8,10 @@ use crate::metadata::Pass;
 use crate::table;
 
 pub const HOOKS: Hooks = Hooks {
-    validate_create: Some(|class, _| validate::validate_class(DeviceClass::of(class))),
-    validate_update: Some(|class, _, _| validate::validate_class(DeviceClass::of(class))),
+    validate_create: Some(|class, context| validate::validate_class(DeviceClass::of(class), None, context.features)),
+    validate_update: Some(|new, old, context| {
+        validate::validate_class(DeviceClass::of(new), Some(DeviceClass::of(old)), context.features)
+    }),
     table: Some(table::NAME_AND_AGE),
     update_passes: &[Pass::MetadataCreate, Pass::MetadataUpdate],
     ..Hooks::NONE

@@ -1,16 +1,18 @@
 //! Validation of a ResourceSlice's devices and shared counters.
 
 use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::NodeSelector;
 use kuorum_schema::api::resource_v1::{
-    Counter, CounterSet, Device, DeviceAttribute, DeviceCounterConsumption, DeviceTaint,
+    Counter, CounterSet, Device, DeviceAttribute, DeviceCounterConsumption, DeviceTaint, ResourceSliceSpec,
 };
 use kuorum_schema::api::{Entries, Items};
+use kuorum_schema::features::Features;
 use kuorum_schema::names::{validate_dns1123_label, validate_dns1123_subdomain, validate_label_value};
+use kuorum_schema::value::Name;
 
 use super::claim_status::validate_binding_conditions;
 use super::validate::{EFFECTS, by_name, validate_list, validate_set};
 use super::{capacity, names};
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::metadata::validate_label_name;
 use crate::path::Path;
@@ -26,17 +28,34 @@ const COUNTER_SETS_MAX: usize = 8;
 const COUNTERS_MAX: usize = 32;
 const CONSUMED_SETS_MAX: usize = 2;
 
-/// Validates `devices`. `per_device_nodes` is the slice's `perDeviceNodeSelection`.
-pub fn validate(devices: Items<&Device>, per_device_nodes: bool, path: &Path, errors: &mut Errors) {
+/// Validates the devices of a slice's `spec`, which may be an update of `old`.
+pub fn validate(
+    spec: &ResourceSliceSpec,
+    old: Option<&ResourceSliceSpec>,
+    features: Features,
+    path: &Path,
+    errors: &mut Errors,
+) {
+    let (devices, per_device_nodes) = (spec.devices(), spec.per_device_node_selection() == Some(true));
     let advanced = devices.iter().any(|device| !device.taints().is_empty() || !device.consumes_counters().is_empty());
     let max = if advanced { ADVANCED_DEVICES_MAX } else { DEVICES_MAX };
-    validate_set(devices, max, by_name, path, errors, |item, path, errors| {
-        validate_device(item, per_device_nodes, path, errors)
+    validate_set(devices, max, by_name, path, errors, |device, path, errors| {
+        let old = old.and_then(|old| old.devices().iter().find(|stored| stored.name() == device.name()));
+        validate_device(device, old, per_device_nodes, features, path, errors);
     });
 }
 
-/// Upstream: `validateDevice`.
-fn validate_device(device: &Device, per_device_nodes: bool, path: &Path, errors: &mut Errors) {
+/// Unchanged capacities and taints are accepted, since they may have been written under another release or other
+/// gates. Upstream: `validateDevice`.
+fn validate_device(
+    device: &Device,
+    old: Option<&Device>,
+    per_device_nodes: bool,
+    features: Features,
+    path: &Path,
+    errors: &mut Errors,
+) {
+    let is_changed = |key: Name| old.is_none_or(|old| !equal(&old[key], &device[key]));
     let name = device.name();
     invalid_each(path.child("name"), name, validate_dns1123_label(name), errors);
     let count = device.attributes().len() + device.capacity().len();
@@ -49,12 +68,18 @@ fn validate_device(device: &Device, per_device_nodes: bool, path: &Path, errors:
         names::validate_qualified_name(key, &field_path, errors);
         validate_attribute(value, &field_path.key(key), errors);
     }
-    let (shared, field_path) = (device.allow_multiple_allocations() == Some(true), path.child("capacity"));
-    for (key, value) in device.capacity().iter() {
-        names::validate_qualified_name(key, &field_path, errors);
-        capacity::validate(value, shared, &field_path.key(key), errors);
+    if is_changed(Device::CAPACITY) || is_changed(Device::ALLOW_MULTIPLE_ALLOCATIONS) {
+        let (shared, field_path) = (device.allow_multiple_allocations() == Some(true), path.child("capacity"));
+        for (key, value) in device.capacity().iter() {
+            names::validate_qualified_name(key, &field_path, errors);
+            capacity::validate(value, shared, features, &field_path.key(key), errors);
+        }
     }
-    validate_list(device.taints(), TAINTS_MAX, &path.child("taints"), errors, validate_taint);
+    if is_changed(Device::TAINTS) {
+        validate_list(device.taints(), TAINTS_MAX, &path.child("taints"), errors, |taint, path, errors| {
+            validate_taint(taint, None, path, errors);
+        });
+    }
     let by_set: fn(&Value) -> Option<&str> = |item| item[DeviceCounterConsumption::COUNTER_SET].as_str();
     let (consumed, list) = (device.consumes_counters(), path.child("consumesCounters"));
     validate_set(consumed, CONSUMED_SETS_MAX, by_set, &list, errors, |item, path, errors| {
@@ -79,7 +104,9 @@ fn validate_attribute(attribute: &DeviceAttribute, path: &Path, errors: &mut Err
         }
     }
     let values = [DeviceAttribute::INT, DeviceAttribute::BOOL, DeviceAttribute::STRING, DeviceAttribute::VERSION];
-    match values.iter().filter(|key| !attribute[key].is_null()).count() {
+    // The gate of the lists is always off, but a slice that was imported with them keeps them.
+    let lists = [DeviceAttribute::INTS, DeviceAttribute::BOOLS, DeviceAttribute::STRINGS, DeviceAttribute::VERSIONS];
+    match values.iter().chain(&lists).filter(|key| !attribute[key].is_null()).count() {
         0 => errors.push(FieldError::invalid(path, &"".into(), "exactly one value must be specified")),
         1 => {}
         _ => {
@@ -105,12 +132,14 @@ fn is_semantic_version(text: &str) -> bool {
         && build.is_none_or(|build| build.split('.').all(word))
 }
 
-/// Upstream: `validateDeviceTaint`.
-fn validate_taint(taint: &DeviceTaint, path: &Path, errors: &mut Errors) {
+/// An unchanged effect is accepted, since a later release may have written it. Upstream: `validateDeviceTaint`.
+pub fn validate_taint(taint: &DeviceTaint, old: Option<&DeviceTaint>, path: &Path, errors: &mut Errors) {
     validate_label_name(taint.key(), &path.child("key"), errors);
     let value = taint.value();
     invalid_each(path.child("value"), value, validate_label_value(value), errors);
-    required_one_of(taint, DeviceTaint::EFFECT, &EFFECTS, path, errors);
+    if old.is_none_or(|old| old.effect() != taint.effect()) {
+        required_one_of(taint, DeviceTaint::EFFECT, &EFFECTS, path, errors);
+    }
 }
 
 /// Validates a device's node selection, which is allowed only with `perDeviceNodeSelection`.
@@ -134,7 +163,7 @@ fn validate_node_selection(device: &Device, per_device_nodes: bool, path: &Path,
     }
     if selector.is_object() {
         set_fields.push("`nodeSelector`");
-        validate_single_term_selector(selector, &path.child("nodeSelector"), errors);
+        crate::pod_template::validate::validate_node_selector(selector, &path.child("nodeSelector"), errors);
     }
     match all {
         Some(true) => set_fields.push("`allNodes`"),
@@ -149,16 +178,6 @@ fn validate_node_selection(device: &Device, per_device_nodes: bool, path: &Path,
         0 => errors.push(FieldError::required(path, detail)),
         1 => {}
         _ => errors.push(FieldError::invalid(path, &format!("{{{}}}", set_fields.join(", ")).into(), detail)),
-    }
-}
-
-/// Requires exactly one term, so that the selectors of several devices can be merged.
-pub fn validate_single_term_selector(selector: &NodeSelector, path: &Path, errors: &mut Errors) {
-    crate::pod_template::validate::validate_node_selector(selector, path, errors);
-    if selector.node_selector_terms().len() != 1 {
-        let rendered = crate::internal::render_list("NodeSelectorTerm", selector.node_selector_terms().raw());
-        let detail = "must have exactly one node selector term";
-        errors.push(FieldError::invalid_rendered(path.child("nodeSelectorTerms"), &rendered, detail));
     }
 }
 

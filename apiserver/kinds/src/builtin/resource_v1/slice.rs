@@ -1,12 +1,13 @@
 //! Validation, strategy hooks and table printer for ResourceSlice.
 
 use kuorum_schema::Value;
-use kuorum_schema::api::resource_v1::{DeviceAttribute, ResourcePool, ResourceSlice, ResourceSliceSpec};
+use kuorum_schema::api::core_v1::NodeSelector;
+use kuorum_schema::api::resource_v1::{ResourcePool, ResourceSlice, ResourceSliceSpec};
+use kuorum_schema::features::Features;
 use kuorum_schema::names::validate_dns1123_subdomain;
 
 use super::{devices, names};
 use crate::descriptor::SelectableField;
-use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks, TablePrinter};
 use crate::path::Path;
@@ -16,20 +17,23 @@ use crate::validators::{invalid_each, validate_immutable};
 pub const HOOKS: Hooks = Hooks {
     prepare_create: Some(prepare),
     prepare_update: Some(|new, _, context| prepare(new, context)),
-    validate_create: Some(|slice, _| validate(ResourceSlice::of(slice), None)),
-    validate_update: Some(|new, old, _| validate(ResourceSlice::of(new), Some(ResourceSlice::of(old)))),
+    validate_create: Some(|slice, context| validate(ResourceSlice::of(slice), None, context.features)),
+    validate_update: Some(|new, old, context| {
+        validate(ResourceSlice::of(new), Some(ResourceSlice::of(old)), context.features)
+    }),
     warnings: Some(|slice, _| warnings(ResourceSlice::of(slice))),
     table: Some(TABLE),
     ..Hooks::NONE
 };
 
-pub const FIELDS: &[SelectableField] = &[
-    SelectableField {
-        name: "spec.nodeName",
-        value: |slice| ResourceSlice::of(slice).spec().node_name().unwrap_or_default().to_owned(),
-    },
-    SelectableField { name: "spec.driver", value: |slice| ResourceSlice::of(slice).spec().driver().to_owned() },
-];
+pub const NODE_NAME: SelectableField = SelectableField {
+    name: "spec.nodeName",
+    value: |slice| ResourceSlice::of(slice).spec().node_name().unwrap_or_default().to_owned(),
+};
+pub const DRIVER: SelectableField =
+    SelectableField { name: "spec.driver", value: |slice| ResourceSlice::of(slice).spec().driver().to_owned() };
+pub const POOL_NAME: SelectableField =
+    SelectableField { name: "spec.pool.name", value: |slice| ResourceSlice::of(slice).spec().pool().name().to_owned() };
 
 const SPEC: &str = "io.k8s.api.resource.v1.ResourceSliceSpec";
 
@@ -61,21 +65,12 @@ fn warnings(slice: &ResourceSlice) -> Vec<String> {
     mixed.then(warning).into_iter().collect()
 }
 
-/// Sets `timeAdded` on taints and drops fields whose feature gates are off.
+/// Sets `timeAdded` on taints.
 fn prepare(slice: &mut Value, context: &Context) {
     let Some(spec) = ResourceSlice::of_mut(slice).spec_mut().existing() else { return };
     for device in spec.devices_mut().items() {
         for taint in device.taints_mut().items() {
             taint.time_added_mut().set_default(context.now);
-        }
-        device.node_allocatable_resource_mappings_mut().remove();
-        let attributes = device.attributes_mut().existing();
-        for attribute in attributes.into_iter().flat_map(|map| map.values_mut()) {
-            for list in
-                [DeviceAttribute::INTS, DeviceAttribute::BOOLS, DeviceAttribute::STRINGS, DeviceAttribute::VERSIONS]
-            {
-                attribute.set_member(list, Value::Null);
-            }
         }
     }
 }
@@ -83,7 +78,7 @@ fn prepare(slice: &mut Value, context: &Context) {
 const ONE_OF: &str = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required";
 
 /// Validates a new slice, or an update of `old`. Upstream: `validateResourceSliceSpec`.
-fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>) -> Errors {
+fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Features) -> Errors {
     let mut errors = Errors::new();
     let (spec, path) = (slice.spec(), Path::new("spec"));
     names::validate_driver_name(spec.driver(), &path.child("driver"), &mut errors);
@@ -118,10 +113,7 @@ fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>) -> Errors {
         let detail = "only one of `sharedCounters` or `devices` is allowed";
         errors.push(FieldError::invalid(path, &"".into(), detail));
     }
-    if !old.is_some_and(|old| equal(old.spec().devices().raw(), spec.devices().raw())) {
-        let per_device_nodes = spec.per_device_node_selection() == Some(true);
-        devices::validate(listed, per_device_nodes, &path.child("devices"), &mut errors);
-    }
+    devices::validate(spec, old.map(ResourceSlice::spec), features, &path.child("devices"), &mut errors);
     devices::validate_shared_counters(counters, &path.child("sharedCounters"), &mut errors);
     errors
 }
@@ -140,7 +132,7 @@ fn validate_node_selection(spec: &ResourceSliceSpec, path: &Path, errors: &mut E
     }
     if spec.node_selector().is_object() {
         set_fields.push("`nodeSelector`");
-        devices::validate_single_term_selector(spec.node_selector(), &path.child("nodeSelector"), errors);
+        validate_single_term_selector(spec.node_selector(), &path.child("nodeSelector"), errors);
     }
     for (key, value, rendered) in [
         ("allNodes", spec.all_nodes(), "`allNodes`"),
@@ -165,9 +157,20 @@ fn validate_node_selection(spec: &ResourceSliceSpec, path: &Path, errors: &mut E
     }
 }
 
+/// Requires exactly one term, so that the selectors of several devices can be merged.
+fn validate_single_term_selector(selector: &NodeSelector, path: &Path, errors: &mut Errors) {
+    crate::pod_template::validate::validate_node_selector(selector, path, errors);
+    if selector.node_selector_terms().len() != 1 {
+        let rendered = crate::internal::render_list("NodeSelectorTerm", selector.node_selector_terms().raw());
+        let detail = "must have exactly one node selector term";
+        errors.push(FieldError::invalid_rendered(path.child("nodeSelectorTerms"), &rendered, detail));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kuorum_schema::features::Release;
     use kuorum_schema::json;
 
     #[test]
@@ -178,6 +181,33 @@ mod tests {
             warnings_for("GPU.io"),
             ["spec.driver: driver names should be lowercase; \"GPU.io\" contains uppercase characters"]
         );
+    }
+
+    #[test]
+    fn an_update_is_not_rejected_for_what_another_release_stored() {
+        let policy = json!({"default": "1", "validRange": {"min": "-1", "step": "1"}});
+        let stored = json!({
+            "name": "a", "allNodes": true, "allowMultipleAllocations": true, "attributes": {"ports": {"ints": [1, 2]}},
+            "capacity": {"c": {"value": "2", "requestPolicy": policy}}, "taints": [{"key": "k", "effect": "Future"}],
+        });
+        let slice = |devices: Value| {
+            let pool = json!({"name": "p", "resourceSliceCount": 1});
+            json!({"spec": {"driver": "d.io", "pool": pool, "perDeviceNodeSelection": true, "devices": devices}})
+        };
+        let (old, features) = (slice(json!([stored])), Features::defaults(Release::LATEST));
+        let rejected = |new: &Value| -> Vec<String> {
+            let errors = validate(ResourceSlice::of(new), Some(ResourceSlice::of(&old)), features);
+            errors.iter().map(|error| error.field.as_str().replace("spec.devices", "")).collect()
+        };
+        let mut new = slice(json!([{"name": "b", "allNodes": true}, stored]));
+        assert_eq!(rejected(&new), [""; 0]);
+        new["spec"]["devices"][1]["name"] = "renamed".into();
+        assert_eq!(rejected(&new), ["[1].capacity[c].requestPolicy.validRange.min", "[1].taints[0].effect"]);
+
+        let mut for_all_nodes = old.clone();
+        for_all_nodes["spec"].as_object_mut().unwrap().remove("perDeviceNodeSelection");
+        for_all_nodes["spec"]["allNodes"] = true.into();
+        assert_eq!(rejected(&for_all_nodes), ["[0]"]);
     }
 
     #[test]
@@ -204,8 +234,10 @@ mod tests {
         ] {
             let mut slice = json!({"spec": {"driver": "d.io", "pool": {"name": "p", "resourceSliceCount": 1}}});
             slice["spec"].as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-            let actual: Vec<String> =
-                validate(ResourceSlice::of(&slice), None).iter().map(FieldError::full_message).collect();
+            let actual: Vec<String> = validate(ResourceSlice::of(&slice), None, Features::default())
+                .iter()
+                .map(FieldError::full_message)
+                .collect();
             assert_eq!(actual.len(), messages.len(), "{more}: {actual:?}");
             assert!(
                 actual.iter().zip(messages).all(|(actual, expected)| actual.contains(expected)),

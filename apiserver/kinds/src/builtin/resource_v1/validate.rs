@@ -8,10 +8,12 @@ use kuorum_schema::api::resource_v1::{
     ResourceClaimSpec, ResourceClaimTemplate,
 };
 use kuorum_schema::api::{FromValue, Items};
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 use kuorum_schema::value::name;
 
 use super::names::{validate_driver_name, validate_fully_qualified_name};
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::metadata;
 use crate::path::Path;
@@ -71,15 +73,20 @@ pub fn by_name(item: &Value) -> Option<&str> {
 }
 
 /// Upstream: `validateResourceClaimSpec`.
-pub fn validate_claim_spec(spec: &ResourceClaimSpec, path: &Path, errors: &mut Errors) {
+pub fn validate_claim_spec(spec: &ResourceClaimSpec, features: Features, path: &Path, errors: &mut Errors) {
     let (devices, path) = (spec.devices(), path.child("devices"));
     let request_exists = |name: &str| has_request(devices.requests(), name);
-    validate_set(devices.requests(), LIST_MAX, by_name, &path.child("requests"), errors, validate_request);
+    validate_set(devices.requests(), LIST_MAX, by_name, &path.child("requests"), errors, |request, path, errors| {
+        validate_request(request, features, path, errors);
+    });
     validate_list(devices.constraints(), LIST_MAX, &path.child("constraints"), errors, |item, path, errors| {
         validate_request_refs(item.requests(), &request_exists, path, errors);
         let attributes = [("matchAttribute", item.match_attribute()), ("distinctAttribute", item.distinct_attribute())];
         match attributes.into_iter().find_map(|(key, attribute)| Some((key, attribute?))) {
             Some((key, attribute)) => validate_fully_qualified_name(attribute, &path.child(key), errors),
+            None if !features.enabled(Gate::DRAConsumableCapacity) => {
+                errors.push(FieldError::required(path.child("matchAttribute"), ""));
+            }
             None => {
                 let detail = "exactly one of \"matchAttribute\" or \"distinctAttribute\" is required, but multiple \
                               fields are set";
@@ -126,7 +133,7 @@ pub fn validate_request_ref(name: &str, request_exists: &dyn Fn(&str) -> bool, p
 }
 
 /// Upstream: `validateDeviceRequest`.
-fn validate_request(request: &DeviceRequest, path: &Path, errors: &mut Errors) {
+fn validate_request(request: &DeviceRequest, features: Features, path: &Path, errors: &mut Errors) {
     let name = request.name();
     invalid_each(path.child("name"), name, names::validate_dns1123_label(name), errors);
     let alternatives = request.first_available();
@@ -138,26 +145,26 @@ fn validate_request(request: &DeviceRequest, path: &Path, errors: &mut Errors) {
             let detail = format!("{detail}, but multiple fields are set");
             errors.push(FieldError::invalid(path, &Value::Null, &detail));
         }
-        (true, true) => validate_exact_request(exactly, &path.child("exactly"), errors),
+        (true, true) => validate_exact_request(exactly, features, &path.child("exactly"), errors),
         (false, false) => {
             let list = path.child("firstAvailable");
             validate_set(alternatives, SUBREQUESTS_MAX, by_name, &list, errors, |item, path, errors| {
                 let name = item.name();
                 invalid_each(path.child("name"), name, names::validate_dns1123_label(name), errors);
-                validate_exact_request(ExactDeviceRequest::of(item), path, errors);
+                validate_exact_request(ExactDeviceRequest::of(item), features, path, errors);
             });
         }
     }
 }
 
 /// Upstream: `validateExactDeviceRequest`, `validateDeviceSubRequest`.
-fn validate_exact_request(request: &ExactDeviceRequest, path: &Path, errors: &mut Errors) {
+fn validate_exact_request(request: &ExactDeviceRequest, features: Features, path: &Path, errors: &mut Errors) {
     required(request, ExactDeviceRequest::DEVICE_CLASS_NAME, path, errors);
     let class = request.device_class_name();
     if !class.is_empty() {
         invalid_each(path.child("deviceClassName"), class, names::validate_dns1123_subdomain(class), errors);
     }
-    validate_selectors(request.selectors(), path, errors);
+    validate_selectors(request.selectors(), features, path, errors);
     let count = request.count();
     let problem = match request.allocation_mode() {
         "All" if count != 0 => Some("must not be specified when allocationMode is 'All'"),
@@ -197,7 +204,7 @@ pub fn validate_tolerations(tolerations: Items<&DeviceToleration>, path: &Path, 
 }
 
 /// Upstream: `validateCELSelector`.
-fn validate_selectors(selectors: Items<&DeviceSelector>, path: &Path, errors: &mut Errors) {
+fn validate_selectors(selectors: Items<&DeviceSelector>, features: Features, path: &Path, errors: &mut Errors) {
     validate_list(selectors, LIST_MAX, &path.child("selectors"), errors, |item, path, errors| {
         let path = path.child("cel");
         let cel = item.cel();
@@ -217,7 +224,8 @@ fn validate_selectors(selectors: Items<&DeviceSelector>, path: &Path, errors: &m
             ("capacity", Type::Map),
             ("allowMultipleAllocations", Type::Bool),
         ];
-        let scope = Scope { object: Some(("device", &fields)), ..Scope::default() };
+        let fields = if features.enabled(Gate::DRAConsumableCapacity) { &fields[..] } else { &fields[..3] };
+        let scope = Scope { object: Some(("device", fields)), ..Scope::default() };
         let problem = match check::check(source, &scope) {
             Ok(Type::Bool | Type::Unchecked) => return,
             Ok(other) => format!("must evaluate to bool or the unknown type, not {other}"),
@@ -249,7 +257,7 @@ pub fn validate_raw_extension(value: &Value, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateResourceClaimTemplateSpec`.
-pub fn validate_template(template: &ResourceClaimTemplate) -> Errors {
+pub fn validate_template(template: &ResourceClaimTemplate, features: Features) -> Errors {
     let mut errors = Errors::new();
     let (spec, path) = (template.spec(), Path::new("spec"));
     let (meta, field_path) = (spec.metadata(), path.child("metadata"));
@@ -260,15 +268,18 @@ pub fn validate_template(template: &ResourceClaimTemplate) -> Errors {
             errors.push(FieldError::forbidden(field_path.child(key), "cannot be set"));
         }
     }
-    validate_claim_spec(spec.spec(), &path.child("spec"), &mut errors);
+    validate_claim_spec(spec.spec(), features, &path.child("spec"), &mut errors);
     errors
 }
 
-/// Upstream: `ValidateDeviceClass`.
-pub fn validate_class(class: &DeviceClass) -> Errors {
+/// Validates a new class, or an update of `old`. Upstream: `validateDeviceClassSpec`.
+pub fn validate_class(class: &DeviceClass, old: Option<&DeviceClass>, features: Features) -> Errors {
     let mut errors = Errors::new();
     let (spec, path) = (class.spec(), Path::new("spec"));
-    validate_selectors(spec.selectors(), &path, &mut errors);
+    // A stored expression may use a field whose gate has been turned off since.
+    if !old.is_some_and(|old| equal(old.spec().selectors().raw(), spec.selectors().raw())) {
+        validate_selectors(spec.selectors(), features, &path, &mut errors);
+    }
     validate_list(spec.config(), LIST_MAX, &path.child("config"), &mut errors, |config, path, errors| {
         validate_configuration(config.opaque(), path, errors)
     });

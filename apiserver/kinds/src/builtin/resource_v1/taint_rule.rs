@@ -1,0 +1,147 @@
+//! Strategy hooks, validation and table printer for DeviceTaintRule.
+
+use kuorum_schema::Value;
+use kuorum_schema::api::resource_v1::DeviceTaintRule;
+use kuorum_schema::names::validate_dns1123_label;
+
+use super::devices::validate_taint;
+use super::names::{validate_driver_name, validate_pool_name};
+use crate::field::{Errors, FieldError};
+use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::path::Path;
+use crate::table::{self, AGE, NAME};
+use crate::validators::invalid_each;
+
+const CONDITIONS_MAX: usize = 8;
+
+pub const HOOKS: Hooks = Hooks {
+    prepare_create: Some(|rule, context| set_time_added(DeviceTaintRule::of_mut(rule), None, context.now)),
+    prepare_update: Some(prepare_update),
+    validate_create: Some(|rule, _| validate_spec(DeviceTaintRule::of(rule), None)),
+    validate_update: Some(|new, old, context| match context.subresource {
+        "status" => validate_status(DeviceTaintRule::of(new), context),
+        _ => validate_spec(DeviceTaintRule::of(new), Some(DeviceTaintRule::of(old))),
+    }),
+    table: Some(TABLE),
+    ..Hooks::NONE
+};
+
+const TAINT: &str = "io.k8s.api.resource.v1.DeviceTaint";
+
+const TABLE: TablePrinter = TablePrinter::new(
+    &[
+        NAME,
+        table::field("Key", "string", TAINT, "key"),
+        table::field("Value", "string", TAINT, "value"),
+        table::field("Effect", "string", TAINT, "effect"),
+        table::field("TimeAdded", "string", TAINT, "timeAdded"),
+        AGE,
+    ],
+    |rule, now| {
+        let taint = DeviceTaintRule::of(rule).spec().taint();
+        vec![
+            table::name(rule),
+            taint.key().into(),
+            taint.value().into(),
+            taint.effect().into(),
+            taint.time_added().map(|added| table::since(added, now)).unwrap_or_default().into(),
+            table::age(rule, now),
+        ]
+    },
+);
+
+fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
+    match context.subresource {
+        "status" => crate::metadata::reset_for_status(new, old),
+        _ => set_time_added(DeviceTaintRule::of_mut(new), Some(DeviceTaintRule::of(old)), context.now),
+    }
+}
+
+/// Tolerations count from `timeAdded`, so a new effect resets it unless the request sets another time.
+fn set_time_added(rule: &mut DeviceTaintRule, old: Option<&DeviceTaintRule>, now: &str) {
+    let (taint, old) = (rule.spec_mut().or_insert().taint_mut().or_insert(), old.map(|old| old.spec().taint()));
+    let is_stale = old.is_some_and(|old| old.effect() != taint.effect() && old.time_added() == taint.time_added());
+    if is_stale || taint.time_added().is_none() {
+        taint.time_added_mut().set(now);
+    }
+}
+
+/// Upstream: `validateDeviceTaintRuleSpec`.
+fn validate_spec(rule: &DeviceTaintRule, old: Option<&DeviceTaintRule>) -> Errors {
+    let mut errors = Errors::new();
+    let (selector, path) = (rule.spec().device_selector(), Path::new("spec.deviceSelector"));
+    if let Some(driver) = selector.driver() {
+        validate_driver_name(driver, &path.child("driver"), &mut errors);
+    }
+    if let Some(pool) = selector.pool() {
+        validate_pool_name(pool, &path.child("pool"), &mut errors);
+    }
+    if let Some(device) = selector.device() {
+        invalid_each(path.child("device"), device, validate_dns1123_label(device), &mut errors);
+    }
+    validate_taint(rule.spec().taint(), old.map(|old| old.spec().taint()), &Path::new("spec.taint"), &mut errors);
+    errors
+}
+
+/// Upstream: `ValidateDeviceTaintRuleStatusUpdate`.
+fn validate_status(rule: &DeviceTaintRule, context: &Context) -> Errors {
+    let mut errors = Errors::new();
+    let (conditions, path) = (rule.status().conditions(), Path::new("status.conditions"));
+    crate::conditions::validate(conditions.as_slice(), &path, context.features, &mut errors);
+    if conditions.len() > CONDITIONS_MAX {
+        errors.push(FieldError::too_many(path, conditions.len(), CONDITIONS_MAX));
+    }
+    errors
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema::json;
+
+    use super::*;
+
+    fn fields(errors: &Errors) -> Vec<&str> {
+        errors.iter().map(|error| error.field.as_str()).collect()
+    }
+
+    #[test]
+    fn a_new_effect_resets_the_time() {
+        let rule = |effect: &str, time: Option<&str>| json!({"spec": {"taint": {"effect": effect, "timeAdded": time}}});
+        for (effect, sent, expected) in [
+            ("None", Some("before"), "before"),
+            ("None", None, "now"),
+            ("NoExecute", Some("before"), "now"),
+            ("NoExecute", Some("chosen"), "chosen"),
+        ] {
+            let mut new = rule(effect, sent);
+            prepare_update(&mut new, &rule("None", Some("before")), &Context { now: "now", ..Context::default() });
+            assert_eq!(new, rule(effect, Some(expected)), "{sent:?}");
+        }
+    }
+
+    #[test]
+    fn selector_and_taint_are_validated() {
+        let selector = json!({"driver": "", "pool": "a//b", "device": "a.b"});
+        let rule =
+            json!({"spec": {"deviceSelector": selector, "taint": {"key": "k", "value": "!", "effect": "Future"}}});
+        let rule = DeviceTaintRule::of(&rule);
+        let expected = [
+            "spec.deviceSelector.driver",
+            "spec.deviceSelector.pool",
+            "spec.deviceSelector.device",
+            "spec.taint.value",
+            "spec.taint.effect",
+        ];
+        assert_eq!(fields(&validate_spec(rule, None)), expected);
+        assert_eq!(fields(&validate_spec(rule, Some(rule))), expected[..4]);
+    }
+
+    #[test]
+    fn conditions_are_limited() {
+        let condition = |i: usize| json!({"type": format!("T{i}"), "status": "True", "reason": "R", "lastTransitionTime": "2026-01-01T00:00:00Z"});
+        for (count, expected) in [(CONDITIONS_MAX, &[][..]), (CONDITIONS_MAX + 1, &["status.conditions"])] {
+            let rule = json!({"status": {"conditions": (0..count).map(condition).collect::<Vec<_>>()}});
+            assert_eq!(fields(&validate_status(DeviceTaintRule::of(&rule), &Context::default())), expected);
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! The API version in which an object is exported.
+//!
+//! Front-ends store a kind as v1 even if their release has only its beta version, and kube-apiserver of that release
+//! cannot read v1. Such a kind is exported in the beta version, which every supported release reads.
+
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock};
+
+use bytes::Bytes;
+use kuorum_kinds::kind::Kind;
+use kuorum_kinds::registry::Registry;
+use kuorum_schema::codec;
+use kuorum_schema::features::Release;
+
+/// The version to export, by the prefix of the resource in the store.
+static OLDER_VERSIONS: LazyLock<HashMap<String, Arc<Kind>>> = LazyLock::new(|| {
+    let registry = Registry::builtin().expect("the catalog has every built-in kind");
+    let is_always_readable = |kind: &Kind| Release::all().all(|release| kind.descriptor.exists_in(release));
+    let older =
+        registry.iter().filter(|kind| is_always_readable(kind) && !is_always_readable(registry.storage_of(kind)));
+    older.map(|kind| (kind.storage_prefix.clone(), kind.clone())).collect()
+});
+
+/// Converts the JSON of a stored object, if a supported release cannot read it.
+pub fn readable_by_all_releases(store_prefix: &str, json: Bytes) -> Result<Bytes, String> {
+    let Some(kind) = OLDER_VERSIONS.get(store_prefix) else { return Ok(json) };
+    let mut object = codec::parse(&json).map_err(|error| error.to_string())?;
+    kind.from_storage(&mut object);
+    let mut converted = Vec::with_capacity(json.len());
+    codec::encode(&object, &kind.schema, &mut converted);
+    Ok(converted.into())
+}
