@@ -9,6 +9,7 @@ mod cluster_role_aggregation;
 pub mod crds;
 mod error;
 mod expiry;
+mod extension_objects;
 pub mod extension_servers;
 pub mod extension_trust;
 pub mod flow_control;
@@ -23,6 +24,7 @@ mod root_ca;
 mod secret_tokens;
 mod service_account;
 mod service_cidr;
+mod storage_migration;
 mod volume_protection;
 
 use std::sync::Arc;
@@ -99,6 +101,11 @@ const CONTROLLERS: &[ControllerDescriptor] = &[
         build: |app| boxed(volume_protection::claims(app)),
     },
     ControllerDescriptor {
+        name: "podcertificaterequest-cleaner-controller",
+        alias: "podcertificaterequest-cleaner-controller",
+        build: |app| Ok(expiry::pod_certificate_requests(app)?.map(|cleaner| Box::new(cleaner) as Box<dyn Controller>)),
+    },
+    ControllerDescriptor {
         name: "resourcequota-controller",
         alias: "resourcequota",
         build: |app| boxed(resource_quota::ResourceQuotaController::new(app)),
@@ -122,6 +129,18 @@ const CONTROLLERS: &[ControllerDescriptor] = &[
         name: "serviceaccount-token-controller",
         alias: "serviceaccount-token",
         build: |app| Ok(secret_tokens::TokenController::new(app)?.map(|tokens| Box::new(tokens) as Box<dyn Controller>)),
+    },
+    ControllerDescriptor {
+        name: storage_migration::NAME,
+        alias: "svm",
+        build: |app| {
+            let (group, plural) = storage_migration::RESOURCE;
+            if app.serves(group, plural) {
+                boxed(storage_migration::StorageVersionMigrator::new(app))
+            } else {
+                Ok(None)
+            }
+        },
     },
     ControllerDescriptor {
         name: "ttl-after-finished-controller",

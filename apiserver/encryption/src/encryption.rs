@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use crate::config::{Config, ConfigError};
 use crate::key_tag::{KeyTag, KeyTags};
-use crate::transformers::{Decrypted, Transformers};
+use crate::transformers::{Decrypted, Provider, Transformers};
 
 /// How often the file is checked. Kubernetes checks once a minute, so operators wait at least that long.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
@@ -93,6 +93,9 @@ impl Encryption {
         let status = if result.is_ok() { "success" } else { "failure" };
         metrics::counter!("apiserver_encryption_config_controller_automatic_reloads_total", "status" => status)
             .increment(1);
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        metrics::gauge!("apiserver_encryption_config_controller_automatic_reload_last_timestamp_seconds", "status" => status)
+            .set(now.as_secs_f64());
         match result {
             Ok(transformers) => {
                 self.current.store(Arc::new(transformers));
@@ -137,6 +140,20 @@ impl Encryption {
 
     pub fn decrypt(&self, prefix: &str, key: &[u8], stored: &Bytes) -> Result<Decrypted, String> {
         self.current.load().decrypt(prefix, key, stored)
+    }
+
+    /// Names the provider and key that encrypt a resource, or `None` if no rule covers it.
+    pub fn provider(&self, prefix: &str) -> Option<String> {
+        self.current.load().provider(prefix)
+    }
+
+    /// If a KMS plugin encrypts a resource, adopts the plugin's current key without waiting for the next status poll.
+    pub async fn refresh_key(&self, prefix: &str) -> Result<(), String> {
+        let providers = self.current.load().providers(prefix);
+        match providers.as_ref().and_then(|providers| providers.first()) {
+            Some(Provider::Kms { kms, .. }) => kms.poll().await,
+            _ => Ok(()),
+        }
     }
 
     pub fn is_stale(&self, prefix: &str, key_tag: KeyTag) -> bool {

@@ -25,4 +25,4 @@ pub use config::ConfigError;
 pub use encryption::Encryption;
 pub use key_tag::KeyTag;
 pub use reencryptor::{ReencryptError, Reencryptor};
-pub use transformers::{Decrypted, ENCRYPTED_PREFIX};
+pub use transformers::{Decrypted, ENCRYPTED_PREFIX, IDENTITY};

@@ -57,6 +57,11 @@ impl Reencryptor {
         Ok(Reencryptor { configured, ..Self::without_keys() })
     }
 
+    /// Names the provider and key that encrypt a resource, or `None` if no rule covers it.
+    pub fn provider(&self, prefix: &str) -> Option<String> {
+        self.configured.as_ref()?.0.provider(prefix)
+    }
+
     /// Makes [`Reencryptor::encrypt`] fail instead of generating a random DEK source.
     pub fn require_reproducible(&mut self) {
         self.must_be_reproducible = true;

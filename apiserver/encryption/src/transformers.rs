@@ -14,6 +14,8 @@ use crate::nonce::NonceKey;
 
 /// The prefix of every encrypted value.
 pub const ENCRYPTED_PREFIX: &[u8] = b"k8s:enc:";
+/// The name of the provider that stores plaintext.
+pub const IDENTITY: &str = "identity";
 /// The error when no provider matches a value's prefix.
 const NO_PREFIX: &str = "no matching prefix found";
 
@@ -53,7 +55,9 @@ impl Transformers {
                 ProviderConfig::Keys { algorithm, keys } => {
                     let keys = keys.into_iter().map(|key| {
                         let prefix = format!("{}{}:", algorithm.prefix(), key.name);
-                        Key { key_tag: key_tags.tag_for(&prefix), prefix, cipher: key.cipher, nonce_key: key.nonce_key }
+                        // Two keys may have the same name.
+                        let key_tag = key_tags.tag_for(&format!("{prefix}{:?}", key.nonce_key.fingerprint()));
+                        Key { key_tag, prefix, cipher: key.cipher, nonce_key: key.nonce_key }
                     });
                     Provider::Keys { algorithm, keys: keys.collect() }
                 }
@@ -134,6 +138,17 @@ impl Transformers {
             1 => errors.concat(),
             _ => format!("[{}]", errors.join(", ")),
         })
+    }
+
+    /// Names the provider and key that encrypt a resource, such as `aesgcm:v1:key2`, or `None` if no rule covers it.
+    pub fn provider(&self, prefix: &str) -> Option<String> {
+        let providers = self.providers(prefix)?;
+        let value_prefix = match providers.first()? {
+            Provider::Identity => return Some(IDENTITY.to_owned()),
+            Provider::Keys { keys, .. } => &keys.first()?.prefix,
+            Provider::Kms { prefix, .. } => prefix,
+        };
+        Some(value_prefix.get(ENCRYPTED_PREFIX.len()..)?.strip_suffix(':')?.to_owned())
     }
 
     /// Whether a value with this key tag would now be written with a different key.

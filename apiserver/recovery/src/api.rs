@@ -38,7 +38,7 @@ impl Response {
     }
 
     /// Returns the reason for a failure.
-    pub(crate) fn message(&self) -> String {
+    pub fn message(&self) -> String {
         Some(Status::of(&self.body).message())
             .filter(|message| !message.is_empty())
             .map_or_else(|| format!("the response was {}", self.code), str::to_owned)

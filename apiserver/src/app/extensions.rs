@@ -9,7 +9,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::apiregistration_v1::APIService;
 use kuorum_schema::value::ToValue;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use super::ServedKinds;
 use crate::documents::merged::{ExtensionDocuments, MergedDocuments};
@@ -22,6 +22,7 @@ pub struct Extensions {
     all: ArcSwap<Vec<Arc<Extension>>>,
     /// The most recently merged documents, and the served kinds that they were built from.
     merged: Mutex<Option<(Arc<ServedKinds>, Arc<MergedDocuments>)>>,
+    changes: watch::Sender<()>,
 }
 
 /// One APIService. It is replaced when its spec changes.
@@ -52,6 +53,21 @@ impl Extension {
 impl Extensions {
     pub fn all(&self) -> Arc<Vec<Arc<Extension>>> {
         self.all.load_full()
+    }
+
+    /// Returns a receiver that is notified when an APIService or the documents of its server change.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    pub fn set_documents(&self, extension: &Extension, documents: ExtensionDocuments) {
+        extension.documents.store(Arc::new(documents));
+        self.changes.send_replace(());
+    }
+
+    fn set_all(&self, all: Vec<Arc<Extension>>) {
+        self.all.store(Arc::new(all));
+        self.changes.send_replace(());
     }
 
     /// Returns the extension that serves `/apis/<group>/<version>`. The core group is never proxied.
@@ -103,7 +119,7 @@ impl Extensions {
 
 impl Observer for Extensions {
     fn replaced(&self, objects: &[Arc<Object>]) {
-        self.all.store(Arc::new(objects.iter().filter_map(|object| self.parse_api_service(object)).collect()));
+        self.set_all(objects.iter().filter_map(|object| self.parse_api_service(object)).collect());
     }
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
@@ -111,6 +127,6 @@ impl Observer for Extensions {
         all.retain(|existing| before.is_none_or(|before| before.name() != existing.name));
         all.extend(after.and_then(|after| self.parse_api_service(after)));
         all.sort_by(|a, b| a.name.cmp(&b.name));
-        self.all.store(Arc::new(all));
+        self.set_all(all);
     }
 }

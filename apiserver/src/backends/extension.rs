@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT, HOST, LOCATION};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
-use kuorum_outbound::{Client, Endpoint, Kubeconfig, Route};
+use http::header::{ACCEPT, CONTENT_TYPE, HOST, LOCATION};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
+use hyper::body::Incoming;
+use kuorum_outbound::{Body, Client, Endpoint, Kubeconfig, Route};
 use kuorum_request::user::MASTERS;
+use kuorum_schema::Value;
 use kuorum_schema::api::apiregistration_v1::APIServiceSpec;
+use kuorum_schema::features::Gate;
 
 use super::proxy;
 use super::service::ServiceRef;
@@ -40,44 +43,80 @@ impl ExtensionEndpoint<'_> {
     /// Sends a request as the aggregator. Any non-2xx response is an error.
     pub async fn send(&self, method: Method, path: &str, accept: &'static str) -> Result<Bytes, String> {
         let aggregator = User::new("system:kube-aggregator", &[MASTERS.to_owned()]);
-        self.send_as(&aggregator, method, path, accept).await.map_err(|error| error.message)
+        self.send_as(&aggregator, method, path, accept, None).await.map_err(|error| error.message)
     }
 
-    /// Like [`ExtensionEndpoint::send`], on behalf of a built-in controller.
+    /// Like [`ExtensionEndpoint::send`], on behalf of a built-in controller. The body of a PATCH is a merge patch.
     pub async fn send_as(
         &self,
         user: &User,
         method: Method,
         path: &str,
         accept: &'static str,
+        body: Option<&Value>,
     ) -> Result<Bytes, CallError> {
-        let url = format!("https://{}{path}", self.address);
-        let mut headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(accept))]);
-        set_identity_headers(&mut headers, user).map_err(|error| error.to_string())?;
-        let endpoint = Endpoint {
-            response_bytes_max: RESPONSE_BYTES_MAX,
-            ..Endpoint::new(url.parse().map_err(|error| format!("{url}: {error}"))?, TIMEOUT)
-        };
+        let (url, mut headers) = (self.url(path)?, request_headers(user, accept)?);
+        if method == Method::PATCH {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/merge-patch+json"));
+        }
+        let endpoint = Endpoint { response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url.clone(), TIMEOUT) };
+        let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
         let verb = if method == Method::GET { "Get" } else { method.as_str() };
-        let (status, error) = match self.client.call(method.clone(), &endpoint, headers, Bytes::new()).await {
+        let (status, body, error) = match self.client.call(method.clone(), &endpoint, headers, body).await {
             Ok(response) if response.status().is_success() => return Ok(response.into_body()),
-            Ok(response) => (Some(response.status()), format!("bad status from {url}: {}", response.status().as_u16())),
-            Err(error) => (None, error.format_with_request(verb, &url)),
+            Ok(response) => {
+                let status = response.status();
+                (Some(status), response.into_body(), bad_status(&url, status))
+            }
+            Err(error) => (None, Bytes::new(), error.format_with_request(verb, &url.to_string())),
         };
-        Err(CallError { status, message: format!("failing or missing response from {url}: {error}") })
+        Err(CallError { status, body, message: format!("failing or missing response from {url}: {error}") })
     }
+
+    /// Opens a watch on behalf of a built-in controller. The caller must limit its duration and size.
+    pub async fn stream_as(&self, user: &User, path: &str, accept: &'static str) -> Result<Incoming, String> {
+        let url = self.url(path)?;
+        let mut request = http::Request::new(Body::default());
+        (*request.uri_mut(), *request.headers_mut()) = (url.clone(), request_headers(user, accept)?);
+        let response = self.client.stream(request).await;
+        let response = response.map_err(|error| error.format_with_request("Get", &url.to_string()))?;
+        if response.status().is_success() { Ok(response.into_body()) } else { Err(bad_status(&url, response.status())) }
+    }
+
+    fn url(&self, path: &str) -> Result<Uri, String> {
+        let url = format!("https://{}{path}", self.address);
+        url.parse().map_err(|error| format!("{url}: {error}"))
+    }
+}
+
+fn request_headers(user: &User, accept: &'static str) -> Result<HeaderMap, String> {
+    let mut headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(accept))]);
+    set_identity_headers(&mut headers, user).map_err(|error| error.to_string())?;
+    Ok(headers)
+}
+
+fn bad_status(url: &Uri, status: StatusCode) -> String {
+    format!("bad status from {url}: {}", status.as_u16())
 }
 
 /// A failed request to an extension API server.
 pub struct CallError {
     /// `None` if there was no response.
     pub status: Option<StatusCode>,
+    pub body: Bytes,
     pub message: String,
+}
+
+impl CallError {
+    /// Whether the object is gone, or the server lacks a resource or verb that its discovery document lists.
+    pub fn is_not_served(&self) -> bool {
+        matches!(self.status, Some(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED))
+    }
 }
 
 impl From<String> for CallError {
     fn from(message: String) -> Self {
-        Self { status: None, message }
+        Self { status: None, body: Bytes::new(), message }
     }
 }
 
@@ -133,8 +172,13 @@ pub async fn forward(request: &Request, extension: &Extension, payload: Payload)
     headers.insert(&AUDIT_ID, request.id.clone());
     set_identity_headers(headers, &request.user)
         .map_err(|error| ApiError::internal(format!("cannot encode the user in X-Remote-* headers: {error}")))?;
+    if !request.app.features().enabled(Gate::RemoteRequestHeaderUID) {
+        headers.remove("x-remote-uid");
+    }
+    let span = request.span.call("Call extension API server");
+    span.inject(headers);
     if is_upgrade(headers) {
-        return proxy::upgrade(request, client, outgoing).await;
+        return proxy::upgrade(request, client, outgoing).await.inspect_err(|_| span.fail());
     }
     for (name, text) in
         [("x-forwarded-uri", path.as_str()), ("x-forwarded-host", &address), ("x-forwarded-proto", "https")]
@@ -153,6 +197,7 @@ pub async fn forward(request: &Request, extension: &Extension, payload: Payload)
         }
         Ok(response) => proxy::relay_response(request, response),
         Err(error) => {
+            span.fail();
             respond::text(StatusCode::SERVICE_UNAVAILABLE, format!("error trying to reach service: {error}\n"))
         }
     })

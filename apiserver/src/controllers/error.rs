@@ -19,6 +19,12 @@ pub enum ControllerError {
     Json(#[from] serde_json::Error),
     #[error(transparent)]
     Io(#[from] std::io::Error),
+    /// A request to an extension API server failed.
+    #[error("{0}")]
+    Extension(String),
+    /// A storage version migration has met a transient error.
+    #[error("{0}")]
+    Interrupted(String),
     #[error("timed out waiting for the caches to catch up")]
     StaleCache,
     #[error("failed to sign the token")]

@@ -5,6 +5,7 @@
 //! based on, so a changed object is evaluated again and two collectors can safely run at once.
 
 mod cross_namespace;
+mod extensions;
 mod owners;
 
 use std::collections::HashSet;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use kuorum_cache::Object;
+use http::Method;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
@@ -20,6 +21,7 @@ use kuorum_schema::api::meta_v1::{self, ObjectMeta};
 use kuorum_schema::value::Name;
 use kuorum_schema::{Value, json};
 
+use super::extension_objects::{ExtensionObjects, ExtensionResource};
 use super::queue::Queue;
 use super::{Controller, collection_path};
 use crate::app::App;
@@ -32,10 +34,14 @@ use owners::{GcMetadata, OwnerGraph, OwnerReference};
 const WORKERS: usize = 16;
 /// The delay before retrying after a conflict or failure.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// The delay before rechecking an object whose owner's state is unknown. The object is kept meanwhile.
-const UNKNOWN_OWNER_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// The delay before retrying after a failure of an extension API server.
+const EXTENSION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The delay before rechecking an object whose owner's state is unknown or not watched. The object is kept meanwhile.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The field manager that kube-controller-manager uses.
 const FIELD_MANAGER: &str = "kube-controller-manager";
+
+const SERVICE_ACCOUNT: &str = "generic-garbage-collector";
 
 const ORPHAN: &str = "orphan";
 const FOREGROUND: &str = "foregroundDeletion";
@@ -43,9 +49,10 @@ const FOREGROUND: &str = "foregroundDeletion";
 pub struct GarbageCollector {
     app: Arc<App>,
     client: Client,
-    /// The store keys of the objects to process.
+    /// The keys of the objects to process: their store keys, or paths for those of extension API servers.
     queue: Arc<Queue>,
     owners: Arc<OwnerGraph>,
+    extensions: ExtensionObjects,
 }
 
 impl Controller for GarbageCollector {
@@ -54,23 +61,46 @@ impl Controller for GarbageCollector {
             let _open = self.queue.open();
             self.owners.clear_waiting();
             self.queue.add(owners::ALL);
-            join_all((0..WORKERS).map(|_| self.work())).await;
+            self.enqueue_mirrored();
+            tokio::join!(join_all((0..WORKERS).map(|_| self.work())), self.extensions.run());
         })
     }
 }
 
 /// An object being processed.
 struct GcItem {
-    kind: Arc<Kind>,
-    object: Arc<Object>,
+    source: Source,
+    object: Value,
     meta: GcMetadata,
-    /// The object's store key.
+    /// The object's queue key.
     key: String,
 }
 
+/// Where an object is kept.
+enum Source {
+    Store(Arc<Kind>),
+    Extension(ExtensionResource),
+}
+
 impl GcItem {
+    fn namespace(&self) -> &str {
+        object_meta(&self.object).namespace()
+    }
+
+    fn name(&self) -> &str {
+        object_meta(&self.object).name()
+    }
+
+    fn is_deleting(&self) -> bool {
+        object_meta(&self.object).deletion_timestamp().is_some()
+    }
+
     fn is_finalizing(&self, finalizer: &str) -> bool {
-        self.object.deleting() && self.meta.finalizers.iter().any(|name| name == finalizer)
+        self.is_deleting() && self.meta.finalizers.iter().any(|name| name == finalizer)
+    }
+
+    fn path(&self, kind: &Kind) -> String {
+        format!("{}/{}", collection_path(kind, self.namespace()), escape_segment(self.name()))
     }
 }
 
@@ -81,8 +111,22 @@ enum OwnerState {
     /// The owner is being deleted in the foreground and waits for its dependents.
     Waiting,
     Absent,
-    /// The owner's kind is not served or cannot own this object, or the owner is unreadable.
+    /// The owner's kind is not served or cannot own this object, or the owner cannot be read.
     Unknown,
+}
+
+impl OwnerState {
+    /// Returns the state of an owner, given the object that has its name.
+    fn of(object: &Value, owner: &OwnerReference) -> Self {
+        let meta = object_meta(object);
+        match () {
+            // An extension API server has responded with something other than an object.
+            () if meta.uid().is_empty() => OwnerState::Unknown,
+            () if meta.uid() != owner.uid => OwnerState::Absent,
+            () if meta.deletion_timestamp().is_some() && meta.finalizers().contains(FOREGROUND) => OwnerState::Waiting,
+            () => OwnerState::Present,
+        }
+    }
 }
 
 /// The action to take on a dependent, given the states of its owners.
@@ -118,7 +162,8 @@ impl GarbageCollector {
         let index = owners.clone();
         app.store.follow_all(move |resource| Some(index.observer_for(resource)));
         GarbageCollector {
-            client: Client::for_controller(app.clone(), "generic-garbage-collector"),
+            client: Client::for_controller(app.clone(), SERVICE_ACCOUNT),
+            extensions: ExtensionObjects::new(app.clone(), SERVICE_ACCOUNT, owners.clone()),
             app,
             queue,
             owners,
@@ -144,19 +189,29 @@ impl GarbageCollector {
                 self.enqueue_deleted();
             }
             let Some(item) = self.find(&key) else { continue };
-            if let Err(error) = self.process(&item).await {
-                tracing::debug!(key, %error, "garbage collection failed; retrying");
-                self.queue.add_after(key, RETRY_INTERVAL);
+            match self.process(&item).await {
+                Ok(()) => {}
+                Err(ControllerError::Extension(error)) => {
+                    tracing::warn!(key, error, "garbage collection waits for an extension API server");
+                    self.queue.add_after(key, EXTENSION_RETRY_INTERVAL);
+                }
+                Err(error) => {
+                    tracing::debug!(key, %error, "garbage collection failed; retrying");
+                    self.queue.add_after(key, RETRY_INTERVAL);
+                }
             }
         }
     }
 
-    /// Returns the object at a store key. If it is gone, its dependents have already been queued.
+    /// Returns the object at a queue key. If it is gone, its dependents have already been queued.
     fn find(&self, key: &str) -> Option<GcItem> {
         let served = self.app.kinds.load();
-        let kind = served.registry.stored().find(|kind| key.starts_with(&kind.storage_prefix))?;
+        let Some(kind) = served.registry.stored().find(|kind| key.starts_with(&kind.storage_prefix)) else {
+            return self.find_in_extensions(key);
+        };
         let object = self.app.resource(kind).ok()?.get_key(key.strip_prefix(&kind.storage_prefix)?)?;
-        Some(GcItem { kind: kind.clone(), meta: GcMetadata::from_object(&object), object, key: key.to_owned() })
+        let (source, meta) = (Source::Store(kind.clone()), GcMetadata::from_object(&object));
+        Some(GcItem { source, object: object.value(), meta, key: key.to_owned() })
     }
 
     async fn process(&self, item: &GcItem) -> Result<(), ControllerError> {
@@ -166,14 +221,14 @@ impl GarbageCollector {
         if item.is_finalizing(FOREGROUND) {
             return self.wait_for_dependents(item).await;
         }
-        if item.object.deleting() {
+        if item.is_deleting() {
             return Ok(());
         }
-        let mut owners = self.owner_states(item);
+        let mut owners = self.owner_states(item).await;
         if owners.contains(&OwnerState::Absent) {
             // The owner may exist but not be in the cache yet.
             super::catch_up(&self.app).await?;
-            owners = self.owner_states(item);
+            owners = self.owner_states(item).await;
         }
         if owners.iter().any(|owner| matches!(owner, OwnerState::Absent | OwnerState::Unknown)) {
             self.report_cross_namespace_owner(item).await;
@@ -182,7 +237,7 @@ impl GarbageCollector {
         match choose_action(&owners, !dependents.is_empty()) {
             GcAction::Keep => Ok(()),
             GcAction::Undecided => {
-                self.queue.add_after(item.key.clone(), UNKNOWN_OWNER_RETRY_INTERVAL);
+                self.queue.add_after(item.key.clone(), RECHECK_INTERVAL);
                 Ok(())
             }
             GcAction::RemoveOwners => {
@@ -207,7 +262,7 @@ impl GarbageCollector {
             () if has_finalizer(ORPHAN) => "Orphan",
             () => "Background",
         };
-        let mut version = item.object.revision().to_string();
+        let mut version = object_meta(&item.object).resource_version().to_owned();
         // In an ownership cycle the objects would wait for each other forever, so unblock this object's owners.
         let waits =
             |(key, _): &(Arc<str>, bool)| self.find(key).is_some_and(|dependent| dependent.is_finalizing(FOREGROUND));
@@ -219,9 +274,9 @@ impl GarbageCollector {
             let Some(changed) = self.patch(item, ObjectMeta::OWNER_REFERENCES, owners).await? else { return Ok(()) };
             version = object_meta(&changed).resource_version().to_owned();
         }
-        let uid = &item.meta.uid;
-        let path = format!("{}?uid={uid}&resourceVersion={version}&propagationPolicy={policy}", path(item));
-        ignore_not_found(self.client.delete(&path).await).map(drop)
+        let preconditions = json!({"uid": item.meta.uid, "resourceVersion": version});
+        let options = json!({"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": preconditions, "propagationPolicy": policy});
+        self.write(item, Method::DELETE, &options).await.map(drop)
     }
 
     /// Queues an owner's dependents for deletion, and removes `foregroundDeletion` once no blocking dependent is left.
@@ -236,15 +291,25 @@ impl GarbageCollector {
             return Ok(());
         }
         super::catch_up(&self.app).await?;
-        if must_wait() { Ok(()) } else { self.remove_finalizer(item, FOREGROUND).await }
+        if must_wait() {
+            return Ok(());
+        }
+        if self.is_blocked_in_extensions(item).await {
+            // The dependent's mirror has not seen it yet, and may miss it entirely.
+            self.queue.add_after(item.key.clone(), EXTENSION_RETRY_INTERVAL);
+            return Ok(());
+        }
+        self.remove_finalizer(item, FOREGROUND).await
     }
 
     /// Removes an owner from its dependents' references, then removes its `orphan` finalizer.
     async fn orphan_dependents(&self, item: &GcItem) -> Result<(), ControllerError> {
+        self.orphan_in_extensions(item).await?;
         super::catch_up(&self.app).await?;
         let uid = [&*item.meta.uid];
         let dependents = self.owners.dependents(&item.meta.uid);
-        let dependents: Vec<GcItem> = dependents.iter().filter_map(|(key, _)| self.find(key)).collect();
+        let dependents = dependents.iter().filter_map(|(key, _)| self.find(key));
+        let dependents: Vec<GcItem> = dependents.filter(|found| matches!(found.source, Source::Store(_))).collect();
         for batch in dependents.chunks(WORKERS) {
             let results = join_all(batch.iter().map(|dependent| self.remove_owners(dependent, &uid))).await;
             results.into_iter().collect::<Result<(), ControllerError>>()?;
@@ -269,19 +334,41 @@ impl GarbageCollector {
     /// Replaces a metadata list, conditional on the object's UID and resource version. Returns `None` if the object is
     /// gone.
     async fn patch(&self, item: &GcItem, list: Name, values: Vec<Value>) -> Result<Option<Value>, ControllerError> {
-        let path = format!("{}?fieldManager={FIELD_MANAGER}", path(item));
-        let version = item.object.revision().to_string();
+        let version = object_meta(&item.object).resource_version();
         let patch = json!({"metadata": {"uid": item.meta.uid, "resourceVersion": version, list: values}});
-        ignore_not_found(self.client.patch(&path, &patch).await)
+        self.write(item, Method::PATCH, &patch).await
     }
 
-    fn owner_states(&self, item: &GcItem) -> Vec<OwnerState> {
-        item.meta.owner_references.iter().map(|owner| self.owner_state(owner, item)).collect()
+    /// Sends a merge patch or a deletion. Returns `None` if the object is gone.
+    async fn write(&self, item: &GcItem, method: Method, body: &Value) -> Result<Option<Value>, ControllerError> {
+        match &item.source {
+            Source::Store(kind) if method == Method::PATCH => {
+                let path = format!("{}?fieldManager={FIELD_MANAGER}", item.path(kind));
+                ignore_not_found(self.client.patch(&path, body).await)
+            }
+            Source::Store(kind) => ignore_not_found(self.client.send(method, &item.path(kind), Some(body)).await),
+            Source::Extension(resource) => {
+                let (user, name) = (&self.extensions.user, (item.namespace(), item.name()));
+                resource.call(&self.app, user, method, name, Some(body)).await.map_err(ControllerError::Extension)
+            }
+        }
     }
 
-    fn owner_state(&self, owner: &OwnerReference, item: &GcItem) -> OwnerState {
+    async fn owner_states(&self, item: &GcItem) -> Vec<OwnerState> {
+        let mut states = Vec::new();
+        for owner in &item.meta.owner_references {
+            let (group, version) = owner.group_version();
+            states.push(match self.app.extensions.serving(group, version) {
+                Some(extension) => self.extension_owner_state(&extension, owner, item).await,
+                None => self.stored_owner_state(owner, item),
+            });
+        }
+        states
+    }
+
+    fn stored_owner_state(&self, owner: &OwnerReference, item: &GcItem) -> OwnerState {
         let served = self.app.kinds.load();
-        let (group, version) = owner.api_version.split_once('/').unwrap_or(("", &owner.api_version));
+        let (group, version) = owner.group_version();
         let found = served.registry.kind(group, version, &owner.kind);
         let Some((kind, resource)) = found.and_then(|kind| Some((kind, self.app.resource(kind).ok()?))) else {
             return OwnerState::Unknown;
@@ -289,30 +376,20 @@ impl GarbageCollector {
         let namespace = match kind.descriptor.scope {
             Scope::Cluster => "",
             // A namespaced object cannot own a cluster-scoped one.
-            Scope::Namespaced if item.object.namespace().is_empty() => return OwnerState::Unknown,
-            Scope::Namespaced => item.object.namespace(),
+            Scope::Namespaced if item.namespace().is_empty() => return OwnerState::Unknown,
+            Scope::Namespaced => item.namespace(),
         };
         let Some(object) = resource.get(namespace, &owner.name) else {
             // A miss proves nothing if the resource is still loading or the owner is unreadable.
             let is_known = resource.is_loaded() && resource.check_readable(namespace, &owner.name).is_ok();
             return if is_known { OwnerState::Absent } else { OwnerState::Unknown };
         };
-        let meta = GcMetadata::from_object(&object);
-        match () {
-            () if meta.uid != owner.uid => OwnerState::Absent,
-            () if object.deleting() && meta.finalizers.iter().any(|name| name == FOREGROUND) => OwnerState::Waiting,
-            () => OwnerState::Present,
-        }
+        OwnerState::of(&object.value(), owner)
     }
 }
 
 fn owner_references(item: &GcItem) -> Vec<Value> {
-    let object = item.object.value();
-    object_meta(&object).owner_references().as_slice().to_vec()
-}
-
-fn path(item: &GcItem) -> String {
-    format!("{}/{}", collection_path(&item.kind, item.object.namespace()), escape_segment(item.object.name()))
+    object_meta(&item.object).owner_references().as_slice().to_vec()
 }
 
 /// Maps 404 to `None`, because a deleted object needs no further work.

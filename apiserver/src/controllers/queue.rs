@@ -1,6 +1,6 @@
 //! The controllers' work queue. Cache events add keys to it, but only while a controller is running.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use kuorum_cache::{Object, Observer, Resource};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 /// A deduplicating queue of keys.
 #[derive(Default)]
@@ -15,6 +16,8 @@ pub struct Queue {
     /// `None` while the queue is closed, in which case added keys are dropped.
     keys: Mutex<Option<BTreeSet<String>>>,
     added: Notify,
+    /// When each delayed key is due.
+    delayed: Mutex<HashMap<String, Instant>>,
 }
 
 /// Keeps a queue open until dropped.
@@ -55,12 +58,21 @@ impl Queue {
         }
     }
 
-    /// Adds a key after a delay, so that a retry does not hold up other keys.
+    /// Adds a key after a delay, so that a retry does not hold up other keys. Only the earliest of a key's delays counts,
+    /// so that retries which schedule further retries do not multiply.
     pub fn add_after(self: &Arc<Self>, key: String, delay: Duration) {
+        let (due, mut delayed) = (Instant::now() + delay, self.delayed.lock());
+        if delayed.get(&key).is_some_and(|earlier| *earlier <= due) {
+            return;
+        }
+        delayed.insert(key.clone(), due);
         let queue = Arc::downgrade(self);
         tokio::spawn(async move {
-            tokio::time::sleep(delay).await;
-            if let Some(queue) = queue.upgrade() {
+            tokio::time::sleep_until(due).await;
+            let Some(queue) = queue.upgrade() else { return };
+            let mut delayed = queue.delayed.lock();
+            if delayed.get(&key) == Some(&due) {
+                delayed.remove(&key);
                 queue.add(&key);
             }
         });

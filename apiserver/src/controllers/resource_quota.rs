@@ -4,6 +4,8 @@
 //! only if the quota is unchanged since the recalculation began, using caches that are at least as new. A concurrent
 //! charge makes the write fail and the usage is recalculated, so recorded usage is never below actual usage.
 
+mod extensions;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +18,7 @@ use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
 use super::Controller;
+use super::extension_objects::ExtensionObjects;
 use super::queue::Queue;
 use crate::admission::resource_list::{self, ResourceList};
 use crate::admission::resource_quota::evaluators::{Evaluator, count_name};
@@ -25,7 +28,9 @@ use crate::controllers::ControllerError;
 use crate::loopback::Client;
 use crate::request::query::escape_segment;
 use crate::status::ApiError;
+use extensions::{RECOUNT, UsageListener};
 
+const SERVICE_ACCOUNT: &str = "resourcequota-controller";
 /// The delay before retrying after a conflict or failure.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval between full resyncs. Pods stop counting when their grace period ends, which causes no event.
@@ -41,13 +46,17 @@ const SHRINKING: [&str; 4] = [
 
 pub struct ResourceQuotaController {
     app: Arc<App>,
-    /// The namespaces whose quotas need recalculating.
+    /// The namespaces whose quotas need recalculating, each with or without the suffix [`RECOUNT`].
     queue: Arc<Queue>,
+    extensions: ExtensionObjects,
 }
 
 impl Controller for ResourceQuotaController {
     fn run(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.work())
+        Box::pin(async {
+            let _open = self.queue.open();
+            tokio::join!(self.work(), self.extensions.run());
+        })
     }
 }
 
@@ -59,6 +68,8 @@ impl ResourceQuotaController {
         queue.follow(&quotas, |before: Option<&Object>, after: Option<&Object>| {
             before.or(after).map(|quota| quota.namespace().to_owned())
         });
+        let listener = Arc::new(UsageListener { queue: queue.clone(), quotas: quotas.clone() });
+        let extensions = ExtensionObjects::new(app.clone(), SERVICE_ACCOUNT, listener);
         let changes = queue.clone();
         app.store.follow_all(move |resource| {
             let spec = resource.spec();
@@ -74,38 +85,40 @@ impl ResourceQuotaController {
                 })
             })
         });
-        Ok(ResourceQuotaController { app, queue })
+        Ok(ResourceQuotaController { app, queue, extensions })
     }
 
     async fn work(&self) {
-        let _open = self.queue.open();
-        let client = Client::for_controller(self.app.clone(), "resourcequota-controller");
+        let client = Client::for_controller(self.app.clone(), SERVICE_ACCOUNT);
         let mut resync = tokio::time::interval(RESYNC_INTERVAL);
         loop {
             tokio::select! {
-                _ = resync.tick() => super::for_each_namespace(&self.app, |name| self.queue.add(name)),
-                namespace = self.queue.next() => {
-                    if let Err(error) = self.sync_namespace(&client, &namespace).await {
-                        tracing::debug!(namespace, %error, "failed to sync resource quotas; retrying");
-                        self.queue.add_after(namespace, RETRY_INTERVAL);
+                _ = resync.tick() => {
+                    super::for_each_namespace(&self.app, |name| self.queue.add(&format!("{name}{RECOUNT}")));
+                }
+                key = self.queue.next() => {
+                    if let Err(error) = self.sync_namespace(&client, &key).await {
+                        tracing::debug!(key, %error, "failed to sync resource quotas; retrying");
+                        self.queue.add_after(key, RETRY_INTERVAL);
                     }
                 }
             }
         }
     }
 
-    async fn sync_namespace(&self, client: &Client, namespace: &str) -> Result<(), ControllerError> {
+    async fn sync_namespace(&self, client: &Client, key: &str) -> Result<(), ControllerError> {
+        let (namespace, recount) = key.strip_suffix(RECOUNT).map_or((key, false), |namespace| (namespace, true));
         let (_, quotas) = self.app.resource_named("", "v1", "resourcequotas")?;
         let mut cursor = quotas.snapshot().cursor(namespace, "");
         while let Some(object) = cursor.next_object() {
             if !object.deleting() {
-                self.sync_quota(client, object).await?;
+                self.sync_quota(client, object, recount).await?;
             }
         }
         Ok(())
     }
 
-    async fn sync_quota(&self, client: &Client, object: &Object) -> Result<(), ControllerError> {
+    async fn sync_quota(&self, client: &Client, object: &Object, recount: bool) -> Result<(), ControllerError> {
         // Other caches may lag behind the quota cache.
         let deadline = Instant::now() + super::CATCH_UP_TIMEOUT;
         if !self.app.store.wait_for_revision(object.revision(), deadline).await {
@@ -113,10 +126,17 @@ impl ResourceQuotaController {
         }
         let mut value: Value = serde_json::from_slice(object.json())?;
         let hard = resource_list::parse(ResourceQuota::of(&value).spec().hard().raw());
-        let used = self.calculate_usage(object.namespace(), &hard, &quota::scopes(&value))?;
+        let (recorded, scopes) = (ResourceQuota::of(&value).status(), quota::scopes(&value));
+        let recorded_usage = resource_list::parse(recorded.used().raw());
+        let mut used = self.calculate_usage(object.namespace(), &hard, &scopes)?;
+        if scopes.is_empty() {
+            let usage = |name: &String| {
+                Some((name.clone(), self.extension_usage(object.namespace(), name, recorded_usage.get(name), recount)?))
+            };
+            used.extend(hard.keys().filter_map(usage));
+        }
         let status = json!({"hard": resource_list::to_json(&hard), "used": resource_list::to_json(&used)});
-        let recorded = ResourceQuota::of(&value).status();
-        if resource_list::parse(recorded.hard().raw()) == hard && resource_list::parse(recorded.used().raw()) == used {
+        if resource_list::parse(recorded.hard().raw()) == hard && recorded_usage == used {
             return Ok(());
         }
         ResourceQuota::of_mut(&mut value).status_mut().set(status);

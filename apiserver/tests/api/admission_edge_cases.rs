@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use kuorum_apiserver::options::Config;
 use kuorum_cache::Txn;
+use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
-use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map, without_service_accounts};
+use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map, emulating, without_service_accounts};
 
 pub const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -43,7 +44,7 @@ fn pod(name: &str, cpu: &str) -> Value {
 #[tokio::test]
 async fn webhooks_see_reviews_with_their_names() {
     for phase in ["mutating", "validating"] {
-        let server = Server::start().await;
+        let server = Server::with_config(emulating(Release::new(36))).await;
         unreachable_webhook(&server, phase, rule("*", "*/*"), "has(request.name) && request.name == 'seen'").await;
         for (resource, mut review) in
             [("tokenreviews", json!({"spec": {"token": "t"}})), ("selfsubjectreviews", json!({}))]
@@ -58,7 +59,7 @@ async fn webhooks_see_reviews_with_their_names() {
 
 #[tokio::test]
 async fn only_namespace_lifecycle_requires_a_namespace() {
-    let mut config = without_service_accounts();
+    let mut config = emulating(Release::new(36));
     config.disable_admission_plugins.push("NamespaceLifecycle".to_owned());
     let lenient = Server::with_config(config).await;
     let path = "/api/v1/namespaces/missing/configmaps";

@@ -1,5 +1,8 @@
 //! The built-in controllers: their identities in admission and the order in which they delete objects.
 
+mod extension_objects;
+mod extension_server;
+
 use kuorum_apiserver::options::Config;
 use kuorum_schema::{Value, json};
 

@@ -1,5 +1,7 @@
 //! CRDs: every front-end serves them as soon as they are established, and deleting one deletes its objects.
 
+mod edge_cases;
+
 use std::time::Duration;
 
 use kuorum_apiserver::bootstrap;

@@ -5,16 +5,17 @@ use kuorum_apiserver::encryption;
 use kuorum_apiserver::options::Config;
 use kuorum_apiserver::options::ServingOptions;
 use kuorum_cache::Store;
+use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
 
-const SECRETS: &str = "/api/v1/namespaces/default/secrets";
-const A: &str = "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=";
-const B: &str = "YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXphYmNkZWY=";
+pub const SECRETS: &str = "/api/v1/namespaces/default/secrets";
+pub const A: &str = "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=";
+pub const B: &str = "YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXphYmNkZWY=";
 
-struct EncryptedServer {
-    server: Server,
+pub struct EncryptedServer {
+    pub server: Server,
     transformer: std::sync::Arc<kuorum_encryption::Encryption>,
     file: tempfile::NamedTempFile,
 }
@@ -27,16 +28,20 @@ resources: [{{resources: [secrets], providers: [{providers}]}}]"
     )
 }
 
-fn key(name: &str, secret: &str) -> String {
+pub fn key(name: &str, secret: &str) -> String {
     format!("aesgcm: {{keys: [{{name: {name}, secret: {secret}}}]}}")
 }
 
-fn keys(first: (&str, &str), second: (&str, &str)) -> String {
+pub fn keys(first: (&str, &str), second: (&str, &str)) -> String {
     let key = |(name, secret)| format!("{{name: {name}, secret: {secret}}}");
     format!("aesgcm: {{keys: [{}, {}]}}", key(first), key(second))
 }
 
-async fn start_encrypted(providers: &str) -> EncryptedServer {
+pub async fn start_encrypted(providers: &str) -> EncryptedServer {
+    start_release(Release::LATEST, providers).await
+}
+
+async fn start_release(release: Release, providers: &str) -> EncryptedServer {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), configuration(providers)).unwrap();
     let serving = ServingOptions {
@@ -47,14 +52,15 @@ async fn start_encrypted(providers: &str) -> EncryptedServer {
     let store = Store::memory();
     let transformer = encryption::load(&serving, &store).await.unwrap().unwrap();
     let feature_gates = vec!["AllowUnsafeMalformedObjectDeletion=true".to_owned()];
-    let server = Server::on_store(Config { serving, feature_gates, ..Config::default() }, store);
+    let config = Config { emulated_version: Some(release), leader_elect: false, ..Config::default() };
+    let server = Server::on_store(Config { serving, feature_gates, ..config }, store);
     assert!(server.app.encryption.set(transformer.clone()).is_ok());
     kuorum_apiserver::bootstrap::run(server.app.clone(), 6443).await;
     EncryptedServer { server, transformer, file }
 }
 
 impl EncryptedServer {
-    async fn reload(&self, providers: &str) {
+    pub async fn reload(&self, providers: &str) {
         std::fs::write(self.file.path(), configuration(providers)).unwrap();
         assert!(self.transformer.reload_once().await, "the configuration is reloaded");
         self.server.store.reload_unreadable();
@@ -67,7 +73,7 @@ impl EncryptedServer {
     }
 }
 
-fn secret(name: &str) -> Value {
+pub fn secret(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": {"k": "planted"}})
 }
 
@@ -123,7 +129,7 @@ async fn no_op_update_is_written_when_the_key_is_stale() {
 
 #[tokio::test]
 async fn lost_key_is_an_internal_error_not_a_404() {
-    let s = start_encrypted(&key("one", A)).await;
+    let s = start_release(Release::new(36), &key("one", A)).await;
     s.server.post(SECRETS, &secret("s")).await.is(201);
     s.server.post("/api/v1/namespaces/kube-system/secrets", &secret("t")).await.is(201);
     s.reload(&key("two", B)).await;

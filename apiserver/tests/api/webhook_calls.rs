@@ -221,3 +221,34 @@ async fn the_status_of_a_denial_may_have_nulls_but_no_wrong_types() {
     let message = fixture.server.post(CONFIG_MAPS, &config_map("a")).await.is(500).message();
     assert!(message.ends_with("Status.response.status.code of type int32"), "{message}");
 }
+
+#[tokio::test]
+async fn a_minimal_server_converts_and_mutates() {
+    let backend = TestServer::start_minimal(MockResponses::default()).await;
+    let fixture = Fixture { server: Server::start().await, backend };
+    fixture.define_widgets().await;
+    let patch = json!([{"op": "add", "path": "/spec/note", "value": "seen"}]);
+    fixture.add_mutating_webhook(rule("CREATE", "widgets"), patch).await;
+    fixture.server.post(&widgets("v1beta1"), &widget("v1beta1", json!({"size": 1}))).await.is(201);
+    let stored = fixture.server.get(&format!("{}/a", widgets("v1"))).await.is(200).json();
+    assert_eq!(stored["spec"], json!({"replicas": 1, "color": "red", "note": "seen"}));
+}
+
+#[tokio::test]
+async fn a_crd_is_established_once_its_ca_bundle_has_a_certificate() {
+    let fixture = Fixture::start().await;
+    let (mut crd, path) = (widget_crd(json!({"type": "object"})), format!("{CRDS}/widgets.example.com"));
+    let placeholder = json!({"url": fixture.backend.url, "caBundle": BASE64_STANDARD.encode("\n")});
+    let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": placeholder});
+    crd["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});
+    fixture.server.post(CRDS, &crd).await.is(201);
+    let is_established = |crd: &Value, status: &str, reason: &str| {
+        let mut conditions = crd["status"]["conditions"].as_array().into_iter().flatten();
+        conditions.any(|found| found["type"] == "Established" && found["status"] == status && found["reason"] == reason)
+    };
+    fixture.server.wait_until(&path, |crd| is_established(crd, "False", "InvalidCABundle")).await;
+    let injected = json!({"spec": {"conversion": {"webhook": {"clientConfig": fixture.client_config("/convert")}}}});
+    fixture.server.patch(&path, MERGE, &injected).await.is(200);
+    fixture.server.wait_until(&path, |crd| is_established(crd, "True", "InitialNamesAccepted")).await;
+    fixture.server.get(&widgets("v1")).await.is(200);
+}

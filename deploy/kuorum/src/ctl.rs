@@ -1,5 +1,6 @@
 //! `kuorum ctl`: administers the store through its `Cluster` service, with etcdctl's commands and output columns.
 
+mod api;
 mod backup;
 mod client;
 mod cluster;
@@ -7,6 +8,7 @@ mod confirmation;
 mod feature_level;
 mod history;
 mod prefix;
+mod reencrypt;
 mod snapshot;
 mod status;
 mod undo;
@@ -108,6 +110,11 @@ enum CtlCommand {
     /// The command shows its plan and asks. Without --at or --revision, the objects return as they were just before
     /// the deletion began. After an interruption, run the command again.
     Recover(undo::recover::RecoverArgs),
+    /// Rewrite all encrypted objects with the current key, after a key rotation
+    ///
+    /// The command creates a StorageVersionMigration for each resource, and shows its progress. It succeeds only if the
+    /// objects were written with the first key in the file. After an interruption, run the command again.
+    Reencrypt(reencrypt::ReencryptArgs),
     /// Show which resources, namespaces and objects fill the store, and which are written most
     Usage(usage::UsageArgs),
 }
@@ -180,6 +187,7 @@ pub async fn run(args: CtlArgs) -> Result<()> {
         CtlCommand::Backup(command) => return backup::run(command, &args.connection, out).await,
         CtlCommand::History(history) => return undo::history::run(history, &args.connection, out).await,
         CtlCommand::Recover(recover) => return undo::recover::run(recover, &args.connection, out).await,
+        CtlCommand::Reencrypt(reencrypt) => return reencrypt::run(reencrypt, out).await,
         command => command,
     };
     let client = client::Client::new(&args.connection)?;
@@ -204,7 +212,11 @@ pub async fn run(args: CtlArgs) -> Result<()> {
         CtlCommand::FeatureLevel(command) => feature_level::run(command, &client, out).await,
         CtlCommand::Prefix(command) => prefix::run(command, &client, out).await,
         CtlCommand::Usage(args) => usage::run(args, &client, out).await,
-        CtlCommand::Snapshot(_) | CtlCommand::History(_) | CtlCommand::Recover(_) | CtlCommand::Backup(_) => Ok(()),
+        CtlCommand::Snapshot(_)
+        | CtlCommand::History(_)
+        | CtlCommand::Recover(_)
+        | CtlCommand::Reencrypt(_)
+        | CtlCommand::Backup(_) => Ok(()),
     }
 }
 

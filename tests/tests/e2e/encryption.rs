@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -11,7 +12,7 @@ use kuorum_tests::cluster::Cluster;
 use kuorum_tests::dev::Dev;
 use kuorum_tests::kms::Kms;
 use kuorum_tests::kubectl::Kubectl;
-use kuorum_tests::{lock_machine, wait};
+use kuorum_tests::{lock_machine, paths, wait};
 
 /// Long and random, so that compression leaves it intact.
 pub const MARKER: &str = "q7Zx0vT4mKd93LwYbR5sEhUjN1cGfA8oPi2HkXyWtQz6VuBnMlJ";
@@ -72,6 +73,21 @@ fn read_secret(k: &Kubectl, name: &str) -> Result<String> {
     k.run(&["get", "secret", name, "-o", "jsonpath={.data.password}"])
 }
 
+/// Runs `kuorum ctl reencrypt`. Returns its standard output if it succeeds, and all its output if it fails.
+fn reencrypt(server: &Dev, file: &Path, arguments: &[&str]) -> Result<Result<String, String>> {
+    let mut command = Command::new(paths::kuorum());
+    command.args(["ctl", "reencrypt", "--encryption-provider-config"]).arg(file);
+    let output = command.arg("--kubeconfig").arg(server.kubeconfig()).args(arguments).output()?;
+    let (stdout, stderr) = (String::from_utf8(output.stdout)?, String::from_utf8(output.stderr)?);
+    Ok(if output.status.success() { Ok(stdout) } else { Err(stdout + &stderr) })
+}
+
+fn reencrypt_fails(server: &Dev, file: &Path, arguments: &[&str], expected: &str) -> Result<()> {
+    let report = reencrypt(server, file, arguments)?;
+    ensure!(report.as_ref().is_err_and(|output| output.contains(expected)), "{report:?}");
+    Ok(())
+}
+
 pub const KEY_1: &str = "{name: key1, secret: MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=}";
 const KEY_2: &str = "{name: key2, secret: YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXphYmNkZWY=}";
 
@@ -113,20 +129,14 @@ fn encrypted_secrets_stay_off_disk_across_key_rotation_and_loss() -> Result<()> 
     let k = k.with_kubeconfig(&server.kubeconfig());
     ensure!(read_secret(&k, "kept")? == marker_base64());
 
-    // Rotate the key as the Kubernetes documentation describes. The new provider is reloaded at run time.
+    // Rotate the key. The command starts before the front-end has reloaded the file.
     write_encryption_config(
         dir.path(),
         &format!("[{{secretbox: {{keys: [{KEY_2}]}}}}, {{aescbc: {{keys: [{KEY_1}]}}}}]"),
     )?;
-    let version = |k: &Kubectl| k.run(&["get", "secret", "kept", "-o", "jsonpath={.metadata.resourceVersion}"]);
-    let before = version(&k)?;
-    let all = dir.path().join("all.json");
-    wait::until("a rewrite with the new key", || {
-        fs::write(&all, k.run(&["get", "secrets", "-A", "-o", "json"])?)?;
-        k.run(&["replace", "-f", &all.to_string_lossy()])?;
-        fs::remove_file(&all)?;
-        Ok((version(&k)? != before).then_some(()))
-    })?;
+    let report = reencrypt(&server, &file, &[])?;
+    ensure!(report == Ok("secrets: 1 objects are stored with secretbox:v1:key2\n".to_owned()), "{report:?}");
+    ensure!(k.run(&["get", "storageversionmigrations", "-o", "name"])?.trim().is_empty());
     ensure!(files_with_marker(&server.data_dir())?.is_empty());
     write_encryption_config(dir.path(), &format!("[{{secretbox: {{keys: [{KEY_2}]}}}}]"))?;
     let server = server.restart()?;
@@ -148,6 +158,66 @@ fn encrypted_secrets_stay_off_disk_across_key_rotation_and_loss() -> Result<()> 
     wait::until("the Secret", || Ok(read_secret(&k, "kept").ok().filter(|text| *text == marker_base64())))?;
     ensure!(server.stop()?.success());
     Ok(())
+}
+
+#[test]
+fn reencrypt_covers_every_resource_of_a_wildcard_and_adopts_a_new_kms_key() -> Result<()> {
+    let _machine = lock_machine();
+    let dir = tempfile::tempdir()?;
+    let kms = Kms::start(&dir.path().join("kms.sock"))?;
+    let provider = format!("{{kms: {{apiVersion: v2, name: small, endpoint: '{}'}}}}", kms.endpoint());
+    let configure = |providers: &str| -> Result<PathBuf> {
+        let file = write_encryption_config(dir.path(), providers)?;
+        fs::write(&file, fs::read_to_string(&file)?.replace("[secrets]", "['*.*']"))?;
+        Ok(file)
+    };
+    let file = configure("[{identity: {}}]")?;
+    let server = Dev::start(&[format!("--encryption-provider-config={}", file.display())])?;
+    create_secret(&Kubectl::newest(&server.kubeconfig())?, "kept")?;
+    configure(&format!("[{provider}, {{identity: {{}}}}]"))?;
+    let server = server.restart()?;
+    let report = reencrypt(&server, &file, &["-w", "json"])?.map_err(anyhow::Error::msg)?;
+    let report: serde_json::Value = serde_json::from_str(&report)?;
+    let secrets = serde_json::json!({"resource": "secrets", "provider": "kms:v2:small", "objects": 1});
+    ensure!(report["resources"].as_array().is_some_and(|all| all.contains(&secrets)), "{report}");
+
+    configure(&format!("[{provider}]"))?;
+    let server = server.restart()?;
+    let k = Kubectl::newest(&server.kubeconfig())?;
+    let resources = k.run(&["api-resources", "--verbs=watch", "-o", "name"])?;
+    k.run(&["get", &resources.split_whitespace().collect::<Vec<_>>().join(","), "-A", "-o", "name"])?;
+
+    let version = || k.run(&["get", "secret", "kept", "-o", "jsonpath={.metadata.resourceVersion}"]);
+    let before = version()?;
+    kms.rotate("key-2");
+    reencrypt(&server, &file, &["secrets"])?.map_err(anyhow::Error::msg)?;
+    ensure!(version()? != before && read_secret(&k, "kept")? == marker_base64());
+    Ok(())
+}
+
+#[test]
+fn reencrypt_fails_unless_every_object_has_the_key_of_the_file() -> Result<()> {
+    let _machine = lock_machine();
+    let dir = tempfile::tempdir()?;
+    let configure =
+        |keys: &[&str]| write_encryption_config(dir.path(), &format!("[{{aesgcm: {{keys: [{}]}}}}]", keys.join(", ")));
+    let file = configure(&[KEY_1])?;
+    let config = format!("--encryption-provider-config={}", file.display());
+    let server = Dev::start(&[config.as_str()])?;
+    create_secret(&Kubectl::newest(&server.kubeconfig())?, "kept")?;
+    reencrypt_fails(&server, &file, &["configmaps"], "configmaps is not a stored resource that the encryption")?;
+    configure(&[KEY_2, KEY_1])?;
+    reencrypt_fails(&server, &file, &[], "stores secrets with aesgcm:v1:key1, but the file says aesgcm:v1:key2")?;
+    configure(&[KEY_2])?;
+    reencrypt_fails(&server.restart()?, &file, &[], "/secrets/default/kept")?;
+
+    let server = Dev::start(&[config.as_str(), "--controllers=*,-storage-version-migrator-controller"])?;
+    reencrypt_fails(&server, &file, &["--start-timeout=1s"], "no controller has started the migration")?;
+    let server = Dev::start(&[config.as_str(), "--emulated-version=1.36"])?;
+    reencrypt_fails(&server, &file, &[], "--feature-gates=StorageVersionMigrator=true")?;
+    let beta = ["--feature-gates=StorageVersionMigrator=true", "--runtime-config=storagemigration.k8s.io/v1beta1=true"];
+    let server = Dev::start(&[config.as_str(), "--emulated-version=1.36", beta[0], beta[1]])?;
+    reencrypt(&server, &file, &[])?.map(drop).map_err(anyhow::Error::msg)
 }
 
 #[test]

@@ -134,7 +134,10 @@ mod tests {
     use kuorum_https_server::{MockResponses, TestServer};
 
     async fn hook(ttl: Duration) -> (WebhookTokens, TestServer) {
-        let server = TestServer::start(MockResponses::default()).await;
+        hook_of(TestServer::start(MockResponses::default()).await, ttl)
+    }
+
+    fn hook_of(server: TestServer, ttl: Duration) -> (WebhookTokens, TestServer) {
         let roots = kuorum_certificates::Roots::from_pem(server.ca_pem.as_bytes()).unwrap();
         let client = Client::new(&format!("{}/review", server.url), Some(roots.into())).unwrap();
         let backoff = Backoff { initial_delay: Duration::from_millis(1), ..Backoff::default() };
@@ -161,6 +164,15 @@ mod tests {
         assert_eq!(requests.len(), 1, "the response is cached");
         assert_eq!(requests[0].body["apiVersion"], "authentication.k8s.io/v1");
         assert_eq!(requests[0].body["spec"], json!({"token": "t", "audiences": ["api"]}));
+    }
+
+    #[tokio::test]
+    async fn a_minimal_server_is_understood() {
+        let (hook, server) = hook_of(TestServer::start_minimal(MockResponses::default()).await, Duration::ZERO);
+        let review = json!({"kind": null, "status": {"authenticated": true, "user": {"username": "bob", "uid": null}}});
+        server.responses.set_text("/review", 201, format!("\u{feff}{review}"));
+        assert_eq!(hook.authenticate("t", &api(), &api()).await.unwrap().unwrap().user.name, "bob");
+        assert_eq!(server.responses.requests()[0].body["spec"]["token"], "t");
     }
 
     #[tokio::test]

@@ -1,7 +1,7 @@
 //! Resource descriptors for apiextensions.k8s.io/v1.
 
 pub mod approval;
-mod ca_bundle;
+pub(crate) mod ca_bundle;
 mod cel_validation;
 mod crd;
 mod schema_validation;

@@ -11,6 +11,7 @@ use kuorum_schema::value::{Name, ToValue};
 use kuorum_schema::{Value, json};
 
 use crate::builtin::apiextensions_v1::approval::{self, Approval};
+use crate::builtin::apiextensions_v1::ca_bundle;
 use crate::equality::equal;
 
 /// The finalizer that keeps a CRD until its custom resources are deleted.
@@ -144,7 +145,8 @@ fn update_approval_condition(crd: &Crd, now: &str) -> Option<Value> {
     (status != **crd.status()).then_some(status)
 }
 
-/// Establishes a CRD whose names are accepted. Upstream: `EstablishingController`.
+/// Establishes a CRD whose names are accepted, once its conversion webhook has a usable CA bundle. Upstream:
+/// `EstablishingController`.
 fn establish(crd: &Crd, now: &str) -> Option<Value> {
     if !is_condition_true(crd, NAMES_ACCEPTED)
         || is_condition_true(crd, ESTABLISHED)
@@ -153,8 +155,14 @@ fn establish(crd: &Crd, now: &str) -> Option<Value> {
         return None;
     }
     let mut status = crd.status().to_value();
-    set_condition(&mut status, ESTABLISHED, true, "InitialNamesAccepted", "the initial names have been accepted", now);
-    Some(status)
+    let bundle = crd.spec().conversion().webhook().client_config().ca_bundle();
+    let (is_true, reason, message) = if bundle.is_empty() || ca_bundle::no_certificate(bundle).is_none() {
+        (true, "InitialNamesAccepted", "the initial names have been accepted")
+    } else {
+        (false, "InvalidCABundle", "The conversion webhook CABundle is invalid")
+    };
+    set_condition(&mut status, ESTABLISHED, is_true, reason, message, now);
+    (status != **crd.status()).then_some(status)
 }
 
 /// Marks a CRD for deletion and adds the cleanup finalizer.

@@ -73,7 +73,7 @@ impl AvailabilityChecker {
         let mut after = ExtensionDocuments::clone(&before);
         change(&mut after);
         if after != *before {
-            self.extension.documents.store(Arc::new(after));
+            self.app.extensions.set_documents(&self.extension, after);
         }
     }
 }

@@ -24,7 +24,7 @@ impl GarbageCollector {
         else {
             return;
         };
-        let (object, namespace) = (&item.object, item.object.namespace());
+        let (object, namespace) = (&item.object, item.namespace());
         let OwnerReference { api_version, kind, name, uid, .. } = owner;
         let owner = format!("[{api_version}/{kind}, namespace: {namespace}, name: {name}, uid: {uid}]");
         let digits: String = item.meta.uid.chars().filter(char::is_ascii_hexdigit).take(EVENT_DIGITS).collect();
@@ -32,12 +32,12 @@ impl GarbageCollector {
         let event = json!({
             "apiVersion": "v1",
             "kind": "Event",
-            "metadata": {"name": format!("{}.{digits}", object.name())},
+            "metadata": {"name": format!("{}.{digits}", item.name())},
             "involvedObject": {
-                "apiVersion": item.kind.api_version,
-                "kind": item.kind.descriptor.kind,
+                "apiVersion": object["apiVersion"],
+                "kind": object["kind"],
                 "namespace": namespace,
-                "name": object.name(),
+                "name": item.name(),
                 "uid": item.meta.uid,
             },
             "type": "Warning",
@@ -59,7 +59,7 @@ impl GarbageCollector {
     /// Whether the owner exists in a namespace other than the object's.
     fn is_in_other_namespace(&self, owner: &OwnerReference, item: &GcItem) -> bool {
         let served = self.app.kinds.load();
-        let (group, version) = owner.api_version.split_once('/').unwrap_or(("", &owner.api_version));
+        let (group, version) = owner.group_version();
         let kind = served.registry.kind(group, version, &owner.kind);
         let Some(kind) = kind.filter(|kind| kind.descriptor.scope == Scope::Namespaced) else { return false };
         let Ok(resource) = self.app.resource(kind) else { return false };
@@ -70,7 +70,7 @@ impl GarbageCollector {
                     .get(namespace, &owner.name)
                     .is_some_and(|object| GcMetadata::from_object(&object).uid == owner.uid)
             };
-            found = found || (namespace != item.object.namespace() && has_owner());
+            found = found || (namespace != item.namespace() && has_owner());
         });
         found
     }

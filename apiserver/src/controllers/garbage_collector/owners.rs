@@ -1,5 +1,6 @@
 //! The ownership graph: an index of every object that has owner references. Cache observers update it synchronously, so
-//! a fence that brings the caches up to date also brings the graph up to date.
+//! a fence that brings the caches up to date also brings the graph up to date. Objects of extension API servers are
+//! added as their watches report them.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -35,15 +36,25 @@ pub struct OwnerReference {
     pub block_owner_deletion: Option<bool>,
 }
 
+impl OwnerReference {
+    pub fn group_version(&self) -> (&str, &str) {
+        self.api_version.split_once('/').unwrap_or(("", &self.api_version))
+    }
+}
+
 impl GcMetadata {
     /// Decodes an object's metadata. Absent fields are empty.
     pub fn from_object(object: &Object) -> Self {
+        Self::from_json(object.json())
+    }
+
+    pub fn from_json(json: &[u8]) -> Self {
         #[derive(Default, Deserialize)]
         #[serde(default)]
         struct Envelope {
             metadata: GcMetadata,
         }
-        serde_json::from_slice::<Envelope>(object.json()).unwrap_or_default().metadata
+        serde_json::from_slice::<Envelope>(json).unwrap_or_default().metadata
     }
 }
 
@@ -77,6 +88,29 @@ impl OwnerGraph {
     /// Returns an observer that indexes one resource.
     pub fn observer_for(self: &Arc<Self>, resource: &Resource) -> Arc<dyn Observer> {
         Arc::new(GraphObserver { owners: self.clone(), prefix: resource.spec().prefix.clone() })
+    }
+
+    pub fn enqueue(&self, key: &str) {
+        self.queue.add(key);
+    }
+
+    /// Records the owners of the object at `key`, and queues the objects that a change affects.
+    pub fn link(&self, key: &Arc<str>, owners: Vec<OwnerReference>) {
+        let link =
+            |owner: OwnerReference| Link { uid: owner.uid.into(), blocks: owner.block_owner_deletion == Some(true) };
+        let has_owners = !owners.is_empty();
+        let links = owners.into_iter().map(link).collect();
+        let (changed, unblocked) = self.links.lock().set(key, links);
+        unblocked.iter().for_each(|owner| self.queue.add(owner));
+        if changed && has_owners {
+            self.queue.add(key);
+        }
+    }
+
+    /// Queues the dependents of an object that is gone.
+    pub fn owner_deleted(&self, uid: &str) {
+        self.links.lock().waiting.remove(uid);
+        self.dependents(uid).iter().for_each(|(key, _)| self.queue.add(key));
     }
 
     /// Queues every object that has owners.
@@ -146,15 +180,7 @@ impl GraphObserver {
     fn link(&self, key: &Arc<str>, object: Option<&Object>) {
         let references =
             object.filter(|object| object.owned()).map(|object| GcMetadata::from_object(object).owner_references);
-        let link =
-            |owner: OwnerReference| Link { uid: owner.uid.into(), blocks: owner.block_owner_deletion == Some(true) };
-        let links = references.into_iter().flatten().map(link).collect::<Vec<_>>();
-        let has_owners = !links.is_empty();
-        let (changed, unblocked) = self.owners.links.lock().set(key, links);
-        unblocked.iter().for_each(|owner| self.owners.queue.add(owner));
-        if changed && has_owners {
-            self.owners.queue.add(key);
-        }
+        self.owners.link(key, references.unwrap_or_default());
     }
 }
 
@@ -183,9 +209,7 @@ impl Observer for GraphObserver {
             // A terminating object may have gained a finalizer that the collector handles.
             (_, Some(object)) if object.deleting() => self.owners.queue.add(&self.key(object)),
             (Some(gone), None) if !self.owners.links.lock().dependents.is_empty() => {
-                let uid = GcMetadata::from_object(gone).uid;
-                self.owners.links.lock().waiting.remove(&*uid);
-                self.owners.dependents(&uid).iter().for_each(|(key, _)| self.owners.queue.add(key));
+                self.owners.owner_deleted(&GcMetadata::from_object(gone).uid);
             }
             _ => {}
         }

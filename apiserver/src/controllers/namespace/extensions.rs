@@ -2,7 +2,7 @@
 //! same name.
 
 use bytes::Bytes;
-use http::{Method, StatusCode};
+use http::Method;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::apidiscovery_v2::APIResourceDiscovery;
@@ -12,7 +12,7 @@ use super::SERVICE_ACCOUNT;
 use super::remaining::RemainingContent;
 use crate::app::App;
 use crate::app::extensions::Extension;
-use crate::backends::extension::{CallError, ExtensionEndpoint, JSON, resolve};
+use crate::backends::extension::{ExtensionEndpoint, JSON, resolve};
 use crate::loopback::controller_user;
 use crate::request::query::escape_segment;
 
@@ -71,11 +71,11 @@ async fn delete_all(
     first_page(&server, &collection).await
 }
 
-/// Returns `None` for 404 and 405: the object is gone, or the server lacks a verb that its discovery document lists.
+/// Returns `None` if there is nothing at `path` to list or delete.
 async fn send(server: &ExtensionEndpoint<'_>, method: Method, path: &str) -> Result<Option<Bytes>, String> {
-    match server.send_as(&controller_user(SERVICE_ACCOUNT), method, path, JSON).await {
+    match server.send_as(&controller_user(SERVICE_ACCOUNT), method, path, JSON, None).await {
         Ok(body) => Ok(Some(body)),
-        Err(CallError { status: Some(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED), .. }) => Ok(None),
+        Err(error) if error.is_not_served() => Ok(None),
         Err(error) => Err(error.message),
     }
 }

@@ -16,7 +16,6 @@ const EXCEPTIONS: &[(&str, &str, &str, Paths)] = &[
     ("", "namespaces", "finalize", &[STATUS]),
     ("", "pods", "status", &[SPEC, &["metadata", "deletionTimestamp"], &["metadata", "ownerReferences"]]),
     ("admissionregistration.k8s.io", "validatingadmissionpolicies", "status", &[SPEC, METADATA]),
-    ("apiextensions.k8s.io", "customresourcedefinitions", "status", &[SPEC, METADATA]),
     ("apiregistration.k8s.io", "apiservices", "status", &[SPEC, METADATA]),
     ("apps", "deployments", "status", &[SPEC, LABELS]),
     ("certificates.k8s.io", "certificatesigningrequests", "", &[SPEC, STATUS]),
@@ -25,6 +24,7 @@ const EXCEPTIONS: &[(&str, &str, &str, Paths)] = &[
     ("flowcontrol.apiserver.k8s.io", "flowschemas", "status", &[SPEC, METADATA]),
     ("flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations", "status", &[SPEC, METADATA]),
     ("networking.k8s.io", "servicecidrs", "status", &[SPEC, METADATA]),
+    ("resource.k8s.io", "devicetaintrules", "status", &[SPEC, METADATA]),
     ("resource.k8s.io", "resourceclaims", "status", &[SPEC, METADATA]),
     ("storage.k8s.io", "volumeattachments", "status", &[SPEC, METADATA]),
 ];

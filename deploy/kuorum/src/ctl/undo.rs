@@ -1,6 +1,5 @@
 //! What `ctl history` and `ctl recover` share: the flags that name an object, a moment and a source of history.
 
-mod api;
 mod backup;
 pub(super) mod history;
 pub(super) mod recover;

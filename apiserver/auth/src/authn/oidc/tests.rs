@@ -304,3 +304,15 @@ fn configuration_files_are_validated() {
     assert_eq!(anonymous, AnonymousSpec { enabled: true, paths: vec!["/livez".to_owned()] });
     assert!(AuthenticationConfiguration::parse(b"kind: X", &[]).is_err());
 }
+
+#[tokio::test]
+async fn a_minimal_server_is_understood() {
+    let server = TestServer::start_minimal(MockResponses::default()).await;
+    let issuer = MockIssuer { server, key: SigningKey::from_pem(P256).unwrap() };
+    let (url, responses) = (&issuer.server.url, &issuer.server.responses);
+    // Go matches the names of these documents' members in any case.
+    responses.set("/.well-known/openid-configuration", 200, json!({"Issuer": url, "JWKS_URI": format!("{url}/keys")}));
+    responses.set("/keys", 200, json!({"Keys": [issuer.key.public().jwk()]}));
+    let mapped = user(&from_flags(issuer.flags()).await, &issuer.token(|_| {})).await.unwrap();
+    assert_eq!(mapped.name, format!("{url}#alice"));
+}

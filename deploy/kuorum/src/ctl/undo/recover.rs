@@ -10,8 +10,8 @@ use kuorum_backup::format_time;
 use kuorum_recovery::{Action, ObjectId, Plan, select};
 use serde_json::{Value, json};
 
-use super::api::ApiClient;
 use super::{MomentArgs, SourceArgs, object_name};
+use crate::ctl::api::ApiClient;
 use crate::ctl::cluster::print_json;
 use crate::ctl::confirmation::Confirmation;
 use crate::ctl::{ConnectionArgs, Output};

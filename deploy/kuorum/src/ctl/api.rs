@@ -1,4 +1,4 @@
-//! Calls the Kubernetes API for `ctl recover`, as the user of a kubeconfig.
+//! Calls the Kubernetes API for `ctl recover` and `ctl reencrypt`, as the user of a kubeconfig.
 
 use std::env;
 use std::path::PathBuf;
@@ -34,7 +34,7 @@ impl ApiClient {
     /// Loads the kubeconfig without connecting.
     pub fn new(kubeconfig: Option<PathBuf>) -> anyhow::Result<Self> {
         let path = kubeconfig.map_or_else(default_kubeconfig, Ok)?;
-        let kubeconfig = Kubeconfig::load(&path).context("objects are recovered through the API: give --kubeconfig")?;
+        let kubeconfig = Kubeconfig::load(&path).context("this command works through the API: give --kubeconfig")?;
         let client = Client::from_kubeconfig(&kubeconfig).with_context(|| path.display().to_string())?;
         let server = kubeconfig.url().trim_end_matches('/').to_owned();
         Ok(Self {
@@ -72,7 +72,7 @@ impl Api for ApiClient {
                 return Err(Error::Api(failure.clone()));
             }
             let result = self.send(&method, &endpoint, &body);
-            // Every request may be repeated: a second create finds the object, and an update has a precondition.
+            // Every request may be repeated: a second create is harmless, and an update has a precondition.
             let is_transient =
                 result.as_ref().map_or(true, |response| matches!(response.code.as_u16(), 429 | 502..=504));
             match (result, delays.next().filter(|_| is_transient)) {

@@ -1,0 +1,75 @@
+//! Unusual CRDs and unusual requests for their objects.
+
+use kuorum_schema::json;
+
+use super::{CRDS, WIDGETS, create_crd, widget, widget_crd};
+use crate::harness::{MERGE, Server};
+
+#[tokio::test]
+async fn every_unknown_and_duplicate_field_is_named_in_order() {
+    let server = Server::start().await;
+    let embedded =
+        json!({"type": "object", "x-kubernetes-embedded-resource": true, "x-kubernetes-preserve-unknown-fields": true});
+    create_crd(&server, &widget_crd(json!({"type": "object", "properties": {"inner": embedded}}))).await;
+    let body = r#"{"apiVersion": "example.com/v1", "kind": "Widget", "spec": {
+        "inner": {"apiVersion": "v1", "kind": "K", "metadata": {"x": 1}, "kept": 1, "kept": 2},
+        "z": 1, "z": 2, "y": 3
+    }, "metadata": {"name": "a", "w": 1}}"#;
+    let rejected = server.call_with("POST", &format!("{WIDGETS}?fieldValidation=Strict"), &[], Some(body)).await;
+    let expected = [
+        r#"duplicate field "spec.inner.kept""#,
+        r#"duplicate field "spec.z""#,
+        r#"unknown field "metadata.w""#,
+        r#"unknown field "spec.y""#,
+        r#"unknown field "spec.z""#,
+        r#"unknown field "spec.inner.metadata.x""#,
+    ];
+    let message = rejected.is(400).message();
+    assert!(message.ends_with(&format!("strict decoding error: {}", expected.join(", "))), "{message}");
+
+    server.post(WIDGETS, &widget("a", json!({}))).await.is(201);
+    let patch = r#"[
+        {"op": "add", "path": "/spec/a", "value": 1, "note": "x"},
+        {"op": "add", "path": "/spec/b", "path": "/spec/c", "value": 1}
+    ]"#;
+    let (path, headers) =
+        (format!("{WIDGETS}/a?fieldValidation=Strict"), [("content-type", "application/json-patch+json")]);
+    let expected = [
+        r#"json patch unknown field "[0].note""#,
+        r#"json patch duplicate field "[1].path""#,
+        r#"unknown field "spec.a""#,
+        r#"unknown field "spec.c""#,
+    ];
+    let message = server.call_with("PATCH", &path, &headers, Some(patch)).await.is(422).message();
+    assert!(message.ends_with(&format!("strict decoding error: {}", expected.join(", "))), "{message}");
+}
+
+#[tokio::test]
+async fn metadata_that_is_written_through_the_status_of_a_crd_has_a_manager() {
+    let server = Server::start().await;
+    create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
+    let path = format!("{CRDS}/widgets.example.com/status?fieldManager=labeler");
+    let crd = server.patch(&path, MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await.is(200).json();
+    assert_eq!(crd["metadata"]["labels"]["a"], "b");
+    let entry = crd["metadata"]["managedFields"].as_array().unwrap().iter().find(|entry| entry["manager"] == "labeler");
+    assert_eq!(entry.unwrap()["fieldsV1"]["f:metadata"]["f:labels"]["f:a"], json!({}));
+}
+
+#[tokio::test]
+async fn a_custom_kind_does_not_take_the_openapi_name_of_a_built_in_type() {
+    let server = Server::start().await;
+    let mut crd = widget_crd(json!({"type": "boolean"}));
+    crd["metadata"] =
+        json!({"name": "pods.core.api.k8s.io", "annotations": {"api-approved.kubernetes.io": "unapproved"}});
+    crd["spec"]["group"] = json!("core.api.k8s.io");
+    crd["spec"]["names"] = json!({"plural": "pods", "kind": "Pod"});
+    create_crd(&server, &crd).await;
+    let response = server.get("/openapi/v2").await.is(200);
+    assert_eq!(String::from_utf8_lossy(&response.body).matches(r#""io.k8s.api.core.v1.Pod":"#).count(), 1);
+    let document = response.json();
+    let spec = |name: &str| document["definitions"][name]["properties"]["spec"].clone();
+    assert_eq!(spec("io.k8s.api.core.v1.Pod")["$ref"], "#/definitions/io.k8s.api.core.v1.PodSpec");
+    assert_eq!(spec("io.k8s.api.core.v1.Pod_v2")["type"], "boolean");
+    let get = &document["paths"]["/apis/core.api.k8s.io/v1/namespaces/{namespace}/pods/{name}"]["get"];
+    assert_eq!(get["responses"]["200"]["schema"]["$ref"], "#/definitions/io.k8s.api.core.v1.Pod_v2");
+}
