@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
+use kuorum_schema::features::Release;
+
 use crate::check::types::Ty;
 use crate::parse::Extensions;
 
@@ -162,6 +164,7 @@ const FUNCTIONS: &[(&str, &str, Cost)] = &[
     // Lists, sets and optionals.
     ("distinct", "list(A).() list(A)", Cost::Distinct),
     ("flatten", "list(list(A)).() list(A); list(dyn).(int) list(dyn)", Cost::Flatten),
+    ("includes", "dyn.(dyn) bool", Cost::Elements),
     ("isSorted", "list(int).() bool; list(uint).() bool; list(double).() bool; list(bool).() bool; \
         list(duration).() bool; list(timestamp).() bool; list(string).() bool; list(bytes).() bool", Cost::Elements),
     ("min max", "list(int).() int; list(uint).() uint; list(double).() double; list(bool).() bool; \
@@ -243,6 +246,10 @@ const FUNCTIONS: &[(&str, &str, Cost)] = &[
     ("reason error", "decision.() string", ONE),
 ];
 
+/// The functions that recent releases introduced. New expressions may use one only from the next release on, so that
+/// whatever is stored can still be evaluated after a downgrade. Upstream: `IntroducedVersion` in `baseOpts`.
+const INTRODUCED: &[(&str, Release)] = &[("includes", Release::new(37))];
+
 /// Available only in mutating policies.
 const ESCAPE_KEY: (&str, &str, Cost) = ("jsonpatch.escapeKey", "(string) string", Cost::Copy);
 
@@ -280,8 +287,12 @@ pub fn overloads(function: &str, extensions: Extensions) -> &'static [Overload] 
         }
         declared
     });
-    let is_extra = function == ESCAPE_KEY.0 && !matches!(extensions, Extensions::Mutations | Extensions::Stored);
-    if is_extra { &[] } else { DECLARED.get(function).map_or(&[], Vec::as_slice) }
+    let is_extra = function == ESCAPE_KEY.0 && extensions != Extensions::Mutations;
+    let is_too_new = INTRODUCED.contains(&(function, Release::LATEST));
+    if (is_extra || is_too_new) && extensions != Extensions::Stored {
+        return &[];
+    }
+    DECLARED.get(function).map_or(&[], Vec::as_slice)
 }
 
 /// Returns whether a dotted name is a namespaced function.
@@ -388,7 +399,7 @@ mod tests {
     fn every_signature_parses() {
         for (names, ..) in FUNCTIONS {
             for name in names.split_ascii_whitespace() {
-                assert!(!overloads(name, Extensions::None).is_empty(), "{name}");
+                assert!(!overloads(name, Extensions::Stored).is_empty(), "{name}");
             }
         }
         let [of_list, ..] = overloads("indexOf", Extensions::None) else { panic!("indexOf") };
@@ -403,6 +414,8 @@ mod tests {
             ("ip.isCanonical", Extensions::None, true),
             ("math.greatest", Extensions::None, false),
             ("math.greatest", Extensions::Stored, true),
+            ("includes", Extensions::None, false),
+            ("includes", Extensions::Stored, true),
             ("base64.encode", Extensions::None, false),
             ("jsonpatch.escapeKey", Extensions::None, false),
             ("jsonpatch.escapeKey", Extensions::Mutations, true),

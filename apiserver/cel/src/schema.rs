@@ -76,6 +76,15 @@ impl Schema {
     /// Converts a CRD's structural schema. Returns `None` if the schema has no type that CEL can use. `root` is set for
     /// the schema of a whole resource.
     pub fn from_openapi(schema: &Json, root: bool) -> Option<Arc<Schema>> {
+        Self::convert(schema, root, false)
+    }
+
+    /// Like [`Schema::from_openapi`], but the names in metadata have their maximum length, which lowers cost estimates.
+    pub fn with_bounded_names(schema: &Json, root: bool) -> Option<Arc<Schema>> {
+        Self::convert(schema, root, true)
+    }
+
+    fn convert(schema: &Json, root: bool, bounded_names: bool) -> Option<Arc<Schema>> {
         let max = |key: &str| schema[key].as_i64().map(|max| u64::try_from(max).unwrap_or(0));
         if schema["x-kubernetes-int-or-string"] == true {
             let size_max = string_bytes_max(schema);
@@ -91,18 +100,19 @@ impl Schema {
             ("string", "duration") => (Kind::Duration, TIME_BYTES_MAX, 3),
             ("string", _) => (Kind::String, string_bytes_max(schema), 2),
             ("array", _) => {
-                let items = Schema::from_openapi(&schema["items"], false)?;
+                let items = Schema::convert(&schema["items"], false, bounded_names)?;
                 let size_max = max("maxItems").unwrap_or(CONTENT_BYTES_MAX / (items.bytes_min + 1));
                 (Kind::List(items, list_kind(schema)), size_max, 2)
             }
             ("object", _) if schema["additionalProperties"].is_object() => {
-                let values = Schema::from_openapi(&schema["additionalProperties"], false)?;
+                let values = Schema::convert(&schema["additionalProperties"], false, bounded_names)?;
                 // Two quotes, a colon and a comma, and the shortest key.
                 let size_max = max("maxProperties").unwrap_or(CONTENT_BYTES_MAX / (values.bytes_min + 6));
                 (Kind::Map(values), size_max, 2)
             }
             ("object", _) => {
-                let (fields, bytes_min) = fields(schema, root || schema["x-kubernetes-embedded-resource"] == true);
+                let is_resource = root || schema["x-kubernetes-embedded-resource"] == true;
+                let (fields, bytes_min) = fields(schema, is_resource, bounded_names);
                 (Kind::Object(fields), 0, bytes_min)
             }
             _ => return None,
@@ -162,12 +172,12 @@ fn list_kind(schema: &Json) -> ListKind {
 }
 
 /// Returns the fields of an object by their CEL names, and its minimum size in JSON.
-fn fields(schema: &Json, is_resource: bool) -> (BTreeMap<String, Field>, u64) {
+fn fields(schema: &Json, is_resource: bool, bounded_names: bool) -> (BTreeMap<String, Field>, u64) {
     let mut fields = BTreeMap::new();
     let mut bytes_min = 2;
     let required = schema["required"].as_array();
     for (name, property) in schema["properties"].as_object().into_iter().flatten() {
-        let Some(field_schema) = Schema::from_openapi(property, false) else { continue };
+        let Some(field_schema) = Schema::convert(property, false, bounded_names) else { continue };
         let is_required = required.is_some_and(|required| required.iter().any(|required| required == name.as_str()));
         if is_required && property.get("default").is_none_or(Json::is_null) {
             // Quotes, a colon and a comma around each name.
@@ -183,7 +193,10 @@ fn fields(schema: &Json, is_resource: bool) -> (BTreeMap<String, Field>, u64) {
         };
         add("apiVersion", STRING.clone());
         add("kind", STRING.clone());
-        add("metadata", METADATA.clone());
+        add(
+            "metadata",
+            if bounded_names { bounded_metadata(&schema["properties"]["metadata"]) } else { METADATA.clone() },
+        );
     }
     (fields, bytes_min)
 }
@@ -194,6 +207,18 @@ static METADATA: LazyLock<Arc<Schema>> = LazyLock::new(|| {
     let kind = Kind::Object([named("name"), named("generateName")].into());
     Arc::new(Schema { kind, size_max: 0, bytes_min: 2 })
 });
+
+/// Like [`METADATA`], with the lengths that names can have, or the shorter ones of `declared`. Upstream:
+/// `cappedLengthStringType`.
+fn bounded_metadata(declared: &Json) -> Arc<Schema> {
+    let named = |name: &str, limit: u64| {
+        let length = declared["properties"][name]["maxLength"].as_u64().map_or(limit, |length| length.min(limit));
+        let schema = Arc::new(Schema { kind: Kind::String, size_max: 4 * length, bytes_min: 2 });
+        (name.to_owned(), Field { name: name.to_owned(), schema })
+    };
+    let kind = Kind::Object([named("name", 253), named("generateName", 252)].into());
+    Arc::new(Schema { kind, size_max: 0, bytes_min: 2 })
+}
 
 /// Returns whether the schema already declares `apiVersion`, `kind` and the metadata names.
 fn describes_metadata(schema: &Json) -> bool {

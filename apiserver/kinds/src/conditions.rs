@@ -4,12 +4,15 @@ use std::collections::HashSet;
 
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::Condition;
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 
 use crate::field::{Errors, FieldError};
 use crate::metadata::validate_label_name;
 use crate::path::Path;
-use crate::validators::one_of;
+use crate::validators::{one_of, required_one_of};
 
+const STATUSES: [&str; 3] = ["False", "True", "Unknown"];
 const REASON_MAX: usize = 1024;
 const MESSAGE_MAX: usize = 32 * 1024;
 const REASON: &str = "a condition reason must start with alphabetic character, optionally followed by a string of \
@@ -18,16 +21,26 @@ const REASON: &str = "a condition reason must start with alphabetic character, o
                       used for validation is '[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?')";
 
 /// Validates the conditions at `path`. Upstream: `ValidateConditions`.
-pub fn validate(conditions: &[Value], path: &Path, errors: &mut Errors) {
+pub fn validate(conditions: &[Value], path: &Path, features: Features, errors: &mut Errors) {
+    let reports_required = features.has(Change::REQUIRED_META_FIELDS);
     let mut seen: HashSet<&str> = HashSet::new();
     for (i, condition) in conditions.iter().map(Condition::of).enumerate() {
         let path = path.index(i);
         let kind = condition.r#type();
         if !seen.insert(kind) {
-            errors.push(FieldError::duplicate(path.child("type"), &kind.into()));
+            let field = if reports_required { path.to_string() } else { path.child("type").to_string() };
+            errors.push(FieldError::duplicate(field, &kind.into()));
         }
-        validate_label_name(kind, &path.child("type"), errors);
-        one_of(condition, Condition::STATUS, &["False", "True", "Unknown"], &path, errors);
+        if reports_required && kind.is_empty() {
+            errors.push(FieldError::required(path.child("type"), "is required"));
+        } else {
+            validate_label_name(kind, &path.child("type"), errors);
+        }
+        if reports_required {
+            required_one_of(condition, Condition::STATUS, &STATUSES, &path, errors);
+        } else {
+            one_of(condition, Condition::STATUS, &STATUSES, &path, errors);
+        }
         let generation = condition.observed_generation();
         if generation < 0 {
             let detail = "must be greater than or equal to zero";
@@ -84,11 +97,11 @@ mod tests {
                 condition[key] = value.clone();
             }
             let mut errors = Errors::new();
-            validate(&[condition], &Path::new("c"), &mut errors);
+            validate(&[condition], &Path::new("c"), Features::default(), &mut errors);
             assert_eq!(errors.iter().map(|e| e.field.as_str()).collect::<Vec<_>>(), fields, "{change}");
         }
         let mut errors = Errors::new();
-        validate(&[good.clone(), good], &Path::new("c"), &mut errors);
+        validate(&[good.clone(), good], &Path::new("c"), Features::default(), &mut errors);
         assert_eq!(
             errors.iter().map(FieldError::full_message).collect::<Vec<_>>(),
             ["c[1].type: Duplicate value: \"a.b/Ready\""]

@@ -8,9 +8,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::features::Features;
 use kuorum_schema::value::Key;
 use kuorum_schema::value::name::{API_VERSION, KIND, METADATA, SPEC, STATUS};
-use kuorum_schema::{Schema, Verb};
+use kuorum_schema::{Schema, Verb, gated};
 use sha2::{Digest, Sha256};
 
 use crate::descriptor::{ResourceDescriptor, Scope};
@@ -18,7 +19,7 @@ use crate::field::{Errors, FieldError};
 use crate::hooks::{Column, Context, TablePrinter};
 use crate::metadata::{self, Pass};
 use crate::path::Path;
-use crate::pod_template::{self, disabled};
+use crate::pod_template::{self, restart_rules};
 use crate::table::{self, ColumnDefinition};
 use crate::{custom, equality, quantities};
 
@@ -128,7 +129,7 @@ impl Kind {
             meta.deletion_timestamp_mut().remove();
             meta.deletion_grace_period_seconds_mut().remove();
         }
-        disabled::drop_from_template(object, self.descriptor.hooks.pod_template, None);
+        self.drop_disabled(object, None, context.features);
         if let Some(prepare) = self.descriptor.hooks.prepare_create {
             prepare(object, context);
         }
@@ -150,7 +151,7 @@ impl Kind {
             "" if self.descriptor.has_status() => new.set_member(STATUS, old[STATUS].clone()),
             _ => {}
         }
-        disabled::drop_from_template(new, self.descriptor.hooks.pod_template, Some(old));
+        self.drop_disabled(new, Some(old), context.features);
         if let Some(prepare) = self.descriptor.hooks.prepare_update {
             prepare(new, old, context);
         }
@@ -167,22 +168,30 @@ impl Kind {
         }
     }
 
+    /// Drops the fields of gates that are off, unless `old` uses them.
+    fn drop_disabled(&self, object: &mut Value, old: Option<&Value>, features: Features) {
+        if self.custom.is_none() {
+            restart_rules::drop_from_template(object, self.descriptor.hooks.pod_template, old, features);
+            gated::drop_disabled(object, &self.schema, old.unwrap_or(&Value::Null), features);
+        }
+    }
+
     /// Validates a prepared object for creation. Errors are in kube-apiserver's order.
     pub fn validate_create(&self, object: &Value, context: &Context) -> Errors {
         if let Some(version) = &self.custom {
-            return version.validate_create(self, object);
+            return version.validate_create(self, object, context);
         }
         let hooks = &self.descriptor.hooks;
         let namespaced = self.descriptor.scope == Scope::Namespaced;
         let mut errors = hooks.validate_first.map(|validate| validate(object, None, context)).unwrap_or_default();
         if hooks.validates_create_metadata {
-            metadata::validate(object, namespaced, hooks, &mut errors);
+            metadata::validate(object, namespaced, hooks, context.features, &mut errors);
         }
         if let Some(validate) = hooks.validate_create {
             errors.append(&mut validate(object, context));
         }
         if !hooks.validates_create_metadata && errors.is_empty() {
-            metadata::validate_generic(object, namespaced, &mut errors);
+            metadata::validate_generic(object, namespaced, context.features, &mut errors);
         }
         errors
     }
@@ -206,8 +215,8 @@ impl Kind {
         let hooks = &self.descriptor.hooks;
         let mut errors = Errors::new();
         let namespaced = self.descriptor.scope == Scope::Namespaced;
-        metadata::validate_generic(new, namespaced, &mut errors);
-        metadata::validate_update(new, old, &mut errors);
+        metadata::validate_generic(new, namespaced, context.features, &mut errors);
+        metadata::validate_update(new, old, context.features, &mut errors);
         if let Some(validate) = hooks.validate_first {
             errors.append(&mut validate(new, Some(old), context));
         }
@@ -220,8 +229,8 @@ impl Kind {
         let last: &[Pass] = if passes.contains(&Pass::ObjectUpdate) { &[] } else { &[Pass::ObjectUpdate] };
         for pass in passes.iter().chain(last) {
             match pass {
-                Pass::MetadataCreate => metadata::validate(new, namespaced, hooks, &mut errors),
-                Pass::MetadataUpdate => metadata::validate_kind_update(new, old, hooks, &mut errors),
+                Pass::MetadataCreate => metadata::validate(new, namespaced, hooks, context.features, &mut errors),
+                Pass::MetadataUpdate => metadata::validate_kind_update(new, old, hooks, context.features, &mut errors),
                 Pass::ObjectCreate => {
                     errors.extend(hooks.validate_create.into_iter().flat_map(|check| check(new, context)))
                 }
@@ -279,6 +288,9 @@ impl Kind {
         if let Some(convert) = self.descriptor.hooks.from_storage {
             convert(object);
         }
+        if self.custom.is_none() && self.descriptor.storage.is_some() {
+            PartialObjectMetadata::of_mut(object).api_version_mut().set(self.api_version.as_str());
+        }
     }
 
     /// Converts in place from this version to the storage version.
@@ -288,6 +300,10 @@ impl Kind {
         }
         if let Some(convert) = self.descriptor.hooks.to_storage {
             convert(object);
+        }
+        if let (None, Some((group, version, _))) = (&self.custom, self.descriptor.storage) {
+            let api_version = if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
+            PartialObjectMetadata::of_mut(object).api_version_mut().set(api_version.as_str());
         }
     }
 

@@ -6,11 +6,14 @@ use std::collections::HashSet;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::meta_v1::{ManagedFieldsEntry, ObjectMeta, OwnerReference, PartialObjectMetadata};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::value::ToValue;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
 use crate::path::Path;
+use crate::validators::one_of;
 
 /// Maximum total size of annotation keys and values, which keeps watch caches small. Upstream:
 /// `TotalAnnotationSizeLimitB`.
@@ -51,16 +54,16 @@ pub fn object_meta_mut(object: &mut Value) -> &mut ObjectMeta {
 }
 
 /// Validates a new object's metadata with its kind's name and finalizer rules. Upstream: `ValidateObjectMeta`.
-pub fn validate(object: &Value, namespaced: bool, hooks: &Hooks, errors: &mut Errors) {
+pub fn validate(object: &Value, namespaced: bool, hooks: &Hooks, features: Features, errors: &mut Errors) {
     let meta = object_meta(object);
-    validate_at(meta, &Path::new("metadata"), namespaced, hooks.validate_name, errors);
+    validate_at(meta, &Path::new("metadata"), namespaced, hooks.validate_name, features, errors);
     if !hooks.allow_any_finalizer {
         validate_standard_finalizers(meta, errors);
     }
 }
 
 /// The generic metadata validation that applies to every stored object, whatever its kind.
-pub fn validate_generic(object: &Value, namespaced: bool, errors: &mut Errors) {
+pub fn validate_generic(object: &Value, namespaced: bool, features: Features, errors: &mut Errors) {
     let rule: NameRule = |name, prefix| {
         if prefix {
             kuorum_schema::names::validate_path_segment_prefix(name)
@@ -68,11 +71,18 @@ pub fn validate_generic(object: &Value, namespaced: bool, errors: &mut Errors) {
             kuorum_schema::names::validate_path_segment_name(name)
         }
     };
-    validate_at(object_meta(object), &Path::new("metadata"), namespaced, rule, errors);
+    validate_at(object_meta(object), &Path::new("metadata"), namespaced, rule, features, errors);
 }
 
 /// Like [`validate`], for metadata at any path. Upstream: `ValidateObjectMetaAccessor`.
-pub fn validate_at(meta: &Value, field: &Path, namespaced: bool, name_rule: NameRule, errors: &mut Errors) {
+pub fn validate_at(
+    meta: &Value,
+    field: &Path,
+    namespaced: bool,
+    name_rule: NameRule,
+    features: Features,
+    errors: &mut Errors,
+) {
     let meta = ObjectMeta::of(meta);
     let prefix = meta.generate_name();
     if !prefix.is_empty() {
@@ -106,22 +116,22 @@ pub fn validate_at(meta: &Value, field: &Path, namespaced: bool, name_rule: Name
     }
     validate_labels(meta.labels().raw(), &field.child("labels"), errors);
     validate_annotations(meta.annotations().raw(), &field.child("annotations"), errors);
-    validate_owner_references(meta.owner_references(), &field.child("ownerReferences"), errors);
+    validate_owner_references(meta.owner_references(), &field.child("ownerReferences"), features, errors);
     validate_finalizers(meta.finalizers(), &field.child("finalizers"), errors);
-    validate_managed_fields(meta.managed_fields(), &field.child("managedFields"), errors);
+    validate_managed_fields(meta.managed_fields(), &field.child("managedFields"), features, errors);
 }
 
 /// Like [`validate_update`], but also rejects unknown unqualified finalizers if the kind does. Upstream:
 /// `ValidateObjectMetaUpdate`.
-pub fn validate_kind_update(new: &Value, old: &Value, hooks: &Hooks, errors: &mut Errors) {
-    validate_update(new, old, errors);
+pub fn validate_kind_update(new: &Value, old: &Value, hooks: &Hooks, features: Features, errors: &mut Errors) {
+    validate_update(new, old, features, errors);
     if !hooks.allow_any_finalizer {
         validate_standard_finalizers(object_meta(new), errors);
     }
 }
 
 /// Validates the metadata of an object that replaces `old`. Upstream: `ValidateObjectMetaAccessorUpdate`.
-pub fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
+pub fn validate_update(new: &Value, old: &Value, features: Features, errors: &mut Errors) {
     let (new, old) = (object_meta(new), object_meta(old));
     if old.deletion_timestamp().is_some() {
         validate_no_new_finalizers(new, old, errors);
@@ -145,8 +155,8 @@ pub fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
     }
     validate_labels(new.labels().raw(), &Path::new("metadata.labels"), errors);
     validate_annotations(new.annotations().raw(), &Path::new("metadata.annotations"), errors);
-    validate_owner_references(new.owner_references(), &Path::new("metadata.ownerReferences"), errors);
-    validate_managed_fields(new.managed_fields(), &Path::new("metadata.managedFields"), errors);
+    validate_owner_references(new.owner_references(), &Path::new("metadata.ownerReferences"), features, errors);
+    validate_managed_fields(new.managed_fields(), &Path::new("metadata.managedFields"), features, errors);
 }
 
 /// Upstream: `ValidateLabels`.
@@ -187,31 +197,18 @@ pub fn validate_annotations(annotations: &Value, field: &Path, errors: &mut Erro
 }
 
 /// Upstream: `ValidateOwnerReferences`.
-fn validate_owner_references(owners: Items<&OwnerReference>, field: &Path, errors: &mut Errors) {
+fn validate_owner_references(owners: Items<&OwnerReference>, field: &Path, features: Features, errors: &mut Errors) {
     let mut controller: Option<String> = None;
-    for owner in owners {
-        let api_version = owner.api_version();
-        let (group, version) = match api_version.split_once('/') {
-            Some((_, version)) if version.contains('/') => ("", ""),
-            Some((group, version)) => (group, version),
-            None => ("", api_version),
-        };
-        if version.is_empty() {
-            let rendered = api_version.into();
-            errors.push(FieldError::invalid(field.child("apiVersion"), &rendered, "version must not be empty"));
-        }
-        for (key, value) in [("kind", owner.kind()), ("name", owner.name()), ("uid", owner.uid())] {
-            if value.is_empty() {
-                errors.push(FieldError::invalid(field.child(key), &"".into(), "must not be empty"));
-            }
-        }
-        let kind = owner.kind();
-        if group.is_empty() && version == "v1" && kind == "Event" {
-            let detail = format!("{group}/{version}, Kind={kind} is disallowed from being an owner");
-            errors.push(FieldError::invalid_rendered(field, &render_owner(owner), &detail));
-        }
+    for (i, owner) in owners.iter().enumerate() {
+        let indexed = field.index(i);
+        validate_owner(
+            owner,
+            if features.has(Change::REQUIRED_META_FIELDS) { &indexed } else { field },
+            features,
+            errors,
+        );
         if owner.controller() == Some(true) {
-            let this = format!("{kind}/{}", owner.name());
+            let this = format!("{}/{}", owner.kind(), owner.name());
             match &controller {
                 Some(_) if errors.is_full() => return,
                 Some(first) => {
@@ -224,6 +221,37 @@ fn validate_owner_references(owners: Items<&OwnerReference>, field: &Path, error
                 None => controller = Some(this),
             }
         }
+    }
+}
+
+/// Upstream: `validateOwnerReference`.
+fn validate_owner(owner: &OwnerReference, field: &Path, features: Features, errors: &mut Errors) {
+    let reports_required = features.has(Change::REQUIRED_META_FIELDS);
+    let empty = |key: &'static str| match reports_required {
+        true => FieldError::required(field.child(key), "must not be empty"),
+        false => FieldError::invalid(field.child(key), &"".into(), "must not be empty"),
+    };
+    let api_version = owner.api_version();
+    let (group, version) = match api_version.split_once('/') {
+        Some((_, version)) if version.contains('/') => ("", ""),
+        Some((group, version)) => (group, version),
+        None => ("", api_version),
+    };
+    if reports_required && api_version.is_empty() {
+        errors.push(empty("apiVersion"));
+    } else if version.is_empty() {
+        let detail =
+            if reports_required { "must be <group>/<version> or <version>" } else { "version must not be empty" };
+        errors.push(FieldError::invalid(field.child("apiVersion"), &api_version.into(), detail));
+    }
+    for (key, value) in [("kind", owner.kind()), ("name", owner.name()), ("uid", owner.uid())] {
+        if value.is_empty() {
+            errors.push(empty(key));
+        }
+    }
+    if (group, version, owner.kind()) == ("", "v1", "Event") {
+        let detail = "/v1, Kind=Event is disallowed from being an owner";
+        errors.push(FieldError::invalid_rendered(field, &render_owner(owner), detail));
     }
 }
 
@@ -283,11 +311,16 @@ fn validate_standard_finalizers(meta: &ObjectMeta, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateManagedFields`.
-fn validate_managed_fields(entries: Items<&ManagedFieldsEntry>, field: &Path, errors: &mut Errors) {
+fn validate_managed_fields(entries: Items<&ManagedFieldsEntry>, field: &Path, features: Features, errors: &mut Errors) {
     for (i, entry) in entries.iter().enumerate() {
         let field = field.index(i);
         let operation = entry.operation();
-        if !matches!(operation, "Apply" | "Update") {
+        if features.has(Change::REQUIRED_META_FIELDS) {
+            match operation {
+                "" => errors.push(FieldError::required(field.child("operation"), "must not be empty")),
+                _ => one_of(entry, ManagedFieldsEntry::OPERATION, &["Apply", "Update"], &field, errors),
+            }
+        } else if !matches!(operation, "Apply" | "Update") {
             let detail = "must be `Apply` or `Update`";
             errors.push(FieldError::invalid(field.child("operation"), &operation.into(), detail));
         }

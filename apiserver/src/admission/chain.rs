@@ -1,6 +1,6 @@
 //! Runs the enabled admission plugins in order and records their latency.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use kuorum_cache::Resource;
@@ -16,6 +16,7 @@ use crate::objects::store_error;
 use crate::objects::transaction::Transaction;
 use crate::options::{Config, ConfigError};
 use crate::status::ApiError;
+use crate::traces::Span;
 
 /// The enabled admission plugins.
 pub struct Chain {
@@ -51,6 +52,11 @@ impl Chain {
         self.configuration.get_or_init(|| self.plugins.iter().flat_map(|plugin| plugin.observe(app)).collect());
     }
 
+    /// Loads the manifest files of all plugins, and keeps reloading them.
+    pub fn load_manifests(&self, app: &Arc<App>) -> Result<(), ConfigError> {
+        self.plugins.iter().filter_map(|plugin| plugin.manifests()).try_for_each(|manifests| manifests.start(app))
+    }
+
     /// Rejects the request if a webhook configuration or policy cannot be decrypted, because it might match any
     /// request. The admission configuration itself stays writable, so that it can be repaired.
     fn check_configuration_readable(&self, review: &Review<'_>) -> Result<(), ApiError> {
@@ -84,13 +90,11 @@ impl Chain {
             return Ok(());
         }
         self.check_configuration_readable(review)?;
-        let mut timer = self.timer(Phase::Admit, review.operation);
+        let mut timer = self.timer(Phase::Admit, review);
         loop {
             for (position, plugin) in self.plugins.iter().enumerate() {
-                let result = match plugin.admit(review, object.as_deref_mut(), old) {
-                    Some(future) => future.await,
-                    None => Ok(()),
-                };
+                let Some(admit) = plugin.admit(review, object.as_deref_mut(), old) else { continue };
+                let result = admit.await;
                 timer.record_plugin(position, result.is_err());
                 result?;
             }
@@ -114,21 +118,23 @@ impl Chain {
         if review.kind.descriptor.configures_admission && object.is_some() {
             self.warn_if_unenforced(review);
         }
-        let mut timer = self.timer(Phase::Validate, review.operation);
+        let mut timer = self.timer(Phase::Validate, review);
         for (position, plugin) in self.plugins.iter().enumerate() {
-            let result = match plugin.validate(review, object, old) {
-                Some(future) => future.await,
-                None => Ok(()),
-            };
+            let Some(validate) = plugin.validate(review, object, old) else { continue };
+            let result = validate.await;
             timer.record_plugin(position, result.is_err());
             result?;
         }
         Ok(())
     }
 
-    fn timer(&self, phase: Phase, operation: Operation) -> PhaseTimer<'_> {
-        let now = Instant::now();
-        PhaseTimer { metrics: &self.metrics, phase, operation, started: now, last: now, rejected: false }
+    fn timer(&self, phase: Phase, review: &Review<'_>) -> PhaseTimer<'_> {
+        let span = review.request.base.span.child(match phase {
+            Phase::Admit => "Mutating admission",
+            Phase::Validate => "Validating admission",
+        });
+        let (operation, now) = (review.operation, Instant::now());
+        PhaseTimer { metrics: &self.metrics, phase, operation, started: now, last: now, rejected: false, span }
     }
 
     /// Adds each plugin's writes and preconditions to the object's transaction.
@@ -152,7 +158,7 @@ fn is_exempt(review: &Review<'_>) -> bool {
     review.request.base.parts().extensions.get::<SkipAdmission>().is_some()
 }
 
-/// Times each plugin of one admission phase, and the whole phase on drop.
+/// Times each plugin that handles the request in one admission phase, and the whole phase on drop.
 struct PhaseTimer<'a> {
     metrics: &'a AdmissionMetrics,
     phase: Phase,
@@ -161,6 +167,7 @@ struct PhaseTimer<'a> {
     /// When the previous plugin finished.
     last: Instant,
     rejected: bool,
+    span: Span,
 }
 
 impl PhaseTimer<'_> {
@@ -173,6 +180,9 @@ impl PhaseTimer<'_> {
 
 impl Drop for PhaseTimer<'_> {
     fn drop(&mut self) {
-        self.metrics.record_step(self.phase, self.operation, self.rejected, self.last - self.started);
+        self.metrics.record_step(self.phase, self.operation, self.rejected, self.started.elapsed());
+        if self.rejected {
+            self.span.fail();
+        }
     }
 }

@@ -1,7 +1,8 @@
-//! Dynamic admission control, configured through API objects: webhooks and CEL policies.
+//! Dynamic admission control, configured through API objects or manifest files: webhooks and CEL policies.
 
 pub mod configuration;
 pub mod expressions;
+pub mod manifests;
 pub mod matching;
 pub mod mutating_policies;
 pub mod mutating_webhooks;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::{Backend, Scope};
 use kuorum_schema::Value;
+use kuorum_schema::changes::Change;
 
 use super::lister::check_with_fresh_retry;
 use super::{AdmissionFuture, Operation, Plugin, Review, reject};
@@ -40,6 +41,7 @@ impl Plugin for NamespaceLifecycle {
                 let name = object.map_or(review.name, |object| review.name_for_errors(object));
                 Some(Box::pin(async move { active_namespace(request, name).await.map(drop) }))
             }
+            Operation::Update if request.app.features().has(Change::UPDATES_NEED_NO_NAMESPACE) => None,
             Operation::Update => check_with_fresh_retry(request, || cached_namespace(request).map(drop)),
             Operation::Delete | Operation::Connect => None,
         }

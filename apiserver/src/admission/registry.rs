@@ -1,4 +1,4 @@
-//! The admission plugins of kube-apiserver 1.36: their names, order, default state and constructors.
+//! The admission plugins of kube-apiserver: their names, order, default state and constructors.
 
 use kuorum_schema::Value;
 
@@ -86,7 +86,8 @@ const PLUGINS: &[(&str, Entry)] = &[
     ("ExtendedResourceToleration", Off(plain!(ExtendedResourceToleration))),
     ("DefaultStorageClass", On(plain!(default_class::STORAGE))),
     ("StorageObjectInUseProtection", On(plain!(StorageObjectInUseProtection))),
-    // These three depend on feature gates that are off, so they do nothing in kube-apiserver either.
+    // These three depend on feature gates that are off, so they do nothing in kube-apiserver either. It has removed
+    // the last two in 1.37; their names stay valid, so that command lines keep working.
     ("PodGroupProtection", On(plain!(NoOpPlugin("PodGroupProtection")))),
     ("PodGroupWorkloadExists", On(plain!(NoOpPlugin("PodGroupWorkloadExists")))),
     ("JobValidation", On(plain!(NoOpPlugin("JobValidation")))),
@@ -102,9 +103,9 @@ const PLUGINS: &[(&str, Entry)] = &[
     ("PodTopologyLabels", On(plain!(PodTopologyLabels))),
     ("NodeDeclaredFeatureValidator", On(plain!(NodeDeclaredFeatureValidator))),
     ("PodResizeValidator", On(plain!(PodResizeValidator))),
-    ("MutatingAdmissionPolicy", On(plain!(MutatingPolicies::default()))),
+    ("MutatingAdmissionPolicy", On(configurable!(MutatingPolicies))),
     ("MutatingAdmissionWebhook", On(configurable!(MutatingWebhooks))),
-    ("ValidatingAdmissionPolicy", On(plain!(ValidatingPolicies::default()))),
+    ("ValidatingAdmissionPolicy", On(configurable!(ValidatingPolicies))),
     ("ValidatingAdmissionWebhook", On(configurable!(ValidatingWebhooks))),
     ("ResourceQuota", On(configurable!(ResourceQuota))),
     ("AlwaysDeny", Off(plain!(AlwaysDeny))),

@@ -15,7 +15,7 @@ use sha2::{Digest, Sha512};
 use crate::documents::{hash, hex};
 
 /// The gzip header: deflate, no file name, no timestamp, unknown OS.
-const GZIP_HEAD: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
+pub const GZIP_HEAD: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
 /// An empty final deflate block.
 const LAST_BLOCK: [u8; 2] = [3, 0];
 
@@ -61,11 +61,25 @@ impl CompressedPart {
     pub fn new(text: &[u8]) -> Self {
         let mut crc = Crc::new();
         crc.update(text);
-        let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());
-        // Writing to memory does not fail.
-        let blocks = encoder.write_all(text).and_then(|()| encoder.flush()).map(|()| std::mem::take(encoder.get_mut()));
-        CompressedPart { blocks: blocks.unwrap_or_default(), crc, digest: Sha512::digest(text).into() }
+        CompressedPart {
+            blocks: deflate_blocks(text, Compression::default()),
+            crc,
+            digest: Sha512::digest(text).into(),
+        }
     }
+}
+
+/// Compresses `text` into complete deflate blocks, none of which is final or refers to earlier data.
+pub fn deflate_blocks(text: &[u8], level: Compression) -> Vec<u8> {
+    let mut encoder = DeflateEncoder::new(Vec::new(), level);
+    // Writing to memory does not fail.
+    let blocks = encoder.write_all(text).and_then(|()| encoder.flush()).map(|()| std::mem::take(encoder.get_mut()));
+    blocks.unwrap_or_default()
+}
+
+/// Returns the end of a gzip stream whose content has the checksum `crc`.
+pub fn gzip_tail(crc: &Crc) -> Vec<u8> {
+    [&LAST_BLOCK[..], &crc.sum().to_le_bytes(), &crc.amount().to_le_bytes()].concat()
 }
 
 fn join(parts: &[&CompressedPart]) -> Bytes {
@@ -77,9 +91,7 @@ fn join(parts: &[&CompressedPart]) -> Bytes {
         out.extend_from_slice(&part.blocks);
         crc.combine(&part.crc);
     }
-    out.extend_from_slice(&LAST_BLOCK);
-    out.extend_from_slice(&crc.sum().to_le_bytes());
-    out.extend_from_slice(&crc.amount().to_le_bytes());
+    out.extend_from_slice(&gzip_tail(&crc));
     out.into()
 }
 

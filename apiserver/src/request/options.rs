@@ -1,6 +1,7 @@
 //! List and write options, parsed from the query and validated with the rules and messages of `meta/v1/validation`.
 
 use kuorum_kinds::field::{ErrorKind, Errors, FieldError};
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::json;
 
 use super::query::Query;
@@ -54,6 +55,21 @@ impl ListOptions {
             options.send_initial_events = Some(true);
             options.resource_version_match = NOT_OLDER_THAN.to_owned();
         }
+        Ok(options)
+    }
+
+    /// Like [`ListOptions::parse`], but `sendInitialEvents` is rejected, and not defaulted, if its gate is off.
+    pub fn parse_watch(query: &Query<'_>, features: Features) -> Result<Self, ApiError> {
+        let mut options = Self::parse(query)?;
+        if features.enabled(Gate::WatchList) || !options.watch || options.send_initial_events.is_none() {
+            return Ok(options);
+        }
+        if query.optional_flag("sendInitialEvents").is_some() {
+            let detail = "sendInitialEvents is forbidden for watch unless the WatchList feature gate is enabled";
+            let error = FieldError::forbidden("sendInitialEvents", detail);
+            return Err(ApiError::invalid("meta.k8s.io", "ListOptions", "", &[error]));
+        }
+        (options.send_initial_events, options.resource_version_match) = (None, String::new());
         Ok(options)
     }
 

@@ -22,7 +22,7 @@ const CHUNK_BYTES: usize = 32 * 1024;
 /// Approximate memory use of an encoder.
 const ENCODER_BYTES: usize = 320 << 10;
 
-/// Compresses the response if it is large enough and the client accepts gzip. Watches are never compressed.
+/// Compresses the response if it is large enough and the client accepts gzip. A watch compresses its own events.
 pub fn compress(request_headers: &HeaderMap, response: &mut Response) {
     let headers = response.headers();
     let body = response.body();

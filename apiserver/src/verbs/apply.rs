@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kuorum_kinds::metadata::object_meta;
+use kuorum_schema::changes::Change;
 use kuorum_schema::{Map, Value};
 use kuorum_schema::{cbor, yaml};
 
@@ -21,10 +22,15 @@ pub struct ApplyConfiguration {
 
 impl ApplyConfiguration {
     /// Parses YAML, which includes JSON. Fails with 400 if the body is invalid or not an object.
-    pub fn decode(body: &Bytes) -> Result<Self, ApiError> {
-        let decode_error = |reason: String| ApiError::bad_request(format!("error decoding YAML: {reason}"));
-        let document =
-            yaml::to_json(body).map_err(|reason| decode_error(format!("error converting YAML to JSON: {reason}")))?;
+    pub fn decode(request: &ResourceRequest<'_>, body: &Bytes) -> Result<Self, ApiError> {
+        let decode_error = |reason: String| decode_error(request, "decoding", &reason);
+        let document = yaml::to_json(body).map_err(|reason| {
+            // kube-apiserver's first check takes whatever begins with a brace for JSON, and lets it pass.
+            if request.app.features().has(Change::PATCH_SYNTAX_MESSAGES) && !body.trim_ascii_start().starts_with(b"{") {
+                return ApiError::bad_request(format!("error encoding patch: {reason}"));
+            }
+            decode_error(format!("error converting YAML to JSON: {reason}"))
+        })?;
         let strict_error = document.strict_error();
         let object = into_object(document.value)
             .map_err(|reason| decode_error(format!("error unmarshaling JSON: while decoding JSON: {reason}")))?;
@@ -32,9 +38,8 @@ impl ApplyConfiguration {
     }
 
     /// Parses CBOR, which cannot have duplicate keys.
-    pub fn decode_cbor(body: &Bytes) -> Result<Self, ApiError> {
-        // kube-apiserver's message says YAML here too.
-        let decode_error = |reason: String| ApiError::bad_request(format!("error decoding YAML: {reason}"));
+    pub fn decode_cbor(request: &ResourceRequest<'_>, body: &Bytes) -> Result<Self, ApiError> {
+        let decode_error = |reason: String| decode_error(request, "decoding", &reason);
         let value = cbor::decode(body).map_err(|reason| decode_error(reason.to_string()))?;
         Ok(ApplyConfiguration {
             object: into_object(value).map_err(decode_error)?,
@@ -46,9 +51,9 @@ impl ApplyConfiguration {
     /// Applies `fieldValidation` to duplicate keys. Unknown fields are always rejected by the schema.
     fn validate(&self, request: &ResourceRequest<'_>, validation: FieldValidation) -> Result<(), ApiError> {
         match (validation, &self.strict_error) {
-            (FieldValidation::Strict, Some(reason)) => Err(ApiError::bad_request(format!(
-                "error strict decoding YAML: error converting YAML to JSON: {reason}"
-            ))),
+            (FieldValidation::Strict, Some(reason)) => {
+                Err(decode_error(request, "strict decoding", &format!("error converting YAML to JSON: {reason}")))
+            }
             (FieldValidation::Warn, Some(_)) => {
                 self.duplicates.iter().for_each(|duplicate| request.warnings.add(duplicate.clone()));
                 Ok(())
@@ -89,6 +94,12 @@ impl ApplyConfiguration {
         }
         Ok(object)
     }
+}
+
+/// Where kube-apiserver's message says YAML, it does so for CBOR too.
+fn decode_error(request: &ResourceRequest<'_>, step: &str, reason: &str) -> ApiError {
+    let subject = if request.app.features().has(Change::PATCH_SYNTAX_MESSAGES) { "patch" } else { "YAML" };
+    ApiError::bad_request(format!("error {step} {subject}: {reason}"))
 }
 
 /// Converts the document to an object, treating null as an empty one.

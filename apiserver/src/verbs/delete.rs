@@ -27,7 +27,7 @@ pub async fn delete(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     let body = payload.read().await?;
     let options = DeleteOptions::from_request(request, &body)?;
     if options.ignore_read_errors {
-        return super::delete_unreadable::delete(request).await;
+        return super::delete_unreadable::delete(request, options.dry_run).await;
     }
     let objects = ObjectStorage::new(request)?;
     let removed = delete_one(&objects, admission, objects.namespace(), request.info.name(), &options).await?;
@@ -139,7 +139,7 @@ impl DeleteAttempt<'_> {
             self.current.object.revision()
         } else {
             transaction.add(PreconditionReason::Object, objects.put(self.key(), &encoded));
-            transaction.commit(&request.app.store, request.deadline).await?
+            transaction.commit(request).await?
         };
         Ok((objects.response_json(marked, &encoded, revision).await.map_err(AttemptError::Final)?, revision))
     }
@@ -151,7 +151,7 @@ impl DeleteAttempt<'_> {
         }
         transaction.add(PreconditionReason::Object, Txn::new().delete(self.key()));
         services::claim(request, None, Some(&self.current.value), &mut transaction).await?;
-        transaction.commit(&request.app.store, request.deadline).await.map(drop)
+        transaction.commit(request).await.map(drop)
     }
 
     fn key(&self) -> String {

@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use kuorum_kinds::field::{Errors, FieldError};
 use kuorum_schema::api::meta_v1;
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Gate;
 use kuorum_schema::value::Name;
 use kuorum_schema::{Value, cbor, codec, json, protobuf, yaml};
 
@@ -61,11 +63,11 @@ impl DeleteOptions {
 
     /// Parses the options of a request. If there is a body, the query is ignored.
     pub fn from_request(request: &ResourceRequest<'_>, body: &Bytes) -> Result<Self, ApiError> {
-        let unsafe_deletion = request.app.features.unsafe_deletion;
+        let unsafe_deletion = request.app.features().enabled(Gate::AllowUnsafeMalformedObjectDeletion);
         if body.is_empty() {
             let options = Self::from_query(request.query)?;
             let ignores = unsafe_deletion && request.query.optional_flag(IGNORE_READ_ERRORS.as_str()) == Some(true);
-            return options.ignoring_read_errors(ignores);
+            return options.ignoring_read_errors(request, ignores);
         }
         let schema = kuorum_schema::catalog()
             .kind("", "v1", "DeleteOptions")
@@ -97,13 +99,13 @@ impl DeleteOptions {
             )));
         }
         let value = codec::decode_json(&json, &schema).map_err(bad_request)?.value;
-        Self::from_value(&value)?.ignoring_read_errors(unsafe_deletion && value[IGNORE_READ_ERRORS] == true)
+        Self::from_value(&value)?.ignoring_read_errors(request, unsafe_deletion && value[IGNORE_READ_ERRORS] == true)
     }
 
     /// Sets `ignore_read_errors`, which cannot be combined with other options.
-    fn ignoring_read_errors(self, ignores: bool) -> Result<Self, ApiError> {
+    fn ignoring_read_errors(self, request: &ResourceRequest<'_>, ignores: bool) -> Result<Self, ApiError> {
         let others = [
-            ("dryRun", self.dry_run),
+            ("dryRun", self.dry_run && !request.app.features().has(Change::UNSAFE_DELETION_DRY_RUN)),
             ("propagationPolicy", self.propagation_policy.is_some()),
             ("orphanDependents", self.orphan_dependents.is_some()),
             ("gracePeriodSeconds", self.grace_period_seconds.is_some()),

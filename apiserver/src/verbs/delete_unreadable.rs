@@ -3,6 +3,7 @@
 
 use kuorum_cache::Txn;
 use kuorum_kinds::field::FieldError;
+use kuorum_schema::changes::Change;
 
 use super::delete_options::IGNORE_READ_ERRORS;
 use crate::auth::permission;
@@ -15,7 +16,7 @@ use crate::status::ApiError;
 /// The permission that is required in addition to `delete`.
 const VERB: &str = "unsafe-delete-ignore-read-errors";
 
-pub async fn delete(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
+pub async fn delete(request: &ResourceRequest<'_>, dry_run: bool) -> Result<Response, ApiError> {
     let (descriptor, name) = (&request.kind.descriptor, request.info.name());
     request.annotations.add("apiserver.k8s.io/unsafe-delete-ignore-read-error", "");
     permission::authorize_verb(&request.app.authorization, request.user, request.info, VERB).await.map_err(
@@ -31,15 +32,35 @@ pub async fn delete(request: &ResourceRequest<'_>) -> Result<Response, ApiError>
     let objects = ObjectStorage::new(request)?;
     objects.fence().await?;
     let Some(unreadable) = objects.resource.unreadable(objects.namespace(), name) else {
-        let detail = "is exclusively used to delete corrupt object(s), try again by removing this option";
-        let error = FieldError::invalid(IGNORE_READ_ERRORS.as_str(), &true.into(), detail);
-        return Err(ApiError::invalid(descriptor.group, descriptor.plural, name, &[error]));
+        return Err(not_corrupt(request, &objects));
     };
+    if dry_run {
+        return Ok(api_response::deleted(request, name, ""));
+    }
     let mut transaction = Transaction::default();
     transaction.add(PreconditionReason::Object, Txn::remove(objects.key(name), unreadable.revision));
-    match transaction.commit(&request.app.store, request.deadline).await {
+    match transaction.commit(request).await {
         Ok(_) => Ok(api_response::deleted(request, name, "")),
         Err(AttemptError::Conflict { .. }) => Err(ApiError::modified(descriptor.group, descriptor.plural, name)),
         Err(AttemptError::Rejected(error) | AttemptError::Final(error)) => Err(error),
     }
+}
+
+/// Returns the error for an object that is readable or does not exist.
+fn not_corrupt(request: &ResourceRequest<'_>, objects: &ObjectStorage<'_>) -> ApiError {
+    let (descriptor, name) = (&request.kind.descriptor, request.info.name());
+    if !request.app.features().has(Change::UNSAFE_DELETION_DRY_RUN) {
+        let detail = "is exclusively used to delete corrupt object(s), try again by removing this option";
+        let error = FieldError::invalid(IGNORE_READ_ERRORS.as_str(), &true.into(), detail);
+        return ApiError::invalid(descriptor.group, descriptor.plural, name, &[error]);
+    }
+    if objects.resource.get(objects.namespace(), name).is_none() {
+        return objects.not_found(name);
+    }
+    let reason = format!(
+        "StorageError: invalid object, Code: 4, Key: {}, ResourceVersion: 0, AdditionalErrorMsg: unsafe deletion is not \
+         allowed because the object is decodable from storage",
+        objects.etcd_key()
+    );
+    ApiError::conflict(descriptor.group, descriptor.plural, name, reason)
 }

@@ -4,7 +4,10 @@
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
+use kuorum_schema::changes::Change;
+use kuorum_schema::gated;
 use kuorum_schema::patch::{JsonPatch, MergePatch, PatchError, StrategicPatch, format_patched, strategic};
+use serde::de::IgnoredAny;
 
 use super::apply::ApplyConfiguration;
 use crate::admission::Chain;
@@ -89,12 +92,19 @@ pub async fn read_patch(request: &ResourceRequest<'_>, payload: Payload) -> Resu
     audit::record_request_body(&body);
     let operation = if matches!(kind, PatchType::Apply(_)) { WriteOperation::Apply } else { WriteOperation::Patch };
     let options = WriteOptions::parse(request.query, operation)?;
+    let rejection = |error| {
+        let checks_syntax = request.app.features().has(Change::PATCH_SYNTAX_MESSAGES);
+        if checks_syntax && serde_json::from_slice::<IgnoredAny>(&body).is_err() {
+            return ApiError::bad_request("invalid JSON patch");
+        }
+        patch_error(error)
+    };
     let patch = match kind {
-        PatchType::Json => Patch::Json(JsonPatch::decode(&body).map_err(patch_error)?),
-        PatchType::Merge => Patch::Merge(MergePatch::decode(&body).map_err(patch_error)?),
-        PatchType::Strategic => Patch::Strategic(StrategicPatch::decode(&body).map_err(patch_error)?),
-        PatchType::Apply(Format::Cbor) => Patch::Apply(ApplyConfiguration::decode_cbor(&body)?),
-        PatchType::Apply(_) => Patch::Apply(ApplyConfiguration::decode(&body)?),
+        PatchType::Json => Patch::Json(JsonPatch::decode(&body).map_err(rejection)?),
+        PatchType::Merge => Patch::Merge(MergePatch::decode(&body).map_err(rejection)?),
+        PatchType::Strategic => Patch::Strategic(StrategicPatch::decode(&body).map_err(rejection)?),
+        PatchType::Apply(Format::Cbor) => Patch::Apply(ApplyConfiguration::decode_cbor(request, &body)?),
+        PatchType::Apply(_) => Patch::Apply(ApplyConfiguration::decode(request, &body)?),
     };
     Ok((patch, options))
 }
@@ -110,6 +120,7 @@ pub fn apply(
     options: &WriteOptions,
 ) -> Result<Value, ApiError> {
     let schema = &kind.schema;
+    let old = decoded;
     let (mut patched, mut strict_errors) = match patch {
         Patch::Json(p) => (p.apply(object.clone()).map_err(patch_error)?, p.strict_errors.clone()),
         Patch::Merge(p) => (p.apply(object.clone()).map_err(patch_error)?, p.strict_errors.clone()),
@@ -140,6 +151,7 @@ pub fn apply(
     };
     let mut decoded = decoded.map_err(|message| invalid(&message))?;
     strict_errors.append(&mut decoded.strict_errors);
+    strict_errors.extend(gated::unknown_fields(&decoded.value, schema, old, request.app.features().release()));
     match options.field_validation {
         FieldValidation::Ignore => {}
         FieldValidation::Warn => strict_errors.into_iter().for_each(|e| request.warnings.add(e)),

@@ -1,6 +1,7 @@
 //! The watch verb: a stream of events and bookmarks.
 
 mod converting;
+mod gzip;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -46,7 +47,7 @@ const GRACE_AFTER_TIMEOUT: Duration = Duration::from_secs(1);
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
-    let options = ListOptions::parse(request.query)?;
+    let options = ListOptions::parse_watch(request.query, request.app.features())?;
     let resource = request.app.resource(request.kind)?;
     let selection = Selection::parse(request, &resource, &options)?;
     let start = match starting_point(request, &options).await {
@@ -71,12 +72,12 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
         Err(error) => Err(error),
     };
     let mut limits = SendLimits::until(deadline);
-    let body = match started {
+    let mut response = match started {
         Ok(watcher) => {
             let encoder = EventEncoder::new(renderer);
             let end = Instant::now() + watch_timeout(&options, request.app.config.min_request_timeout);
             limits = SendLimits { eviction: watcher.eviction(), ..SendLimits::until(end + 2 * GRACE_AFTER_TIMEOUT) };
-            Body::stream(EventStream {
+            let events = EventStream {
                 watcher,
                 converting,
                 encoder,
@@ -88,12 +89,12 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
                 drain: Box::pin(request.app.drain.clone().cancelled_owned()),
                 schema: Box::pin(custom::schema_changed(request.app.clone(), request.kind.clone())),
                 ended: false,
-            })
+            };
+            gzip::response(request, events)
         }
         // An expired or unreachable `resourceVersion` is reported as an ERROR event, where clients expect it.
-        Err(error) => Body::full(error_event(&error, format)),
+        Err(error) => Response::new(Body::full(error_event(&error, format))),
     };
-    let mut response = Response::new(body);
     response.extensions_mut().insert(limits);
     *response.status_mut() = StatusCode::OK;
     response.headers_mut().insert(CONTENT_TYPE, http::HeaderValue::from_static(content_type));
@@ -166,7 +167,7 @@ struct EventStream {
     watcher: Watcher,
     converting: Option<ConvertingWatch>,
     encoder: EventEncoder,
-    /// Whether to send a bookmark after the initial events.
+    /// Whether the bookmark that ends the initial events is still to be sent.
     initial_bookmark: bool,
     /// `None` unless the client allows bookmarks.
     bookmarks: Option<Pin<Box<Sleep>>>,
@@ -251,6 +252,7 @@ impl EventStream {
         let Some(revision) = chunk.initial_end.filter(|_| self.initial_bookmark) else {
             return Some(chunk.bytes).filter(|bytes| !bytes.is_empty());
         };
+        self.initial_bookmark = false;
         let mut bytes = Vec::from(chunk.bytes);
         bytes.extend_from_slice(&self.encoder.bookmark(revision, true));
         Some(Bytes::from(bytes))
@@ -332,11 +334,7 @@ impl Format for RenderedFormat {
 fn write_event(kind: &str, format: negotiate::Format, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     match format {
         negotiate::Format::Json | negotiate::Format::Yaml => {}
-        negotiate::Format::Protobuf => {
-            let mut object = Vec::new();
-            write(&mut object);
-            return protobuf::encode_frame(kind, &object, out);
-        }
+        negotiate::Format::Protobuf => return protobuf::encode_frame(kind, out, write),
         negotiate::Format::Cbor => {
             let mut json = Vec::new();
             write_event(kind, negotiate::Format::Json, &mut json, write);

@@ -14,6 +14,8 @@ pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
     let budget = call.budget;
     match (call.target, call.function, call.arguments) {
         (None, "size", [value]) | (Some(value), "size", []) => Some(size(value)),
+        (Some(Value::List(list)), "includes", [value]) => Some(list.contains(value, budget).map(Value::Bool)),
+        (Some(target), "includes", [value]) => Some(target.equals(value, budget).map(Value::Bool)),
         (Some(Value::Optional(value)), function, arguments) => optional_method(value.as_deref(), function, arguments),
         (Some(Value::List(list)), "first", []) => Some(Ok(Value::optional(list.get(0)))),
         (Some(Value::List(list)), "last", []) => Some(Ok(Value::optional(list.iter().next_back()))),

@@ -82,6 +82,10 @@ fn library_functions() {
         ("'%s is %d (%.2f) %x'.format(['x', 5, 1.5, 255])", "x is 5 (1.50) ff"),
         ("'a1b22'.findAll('[0-9]+')", "[1, 22]"),
         ("'abc'.matches('^a.c$')", "true"),
+        (
+            "[[1, 2].includes(2), [1].includes(3), 'ab'.includes('ab'), 'ab'.includes('a')]",
+            "[true, false, true, false]",
+        ),
         ("quantity('1Gi').isGreaterThan(quantity('900Mi'))", "true"),
         ("quantity('50k').add(20)", "50020"),
         ("isQuantity('x')", "false"),

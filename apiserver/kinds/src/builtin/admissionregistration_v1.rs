@@ -2,29 +2,15 @@
 
 mod policy;
 mod policy_validation;
+pub mod reserved_names;
 mod rules;
 pub mod variables;
 mod webhook;
 pub mod webhook_client;
 
-use kuorum_schema::Value;
-use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::features::Release;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
-
-/// Name suffix reserved for configurations that are loaded from static manifests at startup.
-const RESERVED_SUFFIX: &str = ".static.k8s.io";
-
-/// Warns about a name that could shadow a static manifest.
-fn reserved_name_warnings(object: &Value, _: Option<&Value>) -> Vec<String> {
-    let warning = || {
-        format!(
-            "metadata.name: names ending with {RESERVED_SUFFIX:?} are reserved for static manifest-based configurations \
-             and cannot be managed via the API"
-        )
-    };
-    PartialObjectMetadata::of(object).metadata().name().ends_with(RESERVED_SUFFIX).then(warning).into_iter().collect()
-}
 
 const CLUSTER: ResourceDescriptor = ResourceDescriptor {
     configures_admission: true,
@@ -33,29 +19,35 @@ const CLUSTER: ResourceDescriptor = ResourceDescriptor {
     ..ResourceDescriptor::CLUSTER
 };
 
+pub(super) const MUTATING_POLICY: ResourceDescriptor = ResourceDescriptor {
+    kind: "MutatingAdmissionPolicy",
+    plural: "mutatingadmissionpolicies",
+    singular: "mutatingadmissionpolicy",
+    categories: &["api-extensions"],
+    hash_version: Some("v1beta1"),
+    changes: &[(Release::new(37), |descriptor| descriptor.hash_version = None)],
+    generation: true,
+    unconditional_update: false,
+    hooks: policy::MUTATING,
+    ..CLUSTER
+};
+
+pub(super) const MUTATING_BINDING: ResourceDescriptor = ResourceDescriptor {
+    kind: "MutatingAdmissionPolicyBinding",
+    plural: "mutatingadmissionpolicybindings",
+    singular: "mutatingadmissionpolicybinding",
+    categories: &["api-extensions"],
+    hash_version: Some("v1beta1"),
+    changes: &[(Release::new(37), |descriptor| descriptor.hash_version = None)],
+    generation: true,
+    unconditional_update: false,
+    hooks: policy::BINDING,
+    ..CLUSTER
+};
+
 pub const KINDS: &[ResourceDescriptor] = &[
-    ResourceDescriptor {
-        kind: "MutatingAdmissionPolicy",
-        plural: "mutatingadmissionpolicies",
-        singular: "mutatingadmissionpolicy",
-        categories: &["api-extensions"],
-        hash_version: Some("v1beta1"),
-        generation: true,
-        unconditional_update: false,
-        hooks: policy::MUTATING,
-        ..CLUSTER
-    },
-    ResourceDescriptor {
-        kind: "MutatingAdmissionPolicyBinding",
-        plural: "mutatingadmissionpolicybindings",
-        singular: "mutatingadmissionpolicybinding",
-        categories: &["api-extensions"],
-        hash_version: Some("v1beta1"),
-        generation: true,
-        unconditional_update: false,
-        hooks: policy::BINDING,
-        ..CLUSTER
-    },
+    MUTATING_POLICY,
+    MUTATING_BINDING,
     ResourceDescriptor {
         kind: "MutatingWebhookConfiguration",
         plural: "mutatingwebhookconfigurations",
@@ -98,16 +90,3 @@ pub const KINDS: &[ResourceDescriptor] = &[
         ..CLUSTER
     },
 ];
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use kuorum_schema::json;
-
-    #[test]
-    fn reserved_suffix_produces_a_warning() {
-        for (name, warnings) in [("a.example.com", 0), ("a.static.k8s.io", 1)] {
-            assert_eq!(reserved_name_warnings(&json!({"metadata": {"name": name}}), None).len(), warnings, "{name}");
-        }
-    }
-}

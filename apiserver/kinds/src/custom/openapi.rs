@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use kuorum_schema::api::Items;
 use kuorum_schema::api::apiextensions_v1::JSONSchemaProps;
+use kuorum_schema::features::Features;
 use kuorum_schema::{Map, Value};
 use kuorum_schema::{formats, pattern};
 use regex::Regex;
@@ -165,9 +166,9 @@ impl SchemaNode {
     }
 
     /// Validates the embedded resources in `value`, including `value` itself if `at` is set.
-    pub fn validate_embedded(&self, value: &Value, field_path: ValuePath<'_>) -> Errors {
+    pub fn validate_embedded(&self, value: &Value, field_path: ValuePath<'_>, features: Features) -> Errors {
         let mut errors = Errors::new();
-        embedded::validate(self, value, field_path, &mut errors);
+        embedded::validate(self, value, field_path, features, &mut errors);
         errors
     }
 }

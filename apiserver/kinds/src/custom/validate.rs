@@ -14,7 +14,7 @@ use crate::metadata;
 
 impl CrdVersion {
     /// [`Kind::validate_create`] for custom resources.
-    pub fn validate_create(&self, kind: &Kind, object: &Value) -> Errors {
+    pub fn validate_create(&self, kind: &Kind, object: &Value, context: &Context) -> Errors {
         let mut errors = validate_type_meta(kind, object);
         if !errors.is_empty() {
             return errors;
@@ -22,11 +22,18 @@ impl CrdVersion {
         let namespaced = kind.descriptor.scope == Scope::Namespaced;
         let meta = PartialObjectMetadata::of(object).metadata();
         let path = crate::path::Path::new("metadata");
-        metadata::validate_at(meta, &path, namespaced, crate::field::name_is_dns_subdomain, &mut errors);
+        metadata::validate_at(
+            meta,
+            &path,
+            namespaced,
+            crate::field::name_is_dns_subdomain,
+            context.features,
+            &mut errors,
+        );
         errors.append(&mut self.compiled().openapi.validate(object, None, ""));
         self.validate_scale_spec(object, &mut errors);
         self.validate_scale_status(object, &mut errors);
-        errors.append(&mut self.compiled().openapi.validate_embedded(object, None));
+        errors.append(&mut self.compiled().openapi.validate_embedded(object, None, context.features));
         errors.append(&mut self.compiled().openapi.validate_lists(object));
         self.evaluate_cel_rules(object, None, &mut errors);
         errors
@@ -35,13 +42,13 @@ impl CrdVersion {
     /// [`Kind::validate_update`] for custom resources.
     pub fn validate_update(&self, kind: &Kind, new: &Value, old: &Value, context: &Context) -> Errors {
         let mut errors = Errors::new();
-        metadata::validate_generic(new, kind.descriptor.scope == Scope::Namespaced, &mut errors);
+        metadata::validate_generic(new, kind.descriptor.scope == Scope::Namespaced, context.features, &mut errors);
         let mut type_errors = validate_type_meta(kind, new);
         if !type_errors.is_empty() {
             errors.append(&mut type_errors);
             return errors;
         }
-        metadata::validate_update(new, old, &mut errors);
+        metadata::validate_update(new, old, context.features, &mut errors);
         if context.subresource == "status" {
             if let (Some(status), Some(rules)) = (new.get(name::STATUS), self.compiled().openapi.property("status")) {
                 errors.append(&mut rules.validate(status, old.get(name::STATUS), "status"));
@@ -51,7 +58,7 @@ impl CrdVersion {
             errors.append(&mut self.compiled().openapi.validate(new, Some(old), ""));
             self.validate_scale_spec(new, &mut errors);
             self.validate_scale_status(new, &mut errors);
-            errors.append(&mut self.compiled().openapi.validate_embedded(new, None));
+            errors.append(&mut self.compiled().openapi.validate_embedded(new, None, context.features));
         }
         // Duplicates are tolerated if the old object already had some.
         let mut lists = self.compiled().openapi.validate_lists(new);

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use kuorum_cache::{Object, Observer, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
 use parking_lot::{Mutex, RwLock};
 
+use super::manifests::Manifests;
 use super::matching::MatchCriteria;
 use crate::admission::Review;
 use crate::app::App;
@@ -71,7 +72,14 @@ impl<T: Send + Sync> Observer for ConfigurationCache<T> {
 }
 
 /// Finds the webhooks or policies whose rules match a request, without scanning those for other resources.
-pub struct Index<T>(ArcSwap<IndexSnapshot<T>>);
+pub struct Index<T> {
+    pub manifests: Option<Arc<Manifests>>,
+    from_manifests: LazyIndex<T>,
+    from_api: LazyIndex<T>,
+}
+
+/// An index that the first request after a change rebuilds.
+struct LazyIndex<T>(ArcSwap<IndexSnapshot<T>>);
 
 struct IndexSnapshot<T> {
     generation: u64,
@@ -82,47 +90,79 @@ struct IndexSnapshot<T> {
 
 type Candidates<T> = Arc<[Arc<T>]>;
 
-impl<T> Default for Index<T> {
-    fn default() -> Self {
-        Index(ArcSwap::from_pointee(IndexSnapshot { generation: 0, all: Vec::new(), by_resource: RwLock::default() }))
-    }
-}
-
 /// A matching webhook or policy, and the API version in which it must receive the object.
 pub type Matched<T> = (Arc<T>, Arc<Kind>);
 
 impl<T: AsRef<MatchCriteria>> Index<T> {
-    /// Returns the matches in the order of `all`, or `None` if there are none. `all` is called to rebuild the index
-    /// when `generation` has advanced. Entries for which `skip` is true are dropped before the more expensive rule
-    /// matching.
+    pub fn new(manifests: Option<Arc<Manifests>>) -> Self {
+        Index { manifests, from_manifests: LazyIndex::new(), from_api: LazyIndex::new() }
+    }
+
+    /// Returns the matches, those from manifests first, or `None` if there are none. Entries for which `skip` is true
+    /// are dropped before the more expensive rule matching.
+    ///
+    /// `from_manifests` is called to compile the manifests after a reload, and `from_api` to compile the objects in the
+    /// API when `generation` has advanced.
     pub fn matching(
         &self,
         review: &Review<'_>,
         generation: u64,
         skip: impl Fn(&MatchCriteria) -> bool,
-        all: impl FnOnce() -> Vec<Arc<T>>,
+        from_manifests: impl FnOnce(&[Value]) -> Vec<Arc<T>>,
+        from_api: impl FnOnce() -> Vec<Arc<T>>,
     ) -> Option<Vec<Matched<T>>> {
-        // The admission configuration is exempt, so that a broken configuration can always be repaired.
-        if review.kind.descriptor.configures_admission {
-            return None;
+        let mut matched = Vec::new();
+        if let Some(manifests) = &self.manifests {
+            let set = manifests.current();
+            self.from_manifests.current(set.generation, || from_manifests(&set.objects)).find(
+                review,
+                &skip,
+                &mut matched,
+            );
         }
-        let mut snapshot = self.0.load();
-        if snapshot.generation < generation {
-            let fresh = Arc::new(IndexSnapshot { generation, all: all(), by_resource: RwLock::default() });
-            self.0.store(fresh.clone());
-            snapshot = arc_swap::Guard::from_inner(fresh);
+        // The configuration in the API does not apply to itself, so that a broken one can always be repaired.
+        if !review.kind.descriptor.configures_admission {
+            self.from_api.current(generation, from_api).find(review, &skip, &mut matched);
         }
-        if snapshot.all.is_empty() {
-            return None;
+        Some(matched).filter(|matched| !matched.is_empty())
+    }
+
+    /// Returns the position, in the order of evaluation, of the first entry that satisfies `predicate`.
+    pub fn position(&self, predicate: impl Fn(&T) -> bool) -> Option<usize> {
+        let (first, second) = (self.from_manifests.0.load(), self.from_api.0.load());
+        first.all.iter().chain(&second.all).position(|entry| predicate(entry))
+    }
+}
+
+impl<T> LazyIndex<T> {
+    fn new() -> Self {
+        LazyIndex(ArcSwap::from_pointee(IndexSnapshot {
+            generation: 0,
+            all: Vec::new(),
+            by_resource: RwLock::default(),
+        }))
+    }
+
+    fn current(&self, generation: u64, all: impl FnOnce() -> Vec<Arc<T>>) -> Guard<Arc<IndexSnapshot<T>>> {
+        let snapshot = self.0.load();
+        if snapshot.generation >= generation {
+            return snapshot;
         }
-        let candidates = snapshot.candidates(review);
-        let version = |hook: &Arc<T>| (**hook).as_ref().matching_version(review).map(|version| (hook.clone(), version));
-        let kept = candidates.iter().filter(|hook| !skip(T::as_ref(hook)));
-        Some(kept.filter_map(version).collect::<Vec<_>>()).filter(|matched| !matched.is_empty())
+        let fresh = Arc::new(IndexSnapshot { generation, all: all(), by_resource: RwLock::default() });
+        self.0.store(fresh.clone());
+        Guard::from_inner(fresh)
     }
 }
 
 impl<T: AsRef<MatchCriteria>> IndexSnapshot<T> {
+    fn find(&self, review: &Review<'_>, skip: &impl Fn(&MatchCriteria) -> bool, matched: &mut Vec<Matched<T>>) {
+        if self.all.is_empty() {
+            return;
+        }
+        let version = |hook: &Arc<T>| (**hook).as_ref().matching_version(review).map(|version| (hook.clone(), version));
+        matched.extend(self.candidates(review).iter().filter(|hook| !skip(T::as_ref(hook))).filter_map(version));
+    }
+
     fn candidates(&self, review: &Review<'_>) -> Candidates<T> {
         let key = (review.kind.descriptor.group, review.kind.descriptor.plural);
         if let Some(cached) = self.by_resource.read().get(&key) {

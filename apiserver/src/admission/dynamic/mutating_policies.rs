@@ -1,5 +1,6 @@
 //! The MutatingAdmissionPolicy plugin applies JSON patches and apply configurations computed by CEL expressions.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use http::StatusCode;
@@ -8,27 +9,44 @@ use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{MutatingAdmissionPolicySpec, Mutation};
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::features::Gate;
 use kuorum_schema::fields;
 use kuorum_schema::patch::JsonPatch;
 
 use super::configuration::Matched;
 use super::expressions::Expression;
+use super::manifests::{Manifests, Source};
 use super::policy::{BoundPolicy, Denial, EvaluationPlan, Invocation, Policies};
 use super::versioned::{VersionedRequest, VersionedRequests};
 use crate::admission::{AdmissionFuture, Plugin, Review};
 use crate::app::App;
 use crate::status::ApiError;
 
-#[derive(Default)]
+const SOURCE: Source = Source {
+    plugin: "MutatingAdmissionPolicy",
+    resources: &["mutatingadmissionpolicies", "mutatingadmissionpolicybindings"],
+    gate: Some(Gate::MutatingAdmissionPolicy),
+};
+
 pub struct MutatingPolicies(Policies<Mutations>);
+
+impl MutatingPolicies {
+    pub fn new(settings: Option<&Value>) -> Result<Self, String> {
+        Policies::new(&SOURCE, settings).map(MutatingPolicies)
+    }
+}
 
 impl Plugin for MutatingPolicies {
     fn name(&self) -> &'static str {
-        "MutatingAdmissionPolicy"
+        SOURCE.plugin
     }
 
     fn observe(&self, app: &App) -> Vec<Resource> {
         self.0.observe(app, "mutating")
+    }
+
+    fn manifests(&self) -> Option<&Arc<Manifests>> {
+        self.0.index.manifests.as_ref()
     }
 
     fn admit<'a>(
@@ -37,7 +55,11 @@ impl Plugin for MutatingPolicies {
         object: Option<&'a mut Value>,
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
-        Some(Box::pin(mutate(self.0.matching(review, object.as_deref(), old)?, review, object?, old)))
+        let matched = self.0.matching(review, object.as_deref(), old)?;
+        if !review.request.app.features().enabled(Gate::MutatingAdmissionPolicy) {
+            return None;
+        }
+        Some(Box::pin(mutate(matched, review, object?, old)))
     }
 }
 

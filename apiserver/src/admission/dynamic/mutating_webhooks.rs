@@ -8,6 +8,7 @@ use kuorum_cache::Resource;
 use kuorum_schema::{Value, json};
 
 use super::configuration::Matched;
+use super::manifests::{Manifests, Source};
 use super::versioned::{VersionedRequest, VersionedRequests};
 use super::webhook::{Hook, WebhookOutcome, Webhooks};
 use crate::admission::latency::Phase;
@@ -16,15 +17,22 @@ use crate::app::App;
 use crate::audit;
 use crate::status::ApiError;
 
+const SOURCE: Source =
+    Source { plugin: "MutatingAdmissionWebhook", resources: &["mutatingwebhookconfigurations"], gate: None };
+
 pub struct MutatingWebhooks(Webhooks);
 
 impl Plugin for MutatingWebhooks {
     fn name(&self) -> &'static str {
-        "MutatingAdmissionWebhook"
+        SOURCE.plugin
     }
 
     fn observe(&self, app: &App) -> Vec<Resource> {
         self.0.configurations.observe(app, "mutatingwebhookconfigurations")
+    }
+
+    fn manifests(&self) -> Option<&Arc<Manifests>> {
+        self.0.index.manifests.as_ref()
     }
 
     fn admit<'a>(
@@ -39,7 +47,7 @@ impl Plugin for MutatingWebhooks {
 
 impl MutatingWebhooks {
     pub fn new(settings: Option<&Value>) -> Result<Self, String> {
-        Webhooks::new(Phase::Admit, settings).map(MutatingWebhooks)
+        Webhooks::new(Phase::Admit, &SOURCE, settings).map(MutatingWebhooks)
     }
 
     async fn dispatch(

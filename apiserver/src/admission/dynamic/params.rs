@@ -6,6 +6,7 @@ use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{self, ParamKind};
+use kuorum_schema::changes::Change;
 use kuorum_schema::selector::Selector;
 
 use super::matching::parse_selector;
@@ -50,10 +51,11 @@ impl ParamRef {
         let request = ResourceRequest { kind, ..*review.request };
         let objects = ObjectStorage::new(&request).map_err(|reason| reason.to_string())?;
         let mut params = self.find_in_cache(review, &objects.resource)?;
-        if params.is_empty() && self.required {
+        let is_named = || !self.name.is_empty() && request.app.features().has(Change::FRESH_POLICY_PARAMS);
+        if params.is_empty() && (self.required || is_named()) {
             objects.fence().await.map_err(|reason| reason.to_string())?;
             params = self.find_in_cache(review, &objects.resource)?;
-            if params.is_empty() {
+            if params.is_empty() && self.required {
                 return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned());
             }
         }

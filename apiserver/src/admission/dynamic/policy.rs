@@ -13,22 +13,32 @@ use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{
     ParamKind, ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding, Variable,
 };
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::fields::take_managed_fields;
 use kuorum_schema::value::ToValue;
+use serde::Deserialize;
 
 use super::configuration::{ConfigurationCache, Index, Matched};
 use super::expressions::{Expression, Inputs};
+use super::manifests::{Manifests, Source};
 use super::matching::{MatchCriteria, get_namespace, object_labels};
 use super::params::{ParamRef, param_kind};
 use super::versioned::VersionedRequest;
 use crate::admission::Review;
+use crate::admission::settings::decode_strict;
 use crate::app::App;
 
 /// The validating or the mutating policies. `R` holds a policy's compiled validations or mutations.
 pub struct Policies<R> {
     policies: Arc<ConfigurationCache<Arc<Policy<R>>>>,
     bindings: Arc<ConfigurationCache<Arc<Binding>>>,
-    index: Index<BoundPolicy<R>>,
+    pub index: Index<BoundPolicy<R>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Settings {
+    static_manifests_dir: String,
 }
 
 pub struct Policy<R> {
@@ -74,12 +84,6 @@ pub struct Denial<'a> {
     pub reason: Option<&'a str>,
 }
 
-impl<R> Default for Policies<R> {
-    fn default() -> Self {
-        Policies { policies: Arc::default(), bindings: Arc::default(), index: Index::default() }
-    }
-}
-
 impl<R> AsRef<MatchCriteria> for BoundPolicy<R> {
     fn as_ref(&self) -> &MatchCriteria {
         &self.policy.criteria
@@ -87,6 +91,13 @@ impl<R> AsRef<MatchCriteria> for BoundPolicy<R> {
 }
 
 impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
+    pub fn new(source: &'static Source, settings: Option<&Value>) -> Result<Self, String> {
+        let kind = format!("{}Configuration", source.plugin);
+        let Settings { static_manifests_dir } = decode_strict(settings, &[("apiserver.config.k8s.io/v1", &kind)])?;
+        let index = Index::new(Manifests::new(source, &static_manifests_dir)?);
+        Ok(Policies { policies: Arc::default(), bindings: Arc::default(), index })
+    }
+
     /// Starts observing policies and bindings. `phase` is `validating` or `mutating`.
     pub fn observe(&self, app: &App, phase: &str) -> Vec<Resource> {
         let policies = self.policies.observe(app, &format!("{phase}admissionpolicies"));
@@ -105,15 +116,26 @@ impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
         }
         let labels = LazyCell::new(|| object_labels(review, object, old));
         let skip = |criteria: &MatchCriteria| criteria.excludes_labels(&*labels);
-        self.index.matching(review, self.policies.generation() + self.bindings.generation(), skip, || {
-            let all = self.bindings.compiled(Binding::compile);
-            let bound = self.policies.compiled(Policy::compile).into_iter().map(|policy| BoundPolicy {
-                bindings: all.iter().filter(|binding| binding.policy == policy.name).cloned().collect(),
-                policy,
-            });
-            bound.filter(|bound| !bound.bindings.is_empty()).map(Arc::new).collect()
-        })
+        let generation = self.policies.generation() + self.bindings.generation();
+        let from_api = || bind(self.policies.compiled(Policy::compile), &self.bindings.compiled(Binding::compile));
+        self.index.matching(review, generation, skip, Self::compile_manifests, from_api)
     }
+
+    fn compile_manifests(objects: &[Value]) -> Vec<Arc<BoundPolicy<R>>> {
+        let (bindings, policies): (Vec<&Value>, Vec<&Value>) =
+            objects.iter().partition(|object| PartialObjectMetadata::of(object).kind().ends_with("Binding"));
+        let bindings: Vec<_> = bindings.into_iter().map(Binding::compile).collect();
+        bind(policies.into_iter().map(Policy::compile).collect(), &bindings)
+    }
+}
+
+/// Returns the policies that have bindings, with those bindings.
+fn bind<R>(policies: Vec<Arc<Policy<R>>>, bindings: &[Arc<Binding>]) -> Vec<Arc<BoundPolicy<R>>> {
+    let bound = policies.into_iter().map(|policy| BoundPolicy {
+        bindings: bindings.iter().filter(|binding| binding.policy == policy.name).cloned().collect(),
+        policy,
+    });
+    bound.filter(|bound| !bound.bindings.is_empty()).map(Arc::new).collect()
 }
 
 impl<R: for<'a> From<&'a Value>> Policy<R> {

@@ -1,15 +1,18 @@
 //! The ValidatingAdmissionPolicy plugin evaluates CEL validations and audit annotations.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
 use http::StatusCode;
 use kuorum_cache::Resource;
 use kuorum_schema::api::admissionregistration_v1::{ValidatingAdmissionPolicySpec, Validation};
+use kuorum_schema::changes::Change;
 use kuorum_schema::{Value, json};
 
 use super::configuration::Matched;
 use super::expressions::{Expression, Inputs};
+use super::manifests::{Manifests, Source};
 use super::policy::{BoundPolicy, Denial, EvaluationPlan, Invocation, Policies};
 use super::versioned::VersionedRequests;
 use crate::admission::{AdmissionFuture, Plugin, Review};
@@ -18,17 +21,33 @@ use crate::status::ApiError;
 
 const MESSAGE_BYTES_MAX: usize = 5 * 1024;
 const ANNOTATION_CHARS_MAX: usize = 10 * 1024;
+const AUDITED_FAILURES_MAX: usize = 50;
 
-#[derive(Default)]
+const SOURCE: Source = Source {
+    plugin: "ValidatingAdmissionPolicy",
+    resources: &["validatingadmissionpolicies", "validatingadmissionpolicybindings"],
+    gate: None,
+};
+
 pub struct ValidatingPolicies(Policies<Validations>);
+
+impl ValidatingPolicies {
+    pub fn new(settings: Option<&Value>) -> Result<Self, String> {
+        Policies::new(&SOURCE, settings).map(ValidatingPolicies)
+    }
+}
 
 impl Plugin for ValidatingPolicies {
     fn name(&self) -> &'static str {
-        "ValidatingAdmissionPolicy"
+        SOURCE.plugin
     }
 
     fn observe(&self, app: &App) -> Vec<Resource> {
         self.0.observe(app, "validating")
+    }
+
+    fn manifests(&self) -> Option<&Arc<Manifests>> {
+        self.0.index.manifests.as_ref()
     }
 
     fn validate<'a>(
@@ -106,7 +125,8 @@ async fn validate(
     old: Option<&Value>,
 ) -> Result<(), ApiError> {
     let EvaluationPlan { invocations, denials } = EvaluationPlan::build(&matched, review, object, old).await;
-    let mut results = PolicyResults { review, denials, annotations: BTreeMap::new(), started: Instant::now() };
+    let mut results =
+        PolicyResults { review, denials, audited: Vec::new(), annotations: BTreeMap::new(), started: Instant::now() };
     let mut versions = VersionedRequests::default();
     for invocation in &invocations {
         results.started = Instant::now();
@@ -119,6 +139,9 @@ async fn validate(
         }
     }
     results.annotations.into_iter().for_each(|(key, values)| review.annotate(key, values.join(", ")));
+    if !results.audited.is_empty() {
+        review.annotate("validation.policy.admission.k8s.io/validation_failure", json!(results.audited).to_string());
+    }
     results.denials.first().map_or(Ok(()), |denial| Err(denial_to_error(review, object, denial)))
 }
 
@@ -126,6 +149,8 @@ async fn validate(
 struct PolicyResults<'a> {
     review: &'a Review<'a>,
     denials: Vec<Denial<'a>>,
+    /// The failures whose binding has the action `Audit`.
+    audited: Vec<Value>,
     annotations: BTreeMap<String, Vec<String>>,
     /// When the current evaluation started.
     started: Instant,
@@ -199,11 +224,13 @@ impl<'a> PolicyResults<'a> {
                     "Validation failed for ValidatingAdmissionPolicy '{policy}' with binding '{binding}': {message}"
                 )),
                 "Audit" => {
-                    let failure = json!([{
-                        "message": message, "policy": policy, "binding": binding,
-                        "expressionIndex": index, "validationActions": actions,
-                    }]);
-                    self.review.annotate("validation.policy.admission.k8s.io/validation_failure", failure.to_string());
+                    let lists_all = self.review.request.app.features().has(Change::ALL_POLICY_FAILURES_AUDITED);
+                    if self.audited.is_empty() || lists_all && self.audited.len() < AUDITED_FAILURES_MAX {
+                        self.audited.push(json!({
+                            "message": message, "policy": policy, "binding": binding,
+                            "expressionIndex": index, "validationActions": actions,
+                        }));
+                    }
                 }
                 _ => self.denials.push(invocation.denial(message.to_owned(), reason.unwrap_or("Invalid"))),
             }

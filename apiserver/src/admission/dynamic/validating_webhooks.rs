@@ -1,11 +1,14 @@
 //! The ValidatingAdmissionWebhook plugin calls all matching webhooks concurrently and returns the first rejection to
 //! arrive.
 
+use std::sync::Arc;
+
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use kuorum_cache::Resource;
 use kuorum_schema::Value;
 
 use super::configuration::Matched;
+use super::manifests::{Manifests, Source};
 use super::versioned::VersionedRequests;
 use super::webhook::{Hook, WebhookOutcome, Webhooks};
 use crate::admission::latency::Phase;
@@ -13,15 +16,22 @@ use crate::admission::{AdmissionFuture, Plugin, Review};
 use crate::app::App;
 use crate::status::ApiError;
 
+const SOURCE: Source =
+    Source { plugin: "ValidatingAdmissionWebhook", resources: &["validatingwebhookconfigurations"], gate: None };
+
 pub struct ValidatingWebhooks(Webhooks);
 
 impl Plugin for ValidatingWebhooks {
     fn name(&self) -> &'static str {
-        "ValidatingAdmissionWebhook"
+        SOURCE.plugin
     }
 
     fn observe(&self, app: &App) -> Vec<Resource> {
         self.0.configurations.observe(app, "validatingwebhookconfigurations")
+    }
+
+    fn manifests(&self) -> Option<&Arc<Manifests>> {
+        self.0.index.manifests.as_ref()
     }
 
     fn validate<'a>(
@@ -36,7 +46,7 @@ impl Plugin for ValidatingWebhooks {
 
 impl ValidatingWebhooks {
     pub fn new(settings: Option<&Value>) -> Result<Self, String> {
-        Webhooks::new(Phase::Validate, settings).map(ValidatingWebhooks)
+        Webhooks::new(Phase::Validate, &SOURCE, settings).map(ValidatingWebhooks)
     }
 
     async fn dispatch(

@@ -5,18 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
+use kuorum_kinds::descriptor::Backend;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_outbound::HostCredentials;
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration};
 use kuorum_schema::api::meta_v1::Status;
+use kuorum_schema::features::Gate;
 use kuorum_schema::patch::JsonPatch;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::configuration::{ConfigurationCache, Index, Matched};
 use super::expressions::{Expression, Inputs};
+use super::manifests::{Manifests, Source};
 use super::matching::MatchCriteria;
 use super::response::WebhookResponse;
 use super::versioned::{VersionedRequest, VersionedRequests};
@@ -36,38 +39,46 @@ pub struct Webhooks {
     phase: Phase,
     credentials: HostCredentials,
     pub configurations: Arc<ConfigurationCache<Vec<Arc<Hook>>>>,
-    index: Index<Hook>,
+    pub index: Index<Hook>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Settings {
     kube_config_file: String,
+    static_manifests_dir: String,
 }
 
 impl Webhooks {
-    pub fn new(phase: Phase, settings: Option<&Value>) -> Result<Self, String> {
-        let Settings { kube_config_file: file } = settings::decode_strict(settings, &SETTINGS_VERSIONS)?;
+    pub fn new(phase: Phase, source: &'static Source, settings: Option<&Value>) -> Result<Self, String> {
+        let Settings { kube_config_file: file, static_manifests_dir } =
+            settings::decode_strict(settings, &SETTINGS_VERSIONS)?;
         let credentials = if file.is_empty() {
             HostCredentials::default()
         } else {
             HostCredentials::load(file.as_ref()).map_err(|cause| cause.to_string())?
         };
-        Ok(Webhooks { phase, credentials, configurations: Arc::default(), index: Index::default() })
+        let index = Index::new(Manifests::new(source, &static_manifests_dir)?);
+        Ok(Webhooks { phase, credentials, configurations: Arc::default(), index })
     }
 
     pub fn matching(&self, review: &Review<'_>) -> Option<Vec<Matched<Hook>>> {
+        // A webhook on token and access reviews could lock out all users.
+        if review.kind.descriptor.backend == Backend::Review
+            && review.request.app.features().enabled(Gate::ExcludeAdmissionWebhookVirtualResources)
+        {
+            return None;
+        }
+        let from_manifests = |objects: &[Value]| objects.iter().flat_map(|object| self.compile(object)).collect();
+        let from_api = || self.configurations.compiled(|configuration| self.compile(configuration)).concat();
         // Selectors are evaluated later, because one webhook can add a label that the next one selects.
-        self.index.matching(review, self.configurations.generation(), |_| false, || self.all())
+        self.index.matching(review, self.configurations.generation(), |_| false, from_manifests, from_api)
     }
 
     /// Returns a webhook's index among all webhooks, for audit annotations.
     pub fn position(&self, hook: &Arc<Hook>) -> usize {
-        self.all().iter().position(|other| Arc::ptr_eq(other, hook)).unwrap_or_default()
-    }
-
-    fn all(&self) -> Vec<Arc<Hook>> {
-        self.configurations.compiled(|configuration| self.compile(configuration)).concat()
+        let is_same = |other: &Hook| other.configuration == hook.configuration && other.name == hook.name;
+        self.index.position(is_same).unwrap_or_default()
     }
 
     fn compile(&self, configuration: &Value) -> Vec<Arc<Hook>> {
@@ -208,7 +219,12 @@ impl Hook {
         let (request, uid) = (review.request, new_uid());
         let timeout = self.timeout.min(request.deadline.saturating_duration_since(Instant::now()));
         request.base.release_seats();
-        let body = server.post(request.app, admission_review(version, &uid, versioned), timeout).await;
+        let span = request.base.span.call(match self.phase {
+            Phase::Admit => "Call mutating webhook",
+            Phase::Validate => "Call validating webhook",
+        });
+        span.set_text("webhook", &self.name);
+        let body = server.post(request.app, admission_review(version, &uid, versioned), timeout, &span).await;
         let body = body.map_err(|failure| WebhookCallError {
             message: format!("failed to call webhook: {}", failure.message),
             ..failure

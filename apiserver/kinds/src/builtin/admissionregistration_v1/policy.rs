@@ -10,7 +10,7 @@ use kuorum_schema::api::admissionregistration_v1::{
 use kuorum_schema::api::meta_v1::LabelSelector;
 use kuorum_schema::{Value, json};
 
-use super::policy_validation;
+use super::{policy_validation, reserved_names};
 use crate::hooks::{Hooks, TablePrinter};
 use crate::metadata::Pass;
 use crate::table::{self, AGE, NAME};
@@ -22,12 +22,14 @@ const POLICY: Hooks = Hooks {
             crate::metadata::reset_for_status(new, old);
         }
     }),
-    validate_create: Some(policy_validation::validate_policy),
+    validate_create: Some(|new, context| {
+        reserved_names::reject(new, context, policy_validation::validate_policy(new, context))
+    }),
     validate_update: Some(|new, _, context| match context.subresource {
-        "status" => policy_validation::validate_status(Policy::of(new)),
+        "status" => policy_validation::validate_status(Policy::of(new), context),
         _ => policy_validation::validate_policy(new, context),
     }),
-    warnings: Some(super::reserved_name_warnings),
+    warnings: Some(|new, _| reserved_names::warnings(new)),
     update_passes: &[Pass::MetadataCreate],
     ..Hooks::NONE
 };
@@ -35,9 +37,11 @@ pub const VALIDATING: Hooks = Hooks { table: Some(VALIDATING_TABLE), ..POLICY };
 pub const MUTATING: Hooks = Hooks { table: Some(MUTATING_TABLE), ..POLICY };
 pub const BINDING: Hooks = Hooks {
     default: Some(default_binding),
-    validate_create: Some(policy_validation::validate_binding),
+    validate_create: Some(|new, context| {
+        reserved_names::reject(new, context, policy_validation::validate_binding(new, context))
+    }),
     validate_update: Some(|new, _, context| policy_validation::validate_binding(new, context)),
-    warnings: Some(super::reserved_name_warnings),
+    warnings: Some(|new, _| reserved_names::warnings(new)),
     table: Some(BINDING_TABLE),
     update_passes: &[Pass::MetadataCreate],
     ..Hooks::NONE

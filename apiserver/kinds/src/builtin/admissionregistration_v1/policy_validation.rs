@@ -65,7 +65,7 @@ pub fn validate_policy(policy: &Value, _: &Context) -> Errors {
 }
 
 /// Upstream: `validateValidatingAdmissionPolicyStatus`.
-pub fn validate_status(policy: &Policy) -> Errors {
+pub fn validate_status(policy: &Policy, context: &Context) -> Errors {
     let mut errors = Errors::new();
     let (status, path) = (policy.status(), Path::new("status"));
     let list = path.child("typeChecking.expressionWarnings");
@@ -74,7 +74,12 @@ pub fn validate_status(policy: &Policy) -> Errors {
         required(warning, ExpressionWarning::WARNING, &path, &mut errors);
         required(warning, ExpressionWarning::FIELD_REF, &path, &mut errors);
     }
-    crate::conditions::validate(status.conditions().as_slice(), &path.child("conditions"), &mut errors);
+    crate::conditions::validate(
+        status.conditions().as_slice(),
+        &path.child("conditions"),
+        context.features,
+        &mut errors,
+    );
     errors
 }
 

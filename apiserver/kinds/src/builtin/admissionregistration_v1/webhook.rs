@@ -5,9 +5,12 @@ use std::collections::HashSet;
 
 use kuorum_schema::api::Items;
 use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration as Configuration};
+use kuorum_schema::features::Gate;
 use kuorum_schema::{Value, json};
 
-use super::{rules, webhook_client};
+use super::{reserved_names, rules, webhook_client};
+use crate::builtin::{authentication_v1, authorization_v1};
+use crate::descriptor::Backend;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Hooks, TablePrinter};
@@ -17,18 +20,46 @@ use crate::table::{self, AGE, NAME};
 use crate::validators::optional_one_of;
 
 pub const VALIDATING: Hooks = Hooks {
+    adapt: Some(|descriptor, features| {
+        if features.enabled(Gate::ExcludeAdmissionWebhookVirtualResources) {
+            descriptor.hooks.warnings = Some(|new, _| [reserved_names::warnings(new), review_warnings(new)].concat());
+        }
+    }),
     default: Some(default_validating),
     desired_state_changed: Some(|new, old| {
         !equal(Configuration::of(new).webhooks().raw(), Configuration::of(old).webhooks().raw())
     }),
-    validate_create: Some(|config, _| validate(Configuration::of(config), Items::of(&Value::Null))),
+    validate_create: Some(|new, context| {
+        reserved_names::reject(new, context, validate(Configuration::of(new), Items::of(&Value::Null)))
+    }),
     validate_update: Some(|new, old, _| validate(Configuration::of(new), Configuration::of(old).webhooks())),
-    warnings: Some(super::reserved_name_warnings),
+    warnings: Some(|new, _| reserved_names::warnings(new)),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate],
     ..Hooks::NONE
 };
 pub const MUTATING: Hooks = Hooks { default: Some(default_mutating), ..VALIDATING };
+
+/// Warns about rules that name token or access reviews, which webhooks do not receive. Upstream:
+/// `warningsForExcludedRules`.
+fn review_warnings(configuration: &Value) -> Vec<String> {
+    let reviews = authentication_v1::KINDS.iter().chain(authorization_v1::KINDS);
+    let reviews = reviews.filter(|kind| kind.backend == Backend::Review);
+    let mut warnings = Vec::new();
+    for (i, webhook) in Configuration::of(configuration).webhooks().iter().enumerate() {
+        for (j, rule) in webhook.rules().iter().enumerate() {
+            let (groups, resources) = (rule.api_groups(), rule.resources());
+            let named = reviews.clone().filter(|kind| groups.contains(kind.group) && resources.contains(kind.plural));
+            warnings.extend(named.map(|kind| {
+                format!(
+                    "webhooks[{i}].rules[{j}]: {}.{} is excluded from admission webhooks; this rule will have no effect",
+                    kind.plural, kind.group
+                )
+            }));
+        }
+    }
+    warnings
+}
 
 const TABLE: TablePrinter = TablePrinter::new(
     &[

@@ -6,6 +6,8 @@ use kuorum_cel::check::Type;
 use kuorum_cel::{Rule, Schema};
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::{JSONSchemaProps as Props, ValidationRule};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::value::Name;
 
 use super::schema_validation::RULES;
@@ -84,10 +86,12 @@ pub fn resolve_field_path<'s>(schema: &'s Props, path: &str) -> Result<&'s Props
 
 /// Compiles and cost-checks all rules of a structural schema. Rules are skipped wherever `schema_errors` holds an error
 /// for their schema.
-pub fn validate(schema: &Props, path: &Path, schema_errors: &[FieldError], errors: &mut Errors) {
+pub fn validate(schema: &Props, features: Features, path: &Path, schema_errors: &[FieldError], errors: &mut Errors) {
     let mut error_paths: Vec<&str> = schema_errors.iter().map(|error| error.field.as_str()).collect();
     error_paths.sort_unstable();
-    let mut checker = RuleChecker { error_paths, errors, total: 0, expensive: Vec::new() };
+    let bounds_names = features.has(Change::BOUNDED_NAMES_IN_CEL_COST);
+    let derive_types = if bounds_names { Schema::with_bounded_names } else { Schema::from_openapi };
+    let mut checker = RuleChecker { derive_types, error_paths, errors, total: 0, expensive: Vec::new() };
     checker.check_schema(
         schema,
         path,
@@ -131,12 +135,6 @@ struct CelContext {
     types: Option<Arc<Schema>>,
 }
 
-impl CelContext {
-    fn types(&self, schema: &Props) -> Option<Arc<Schema>> {
-        self.types.clone().or_else(|| Schema::from_openapi(schema, self.root))
-    }
-}
-
 /// Whether a value can be correlated with its old value, as `oldSelf` requires.
 #[derive(Clone)]
 enum Correlation {
@@ -146,6 +144,7 @@ enum Correlation {
 }
 
 struct RuleChecker<'e> {
+    derive_types: fn(&Value, bool) -> Option<Arc<Schema>>,
     /// Sorted field paths of the errors that were already reported.
     error_paths: Vec<&'e str>,
     errors: &'e mut Errors,
@@ -157,7 +156,8 @@ impl RuleChecker<'_> {
     fn check_schema(&mut self, schema: &Props, path: &Path, context: &CelContext) {
         let rules = schema.x_kubernetes_validations();
         // The types derived for a schema also cover all of its subschemas.
-        let types = if rules.is_empty() { context.types.clone() } else { context.types(schema) };
+        let derive = || if rules.is_empty() { None } else { (self.derive_types)(schema, context.root) };
+        let types = context.types.clone().or_else(derive);
         let child_context = |limit: Option<i64>, correlation: Correlation, types: Option<Arc<Schema>>| {
             let max_len = limit.map(|max_len| u64::try_from(max_len).unwrap_or(0));
             let max_cardinality =

@@ -1,24 +1,73 @@
-//! Defaulting and strategy hooks for CustomResourceDefinition.
+//! Defaulting, strategy hooks and table printer for CustomResourceDefinition.
 
 use std::collections::BTreeSet;
 
 use kuorum_schema::api::apiextensions_v1::{CustomResourceDefinition as Crd, JSONSchemaProps as Props};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::formats;
 use kuorum_schema::{Value, json};
 
 use super::{structural, validate};
-use crate::hooks::{Context, Hooks};
+use crate::descriptor::ResourceDescriptor;
+use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::table::{self, CREATED_AT, NAME};
 
 pub const HOOKS: Hooks = Hooks {
+    adapt: Some(adapt),
     default: Some(default),
     prepare_create: Some(prepare_create),
     prepare_update: Some(prepare_update),
     validate_create: Some(validate::create),
     validate_update: Some(validate::update),
-    warnings: Some(|new, old| warnings(Crd::of(new), old.map(Crd::of))),
+    warnings: Some(|new, old| new_warnings(new, old, format_warning)),
     allow_any_finalizer: true,
     ..Hooks::NONE
 };
+
+const TABLE: TablePrinter = TablePrinter::new(
+    &[
+        NAME,
+        table::column("Scope", "string", "Cluster/Namespaced"),
+        table::column("Versions", "string", "Served versions"),
+        CREATED_AT,
+        table::column("Group", "string", "API group").wide(),
+        table::column("Kind", "string", "CustomResource kind").wide(),
+        table::column("ShortNames", "string", "Short names").wide(),
+        table::column("Established", "boolean", "Established status").wide(),
+    ],
+    |crd, _| cells(Crd::of(crd)),
+);
+
+fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if features.has(Change::CRD_COLUMNS) {
+        descriptor.hooks.table = Some(TABLE);
+    }
+    if features.has(Change::NON_SCALAR_SET_WARNING) {
+        descriptor.hooks.warnings =
+            Some(|new, old| [new_warnings(new, old, format_warning), new_warnings(new, old, set_warning)].concat());
+    }
+}
+
+fn cells(crd: &Crd) -> Vec<Value> {
+    let (spec, names) = (crd.spec(), crd.spec().names());
+    let served = spec.versions().iter().filter(|version| version.served());
+    let mut versions: Vec<String> = served
+        .map(|version| format!("{}{}", version.name(), if version.storage() { "(storage)" } else { "" }))
+        .collect();
+    versions.sort_unstable();
+    let established = crd.status().conditions().iter().any(|c| c.r#type() == "Established" && c.status() == "True");
+    vec![
+        crd.metadata().name().into(),
+        spec.scope().into(),
+        versions.join(",").into(),
+        crd.metadata().creation_timestamp().into(),
+        spec.group().into(),
+        names.kind().into(),
+        names.short_names().iter().collect::<Vec<_>>().join(",").into(),
+        established.into(),
+    ]
+}
 
 /// Upstream: `SetDefaults_CustomResourceDefinition`.
 fn default(crd: &mut Value) {
@@ -55,25 +104,42 @@ fn prepare_create(crd: &mut Value, _: &Context) {
     crd.status_mut().set(status);
 }
 
-/// Warns about newly added unrecognized formats, which are allowed but not enforced.
-fn warnings(new: &Crd, old: Option<&Crd>) -> Vec<String> {
-    let formats = |crd: &Crd| {
-        let mut unknown = BTreeSet::new();
-        for version in crd.spec().versions() {
-            collect_unknown_formats(version.schema().open_apiv3_schema(), &mut unknown);
+/// Returns a warning about one subschema, if it deserves one.
+type SchemaCheck = fn(&Props) -> Option<String>;
+
+/// Returns the warnings of `check` that the old CRD did not get, sorted.
+fn new_warnings(new: &Value, old: Option<&Value>, check: SchemaCheck) -> Vec<String> {
+    let warnings = |crd: &Value| {
+        let mut found = BTreeSet::new();
+        for version in Crd::of(crd).spec().versions() {
+            collect_warnings(version.schema().open_apiv3_schema(), check, &mut found);
         }
-        unknown
+        found
     };
-    let old_formats = old.map(formats).unwrap_or_default();
-    formats(new).difference(&old_formats).map(|format| format!("unrecognized format {format:?}")).collect()
+    warnings(new).difference(&old.map(warnings).unwrap_or_default()).cloned().collect()
 }
 
-fn collect_unknown_formats(schema: &Props, unknown: &mut BTreeSet<String>) {
+fn collect_warnings(schema: &Props, check: SchemaCheck, found: &mut BTreeSet<String>) {
+    found.extend(check(schema));
+    structural::subschemas(schema).for_each(|inner| collect_warnings(inner, check, found));
+}
+
+/// Unrecognized formats are allowed but not enforced.
+fn format_warning(schema: &Props) -> Option<String> {
     let format = schema.format();
-    if !format.is_empty() && schema.r#type() == "string" && formats::validator(format).is_none() {
-        unknown.insert(format.to_owned());
-    }
-    structural::subschemas(schema).for_each(|inner| collect_unknown_formats(inner, unknown));
+    let is_unknown = !format.is_empty() && schema.r#type() == "string" && formats::validator(format).is_none();
+    is_unknown.then(|| format!("unrecognized format {format:?}"))
+}
+
+/// Upstream: `getNonScalarListTypeSetWarnings`.
+fn set_warning(schema: &Props) -> Option<String> {
+    let item = structural::subschema(schema.items())?.r#type();
+    (schema.x_kubernetes_list_type() == Some("set") && matches!(item, "object" | "array")).then(|| {
+        format!(
+            "x-kubernetes-list-type: set for items of type {item:?} is not supported by server-side apply or CEL \
+             validation rules"
+        )
+    })
 }
 
 /// Adds the current storage version to `status.storedVersions`. Upstream: `PrepareForUpdate`.

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::apiextensions_v1::JSONSchemaProps as Props;
+use kuorum_schema::features::Features;
 use kuorum_schema::value::{Key, Name};
 
 use super::cel_validation;
@@ -68,7 +69,14 @@ pub enum CelRules {
 }
 
 /// Validates the schema at `path`. Upstream: `validateCustomResourceDefinitionValidation`.
-pub fn validate(schema: &Props, with_status: bool, rules: CelRules, path: &Path, errors: &mut Errors) {
+pub fn validate(
+    schema: &Props,
+    with_status: bool,
+    rules: CelRules,
+    features: Features,
+    path: &Path,
+    errors: &mut Errors,
+) {
     let error_count = errors.len();
     if with_status {
         validate_root_with_status(schema, path, errors);
@@ -79,14 +87,14 @@ pub fn validate(schema: &Props, with_status: bool, rules: CelRules, path: &Path,
     let conversion_error = structural::conversion_error(schema);
     let mut schema_errors = if conversion_error.is_none() { structural::validate(schema, path) } else { Errors::new() };
     if conversion_error.is_none() && schema_errors.is_empty() {
-        validate_defaults(schema, SchemaPosition::ROOT, path, &mut schema_errors);
+        validate_defaults(schema, SchemaPosition::ROOT, features, path, &mut schema_errors);
     }
     let is_structural = conversion_error.is_none() && schema_errors.is_empty();
     errors.append(&mut schema_errors);
     validate_openapi_schema(schema, SchemaPosition::ROOT, path, &mut schema_errors);
     let mut cel_errors = Errors::new();
     if is_structural && rules == CelRules::New {
-        cel_validation::validate(schema, path, &schema_errors, &mut cel_errors);
+        cel_validation::validate(schema, features, path, &schema_errors, &mut cel_errors);
     }
     errors.append(&mut schema_errors);
     errors.append(&mut cel_errors);
@@ -126,7 +134,7 @@ impl SchemaPosition {
 }
 
 /// Validates each default against its own schema. Upstream: `ValidateDefaults`.
-fn validate_defaults(schema: &Props, position: SchemaPosition, path: &Path, errors: &mut Errors) {
+fn validate_defaults(schema: &Props, position: SchemaPosition, features: Features, path: &Path, errors: &mut Errors) {
     let default = schema.default();
     if !default.is_null() {
         let field_path = path.child("default");
@@ -134,8 +142,11 @@ fn validate_defaults(schema: &Props, position: SchemaPosition, path: &Path, erro
             errors.push(FieldError::invalid(field_path, default, "must not have unknown fields"));
         }
         let compiled = SchemaNode::compile(schema);
-        let mut default_errors =
-            if position.in_meta { Errors::new() } else { compiled.validate_embedded(default, Some(&field_path)) };
+        let mut default_errors = if position.in_meta {
+            Errors::new()
+        } else {
+            compiled.validate_embedded(default, Some(&field_path), features)
+        };
         if default_errors.is_empty() {
             default_errors = compiled.validate(default, None, &field_path.to_string());
         }
@@ -145,11 +156,11 @@ fn validate_defaults(schema: &Props, position: SchemaPosition, path: &Path, erro
         errors.append(&mut default_errors);
     }
     if let Some(item) = subschema(schema.items()) {
-        validate_defaults(item, SchemaPosition { root: false, ..position }, &path.child("items"), errors);
+        validate_defaults(item, SchemaPosition { root: false, ..position }, features, &path.child("items"), errors);
     }
     let properties = path.child("properties");
     for (name, inner) in schema.properties().iter() {
-        validate_defaults(inner, position.property(schema, name), &properties.key(name), errors);
+        validate_defaults(inner, position.property(schema, name), features, &properties.key(name), errors);
     }
 }
 
@@ -389,7 +400,7 @@ mod tests {
 
     fn error_messages(schema: &Value, with_status: bool) -> Vec<String> {
         let mut errors = Errors::new();
-        validate(Props::of(schema), with_status, CelRules::New, &Path::new("s"), &mut errors);
+        validate(Props::of(schema), with_status, CelRules::New, Features::default(), &Path::new("s"), &mut errors);
         errors.iter().map(FieldError::full_message).collect()
     }
 

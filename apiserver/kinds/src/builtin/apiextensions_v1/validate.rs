@@ -32,7 +32,7 @@ const COLUMN_FORMATS: [&str; 8] = ["byte", "date", "date-time", "double", "float
 const NAMES: [Name; 4] = [Names::PLURAL, Names::SINGULAR, Names::KIND, Names::LIST_KIND];
 
 /// Upstream: `ValidateCustomResourceDefinition`.
-pub fn create(crd: &Value, _: &Context) -> Errors {
+pub fn create(crd: &Value, context: &Context) -> Errors {
     let crd = Crd::of(crd);
     let mut errors = Errors::new();
     let name = crd.metadata().name();
@@ -40,7 +40,7 @@ pub fn create(crd: &Value, _: &Context) -> Errors {
     if !name.is_empty() && name != expected {
         errors.push(FieldError::invalid("metadata.name", &name.into(), "must be spec.names.plural+\".\"+spec.group"));
     }
-    validate_spec(crd, None, &mut errors);
+    validate_spec(crd, None, context, &mut errors);
     validate_status(crd, &mut errors);
     validate_stored_versions(crd, &mut errors);
     validate_api_approval(crd, None, &mut errors);
@@ -56,7 +56,7 @@ pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
         validate_status(new, &mut errors);
         return errors;
     }
-    validate_spec(new, Some(old), &mut errors);
+    validate_spec(new, Some(old), context, &mut errors);
     let (new_spec, old_spec, path) = (new.spec(), old.spec(), Path::new("spec"));
     let spec_field = |key: Name| (&new_spec[key], &old_spec[key]);
     let name_field = |key: Name| (&new_spec.names()[key], &old_spec.names()[key]);
@@ -76,7 +76,7 @@ pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
 }
 
 /// Upstream: `validateCustomResourceDefinitionSpec`.
-fn validate_spec(crd: &Crd, old: Option<&Crd>, errors: &mut Errors) {
+fn validate_spec(crd: &Crd, old: Option<&Crd>, context: &Context, errors: &mut Errors) {
     let (spec, path) = (crd.spec(), Path::new("spec"));
     validate_group(spec.group(), path.child("group"), errors);
     required_one_of(spec, CrdSpec::SCOPE, &["Cluster", "Namespaced"], &path, errors);
@@ -105,7 +105,14 @@ fn validate_spec(crd: &Crd, old: Option<&Crd>, errors: &mut Errors) {
         validate_dns_label(name, path.child("name"), errors);
         validate_deprecation_warning(version, &path, errors);
         if schema.is_none() && !is_exempt(version) {
-            self::validate_schema(version, has_status(version), before(version), &path.child("schema"), errors);
+            self::validate_schema(
+                version,
+                has_status(version),
+                before(version),
+                context,
+                &path.child("schema"),
+                errors,
+            );
         }
         if subresources.is_none() {
             validate_scale(version.subresources().scale(), &path.child("subresources"), errors);
@@ -141,7 +148,14 @@ fn validate_spec(crd: &Crd, old: Option<&Crd>, errors: &mut Errors) {
     }
     validate_names(spec.names(), &names_path, errors);
     if let Some(version) = schema.filter(|version| !is_exempt(version)) {
-        self::validate_schema(version, list.iter().any(has_status), before(version), &path.child("validation"), errors);
+        self::validate_schema(
+            version,
+            list.iter().any(has_status),
+            before(version),
+            context,
+            &path.child("validation"),
+            errors,
+        );
     }
     if let Some(version) = subresources {
         validate_scale(version.subresources().scale(), &path.child("subresources"), errors);
@@ -209,13 +223,27 @@ fn has_status(version: &Version) -> bool {
     version.subresources().status().is_object()
 }
 
-fn validate_schema(version: &Version, with_status: bool, before: Option<&Version>, path: &Path, errors: &mut Errors) {
+fn validate_schema(
+    version: &Version,
+    with_status: bool,
+    before: Option<&Version>,
+    context: &Context,
+    path: &Path,
+    errors: &mut Errors,
+) {
     let schema = version.schema().open_apiv3_schema();
     if schema.is_object() {
         // CEL rules that were accepted once are not recompiled, even if a later release would reject them.
         let unchanged = before.is_some_and(|before| before.schema().open_apiv3_schema() == schema);
-        let expressions = if unchanged { CelRules::Accepted } else { CelRules::New };
-        schema_validation::validate(schema, with_status, expressions, &path.child("openAPIV3Schema"), errors);
+        let rules = if unchanged { CelRules::Accepted } else { CelRules::New };
+        schema_validation::validate(
+            schema,
+            with_status,
+            rules,
+            context.features,
+            &path.child("openAPIV3Schema"),
+            errors,
+        );
     }
 }
 

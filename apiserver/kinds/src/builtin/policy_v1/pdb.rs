@@ -13,7 +13,7 @@ pub const HOOKS: Hooks = Hooks {
     validate_create: Some(|budget, _| validate(PodDisruptionBudget::of(budget))),
     validate_update: Some(|new, _, context: &Context| {
         if context.subresource == "status" {
-            validate_status(PodDisruptionBudget::of(new))
+            validate_status(PodDisruptionBudget::of(new), context)
         } else {
             validate(PodDisruptionBudget::of(new))
         }
@@ -84,10 +84,15 @@ fn validate(budget: &PodDisruptionBudget) -> Errors {
 }
 
 /// Upstream: `ValidatePodDisruptionBudgetStatusUpdate`.
-fn validate_status(budget: &PodDisruptionBudget) -> Errors {
+fn validate_status(budget: &PodDisruptionBudget, context: &Context) -> Errors {
     let mut errors = Errors::new();
     let path = Path::new("status");
-    crate::conditions::validate(budget.status().conditions().as_slice(), &path.child("conditions"), &mut errors);
+    crate::conditions::validate(
+        budget.status().conditions().as_slice(),
+        &path.child("conditions"),
+        context.features,
+        &mut errors,
+    );
     for key in [
         PodDisruptionBudgetStatus::DISRUPTIONS_ALLOWED,
         PodDisruptionBudgetStatus::CURRENT_HEALTHY,

@@ -1,6 +1,7 @@
 //! Validation of the type and metadata of embedded resources (`x-kubernetes-embedded-resource`).
 
 use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::features::Features;
 use kuorum_schema::names;
 use kuorum_schema::value::name;
 use kuorum_schema::{Map, Value};
@@ -12,20 +13,20 @@ use crate::metadata;
 use crate::path::Path;
 
 /// Validates every embedded resource in `value`.
-pub fn validate(node: &SchemaNode, value: &Value, field_path: ValuePath<'_>, errors: &mut Errors) {
+pub fn validate(node: &SchemaNode, value: &Value, field_path: ValuePath<'_>, features: Features, errors: &mut Errors) {
     match value {
         Value::Object(members) => {
             if let (true, Some(field_path)) = (node.embedded, field_path) {
-                validate_embedded_resource(members, field_path, errors);
+                validate_embedded_resource(members, field_path, features, errors);
             }
             for (schema, value, path) in node.members(members, field_path) {
-                validate(schema, value, Some(&path), errors);
+                validate(schema, value, Some(&path), features, errors);
             }
         }
         Value::Array(items) => {
             if let (Some(schema), Some(field_path)) = (&node.items, field_path) {
                 for (i, item) in items.iter().enumerate() {
-                    validate(schema, item, Some(&field_path.index(i)), errors);
+                    validate(schema, item, Some(&field_path.index(i)), features, errors);
                 }
             }
         }
@@ -34,7 +35,7 @@ pub fn validate(node: &SchemaNode, value: &Value, field_path: ValuePath<'_>, err
 }
 
 /// Upstream: `validateEmbeddedResource`.
-fn validate_embedded_resource(members: &Map, field_path: &Path, errors: &mut Errors) {
+fn validate_embedded_resource(members: &Map, field_path: &Path, features: Features, errors: &mut Errors) {
     for key in [name::API_VERSION, name::KIND] {
         let path = field_path.child(key.as_str());
         let msg = match members.get(key) {
@@ -68,5 +69,5 @@ fn validate_embedded_resource(members: &Map, field_path: &Path, errors: &mut Err
     let rule: metadata::NameRule = |name, prefix| {
         if prefix { names::validate_path_segment_prefix(name) } else { names::validate_path_segment_name(name) }
     };
-    metadata::validate_at(meta, &field_path.child("metadata"), namespaced, rule, errors);
+    metadata::validate_at(meta, &field_path.child("metadata"), namespaced, rule, features, errors);
 }

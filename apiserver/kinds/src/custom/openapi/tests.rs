@@ -1,6 +1,7 @@
 //! Tests of value validation against kube-openapi's messages.
 
 use kuorum_schema::api::apiextensions_v1::JSONSchemaProps;
+use kuorum_schema::features::Features;
 use kuorum_schema::{Value, json};
 
 use super::SchemaNode;
@@ -170,7 +171,7 @@ fn embedded_resources_need_a_type_and_valid_metadata() {
     let schema = compile(&json!({"type": "object", "properties": {
         "template": {"type": "object", "x-kubernetes-embedded-resource": true}}}));
     let fields = |template: Value| {
-        let errors = schema.validate_embedded(&json!({"template": template}), None);
+        let errors = schema.validate_embedded(&json!({"template": template}), None, Features::default());
         errors.into_iter().map(|error| error.field).collect::<Vec<String>>()
     };
     let none: [&str; 0] = [];

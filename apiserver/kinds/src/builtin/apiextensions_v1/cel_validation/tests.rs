@@ -8,7 +8,7 @@ use super::*;
 fn error_messages(part: &Value) -> Vec<String> {
     let spec = json!({"type": "object", "properties": {"part": part}});
     let mut errors = Errors::new();
-    validate(Props::of(&spec), &Path::new("schema"), &[], &mut errors);
+    validate(Props::of(&spec), Features::default(), &Path::new("schema"), &[], &mut errors);
     let mut rendered: Vec<String> = errors.iter().map(FieldError::full_message).collect();
     rendered.sort_unstable();
     rendered

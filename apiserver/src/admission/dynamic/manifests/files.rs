@@ -1,0 +1,86 @@
+//! Reads the files of a manifest directory, and splits them into documents.
+
+use std::path::{Path, PathBuf};
+
+use kuorum_schema::{Value, text, yaml};
+use sha2::{Digest, Sha256};
+
+const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
+
+/// The manifest files of a directory with their contents, sorted by name. Upstream: `LoadFiles`.
+pub struct Files(pub Vec<(PathBuf, Vec<u8>)>);
+
+impl Files {
+    /// Follows symbolic links, of which a mounted ConfigMap consists, and skips subdirectories.
+    pub fn read(directory: &Path) -> Result<Self, String> {
+        let unreadable = |path: &Path, error: std::io::Error| format!("cannot read {}: {error}", path.display());
+        let mut files = Vec::new();
+        for entry in std::fs::read_dir(directory).map_err(|error| unreadable(directory, error))? {
+            let path = entry.map_err(|error| unreadable(directory, error))?.path();
+            let extension = path.extension().unwrap_or_default();
+            if EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known)) && !path.is_dir() {
+                let contents = std::fs::read(&path).map_err(|error| unreadable(&path, error))?;
+                files.push((path, contents));
+            }
+        }
+        files.retain(|(_, contents)| !contents.is_empty());
+        files.sort();
+        Ok(Files(files))
+    }
+
+    /// Returns the hash that kube-apiserver reports for the same files.
+    pub fn hash(&self) -> String {
+        if self.0.is_empty() {
+            return String::new();
+        }
+        let digest = self.0.iter().fold(Sha256::new(), |hash, (_, data)| hash.chain_update(data).chain_update([0]));
+        digest.finalize().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+    }
+}
+
+/// Parses the documents of a YAML or JSON file, without the empty ones. Duplicate keys are errors.
+pub fn documents(contents: &[u8]) -> Result<Vec<Value>, String> {
+    let text = text::decode(contents).map_err(|error| error.to_string())?;
+    let (mut starts, mut offset) = (vec![0], 0);
+    for line in text.split_inclusive('\n') {
+        if line.strip_prefix("---").is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace)) {
+            starts.push(offset);
+        }
+        offset += line.len();
+    }
+    starts.push(offset);
+    let parse = |bounds: &[usize]| {
+        let document = yaml::to_json(&text.as_bytes()[bounds[0]..bounds[1]]).map_err(|error| error.to_string())?;
+        document.strict_error().map_or(Ok(document.value), Err)
+    };
+    starts.windows(2).map(parse).filter(|document| !matches!(document, Ok(Value::Null))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema::json;
+
+    use super::*;
+
+    #[test]
+    fn every_document_of_a_file_is_read() {
+        let text = "# head\n---\na: 1\n--- # note\r\n# nothing\n--- {b: 2}\n---\nc: |\n  ---\n---";
+        assert_eq!(documents(text.as_bytes()), Ok(vec![json!({"a": 1}), json!({"b": 2}), json!({"c": "---\n"})]));
+        assert!(documents(b"a: 1\n---\nb: 1\nb: 2\n").unwrap_err().contains("already set"));
+    }
+
+    #[test]
+    fn only_manifest_files_are_read_and_hashed() {
+        let directory = tempfile::tempdir().unwrap();
+        assert_eq!(Files::read(directory.path()).unwrap().hash(), "");
+        std::fs::create_dir(directory.path().join("nested.yaml")).unwrap();
+        for (name, text) in [("b.JSON", "b"), ("a.yml", "a"), ("empty.yaml", ""), ("c.yaml.bak", "c")] {
+            std::fs::write(directory.path().join(name), text).unwrap();
+        }
+        // printf 'a\0b\0' | sha256sum
+        assert_eq!(
+            Files::read(directory.path()).unwrap().hash(),
+            "sha256:8fb20ef63ced4145fc2e983ffe597d1dcff39154c3bf21f0fa9dde6a0c50fdc9"
+        );
+    }
+}
