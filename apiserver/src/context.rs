@@ -26,6 +26,7 @@ use crate::request::info::RequestInfo;
 use crate::request::negotiate::{Accept, Offer};
 use crate::request::query::Query;
 use crate::status::ApiError;
+use crate::traces::RequestSpan;
 
 /// The HTTP response type of handlers and layers.
 pub type Response = http::Response<Body>;
@@ -39,6 +40,7 @@ pub struct ReceivedRequest {
     pub credentials: Credentials,
     /// The `Audit-Id`.
     pub id: HeaderValue,
+    pub span: RequestSpan,
     pub warnings: Warnings,
     pub annotations: Annotations,
     response_headers: Mutex<SmallVec<[(HeaderName, HeaderValue); 2]>>,
@@ -53,6 +55,7 @@ impl ReceivedRequest {
             credentials: Credentials::take(&mut parts.headers, app.authenticator.header_names()),
             id: audit_id(&parts.headers),
             head: RequestHead::parse(parts),
+            span: RequestSpan::on_arrival(app.tracer.as_ref()),
             warnings: Warnings::default(),
             annotations: Annotations::default(),
             response_headers: Mutex::default(),

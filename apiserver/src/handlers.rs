@@ -8,3 +8,4 @@ pub mod openapi;
 pub mod openid;
 pub mod resources;
 pub mod ui;
+pub mod zpages;

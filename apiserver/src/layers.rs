@@ -18,6 +18,7 @@ mod request_metrics;
 mod router;
 mod scheduling;
 pub mod stack;
+mod traces;
 
 use crate::body::Payload;
 use crate::context::Response;

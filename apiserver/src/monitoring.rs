@@ -4,10 +4,10 @@
 mod recorders;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
-use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
+use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 
 use recorders::Recorders;
 
@@ -37,6 +37,8 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 pub const METRICS_TABLE: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/metrics.tsv"));
 
 static RECORDERS: OnceLock<Arc<Recorders>> = OnceLock::new();
+/// The counters of `/metrics/slis`. They are kept apart so that this endpoint is cheap enough for frequent scrapes.
+static SLIS: LazyLock<PrometheusRecorder> = LazyLock::new(|| PrometheusBuilder::new().build_recorder());
 static GENERATION: AtomicU64 = AtomicU64::new(0);
 
 /// Installs the recorder; later calls do nothing. Must be called within a tokio runtime.
@@ -117,7 +119,18 @@ pub fn render_with(mut texts: Vec<String>) -> String {
     metrics_process::Collector::default().collect();
     let handles = RECORDERS.get().map(|recorders| recorders.handles()).unwrap_or_default();
     texts.extend(handles.iter().map(PrometheusHandle::render));
+    render_slis_with(texts)
+}
+
+/// Renders the counters of [`record_sli`], merged with `texts`.
+pub fn render_slis_with(mut texts: Vec<String>) -> String {
+    texts.push(SLIS.handle().render());
     recorders::merge(&texts, description)
+}
+
+/// Runs `record` with the recorder whose counters are in both `/metrics` and `/metrics/slis`.
+pub fn record_sli(record: impl FnOnce()) {
+    metrics::with_local_recorder(&*SLIS, record);
 }
 
 /// Runs `record` with an empty recorder and renders the result.

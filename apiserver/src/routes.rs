@@ -6,7 +6,7 @@ use axum::Router;
 use axum::routing::any;
 
 use crate::admission::Chain;
-use crate::handlers::{debug, discovery, health, metrics, openapi, openid, resources, ui};
+use crate::handlers::{debug, discovery, health, metrics, openapi, openid, resources, ui, zpages};
 use crate::status::ApiError;
 
 pub fn router(admission: Arc<Chain>) -> Router {
@@ -44,6 +44,10 @@ pub fn router(admission: Arc<Chain>) -> Router {
         .route("/ui/{file}", any(ui::serve))
         // Metrics and debugging
         .route("/metrics", any(metrics::scrape))
+        .route("/metrics/slis", any(metrics::scrape_slis))
+        .route("/statusz", any(zpages::statusz))
+        .route("/flagz", any(zpages::flagz))
+        .route("/debug/flags/v", any(debug::set_verbosity))
         .route("/debug/api_priority_and_fairness/{table}", any(debug::dump_fairness))
         .route("/debug/pprof/", any(debug::profile))
         .route("/debug/pprof/{*profile}", any(debug::profile))

@@ -50,13 +50,15 @@ pub struct Endpoint {
     pub url: Uri,
     /// The `Host` header, if it differs from the URL's host.
     pub host: Option<HeaderValue>,
+    /// Further headers, such as `traceparent`.
+    pub headers: HeaderMap,
     pub timeout: Duration,
     pub response_bytes_max: usize,
 }
 
 impl Endpoint {
     pub fn new(url: Uri, timeout: Duration) -> Self {
-        Endpoint { url, host: None, timeout, response_bytes_max: RESPONSE_BYTES_MAX }
+        Endpoint { url, host: None, headers: HeaderMap::new(), timeout, response_bytes_max: RESPONSE_BYTES_MAX }
     }
 }
 
@@ -302,6 +304,7 @@ impl Client {
         if !body.is_empty() {
             headers.entry(CONTENT_TYPE).or_insert(JSON);
         }
+        headers.extend(endpoint.headers.clone());
         headers.extend(endpoint.host.clone().map(|host| (HOST, host)));
         headers.insert(USER_AGENT, HeaderValue::from_static(concat!("kuorum/", env!("CARGO_PKG_VERSION"))));
         let mut request = Request::new(Full::new(body).map_err(Into::into).boxed_unsync());

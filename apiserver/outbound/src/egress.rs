@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use http::Uri;
 use hyper_util::client::legacy::connect::proxy::Tunnel as Connect;
@@ -11,6 +12,7 @@ use kuorum_schema::Value;
 use kuorum_schema::configuration;
 use rustls::ClientConfig;
 use tokio::net::UnixStream;
+use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
 use crate::connector::{BoxError, Stream, tcp_connector};
@@ -67,6 +69,16 @@ pub fn configure(path: &Path) -> Result<(), EgressError> {
 
 pub(crate) fn tunnel(network: Network) -> Option<Tunnel> {
     TUNNELS.get()?.iter().find(|(configured, _)| *configured == network).map(|(_, tunnel)| tunnel.clone())
+}
+
+/// Returns a plaintext gRPC channel to `url` on the control plane network. It connects lazily, and reconnects after
+/// failures. `url` must include a port.
+pub fn grpc_channel(url: Uri, connect_timeout: Duration) -> Channel {
+    let endpoint = Endpoint::from(url).connect_timeout(connect_timeout);
+    match tunnel(Network::ControlPlane) {
+        Some(tunnel) => endpoint.connect_with_connector_lazy(tower::service_fn(move |to: Uri| tunnel.clone().dial(to))),
+        None => endpoint.connect_lazy(),
+    }
 }
 
 pub(crate) fn parse(text: &[u8]) -> Result<Vec<(Network, Tunnel)>, String> {

@@ -101,14 +101,29 @@ impl AuthorizationMetrics {
     }
 }
 
-/// Counts a successful or failed reload of a configuration file.
-pub fn record_reload(counter: &'static str, succeeded: bool) {
-    metrics::counter!(counter, "status" => if succeeded { "success" } else { "failure" }).increment(1);
+/// Records a successful or failed reload of the `authentication` or `authorization` configuration, and its time.
+pub fn record_reload(subject: &str, succeeded: bool) {
+    let prefix = format!("apiserver_{subject}_config_controller_automatic");
+    let labels = [("status", if succeeded { "success" } else { "failure" })];
+    metrics::counter!(format!("{prefix}_reloads_total"), &labels).increment(1);
+    metrics::gauge!(format!("{prefix}_reload_last_timestamp_seconds"), &labels).set(crate::clock::unix_now() as f64);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failed_reload_is_counted_and_dated() {
+        let before = crate::clock::unix_now() as f64;
+        let text = crate::monitoring::sample(|| record_reload("authorization", false));
+        let value = |name: &str| {
+            let series = format!("apiserver_authorization_config_controller_automatic_{name}{{status=\"failure\"}} ");
+            text.lines().find_map(|line| line.strip_prefix(&series)?.parse::<f64>().ok())
+        };
+        assert_eq!(value("reloads_total"), Some(1.0), "{text}");
+        assert!(value("reload_last_timestamp_seconds") >= Some(before), "{text}");
+    }
 
     #[test]
     fn user_labels_have_bounded_cardinality() {

@@ -14,6 +14,7 @@ use kuorum_schema::names::ip::is_loopback_host;
 use super::service::ServiceRef;
 use crate::app::App;
 use crate::request::info::group_version;
+use crate::traces::Span;
 
 /// Lower bound of the response size limit. It fits a base64 patch that contains the largest object.
 const RESPONSE_LIMIT_BYTES_MIN: usize = 8 << 20;
@@ -65,8 +66,14 @@ impl Webhook {
         Ok(Webhook { client: Client::with_route(route, &settings).map_err(client_error)?, url, service })
     }
 
-    /// Posts a review, passing the timeout as a query parameter.
-    pub async fn post(&self, app: &App, review: Vec<u8>, timeout: Duration) -> Result<Value, WebhookCallError> {
+    /// Posts a review, passing the timeout as a query parameter. The webhook continues the trace from `span`.
+    pub async fn post(
+        &self,
+        app: &App,
+        review: Vec<u8>,
+        timeout: Duration,
+        span: &Span,
+    ) -> Result<Value, WebhookCallError> {
         let host = self.url.authority().map_or("", |authority| authority.as_str());
         let url_for =
             |address: &str| format!("https://{address}{}?timeout={}s", self.url.path(), timeout.as_secs_f64().ceil());
@@ -77,10 +84,12 @@ impl Webhook {
                 .parse()
                 .map_err(|message| CallError::Transport(format!("{message}")))?;
             let response_bytes_max = RESPONSE_LIMIT_BYTES_MIN.max(GROWTH_MAX * review.len());
-            let endpoint = Endpoint { url, host: address.and_then(|_| host.parse().ok()), timeout, response_bytes_max };
+            let host = address.and_then(|_| host.parse().ok());
+            let mut endpoint = Endpoint { host, response_bytes_max, ..Endpoint::new(url, timeout) };
+            span.inject(&mut endpoint.headers);
             self.client.post(&endpoint, review.into()).await
         };
-        exchange.await.map_err(|error| match error {
+        exchange.await.inspect_err(|_| span.fail()).map_err(|error| match error {
             CallError::Status { code, text, .. } => WebhookCallError { message: text, code: code.as_u16() },
             error => error.format_with_request("Post", &url_for(host)).into(),
         })

@@ -1,10 +1,12 @@
 //! The `/debug` endpoints.
 
 use axum::extract::Path;
-use http::StatusCode;
+use http::{Method, StatusCode};
 
+use crate::body::Payload;
 use crate::context::Request;
 use crate::response::{HandlerResponse, respond};
+use crate::status::ApiError;
 
 /// Dumps a priority and fairness table. Responds with 404 if the feature is disabled.
 pub async fn dump_fairness(Path(table): Path<String>, request: Request) -> HandlerResponse {
@@ -12,6 +14,26 @@ pub async fn dump_fairness(Path(table): Path<String>, request: Request) -> Handl
     HandlerResponse(text.map_or_else(respond::page_not_found, |text| {
         respond::with_bytes(StatusCode::OK, text, "text/plain; charset=utf-8")
     }))
+}
+
+/// `PUT /debug/flags/v`: sets the log level from the klog verbosity in the body.
+pub async fn set_verbosity(request: Request, payload: Payload) -> Result<HandlerResponse, ApiError> {
+    let options = &request.app.config.observability;
+    let Some(set) = options.process.set_verbosity.filter(|_| options.profiling) else {
+        return Ok(HandlerResponse(respond::page_not_found()));
+    };
+    let reply = |code, text: String| Ok(HandlerResponse(respond::text(code, text + "\n")));
+    if request.parts().method != Method::PUT {
+        return reply(StatusCode::NOT_ACCEPTABLE, "unsupported http method".to_owned());
+    }
+    let body = payload.read().await?;
+    let text = String::from_utf8_lossy(body.trim_ascii());
+    let Ok(verbosity) = text.parse::<u32>() else {
+        return reply(StatusCode::BAD_REQUEST, format!("strconv.ParseUint: parsing {text:?}: invalid syntax"));
+    };
+    set(verbosity);
+    tracing::warn!(verbosity, user = %request.user.name, "log verbosity changed");
+    reply(StatusCode::OK, format!("successfully set klog.logging.verbosity to {verbosity}"))
 }
 
 /// Responds with 404, because Go's pprof profiles do not exist here.

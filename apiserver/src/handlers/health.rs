@@ -9,6 +9,7 @@ use kuorum_auth::authn::service_account::external::ExternalSigner;
 
 use crate::app::App;
 use crate::context::{Request, Response};
+use crate::monitoring;
 use crate::request::query::Query;
 use crate::response::{HandlerResponse, respond};
 
@@ -48,7 +49,7 @@ impl Check {
         let passes = self.passes_on(app, endpoint);
         let status = if passes { "success" } else { "error" };
         let labels = [("name", self.name.to_owned()), ("type", endpoint.to_owned()), ("status", status.to_owned())];
-        metrics::counter!("kubernetes_healthchecks_total", &labels).increment(1);
+        monitoring::record_sli(|| metrics::counter!("kubernetes_healthchecks_total", &labels).increment(1));
         passes
     }
 }

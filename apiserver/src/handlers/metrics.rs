@@ -1,14 +1,17 @@
-//! `/metrics`: the recorded metrics, plus gauges that are computed at each scrape.
+//! `/metrics` and `/metrics/slis`: the recorded metrics, plus gauges that are computed at each scrape.
 
 use http::StatusCode;
+use kuorum_schema::features::{Features, Gate, Stage};
 use metrics::{counter, gauge};
 
 use super::health;
 use crate::app::App;
 use crate::context::Request;
-use crate::documents::VERSION;
+use crate::documents::git_version;
 use crate::monitoring;
 use crate::response::{HandlerResponse, respond};
+
+const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
 
 /// Renders the metrics in the Prometheus text format.
 pub async fn scrape(request: Request) -> HandlerResponse {
@@ -23,15 +26,39 @@ pub async fn scrape(request: Request) -> HandlerResponse {
         health::record_metrics(app);
         record_pinned(app);
         objects.into_iter().for_each(record_objects);
-        gauge!("kubernetes_build_info", "major" => "1", "minor" => "36", "git_version" => VERSION).set(1.0);
+        record_release(app.features());
+        if app.features().enabled(Gate::StructuredAuthenticationConfigurationJWKSMetrics) {
+            app.authenticator.tokens.oidc.load().iter().for_each(|issuer| issuer.record_metrics());
+        }
     })];
     texts.extend(app.overload.recorders().iter().map(|recorder| recorder.render()));
-    let text = monitoring::render_with(texts);
-    HandlerResponse(respond::with_bytes(
-        StatusCode::OK,
-        text,
-        "text/plain; version=0.0.4; charset=utf-8; escaping=underscores",
-    ))
+    HandlerResponse(respond::with_bytes(StatusCode::OK, monitoring::render_with(texts), CONTENT_TYPE))
+}
+
+/// Renders only the results of health checks.
+pub async fn scrape_slis(request: Request) -> HandlerResponse {
+    let gauges = monitoring::sample(|| {
+        health::record_metrics(&request.app);
+        gauge!("process_start_time_seconds").set(request.app.config.observability.process.started as f64);
+    });
+    HandlerResponse(respond::with_bytes(StatusCode::OK, monitoring::render_slis_with(vec![gauges]), CONTENT_TYPE))
+}
+
+/// Records the release that is served, and the value of each of its gates.
+fn record_release(features: Features) {
+    let release = features.release();
+    let (minor, version) = (release.minor().to_string(), git_version(release));
+    gauge!("kubernetes_build_info", "major" => "1", "minor" => minor, "git_version" => version).set(1.0);
+    for (gate, spec) in Gate::all().filter_map(|gate| Some((gate, gate.spec(release)?))) {
+        let stage = match spec.stage {
+            Stage::Alpha => "ALPHA",
+            Stage::Beta => "BETA",
+            Stage::Stable => "",
+            Stage::Deprecated => "DEPRECATED",
+        };
+        let enabled = u8::from(features.enabled(gate));
+        gauge!("kubernetes_feature_enabled", "name" => gate.name(), "stage" => stage).set(enabled);
+    }
 }
 
 /// Records the memory that lists and watches pin beyond the current objects.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Stage, StageResult, audit, deadline};
+use super::{Stage, StageResult, audit, deadline, traces};
 use crate::body::Payload;
 use crate::context::{ReceivedRequest, Request};
 use crate::status::ApiError;
@@ -14,6 +14,7 @@ impl<N: Stage<Request>> Stage<Arc<ReceivedRequest>> for Authentication<N> {
         match authenticate(request).await {
             Ok(request) => self.0.run(&request, payload).await,
             Err(error) => {
+                traces::start(request, None);
                 Box::pin(audit::record_early_rejection(request, &error)).await;
                 Err(error)
             }
@@ -25,6 +26,7 @@ async fn authenticate(request: &Arc<ReceivedRequest>) -> Result<Request, ApiErro
     let (app, info) = (&request.app, request.info());
     let deadline = deadline::deadline(info, request.query(), app.config.request_timeout)?;
     let caller = app.authenticator.authenticate(&request.peer, &request.credentials, info.path).await?;
+    traces::start(request, Some(&caller.user));
     if app.auditor.get().is_some() {
         caller.annotations.iter().for_each(|(key, value)| request.annotations.add(key.to_string(), value));
     }

@@ -16,12 +16,16 @@ pub struct Authorization<N>(pub N);
 impl<N: Stage<Request>> Stage<Request> for Authorization<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
         if !is_early_probe(request) {
+            let span = request.span.child("Authorization");
             let is_loaded = request.app.store.ready();
             let permitted =
                 permission::authorize_request(&request.app.authorization, &request.user, request.info()).await;
             // Before the RBAC objects are loaded, a denial is unreliable, and clients do not retry a 403.
             let permitted = permitted.map_err(|denied| if is_loaded { denied } else { not_loaded() });
-            permitted.inspect_err(|_| request.forbid_sniffing())?;
+            permitted.inspect_err(|_| {
+                span.fail();
+                request.forbid_sniffing();
+            })?;
         }
         self.0.run(request, payload).await
     }

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::Stage;
+use kuorum_schema::features::Gate;
+
+use super::{Stage, traces};
 use crate::body::Payload;
 use crate::context::{ReceivedRequest, Response};
 use crate::request::negotiate::Accept;
@@ -17,10 +19,14 @@ impl<N: Stage<Arc<ReceivedRequest>>> Stage<Arc<ReceivedRequest>, Response> for E
                 request.warnings.add(advice);
             }
             let (headers, pretty) = (&request.parts().headers, request.query().get("pretty"));
-            respond::from_error(&error, &Accept::for_errors(headers, pretty, request.app.features.cbor))
+            respond::from_error(
+                &error,
+                &Accept::for_errors(headers, pretty, request.app.features().enabled(Gate::CBORServingAndStorage)),
+            )
         });
         request.move_response_headers(response.headers_mut());
         warnings::append(response.headers_mut(), &request.warnings.take());
+        traces::end(request, response.status());
         response
     }
 }

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use kuorum_cache::{CommitOutcome, Expect, Object, Store, Txn};
+use kuorum_cache::{CommitOutcome, Expect, Object, Store, StoreError, Txn};
 use smallvec::SmallVec;
 
 use super::store_error;
+use crate::context::ResourceRequest;
 use crate::key_locks::KeyLockGuard;
 use crate::status::ApiError;
+use crate::traces::Span;
 
 /// The purpose of a precondition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,31 +90,60 @@ impl Transaction {
     }
 
     /// Returns the revision of the write.
-    pub async fn commit(self, store: &Store, deadline: tokio::time::Instant) -> Result<u64, AttemptError> {
+    pub fn commit<'a>(
+        self,
+        request: &ResourceRequest<'a>,
+    ) -> impl Future<Output = Result<u64, AttemptError>> + use<'a> {
+        self.commit_to(&request.app.store, request.deadline, &request.base.span)
+    }
+
+    /// Not an `async fn`, whose future would hold both the arguments and the variables that they are moved into.
+    fn commit_to<'a>(
+        self,
+        store: &'a Store,
+        deadline: tokio::time::Instant,
+        parent: &Span,
+    ) -> impl Future<Output = Result<u64, AttemptError>> + use<'a> {
         let Transaction { txn, reasons, locks, waits_for_caches } = self;
-        let revision =
-            match store.commit(txn, deadline).await.map_err(|error| AttemptError::Final(store_error(error)))? {
-                CommitOutcome::Committed(revision) => revision,
-                CommitOutcome::Conflict { index, current, .. } => {
-                    let unknown = || {
-                        AttemptError::Final(ApiError::internal(
-                            "the store reported a conflict on an unknown precondition",
-                        ))
-                    };
-                    return Err(AttemptError::Conflict { reason: *reasons.get(index).ok_or_else(unknown)?, current });
-                }
-            };
-        if waits_for_caches {
-            store.wait_for_revision(revision, deadline).await;
-        }
-        if !locks.is_empty() {
-            let store = store.clone();
-            tokio::spawn(async move {
+        let span = parent.child("Raft commit");
+        async move {
+            let revision = committed_revision(store.commit(txn, deadline).await, &reasons, span)?;
+            if waits_for_caches {
                 store.wait_for_revision(revision, deadline).await;
-                drop(locks);
-            });
+            }
+            if !locks.is_empty() {
+                let store = store.clone();
+                tokio::spawn(async move {
+                    store.wait_for_revision(revision, deadline).await;
+                    drop(locks);
+                });
+            }
+            Ok(revision)
         }
-        Ok(revision)
+    }
+}
+
+/// Returns the revision of a commit, or why it has none, and ends its span.
+fn committed_revision(
+    outcome: Result<CommitOutcome, StoreError>,
+    reasons: &[PreconditionReason],
+    span: Span,
+) -> Result<u64, AttemptError> {
+    match outcome {
+        Ok(CommitOutcome::Committed(revision)) => {
+            span.set_number("revision", revision);
+            Ok(revision)
+        }
+        Ok(CommitOutcome::Conflict { index, current, .. }) => {
+            span.set_text("outcome", "conflict");
+            let unknown =
+                || AttemptError::Final(ApiError::internal("the store reported a conflict on an unknown precondition"));
+            Err(AttemptError::Conflict { reason: *reasons.get(index).ok_or_else(unknown)?, current })
+        }
+        Err(error) => {
+            span.fail();
+            Err(AttemptError::Final(store_error(error)))
+        }
     }
 }
 
@@ -132,7 +163,7 @@ mod tests {
         transaction.add(PreconditionReason::Budget, Txn::new());
         transaction.require(PreconditionReason::Quota, "/quota".to_owned(), 7);
         transaction.require(PreconditionReason::Namespace, "/namespace".to_owned(), 7);
-        let outcome = transaction.commit(&store, deadline).await;
+        let outcome = transaction.commit_to(&store, deadline, &Span::NONE).await;
         assert!(
             matches!(outcome, Err(AttemptError::Conflict { reason: PreconditionReason::Quota, .. })),
             "{outcome:?}"

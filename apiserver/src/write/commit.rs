@@ -1,5 +1,7 @@
 //! The steps of a write that fill its transaction and commit it.
 
+mod csr_metrics;
+
 use http::StatusCode;
 use kuorum_cache::{Object, Txn};
 use kuorum_kinds::descriptor::Deletion;
@@ -45,7 +47,7 @@ impl<'a> Draft<'a> {
         if !self.write.options.dry_run {
             transaction.add(PreconditionReason::Object, Txn::new().delete(self.key()));
             services::claim(request, None, Some(&old.value), &mut transaction).await?;
-            transaction.commit(&request.app.store, request.deadline).await?;
+            transaction.commit(request).await?;
         }
         self.to_result(&encoded, old.object.revision()).await
     }
@@ -105,7 +107,12 @@ impl<'a> Draft<'a> {
         let old = self.old.map(|old| &*old.object);
         self.objects.enforce_size_limit(&mut self.object, encoded, old, self.write.manager.is_none()).await?;
         transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
-        transaction.commit(&request.app.store, request.deadline).await
+        let revision = transaction.commit(request).await?;
+        let descriptor = &request.kind.descriptor;
+        if let Some(old) = self.old.filter(|_| (descriptor.group, descriptor.plural) == csr_metrics::RESOURCE) {
+            csr_metrics::record(&old.value, &self.object);
+        }
+        Ok(revision)
     }
 
     /// For dry runs and no-op updates: checks, after a fence, what a commit would have checked. Returns the revision to

@@ -3,6 +3,8 @@
 
 use http_body_util::BodyExt;
 use kuorum_apiserver::monitoring;
+use kuorum_apiserver::options::Config;
+use kuorum_https_server::{MockResponses, TestServer};
 use kuorum_schema::json;
 
 use crate::admission_edge_cases::{rule, unreachable_webhook};
@@ -11,7 +13,7 @@ use crate::harness::{CONFIG_MAPS, Server, config_map};
 const TEMPLATES: &str = "/api/v1/namespaces/default/podtemplates";
 
 /// Returns the sum of the samples of `name` that have all of `labels` (`a="b",c="d"`), or `None` if there are none.
-fn sum(text: &str, name: &str, labels: &str) -> Option<f64> {
+pub fn sum(text: &str, name: &str, labels: &str) -> Option<f64> {
     let values: Vec<f64> = text
         .lines()
         .filter_map(|line| line.strip_prefix(name)?.rsplit_once(' '))
@@ -96,6 +98,7 @@ async fn metrics_include_the_series_used_by_alerts() {
     for (name, labels, value) in exact {
         assert_eq!(sum(&text, name, &labels), Some(value), "{name}{{{labels}}}");
     }
+    let release = format!(r#"major="1",minor="{}""#, server.app.features().release().minor());
     let present = [
         ("apiserver_current_inflight_requests", r#"request_kind="readOnly""#),
         ("apiserver_current_inflight_requests", r#"request_kind="mutating""#),
@@ -105,7 +108,8 @@ async fn metrics_include_the_series_used_by_alerts() {
         ("authentication_attempts", r#"result="error""#),
         ("authorization_attempts_total", r#"result="allowed""#),
         ("kubernetes_healthchecks_total", r#"name="ping",type="readyz",status="success""#),
-        ("kubernetes_build_info", r#"major="1",minor="36""#),
+        ("kubernetes_build_info", release.as_str()),
+        ("pod_security_exemptions_total", r#"request_operation="create",resource="pod""#),
         ("process_resident_memory_bytes", ""),
         ("process_cpu_seconds_total", ""),
         ("process_open_fds", ""),
@@ -166,6 +170,50 @@ async fn custom_resource_series_are_removed_with_the_crd() {
 }
 
 #[tokio::test]
+async fn fetches_of_an_oidc_issuers_keys_are_dated() {
+    const PREFIX: &str = "apiserver_authentication_jwt_authenticator_jwks_fetch_last";
+    let issuer = TestServer::start(MockResponses::default()).await;
+    let discovery = json!({"issuer": issuer.url, "jwks_uri": format!("{}/keys", issuer.url)});
+    issuer.responses.set("/.well-known/openid-configuration", 200, discovery);
+    let ca = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&ca, &issuer.ca_pem).unwrap();
+    let mut config = Config::default();
+    let options = &mut config.authentication;
+    (options.oidc_issuer_url, options.oidc_client_id) = (issuer.url.clone(), "kuorum".to_owned());
+    options.oidc_ca_file = Some(ca.path().to_owned());
+    let server = Server::with_config(config.clone()).await;
+    let oidc = server.app.authenticator.tokens.oidc.load()[0].clone();
+    let scrape = async || String::from_utf8(server.get("/metrics").await.is(200).body).unwrap();
+    let time = |text: &str, result: &str| sum(text, &format!("{PREFIX}_timestamp_seconds"), result);
+
+    // The keys are missing, so the initialization keeps retrying.
+    let retries = tokio::spawn({
+        let oidc = oidc.clone();
+        async move { oidc.initialize().await }
+    });
+    while time(&scrape().await, "failure").is_none() {
+        tokio::task::yield_now().await;
+    }
+    retries.abort();
+    let mut key_sets = Vec::new();
+    for generation in [1, 2] {
+        issuer.responses.set("/keys", 200, json!({"keys": [], "generation": generation}));
+        oidc.initialize().await;
+        let text = scrape().await;
+        assert!(time(&text, "success") > time(&text, "failure"), "{text}");
+        key_sets
+            .extend(text.lines().filter(|line| line.starts_with(&format!("{PREFIX}_key_set_info"))).map(str::to_owned));
+    }
+    assert!(key_sets.len() == 2 && key_sets[0] != key_sets[1], "{key_sets:?}");
+
+    config.feature_gates = vec!["StructuredAuthenticationConfigurationJWKSMetrics=false".to_owned()];
+    let gated = Server::with_config(config).await;
+    let oidc = gated.app.authenticator.tokens.oidc.load()[0].clone();
+    oidc.initialize().await;
+    assert!(!String::from_utf8(gated.get("/metrics").await.is(200).body).unwrap().contains(PREFIX));
+}
+
+#[tokio::test]
 async fn log_lines_of_a_request_carry_its_audit_id() {
     if rerun_in_subprocess() {
         return;
@@ -187,7 +235,7 @@ async fn log_lines_of_a_request_carry_its_audit_id() {
 
 /// Re-executes the calling test in its own process, because metrics are process-wide and other tests touch every kind.
 /// Returns true in the parent.
-fn rerun_in_subprocess() -> bool {
+pub fn rerun_in_subprocess() -> bool {
     if std::env::args().any(|argument| argument == "--exact") {
         return false;
     }

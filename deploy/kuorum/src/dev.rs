@@ -34,7 +34,7 @@ pub struct DevArgs {
     #[arg(long, value_name = "DIR", default_value = "./kuorum-data")]
     data_dir: PathBuf,
     #[command(flatten)]
-    config: Config,
+    pub config: Config,
     #[command(flatten)]
     log: LogArgs,
 }

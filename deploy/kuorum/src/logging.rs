@@ -3,7 +3,10 @@
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 use std::io::IsTerminal;
-use tracing::{Event, Subscriber};
+use std::sync::atomic::{AtomicU32, Ordering};
+use tracing::level_filters::LevelFilter;
+use tracing::subscriber::Interest;
+use tracing::{Event, Metadata, Subscriber, span};
 use tracing_subscriber::layer::{self, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer};
@@ -39,6 +42,68 @@ impl<S: Subscriber> Layer<S> for QuietShutdown {
     }
 }
 
+/// The klog verbosity that was last set through `/debug/flags/v`.
+static VERBOSITY: AtomicU32 = AtomicU32::new(0);
+
+/// Logs more than `--log-level` asks for, according to a klog verbosity. 0 goes back to `--log-level`.
+pub fn set_verbosity(verbosity: u32) {
+    VERBOSITY.store(verbosity, Ordering::Relaxed);
+    tracing::callsite::rebuild_interest_cache();
+}
+
+fn raised_level() -> LevelFilter {
+    match VERBOSITY.load(Ordering::Relaxed) {
+        0 => LevelFilter::OFF,
+        1..=3 => LevelFilter::INFO,
+        4..=5 => LevelFilter::DEBUG,
+        _ => LevelFilter::TRACE,
+    }
+}
+
+/// The verbosity applies to kuorum only, because HTTP and TLS libraries log what they transmit.
+fn is_raised(metadata: &Metadata<'_>) -> bool {
+    *metadata.level() <= raised_level() && metadata.target().starts_with("kuorum")
+}
+
+/// Enables what either `--log-level` or the verbosity does. A reloadable filter would take a lock whenever a request
+/// is polled.
+struct Filter(EnvFilter);
+
+impl<S: Subscriber> Layer<S> for Filter {
+    fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
+        let interest = Layer::<S>::register_callsite(&self.0, metadata);
+        if is_raised(metadata) { Interest::always() } else { interest }
+    }
+
+    fn enabled(&self, metadata: &Metadata<'_>, context: layer::Context<'_, S>) -> bool {
+        is_raised(metadata) || self.0.enabled(metadata, context)
+    }
+
+    fn max_level_hint(&self) -> Option<LevelFilter> {
+        self.0.max_level_hint().map(|level| level.max(raised_level()))
+    }
+
+    fn on_new_span(&self, attributes: &span::Attributes<'_>, id: &span::Id, context: layer::Context<'_, S>) {
+        self.0.on_new_span(attributes, id, context);
+    }
+
+    fn on_record(&self, id: &span::Id, values: &span::Record<'_>, context: layer::Context<'_, S>) {
+        self.0.on_record(id, values, context);
+    }
+
+    fn on_enter(&self, id: &span::Id, context: layer::Context<'_, S>) {
+        self.0.on_enter(id, context);
+    }
+
+    fn on_exit(&self, id: &span::Id, context: layer::Context<'_, S>) {
+        self.0.on_exit(id, context);
+    }
+
+    fn on_close(&self, id: span::Id, context: layer::Context<'_, S>) {
+        self.0.on_close(id, context);
+    }
+}
+
 /// Initializes logging and logs the command line `warnings`. Must be called once.
 ///
 /// # Errors
@@ -55,13 +120,12 @@ pub fn init(level: &str, format: Format, warnings: &[String]) -> Result<()> {
         other => other,
     };
     let filter = EnvFilter::try_new(directives).with_context(|| format!("--log-level {level:?}"))?;
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr)
-        .with_ansi(std::io::stderr().is_terminal());
+    let filtered = tracing_subscriber::registry().with(Filter(filter)).with(QuietShutdown);
+    let lines =
+        tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
     match format {
-        Format::Text => builder.finish().with(QuietShutdown).init(),
-        Format::Json => builder.json().flatten_event(true).with_span_list(false).finish().with(QuietShutdown).init(),
+        Format::Text => filtered.with(lines).init(),
+        Format::Json => filtered.with(lines.json().flatten_event(true).with_span_list(false)).init(),
     }
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     Ok(())

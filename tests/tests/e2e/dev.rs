@@ -42,6 +42,23 @@ fn data_survives_restarts() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn the_log_level_follows_debug_flags_v() -> Result<()> {
+    let _machine = lock_machine();
+    let server = Dev::start::<&str>(&[])?;
+    let k = Kubectl::newest(&server.kubeconfig())?;
+    let body = server.data_dir().join("verbosity");
+    for (verbosity, expected_lines) in [("2", 0), ("4", 1), ("0", 1)] {
+        std::fs::write(&body, verbosity)?;
+        k.run(&["replace", "--raw", "/debug/flags/v", "-f", &body.to_string_lossy()])?;
+        k.fails(&["patch", "namespace", "default", "--type=json", "-p", r#"[{"op": "remove", "path": "/nothing"}]"#])?;
+        let output = server.output();
+        ensure!(output.matches("patch does not apply").count() == expected_lines, "after {verbosity}: {output}");
+    }
+    ensure!(k.run(&["get", "--raw", "/flagz"])?.contains("\nlog-level=warn\n"), "/flagz must show --log-level");
+    Ok(())
+}
+
 /// Runs a `kuorum dev` that must fail to start. Checks that it prints a single line, and returns that line.
 fn startup_error(data_dir: &std::path::Path, flags: &[String]) -> Result<String> {
     let logs = tempfile::tempdir()?;

@@ -3,6 +3,7 @@
 //! An issuer's keys are fetched at startup, and again when a token has an unknown key ID.
 
 mod config;
+mod fetches;
 mod mapping;
 mod provider;
 
@@ -53,6 +54,11 @@ impl Oidc {
             tracing::error!(issuer = self.spec.issuer_url, %error, "OIDC issuer cannot be reached; its tokens are rejected until a retry succeeds");
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
+    }
+
+    /// Sets the gauges of the issuer's key fetches in the current recorder.
+    pub fn record_metrics(&self) {
+        self.provider.fetches.record_metrics(&self.spec.issuer_url);
     }
 
     /// Authenticates a token. Returns `Ok(None)` if it is not from this issuer.

@@ -10,6 +10,7 @@ use kuorum_outbound::{Client, Route, TrustError};
 use kuorum_schema::Value;
 use tokio::sync::Mutex;
 
+use super::fetches::Fetches;
 use crate::jwt::{Jwt, PublicKey};
 
 /// The timeout of a request to the issuer.
@@ -26,6 +27,7 @@ pub struct Provider {
     keys: ArcSwapOption<Keys>,
     /// The time of the last key fetch. The lock is held while fetching.
     fetched: Mutex<Option<Instant>>,
+    pub fetches: Fetches,
 }
 
 struct Keys {
@@ -58,6 +60,7 @@ impl Provider {
             client,
             keys: ArcSwapOption::empty(),
             fetched: Mutex::new(None),
+            fetches: Fetches::default(),
         })
     }
 
@@ -122,7 +125,9 @@ impl Provider {
     }
 
     async fn fetch_keys(&self, url: &str) -> Result<Vec<PublicKey>, String> {
-        let set = self.fetch(url).await?;
+        let set = self.fetch(url).await;
+        self.fetches.observe(set.as_ref().ok().filter(|set| set["keys"].is_array()));
+        let set = set?;
         let mut keys = Vec::new();
         for jwk in set["keys"].as_array().ok_or_else(|| format!("{url}: no keys"))? {
             match PublicKey::from_jwk(jwk) {

@@ -1,0 +1,45 @@
+//! Flags for traces and debugging, and what the debugging endpoints know about the process.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::clock::unix_now;
+
+#[derive(Args, Clone, Debug)]
+pub struct ObservabilityOptions {
+    /// TracingConfiguration file (YAML): the OpenTelemetry collector, and the share of requests that are traced.
+    #[arg(long, value_name = "FILE", help_heading = "Tracing and debugging")]
+    pub tracing_config_file: Option<PathBuf>,
+    /// Serve /debug/flags/v, which raises the log level of a running front-end. Go's pprof is never available.
+    #[arg(long, value_name = "BOOL", default_value_t = true, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    #[arg(help_heading = "Tracing and debugging")]
+    pub profiling: bool,
+    #[arg(skip)]
+    pub process: Process,
+}
+
+/// The program that runs a front-end. It owns the command line and the log.
+#[derive(Clone)]
+pub struct Process {
+    /// The start time, in seconds since the Unix epoch.
+    pub started: i64,
+    /// The value of each flag. URLs may contain credentials.
+    pub flags: BTreeMap<String, String>,
+    /// Sets the log level from a verbosity of klog.
+    pub set_verbosity: Option<fn(u32)>,
+}
+
+impl Default for Process {
+    fn default() -> Self {
+        Process { started: unix_now(), flags: BTreeMap::new(), set_verbosity: None }
+    }
+}
+
+impl fmt::Debug for Process {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Process").finish_non_exhaustive()
+    }
+}
