@@ -46,6 +46,7 @@ mod tolerations;
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use kuorum_cache::Resource;
 use kuorum_kinds::equality;
@@ -56,8 +57,10 @@ use kuorum_schema::messages::aggregate;
 use crate::app::App;
 use crate::objects::transaction::Transaction;
 use crate::status::ApiError;
+use dynamic::manifests::Manifests;
 
 pub use chain::Chain;
+pub use permission::is_authorized_for_signer;
 pub use review::{Operation, Review};
 
 /// A plugin's decision. It is a future because some plugins, such as webhooks, do I/O.
@@ -78,6 +81,11 @@ pub trait Plugin: Send + Sync {
     /// Returns the observed resources. Requests are rejected while any of their objects is unreadable.
     fn observe(&self, _app: &App) -> Vec<Resource> {
         Vec::new()
+    }
+
+    /// The files that configure the plugin, if it has a `staticManifestsDir`.
+    fn manifests(&self) -> Option<&Arc<Manifests>> {
+        None
     }
 
     /// The mutating phase. `None` admits the request without allocating a future.

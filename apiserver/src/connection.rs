@@ -25,6 +25,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use kuorum_schema::features::Gate;
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
@@ -151,7 +152,7 @@ async fn serve_http2(
     let close = close.child_token();
     let (going_away, client) = (close.clone(), peer.clone());
     let (goaway_chance, keep_unauthenticated) =
-        (app.config.serving.goaway_chance, app.features.keep_unauthenticated_http2);
+        (app.config.serving.goaway_chance, !app.features().enabled(Gate::UnauthenticatedHTTP2DOSMitigation));
     let service = service_fn(move |request: Request<Incoming>| {
         if goaway_chance > 0.0 && rand::random::<f64>() < goaway_chance {
             going_away.cancel();

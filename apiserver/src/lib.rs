@@ -12,6 +12,7 @@ pub mod result_metrics;
 pub mod scheduler;
 pub mod status;
 pub mod tasks;
+pub mod traces;
 
 // HTTP and TLS
 pub mod body;

@@ -18,7 +18,7 @@ impl KeyTag {
 pub struct KeyTags(RwLock<Vec<String>>);
 
 impl KeyTags {
-    /// Returns the tag for `identity` (provider prefix and key name), assigning one if needed.
+    /// Returns the tag for `identity` (provider prefix, and key fingerprint or KMS key ID), assigning one if needed.
     pub fn tag_for(&self, identity: &str) -> KeyTag {
         let find = |identities: &[String]| identities.iter().position(|k| k == identity).map(tag_at);
         if let Some(tag) = find(&self.0.read()) {

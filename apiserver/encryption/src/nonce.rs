@@ -42,6 +42,11 @@ impl NonceKey {
         Nonce { bytes: self.expand(b"nonce", &digest), info: self.expand(b"info", &digest) }
     }
 
+    /// Tells encryption keys apart without revealing them.
+    pub fn fingerprint(&self) -> [u8; 16] {
+        self.expand(b"fingerprint", &[])
+    }
+
     fn expand<const N: usize>(&self, label: &[u8], digest: &[u8]) -> [u8; N] {
         let mut output = [0; N];
         self.0.expand_multi_info(&[label, digest], &mut output).expect("HKDF yields up to 8,160 bytes");

@@ -1,6 +1,7 @@
-//! The built-in resources that are served by default, with one table of descriptors per group version.
+//! The built-in resources of all releases, with one table of descriptors per group version.
 
 pub mod admissionregistration_v1;
+pub mod admissionregistration_v1beta1;
 pub mod apiextensions_v1;
 pub mod apiregistration_v1;
 pub mod apps_v1;
@@ -10,18 +11,25 @@ pub mod autoscaling_v1;
 pub mod autoscaling_v2;
 pub mod batch_v1;
 pub mod certificates_v1;
+pub mod certificates_v1beta1;
 pub mod coordination_v1;
 pub mod core_v1;
 pub mod discovery_v1;
 pub mod events_v1;
 pub mod flowcontrol_v1;
+#[cfg(test)]
+mod gate_tests;
 pub mod networking_v1;
 pub mod node_v1;
 pub mod policy_v1;
 pub mod rbac_v1;
 pub mod resource_v1;
+pub mod resource_v1beta1;
+pub mod resource_v1beta2;
 pub mod scheduling_v1;
 pub mod storage_v1;
+pub mod storagemigration_v1;
+pub mod storagemigration_v1beta1;
 
 use crate::descriptor::ResourceDescriptor;
 
@@ -62,16 +70,22 @@ pub const GROUP_VERSIONS: &[GroupVersionDescriptor] = &[
     gv("autoscaling", "v1", 17500, 15, autoscaling_v1::KINDS),
     gv("batch", "v1", 17400, 15, batch_v1::KINDS),
     gv("certificates.k8s.io", "v1", 17300, 15, certificates_v1::KINDS),
+    gv("certificates.k8s.io", "v1beta1", 17300, 9, certificates_v1beta1::KINDS),
     gv("networking.k8s.io", "v1", 17200, 15, networking_v1::KINDS),
     gv("policy", "v1", 17100, 15, policy_v1::KINDS),
     gv("rbac.authorization.k8s.io", "v1", 17000, 15, rbac_v1::KINDS),
     gv("storage.k8s.io", "v1", 16800, 15, storage_v1::KINDS),
     gv("admissionregistration.k8s.io", "v1", 16700, 15, admissionregistration_v1::KINDS),
+    gv("admissionregistration.k8s.io", "v1beta1", 16700, 12, admissionregistration_v1beta1::KINDS),
     gv("apiextensions.k8s.io", "v1", 16700, 15, apiextensions_v1::KINDS),
     gv("scheduling.k8s.io", "v1", 16600, 15, scheduling_v1::KINDS),
     gv("coordination.k8s.io", "v1", 16500, 15, coordination_v1::KINDS),
     gv("node.k8s.io", "v1", 16300, 15, node_v1::KINDS),
     gv("discovery.k8s.io", "v1", 16200, 15, discovery_v1::KINDS),
     gv("resource.k8s.io", "v1", 16200, 21, resource_v1::KINDS),
+    gv("resource.k8s.io", "v1beta2", 16200, 15, resource_v1beta2::KINDS),
+    gv("resource.k8s.io", "v1beta1", 16200, 9, resource_v1beta1::KINDS),
     gv("flowcontrol.apiserver.k8s.io", "v1", 16100, 21, flowcontrol_v1::KINDS),
+    gv("storagemigration.k8s.io", "v1", 15800, 15, storagemigration_v1::KINDS),
+    gv("storagemigration.k8s.io", "v1beta1", 15800, 9, storagemigration_v1beta1::KINDS),
 ];

@@ -9,9 +9,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use kuorum_schema::Value;
+use kuorum_schema::features::Features;
 use kuorum_schema::value::Name;
 
 use crate::descriptions;
+use crate::descriptor::ResourceDescriptor;
 use crate::field::Errors;
 use crate::metadata::{Pass, object_meta};
 
@@ -32,6 +34,8 @@ pub struct Context<'a> {
     pub had_labels: bool,
     /// Whether the object's namespace has [`Hooks::namespace_label`] set to `true`.
     pub namespace_permits: bool,
+    /// The release that is served, and its feature gates.
+    pub features: Features,
 }
 
 /// One column of a Table.
@@ -101,6 +105,9 @@ pub type ValidateHook = fn(&Value, Option<&Value>, &Context) -> Errors;
 /// The hooks of one kind. A `None` hook does nothing.
 #[derive(Clone, Copy)]
 pub struct Hooks {
+    /// Replaces what depends on the release or its gates in a descriptor, such as a defaulting hook or a table. It runs
+    /// once, when the registry is built.
+    pub adapt: Option<fn(&mut ResourceDescriptor, Features)>,
     /// Applies defaults, idempotently, to requests and to objects read from storage.
     pub default: Option<fn(&mut Value)>,
     /// Clears fields that a client may not set on create, and sets server-owned fields. Upstream: `PrepareForCreate`.
@@ -160,6 +167,7 @@ pub struct Hooks {
 impl Hooks {
     /// No hooks. Names must be DNS subdomains.
     pub const NONE: Hooks = Hooks {
+        adapt: None,
         default: None,
         prepare_create: None,
         prepare_update: None,

@@ -19,7 +19,7 @@ pub const NAME: Column =
     Column { name: "Name", kind: "string", format: "name", doc: Doc::Field(OBJECT_META, "name"), priority: 0 };
 pub const AGE: Column =
     Column { name: "Age", kind: "string", format: "", doc: Doc::Field(OBJECT_META, "creationTimestamp"), priority: 0 };
-const CREATED_AT: Column = Column {
+pub const CREATED_AT: Column = Column {
     name: "Created At",
     kind: "date",
     format: "",

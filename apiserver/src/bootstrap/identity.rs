@@ -8,6 +8,7 @@ use std::time::Duration;
 use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::coordination_v1::Lease;
+use kuorum_schema::features::Gate;
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::value::name::ITEMS;
 use kuorum_schema::{Value, json};
@@ -35,6 +36,9 @@ static INSTANCE_ID: LazyLock<uuid::Uuid> = LazyLock::new(uuid::Uuid::new_v4);
 /// Creates or renews this front-end's Lease, and periodically deletes expired ones. The name is derived from the
 /// address, so a restarted front-end reuses its Lease.
 pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), LoopbackError> {
+    if !app.features().enabled(Gate::APIServerIdentity) {
+        return Ok(());
+    }
     let address = format!("{}:{port}", advertise_address(app));
     let digest = crate::documents::hash(address.as_bytes()).to_lowercase();
     let name = format!("apiserver-{}", digest.get(..NAME_DIGITS).unwrap_or(&digest));

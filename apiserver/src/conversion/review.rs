@@ -13,7 +13,6 @@ use kuorum_schema::{Value, json};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::app::App;
 use crate::backends::webhook::{Webhook, format_gvk, review_version};
 use crate::context::Request;
 use crate::request::info::group_version;
@@ -72,7 +71,7 @@ pub async fn convert(
     request.release_seats();
     let started = Instant::now();
     let conversion = match webhook_for(to)
-        .call(&request.app, to, &objects, TIMEOUT.min(deadline.saturating_duration_since(started)))
+        .call(request, to, &objects, TIMEOUT.min(deadline.saturating_duration_since(started)))
         .await
     {
         Ok(converted) => validate_all(to, &objects, converted)
@@ -95,15 +94,24 @@ pub async fn convert(
 }
 
 impl ConversionWebhook {
-    async fn call(&self, app: &App, to: &Kind, objects: &[Value], timeout: Duration) -> Result<Vec<Value>, String> {
+    async fn call(
+        &self,
+        request: &Request,
+        to: &Kind,
+        objects: &[Value],
+        timeout: Duration,
+    ) -> Result<Vec<Value>, String> {
         let uid = uuid::Uuid::new_v4().to_string();
         let review = json!({
             "apiVersion": format!("apiextensions.k8s.io/{}", self.review_version),
             "kind": "ConversionReview",
             "request": {"uid": uid, "desiredAPIVersion": to.api_version, "objects": objects},
         });
-        let response_review =
-            self.server.as_ref()?.post(app, review.to_string().into(), timeout).await.map_err(|error| error.message)?;
+        let span = request.span.call("Call conversion webhook");
+        span.set_text("resource", to.descriptor.plural);
+        span.set_number("objects", objects.len() as u64);
+        let call = self.server.as_ref()?.post(&request.app, review.to_string().into(), timeout, &span);
+        let response_review = call.await.map_err(|error| error.message)?;
         let strict = self.review_version == "v1";
         if strict && format_gvk(&response_review) != format_gvk(&review) {
             return Err(format!(

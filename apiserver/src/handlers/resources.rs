@@ -9,6 +9,7 @@ use http::{Method, StatusCode};
 use kuorum_kinds::descriptor::{Backend, Subresource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Verb;
+use kuorum_schema::features::Gate;
 
 use crate::admission::Chain;
 use crate::app::App;
@@ -89,7 +90,7 @@ async fn dispatch(
     if route.connects() {
         return Box::pin(verbs::connect::respond(request, admission, kind, payload)).await;
     }
-    let offer = Offer { views: route.views(kind), cbor: app.features.cbor };
+    let offer = Offer { views: route.views(kind), cbor: app.features().enabled(Gate::CBORServingAndStorage) };
     let accept = negotiate(request, route, offer)?;
     validate_name(info.name())?;
     let resource_request = &ResourceRequest {

@@ -18,6 +18,13 @@ pub fn resource_spec() -> ResourceSpec {
     ResourceSpec { prefix: PREFIX.to_owned(), namespaced: false, fields: Vec::new() }
 }
 
+/// Returns a transaction that starts a new epoch.
+pub fn bump() -> Txn {
+    const HEAD: &str = r#"{"metadata":{"#;
+    let value = kuorum_cache::value::pack(format!("{HEAD}\"name\":\"{NAME}\"}}}}").as_bytes(), HEAD.len() as u32);
+    Txn::new().put(KEY, value)
+}
+
 /// The revision of the last admission configuration change, if there has been one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AdmissionEpoch(pub Option<u64>);
@@ -37,10 +44,7 @@ impl AdmissionEpoch {
     /// Adds the epoch to a write: bumps it if `kind` configures admission, otherwise compares it.
     pub fn add_to(self, kind: &Kind, transaction: &mut Transaction) {
         if kind.descriptor.configures_admission {
-            const HEAD: &str = r#"{"metadata":{"#;
-            let value =
-                kuorum_cache::value::pack(format!("{HEAD}\"name\":\"{NAME}\"}}}}").as_bytes(), HEAD.len() as u32);
-            transaction.add(PreconditionReason::Admission, Txn::new().put(KEY, value));
+            transaction.add(PreconditionReason::Admission, bump());
             // Otherwise the next write on this front-end would conflict and call its webhooks twice.
             transaction.wait_for_caches();
         } else {

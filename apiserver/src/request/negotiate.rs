@@ -154,7 +154,8 @@ impl Accept {
     }
 }
 
-fn not_acceptable_error(types: impl Iterator<Item = &'static str>) -> ApiError {
+/// The 406 for a client that accepts none of `types`.
+pub fn not_acceptable_error(types: impl Iterator<Item = &'static str>) -> ApiError {
     ApiError::not_acceptable(format!("only the following media types are accepted: {}", join(types)))
 }
 
@@ -235,6 +236,11 @@ impl<'a> Clause<'a> {
         (self.kind == kind || self.kind == "*") && (self.subtype == subtype || self.subtype == "*")
     }
 
+    /// Returns the value of a parameter, or an empty string.
+    pub fn parameter(&self, key: &str) -> &'a str {
+        self.params.iter().rfind(|(name, _)| *name == key).map_or("", |(_, value)| *value)
+    }
+
     /// Returns the representation that this clause requests, if the endpoint supports it.
     fn negotiate(&self, offer: Offer) -> Option<Accept> {
         // `*/*` matches every type, but `*/json` matches none.
@@ -287,7 +293,7 @@ impl<'a> Clause<'a> {
 }
 
 /// Whether to indent JSON: `?pretty` decides, otherwise the user agent. Upstream: `isPrettyPrint`.
-fn wants_pretty(headers: &HeaderMap, parameter: Option<&str>) -> bool {
+pub fn wants_pretty(headers: &HeaderMap, parameter: Option<&str>) -> bool {
     if let Some(value) = parameter.filter(|v| !v.is_empty()) {
         // These are the values that Go's `strconv.ParseBool` reads as true.
         return matches!(value, "1" | "t" | "T" | "true" | "TRUE" | "True");

@@ -1,8 +1,8 @@
 //! Helpers for the action subresources: binding, eviction and token.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::Condition;
 use kuorum_schema::value::name::CONDITIONS;
+use kuorum_schema::{Value, gated};
 
 use crate::body::Payload;
 use crate::clock::now;
@@ -29,6 +29,7 @@ pub async fn decode_body(
     let served = request.app.kinds.load();
     let mut object =
         decode::typed(&served.registry, &body, format, expected, options.field_validation, request.warnings)?;
+    gated::drop_disabled(&mut object, &schema, &Value::Null, request.app.features());
     ensure_namespace_matches(request, &mut object)?;
     set_defaults(&mut object);
     managed_fields::record_action(

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::api::core_v1::{PodExecOptions, PodPortForwardOptions, PodProxyOptions};
+use kuorum_schema::features::Gate;
 use kuorum_schema::{Value, Verb, json};
 
 use crate::admission::{Chain, Operation, Review};
@@ -45,7 +46,7 @@ pub async fn respond(
     if info.subresource() == "proxy" {
         return proxies::proxy_request(request, PodProxyOptions::of(&options).path(), payload).await;
     }
-    if info.verb != Verb::Create {
+    if info.verb != Verb::Create && request.app.features().enabled(Gate::AuthorizePodWebsocketUpgradeCreatePermission) {
         // A GET can open a WebSocket with the same effect as a POST, so it also requires the `create` permission.
         permission::authorize_in_handler(&request.app.authorization, request.user, info, Verb::Create.as_str()).await?;
     }

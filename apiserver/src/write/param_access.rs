@@ -57,11 +57,8 @@ pub async fn check(request: &ResourceRequest<'_>, object: &Value, old: Option<&V
 /// Returns the policy's `paramKind`, or null if the policy does not exist, since it could later name any kind.
 async fn param_kind_of_policy(request: &ResourceRequest<'_>, name: &str) -> Result<Value, ApiError> {
     let descriptor = &request.kind.descriptor;
-    let (_, policies) = request.app.resource_named(
-        descriptor.group,
-        descriptor.version,
-        &descriptor.plural.replace("policybindings", "policies"),
-    )?;
+    let (_, policies) =
+        request.app.resource_named(descriptor.group, "v1", &descriptor.plural.replace("policybindings", "policies"))?;
     fence(request.app, request.deadline).await?;
     Ok(policies.get("", name).map(|policy| policy.value()[SPEC][PARAM_KIND].clone()).unwrap_or_default())
 }

@@ -9,6 +9,7 @@ use kuorum_schema::Value;
 use kuorum_schema::Verb;
 use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata};
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
+use kuorum_schema::gated;
 
 use super::{Draft, Write, WriteIntent, escalation};
 use crate::admission::{Operation, Review};
@@ -33,6 +34,8 @@ impl<'a> Draft<'a> {
         mut object: Value,
         old: Option<&'a CurrentObject>,
     ) -> Self {
+        let (schema, release) = (&write.request.kind.schema, write.request.app.features().release());
+        gated::drop_unknown(&mut object, schema, old.map_or(&Value::Null, |old| &old.value), release);
         if old.is_none() && write.intent != WriteIntent::Create {
             set_resource_version(&mut object, 0);
         }
@@ -245,6 +248,7 @@ impl<'a> Draft<'a> {
             extra: Some(&user.extra),
             now,
             had_labels: false,
+            features: self.write.request.app.features(),
             namespace_permits: namespace_permits(self.write.request),
         }
     }

@@ -1,7 +1,7 @@
 //! Checks that authorization and routing interpret every request identically, for every method, path shape and
 //! resource.
 
-mod aggregated;
+pub mod aggregated;
 mod least_privilege;
 mod shapes;
 mod subject;

@@ -68,6 +68,18 @@ fn first_provider_encrypts_and_all_providers_decrypt() {
 }
 
 #[test]
+fn key_rotation_is_detected_if_both_keys_have_the_same_name() {
+    let key_tags = Arc::new(KeyTags::default());
+    let old = secrets(&key_tags, &keys("aesgcm", &[("one", A)]));
+    let new = secrets(&key_tags, &keys("aesgcm", &[("one", B), ("one", A)]));
+    for (writer, is_stale) in [(&old, true), (&new, false)] {
+        let encrypted = Bytes::from(writer.encrypt(SECRETS, KEY, PLAIN).unwrap().unwrap());
+        let (_, key_tag) = new.decrypt(SECRETS, KEY, &encrypted).unwrap();
+        assert_eq!(new.is_stale(SECRETS, key_tag), is_stale);
+    }
+}
+
+#[test]
 fn key_rotation_is_detected_after_the_tags_are_exhausted() {
     let key_tags = Arc::new(KeyTags::default());
     for i in 0..u8::MAX {

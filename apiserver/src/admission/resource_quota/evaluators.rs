@@ -9,6 +9,7 @@ use kuorum_kinds::resource_names::{CLAIM_RESOURCES, COMPUTE, SERVICE_RESOURCES, 
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, PersistentVolumeClaim, Pod, PodAffinity, PodAffinityTerm, Service};
 use kuorum_schema::api::resource_v1::{DeviceSubRequest, ResourceClaim};
+use kuorum_schema::features::Features;
 use kuorum_schema::quantity::{Format, Quantity};
 
 use super::devices::{DEVICE_CLASS_SUFFIX, Devices, IMPLICIT_PREFIX};
@@ -302,7 +303,8 @@ fn is_terminating(pod: &Pod) -> bool {
 
 fn is_best_effort(pod: &Pod) -> bool {
     match pod.status().qos_class() {
-        "" => qos_class(pod) == "BestEffort",
+        // A pod without a recorded class predates the gates that affect it.
+        "" => qos_class(pod, Features::default()) == "BestEffort",
         class => class == "BestEffort",
     }
 }

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::app::{ADDRESS_ANNOTATION, App, IDENTITY_LABEL, READINESS_ANNOTATION};
 use crate::clock::unix_now;
-use crate::documents::VERSION;
+use crate::documents::git_version;
 use crate::monitoring;
 use crate::status::ApiError;
 use crate::tls::expiry::WARNING_SECONDS;
@@ -30,7 +30,7 @@ pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
     // Summing a million objects takes too long for a worker thread.
     let gathering = tokio::task::spawn_blocking(move || {
         Ok(json!({
-            "version": VERSION,
+            "version": git_version(app.features().release()),
             "address": app.external_address,
             "storeAvailable": app.store.available(),
             "members": members.iter().map(member_json).collect::<Value>(),

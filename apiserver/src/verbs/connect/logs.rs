@@ -6,6 +6,7 @@ use http_body_util::BodyExt;
 use kuorum_kinds::field::{Errors, FieldError};
 use kuorum_outbound::redirect_target;
 use kuorum_schema::api::core_v1::Pod;
+use kuorum_schema::features::Gate;
 use kuorum_schema::time::Timestamp;
 
 use super::get_cached;
@@ -22,7 +23,7 @@ use crate::status::ApiError;
 pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     let (base, query) = (request.base, request.query);
     // Logs are text and errors are objects, so the client must accept both.
-    let offer = Offer { views: Views::All, cbor: request.app.features.cbor };
+    let offer = Offer { views: Views::All, cbor: request.app.features().enabled(Gate::CBORServingAndStorage) };
     Accept::check_routable(request.headers, offer.media_types().chain(["text/plain"]))?;
     Accept::negotiate(request.headers, None, offer)?;
     let errors = validate_log_options(query)?;

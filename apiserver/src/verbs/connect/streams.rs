@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{PodExecOptions, PodPortForwardOptions};
+use kuorum_schema::features::Gate;
 
 use super::kubelet::{Kubelet, resolve_container};
 use super::{get_cached, translate, tunnel};
@@ -28,7 +29,10 @@ pub async fn open(request: &ResourceRequest<'_>, options: &Value) -> Result<Resp
         }
         None => kubelet.url("portForward", request.info) + &kubelet_query(options),
     };
-    let translates = is_websocket(request.headers) && !kubelet.supports_websocket;
+    let features = request.app.features();
+    let gate = if forwards { Gate::PortForwardWebsockets } else { Gate::TranslateStreamCloseWebsocketRequests };
+    let leaves_to_kubelet = kubelet.supports_websocket && features.enabled(Gate::ExtendWebSocketsToKubelet);
+    let translates = is_websocket(request.headers) && features.enabled(gate) && !leaves_to_kubelet;
     if translates
         && !forwards
         && websocket::offered_protocols(request.headers).any(|offered| offered == translate::PROTOCOL)

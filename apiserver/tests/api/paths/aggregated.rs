@@ -8,9 +8,9 @@ use super::shapes::PathParams;
 use super::{METHODS, ResponseSummary};
 use crate::harness::{MERGE, Server};
 
-const BASE: &str = "/apis/extension.example.com/v1";
+pub const BASE: &str = "/apis/extension.example.com/v1";
 
-async fn register(server: &Server, extension: &TestServer) {
+pub async fn register(server: &Server, extension: &TestServer) {
     let port: u16 = extension.url.rsplit(':').next().unwrap().parse().unwrap();
     let service =
         json!({"metadata": {"name": "extension"}, "spec": {"type": "ExternalName", "externalName": "localhost"}});
