@@ -9,8 +9,8 @@
 //!
 //! A module imports only modules that come before it in this list:
 //!
-//! 1. Data: `error`, `key`, `value`, `resource_metrics`, `transform`, `object`, `observer`, `txn`, `object_tree`,
-//!    `node_index`, `snapshot`, `pinned`, `negotiation`, `repoll`.
+//! 1. Data: `error`, `key`, `value`, `resource_metrics`, `transform`, `prefetch`, `object`, `observer`, `txn`,
+//!    `object_tree`, `node_index`, `snapshot`, `pinned`, `negotiation`, `repoll`.
 //! 2. One resource: `context`, `watch`, `resource`, `history`, `stats`.
 //! 3. All resources: `inner`, `apply`.
 //! 4. The backends, `memory` and `remote`, and then `store`.
@@ -28,6 +28,7 @@ mod object;
 mod object_tree;
 mod observer;
 mod pinned;
+mod prefetch;
 mod remote;
 mod repoll;
 mod resource;
@@ -49,6 +50,7 @@ pub use memory::MemoryBackend;
 pub use object::{Field, Labels, Message, Object};
 pub use observer::Observer;
 pub use pinned::{Eviction, Pinned, PinnedStats};
+pub use prefetch::prefetch;
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint};
 pub use remote::member_status::MemberState;
 pub use repoll::repolled;

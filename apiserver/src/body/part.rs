@@ -8,7 +8,7 @@ use std::io::IoSlice;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use kuorum_cache::Object;
+use kuorum_cache::{Object, prefetch};
 
 /// Objects of at least this size are sent without a copy. Smaller ones are cheaper to copy than to gather.
 const SHARED_BYTES_MIN: usize = 1024;
@@ -153,6 +153,7 @@ impl PartBuilder {
             self.copied.extend_from_slice(json);
             return;
         }
+        prefetch(json);
         if self.copied.is_empty() {
             self.push(Segment::Bytes(head.clone()));
         } else {

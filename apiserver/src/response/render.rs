@@ -4,9 +4,9 @@
 
 use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use kuorum_cache::{Message, Object};
+use kuorum_cache::{Message, Object, prefetch};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::codec;
 
@@ -28,6 +28,8 @@ pub struct Renderer {
     /// The view's API version: `v1` or `v1beta1`.
     view_version: &'static str,
     include: table::IncludeObject,
+    /// [`Kind::prefix_omitted_in_lists`], once a list item has needed it.
+    omitted_prefix: OnceLock<String>,
 }
 
 impl Renderer {
@@ -46,6 +48,7 @@ impl Renderer {
             format: request.accept.format,
             view_version: request.accept.view_version,
             include,
+            omitted_prefix: OnceLock::new(),
         })
     }
 
@@ -151,11 +154,14 @@ impl Renderer {
     ///
     /// Metadata views use the storage version, so they omit annotations that a conversion adds.
     pub fn write_item(&self, object: &Object, now_unix: i64, out: &mut Vec<u8>) {
+        prefetch(object.json());
         let metadata = || partial::cached_metadata(&self.kind, object);
         match self.view {
             View::Object => {
                 let json = self.json(object);
-                match json.strip_prefix(self.kind.prefix_omitted_in_lists().as_bytes()) {
+                match json
+                    .strip_prefix(self.omitted_prefix.get_or_init(|| self.kind.prefix_omitted_in_lists()).as_bytes())
+                {
                     Some(rest) => {
                         out.push(b'{');
                         out.extend_from_slice(rest);

@@ -13,6 +13,7 @@ use kuorum_schema::value::name;
 use kuorum_schema::{Schema, Value, catalog, protobuf};
 
 use super::Object;
+use crate::prefetch::prefetch;
 
 /// The memory of all cached messages of the process, enough for the 150,000 Pods of Kubernetes' largest cluster.
 const BUDGET_BYTES: usize = 384 << 20;
@@ -128,14 +129,17 @@ impl Message<'_> {
             Repr::Cached { cached, json, len } => (cached, json, len),
             Repr::Encoded(bytes) => return out.extend_from_slice(bytes),
         };
-        let (end, mut at) = (out.len() + len, 0);
         // All gaps are within the metadata.
+        let bytes = &cached.bytes[..len - cached.gaps.iter().map(|gap| gap.json.len()).sum::<usize>()];
+        prefetch(bytes);
+        cached.gaps.iter().for_each(|gap| prefetch(&json[gap.json.clone()]));
+        let mut at = 0;
         for gap in &cached.gaps {
-            out.extend_from_slice(&cached.bytes[at..gap.at]);
+            out.extend_from_slice(&bytes[at..gap.at]);
             out.extend_from_slice(&json[gap.json.clone()]);
             at = gap.at;
         }
-        out.extend_from_slice(&cached.bytes[at..][..end - out.len()]);
+        out.extend_from_slice(&bytes[at..]);
     }
 }
 

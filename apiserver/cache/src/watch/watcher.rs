@@ -13,6 +13,7 @@ use super::hub::{Hub, Subscription};
 use super::{Filter, Scope};
 use crate::object::Object;
 use crate::pinned::{Eviction, Pinned};
+use crate::prefetch::prefetch;
 use crate::snapshot::{Snapshot, SnapshotCursor};
 
 /// What a watcher needs from its resource. The trait keeps this module independent of `resource`, which owns the hub.
@@ -54,6 +55,7 @@ impl Format for JsonLines {
             EventType::Modified => b"{\"type\":\"MODIFIED\",\"object\":",
             EventType::Deleted => b"{\"type\":\"DELETED\",\"object\":",
         };
+        prefetch(object.json());
         out.extend_from_slice(head);
         out.extend_from_slice(object.json());
         out.extend_from_slice(b"}\n");
