@@ -18,6 +18,9 @@ const WRITE_BUFFERS: i32 = 2;
 /// Size of the base level. Flushed files span all keys, so every merge rewrites this whole level. With RocksDB's
 /// default of 256 MiB, write amplification would grow with the stored data.
 const BASE_LEVEL_BYTES: u64 = 8 << 20;
+/// Flushed files that are merged at once. Objects compress well, so with RocksDB's default of 4, a merge rewrites much
+/// more than it adds.
+const FLUSHED_FILES_PER_MERGE: i32 = 12;
 /// A compaction rewrites whole files. Each level below the base has larger ones, so that they stay few.
 const BASE_FILE_BYTES: u64 = 2 << 20;
 const FILE_GROWTH: i32 = 8;
@@ -60,6 +63,9 @@ pub(super) fn state_machine_options(cache: &Cache) -> Options {
     options.set_stats_persist_period_sec(0);
     options.set_skip_stats_update_on_db_open(true);
     options.set_max_file_opening_threads(1);
+    options.set_level_zero_file_num_compaction_trigger(FLUSHED_FILES_PER_MERGE);
+    options.set_level_zero_slowdown_writes_trigger(FLUSHED_FILES_PER_MERGE + 16);
+    options.set_level_zero_stop_writes_trigger(FLUSHED_FILES_PER_MERGE + 32);
     options.set_level_compaction_dynamic_level_bytes(true);
     options.set_max_bytes_for_level_base(BASE_LEVEL_BYTES);
     options.set_target_file_size_base(BASE_FILE_BYTES);
