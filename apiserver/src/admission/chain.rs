@@ -93,8 +93,10 @@ impl Chain {
         let mut timer = self.timer(Phase::Admit, review);
         loop {
             for (position, plugin) in self.plugins.iter().enumerate() {
-                let Some(admit) = plugin.admit(review, object.as_deref_mut(), old) else { continue };
-                let result = admit.await;
+                let result = match plugin.admit(review, object.as_deref_mut(), old) {
+                    Some(future) => future.await,
+                    None => Ok(()),
+                };
                 timer.record_plugin(position, result.is_err());
                 result?;
             }
@@ -120,8 +122,10 @@ impl Chain {
         }
         let mut timer = self.timer(Phase::Validate, review);
         for (position, plugin) in self.plugins.iter().enumerate() {
-            let Some(validate) = plugin.validate(review, object, old) else { continue };
-            let result = validate.await;
+            let result = match plugin.validate(review, object, old) {
+                Some(future) => future.await,
+                None => Ok(()),
+            };
             timer.record_plugin(position, result.is_err());
             result?;
         }
@@ -158,7 +162,7 @@ fn is_exempt(review: &Review<'_>) -> bool {
     review.request.base.parts().extensions.get::<SkipAdmission>().is_some()
 }
 
-/// Times each plugin that handles the request in one admission phase, and the whole phase on drop.
+/// Times each plugin of one admission phase, and the whole phase on drop.
 struct PhaseTimer<'a> {
     metrics: &'a AdmissionMetrics,
     phase: Phase,
@@ -180,7 +184,7 @@ impl PhaseTimer<'_> {
 
 impl Drop for PhaseTimer<'_> {
     fn drop(&mut self) {
-        self.metrics.record_step(self.phase, self.operation, self.rejected, self.started.elapsed());
+        self.metrics.record_step(self.phase, self.operation, self.rejected, self.last - self.started);
         if self.rejected {
             self.span.fail();
         }

@@ -29,10 +29,11 @@ pub async fn set_verbosity(request: Request, payload: Payload) -> Result<Handler
     let body = payload.read().await?;
     let text = String::from_utf8_lossy(body.trim_ascii());
     let Ok(verbosity) = text.parse::<u32>() else {
+        let text = kuorum_schema::messages::abbreviate(&text);
         return reply(StatusCode::BAD_REQUEST, format!("strconv.ParseUint: parsing {text:?}: invalid syntax"));
     };
     set(verbosity);
-    tracing::warn!(verbosity, user = %request.user.name, "log verbosity changed");
+    tracing::warn!(verbosity, user = ?request.user.name, "log verbosity changed");
     reply(StatusCode::OK, format!("successfully set klog.logging.verbosity to {verbosity}"))
 }
 

@@ -84,7 +84,8 @@ fn masked(value: &str) -> String {
         r"(?<scheme>://)(?:[^/]|/[^/])*(?<host>@)",
         // `--storage-servers` takes addresses without a scheme.
         r"|(?<comma>^|,)[^/,:]*:[^/]*(?<bare_host>@)",
-        r"|(?<query>\?)[^,]+",
+        // A comma may be part of the query, so the URLs after it are hidden too.
+        r"|(?<query>\?).+",
     );
     static SECRETS: LazyLock<Regex> = LazyLock::new(|| Regex::new(PATTERN).expect("the pattern is valid"));
     SECRETS.replace_all(value, "${scheme}${comma}${query}CLASSIFIED${host}${bare_host}").into_owned()
@@ -162,7 +163,7 @@ mod tests {
         for (value, shown) in [
             ("https://a:1,https://u:p@b:2,https://t@c", "https://a:1,https://CLASSIFIED@b:2,https://CLASSIFIED@c"),
             ("https://u:p,@/q@b/keys", "https://CLASSIFIED@b/keys"),
-            ("https://a/keys?token=t,https://b", "https://a/keys?CLASSIFIED,https://b"),
+            ("https://b,https://a/keys?scope=a,b&token=t", "https://b,https://a/keys?CLASSIFIED"),
             ("u:p@a:1", "CLASSIFIED@a:1"),
         ] {
             assert_eq!(masked(value), shown);

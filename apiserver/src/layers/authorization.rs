@@ -17,7 +17,7 @@ impl<N: Stage<Request>> Stage<Request> for Authorization<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
         if !is_early_probe(request) {
             let span = request.span.child("Authorization");
-            let is_loaded = request.app.store.ready();
+            let is_loaded = request.app.is_loaded();
             let permitted =
                 permission::authorize_request(&request.app.authorization, &request.user, request.info()).await;
             // Before the RBAC objects are loaded, a denial is unreliable, and clients do not retry a 403.

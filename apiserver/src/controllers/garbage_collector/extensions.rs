@@ -152,9 +152,9 @@ impl GarbageCollector {
     }
 }
 
-/// Whether a server is down, and not known to be without tracked resources, as a metrics server is.
+/// Whether a server with tracked resources is down. One that has never responded is not waited for: a leftover
+/// APIService would otherwise block the deletion of every Job, whose default is to orphan.
 fn may_hide_dependents(extension: &Extension) -> bool {
     let documents = extension.documents.load();
-    let resources = &documents.resources;
-    !documents.current && (resources.is_empty() || resources.iter().map(APIResourceDiscovery::of).any(is_followed))
+    !documents.current && documents.resources.iter().map(APIResourceDiscovery::of).any(is_followed)
 }
