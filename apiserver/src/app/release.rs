@@ -194,13 +194,15 @@ fn obstacles(members: &[MemberState], prefix: &str, requested: Release) -> Vec<S
         match status {
             Err(error) => obstacles.push(format!("member {name} does not respond ({error})")),
             Ok(status) if !status.guards_kubernetes_version => {
-                obstacles.push(format!("member {name} runs kuorum {} and must be upgraded first", status.version));
+                obstacles
+                    .push(format!("member {name} runs an earlier build ({}) and must be upgraded", status.version));
             }
             Ok(status) => {
                 let own = status.front_ends.iter().filter(|front_end| front_end.prefix == prefix);
                 for old in own.filter(|front_end| front_end.kubernetes_minor < u32::from(requested.minor())) {
                     let (name, version) = (&old.name, &old.version);
-                    obstacles.push(format!("front-end {name:?} runs kuorum {version} and must be upgraded first"));
+                    obstacles
+                        .push(format!("front-end {name:?} runs an earlier build ({version}) and must be upgraded"));
                 }
             }
         }
