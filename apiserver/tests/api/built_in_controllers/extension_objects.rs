@@ -95,6 +95,22 @@ async fn an_owner_is_kept_until_its_dependents_in_the_server_are_orphaned() {
 }
 
 #[tokio::test]
+async fn a_leftover_api_service_does_not_block_orphaning() {
+    let server = Server::start().await;
+    let spec = json!({
+        "group": "gone.example.com", "version": "v1", "groupPriorityMinimum": 1000, "versionPriority": 10,
+        "service": {"namespace": "default", "name": "gone"}, "insecureSkipTLSVerify": true,
+    });
+    let leftover = json!({"metadata": {"name": "v1.gone.example.com"}, "spec": spec});
+    server.post("/apis/apiregistration.k8s.io/v1/apiservices", &leftover).await.is(201);
+    server.post(CONFIG_MAPS, &config_map("owner")).await.is(201);
+    let (controllers, owner) = (server.run_controllers(COLLECTOR), format!("{CONFIG_MAPS}/owner"));
+    server.delete(&format!("{owner}?propagationPolicy=Orphan")).await.is(200);
+    server.wait_until_gone(&owner).await;
+    controllers.stop().await;
+}
+
+#[tokio::test]
 async fn a_dependent_is_kept_unless_the_server_says_that_its_owner_is_gone() {
     let (server, extension) = start().await;
     let controllers = server.run_controllers(COLLECTOR);
