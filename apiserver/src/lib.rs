@@ -5,6 +5,7 @@
 
 // Basic types and configuration
 pub mod clock;
+pub mod epoch_key;
 pub mod key_locks;
 pub mod monitoring;
 pub mod options;

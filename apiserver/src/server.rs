@@ -21,11 +21,10 @@ use crate::audit::setup::AuditError;
 use crate::controllers::Selection;
 use crate::handlers::health;
 use crate::layers::stack;
-use crate::objects::epoch;
 use crate::options::{Config, ConfigError, sni};
 use crate::scheduler::watchdog::Watchdog;
 use crate::tls::{Certificates, ClientCa, TlsAcceptors, TlsError};
-use crate::{audit, auth, connection, encryption, monitoring, routes, services};
+use crate::{audit, auth, connection, encryption, epoch_key, monitoring, routes, services};
 use background::Background;
 
 /// An error that prevents a front-end from starting, or stops it.
@@ -176,7 +175,7 @@ pub fn assemble(
     external_address: String,
 ) -> Result<Arc<App>, AppError> {
     store.register(services::ports::resource_spec());
-    store.register(epoch::resource_spec());
+    store.register(epoch_key::resource_spec());
     let admission = Arc::new(Chain::from_config(&config)?);
     let handler_chain = stack::build_handler_chain(routes::router(admission.clone()), &config);
     let app = App::new(config, store, authenticator, external_address, handler_chain)?;

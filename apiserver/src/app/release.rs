@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::{App, AppError};
-use crate::objects::epoch;
+use crate::epoch_key;
 
 const PREFIX: &str = "/registry/kuorum/cluster/";
 const NAME: &str = "version";
@@ -110,7 +110,7 @@ impl VersionKey<'_> {
                     }
                     // An old front-end that was cut off is refused its session, but not its transactions. It never
                     // learns the new epoch, so those fail too.
-                    if self.write(epoch::bump().expect(KEY, unchanged), requested).await? {
+                    if self.write(epoch_key::bump().expect(KEY, unchanged), requested).await? {
                         tracing::info!(from = %cluster, to = %requested, "raised the cluster's Kubernetes version");
                     }
                 }

@@ -2,28 +2,14 @@
 //! other write compares. A write admitted by an outdated configuration therefore never commits, and no write needs a
 //! fence.
 
-use kuorum_cache::{Expect, ResourceSpec, Txn};
+use kuorum_cache::{Expect, Txn};
 use kuorum_kinds::kind::Kind;
 
 use super::fence;
 use super::transaction::{PreconditionReason, Transaction};
 use crate::context::ResourceRequest;
+use crate::epoch_key::{KEY, NAME, PREFIX, bump};
 use crate::status::ApiError;
-
-const PREFIX: &str = "/registry/kuorum/admission/";
-const NAME: &str = "epoch";
-const KEY: &str = "/registry/kuorum/admission/epoch";
-
-pub fn resource_spec() -> ResourceSpec {
-    ResourceSpec { prefix: PREFIX.to_owned(), namespaced: false, fields: Vec::new() }
-}
-
-/// Returns a transaction that starts a new epoch.
-pub fn bump() -> Txn {
-    const HEAD: &str = r#"{"metadata":{"#;
-    let value = kuorum_cache::value::pack(format!("{HEAD}\"name\":\"{NAME}\"}}}}").as_bytes(), HEAD.len() as u32);
-    Txn::new().put(KEY, value)
-}
 
 /// The revision of the last admission configuration change, if there has been one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

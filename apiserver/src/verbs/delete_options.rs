@@ -28,8 +28,7 @@ pub struct DeleteOptions {
     pub resource_version: Option<String>,
     pub orphan_dependents: Option<bool>,
     pub propagation_policy: Option<PropagationPolicy>,
-    /// Deletes the object even if it is unreadable. Requires a feature gate: see
-    /// [`Features`](crate::options::Features).
+    /// Deletes the object even if it is unreadable. Requires the feature gate `AllowUnsafeMalformedObjectDeletion`.
     pub ignore_read_errors: bool,
 }
 
