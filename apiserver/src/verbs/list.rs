@@ -25,9 +25,8 @@ use crate::status::{ApiError, go_package};
 
 /// A larger list is encoded in the scheduler's pool unless it is streamed, because that takes over a millisecond.
 const ENCODED_ON_WORKER_BYTES_MAX: usize = 64 << 10;
-/// Matching labels and indexed fields costs about as much as reading the clock, so it is done for several objects between
-/// checkpoints.
-const OBJECTS_PER_CHECKPOINT: usize = 16;
+/// Comparing an indexed field costs less than reading the clock, so it is done for many objects between checkpoints.
+const INDEXED_OBJECTS_PER_CHECKPOINT: usize = 256;
 
 pub async fn list(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     let options = ListOptions::parse(request.query)?;
@@ -240,7 +239,7 @@ async fn select(selection: &Selection, mut cursor: SnapshotCursor, limit: usize)
         if selection.matches(object) {
             selected.push(object.clone());
         }
-        if selection.reads_served_fields || scanned.is_multiple_of(OBJECTS_PER_CHECKPOINT) {
+        if selection.filter.is_some() || scanned.is_multiple_of(INDEXED_OBJECTS_PER_CHECKPOINT) {
             scheduler::checkpoint().await;
         }
     }
