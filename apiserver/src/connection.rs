@@ -31,13 +31,13 @@ use rustls_pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
 use crate::app::App;
 use crate::auth::Peer;
 use crate::body::{Body, Payload};
+use crate::tls::TlsAcceptor;
 use coalesce::coalesce;
 use streams::Streams;
 use timeouts::TIMEOUTS;

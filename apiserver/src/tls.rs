@@ -24,7 +24,7 @@ use crate::options::sni::SniCertKey;
 
 pub use client_ca::ClientCa;
 use expiry::Expiry;
-pub use handshakes::TlsAcceptors;
+pub use handshakes::{TlsAcceptor, TlsAcceptors};
 
 /// An error in loading the TLS configuration.
 #[derive(Debug, thiserror::Error)]

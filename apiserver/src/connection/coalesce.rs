@@ -1,7 +1,7 @@
 //! Coalesces writes to a TLS connection.
 //!
 //! The HTTP/2 codec flushes after every DATA frame. With TLS that costs one system call per 16 KiB, and one per small
-//! response. This wrapper defers the flush until the end of the connection's poll, or until the 64 KiB TLS buffer is
+//! response. This wrapper defers the flush until the end of the connection's poll, or until the TLS buffer is
 //! full, so one poll's output is sent in one `writev`. This adds no latency, because the task flushes before it sleeps.
 //! After a protocol upgrade, flushes pass through again.
 
@@ -12,12 +12,18 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
 /// A connection yields its worker after encrypting this much in one poll. tokio's own budget would allow 8 MiB, and a few
 /// connections with large lists would then delay every other task by tens of milliseconds.
-const BYTES_PER_POLL_MAX: usize = 128 << 10;
+const BYTES_PER_POLL_MAX: usize = 256 << 10;
+/// rustls copies plaintext to a few bytes after the start of an aligned buffer. For copies of more than 2 KiB, glibc uses
+/// `rep movsb`, which AMD's CPUs run 15 times slower at such an offset (glibc bug 30994).
+const COPY_BYTES_MAX: usize = 2 << 10;
+/// The number of such copies in one write.
+const COPIES_MAX: usize = 64;
 
 /// The half that hyper reads from and writes to.
 pub struct Coalesced<S>(Arc<Mutex<CoalesceState<S>>>);
@@ -34,7 +40,8 @@ struct CoalesceState<S> {
 }
 
 /// Splits a stream into its two halves.
-pub fn coalesce<S>(stream: TlsStream<S>) -> (Coalesced<S>, Flusher<S>) {
+pub fn coalesce<S>(mut stream: TlsStream<S>) -> (Coalesced<S>, Flusher<S>) {
+    stream.get_mut().1.set_buffer_limit(Some(BYTES_PER_POLL_MAX));
     let shared = Arc::new(Mutex::new(CoalesceState { stream, flushed_by_task: true, written_bytes: 0 }));
     (Coalesced(shared.clone()), Flusher(shared))
 }
@@ -73,10 +80,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Coalesced<S> {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
+        let pieces = bufs.iter().flat_map(|buf| buf.chunks(COPY_BYTES_MAX)).take(COPIES_MAX).map(IoSlice::new);
+        let pieces: SmallVec<[_; COPIES_MAX]> = pieces.collect();
         loop {
             // Encrypts into the TLS buffer, which accepts nothing when it is full.
-            let accepted = stream.get_mut().1.writer().write_vectored(bufs)?;
-            if accepted > 0 || bufs.iter().all(|buf| buf.is_empty()) {
+            let accepted = stream.get_mut().1.writer().write_vectored(&pieces)?;
+            if accepted > 0 || pieces.is_empty() {
                 *written_bytes = written_bytes.saturating_add(accepted);
                 return Poll::Ready(Ok(accepted));
             }

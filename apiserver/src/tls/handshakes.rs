@@ -6,12 +6,35 @@ use arc_swap::ArcSwap;
 use kuorum_certificates::tls::AnyClient;
 use kuorum_certificates::{Roots, ciphers};
 use rustls::crypto::CryptoProvider;
-use rustls::{ServerConfig, SupportedProtocolVersion};
-use tokio_rustls::TlsAcceptor;
+use rustls::{CipherSuite, ServerConfig, SupportedProtocolVersion};
+use tokio::net::TcpStream;
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::server::TlsStream;
 
 use super::{Certificates, ClientCa, TlsError};
 
 static TLS13_ONLY: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13];
+
+/// Accepts TLS connections, and chooses their cipher suite as Go does.
+#[derive(Clone)]
+pub struct TlsAcceptor {
+    client_order: Arc<ServerConfig>,
+    /// Prefers AES-128, which takes less CPU time than the AES-256 that OpenSSL lists first.
+    server_order: Arc<ServerConfig>,
+}
+
+impl TlsAcceptor {
+    pub async fn accept(&self, socket: TcpStream) -> std::io::Result<TlsStream<TcpStream>> {
+        let start = LazyConfigAcceptor::new(Default::default(), socket).await?;
+        let in_client_order = prefers_chacha(start.client_hello().cipher_suites());
+        start.into_stream(if in_client_order { &self.client_order } else { &self.server_order }.clone()).await
+    }
+}
+
+/// A client lists ChaCha20 first if its CPU has no AES instructions.
+fn prefers_chacha(offered: &[CipherSuite]) -> bool {
+    offered.iter().find_map(|suite| suite.as_str()).is_some_and(|name| name.contains("CHACHA20"))
+}
 
 /// Provides the TLS acceptor, rebuilding it when a client CA is reloaded.
 pub struct TlsAcceptors {
@@ -88,5 +111,7 @@ fn build_acceptor(
     };
     let mut config = builder.with_cert_resolver(certificates.clone());
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    Ok(TlsAcceptor::from(Arc::new(config)))
+    let client_order = Arc::new(config.clone());
+    config.ignore_client_order = true;
+    Ok(TlsAcceptor { client_order, server_order: Arc::new(config) })
 }

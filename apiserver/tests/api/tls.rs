@@ -45,10 +45,18 @@ impl Pki {
 
     /// Returns a client TLS configuration that trusts this CA.
     pub fn client_config(&self, versions: &[&'static rustls::SupportedProtocolVersion]) -> rustls::ClientConfig {
+        self.client_config_with(rustls::crypto::ring::default_provider(), versions)
+    }
+
+    pub fn client_config_with(
+        &self,
+        provider: rustls::crypto::CryptoProvider,
+        versions: &[&'static rustls::SupportedProtocolVersion],
+    ) -> rustls::ClientConfig {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(self.ca.clone()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = rustls::ClientConfig::builder_with_provider(provider).with_protocol_versions(versions).unwrap();
+        let builder =
+            rustls::ClientConfig::builder_with_provider(provider.into()).with_protocol_versions(versions).unwrap();
         builder.with_root_certificates(roots).with_no_client_auth()
     }
 
