@@ -51,7 +51,7 @@ impl Body {
         Body(Inner::Chunks(parts, total))
     }
 
-    /// Creates a lazy body that yields one part per poll. Parts of about 64 KiB keep framing and TLS cheap.
+    /// Creates a lazy body that yields one part per poll. Parts of about 128 KiB keep framing and TLS cheap.
     pub fn pull(parts: impl Iterator<Item = Bytes> + Send + 'static) -> Self {
         Body(Inner::Pull(Box::new(parts)))
     }

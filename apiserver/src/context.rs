@@ -231,11 +231,13 @@ impl<V> FirstValues<V> {
     }
 }
 
-/// Per-request cache of the webhook conversions that field management needs.
+/// Per-request cache of the webhook conversions that field management and the response need.
 pub type Conversions = Mutex<ConversionCache>;
 
 #[derive(Default)]
 pub struct ConversionCache {
+    /// The conversions of stored objects that the request still needs.
+    pub held: Vec<kuorum_cache::Variant>,
     /// The conversions so far, with their results.
     pub done: Vec<(Conversion, Value)>,
     pub needed: Option<Conversion>,

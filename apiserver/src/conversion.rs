@@ -2,12 +2,13 @@
 //!
 //! Rendering and selector matching are synchronous, so objects are converted beforehand ([`ensure_converted`],
 //! [`reconvert`]). The result is cached with the object, where later lists and watches find it ([`in_served_version`]).
+//! That cache has a budget, so a request also holds the results that it needs.
 
 mod review;
 
 use std::sync::Arc;
 
-use kuorum_cache::Object;
+use kuorum_cache::{Object, Variant};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::Value;
@@ -36,18 +37,23 @@ pub fn in_served_version(kind: &Arc<Kind>, object: &Object) -> serde_json::Resul
 
 /// Converts `objects` to the requested version, skipping those with a cached conversion.
 pub async fn ensure_converted(request: &ResourceRequest<'_>, objects: &[Arc<Object>]) -> Result<(), ApiError> {
-    ensure_converted_until(request.base, request.kind, objects, request.deadline).await
+    let converted = convert_all(request.base, request.kind, objects, request.deadline).await?;
+    request.base.conversions.lock().held.extend(converted);
+    Ok(())
 }
 
-pub async fn ensure_converted_until(
+/// Like [`ensure_converted`], but the caller holds the results.
+pub async fn convert_all(
     request: &Request,
     kind: &Arc<Kind>,
     objects: &[Arc<Object>],
     deadline: Instant,
-) -> Result<(), ApiError> {
-    let is_unconverted = |object: &&Arc<Object>| needs_webhook(kind, object) && object.variant(kind).is_none();
-    let mut unconverted = objects.iter().filter(is_unconverted).peekable();
-    while unconverted.peek().is_some() {
+) -> Result<Vec<Variant>, ApiError> {
+    let mut converted = Vec::new();
+    let mut missing: Vec<&Arc<Object>> = objects.iter().filter(|object| needs_webhook(kind, object)).collect();
+    missing.retain(|object| object.variant(kind).map(|cached| converted.push(cached)).is_none());
+    let mut missing = missing.into_iter();
+    while missing.len() > 0 {
         let webhook = review::webhook_for(kind);
         request.release_seats();
         // Many watchers receive an event at once. One calls the webhook, and the others find the cached result.
@@ -56,14 +62,19 @@ pub async fn ensure_converted_until(
             .map_err(|_| ApiError::timeout(format!("conversion webhook for {} is busy", kind.qualified_resource())))?;
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while bytes < BATCH_BYTES_MAX
-            && let Some(object) = unconverted.find(is_unconverted)
+            && let Some(object) = missing.next()
         {
-            bytes += object.json().len();
-            batch.push(&**object);
+            match object.variant(kind) {
+                Some(cached) => converted.push(cached),
+                None => {
+                    bytes += object.json_len();
+                    batch.push(&**object);
+                }
+            }
         }
-        convert_and_cache(request, kind, &batch, deadline).await?;
+        converted.extend(convert_and_cache(request, kind, &batch, deadline).await?);
     }
-    Ok(())
+    Ok(converted)
 }
 
 /// Converts one object, bypassing the cache. As in kube-apiserver, single-object requests always call the webhook.
@@ -71,18 +82,21 @@ pub async fn reconvert(request: &ResourceRequest<'_>, object: &Object) -> Result
     if !needs_webhook(request.kind, object) {
         return Ok(());
     }
-    Box::pin(convert_and_cache(request.base, request.kind, &[object], request.deadline)).await.map_err(|mut error| {
+    let converted = Box::pin(convert_and_cache(request.base, request.kind, &[object], request.deadline)).await;
+    let converted = converted.map_err(|mut error| {
         // kube-apiserver starts an update from its cache of the served version, so its error names that version.
         if matches!(request.info.verb, Verb::Update | Verb::Patch) {
             error.from = format!("{}, Kind={}", request.kind.api_version, request.kind.descriptor.kind);
         }
-        error.into()
-    })
+        error
+    })?;
+    request.base.conversions.lock().held.extend(converted);
+    Ok(())
 }
 
 fn needs_webhook(kind: &Kind, object: &Object) -> bool {
     kind.conversion_webhook().is_some()
-        && codec::type_meta(object.json()).is_ok_and(|stored| stored.api_version != kind.api_version)
+        && codec::type_meta(object.partial_json()).is_ok_and(|stored| stored.api_version != kind.api_version)
 }
 
 async fn convert_and_cache(
@@ -90,19 +104,19 @@ async fn convert_and_cache(
     kind: &Arc<Kind>,
     objects: &[&Object],
     deadline: Instant,
-) -> Result<(), review::ConversionError> {
+) -> Result<Vec<Variant>, review::ConversionError> {
     let mut stored: Vec<Value> = objects.iter().map(|object| prune_and_default(kind, object.value())).collect();
     // The webhook receives objects as stored, without `resourceVersion`.
     let versions: Vec<_> =
         stored.iter_mut().map(|object| object_meta_mut(object).resource_version_mut().remove()).collect();
     let converted = review::convert(request, kind, stored, deadline).await?;
-    for ((object, mut converted), version) in objects.iter().zip(converted).zip(versions) {
+    let cached = objects.iter().zip(converted).zip(versions).map(|((object, mut converted), version)| {
         object_meta_mut(&mut converted).resource_version_mut().set(version);
-        let mut json = Vec::with_capacity(object.json().len());
+        let mut json = Vec::with_capacity(object.json_len());
         codec::encode(&converted, &kind.schema, &mut json);
-        object.cache_variant(kind, json.into());
-    }
-    Ok(())
+        object.cache_variant(kind, json.into())
+    });
+    Ok(cached.collect())
 }
 
 /// Prunes and defaults a stored object, as on every read.

@@ -173,7 +173,7 @@ impl<'a> ObjectStorage<'a> {
         if self.reads_as_stored() {
             return current.object.shared_json();
         }
-        let mut out = Vec::with_capacity(current.object.json().len());
+        let mut out = Vec::with_capacity(current.object.json_len());
         codec::encode(&current.value, &self.request.kind.schema, &mut out);
         out.into()
     }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use kuorum_schema::codec::stored;
 use parking_lot::Mutex;
 
 use crate::context::Response;
@@ -65,6 +66,10 @@ pub struct RejectedUpgrade;
 
 /// Parses, as far as it is read, an object that this server has encoded.
 fn parse_own(json: &[u8]) -> kuorum_schema::Value {
-    use kuorum_schema::codec::stored;
-    stored::parse(&stored::Document::new(str::from_utf8(json).unwrap_or_default())).unwrap_or_default()
+    stored::parse(&stored::Document::new(own_text(json).to_str())).unwrap_or_default()
+}
+
+/// Returns JSON that this server has encoded, and that is therefore UTF-8.
+fn own_text(json: &[u8]) -> stored::Text<'_> {
+    str::from_utf8(json).unwrap_or_default().into()
 }

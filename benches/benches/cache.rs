@@ -49,7 +49,7 @@ fn list(c: &mut Criterion) {
             let mut walk = fixture.resource.snapshot().cursor("bench", "");
             let mut bytes = 0;
             while let Some(object) = walk.next_object() {
-                bytes += object.json().len();
+                bytes += object.json_len();
             }
             black_box(bytes)
         })

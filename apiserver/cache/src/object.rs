@@ -1,32 +1,41 @@
 //! One version of a cached object, shared by all readers: its JSON and the values that selectors use.
 
+mod budget;
+mod label_summary;
 mod message;
 mod selectable;
+mod variant;
 
+use std::borrow::Cow;
 use std::fmt;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use kuorum_schema::codec::DecodeError;
-use kuorum_schema::codec::stored::{self, Document};
+use kuorum_schema::codec::stored::{self, Document, Text};
 use kuorum_schema::{Schema, Value};
 
 use crate::transform::KeyTag;
 use crate::value::{self, ValueError};
+pub use label_summary::LabelSummary;
 pub use message::Message;
 use message::{CachedMessage, MessageLengths};
 pub use selectable::Field;
 use selectable::SelectableAttributes;
+use variant::CachedVariant;
+pub use variant::Variant;
 
 /// An immutable object version. Kept compact: a front-end holds one for every object of the cluster.
 pub struct Object {
     /// The JSON and a newline. The unparsed parts of a [`Value`] refer to it.
     json_line: Arc<Document>,
+    json_len: u32,
     /// In one allocation: the key, the labels, the fields.
     text: Box<str>,
     labels_start: u32,
+    label_summary: LabelSummary,
     /// Each field is its length in decimal, a colon and its value, in the order of the resource's fields.
     fields_start: u32,
     /// Length of the namespace in the key; 0 for cluster-scoped objects.
@@ -42,18 +51,10 @@ pub struct Object {
     revision: u64,
     create_revision: u64,
     message_lengths: MessageLengths,
-    encodings: OnceLock<Box<Encodings>>,
-}
-
-/// Alternative encodings, computed on first use.
-#[derive(Default)]
-struct Encodings {
+    /// Not boxed, because a list would wait for one more cache miss per object.
     message: OnceLock<CachedMessage>,
-    variants: Mutex<Vec<Variant>>,
+    variants: OnceLock<Box<Mutex<Vec<CachedVariant>>>>,
 }
-
-/// The object's JSON in another representation, keyed by the value that defines that representation.
-type Variant = (Weak<dyn Send + Sync>, Bytes);
 
 impl Object {
     /// Decodes a stored value. `key` is the store key without the resource's prefix.
@@ -67,7 +68,7 @@ impl Object {
         let (offset, json) = value::unpack(stored)?;
         let json = str::from_utf8(json).map_err(|_| ValueError::Encoding)?;
         let (head, tail) = json.split_at_checked(offset as usize).ok_or(ValueError::Encoding)?;
-        let json_line = Document::new([head, &value::revision_member(revision), tail, "\n"].concat());
+        let (json_line, json_len) = json_line(head, revision, tail);
         let SelectableAttributes { deleting, owned, labels, fields: values } =
             SelectableAttributes::read(&json_line, fields);
         let mut fields = String::new();
@@ -76,8 +77,10 @@ impl Object {
         }
         Ok(Object {
             json_line,
+            json_len,
             text: [key, &labels, &fields].concat().into(),
             labels_start: key.len() as u32,
+            label_summary: Labels(&labels).iter().collect(),
             fields_start: (key.len() + labels.len()) as u32,
             namespace_len: key.find('/').unwrap_or(0) as u16,
             deleting,
@@ -87,7 +90,8 @@ impl Object {
             revision,
             create_revision,
             message_lengths: MessageLengths::default(),
-            encodings: OnceLock::new(),
+            message: OnceLock::new(),
+            variants: OnceLock::new(),
         })
     }
 
@@ -102,11 +106,12 @@ impl Object {
 
     /// Returns a copy with another resourceVersion, as needed for a DELETED event.
     pub(crate) fn at_revision(&self, revision: u64) -> Self {
-        let (head, rest) = self.json_line.text().split_at(self.revision_offset as usize);
+        let json = self.json_text().to_str();
+        let (head, rest) = json.split_at(self.revision_offset as usize);
         let tail = &rest[value::revision_member(self.revision).len()..];
-        let json_line = Document::new([head, &value::revision_member(revision), tail].concat());
-        let (message_lengths, encodings) = Default::default();
-        Object { json_line, text: self.text.clone(), revision, message_lengths, encodings, ..*self }
+        let (json_line, json_len) = json_line(head, revision, tail);
+        let (message_lengths, message, variants) = Default::default();
+        Object { json_line, json_len, text: self.text.clone(), revision, message_lengths, message, variants, ..*self }
     }
 
     /// `<namespace>/<name>`, or `<name>` for cluster-scoped objects: the order of lists.
@@ -136,14 +141,33 @@ impl Object {
     }
 
     /// The object in its storage version, resourceVersion included.
-    pub fn json(&self) -> &[u8] {
-        let line = self.json_line.text().as_bytes();
-        &line[..line.len() - 1]
+    pub fn json_text(&self) -> Text<'_> {
+        let line = self.json_line.text();
+        line.strip_suffix("\n").unwrap_or(line)
+    }
+
+    /// Returns [`Object::json_text`] in one piece, which for most large objects is a copy.
+    pub fn json(&self) -> Cow<'_, [u8]> {
+        match self.json_text().to_str() {
+            Cow::Borrowed(json) => json.as_bytes().into(),
+            Cow::Owned(json) => json.into_bytes().into(),
+        }
+    }
+
+    /// Returns the JSON without a copy, for readers that ignore managed fields. Any `fieldsV1` may be empty.
+    pub fn partial_json(&self) -> &[u8] {
+        self.json_line.own_text().as_bytes()
+    }
+
+    /// The length of [`Object::json`].
+    #[inline]
+    pub fn json_len(&self) -> usize {
+        self.json_len as usize
     }
 
     /// The JSON of `metadata`.
-    pub fn metadata_json(&self) -> &str {
-        self.json_line.member("metadata").unwrap_or("{}")
+    pub fn metadata_json(&self) -> Text<'_> {
+        self.json_line.member("metadata").unwrap_or("{}".into())
     }
 
     /// Returns the object as clients see it. Only the parts that are read get parsed, and each of them keeps the JSON
@@ -157,41 +181,31 @@ impl Object {
         stored::decode(&self.json_line, schema)
     }
 
-    /// Returns [`Object::json`] without copying.
+    /// Returns [`Object::json`], without a copy if it is in one piece.
     pub fn shared_json(&self) -> Bytes {
-        self.json_line().slice(..self.json().len())
+        self.json_line().slice(..self.json_len())
     }
 
-    /// Returns [`Object::json`] and a newline without copying, for the body of a GET response.
+    /// Returns [`Object::shared_json`] and a newline, for the body of a GET response.
     pub fn json_line(&self) -> Bytes {
-        Bytes::from_owner(JsonLine(self.json_line.clone()))
-    }
-
-    /// Returns the JSON that [`Object::cache_variant`] stored for `form`.
-    pub fn variant<T>(&self, form: &Arc<T>) -> Option<Bytes> {
-        let variants = self.encodings.get()?.variants.lock();
-        variants
-            .iter()
-            .find(|(cached_form, _)| std::ptr::addr_eq(cached_form.as_ptr(), Arc::as_ptr(form)))
-            .map(|(_, json)| json.clone())
-    }
-
-    /// Caches JSON that was expensive to produce, for as long as both this object version and `form` exist.
-    pub fn cache_variant<T: Send + Sync + 'static>(&self, form: &Arc<T>, json: Bytes) {
-        let mut variants = self.encodings.get_or_init(Box::default).variants.lock();
-        variants.retain(|(cached_form, _)| {
-            cached_form.strong_count() > 0 && !std::ptr::addr_eq(cached_form.as_ptr(), Arc::as_ptr(form))
-        });
-        variants.push((Arc::<T>::downgrade(form), json));
+        match self.json_line.text().to_str() {
+            Cow::Borrowed(_) => Bytes::from_owner(JsonLine(self.json_line.clone())),
+            Cow::Owned(line) => line.into(),
+        }
     }
 
     /// The stored value of this object ([`value::pack`]), for writing it again unchanged.
     pub fn stored(&self) -> Bytes {
-        value::unsplice(self.json(), self.revision_offset, self.revision)
+        value::unsplice(&self.json(), self.revision_offset, self.revision)
     }
 
     pub fn labels(&self) -> Labels<'_> {
         Labels(&self.text[self.labels_start as usize..self.fields_start as usize])
+    }
+
+    #[inline]
+    pub fn label_summary(&self) -> LabelSummary {
+        self.label_summary
     }
 
     /// The value of the resource's `index`-th field; empty where unset.
@@ -222,11 +236,18 @@ impl Object {
     }
 }
 
+/// Joins the parts of a stored value around a resourceVersion. Also returns the length without the newline.
+fn json_line(head: &str, revision: u64, tail: &str) -> (Arc<Document>, u32) {
+    let revision = value::revision_member(revision);
+    (Document::interning(&[head, &revision, tail, "\n"]), (head.len() + revision.len() + tail.len()) as u32)
+}
+
+/// A document in one piece.
 struct JsonLine(Arc<Document>);
 
 impl AsRef<[u8]> for JsonLine {
     fn as_ref(&self) -> &[u8] {
-        self.0.text().as_bytes()
+        self.0.own_text().as_bytes()
     }
 }
 
@@ -299,6 +320,19 @@ mod tests {
         let later = object.at_revision(1234);
         assert_eq!(later.json(), &br#"{"metadata":{"resourceVersion":"1234","name":"a"}}"#[..]);
         assert_eq!(later.stored(), object.stored());
+    }
+
+    #[test]
+    fn interned_field_sets_are_in_every_form_of_the_json() {
+        let fields = format!(r#"{{"f:{}":{{}}}}"#, "k".repeat(500));
+        // As in a custom resource, the managed fields precede the resourceVersion.
+        let head = format!(r#"{{"metadata":{{"managedFields":[{{"fieldsV1":{fields}}}],"#);
+        let stored = value::pack(format!(r#"{head}"uid":"u"}}}}"#).as_bytes(), head.len() as u32);
+        let object = Object::decode("a", &stored, 3, 7, &[]).unwrap().at_revision(10);
+        let json = format!(r#"{head}"resourceVersion":"10","uid":"u"}}}}"#);
+        assert_eq!((&*object.json(), object.json_len()), (json.as_bytes(), json.len()));
+        assert_eq!((object.json_line(), object.stored()), (format!("{json}\n").into(), stored));
+        assert_eq!(object.partial_json().trim_ascii_end(), json.replace(&fields, "{}").as_bytes());
     }
 
     #[test]

@@ -212,9 +212,9 @@ impl Account {
         removed: impl Iterator<Item = &'a Arc<Object>>,
         added: impl Iterator<Item = &'a Arc<Object>>,
     ) {
-        let added_bytes: usize = added.map(|object| object.json().len()).sum();
+        let added_bytes: usize = added.map(|object| object.json_len()).sum();
         let mut removed_bytes = 0;
-        let removed = removed.inspect(|object| removed_bytes += object.json().len());
+        let removed = removed.inspect(|object| removed_bytes += object.json_len());
         let mut ledger = self.budget.0.lock();
         ledger.charge_newest(account_keys(self.id), removed.map(|object| (object.revision(), object.memory_bytes())));
         ledger.current_bytes = (ledger.current_bytes + added_bytes).saturating_sub(removed_bytes);

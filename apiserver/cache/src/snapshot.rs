@@ -103,6 +103,7 @@ pub struct SnapshotCursor {
 
 impl SnapshotCursor {
     /// The next object, borrowed from the snapshot.
+    #[inline]
     pub fn next_object(&mut self) -> Option<&Arc<Object>> {
         let rank = self.ranks.next()?;
         if rank >= self.leaf_rank + self.leaf.len() {
@@ -110,6 +111,12 @@ impl SnapshotCursor {
             (self.leaf, self.leaf_rank) = (leaf.clone(), rank - within);
         }
         self.leaf.at(rank - self.leaf_rank)
+    }
+
+    /// Returns some of the next objects, without advancing.
+    pub fn upcoming(&self) -> &[Arc<Object>] {
+        let run = self.objects.run(self.ranks.start);
+        &run[..run.len().min(self.remaining())]
     }
 
     /// Returns the last object of the range.

@@ -13,7 +13,7 @@ impl Resource {
         let (mut sampled, mut bytes) = (0u64, 0u64);
         for object in state.objects.sample(SAMPLE_MAX) {
             sampled += 1;
-            bytes += object.json().len() as u64;
+            bytes += object.json_len() as u64;
         }
         (objects, bytes.checked_div(sampled).unwrap_or(0).saturating_mul(objects))
     }

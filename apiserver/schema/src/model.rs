@@ -477,6 +477,7 @@ impl Map {
 
 impl Field {
     /// The name in JSON.
+    #[inline]
     pub fn name(&self) -> &str {
         &self.key
     }
@@ -505,6 +506,7 @@ impl Field {
     }
 
     /// The type of the field.
+    #[inline]
     pub fn schema(&self) -> &Arc<Schema> {
         self.schema.resolve()
     }
@@ -551,6 +553,7 @@ impl Field {
 
     /// The field's numbers in protobuf, from the message inward: more than one where JSON inlines a struct that
     /// protobuf nests; empty when the message does not hold the field (TypeMeta).
+    #[inline]
     pub fn proto_path(&self) -> &[u8] {
         self.proto_path.as_slice()
     }

@@ -9,8 +9,8 @@
 mod encode;
 
 pub use encode::{
-    ENVELOPE_END, encode, wrap_in_envelope, write_bytes, write_double, write_envelope, write_nested, write_string,
-    write_varint,
+    ENVELOPE_END, encode, encode_update, wrap_in_envelope, write_bytes, write_double, write_envelope, write_field_head,
+    write_nested, write_string, write_varint,
 };
 
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ use smallvec::SmallVec;
 use crate::codec::{self, CUSTOM_DEPTH_MAX, DecodeError, STRICT_ERRORS_MAX, TypeMeta};
 use crate::model::{AnyKind, Field, Node, Object, ScalarKind, Schema, Text};
 use crate::time::Timestamp;
-use crate::value::{Members, Str, Value};
+use crate::value::{Members, Str, Value, name};
 
 /// The prefix of every Kubernetes protobuf body.
 pub const MAGIC: &[u8] = b"k8s\0";
@@ -67,7 +67,14 @@ pub fn decode_envelope(body: &[u8]) -> Result<Envelope<'_>, DecodeError> {
 
 /// Decodes a message (without its envelope) of type `schema`. Unknown fields are skipped.
 pub fn decode(message: &[u8], schema: &Schema) -> Result<Value, DecodeError> {
-    let value = decode_field_value(message, schema, 0, &mut UnknownFields::new())?;
+    decode_update(message, schema, &Value::Null)
+}
+
+/// Like [`decode`], for a message that replaces the stored object `old`. Clients send its managed fields back unchanged,
+/// so their field sets are shared instead of parsed.
+pub fn decode_update(message: &[u8], schema: &Schema, old: &Value) -> Result<Value, DecodeError> {
+    let old_entries = old[name::METADATA][name::MANAGED_FIELDS].as_array().map_or(&[][..], Vec::as_slice);
+    let value = decode_field_value(message, schema, 0, &mut Context { old_entries, ..Context::default() })?;
     if codec::depth(&value) <= codec::depth_max(schema) {
         return Ok(value);
     }
@@ -77,9 +84,10 @@ pub fn decode(message: &[u8], schema: &Schema) -> Result<Value, DecodeError> {
 
 /// Like [`decode`], and also names the skipped fields that held a value, such as `field 45 of PodSpec`.
 pub fn decode_with_unknown_fields(message: &[u8], schema: &Schema) -> Result<(Value, Vec<String>), DecodeError> {
-    let mut unknown = UnknownFields::new();
-    let value = decode_field_value(message, schema, 0, &mut unknown)?;
-    Ok((value, unknown.iter().map(|(owner, number)| format!("field {number} of {}", short_name(owner))).collect()))
+    let mut context = Context::default();
+    let value = decode_field_value(message, schema, 0, &mut context)?;
+    let unknown = context.unknown.iter().map(|(owner, number)| format!("field {number} of {}", short_name(owner)));
+    Ok((value, unknown.collect()))
 }
 
 /// Returns the length of the first field of a message, with its key. The field must be length-delimited, but only its
@@ -90,8 +98,22 @@ pub fn first_field_len(message: &[u8]) -> usize {
     message.len() - reader.0.len() + len as usize
 }
 
-/// The type names and numbers of skipped fields, up to [`STRICT_ERRORS_MAX`].
-type UnknownFields = BTreeSet<(Text, u32)>;
+/// The state of decoding one message.
+#[derive(Default)]
+struct Context<'o> {
+    /// The type names and numbers of skipped fields, up to [`STRICT_ERRORS_MAX`].
+    unknown: BTreeSet<(Text, u32)>,
+    /// The stored entries of `managedFields` that have not been compared with those of the message yet.
+    old_entries: &'o [Value],
+}
+
+impl Context<'_> {
+    /// Returns the field set of the next stored entry, if `json` is its text.
+    fn unchanged_field_set(&mut self, json: &[u8]) -> Option<Value> {
+        let fields = &self.old_entries.split_off_first()?[name::FIELDS_V1];
+        (fields.stored_json()?.as_str()?.as_bytes() == json).then(|| fields.clone())
+    }
+}
 
 /// A field's value, by wire type.
 enum WireValue<'a> {
@@ -185,32 +207,32 @@ fn decode_field_value(
     bytes: &[u8],
     schema: &Schema,
     depth: usize,
-    unknown: &mut UnknownFields,
+    context: &mut Context<'_>,
 ) -> Result<Value, DecodeError> {
     if depth > CUSTOM_DEPTH_MAX {
         return Err(syntax_error(&format!("proto: {}", codec::too_deep(CUSTOM_DEPTH_MAX))));
     }
     match schema.node() {
-        Node::Object(object) => decode_message(bytes, object, depth, unknown),
-        Node::List(list) => decode_wrapped_list(bytes, list.items(), depth, unknown),
+        Node::Object(object) => decode_message(bytes, object, depth, context),
+        Node::List(list) => decode_wrapped_list(bytes, list.items(), depth, context),
         Node::Map(_) => Err(syntax_error("proto: a map is only valid as a message field")),
         Node::Scalar(kind) => decode_scalar(bytes, *kind),
         Node::IntOrString => decode_int_or_string(bytes),
-        Node::Any(kind) => decode_raw_json(bytes, *kind),
+        Node::Any(kind) => decode_raw_json(bytes, *kind, context),
         Node::Union(union) => {
             let mut value = Value::Null;
             for field in Reader(bytes, short_name(schema.go_type())) {
                 match (field?, union.list()) {
                     ((1, WireValue::Varint(allows)), _) if union.allows_bool() => value = Value::Bool(allows != 0),
                     ((1, WireValue::Bytes(inner)), Some(_)) => {
-                        value = decode_field_value(inner, union.object(), depth, unknown)?
+                        value = decode_field_value(inner, union.object(), depth, context)?
                     }
                     ((2, WireValue::Bytes(inner)), None) => {
-                        value = decode_field_value(inner, union.object(), depth, unknown)?
+                        value = decode_field_value(inner, union.object(), depth, context)?
                     }
                     ((2, WireValue::Bytes(inner)), Some(list)) => {
                         let Some(list) = list.as_list() else { continue };
-                        let item = decode_field_value(inner, list.items(), depth + 1, unknown)?;
+                        let item = decode_field_value(inner, list.items(), depth + 1, context)?;
                         match &mut value {
                             Value::Array(items) => items.push(item),
                             other => *other = vec![item].into(),
@@ -229,10 +251,10 @@ fn decode_message(
     bytes: &[u8],
     object: &Object,
     depth: usize,
-    unknown: &mut UnknownFields,
+    context: &mut Context<'_>,
 ) -> Result<Value, DecodeError> {
     let mut out = Members::for_fields(object.fields().len());
-    decode_fields(bytes, object, &mut SmallVec::new(), &mut out, depth, unknown)?;
+    decode_fields(bytes, object, &mut SmallVec::new(), &mut out, depth, context)?;
     Ok(Value::Object(out.into()))
 }
 
@@ -243,20 +265,20 @@ fn decode_fields(
     path: &mut SmallVec<[u8; 4]>,
     out: &mut Members,
     depth: usize,
-    unknown: &mut UnknownFields,
+    context: &mut Context<'_>,
 ) -> Result<(), DecodeError> {
     for field in Reader(bytes, short_name(object.name())) {
         let (number, content) = field?;
         // No known field has a number above 254.
         path.push(u8::try_from(number).unwrap_or(u8::MAX));
         if let Some(field) = object.field_by_proto_path(path) {
-            add_field(out, field, content, depth, unknown)?;
+            add_field(out, field, content, depth, context)?;
         } else if let (WireValue::Bytes(inner), true) =
             (&content, object.fields().iter().any(|f| f.proto_path().starts_with(path)))
         {
-            decode_fields(inner, object, path, out, depth, unknown)?;
-        } else if !content.is_zero() && unknown.len() < STRICT_ERRORS_MAX {
-            unknown.insert((object.name.clone(), number));
+            decode_fields(inner, object, path, out, depth, context)?;
+        } else if !content.is_zero() && context.unknown.len() < STRICT_ERRORS_MAX {
+            context.unknown.insert((object.name.clone(), number));
         }
         path.pop();
     }
@@ -268,17 +290,17 @@ fn add_field(
     field: &Field,
     content: WireValue<'_>,
     depth: usize,
-    unknown: &mut UnknownFields,
+    context: &mut Context<'_>,
 ) -> Result<(), DecodeError> {
     let name = field.name();
     match (field.schema().node(), content) {
         (Node::List(list), WireValue::Bytes(bytes)) if is_wrapped_list(field.schema()) => {
-            set_field(out, field, decode_wrapped_list(bytes, list.items(), depth + 1, unknown)?);
+            set_field(out, field, decode_wrapped_list(bytes, list.items(), depth + 1, context)?);
         }
         (Node::List(list), WireValue::Bytes(bytes))
             if !matches!(list.items().node(), Node::Scalar(ScalarKind::Int32 | ScalarKind::Int64)) =>
         {
-            let item = decode_field_value(bytes, list.items(), depth + 1, unknown)?;
+            let item = decode_field_value(bytes, list.items(), depth + 1, context)?;
             push_item(out, field, item);
         }
         (Node::List(list), WireValue::Bytes(packed)) => {
@@ -296,7 +318,7 @@ fn add_field(
                 match field? {
                     (1, WireValue::Bytes(text)) => key = utf8(text),
                     (2, WireValue::Bytes(bytes)) => {
-                        item = Some(decode_field_value(bytes, map.values(), depth + 1, unknown)?)
+                        item = Some(decode_field_value(bytes, map.values(), depth + 1, context)?)
                     }
                     (2, WireValue::Varint(number)) if is_varint(map.values()) => {
                         item = Some(number_value(number, map.values()))
@@ -315,7 +337,7 @@ fn add_field(
             set_field(out, field, number_value(number, field.schema()))
         }
         (_, WireValue::Bytes(bytes)) => {
-            let value = decode_field_value(bytes, field.schema(), depth + 1, unknown)?;
+            let value = decode_field_value(bytes, field.schema(), depth + 1, context)?;
             set_field(out, field, value);
         }
         (_, content) => {
@@ -376,12 +398,12 @@ fn decode_wrapped_list(
     bytes: &[u8],
     items: &Schema,
     depth: usize,
-    unknown: &mut UnknownFields,
+    context: &mut Context<'_>,
 ) -> Result<Value, DecodeError> {
     let mut out = Vec::new();
     for field in Reader(bytes, short_name(items.go_type())) {
         if let (1, WireValue::Bytes(item)) = field? {
-            out.push(decode_field_value(item, items, depth + 1, unknown)?);
+            out.push(decode_field_value(item, items, depth + 1, context)?);
         }
     }
     Ok(out.into())
@@ -440,9 +462,14 @@ fn decode_int_or_string(bytes: &[u8]) -> Result<Value, DecodeError> {
 }
 
 /// Decodes the raw JSON in field 1.
-fn decode_raw_json(bytes: &[u8], kind: AnyKind) -> Result<Value, DecodeError> {
+fn decode_raw_json(bytes: &[u8], kind: AnyKind, context: &mut Context<'_>) -> Result<Value, DecodeError> {
     for field in Reader(bytes, "RawExtension") {
         if let (1, WireValue::Bytes(json @ [_, ..])) = field? {
+            if kind == AnyKind::FieldsV1
+                && let Some(fields) = context.unchanged_field_set(json)
+            {
+                return Ok(fields);
+            }
             return codec::parse(json).map_err(|e| DecodeError::Syntax(format!("raw {kind:?}: {e}")));
         }
     }

@@ -24,7 +24,7 @@ pub(crate) use members::Members;
 pub use serde_json::Number;
 pub use serialization::{from_value, to_value};
 
-use crate::codec::stored::Source;
+use crate::codec::stored::{Source, Text};
 
 /// A string value. Up to 24 bytes need no allocation.
 pub type Str = compact_str::CompactString;
@@ -104,7 +104,7 @@ impl Value {
     }
 
     /// Returns the JSON of a value that [`Value::is_stored`].
-    pub fn stored_json(&self) -> Option<&str> {
+    pub fn stored_json(&self) -> Option<Text<'_>> {
         self.source().map(Source::text)
     }
 

@@ -38,7 +38,7 @@ impl Lister {
     ) -> Result<Option<T>, ApiError> {
         let resource = self.resource(request)?;
         resource.check_readable(namespace, name).map_err(store_error)?;
-        resource.get(namespace, name).map(|object| parse(object.json(), name)).transpose()
+        resource.get(namespace, name).map(|object| parse(&object.json(), name)).transpose()
     }
 
     /// Returns the cached objects of a namespace.
@@ -52,7 +52,7 @@ impl Lister {
         let mut cursor = resource.snapshot().cursor(namespace, "");
         let mut objects = Vec::with_capacity(cursor.remaining());
         while let Some(object) = cursor.next_object() {
-            objects.push(parse(object.json(), object.name())?);
+            objects.push(parse(&object.json(), object.name())?);
         }
         Ok(objects)
     }
@@ -67,8 +67,8 @@ impl Lister {
         let resource = self.resource(request)?;
         resource.check_all_readable("").map_err(store_error)?;
         let snapshot = resource.snapshot();
-        let marked = snapshot.iter().filter(|object| finder.find(object.json()).is_some());
-        marked.map(|object| parse(object.json(), object.name())).collect()
+        let marked = snapshot.iter().filter(|object| finder.find(object.partial_json()).is_some());
+        marked.map(|object| parse(&object.json(), object.name())).collect()
     }
 }
 

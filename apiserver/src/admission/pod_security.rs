@@ -355,7 +355,7 @@ fn evaluate_pods(
     exempt_classes: &[String],
     deadline: Instant,
 ) -> Vec<String> {
-    let parsed = pods.iter().filter_map(|pod| serde_json::from_slice::<Value>(pod.json()).ok());
+    let parsed = pods.iter().filter_map(|pod| serde_json::from_slice::<Value>(&pod.json()).ok());
     let non_exempt = parsed
         .filter(|pod| !exempt_classes.iter().any(|c| c == Pod::of(pod).spec.runtime_class_name().unwrap_or_default()));
     let mut controllers: BTreeSet<String> = BTreeSet::new();

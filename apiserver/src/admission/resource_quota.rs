@@ -166,7 +166,7 @@ impl ResourceQuota {
         let mut cursor = quotas.snapshot().cursor(namespace, "");
         let mut stored = Vec::with_capacity(cursor.remaining());
         while let Some(object) = cursor.next_object() {
-            let value = serde_json::from_slice(object.json())
+            let value = serde_json::from_slice(&object.json())
                 .map_err(|e| ApiError::internal(format!("stored quota {} is not JSON: {e}", object.key())))?;
             stored.push(CachedQuota { object: object.clone(), value });
         }

@@ -12,11 +12,12 @@ impl Observer for EagerEncoder {
     /// Encoding everything would delay the start of the front-end.
     fn replaced(&self, _: &[Arc<Object>]) {}
 
-    fn changed(&self, _: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
+    fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         /// Smaller objects are quick to encode on request. Larger ones are mostly strings, and are not cached.
         const SIZES: std::ops::Range<usize> = 2 << 10..64 << 10;
-        if let Some(object) = after.filter(|object| SIZES.contains(&object.json().len())) {
-            object.message(&self.0);
+        // The version with a deletion timestamp is often the last one, and then no list will read it.
+        if let Some(object) = after.filter(|object| SIZES.contains(&object.json_len()) && !object.deleting()) {
+            object.message_after(before.map(Arc::as_ref), &self.0);
         }
     }
 }

@@ -9,8 +9,10 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use kuorum_cache::{Object, prefetch};
+use kuorum_schema::codec::stored::Text;
 
-/// Objects of at least this size are sent without a copy. Smaller ones are cheaper to copy than to gather.
+/// Objects of at least this size are sent without a copy if they are in one piece. Smaller ones, and pieces, are cheaper
+/// to copy than to gather.
 const SHARED_BYTES_MIN: usize = 1024;
 
 /// Data of one body frame.
@@ -30,7 +32,7 @@ pub struct Segments {
 
 enum Segment {
     Bytes(Bytes),
-    /// The object's JSON, starting at an offset.
+    /// The JSON of an object that is in one piece, starting at an offset.
     Object(Arc<Object>, usize),
 }
 
@@ -38,7 +40,7 @@ impl Segment {
     fn as_slice(&self) -> &[u8] {
         match self {
             Segment::Bytes(bytes) => bytes,
-            Segment::Object(object, start) => object.json().get(*start..).unwrap_or_default(),
+            Segment::Object(object, start) => object.partial_json().get(*start..object.json_len()).unwrap_or_default(),
         }
     }
 }
@@ -145,22 +147,20 @@ impl PartBuilder {
         &mut self.copied
     }
 
-    /// Appends `head`, then the object's JSON starting at `start`.
-    pub fn push_object(&mut self, head: &Bytes, object: &Arc<Object>, start: usize) {
-        let json = object.json().get(start..).unwrap_or_default();
-        if json.len() < SHARED_BYTES_MIN {
+    /// Appends `head`, then `json`, which is the end of the object's JSON.
+    pub fn push_object(&mut self, head: &Bytes, object: &Arc<Object>, json: Text<'_>) {
+        prefetch(object.partial_json());
+        let Some(json) = json.as_str().filter(|json| json.len() >= SHARED_BYTES_MIN) else {
             self.copied.extend_from_slice(head);
-            self.copied.extend_from_slice(json);
-            return;
-        }
-        prefetch(json);
+            return json.write(&mut self.copied);
+        };
         if self.copied.is_empty() {
             self.push(Segment::Bytes(head.clone()));
         } else {
             self.copied.extend_from_slice(head);
             self.flush_copied();
         }
-        self.push(Segment::Object(object.clone(), start));
+        self.push(Segment::Object(object.clone(), object.json_len() - json.len()));
     }
 
     /// Turns the copied bytes into a segment.

@@ -32,7 +32,7 @@ pub async fn run(app: Arc<App>) {
     // The queue holds the deleted object as JSON, because its `parentRef` names the Service.
     queue.follow(&objects, |before: Option<&Object>, after: Option<&Object>| {
         let deleted = before.filter(|_| after.is_none())?;
-        String::from_utf8(deleted.json().to_vec()).ok()
+        String::from_utf8(deleted.json().into_owned()).ok()
     });
     let client = Client::new(app.clone());
     loop {
@@ -79,6 +79,6 @@ async fn is_in_use(app: &App, object: &Value) -> Result<bool, ApiError> {
     let Some(service) = services.get(parent.namespace(), parent.name()) else {
         return Ok(false);
     };
-    let service: Value = serde_json::from_slice(service.json()).map_err(ApiError::internal)?;
+    let service: Value = serde_json::from_slice(&service.json()).map_err(ApiError::internal)?;
     Ok(object_meta(object).name().parse().is_ok_and(|address| allocations::cluster_ips(&service).contains(&address)))
 }

@@ -63,7 +63,7 @@ impl ClusterRoleAggregationController {
         loop {
             self.queue.next().await;
             let all: Vec<Value> =
-                self.roles.snapshot().iter().filter_map(|role| serde_json::from_slice(role.json()).ok()).collect();
+                self.roles.snapshot().iter().filter_map(|role| serde_json::from_slice(&role.json()).ok()).collect();
             for mut role in outdated_roles(&all) {
                 if let Err(error) = update_role(&self.client, &mut role).await {
                     tracing::debug!(%error, "failed to update aggregated ClusterRole; retrying");

@@ -135,7 +135,7 @@ fn handle_write_result(result: Result<(), LoopbackError>, retry: &mut Option<Ins
 }
 
 fn list(resource: &Resource) -> Vec<Value> {
-    resource.snapshot().iter().filter_map(|object| serde_json::from_slice(object.json()).ok()).collect()
+    resource.snapshot().iter().filter_map(|object| serde_json::from_slice(&object.json()).ok()).collect()
 }
 
 /// Parses the objects, skipping invalid ones. Validation normally prevents those from being stored.

@@ -124,7 +124,7 @@ impl ResourceQuotaController {
         if !self.app.store.wait_for_revision(object.revision(), deadline).await {
             return Err(ControllerError::StaleCache);
         }
-        let mut value: Value = serde_json::from_slice(object.json())?;
+        let mut value: Value = serde_json::from_slice(&object.json())?;
         let hard = resource_list::parse(ResourceQuota::of(&value).spec().hard().raw());
         let (recorded, scopes) = (ResourceQuota::of(&value).status(), quota::scopes(&value));
         let recorded_usage = resource_list::parse(recorded.used().raw());
@@ -181,7 +181,7 @@ impl ResourceQuotaController {
                 continue;
             }
             while let Some(object) = cursor.next_object() {
-                let object = kuorum_schema::codec::parse(object.json())?;
+                let object = object.value();
                 if scopes.iter().all(|scope| evaluator.matches_scope(scope, &object)) {
                     let usage = evaluator.usage(descriptor, &object, &context);
                     let tracked_usage =

@@ -71,7 +71,7 @@ impl RootCaPublisher {
         let Some(cached) = config_maps.get(namespace, CONFIG_MAP) else {
             return super::ignore_not_found_or_conflict(client.post(&path, &desired_config_map(&ca)).await);
         };
-        let mut current: Value = serde_json::from_slice(cached.json())?;
+        let mut current: Value = serde_json::from_slice(&cached.json())?;
         let desired = desired_config_map(&ca);
         if equality::equal(ConfigMap::of(&current).data().raw(), ConfigMap::of(&desired).data().raw()) {
             return Ok(());

@@ -134,7 +134,7 @@ impl TokenController {
         let (_, accounts) = self.app.resource_named("", "v1", "serviceaccounts")?;
         accounts.check_readable(namespace, &reference.name)?;
         let Some(account) = accounts.get(namespace, &reference.name) else { return Ok(None) };
-        let account: Value = serde_json::from_slice(account.json())?;
+        let account: Value = serde_json::from_slice(&account.json())?;
         let uid = object_meta(&account).uid().to_owned();
         let same = reference.uid.is_empty() || reference.uid == uid;
         Ok(same.then(|| Reference { name: reference.name.clone(), uid }))
@@ -158,7 +158,7 @@ impl TokenSecret {
         if !is_token_secret(secret) {
             return None;
         }
-        let value: Value = serde_json::from_slice(secret.json()).ok()?;
+        let value: Value = serde_json::from_slice(&secret.json()).ok()?;
         let annotation = |name: &str| object_meta(&value).annotations().get(name).unwrap_or_default().to_owned();
         // Validation guarantees that the account name annotation is set.
         Some(TokenSecret {
@@ -177,5 +177,5 @@ fn is_token_secret(secret: &Object) -> bool {
         #[serde(rename = "type", borrow, default)]
         name: std::borrow::Cow<'a, str>,
     }
-    serde_json::from_slice::<Typed<'_>>(secret.json()).is_ok_and(|typed| typed.name == SECRET_TYPE)
+    serde_json::from_slice::<Typed<'_>>(secret.partial_json()).is_ok_and(|typed| typed.name == SECRET_TYPE)
 }

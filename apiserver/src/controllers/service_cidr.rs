@@ -86,7 +86,7 @@ impl ServiceCidrController {
     }
 
     async fn sync(&self, object: &Object) -> Result<(), ControllerError> {
-        let cidr: Value = serde_json::from_slice(object.json())?;
+        let cidr: Value = serde_json::from_slice(&object.json())?;
         let finalizers = object_meta(&cidr).finalizers();
         let is_protected = finalizers.contains(FINALIZER);
         if !object.deleting() {
@@ -113,7 +113,7 @@ impl ServiceCidrController {
     fn is_in_use(&self, name: &str, cidr: &Value) -> bool {
         let others: Vec<Value> = (self.cidrs.snapshot().iter())
             .filter(|other| other.name() != name && !other.deleting())
-            .filter_map(|other| serde_json::from_slice(other.json()).ok())
+            .filter_map(|other| serde_json::from_slice(&other.json()).ok())
             .collect();
         let others: Vec<IpRange> = others.iter().flat_map(ranges).collect();
         let exclusive: Vec<IpRange> =

@@ -290,7 +290,7 @@ fn decode(body: &[u8], format: Format, schema: &Schema, old: &Value) -> Result<D
         Format::Cbor => codec::decode_value(&cbor::decode(body)?, schema),
         Format::Protobuf => {
             // Protobuf reports no unknown or duplicate fields.
-            let value = protobuf::decode(protobuf::decode_envelope(body)?.raw, schema)?;
+            let value = protobuf::decode_update(protobuf::decode_envelope(body)?.raw, schema, old)?;
             Ok(Decoded { value, strict_errors: Vec::new() })
         }
         Format::Yaml => {

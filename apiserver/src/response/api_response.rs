@@ -26,11 +26,15 @@ fn cached_protobuf(request: &ResourceRequest<'_>, json: &[u8]) -> Option<Vec<u8>
         return None;
     }
     let resource = request.app.store.resource(&request.kind.storage_prefix)?;
+    let json = str::from_utf8(json).ok()?;
     let name = match request.info.name() {
-        "" => stored::member(stored::member(str::from_utf8(json).ok()?, "metadata")?, "name")?.trim_matches('"'),
+        "" => stored::member(stored::member(json, "metadata")?, "name")?.trim_matches('"'),
         name => name,
     };
-    let object = resource.get(request.info.namespace, name).filter(|object| object.json() == json)?;
+    let object = resource.get(request.info.namespace, name)?;
+    if object.json_len() != json.len() || !object.json_text().is_prefix_of(json) {
+        return None;
+    }
     let mut body = Vec::new();
     Renderer::for_request(request).ok()?.write_single(&object, true, 0, &mut body);
     Some(body)

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use kuorum_cache::Object;
 use kuorum_kinds::kind::Kind;
-use kuorum_schema::codec::stored;
+use kuorum_schema::codec::stored::{self, Text};
 
 use crate::context::ResourceRequest;
 use crate::context::Response;
@@ -28,15 +28,15 @@ pub fn object(request: &ResourceRequest<'_>, code: StatusCode, json: &Bytes) -> 
 
 /// Appends the PartialObjectMetadata of an object.
 pub fn encode(json: &[u8], view_version: &str, out: &mut Vec<u8>) {
-    wrap(metadata(json).as_deref().unwrap_or("{}"), view_version, out);
+    wrap(metadata(json).as_deref().unwrap_or("{}").into(), view_version, out);
 }
 
 /// Appends the PartialObjectMetadata with this metadata.
-pub fn wrap(metadata: &str, view_version: &str, out: &mut Vec<u8>) {
+pub fn wrap(metadata: Text<'_>, view_version: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(b"{\"kind\":\"PartialObjectMetadata\",\"apiVersion\":\"");
     out.extend_from_slice(api_version(view_version).as_bytes());
     out.extend_from_slice(b"\",\"metadata\":");
-    out.extend_from_slice(metadata.as_bytes());
+    metadata.write(out);
     out.push(b'}');
 }
 
@@ -50,10 +50,12 @@ pub fn metadata(json: &[u8]) -> Option<Cow<'_, str>> {
     })
 }
 
-/// Like [`metadata`], for a cached object of `kind`.
-pub fn cached_metadata<'o>(kind: &Kind, object: &'o Object) -> Cow<'o, str> {
-    let metadata = object.metadata_json();
-    if hides_annotation(kind) { without_annotation(metadata, TEMPLATE_GENERATION).into() } else { metadata.into() }
+/// Calls `read` with the [`metadata`] of a cached object of `kind`.
+pub fn with_cached_metadata<T>(kind: &Kind, object: &Object, read: impl FnOnce(Text<'_>) -> T) -> T {
+    match hides_annotation(kind) {
+        true => read(without_annotation(&object.metadata_json().to_str(), TEMPLATE_GENERATION).as_str().into()),
+        false => read(object.metadata_json()),
+    }
 }
 
 /// Returns whether objects of `kind` may have an annotation that a PartialObjectMetadata lacks.

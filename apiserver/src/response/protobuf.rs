@@ -9,7 +9,7 @@ use kuorum_cache::Message;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::value::name;
 use kuorum_schema::{Schema, Value, catalog, protobuf};
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
+use prost::encoding::encoded_len_varint;
 
 use super::parse_own;
 
@@ -68,19 +68,13 @@ pub fn encode_frame(kind: &str, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u
     // The head depends on the object's length, so it is written last and then moved to the front.
     out.extend_from_slice(&[0; 4]);
     protobuf::write_string(1, kind, out);
-    write_field_head(2, field_len(object_len), out);
-    write_field_head(1, object_len, out);
+    protobuf::write_field_head(2, field_len(object_len), out);
+    protobuf::write_field_head(1, object_len, out);
     let frame = &mut out[start..];
     frame.rotate_left(object_len);
     // Objects are limited to a few MiB.
     let len = u32::try_from(frame.len() - 4).unwrap_or(u32::MAX);
     frame[..4].copy_from_slice(&len.to_be_bytes());
-}
-
-/// Appends the key and length of a field whose `len` bytes follow.
-pub fn write_field_head(number: u32, len: usize, out: &mut Vec<u8>) {
-    encode_key(number, WireType::LengthDelimited, out);
-    encode_varint(len as u64, out);
 }
 
 /// Returns the size of a field of `len` bytes with its head. The field's number must be below 16.

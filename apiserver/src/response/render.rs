@@ -9,10 +9,11 @@ use std::sync::{Arc, OnceLock};
 use kuorum_cache::{Message, Object, prefetch};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::codec;
+use kuorum_schema::codec::stored::Text;
 
 use crate::context::ResourceRequest;
 use crate::request::negotiate::{Format, View};
-use crate::response::{parse_own, partial, protobuf, table};
+use crate::response::{own_text, parse_own, partial, protobuf, table};
 use crate::status::ApiError;
 
 /// Renders the objects of one kind for one request.
@@ -90,14 +91,14 @@ impl Renderer {
     /// The object's JSON in the served version.
     pub fn json<'o>(&self, object: &'o Object) -> Cow<'o, [u8]> {
         if !self.convert {
-            return Cow::Borrowed(object.json());
+            return object.json();
         }
         if let Some(converted) = object.variant(&self.kind) {
-            return Cow::Owned(converted.into());
+            return Cow::Owned(converted.to_vec());
         }
         let mut value = object.value();
         self.kind.from_storage(&mut value);
-        let mut out = Vec::with_capacity(object.json().len() + 64);
+        let mut out = Vec::with_capacity(object.json_len() + 64);
         codec::encode(&value, &self.kind.schema, &mut out);
         Cow::Owned(out)
     }
@@ -113,7 +114,9 @@ impl Renderer {
             }
             View::Object | View::Table => object.message(&self.kind.schema),
             _ if partial::hides_annotation(&self.kind) => {
-                Message::of_metadata(&parse_own(partial::cached_metadata(&self.kind, object).as_bytes()))
+                partial::with_cached_metadata(&self.kind, object, |metadata| {
+                    Message::of_metadata(&parse_own(metadata.to_str().as_bytes()))
+                })
             }
             View::PartialObjectMetadata | View::PartialObjectMetadataList => object.metadata_message(),
         }
@@ -127,6 +130,18 @@ impl Renderer {
                 object.metadata_message_len()
             }
             _ => self.message(object).encoded_len(),
+        }
+    }
+
+    /// Returns how many bytes of JSON must be encoded for a list item, or an equivalent if it is only copied.
+    pub fn encoding_work(&self, object: &Object) -> usize {
+        /// Copying a cached message is at least this many times faster than encoding it.
+        const COPY_SPEEDUP: usize = 16;
+        let is_copied = self.format == Format::Protobuf && !self.convert && object.has_cached_message();
+        if is_copied && !partial::hides_annotation(&self.kind) {
+            object.json_len() / COPY_SPEEDUP
+        } else {
+            object.json_len()
         }
     }
 
@@ -154,8 +169,6 @@ impl Renderer {
     ///
     /// Metadata views use the storage version, so they omit annotations that a conversion adds.
     pub fn write_item(&self, object: &Object, now_unix: i64, out: &mut Vec<u8>) {
-        prefetch(object.json());
-        let metadata = || partial::cached_metadata(&self.kind, object);
         match self.view {
             View::Object => {
                 let json = self.json(object);
@@ -169,23 +182,28 @@ impl Renderer {
                     None => out.extend_from_slice(&json),
                 }
             }
-            View::Table if self.convert => {
-                self.write_row(&self.json(object), object.json(), &metadata(), now_unix, out)
-            }
+            View::Table if self.convert => partial::with_cached_metadata(&self.kind, object, |metadata| {
+                self.write_row(&self.json(object), &object.json(), metadata, now_unix, out);
+            }),
             View::Table => {
-                let row = table::Row { printed: object.value(), served: object.json(), metadata: &metadata() };
-                row.write(&self.kind, self.view_version, self.include, now_unix, out);
+                prefetch(object.partial_json());
+                partial::with_cached_metadata(&self.kind, object, |metadata| {
+                    let row = table::Row { printed: object.value(), served: object.json_text(), metadata };
+                    row.write(&self.kind, self.view_version, self.include, now_unix, out);
+                });
             }
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
-                partial::wrap(&metadata(), self.view_version, out);
+                partial::with_cached_metadata(&self.kind, object, |metadata| {
+                    partial::wrap(metadata, self.view_version, out);
+                });
             }
         }
     }
 
-    fn write_row(&self, json: &[u8], stored: &[u8], metadata: &str, now_unix: i64, out: &mut Vec<u8>) {
+    fn write_row(&self, json: &[u8], stored: &[u8], metadata: Text<'_>, now_unix: i64, out: &mut Vec<u8>) {
         // All versions of a built-in kind are printed from the storage version.
         let printed = parse_own(if self.kind.descriptor.hooks.to_storage.is_some() { stored } else { json });
-        let row = table::Row { printed, served: json, metadata };
+        let row = table::Row { printed, served: own_text(json), metadata };
         row.write(&self.kind, self.view_version, self.include, now_unix, out);
     }
 
@@ -201,7 +219,7 @@ impl Renderer {
         }
         match self.view {
             View::PartialObjectMetadata | View::PartialObjectMetadataList => self.write_item(object, now_unix, out),
-            View::Object | View::Table => self.write_view(&self.json(object), object.json(), columns, now_unix, out),
+            View::Object | View::Table => self.write_view(&self.json(object), &object.json(), columns, now_unix, out),
         }
     }
 
@@ -231,7 +249,8 @@ impl Renderer {
                 let columns =
                     columns || self.kind.descriptor.hooks.table.is_some_and(|printer| printer.repeats_columns);
                 table::write_head(self.view_version, &revision, columns.then_some(&*self.kind), out);
-                self.write_row(json, stored, &partial::metadata(stored).unwrap_or("{}".into()), now_unix, out);
+                let metadata = partial::metadata(stored).unwrap_or("{}".into());
+                self.write_row(json, stored, (*metadata).into(), now_unix, out);
                 out.extend_from_slice(table::TAIL);
             }
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {

@@ -5,6 +5,7 @@ use http::StatusCode;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::table::ColumnDefinition;
 use kuorum_schema::Value;
+use kuorum_schema::codec::stored::Text;
 use serde::Serialize;
 
 use super::partial;
@@ -112,7 +113,13 @@ pub fn write_row(
     let mut printed = super::parse_own(json);
     kind.to_storage(&mut printed);
     let metadata = partial::metadata(json).unwrap_or("{}".into());
-    Row { printed, served: json, metadata: &metadata }.write(kind, view_version, include, now_unix, out);
+    Row { printed, served: super::own_text(json), metadata: (*metadata).into() }.write(
+        kind,
+        view_version,
+        include,
+        now_unix,
+        out,
+    );
 }
 
 /// The forms of an object that make up its row.
@@ -120,9 +127,9 @@ pub struct Row<'a> {
     /// The object that the kind's printer reads.
     pub printed: Value,
     /// The JSON for `includeObject=Object`.
-    pub served: &'a [u8],
+    pub served: Text<'a>,
     /// The JSON of the metadata that the row carries otherwise.
-    pub metadata: &'a str,
+    pub metadata: Text<'a>,
 }
 
 impl Row<'_> {
@@ -136,7 +143,7 @@ impl Row<'_> {
         out.extend_from_slice(b",\"object\":");
         match include {
             IncludeObject::Metadata => partial::wrap(self.metadata, view_version, out),
-            IncludeObject::Object => out.extend_from_slice(self.served),
+            IncludeObject::Object => self.served.write(out),
             IncludeObject::None => out.extend_from_slice(b"null"),
         }
         out.push(b'}');

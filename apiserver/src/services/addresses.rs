@@ -37,7 +37,7 @@ fn available_ranges(app: &App, family: &str) -> Result<Vec<CidrRange>, ApiError>
     let snapshot = resource.snapshot();
     let mut available = Vec::new();
     for object in snapshot.iter().filter(|object| !object.deleting()) {
-        let cidr: Value = serde_json::from_slice(object.json()).map_err(ApiError::internal)?;
+        let cidr: Value = serde_json::from_slice(&object.json()).map_err(ApiError::internal)?;
         let ready = ServiceCIDR::of(&cidr).status().conditions().iter().find(|c| c.r#type() == "Ready");
         // A ServiceCIDR without a `Ready` condition counts as ready.
         if ready.is_some_and(|condition| condition.status() != "True") {
@@ -170,7 +170,7 @@ async fn release(
         fence(request.app, request.deadline).await?;
     }
     let Some(object) = resource.get("", &name) else { return Ok(txn) };
-    let value: Value = serde_json::from_slice(object.json()).map_err(ApiError::internal)?;
+    let value: Value = serde_json::from_slice(&object.json()).map_err(ApiError::internal)?;
     if **IPAddress::of(&value).spec().parent_ref() != parent_ref(service) {
         return Ok(txn);
     }

@@ -41,12 +41,12 @@ pub async fn get(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
         return Ok(respond::with_bytes(StatusCode::OK, object.json_line(), Format::Json.content_type()));
     }
     if accept.format == Format::Protobuf && accept.view != View::PartialObjectMetadataList {
-        let mut out = Vec::with_capacity(object.json().len() + 64);
+        let mut out = Vec::with_capacity(object.json_len() + 64);
         Renderer::for_request(request)?.write_single(&object, true, 0, &mut out);
         return Ok(respond::with_bytes(StatusCode::OK, out, accept.format.content_type()));
     }
     if matches!(accept.view, View::Table | View::PartialObjectMetadata) {
-        let mut out = Vec::with_capacity(object.json().len().min(4096));
+        let mut out = Vec::with_capacity(object.json_len().min(4096));
         Renderer::for_request(request)?.write_single(&object, true, crate::clock::unix_now(), &mut out);
         return Ok(respond::json(StatusCode::OK, out, accept));
     }

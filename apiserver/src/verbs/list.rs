@@ -25,8 +25,9 @@ use crate::status::{ApiError, go_package};
 
 /// A larger list is encoded in the scheduler's pool unless it is streamed, because that takes over a millisecond.
 const ENCODED_ON_WORKER_BYTES_MAX: usize = 64 << 10;
-/// Comparing an indexed field costs less than reading the clock, so it is done for many objects between checkpoints.
-const INDEXED_OBJECTS_PER_CHECKPOINT: usize = 256;
+/// Matching a typical object costs less than reading the clock. It takes longer only if the object has many labels,
+/// so objects with this much JSON are matched between checkpoints.
+const MATCHED_BYTES_PER_CHECKPOINT: usize = 256 << 10;
 
 pub async fn list(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     let options = ListOptions::parse(request.query)?;
@@ -37,10 +38,12 @@ pub async fn list(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     let page = read_page(request, &resource, &selection, &options).await?;
     let meta = page.meta();
     let pinned = resource.pin(&page.snapshot);
-    if !is_streamed(request) && page.is_larger_than(ENCODED_ON_WORKER_BYTES_MAX) {
+    if !is_streamed(request)
+        && page.is_larger_than(ENCODED_ON_WORKER_BYTES_MAX, |object| renderer.encoding_work(object))
+    {
         scheduler::offload().await;
     }
-    Ok(with_pinned(pinned, list_response(request, ListEncoder::new(renderer, page.items, meta))))
+    Ok(with_pinned(request, pinned, list_response(request, ListEncoder::new(renderer, page.items, meta))))
 }
 
 /// Responds with a list of the given objects, as deletecollection does.
@@ -53,16 +56,18 @@ pub fn respond_with(
     let renderer = Renderer::for_request(request)?;
     let pinned = request.app.store.pin_bytes(objects.iter().map(|object| object.memory_bytes()).sum());
     Ok(with_pinned(
+        request,
         pinned,
         list_response(request, ListEncoder::new(renderer, Items::Selected(objects.into_iter()), meta)),
     ))
 }
 
 /// Keeps the objects of a list charged to the pinned memory budget until its body is encoded. Eviction from that budget
-/// aborts the response.
-fn with_pinned(pinned: Pinned, mut response: Response) -> Response {
+/// aborts the response. Their conversions are held for as long.
+fn with_pinned(request: &ResourceRequest<'_>, pinned: Pinned, mut response: Response) -> Response {
     response.extensions_mut().get_or_insert_default::<SendLimits>().eviction = pinned.eviction();
-    response.body_mut().on_complete(move |_| drop(pinned));
+    let converted = std::mem::take(&mut request.base.conversions.lock().held);
+    response.body_mut().on_complete(move |_| drop((pinned, converted)));
     response
 }
 
@@ -119,10 +124,10 @@ impl Page {
         self.items
     }
 
-    fn is_larger_than(&self, limit: usize) -> bool {
+    fn is_larger_than(&self, limit: usize, size: impl Fn(&Object) -> usize) -> bool {
         let mut bytes = 0;
         self.items.clone().any(|object| {
-            bytes += object.json().len();
+            bytes += size(&object);
             bytes > limit
         })
     }
@@ -231,7 +236,7 @@ pub async fn read_page(
 
 /// Returns the first `limit` matching objects, and the number of objects scanned.
 async fn select(selection: &Selection, mut cursor: SnapshotCursor, limit: usize) -> (Vec<Arc<Object>>, usize) {
-    let (mut selected, mut scanned) = (Vec::new(), 0_usize);
+    let (mut selected, mut scanned, mut bytes) = (Vec::new(), 0, 0);
     while selected.len() < limit
         && let Some(object) = cursor.next_object()
     {
@@ -239,7 +244,9 @@ async fn select(selection: &Selection, mut cursor: SnapshotCursor, limit: usize)
         if selection.matches(object) {
             selected.push(object.clone());
         }
-        if selection.filter.is_some() || scanned.is_multiple_of(INDEXED_OBJECTS_PER_CHECKPOINT) {
+        bytes += object.json_len();
+        if selection.reads_served_fields || bytes >= MATCHED_BYTES_PER_CHECKPOINT {
+            bytes = 0;
             scheduler::checkpoint().await;
         }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use kuorum_cache::watch::{Filter, Scope};
-use kuorum_cache::{Object, Resource};
+use kuorum_cache::{LabelSummary, Object, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
 use kuorum_schema::selector::{FieldSelector, Selector};
@@ -17,6 +17,9 @@ use crate::request::negotiate::View;
 use crate::request::options::ListOptions;
 use crate::status::ApiError;
 
+/// A few required labels already reject nearly all other objects.
+const SUMMARIZED_LABELS_MAX: usize = 4;
+
 /// A parsed selection of objects of one resource.
 pub struct Selection {
     /// The part that the cache's indexes can evaluate.
@@ -27,6 +30,8 @@ pub struct Selection {
     pub everything: bool,
     /// Whether the filter reads fields that only exist in the served version.
     pub reads_served_fields: bool,
+    /// The labels that the filter requires to have one value.
+    required_labels: LabelSummary,
 }
 
 impl Selection {
@@ -67,6 +72,9 @@ impl Selection {
         let rest: Vec<FieldCondition> = rest.into_values().collect();
         let everything = labels.is_everything() && fields.is_everything();
         let reads_served_fields = rest.iter().any(|condition| matches!(condition.field, FieldSource::Served(_)));
+        let keys = labels.requirements().iter().map(|requirement| requirement.key());
+        let exact = keys.take(SUMMARIZED_LABELS_MAX).filter_map(|key| Some((key, labels.requires_exact_match(key)?)));
+        let required_labels = exact.collect();
         let filter = (!labels.is_everything() || !rest.is_empty()).then(|| -> Filter {
             let labels = (!labels.is_everything()).then_some(labels);
             let kind = request.kind.clone();
@@ -76,7 +84,7 @@ impl Selection {
                     && rest.iter().all(|condition| condition.matches(object, &served))
             })
         });
-        Ok(Selection { scope, filter, everything, reads_served_fields })
+        Ok(Selection { scope, filter, everything, reads_served_fields, required_labels })
     }
 
     /// Whether it selects by nothing but namespace and name.
@@ -92,7 +100,9 @@ impl Selection {
     }
 
     pub fn matches(&self, object: &Object) -> bool {
-        self.scope.matches(object) && self.filter.as_ref().is_none_or(|filter| filter(object))
+        object.label_summary().may_contain(self.required_labels)
+            && self.scope.matches(object)
+            && self.filter.as_ref().is_none_or(|filter| filter(object))
     }
 }
 

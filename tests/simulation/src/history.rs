@@ -123,13 +123,13 @@ impl History {
 
     /// Records an object from a response, and returns its value.
     pub fn observe_object(&mut self, object: &Object) -> Value {
-        let value = decode(object.json());
+        let value = decode(&object.json());
         self.observe(object.revision(), object.name(), value, None);
         value
     }
 
     pub fn observe_list(&mut self, source: &str, snapshot: &Snapshot) {
-        let items = snapshot.iter().map(|object| (object.name().to_owned(), object.revision(), decode(object.json())));
+        let items = snapshot.iter().map(|object| (object.name().to_owned(), object.revision(), decode(&object.json())));
         self.lists.push(ListResult {
             source: source.to_owned(),
             revision: snapshot.revision(),

@@ -94,7 +94,7 @@ impl Format for Lines {
     }
 
     fn line(&self, kind: EventType, object: &Object, out: &mut Vec<u8>) {
-        let event = (kind.as_str(), object.revision(), object.name(), decode(object.json()));
+        let event = (kind.as_str(), object.revision(), object.name(), decode(&object.json()));
         serde_json::to_writer(&mut *out, &event).expect("a vector accepts every write");
         out.push(b'\n');
     }

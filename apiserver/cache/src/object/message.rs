@@ -1,24 +1,22 @@
 //! The protobuf encoding of a cached object.
 //!
 //! Half of a typical object is the raw JSON of its managed fields, which protobuf embeds unchanged. A cached message
-//! leaves those bytes out and takes them from the object's JSON. Objects that consist of long strings are not cached,
+//! refers to the same interned text as the object's JSON. Objects that consist of long strings are not cached,
 //! because encoding them is little more than a copy.
 
-use std::ops::Range;
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock};
 
-use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::codec::stored::{Interned, Text};
 use kuorum_schema::value::name;
 use kuorum_schema::{Schema, Value, catalog, protobuf};
 
 use super::Object;
+use super::budget::{Budget, Reservation};
 use crate::prefetch::prefetch;
 
 /// The memory of all cached messages of the process, enough for the 150,000 Pods of Kubernetes' largest cluster.
-const BUDGET_BYTES: usize = 384 << 20;
-
-static CACHED_BYTES: AtomicUsize = AtomicUsize::new(0);
+static BUDGET: Budget = Budget::new(384 << 20);
 
 static OBJECT_META: LazyLock<Option<Arc<Schema>>> =
     LazyLock::new(|| catalog().definition("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"));
@@ -27,10 +25,9 @@ static OBJECT_META: LazyLock<Option<Arc<Schema>>> =
 pub struct Message<'o>(Repr<'o>);
 
 enum Repr<'o> {
-    /// The first `len` bytes of a cached message, with its gaps filled from `json`.
+    /// The first `len` bytes of a cached message, with its gaps filled.
     Cached {
         cached: &'o CachedMessage,
-        json: &'o [u8],
         len: usize,
     },
     Encoded(Vec<u8>),
@@ -47,30 +44,54 @@ pub(super) struct MessageLengths {
 pub(super) struct CachedMessage {
     bytes: Box<[u8]>,
     gaps: Box<[Gap]>,
+    _reservation: Reservation,
 }
 
-/// A part of the object's JSON that belongs at an offset of the cached bytes.
+/// A text that belongs at an offset of the cached bytes.
+#[derive(Clone)]
 struct Gap {
     at: usize,
-    json: Range<usize>,
+    json: Interned,
 }
 
 impl Object {
     /// Returns the protobuf message of the object, whose type is `schema`.
     pub fn message(&self, schema: &Arc<Schema>) -> Message<'_> {
+        self.message_after(None, schema)
+    }
+
+    /// Like [`Object::message`], but reuses what is unchanged in the cached message of the `previous` version.
+    pub fn message_after(&self, previous: Option<&Object>, schema: &Arc<Schema>) -> Message<'_> {
         if let Some(cached) = self.cached_message(&self.message_lengths.whole) {
             return cached;
         }
         let value = self.decoded(schema).unwrap_or_default();
-        let mut message = Vec::with_capacity(self.json().len());
-        protobuf::encode(&value, schema, &mut message);
+        let mut message = Vec::with_capacity(self.json_len());
+        match previous.and_then(|old| Some((old.cached_fields()?, old.decoded(schema).ok()?))) {
+            Some((old_fields, old)) => protobuf::encode_update(&value, schema, &old, old_fields, &mut message),
+            None => protobuf::encode(&value, schema, &mut message),
+        }
         remember(&self.message_lengths.whole, message.len());
-        if let Some(cached) = CachedMessage::new(&message, &value, self.json()) {
+        if let Some(cached) = CachedMessage::new(&message, self) {
             // The first field, `metadata`, is a PartialObjectMetadata message by itself.
             remember(&self.message_lengths.metadata, protobuf::first_field_len(&message));
-            self.encodings.get_or_init(Box::default).message.get_or_init(|| cached);
+            self.message.get_or_init(|| cached);
         }
         message.into()
+    }
+
+    /// Loads the beginning of the cached message into the CPU's caches. For many objects in a row, these loads overlap.
+    #[inline]
+    pub fn prefetch_message(&self) {
+        const METADATA_BYTES_TYPICAL: usize = 512;
+        if let Some(CachedMessage { bytes, gaps, .. }) = self.message.get() {
+            prefetch(&bytes[..bytes.len().min(METADATA_BYTES_TYPICAL)]);
+            std::hint::black_box(gaps.first().map(|gap| gap.at));
+        }
+    }
+
+    pub fn has_cached_message(&self) -> bool {
+        self.message.get().is_some()
     }
 
     /// Returns the length of [`Object::message`].
@@ -92,9 +113,16 @@ impl Object {
         known(&self.message_lengths.metadata).unwrap_or_else(|| self.metadata_message().encoded_len())
     }
 
+    /// Returns the fields of the cached message that follow the metadata.
+    fn cached_fields(&self) -> Option<&[u8]> {
+        let bytes = &self.message.get()?.bytes;
+        let len = known(&self.message_lengths.whole)? - known(&self.message_lengths.metadata)?;
+        bytes.get(bytes.len().checked_sub(len)?..)
+    }
+
     fn cached_message(&self, len: &AtomicU32) -> Option<Message<'_>> {
-        let cached = self.encodings.get()?.message.get()?;
-        Some(Message(Repr::Cached { cached, json: self.json(), len: known(len)? }))
+        let cached = self.message.get()?;
+        Some(Message(Repr::Cached { cached, len: known(len)? }))
     }
 }
 
@@ -110,7 +138,7 @@ fn remember(slot: &AtomicU32, len: usize) {
 impl Message<'_> {
     /// Encodes the PartialObjectMetadata with this `metadata`.
     pub fn of_metadata(metadata: &Value) -> Self {
-        let mut message = Vec::with_capacity(metadata.stored_json().map_or(0, str::len));
+        let mut message = Vec::with_capacity(metadata.stored_json().map_or(0, Text::len));
         if let Some(schema) = &*OBJECT_META {
             protobuf::write_nested(1, &mut message, |out| protobuf::encode(metadata, schema, out));
         }
@@ -125,18 +153,17 @@ impl Message<'_> {
     }
 
     pub fn write(&self, out: &mut Vec<u8>) {
-        let (cached, json, len) = match &self.0 {
-            Repr::Cached { cached, json, len } => (cached, json, len),
+        let (cached, len) = match &self.0 {
+            Repr::Cached { cached, len } => (cached, len),
             Repr::Encoded(bytes) => return out.extend_from_slice(bytes),
         };
         // All gaps are within the metadata.
-        let bytes = &cached.bytes[..len - cached.gaps.iter().map(|gap| gap.json.len()).sum::<usize>()];
+        let bytes = &cached.bytes[..len - cached.gaps.iter().map(|gap| gap.json.as_str().len()).sum::<usize>()];
         prefetch(bytes);
-        cached.gaps.iter().for_each(|gap| prefetch(&json[gap.json.clone()]));
         let mut at = 0;
         for gap in &cached.gaps {
             out.extend_from_slice(&bytes[at..gap.at]);
-            out.extend_from_slice(&json[gap.json.clone()]);
+            out.extend_from_slice(gap.json.as_str().as_bytes());
             at = gap.at;
         }
         out.extend_from_slice(&bytes[at..]);
@@ -151,38 +178,27 @@ impl From<Vec<u8>> for Message<'_> {
 
 impl CachedMessage {
     /// Returns `None` if the message would take more than two thirds of the size of the JSON, or exceed the budget.
-    fn new(message: &[u8], value: &Value, json: &[u8]) -> Option<Self> {
-        let (mut bytes, mut gaps, mut rest) = (Vec::new(), Vec::new(), message);
-        let entries = PartialObjectMetadata::of(value).metadata().managed_fields();
-        for fields in entries.iter().filter_map(|entry| entry.fields_v1().stored_json()) {
-            let at = find(rest, fields.as_bytes())?;
-            let start = fields.as_ptr().addr() - json.as_ptr().addr();
-            bytes.extend_from_slice(&rest[..at]);
-            gaps.push(Gap { at: bytes.len(), json: start..start + fields.len() });
-            rest = &rest[at + fields.len()..];
+    fn new(message: &[u8], object: &Object) -> Option<Self> {
+        let (mut metadata, rest) = message.split_at_checked(protobuf::first_field_len(message))?;
+        let (mut bytes, mut gaps) = (Vec::with_capacity(message.len()), Vec::new());
+        for json in object.metadata_json().interned() {
+            let at = find(metadata, json.as_str().as_bytes())?;
+            bytes.extend_from_slice(&metadata[..at]);
+            gaps.push(Gap { at: bytes.len(), json: json.clone() });
+            metadata = &metadata[at + json.as_str().len()..];
         }
-        if 3 * (bytes.len() + rest.len()) > 2 * json.len() {
+        if 3 * (bytes.len() + metadata.len() + rest.len()) > 2 * object.json_len() {
             return None;
         }
-        let cached = CachedMessage { bytes: [&bytes, rest].concat().into(), gaps: gaps.into() };
-        let before = CACHED_BYTES.fetch_add(cached.memory_bytes(), Ordering::Relaxed);
-        (before + cached.memory_bytes() <= BUDGET_BYTES).then_some(cached)
-    }
-
-    fn memory_bytes(&self) -> usize {
-        size_of::<super::Encodings>() + self.bytes.len() + size_of_val(&*self.gaps)
+        let bytes: Box<[u8]> = [&bytes, metadata, rest].concat().into();
+        let reservation = BUDGET.reserve(bytes.len() + size_of_val(&*gaps))?;
+        Some(CachedMessage { bytes, gaps: gaps.as_slice().into(), _reservation: reservation })
     }
 }
 
 /// Returns the position of `fields` in a message. They are a JSON object, so only few positions need a comparison.
 fn find(message: &[u8], fields: &[u8]) -> Option<usize> {
     (0..message.len()).find(|at| message[*at] == b'{' && message[*at..].starts_with(fields))
-}
-
-impl Drop for CachedMessage {
-    fn drop(&mut self) {
-        CACHED_BYTES.fetch_sub(self.memory_bytes(), Ordering::Relaxed);
-    }
 }
 
 #[cfg(test)]
@@ -194,13 +210,17 @@ mod tests {
 
     fn config_map(data: &str) -> (Object, Arc<Schema>) {
         let schema = catalog().kind("", "v1", "ConfigMap").unwrap();
-        let fields = |name: &str| json!({"f:data": {(format!("f:{}", name.repeat(100))): {}}});
+        let fields = |name: &str| json!({"f:data": {(format!("f:{}", name.repeat(400))): {}}});
         let entries = ["a", "b"].map(|name| json!({"manager": name, "fieldsV1": fields(name), "subresource": "s"}));
         // The annotation repeats a field set, so that its text occurs earlier in the message as well.
         let metadata = json!({"name": "a", "annotations": {"a": fields("a").to_string()}, "managedFields": entries});
-        let mut stored = Vec::new();
-        let offset = codec::encode_stored(&json!({"metadata": metadata, "data": {"k": data}}), &schema, &mut stored);
-        (Object::decode("a", &value::pack(&stored, offset), 1, 1, &[]).unwrap(), schema)
+        (stored(&json!({"metadata": metadata, "data": {"k": data}}), &schema), schema)
+    }
+
+    fn stored(object: &Value, schema: &Schema) -> Object {
+        let mut json = Vec::new();
+        let offset = codec::encode_stored(object, schema, &mut json);
+        Object::decode("a", &value::pack(&json, offset), 1, 1, &[]).unwrap()
     }
 
     fn bytes(message: &Message<'_>) -> Vec<u8> {
@@ -228,9 +248,29 @@ mod tests {
     }
 
     #[test]
+    fn a_message_that_reuses_the_previous_one_equals_a_new_one() {
+        let schema = catalog().kind("", "v1", "Pod").unwrap();
+        let pod = |image: &str, phase: &str| {
+            let entry = json!({"manager": "m", "fieldsV1": {(format!("f:{}", "k".repeat(900))): {}}});
+            let pod = json!({
+                "metadata": {"name": "a", "managedFields": [entry]},
+                "spec": {"containers": [{"name": "c", "image": image}]}, "status": {"phase": phase},
+            });
+            stored(&pod, &schema)
+        };
+        let previous = pod("a", "Pending");
+        previous.message(&schema);
+        assert!(previous.cached_fields().is_some());
+        for (image, phase) in [("a", "Pending"), ("a", "Running"), ("b", "Pending"), ("b", "")] {
+            let reused = bytes(&pod(image, phase).message_after(Some(&previous), &schema));
+            assert_eq!(reused, bytes(&pod(image, phase).message(&schema)), "{image} {phase}");
+        }
+    }
+
+    #[test]
     fn long_strings_are_not_held_twice() {
-        let (object, schema) = config_map(&"v".repeat(4000));
-        assert!(object.message_len(&schema) > 4000);
+        let (object, schema) = config_map(&"v".repeat(8000));
+        assert!(object.message_len(&schema) > 8000);
         let message = object.message(&schema);
         assert!(!is_cached(&message));
         assert_eq!(message.encoded_len(), object.message_len(&schema));

@@ -212,7 +212,7 @@ impl Bucket {
         }
         let mut bytes = 0;
         for event in state.events.range((position - state.first) as usize..).take(events_max) {
-            bytes += event.after().or(event.before()).map_or(0, |object| object.json().len());
+            bytes += event.after().or(event.before()).map_or(0, |object| object.json_len());
             if bytes > bytes_max && !out.is_empty() {
                 break;
             }

@@ -55,9 +55,9 @@ impl Format for JsonLines {
             EventType::Modified => b"{\"type\":\"MODIFIED\",\"object\":",
             EventType::Deleted => b"{\"type\":\"DELETED\",\"object\":",
         };
-        prefetch(object.json());
+        prefetch(object.partial_json());
         out.extend_from_slice(head);
-        out.extend_from_slice(object.json());
+        object.json_text().write(out);
         out.extend_from_slice(b"}\n");
     }
 }
@@ -191,7 +191,7 @@ impl Watcher {
                 self.resource.watcher_terminated();
                 return Err(WatchEnd::Expired);
             };
-            bytes += event.after().or(event.before()).map_or(0, |object| object.json().len());
+            bytes += event.after().or(event.before()).map_or(0, |object| object.json_len());
             self.backlog.push_back(event);
             self.recent.pop_front();
         }
@@ -336,7 +336,7 @@ impl Watcher {
                 if self.selection.selects(object) {
                     if out.is_empty() {
                         // The last object of a chunk exceeds the limit.
-                        let line_bytes = object.json().len() + LINE_OVERHEAD_BYTES;
+                        let line_bytes = object.json_len() + LINE_OVERHEAD_BYTES;
                         out.reserve(line_bytes.saturating_mul(remaining).min(limits.bytes + line_bytes));
                     }
                     format.line(EventType::Added, object, &mut out);
@@ -354,7 +354,7 @@ impl Watcher {
         let mut bytes = 0;
         let mut count = 0;
         for event in self.backlog.iter().take(limits.events) {
-            bytes += event.after().or(event.before()).map_or(0, |object| object.json().len());
+            bytes += event.after().or(event.before()).map_or(0, |object| object.json_len());
             if bytes > limits.bytes && count > 0 {
                 break;
             }
@@ -382,7 +382,7 @@ fn encode_events(events: &[Arc<Event>], selection: &Selection, after: u64, forma
         .filter(|event| event.revision() > after)
         .filter_map(|event| event.for_watcher(|object| selection.selects(object)))
         .collect();
-    let bytes: usize = selected.iter().map(|(_, object)| object.json().len() + LINE_OVERHEAD_BYTES).sum();
+    let bytes: usize = selected.iter().map(|(_, object)| object.json_len() + LINE_OVERHEAD_BYTES).sum();
     let mut out = Vec::with_capacity(bytes);
     for (kind, object) in selected {
         format.line(kind, object, &mut out);

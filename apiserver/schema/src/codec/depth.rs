@@ -3,6 +3,7 @@
 
 use crate::Value;
 
+use super::skip;
 use crate::model::{Node, Schema};
 
 /// The deepest nesting of a built-in object. With its managed fields and within a list, such an object stays below the
@@ -39,6 +40,11 @@ pub(crate) fn too_deep(limit: usize) -> String {
 /// Returns the nesting depth of a value (0 for a scalar). Stops counting beyond [`DOCUMENT_DEPTH_MAX`].
 pub(crate) fn depth(value: &Value) -> usize {
     fn bounded_depth(value: &Value, limit: usize) -> usize {
+        if let Some(json) =
+            value.source().filter(|source| source.is_untyped()).and_then(|source| source.text().as_str())
+        {
+            return skip::depth(json.as_bytes()).min(limit);
+        }
         let Some(limit) = limit.checked_sub(1) else { return 0 };
         match value {
             Value::Object(fields) => 1 + fields.values().map(|field| bounded_depth(field, limit)).max().unwrap_or(0),

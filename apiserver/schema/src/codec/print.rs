@@ -14,7 +14,7 @@ pub fn print_verbatim(value: &Value, out: &mut Vec<u8>) {
 
 /// Appends the text of an unmodified part of a stored object, and returns whether `value` is one.
 pub(crate) fn copy_stored(value: &Value, out: &mut Vec<u8>) -> bool {
-    value.stored_json().inspect(|text| out.extend_from_slice(text.as_bytes())).is_some()
+    value.stored_json().inspect(|text| text.write(out)).is_some()
 }
 
 /// As [`print()`], except for the values that `special` prints, for which it returns true.

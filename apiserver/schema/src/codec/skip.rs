@@ -14,6 +14,17 @@ pub(super) fn container_len(json: &[u8]) -> Option<usize> {
     end.map(|end| end + 1)
 }
 
+/// Returns how deeply the lists and maps of `json` are nested.
+pub(super) fn depth(json: &[u8]) -> usize {
+    let (mut depth, mut deepest) = (0_usize, 0);
+    find_bracket(json, |_, opens| {
+        depth = if opens { depth + 1 } else { depth.saturating_sub(1) };
+        deepest = deepest.max(depth);
+        false
+    });
+    deepest
+}
+
 /// Returns the lists and maps of at least `len_min` bytes down to a depth of `depth_max`, ordered by their start.
 pub(super) fn large_containers(json: &[u8], len_min: usize, depth_max: usize) -> Vec<Range<u32>> {
     let (mut found, mut starts, mut depth) = (Vec::new(), vec![0; depth_max + 1], 0_usize);
@@ -126,6 +137,7 @@ mod tests {
             large_containers(json, 7, 2).into_iter().map(|range| &json[range.start as usize..range.end as usize]);
         let expected: [&[u8]; 5] = [json, b"[[1,2,3],[]]", b"[1,2,3]", br#"{"d":{"e":[1,2,3]}}"#, br#"{"e":[1,2,3]}"#];
         assert!(listed.eq(expected));
+        assert_eq!(depth(json), 4);
     }
 
     #[test]

@@ -2,6 +2,9 @@
 //!
 //! The encoder wrote their JSON, so it needs no validation, and an unmodified part is encoded by copying its text.
 
+mod document;
+mod intern;
+
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -10,49 +13,14 @@ use super::reader::{NotJson, Reader};
 use super::unset::set_field;
 use super::{DOCUMENT_DEPTH_MAX, DecodeError, skip};
 use crate::model::{Node, Object, Schema};
-use crate::value::{Array, Map, Members, Value};
+use crate::value::{Array, Key, Map, Members, Str, Value};
+pub use document::{Document, Text};
+pub use intern::Interned;
 
 /// Each unparsed level adds to the index, or scans its text once more, so deeper levels are parsed at once.
 const LAZY_DEPTH_MAX: usize = 7;
-/// The end of a smaller list or map is quickly found by scanning.
-const INDEXED_BYTES_MIN: usize = 256;
 /// The number of members of an untyped map is estimated from this, so that their vector seldom grows.
 const MEMBER_BYTES_TYPICAL: usize = 16;
-
-/// The JSON of a stored object, and an index that lets a reader skip its large parts.
-pub struct Document {
-    text: Box<str>,
-    containers: Box<[Range<u32>]>,
-}
-
-impl Document {
-    pub fn new(text: impl Into<Box<str>>) -> Arc<Document> {
-        let text = text.into();
-        let containers = skip::large_containers(text.as_bytes(), INDEXED_BYTES_MIN, LAZY_DEPTH_MAX).into();
-        Arc::new(Document { text, containers })
-    }
-
-    pub fn text(&self) -> &str {
-        &self.text
-    }
-
-    pub fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + self.text.len() + size_of_val(&*self.containers)
-    }
-
-    /// Like [`member`], but skips large lists and maps without scanning them.
-    pub fn member(&self, name: &str) -> Option<&str> {
-        find_member(&self.text, name, |start, rest| self.container_len(start, rest))
-    }
-
-    /// Returns the length of the list or map at `start`, which is the beginning of `rest`.
-    fn container_len(&self, start: usize, rest: &[u8]) -> Option<usize> {
-        match self.containers.binary_search_by_key(&start, |range| range.start as usize) {
-            Ok(index) => Some(self.containers[index].len()).filter(|len| *len <= rest.len()),
-            Err(_) => skip::container_len(rest),
-        }
-    }
-}
 
 /// Reads a stored object as [`decode_json`](super::decode_json) would: without the zero
 /// values that Go serializes.
@@ -67,14 +35,10 @@ pub fn parse(document: &Arc<Document>) -> Result<Value, DecodeError> {
 
 /// Returns the text of a member of an object that this server encoded, without reading the members after it.
 pub fn member<'j>(json: &'j str, name: &str) -> Option<&'j str> {
-    find_member(json, name, |_, rest| skip::container_len(rest))
+    json.get(find_member(json, name, |_, rest| skip::container_len(rest))?)
 }
 
-fn find_member<'j>(
-    json: &'j str,
-    name: &str,
-    container_len: impl Fn(usize, &[u8]) -> Option<usize>,
-) -> Option<&'j str> {
+fn find_member(json: &str, name: &str, container_len: impl Fn(usize, &[u8]) -> Option<usize>) -> Option<Range<usize>> {
     let mut reader = Reader::new(json);
     reader.expect(b'{').ok()?;
     let mut first = true;
@@ -86,14 +50,14 @@ fn find_member<'j>(
             _ => reader.skip(0).ok()?,
         }
         if key == name {
-            return Some(reader.since(start));
+            return Some(start..reader.position());
         }
     }
     None
 }
 
 fn read(document: &Arc<Document>, schema: Option<&Arc<Schema>>) -> Result<Value, DecodeError> {
-    let mut parser = Parser::new(document, 0..document.text.len());
+    let mut parser = Parser::whole(document);
     let members = parser.members(schema, 0).map_err(|NotJson| DecodeError::Syntax("invalid JSON".to_owned()))?;
     Ok(Value::Object(members.into()))
 }
@@ -110,8 +74,8 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub fn text(&self) -> &str {
-        &self.document.text[self.range()]
+    pub fn text(&self) -> Text<'_> {
+        self.document.slice(self.range())
     }
 
     /// Returns whether the text is what the encoder writes for a value of type `schema`.
@@ -144,7 +108,9 @@ impl Source {
 /// Equal sources yield equal values.
 impl PartialEq for Source {
     fn eq(&self, other: &Source) -> bool {
-        self.schema.as_ref().map(Arc::as_ptr) == other.schema.as_ref().map(Arc::as_ptr) && self.text() == other.text()
+        let same_place = Arc::ptr_eq(&self.document, &other.document) && self.start == other.start;
+        self.schema.as_ref().map(Arc::as_ptr) == other.schema.as_ref().map(Arc::as_ptr)
+            && (same_place || self.text().is_same(other.text()))
     }
 }
 
@@ -159,12 +125,20 @@ struct Parser<'d> {
 
 impl<'d> Parser<'d> {
     fn new(document: &'d Arc<Document>, range: Range<usize>) -> Self {
-        Parser { document, offset: range.start, reader: Reader::new(document.text.get(range).unwrap_or_default()) }
+        Parser {
+            document,
+            offset: range.start,
+            reader: Reader::new(document.own_text().get(range).unwrap_or_default()),
+        }
+    }
+
+    fn whole(document: &'d Arc<Document>) -> Self {
+        Parser::new(document, 0..document.own_text().len())
     }
 
     fn value(&mut self, schema: Type<'_>, depth: usize) -> Result<Value, NotJson> {
         match self.reader.peek() {
-            b'"' => Ok(self.reader.string()?.into()),
+            b'"' => Ok(Value::String(Str::new(self.reader.string()?))),
             open @ (b'{' | b'[') => self.container(open, container_type(schema, open), depth),
             b't' => self.reader.literal("true").map(|()| Value::Bool(true)),
             b'f' => self.reader.literal("false").map(|()| Value::Bool(false)),
@@ -176,6 +150,12 @@ impl<'d> Parser<'d> {
     fn container(&mut self, open: u8, schema: Type<'_>, depth: usize) -> Result<Value, NotJson> {
         if depth > DOCUMENT_DEPTH_MAX {
             return Err(NotJson);
+        }
+        if self.reader.rest().starts_with("{}")
+            && let Some(interned) = self.document.interned_at(self.offset + self.reader.position())
+        {
+            self.reader.advance_by(2);
+            return Parser::whole(interned).container(open, schema, depth);
         }
         Ok(match (self.skip_container(schema, depth)?, open) {
             (Some(source), b'{') => Value::Object(Map::stored(source)),
@@ -211,7 +191,7 @@ impl<'d> Parser<'d> {
         let mut members = Members::for_fields(self.reader.rest().len() / MEMBER_BYTES_TYPICAL);
         while self.reader.next_element(b'}', members.len() == 0)? {
             let key = self.reader.key()?;
-            members.insert(key.into(), self.value(values, depth + 1)?);
+            members.insert(Key::from(&*key), self.value(values, depth + 1)?);
         }
         Ok(members)
     }

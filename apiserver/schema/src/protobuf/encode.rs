@@ -5,9 +5,9 @@
 
 use crate::{Map as Fields, Value};
 use base64::Engine as _;
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
+use prost::encoding::{WireType, encode_varint, encoded_len_varint};
 
-use super::{MAGIC, is_wrapped_list};
+use super::{MAGIC, Reader, WireValue, is_wrapped_list};
 use crate::model::{Field, List, Map, Node, Object, ScalarKind, Schema, Union};
 use crate::time::Timestamp;
 
@@ -15,6 +15,21 @@ use crate::time::Timestamp;
 /// decoded objects.
 pub fn encode(value: &Value, schema: &Schema, out: &mut Vec<u8>) {
     write_content(value, schema, out);
+}
+
+/// Like [`encode`], but copies the top-level structs that `value` shares with `old` from `old_fields`, which are some of
+/// the fields of its message. A change of the status thus does not encode the spec again.
+pub fn encode_update(value: &Value, schema: &Schema, old: &Value, old_fields: &[u8], out: &mut Vec<u8>) {
+    let is_flat = |object: &&Object| object.fields().iter().all(|field| field.proto_path().len() <= 1);
+    let Some(object) = schema.as_object().filter(is_flat) else { return encode(value, schema, out) };
+    for field in object.by_proto().iter().map(|at| &object.fields()[usize::from(*at)]) {
+        let Some(number) = field.proto_path().first().copied().map(u32::from) else { continue };
+        let is_unchanged = field.schema().as_object().is_some() && value[&field.key].is_shared_with(&old[&field.key]);
+        match Reader(old_fields, "").flatten().find(|(found, _)| *found == number) {
+            Some((_, WireValue::Bytes(bytes))) if is_unchanged => write_bytes(number, bytes, out),
+            _ => write_field(number, field, value.get(&field.key), out),
+        }
+    }
 }
 
 /// Appends a whole body: magic, and the `runtime.Unknown` around the message `raw`.
@@ -29,8 +44,7 @@ pub fn write_envelope(api_version: &str, kind: &str, len: usize, out: &mut Vec<u
         write_string(1, api_version, out);
         write_string(2, kind, out);
     });
-    encode_key(2, WireType::LengthDelimited, out);
-    encode_varint(len as u64, out);
+    write_field_head(2, len, out);
     write(out);
     out.extend_from_slice(ENVELOPE_END);
 }
@@ -40,17 +54,19 @@ pub const ENVELOPE_END: &[u8] = &[0x1a, 0, 0x22, 0];
 
 /// Appends field `number`, a message that `write` appends.
 pub fn write_nested(number: u32, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
-    encode_key(number, WireType::LengthDelimited, out);
+    write_key(number, WireType::LengthDelimited, out);
     // Most lengths fit in one byte. Making room for a longer one afterwards is cheaper than a sizing pass.
     out.push(0);
     let start = out.len();
     write(out);
     let len = out.len() - start;
     let extra = encoded_len_varint(len as u64) - 1;
-    if extra > 0 {
-        out.resize(out.len() + extra, 0);
-        out.copy_within(start..start + len, start + extra);
+    if extra == 0 {
+        out[start - 1] = len as u8;
+        return;
     }
+    out.resize(out.len() + extra, 0);
+    out.copy_within(start..start + len, start + extra);
     encode_varint(len as u64, &mut &mut out[start - 1..]);
 }
 
@@ -61,20 +77,37 @@ pub fn write_string(number: u32, text: &str, out: &mut Vec<u8>) {
 
 /// Appends a bytes field.
 pub fn write_bytes(number: u32, bytes: &[u8], out: &mut Vec<u8>) {
-    encode_key(number, WireType::LengthDelimited, out);
-    encode_varint(bytes.len() as u64, out);
+    write_field_head(number, bytes.len(), out);
     out.extend_from_slice(bytes);
+}
+
+/// Appends the key and length of a field whose `len` bytes follow.
+#[inline]
+pub fn write_field_head(number: u32, len: usize, out: &mut Vec<u8>) {
+    write_key(number, WireType::LengthDelimited, out);
+    push_varint(len as u64, out);
+}
+
+#[inline]
+fn write_key(number: u32, wire_type: WireType, out: &mut Vec<u8>) {
+    push_varint(u64::from(number) << 3 | wire_type as u64, out);
+}
+
+/// Most keys and lengths take one byte, for which prost's general `BufMut` is several times slower.
+#[inline]
+fn push_varint(value: u64, out: &mut Vec<u8>) {
+    if value < 0x80 { out.push(value as u8) } else { encode_varint(value, out) }
 }
 
 /// Appends an integer or boolean field; negative numbers take ten bytes, as int32 and int64 do.
 pub fn write_varint(number: u32, value: i64, out: &mut Vec<u8>) {
-    encode_key(number, WireType::Varint, out);
-    encode_varint(value as u64, out);
+    write_key(number, WireType::Varint, out);
+    push_varint(value as u64, out);
 }
 
 /// Appends a floating-point field.
 pub fn write_double(number: u32, value: f64, out: &mut Vec<u8>) {
-    encode_key(number, WireType::SixtyFourBit, out);
+    write_key(number, WireType::SixtyFourBit, out);
     out.extend_from_slice(&value.to_le_bytes());
 }
 
@@ -89,7 +122,10 @@ fn write_content(value: &Value, schema: &Schema, out: &mut Vec<u8>) {
         (Node::Any(_), Value::Null) => {}
         // Raw JSON is embedded as bytes.
         (Node::Any(_), value) => match value.stored_json() {
-            Some(json) => write_string(1, json, out),
+            Some(json) => {
+                write_field_head(1, json.len(), out);
+                json.write(out);
+            }
             None => write_nested(1, out, |out| crate::codec::encode(value, schema, out)),
         },
         (Node::Union(union), value) => write_union_content(value, union, out),

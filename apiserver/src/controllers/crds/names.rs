@@ -65,7 +65,7 @@ struct CrdSummarySpec {
 
 impl Entry {
     fn parse(object: &Object) -> Option<Entry> {
-        let summary: CrdSummary = serde_json::from_slice(object.json()).ok()?;
+        let summary: CrdSummary = serde_json::from_slice(&object.json()).ok()?;
         let requested = summary.spec.names;
         let spec = json!({"group": summary.spec.group, "names": requested});
         let metadata = kuorum_schema::codec::parse(summary.metadata.get().as_bytes()).ok()?;

@@ -45,7 +45,7 @@ impl OwnerReference {
 impl GcMetadata {
     /// Decodes an object's metadata. Absent fields are empty.
     pub fn from_object(object: &Object) -> Self {
-        Self::from_json(object.json())
+        Self::from_json(object.partial_json())
     }
 
     pub fn from_json(json: &[u8]) -> Self {

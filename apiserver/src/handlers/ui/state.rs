@@ -152,7 +152,7 @@ fn largest_kinds(app: &App) -> Value {
     let served = app.kinds.load();
     let sizes = served.registry.stored().filter_map(|kind| {
         let snapshot = app.resource(kind).ok()?.snapshot();
-        let bytes: usize = snapshot.iter().map(|object| object.json().len()).sum();
+        let bytes: usize = snapshot.iter().map(|object| object.json_len()).sum();
         Some((Reverse(bytes), kind.qualified_resource(), snapshot.len()))
     });
     let mut sizes: Vec<_> = sizes.collect();

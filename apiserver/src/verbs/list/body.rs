@@ -16,7 +16,7 @@ use crate::response::render::Renderer;
 use crate::response::table;
 
 /// Size of one body frame of a long list; large enough to make framing cheap.
-const CHUNK_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 128 << 10;
 /// A list up to this size is sent as one buffer with a `Content-Length`.
 const BUFFERED_BYTES_MAX: usize = 128 << 10;
 
@@ -58,6 +58,14 @@ impl Items {
         match self {
             Items::Range(cursor) => cursor.next_object().map(visit).is_some(),
             Items::Selected(objects) => objects.next().as_ref().map(visit).is_some(),
+        }
+    }
+
+    /// Returns some of the next objects, without advancing.
+    pub(super) fn upcoming(&self) -> &[Arc<Object>] {
+        match self {
+            Items::Range(cursor) => cursor.upcoming(),
+            Items::Selected(objects) => objects.as_slice(),
         }
     }
 
@@ -104,6 +112,8 @@ pub struct ListEncoder {
     meta: ListMeta,
     now_unix: i64,
     state: EncoderState,
+    /// Whether the last part was a single buffer. The next one probably is too.
+    copies_items: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -126,7 +136,8 @@ impl ListEncoder {
         };
         let verbatim = (renderer.item_prefixes())
             .map(|(stored_prefix, prefix)| VerbatimItems { stored_prefix, head: format!(",{prefix}").into() });
-        ListEncoder { renderer, verbatim, items, meta, now_unix: crate::clock::unix_now(), state: EncoderState::Begin }
+        let (now_unix, state) = (crate::clock::unix_now(), EncoderState::Begin);
+        ListEncoder { renderer, verbatim, items, meta, now_unix, state, copies_items: false }
     }
 
     /// Converts the list to protobuf.
@@ -159,11 +170,12 @@ impl ListEncoder {
             return None;
         }
         let mut out = PartBuilder::default();
-        if self.verbatim.is_none() && self.state == EncoderState::Later {
+        if self.copies_items {
             // The last item of a part exceeds the limit.
             out.copied().reserve(limit + limit / 4);
         }
         self.fill(&mut out, limit);
+        self.copies_items = out.copied().len() == out.bytes();
         if self.state == EncoderState::Done {
             out.copied().push(b'\n');
         }
@@ -181,10 +193,10 @@ impl ListEncoder {
             let (renderer, verbatim, now_unix) = (&self.renderer, &self.verbatim, self.now_unix);
             let has_item = self.items.visit_next(|object| {
                 if let Some(VerbatimItems { stored_prefix, head }) = verbatim
-                    && object.json().starts_with(stored_prefix.as_bytes())
+                    && let Some(json) = object.json_text().strip_prefix(stored_prefix)
                 {
                     let head = if first { &head.slice(1..) } else { head };
-                    return out.push_object(head, object, stored_prefix.len());
+                    return out.push_object(head, object, json);
                 }
                 let separator: &[u8] = match (first, renderer.view()) {
                     (false, _) => b",",

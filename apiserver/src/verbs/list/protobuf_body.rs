@@ -10,7 +10,9 @@ use crate::response::protobuf;
 use crate::response::render::Renderer;
 
 /// Size of one body frame of a long list.
-const CHUNK_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 128 << 10;
+/// Copying a small message takes less time than waiting for it to be loaded from memory, so several are loaded at once.
+const PREFETCHED_ITEMS: usize = 16;
 /// The field number of `items` in every list.
 const ITEMS: u32 = 2;
 
@@ -50,7 +52,7 @@ impl ProtobufList {
 
     /// Returns the body: a single buffer if it is small, otherwise streamed in parts.
     pub fn into_body(mut self) -> Body {
-        if self.bytes <= CHUNK_BYTES * 2 {
+        if self.bytes <= CHUNK_BYTES {
             let bytes = self.bytes;
             return Body::full(self.next_part(bytes).unwrap_or_default());
         }
@@ -65,10 +67,17 @@ impl ProtobufList {
         let mut out = std::mem::take(&mut self.head);
         // The last item of a part exceeds the limit.
         out.reserve((limit + limit / 4).min(self.bytes));
+        let mut prefetched = 0_usize;
         while out.len() < limit {
+            if prefetched == 0 {
+                let upcoming = self.items.upcoming().iter().take(PREFETCHED_ITEMS);
+                prefetched = upcoming.len();
+                upcoming.for_each(|object| object.prefetch_message());
+            }
+            prefetched = prefetched.saturating_sub(1);
             let has_item = self.items.visit_next(|object| {
                 let message = self.renderer.message(object);
-                protobuf::write_field_head(ITEMS, message.encoded_len(), &mut out);
+                wire::write_field_head(ITEMS, message.encoded_len(), &mut out);
                 message.write(&mut out);
             });
             if !has_item {

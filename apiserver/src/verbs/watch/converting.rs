@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use futures_util::future::BoxFuture;
+use kuorum_cache::Variant;
 use kuorum_cache::watch::{Chunk, ChunkLimits, Format, Watcher};
 use kuorum_kinds::kind::Kind;
 use tokio::time::Instant;
@@ -21,8 +22,8 @@ pub struct ConvertingWatch {
 
 enum Phase {
     WaitingForEvents,
-    WaitingForWebhook(BoxFuture<'static, Result<(), ApiError>>),
-    Delivering,
+    WaitingForWebhook(BoxFuture<'static, Result<Vec<Variant>, ApiError>>),
+    Delivering { _converted: Vec<Variant> },
 }
 
 impl ConvertingWatch {
@@ -44,14 +45,13 @@ impl ConvertingWatch {
                     let (request, kind) = (self.request.clone(), self.kind.clone());
                     let deadline = Instant::now() + request.app.config.request_timeout;
                     Phase::WaitingForWebhook(Box::pin(async move {
-                        conversion::ensure_converted_until(&request, &kind, &objects, deadline).await
+                        conversion::convert_all(&request, &kind, &objects, deadline).await
                     }))
                 }
                 Phase::WaitingForWebhook(converted) => {
-                    ready!(converted.as_mut().poll(cx))?;
-                    Phase::Delivering
+                    Phase::Delivering { _converted: ready!(converted.as_mut().poll(cx))? }
                 }
-                Phase::Delivering => match watcher.poll_chunk(cx, format, limits) {
+                Phase::Delivering { .. } => match watcher.poll_chunk(cx, format, limits) {
                     Poll::Pending => Phase::WaitingForEvents,
                     chunk => return chunk.map_err(|_| fell_behind()),
                 },

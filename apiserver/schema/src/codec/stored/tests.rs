@@ -3,7 +3,7 @@
 use super::*;
 use crate::codec::{self, decode_json, decode_modified, decode_update, encode_stored};
 use crate::protobuf::tests::ValueGenerator;
-use crate::{catalog, json};
+use crate::{catalog, json, protobuf};
 
 fn stored(value: &Value, schema: &Schema) -> String {
     let mut json = Vec::new();
@@ -12,17 +12,19 @@ fn stored(value: &Value, schema: &Schema) -> String {
 }
 
 fn decode(json: &str, schema: &Arc<Schema>) -> Result<Value, DecodeError> {
-    super::decode(&Document::new(json), schema)
+    super::decode(&Document::interning(&[json]), schema)
 }
 
 fn parse(json: &str) -> Result<Value, DecodeError> {
-    super::parse(&Document::new(json))
+    super::parse(&Document::interning(&[json]))
 }
 
 fn pod() -> (String, Arc<Schema>) {
     let schema = catalog().kind("", "v1", "Pod").unwrap();
+    let labels: Map = (0..30).map(|n| (format!("f:label-{n:02}"), json!({}))).collect();
+    let fields = [json!({"f:metadata": {"f:labels": labels}}), json!({"f:spec": {}}), json!({"f:status": labels})];
     let pod = json!({
-        "metadata": {"name": "a", "managedFields": [{"manager": "m", "fieldsV1": {"f:spec": {}}}]},
+        "metadata": {"name": "a", "managedFields": fields.map(|fields| json!({"manager": "m", "fieldsV1": fields}))},
         "spec": {"containers": [{"name": "a", "image": "a"}, {"name": "b", "image": "b"}], "nodeSelector": {"a": "b"}},
         "status": {"phase": "Pending"},
     });
@@ -46,6 +48,46 @@ fn every_kind_reads_as_the_decoder_reads_it() {
             assert_eq!(parse(&json).unwrap(), codec::parse(json.as_bytes()).unwrap(), "{name}");
         }
     }
+}
+
+#[test]
+fn interned_field_sets_are_part_of_the_text_and_the_value() {
+    let (json, schema) = pod();
+    let (document, twin) = (Document::interning(&[&json[..20], &json[20..]]), Document::interning(&[&json]));
+    let text = document.text();
+    assert_eq!(text.interned().count(), 2, "the small field set stays");
+    assert!(document.own_text().len() < json.len() / 2 && codec::parse(document.own_text().as_bytes()).is_ok());
+    assert_eq!((text.len(), &*text.to_str()), (json.len(), &*json));
+    assert!(text.is_same(twin.text()) && text.is_prefix_of(&json) && !text.is_prefix_of(&json.replace("-29", "-30")));
+    assert_eq!(text.strip_prefix("{").unwrap().strip_suffix("}").unwrap().to_str(), json[1..json.len() - 1]);
+    for name in ["metadata", "spec"] {
+        assert_eq!(document.member(name).unwrap().to_str(), member(&json, name).unwrap());
+    }
+    let value = super::decode(&document, &schema).unwrap();
+    assert_eq!(value, decode_json(json.as_bytes(), &schema).unwrap().value);
+    assert_eq!(stored(&value, &schema), json);
+}
+
+#[test]
+fn parts_that_differ_only_in_an_interned_field_set_are_not_equal() {
+    let (json, schema) = pod();
+    let (old, new) = (decode(&json, &schema).unwrap(), json.replace("-29", "-30"));
+    assert_ne!(decode(&new, &schema).unwrap(), old);
+    assert_eq!(stored(&decode_update(new.as_bytes(), &schema, &old).unwrap().value, &schema), new);
+}
+
+#[test]
+fn a_protobuf_update_shares_the_field_sets_that_it_sends_back() {
+    let (json, schema) = pod();
+    let old = decode(&json, &schema).unwrap();
+    let mut new = old.clone();
+    new["metadata"]["managedFields"][2]["fieldsV1"]["f:status"]["f:new"] = json!({});
+    let mut message = Vec::new();
+    protobuf::encode(&new, &schema, &mut message);
+    let decoded = protobuf::decode_update(&message, &schema, &old).unwrap();
+    assert_eq!(decoded, protobuf::decode(&message, &schema).unwrap());
+    let is_shared = |entry: usize| decoded["metadata"]["managedFields"][entry]["fieldsV1"].is_stored();
+    assert_eq!([0, 1, 2].map(is_shared), [true, true, false]);
 }
 
 #[test]
