@@ -5,7 +5,7 @@ use clap::Parser as _;
 use kuorum_benches::load::{args::Args, kubeconfig, plot, scenario};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> Result<()> {
     let args = Args::parse();

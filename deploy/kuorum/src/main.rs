@@ -26,14 +26,13 @@ use std::process::ExitCode;
 /// The exit status of a process killed by SIGPIPE: 128 + 13.
 const EXIT_SIGPIPE: i32 = 141;
 
-/// mimalloc caches freed memory per thread and returns it to the OS over time, whereas glibc's arenas retain it after a
-/// burst. RocksDB uses it too (feature `override`).
+/// RocksDB uses it too. `.cargo/config.toml` has its settings, and `docs/decisions/0045-jemalloc.md` the reasons.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     exit_on_broken_pipe();
-    // mimalloc requests huge pages, which would inflate a heap of a few megabytes to tens. Older kernels reject this
+    // Where huge pages are always on, they would inflate a heap of a few megabytes to tens. Older kernels reject this
     // call.
     let _ = nix::sys::prctl::set_thp_disable(true);
     let env = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value))).collect();
