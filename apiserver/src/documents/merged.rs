@@ -131,9 +131,11 @@ impl MergedDocuments {
         groups
     }
 
-    /// Collects each server's paths for its group version, and the definitions that are not built in.
-    pub fn v2(&self, registry: &Registry) -> &openapi::ExtensionSpecs {
+    /// Collects each server's paths for its group version, and the definitions that the local document lacks. Go's
+    /// clients reject a document that has a name twice.
+    pub fn v2(&self, registry: &Registry, local: &openapi::Documents) -> &openapi::ExtensionSpecs {
         self.v2.get_or_init(|| {
+            let defined = local.v2_definition_names();
             let mut additions = openapi::ExtensionSpecs::default();
             for part in
                 self.parts.iter().filter(|part| registry.version_kinds(&part.group, &part.version).next().is_none())
@@ -146,9 +148,8 @@ impl MergedDocuments {
                     inline_parameters(&mut item, &part.v2["parameters"]);
                     additions.paths.insert(path.to_owned(), item);
                 }
-                let new = Entries::<&Value>::of(&part.v2["definitions"])
-                    .iter()
-                    .filter(|(name, _)| kuorum_schema::catalog().definition(name).is_none());
+                let new =
+                    Entries::<&Value>::of(&part.v2["definitions"]).iter().filter(|(name, _)| !defined.contains(*name));
                 additions.definitions.extend(new.map(|(name, schema)| (name.to_owned(), schema.clone())));
             }
             additions
@@ -219,5 +220,34 @@ fn inline_parameters(value: &mut Value, shared: &Value) {
         Value::Object(members) => members.values_mut().for_each(|member| inline_parameters(member, shared)),
         Value::Array(items) => items.iter_mut().for_each(|item| inline_parameters(item, shared)),
         _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema::openapi::Encoding;
+
+    use super::*;
+
+    #[test]
+    fn each_definition_of_an_extension_server_is_in_the_v2_document_once() {
+        let names = [
+            "io.example.v1.Thing",
+            "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta",
+            "io.k8s.apimachinery.pkg.apis.meta.v1.FieldsV1",
+            "io.k8s.apimachinery.pkg.version.Info",
+            // A built-in type that no served kind uses.
+            "io.k8s.api.admission.v1.AdmissionRequest",
+        ];
+        let definitions: kuorum_schema::Map = names.iter().map(|name| (*name, json!({"type": "object"}))).collect();
+        let (group, v2) = ("example.io".to_owned(), Arc::new(json!({"definitions": definitions})));
+        let merged = MergedDocuments::new(vec![Arc::new(ExtensionDocuments { group, v2, ..Default::default() })]);
+        let registry = Registry::builtin().unwrap();
+        let local = openapi::Documents::new(&registry, None);
+        let document = local.v2_with(Encoding::Json, Some(merged.v2(&registry, &local))).decompress();
+        let document = String::from_utf8(document).unwrap();
+        for name in names {
+            assert_eq!(document.matches(&format!("\"{name}\":")).count(), 1, "{name}");
+        }
     }
 }

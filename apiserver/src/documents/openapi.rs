@@ -3,7 +3,7 @@
 //! OpenAPI v3 has one document per group version, and an index with their hashes. OpenAPI v2 is a single document, in
 //! which the fragment of each CRD is cached separately.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
 use kuorum_kinds::descriptor::Scope;
@@ -12,6 +12,8 @@ use kuorum_kinds::registry::{Group, Registry};
 use kuorum_schema::features::Features;
 use kuorum_schema::json;
 use kuorum_schema::openapi::{self, Builder, CustomSchema, Encoding, v2_frame};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use sha2::{Digest, Sha512};
 
 use super::compressed::{CompressedPart, Document, hash_parts};
@@ -134,6 +136,16 @@ impl Documents {
     /// `/openapi/v2`
     pub fn v2(&self, encoding: Encoding) -> Document {
         self.v2_with(encoding, None)
+    }
+
+    /// Returns the names of the definitions in [`Documents::v2`].
+    pub fn v2_definition_names(&self) -> HashSet<String> {
+        #[derive(Default, Deserialize)]
+        struct Names {
+            definitions: HashMap<String, IgnoredAny>,
+        }
+        let names: Names = serde_json::from_slice(&self.v2(Encoding::Json).decompress()).unwrap_or_default();
+        names.definitions.into_keys().collect()
     }
 
     pub fn has_v3(&self, path: &str) -> bool {

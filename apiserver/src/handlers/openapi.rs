@@ -37,7 +37,9 @@ pub async fn document(request: Request) -> Result<HandlerResponse, ApiError> {
     // Building a document takes milliseconds of CPU, so it runs off the worker threads.
     let built = tokio::task::spawn_blocking(move || {
         let document = match requested.as_str() {
-            "/openapi/v2" => documents.v2_with(encoding, merged.as_ref().map(|merged| merged.v2(&served.registry))),
+            "/openapi/v2" => {
+                documents.v2_with(encoding, merged.as_ref().map(|merged| merged.v2(&served.registry, &documents)))
+            }
             "/openapi/v3" => merged.map_or_else(|| documents.index(), |merged| merged.v3_index(&documents)),
             other => documents.v3(other.strip_prefix("/openapi/v3/")?, encoding)?,
         };
