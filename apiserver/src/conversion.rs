@@ -38,8 +38,21 @@ pub fn in_served_version(kind: &Arc<Kind>, object: &Object) -> serde_json::Resul
 /// Converts `objects` to the requested version, skipping those with a cached conversion.
 pub async fn ensure_converted(request: &ResourceRequest<'_>, objects: &[Arc<Object>]) -> Result<(), ApiError> {
     let converted = convert_all(request.base, request.kind, objects, request.deadline).await?;
-    request.base.conversions.lock().held.extend(converted);
+    hold(request, converted);
     Ok(())
+}
+
+/// Keeps conversions until the request ends.
+pub fn hold(request: &ResourceRequest<'_>, converted: impl IntoIterator<Item = Variant>) {
+    request.base.conversions.lock().held.extend(converted);
+}
+
+/// Returns each conversion that the request holds, for a body that outlives it.
+pub fn take_held(request: &ResourceRequest<'_>) -> Vec<Variant> {
+    let mut held = std::mem::take(&mut request.base.conversions.lock().held);
+    held.sort_unstable_by_key(Arc::as_ptr);
+    held.dedup_by_key(|json| Arc::as_ptr(json));
+    held
 }
 
 /// Like [`ensure_converted`], but the caller holds the results.
@@ -90,7 +103,7 @@ pub async fn reconvert(request: &ResourceRequest<'_>, object: &Object) -> Result
         }
         error
     })?;
-    request.base.conversions.lock().held.extend(converted);
+    hold(request, converted);
     Ok(())
 }
 
@@ -114,7 +127,7 @@ async fn convert_and_cache(
         object_meta_mut(&mut converted).resource_version_mut().set(version);
         let mut json = Vec::with_capacity(object.json_len());
         codec::encode(&converted, &kind.schema, &mut json);
-        object.cache_variant(kind, json.into())
+        object.cache_variant(kind, json.into_boxed_slice().into())
     });
     Ok(cached.collect())
 }

@@ -62,6 +62,8 @@ pub fn select(names: &[String]) -> Result<(Vec<SupportedCipherSuite>, bool), Str
             None => return Err(format!("Cipher suite {name} not supported or doesn't exist")),
         }
     }
+    // As in Go, the order of the names is no preference.
+    chosen[fixed..].sort_by_key(|suite| TLS12.iter().position(|(_, listed)| listed == suite));
     let has_tls12 = chosen.len() > fixed;
     Ok((chosen, has_tls12))
 }
@@ -85,6 +87,9 @@ mod tests {
         assert_eq!(select(&twice), Ok((4, true)));
         assert_eq!(select(&["TLS_AES_128_GCM_SHA256"]), Ok((3, false)));
         assert_eq!(select(&["TLS_RSA_WITH_AES_128_CBC_SHA"]), Ok((3, false)));
+        let names =
+            ["TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"].map(String::from);
+        assert_eq!(super::select(&names).unwrap().0[3], super::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256);
         assert_eq!(select(&["TLS_NONE"]).unwrap_err(), "Cipher suite TLS_NONE not supported or doesn't exist");
     }
 }

@@ -1,7 +1,7 @@
 //! One frame of a response body: a single buffer, or several segments that are not copied until TLS encrypts them.
 //!
-//! A list of large objects is sent without copying them. Each segment is a slice of an object that the part keeps
-//! alive, and TLS gathers the slices.
+//! Large objects without interned parts are listed without a copy. Each segment is a slice of an object that the part
+//! keeps alive, and TLS gathers the slices.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;

@@ -25,6 +25,8 @@ use crate::status::{ApiError, go_package};
 
 /// A larger list is encoded in the scheduler's pool unless it is streamed, because that takes over a millisecond.
 const ENCODED_ON_WORKER_BYTES_MAX: usize = 64 << 10;
+/// A selector that needs the conversion webhook sends it this many objects at a time, and stops when the page is full.
+const CONVERTED_OBJECTS_PER_BATCH: usize = 500;
 /// Matching a typical object costs less than reading the clock. It takes longer only if the object has many labels,
 /// so objects with this much JSON are matched between checkpoints.
 const MATCHED_BYTES_PER_CHECKPOINT: usize = 256 << 10;
@@ -65,8 +67,12 @@ pub fn respond_with(
 /// Keeps the objects of a list charged to the pinned memory budget until its body is encoded. Eviction from that budget
 /// aborts the response. Their conversions are held for as long.
 fn with_pinned(request: &ResourceRequest<'_>, pinned: Pinned, mut response: Response) -> Response {
-    response.extensions_mut().get_or_insert_default::<SendLimits>().eviction = pinned.eviction();
-    let converted = std::mem::take(&mut request.base.conversions.lock().held);
+    let converted = conversion::take_held(request);
+    let limits = response.extensions_mut().get_or_insert_default::<SendLimits>();
+    limits.eviction = pinned.eviction();
+    // Only the cache and other requests can have further references. What they share is not this client's cost.
+    let unshared = converted.iter().filter(|json| Arc::strong_count(json) == 1);
+    limits.held_bytes += unshared.map(|json| json.len()).sum::<usize>();
     response.body_mut().on_complete(move |_| drop((pinned, converted)));
     response
 }
@@ -207,14 +213,10 @@ pub async fn read_page(
             (on_node.unwrap_or_else(|| snapshot.cursor(namespace.as_deref().unwrap_or(""), &start)), name.is_none())
         }
     };
-    let converts = selection.needs_conversion(request);
-    if converts && selection.reads_served_fields {
-        conversion::ensure_converted(request, &Items::Range(cursor.clone()).collect::<Vec<_>>()).await?;
-    }
     let (selected, scanned) = if scoped && selection.is_key_range() {
         (None, limit)
     } else {
-        let (selected, scanned) = select(selection, cursor.clone(), limit).await;
+        let (selected, scanned) = select(request, selection, cursor.clone(), limit).await?;
         (Some(selected), scanned)
     };
     let remaining = cursor.truncate(scanned);
@@ -228,20 +230,32 @@ pub async fn read_page(
     }
     let remaining = next.as_ref().filter(|_| selection.everything).map(|_| remaining);
     let items = selected.map_or(Items::Range(cursor), |objects| Items::Selected(objects.into_iter()));
-    if converts {
+    if selection.needs_conversion(request) {
         conversion::ensure_converted(request, &items.clone().collect::<Vec<_>>()).await?;
     }
     Ok(Page { snapshot, items, next, remaining })
 }
 
 /// Returns the first `limit` matching objects, and the number of objects scanned.
-async fn select(selection: &Selection, mut cursor: SnapshotCursor, limit: usize) -> (Vec<Arc<Object>>, usize) {
-    let (mut selected, mut scanned, mut bytes) = (Vec::new(), 0, 0);
-    while selected.len() < limit
-        && let Some(object) = cursor.next_object()
-    {
+async fn select(
+    request: &ResourceRequest<'_>,
+    selection: &Selection,
+    mut cursor: SnapshotCursor,
+    limit: usize,
+) -> Result<(Vec<Arc<Object>>, usize), ApiError> {
+    let converts = selection.reads_served_fields && selection.needs_conversion(request);
+    let (mut selected, mut scanned, mut bytes, mut _batch) = (Vec::new(), 0_usize, 0, Vec::new());
+    while selected.len() < limit {
+        if converts && scanned.is_multiple_of(CONVERTED_OBJECTS_PER_BATCH) {
+            let objects: Vec<_> = Items::Range(cursor.clone()).take(CONVERTED_OBJECTS_PER_BATCH).collect();
+            _batch = conversion::convert_all(request.base, request.kind, &objects, request.deadline).await?;
+        }
+        let Some(object) = cursor.next_object() else { break };
         scanned += 1;
         if selection.matches(object) {
+            if converts {
+                conversion::hold(request, object.variant(request.kind));
+            }
             selected.push(object.clone());
         }
         bytes += object.json_len();
@@ -250,7 +264,7 @@ async fn select(selection: &Selection, mut cursor: SnapshotCursor, limit: usize)
             scheduler::checkpoint().await;
         }
     }
-    (selected, scanned)
+    Ok((selected, scanned))
 }
 
 async fn snapshot_at(

@@ -61,6 +61,7 @@ impl Fixture {
         let mut beta = spec(json!({"size": number, "color": {"type": "string", "default": "red"}, "note": text}));
         let mut beta = beta["spec"]["versions"][0].take();
         (beta["name"], beta["storage"]) = ("v1beta1".into(), false.into());
+        beta["selectableFields"] = json!([{"jsonPath": ".spec.size"}]);
         crd["spec"]["versions"].as_array_mut().unwrap().push(beta);
         let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": self.client_config("/convert")});
         crd["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});
@@ -115,6 +116,30 @@ fn owners(object: &Value) -> Vec<String> {
     }
     owners.sort();
     owners
+}
+
+#[tokio::test]
+async fn a_page_with_a_field_selector_converts_only_as_far_as_it_reads() {
+    let fixture = Fixture::start().await;
+    fixture.define_widgets().await;
+    for n in 0..520 {
+        let mut widget = widget("v1", json!({"replicas": n % 260}));
+        widget["metadata"]["name"] = format!("w{n:03}").into();
+        fixture.server.post(&widgets("v1"), &widget).await.is(201);
+    }
+    let list = async |query: &str| {
+        let list = fixture.server.get(&format!("{}?fieldSelector=spec.size%3D250{query}", widgets("v1beta1"))).await;
+        let items = list.is(200).json()["items"].as_array().cloned().unwrap();
+        assert!(items.iter().all(|item| item["spec"]["size"] == 250));
+        items.iter().map(|item| item["metadata"]["name"].clone()).collect::<Vec<_>>()
+    };
+    let converted = || -> usize {
+        fixture.received("/convert").iter().map(|review| review["objects"].as_array().unwrap().len()).sum()
+    };
+    assert_eq!(list("&limit=1").await, ["w250"]);
+    assert_eq!(converted(), 500);
+    assert_eq!(list("").await, ["w250", "w510"]);
+    assert_eq!(converted(), 520, "earlier results are reused");
 }
 
 #[tokio::test]

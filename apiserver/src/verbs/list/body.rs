@@ -1,5 +1,5 @@
-//! Encodes a JSON list as a header, the items and a trailer. The body is streamed: large items are not copied, and a
-//! slow client holds only a snapshot and a few parts.
+//! Encodes a JSON list as a header, the items and a trailer. The body is streamed, so a slow client holds only a
+//! snapshot and a few parts.
 
 use std::sync::Arc;
 

@@ -14,21 +14,28 @@ use crate::context::{Request, ResourceRequest};
 use crate::conversion;
 use crate::status::ApiError;
 
+/// Delivered conversions up to this size are kept until the next events. Other watchers of the same events then find them
+/// even if the cache's budget is used up.
+const KEPT_BYTES_MAX: usize = 256 << 10;
+
 pub struct ConvertingWatch {
     request: Request,
     kind: Arc<Kind>,
     phase: Phase,
+    /// The conversions of the events that are being delivered, or were delivered last.
+    converted: Vec<Variant>,
 }
 
 enum Phase {
     WaitingForEvents,
     WaitingForWebhook(BoxFuture<'static, Result<Vec<Variant>, ApiError>>),
-    Delivering { _converted: Vec<Variant> },
+    Delivering,
 }
 
 impl ConvertingWatch {
     pub fn new(request: &ResourceRequest<'_>) -> Self {
-        ConvertingWatch { request: request.base.clone(), kind: request.kind.clone(), phase: Phase::WaitingForEvents }
+        let (request, kind) = (request.base.clone(), request.kind.clone());
+        ConvertingWatch { request, kind, phase: Phase::WaitingForEvents, converted: Vec::new() }
     }
 
     pub fn poll_chunk(
@@ -49,10 +56,16 @@ impl ConvertingWatch {
                     }))
                 }
                 Phase::WaitingForWebhook(converted) => {
-                    Phase::Delivering { _converted: ready!(converted.as_mut().poll(cx))? }
+                    self.converted = ready!(converted.as_mut().poll(cx))?;
+                    Phase::Delivering
                 }
-                Phase::Delivering { .. } => match watcher.poll_chunk(cx, format, limits) {
-                    Poll::Pending => Phase::WaitingForEvents,
+                Phase::Delivering => match watcher.poll_chunk(cx, format, limits) {
+                    Poll::Pending => {
+                        if self.converted.iter().map(|json| json.len()).sum::<usize>() > KEPT_BYTES_MAX {
+                            self.converted = Vec::new();
+                        }
+                        Phase::WaitingForEvents
+                    }
                     chunk => return chunk.map_err(|_| fell_behind()),
                 },
             };
