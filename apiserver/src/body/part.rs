@@ -11,8 +11,8 @@ use bytes::{Buf, Bytes};
 use kuorum_cache::{Object, prefetch};
 use kuorum_schema::codec::stored::Text;
 
-/// Objects of at least this size are sent without a copy if they are in one piece. Smaller ones, and pieces, are cheaper
-/// to copy than to gather.
+/// Objects of at least this size are sent without a copy if they are in one piece. Smaller ones, and pieces, are
+/// copied.
 const SHARED_BYTES_MIN: usize = 1024;
 
 /// Data of one body frame.

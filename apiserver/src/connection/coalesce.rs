@@ -19,8 +19,8 @@ use tokio_rustls::server::TlsStream;
 /// A connection yields its worker after encrypting this much in one poll. tokio's own budget would allow 8 MiB, and a few
 /// connections with large lists would then delay every other task by tens of milliseconds.
 const BYTES_PER_POLL_MAX: usize = 256 << 10;
-/// rustls copies plaintext to a few bytes after the start of an aligned buffer. For copies of more than 2 KiB, glibc uses
-/// `rep movsb`, which AMD's CPUs run 15 times slower at such an offset (glibc bug 30994).
+/// rustls copies plaintext to a few bytes after the start of an aligned buffer. For copies of more than 2 KiB, glibc
+/// uses `rep movsb`, which AMD's CPUs run 15 times slower at such an offset.
 const COPY_BYTES_MAX: usize = 2 << 10;
 /// The number of such copies in one write.
 const COPIES_MAX: usize = 64;

@@ -14,8 +14,8 @@ use crate::context::{Request, ResourceRequest};
 use crate::conversion;
 use crate::status::ApiError;
 
-/// Delivered conversions up to this size are kept until the next events. Other watchers of the same events then find them
-/// even if the cache's budget is used up.
+/// Delivered conversions up to this size are kept until the next events. Other watchers of the same events then find
+/// them even if the cache's budget is used up.
 const KEPT_BYTES_MAX: usize = 256 << 10;
 
 pub struct ConvertingWatch {
