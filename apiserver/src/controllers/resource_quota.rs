@@ -181,7 +181,7 @@ impl ResourceQuotaController {
                 continue;
             }
             while let Some(object) = cursor.next_object() {
-                let object = object.value();
+                let object = kuorum_schema::codec::parse(&object.json())?;
                 if scopes.iter().all(|scope| evaluator.matches_scope(scope, &object)) {
                     let usage = evaluator.usage(descriptor, &object, &context);
                     let tracked_usage =
