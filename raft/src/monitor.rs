@@ -28,6 +28,9 @@ type Config<M> = TypeConfig<<M as StateMachine>::Response>;
 const INTERVAL: Duration = Duration::from_millis(200);
 /// Delay before a snapshot that failed or has not finished is triggered again.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
+/// How long disk space must have been low before a snapshot is built to free some. Another process may still be filling
+/// the disk, and take the space that the snapshot has counted on.
+const LOW_DISK_DELAY: Duration = Duration::from_secs(5);
 
 /// Maximum extra log retained for followers that are catching up. A slower follower needs another snapshot, so that it
 /// cannot fill the disk.
@@ -195,6 +198,7 @@ struct SnapshotTrigger {
     bytes_at_last: u64,
     requested: Option<Instant>,
     built_at: Option<Instant>,
+    low_disk_since: Option<Instant>,
 }
 
 impl SnapshotTrigger {
@@ -214,8 +218,9 @@ impl SnapshotTrigger {
         let entries = next_index(status.applied).saturating_sub(next_index(status.snapshot));
         // An old snapshot pins files that were compacted since, so a new snapshot frees space on a full disk.
         let old = self.built_at.is_none_or(|built_at| now.duration_since(built_at) >= SNAPSHOT_RETRY);
-        let enough =
-            appended_bytes - self.bytes_at_last >= policy.bytes || (disk_space != DiskSpace::Sufficient && old);
+        self.low_disk_since = (disk_space != DiskSpace::Sufficient).then(|| self.low_disk_since.unwrap_or(now));
+        let is_disk_low = self.low_disk_since.is_some_and(|since| now.duration_since(since) >= LOW_DISK_DELAY);
+        let enough = appended_bytes - self.bytes_at_last >= policy.bytes || (is_disk_low && old);
         // The log no longer continues from the snapshot: the member crashed between installing a snapshot and building
         // its own.
         let has_gap = status.purged > status.snapshot;
@@ -309,7 +314,9 @@ mod tests {
         assert!(!snapshots.due(&policy, &status(11), 0, DiskSpace::Sufficient, start));
         assert!(!snapshots.due(&policy, &status(11), 0, DiskSpace::Low, start), "the last snapshot is recent");
         assert!(!snapshots.due(&policy, &status(10), 0, DiskSpace::Low, later), "nothing has changed");
-        assert!(snapshots.due(&policy, &status(11), 0, DiskSpace::Low, later));
+        assert!(!snapshots.due(&policy, &status(11), 0, DiskSpace::Sufficient, later));
+        assert!(!snapshots.due(&policy, &status(11), 0, DiskSpace::Low, later), "the disk may still be filling");
+        assert!(snapshots.due(&policy, &status(11), 0, DiskSpace::Low, later + LOW_DISK_DELAY));
     }
 
     #[test]

@@ -13,11 +13,10 @@ use std::time::{Duration, Instant};
 
 use kuorum_raft::ports::DiskStatus;
 use nix::fcntl::{FallocateFlags, fallocate};
-use nix::sys::statvfs::statvfs;
 use tokio_util::sync::CancellationToken;
 
 use crate::data_dir::DataDir;
-use crate::engine::{Error, prepare_spare};
+use crate::engine::{Error, FsUsage, prepare_spare};
 use crate::housekeeping::ticks;
 use crate::machine::Store;
 
@@ -35,28 +34,9 @@ const RESERVE_PART_MAX: u64 = 8;
 const BALLAST_BYTES: u64 = 16 << 20;
 const BALLAST: &str = "BALLAST";
 
-/// Free and total bytes of a file system.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FsUsage {
-    pub free: u64,
-    pub total: u64,
-}
-
-impl FsUsage {
-    /// Measures the file system of `path`, as available to an unprivileged process.
-    ///
-    /// # Errors
-    /// If `statvfs` fails.
-    pub fn measure(path: &Path) -> io::Result<Self> {
-        let stats = statvfs(path)?;
-        let unit = stats.fragment_size();
-        Ok(Self { free: stats.blocks_available() * unit, total: stats.blocks() * unit })
-    }
-
-    /// Returns the reserve to use if `--disk-reserve-bytes` is not set.
-    pub fn default_reserve(self) -> u64 {
-        (self.total / 50).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX).min(self.total / RESERVE_PART_MAX)
-    }
+/// Returns the reserve to use if `--disk-reserve-bytes` is not set.
+fn default_reserve(space: FsUsage) -> u64 {
+    (space.total / 50).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX).min(space.total / RESERVE_PART_MAX)
 }
 
 /// Keeps a [`DiskStatus`] up to date.
@@ -130,7 +110,7 @@ impl DiskMonitor {
 
     fn check(&mut self) -> io::Result<()> {
         let space = FsUsage::measure(&self.data_dir)?;
-        let reserve = *self.reserve_bytes.get_or_insert_with(|| space.default_reserve());
+        let reserve = *self.reserve_bytes.get_or_insert_with(|| default_reserve(space));
         let was_low = self.low;
         // Space freed by deleting the ballast is for finishing pending writes, not for new puts.
         let released =
@@ -239,7 +219,7 @@ mod tests {
         let mib = |mib: u64| mib << 20;
         for (total, reserve) in [(64, 8), (100, 12), (1024, 32), (4096, 81), (1 << 20, 256)] {
             let space = FsUsage { free: 0, total: mib(total) };
-            assert_eq!(space.default_reserve() >> 20, reserve, "{total} MiB");
+            assert_eq!(default_reserve(space) >> 20, reserve, "{total} MiB");
         }
         let here = FsUsage::measure(Path::new("/")).unwrap();
         assert!(here.total > 0 && here.free <= here.total);

@@ -12,6 +12,7 @@ mod memory;
 mod options;
 mod raft_log;
 mod rocks;
+mod space;
 mod verify;
 
 use std::path::{Path, PathBuf};
@@ -25,6 +26,7 @@ pub use raft_log::codec::decode_applied;
 pub(crate) use raft_log::codec::encode_applied;
 pub use raft_log::{LogTuning, RaftLog, prepare_spare};
 pub use rocks::RocksEngine;
+pub use space::FsUsage;
 pub use verify::verify;
 
 /// A storage error. All variants except [`Error::NotFound`] are fatal and are not retried, because the disk contents

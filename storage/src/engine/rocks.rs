@@ -1,5 +1,6 @@
 //! The state machine's RocksDB: one column family, no WAL, so that what survives a crash is a prefix of the batches.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -8,10 +9,12 @@ use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions};
 
 use super::options::{self, db_error};
-use super::{Batch, Cursor, Engine, Read, Result, verify};
+use super::{Batch, Cursor, Engine, Error, FsUsage, Read, Result, verify};
 
 /// Retry interval for a write while the disk is full. RocksDB checks for free space every five seconds.
 const FULL_DISK_RETRY: Duration = Duration::from_millis(200);
+/// What a checkpoint needs besides the flushed memtables: the manifest, and room for writes that arrive meanwhile.
+const CHECKPOINT_MARGIN_BYTES: u64 = 1 << 20;
 
 /// A directory with one RocksDB database.
 pub struct RocksEngine {
@@ -53,6 +56,21 @@ impl RocksEngine {
 
     pub fn directory(&self) -> &Path {
         &self.files.directory
+    }
+
+    fn property(&self, name: &str) -> u64 {
+        self.db.property_int_value(name).ok().flatten().unwrap_or(0)
+    }
+
+    fn memtable_bytes(&self) -> u64 {
+        self.property("rocksdb.cur-size-all-mem-tables")
+    }
+
+    /// Fails unless a checkpoint fits on the disk. A flush that fails would block the deletes that free space, which
+    /// otherwise still fit in the memtable.
+    fn check_checkpoint_space(&self) -> io::Result<()> {
+        let fits = FsUsage::measure(self.directory())?.free >= self.memtable_bytes() + CHECKPOINT_MARGIN_BYTES;
+        if fits { Ok(()) } else { Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is full")) }
     }
 
     fn write_blocking(&self, batch: &[u8]) -> Result<()> {
@@ -169,6 +187,7 @@ impl Engine for RocksEngine {
     }
 
     fn checkpoint(&self, directory: &Path) -> Result<()> {
+        self.check_checkpoint_space().map_err(Error::io("checkpoint", self.directory()))?;
         let checkpoint = Checkpoint::new(&self.db).map_err(db_error("checkpoint"))?;
         // Without a WAL a checkpoint has only what is in files: flush first, whatever the log size.
         self.flush()?;
@@ -188,7 +207,6 @@ impl Engine for RocksEngine {
     }
 
     fn size_bytes(&self) -> u64 {
-        let property = |name: &str| self.db.property_int_value(name).ok().flatten().unwrap_or(0);
-        property("rocksdb.total-sst-files-size") + property("rocksdb.cur-size-all-mem-tables")
+        self.property("rocksdb.total-sst-files-size") + self.memtable_bytes()
     }
 }

@@ -118,12 +118,16 @@ fn on_small_disk(cluster: &Cluster, name: &str) -> Result<Option<PathBuf>> {
     Ok(Some(inside))
 }
 
-/// Fills the disk with a file.
+/// Fills the disk with a file. Like a runaway log, it also takes the space that the member releases.
 fn fill_disk(disk: &Path) -> Result<PathBuf> {
-    let path = disk.join("ballast");
+    let path = disk.join("filler");
     let mut file = File::create(&path)?;
     let block = vec![1; 1 << 20];
-    while file.write_all(&block).is_ok() {}
+    wait::until("the space of the ballast", || {
+        let is_released = !disk.join("BALLAST").exists();
+        while file.write_all(&block).is_ok() {}
+        Ok(is_released.then_some(()))
+    })?;
     Ok(path)
 }
 
@@ -170,6 +174,11 @@ fn full_disks_reject_puts_until_space_is_freed() -> Result<()> {
     })?;
     println!("with full disks: {error}");
     ensure!(error.contains("database space exceeded"), "{error}");
+    // A member tries to free space with a snapshot, whose failure must not block its state machine.
+    for (name, _) in &disks {
+        let has_failed = || Ok((count_lines(&cluster.log(name), "snapshot could not be built")? > 0).then_some(()));
+        wait::until(format!("a failed snapshot of {name}"), has_failed)?;
+    }
     ensure!(k.run(&["get", "cm", "-o", "name"])?.contains("kept-4"), "reads work");
     k.run(&["delete", "cm", "kept-0"])?;
     let revision = cluster.statuses().values().find_map(|status| status["revision"].as_u64()).context("revision")?;

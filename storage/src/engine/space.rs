@@ -1,0 +1,25 @@
+//! The free space of a file system.
+
+use std::io;
+use std::path::Path;
+
+use nix::sys::statvfs::statvfs;
+
+/// Free and total bytes of a file system.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FsUsage {
+    pub free: u64,
+    pub total: u64,
+}
+
+impl FsUsage {
+    /// Measures the file system of `path`, as available to an unprivileged process.
+    ///
+    /// # Errors
+    /// If `statvfs` fails.
+    pub fn measure(path: &Path) -> io::Result<Self> {
+        let stats = statvfs(path)?;
+        let unit = stats.fragment_size();
+        Ok(Self { free: stats.blocks_available() * unit, total: stats.blocks() * unit })
+    }
+}
