@@ -121,7 +121,7 @@ fn on_small_disk(cluster: &Cluster, name: &str) -> Result<Option<PathBuf>> {
 /// Fills the disk with a file. Like a runaway log, it also takes the space that the member releases.
 fn fill_disk(disk: &Path) -> Result<PathBuf> {
     let path = disk.join("filler");
-    let mut file = File::create(&path)?;
+    let mut file = File::options().create(true).append(true).open(&path)?;
     let block = vec![1; 1 << 20];
     wait::until("the space of the ballast", || {
         let is_released = !disk.join("BALLAST").exists();
@@ -175,10 +175,15 @@ fn full_disks_reject_puts_until_space_is_freed() -> Result<()> {
     println!("with full disks: {error}");
     ensure!(error.contains("database space exceeded"), "{error}");
     // A member tries to free space with a snapshot, whose failure must not block its state machine.
-    for (name, _) in &disks {
-        let has_failed = || Ok((count_lines(&cluster.log(name), "snapshot could not be built")? > 0).then_some(()));
-        wait::until(format!("a failed snapshot of {name}"), has_failed)?;
-    }
+    wait::until("a failed snapshot at every member", || {
+        let mut have_failed = true;
+        for (name, disk) in &disks {
+            // The name of a deleted ballast disappears before its space is free.
+            fill_disk(disk)?;
+            have_failed &= count_lines(&cluster.log(name), "snapshot could not be built")? > 0;
+        }
+        Ok(have_failed.then_some(()))
+    })?;
     ensure!(k.run(&["get", "cm", "-o", "name"])?.contains("kept-4"), "reads work");
     k.run(&["delete", "cm", "kept-0"])?;
     let revision = cluster.statuses().values().find_map(|status| status["revision"].as_u64()).context("revision")?;
