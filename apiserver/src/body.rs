@@ -29,7 +29,7 @@ enum Inner {
     Chunks(VecDeque<Bytes>, u64),
     /// Parts that are generated as the client reads (a LIST iterates over its snapshot).
     Pull(Box<dyn Iterator<Item = Bytes> + Send>),
-    /// Like `Pull`, but each part consists of several zero-copy segments.
+    /// Like `Pull`, but each part consists of several zero-copy slices.
     Parts(Box<dyn Iterator<Item = BodyPart> + Send>),
     /// Parts that arrive over time (a watch).
     Stream(Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>),
@@ -56,7 +56,7 @@ impl Body {
         Body(Inner::Pull(Box::new(parts)))
     }
 
-    /// Like [`Body::pull`], for parts with several segments.
+    /// Like [`Body::pull`], for parts with several slices.
     pub fn parts(parts: impl Iterator<Item = BodyPart> + Send + 'static) -> Self {
         Body(Inner::Parts(Box::new(parts)))
     }

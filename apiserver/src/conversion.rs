@@ -62,9 +62,13 @@ pub async fn convert_all(
     objects: &[Arc<Object>],
     deadline: Instant,
 ) -> Result<Vec<Variant>, ApiError> {
-    let mut converted = Vec::new();
-    let mut missing: Vec<&Arc<Object>> = objects.iter().filter(|object| needs_webhook(kind, object)).collect();
-    missing.retain(|object| object.variant(kind).map(|cached| converted.push(cached)).is_none());
+    let (mut converted, mut missing) = (Vec::new(), Vec::new());
+    for object in objects.iter().filter(|object| needs_webhook(kind, object)) {
+        match object.variant(kind) {
+            Some(cached) => converted.push(cached),
+            None => missing.push(object),
+        }
+    }
     let mut missing = missing.into_iter();
     while missing.len() > 0 {
         let webhook = review::webhook_for(kind);

@@ -53,6 +53,11 @@ impl EncodedObject {
     pub fn pack(&self) -> Bytes {
         value::pack(&self.json, self.offset)
     }
+
+    /// Whether `object` has this stored value.
+    pub fn equals(&self, object: &Object) -> bool {
+        self.json.len() == object.stored_json_len() && self.pack() == object.stored()
+    }
 }
 
 fn unreadable(object: &Object, reason: &dyn std::fmt::Display) -> ApiError {
@@ -180,7 +185,7 @@ impl<'a> ObjectStorage<'a> {
 
     /// Whether writing `encoded` would be a no-op: the value is the same and is already encrypted with the current key.
     pub fn is_unchanged(&self, encoded: &EncodedObject, current: &Object) -> bool {
-        encoded.pack() == current.stored() && !self.resource.is_stale(current)
+        encoded.equals(current) && !self.resource.is_stale(current)
     }
 
     /// Builds the put of an object, with a TTL for events.

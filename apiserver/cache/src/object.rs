@@ -1,6 +1,7 @@
 //! One version of a cached object, shared by all readers: its JSON and the values that selectors use.
 
 mod budget;
+mod encoding;
 mod label_summary;
 mod message;
 mod selectable;
@@ -19,6 +20,7 @@ use kuorum_schema::{Schema, Value};
 
 use crate::transform::KeyTag;
 use crate::value::{self, ValueError};
+pub use encoding::Encoding;
 pub use label_summary::LabelSummary;
 pub use message::Message;
 use message::{CachedMessage, MessageLengths};
@@ -199,6 +201,11 @@ impl Object {
         value::unsplice(&self.json(), self.revision_offset, self.revision)
     }
 
+    /// The length of the JSON in [`Object::stored`].
+    pub fn stored_json_len(&self) -> usize {
+        self.json_len() - value::revision_member(self.revision).len()
+    }
+
     pub fn labels(&self) -> Labels<'_> {
         Labels(&self.text[self.labels_start as usize..self.fields_start as usize])
     }
@@ -320,6 +327,7 @@ mod tests {
         let later = object.at_revision(1234);
         assert_eq!(later.json(), &br#"{"metadata":{"resourceVersion":"1234","name":"a"}}"#[..]);
         assert_eq!(later.stored(), object.stored());
+        assert_eq!(later.stored_json_len(), r#"{"metadata":{"name":"a"}}"#.len());
     }
 
     #[test]

@@ -1,47 +1,39 @@
-//! One frame of a response body: a single buffer, or several segments that are not copied until TLS encrypts them.
-//!
-//! Large objects without interned parts are listed without a copy. Each segment is a slice of an object that the part
-//! keeps alive, and TLS gathers the slices.
+//! One frame of a response body: a single buffer, or slices of cached objects that are not copied until TLS encrypts
+//! them.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use kuorum_cache::{Object, prefetch};
-use kuorum_schema::codec::stored::Text;
+use kuorum_cache::{Encoding, Object};
 
-/// Objects of at least this size are sent without a copy if they are in one piece. Smaller ones, and pieces, are
-/// copied.
+/// Smaller pieces of an object are copied, because each slice has a cost in HTTP and TLS.
 const SHARED_BYTES_MIN: usize = 1024;
+/// One huge object must not inflate the next part, whose spare capacity no budget counts.
+const RESERVED_BYTES_MAX: usize = 160 << 10;
 
 /// Data of one body frame.
 pub enum BodyPart {
     One(Bytes),
-    Many(Segments),
+    Many { slices: Gathered, remaining: usize },
 }
 
-/// An ordered sequence of segments.
+/// What the slices of a part refer to.
 #[derive(Default)]
-pub struct Segments {
-    segments: VecDeque<Segment>,
-    /// Bytes consumed of the first segment; always less than its length.
-    consumed: usize,
-    remaining: usize,
+struct Sources {
+    copied: Vec<u8>,
+    objects: Vec<(Arc<Object>, Encoding)>,
 }
 
-enum Segment {
-    Bytes(Bytes),
-    /// The JSON of an object that is in one piece, starting at an offset.
-    Object(Arc<Object>, usize),
-}
+type Slices<'a> = VecDeque<&'a [u8]>;
 
-impl Segment {
-    fn as_slice(&self) -> &[u8] {
-        match self {
-            Segment::Bytes(bytes) => bytes,
-            Segment::Object(object, start) => object.partial_json().get(*start..object.json_len()).unwrap_or_default(),
-        }
+self_cell::self_cell! {
+    /// The unsent slices of a part, none of which is empty.
+    pub struct Gathered {
+        owner: Sources,
+        #[covariant]
+        dependent: Slices,
     }
 }
 
@@ -52,11 +44,11 @@ impl From<Bytes> for BodyPart {
 }
 
 impl BodyPart {
-    /// Returns the part as one buffer, copying if it has several segments.
-    pub fn into_bytes(self) -> Bytes {
+    /// Returns the part as one buffer, copying if it has several slices.
+    pub fn into_bytes(mut self) -> Bytes {
         match self {
             BodyPart::One(bytes) => bytes,
-            BodyPart::Many(mut segments) => segments.copy_to_bytes(segments.remaining()),
+            BodyPart::Many { remaining, .. } => self.copy_to_bytes(remaining),
         }
     }
 }
@@ -65,124 +57,124 @@ impl Buf for BodyPart {
     fn remaining(&self) -> usize {
         match self {
             BodyPart::One(bytes) => bytes.len(),
-            BodyPart::Many(segments) => segments.remaining(),
+            BodyPart::Many { remaining, .. } => *remaining,
         }
     }
 
     fn chunk(&self) -> &[u8] {
         match self {
             BodyPart::One(bytes) => bytes,
-            BodyPart::Many(segments) => segments.chunk(),
+            BodyPart::Many { slices, .. } => slices.borrow_dependent().front().copied().unwrap_or_default(),
         }
     }
 
     fn advance(&mut self, count: usize) {
         match self {
             BodyPart::One(bytes) => bytes.advance(count),
-            BodyPart::Many(segments) => segments.advance(count),
+            BodyPart::Many { slices, remaining } => {
+                assert!(count <= *remaining, "advanced beyond the end");
+                *remaining -= count;
+                slices.with_dependent_mut(|_, slices| advance_slices(slices, count));
+            }
         }
     }
 
-    fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
+    fn chunks_vectored<'a>(&'a self, out: &mut [IoSlice<'a>]) -> usize {
         match self {
-            BodyPart::One(bytes) => bytes.chunks_vectored(slices),
-            BodyPart::Many(segments) => segments.chunks_vectored(slices),
+            BodyPart::One(bytes) => bytes.chunks_vectored(out),
+            BodyPart::Many { slices, .. } => {
+                let slices = slices.borrow_dependent();
+                out.iter_mut().zip(slices).for_each(|(out, slice)| *out = IoSlice::new(slice));
+                out.len().min(slices.len())
+            }
         }
     }
 }
 
-impl Buf for Segments {
-    fn remaining(&self) -> usize {
-        self.remaining
-    }
-
-    fn chunk(&self) -> &[u8] {
-        self.segments.front().map_or(&[], |segment| &segment.as_slice()[self.consumed..])
-    }
-
-    fn advance(&mut self, mut count: usize) {
-        assert!(count <= self.remaining, "advanced beyond the end");
-        self.remaining -= count;
-        while count > 0 {
-            let Some(first) = self.segments.front() else { return };
-            let left = first.as_slice().len() - self.consumed;
-            if count < left {
-                self.consumed += count;
-                return;
-            }
-            count -= left;
-            self.consumed = 0;
-            self.segments.pop_front();
+fn advance_slices(slices: &mut Slices<'_>, mut count: usize) {
+    while let Some(first) = slices.front_mut() {
+        if count < first.len() {
+            return first.advance(count);
         }
-    }
-
-    fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
-        let mut skip = self.consumed;
-        let mut count = 0;
-        for (slice, segment) in slices.iter_mut().zip(&self.segments) {
-            *slice = IoSlice::new(&segment.as_slice()[skip..]);
-            skip = 0;
-            count += 1;
-        }
-        count
+        count -= first.len();
+        slices.pop_front();
     }
 }
 
 /// Builds a [`BodyPart`].
 #[derive(Default)]
 pub struct PartBuilder {
-    segments: Segments,
-    /// Copied bytes that have not been added to `segments` yet.
-    copied: Vec<u8>,
+    sources: Sources,
+    /// For each shared piece, the offset in the copied bytes at which it belongs.
+    offsets: Vec<usize>,
+    shared_bytes: usize,
 }
 
 impl PartBuilder {
+    /// Makes room for a little more than `copied_bytes`, which is what the previous part of a body has copied.
+    pub fn expecting(copied_bytes: usize) -> Self {
+        let mut builder = PartBuilder::default();
+        builder.copied().reserve((copied_bytes + copied_bytes / 4).min(RESERVED_BYTES_MAX));
+        builder
+    }
+
     /// Bytes collected so far.
     pub fn bytes(&self) -> usize {
-        self.segments.remaining + self.copied.len()
+        self.shared_bytes + self.sources.copied.len()
     }
 
     /// Returns the buffer to which copied bytes are appended.
     pub fn copied(&mut self) -> &mut Vec<u8> {
-        &mut self.copied
+        &mut self.sources.copied
     }
 
-    /// Appends `head`, then `json`, which is the end of the object's JSON.
-    pub fn push_object(&mut self, head: &Bytes, object: &Arc<Object>, json: Text<'_>) {
-        prefetch(object.partial_json());
-        let Some(json) = json.as_str().filter(|json| json.len() >= SHARED_BYTES_MIN) else {
-            self.copied.extend_from_slice(head);
-            return json.write(&mut self.copied);
-        };
-        if self.copied.is_empty() {
-            self.push(Segment::Bytes(head.clone()));
-        } else {
-            self.copied.extend_from_slice(head);
-            self.flush_copied();
-        }
-        self.push(Segment::Object(object.clone(), object.json_len() - json.len()));
-    }
-
-    /// Turns the copied bytes into a segment.
-    fn flush_copied(&mut self) {
-        let copied = std::mem::take(&mut self.copied);
-        self.push(Segment::Bytes(Bytes::from(copied)));
-    }
-
-    fn push(&mut self, segment: Segment) {
-        let len = segment.as_slice().len();
-        if len > 0 {
-            self.segments.remaining += len;
-            self.segments.segments.push_back(segment);
+    /// Appends an encoding that the cache holds of `object`.
+    pub fn push_object(&mut self, object: &Arc<Object>, encoding: Encoding) {
+        let shared_before = self.offsets.len();
+        object.for_each_piece(encoding, |piece| {
+            if is_shared(piece) {
+                self.offsets.push(self.sources.copied.len());
+                self.shared_bytes += piece.len();
+            } else {
+                self.sources.copied.extend_from_slice(piece);
+            }
+        });
+        if self.offsets.len() > shared_before {
+            self.sources.objects.push((object.clone(), encoding));
         }
     }
 
-    pub fn finish(mut self) -> BodyPart {
-        if self.segments.segments.is_empty() {
-            return BodyPart::One(Bytes::from(self.copied));
+    pub fn finish(self) -> BodyPart {
+        if self.offsets.is_empty() {
+            return BodyPart::One(self.sources.copied.into());
         }
-        self.flush_copied();
-        BodyPart::Many(self.segments)
+        let remaining = self.bytes();
+        BodyPart::Many { slices: Gathered::new(self.sources, |sources| sources.interleave(&self.offsets)), remaining }
+    }
+}
+
+fn is_shared(piece: &[u8]) -> bool {
+    piece.len() >= SHARED_BYTES_MIN
+}
+
+impl Sources {
+    /// Returns the copied bytes, with the shared pieces of the objects inserted at `offsets`.
+    fn interleave(&self, offsets: &[usize]) -> Slices<'_> {
+        let mut slices = Slices::with_capacity(2 * offsets.len() + 1);
+        let (mut offsets, mut start) = (offsets.iter(), 0);
+        for (object, encoding) in &self.objects {
+            object.for_each_piece(*encoding, |piece| {
+                if is_shared(piece)
+                    && let Some(&end) = offsets.next()
+                {
+                    slices.extend([&self.copied[start..end], piece]);
+                    start = end;
+                }
+            });
+        }
+        slices.push_back(&self.copied[start..]);
+        slices.retain(|slice| !slice.is_empty());
+        slices
     }
 }
 
@@ -190,20 +182,17 @@ impl PartBuilder {
 mod tests {
     use super::*;
 
-    fn segments() -> BodyPart {
-        let mut builder = PartBuilder::default();
-        builder.copied().extend_from_slice(b"abc");
-        builder.flush_copied();
-        builder.push(Segment::Bytes(Bytes::new()));
-        builder.push(Segment::Bytes(Bytes::from_static(b"de")));
-        builder.copied().extend_from_slice(b"fghi");
-        builder.finish()
+    fn part() -> BodyPart {
+        let sources = Sources { copied: b"abcdefghi".to_vec(), ..Sources::default() };
+        let slices =
+            Gathered::new(sources, |Sources { copied, .. }| [&copied[..3], &copied[3..5], &copied[5..]].into());
+        BodyPart::Many { slices, remaining: 9 }
     }
 
     #[test]
-    fn segments_read_the_same_for_any_step_size() {
+    fn slices_read_the_same_for_any_step_size() {
         for step in 1..=9 {
-            let (mut part, mut text) = (segments(), Vec::new());
+            let (mut part, mut text) = (part(), Vec::new());
             while part.has_remaining() {
                 let mut slices = [IoSlice::new(&[]); 8];
                 let count = part.chunks_vectored(&mut slices);
@@ -215,7 +204,7 @@ mod tests {
             }
             assert_eq!(text, b"abcdefghi");
         }
-        assert_eq!(segments().into_bytes(), &b"abcdefghi"[..]);
+        assert_eq!(part().into_bytes(), &b"abcdefghi"[..]);
     }
 
     #[test]

@@ -36,7 +36,7 @@ impl ObjectStorage<'_> {
         keep_managed_fields: bool,
     ) -> Result<(), ApiError> {
         let Err(error) = self.check_size(encoded) else { return Ok(()) };
-        if old.is_some_and(|old| encoded.pack().len() <= old.stored().len()) {
+        if old.is_some_and(|old| encoded.json.len() <= old.stored_json_len()) {
             return Ok(());
         }
         if keep_managed_fields || take_managed_fields(object).is_none() {

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 
-use kuorum_cache::{Message, Object, prefetch};
+use kuorum_cache::{Encoding, Message, Object, prefetch};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::codec;
 use kuorum_schema::codec::stored::Text;
@@ -122,27 +122,32 @@ impl Renderer {
         }
     }
 
-    /// Returns the length of [`Renderer::message`], which the cache mostly knows.
-    pub fn message_len(&self, object: &Object) -> usize {
+    /// Returns the encoding in the cache that equals [`Renderer::message`], if there is one.
+    pub fn cached_encoding(&self) -> Option<Encoding> {
         match self.view {
-            View::Object | View::Table if !self.convert => object.message_len(&self.kind.schema),
-            View::PartialObjectMetadata | View::PartialObjectMetadataList if !partial::hides_annotation(&self.kind) => {
-                object.metadata_message_len()
+            View::Object | View::Table => (!self.convert).then_some(Encoding::Message),
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => {
+                (!partial::hides_annotation(&self.kind)).then_some(Encoding::MetadataMessage)
             }
-            _ => self.message(object).encoded_len(),
         }
     }
 
-    /// Returns how many bytes of JSON must be encoded for a list item, or an equivalent if it is only copied.
-    pub fn encoding_work(&self, object: &Object) -> usize {
-        /// Copying a cached message is at least this many times faster than encoding it.
-        const COPY_SPEEDUP: usize = 16;
-        let is_copied = self.format == Format::Protobuf && !self.convert && object.has_cached_message();
-        if is_copied && !partial::hides_annotation(&self.kind) {
-            object.json_len() / COPY_SPEEDUP
-        } else {
-            object.json_len()
+    /// Returns the length of [`Renderer::message`], which the cache mostly knows.
+    pub fn message_len(&self, object: &Object) -> usize {
+        match self.cached_encoding() {
+            Some(Encoding::Message) => object.message_len(&self.kind.schema),
+            Some(Encoding::MetadataMessage) => object.metadata_message_len(),
+            Some(Encoding::Json { .. }) | None => self.message(object).encoded_len(),
         }
+    }
+
+    /// Returns how many bytes of JSON must be encoded for a list item, or an equivalent if it is only measured.
+    pub fn encoding_work(&self, object: &Object) -> usize {
+        /// Reading the length of a cached message costs one cache miss, or about as much as encoding this many bytes.
+        const MEASURED_BYTES: usize = 16;
+        let is_cached =
+            self.format == Format::Protobuf && self.cached_encoding().is_some() && object.has_cached_message();
+        if is_cached { MEASURED_BYTES } else { object.json_len() }
     }
 
     /// The `apiVersion` and `kind` of a rendered object.

@@ -19,7 +19,7 @@ use crate::objects::{fence, store_error, version};
 use crate::request::negotiate::{Format, View};
 use crate::request::options::ListOptions;
 use crate::response::render::Renderer;
-use crate::response::respond;
+use crate::response::{compression, respond};
 use crate::scheduler;
 use crate::status::{ApiError, go_package};
 
@@ -100,7 +100,7 @@ fn list_response(request: &ResourceRequest<'_>, list: ListEncoder) -> Response {
     if accept.format == Format::Protobuf {
         let list = list.into_protobuf();
         let limits = SendLimits { held_bytes: list.unshared_bytes(), ..SendLimits::default() };
-        let mut response = Response::new(list.into_body());
+        let mut response = Response::new(list.into_body(compression::accepts_gzip(request.headers)));
         response.extensions_mut().insert(limits);
         let content_type = http::HeaderValue::from_static(accept.format.content_type());
         response.headers_mut().insert(http::header::CONTENT_TYPE, content_type);
@@ -131,11 +131,9 @@ impl Page {
     }
 
     fn is_larger_than(&self, limit: usize, size: impl Fn(&Object) -> usize) -> bool {
-        let mut bytes = 0;
-        self.items.clone().any(|object| {
-            bytes += size(&object);
-            bytes > limit
-        })
+        let (mut items, mut bytes) = (self.items.clone(), 0);
+        while bytes <= limit && items.visit_next(|object| bytes += size(object)) {}
+        bytes > limit
     }
 
     /// Returns the list metadata for this page.

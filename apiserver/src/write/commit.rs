@@ -136,7 +136,7 @@ impl<'a> Draft<'a> {
         let Some(old) = self.old else { return self.objects.encode(&self.object).await };
         let new_times = managed_fields::keep_old_timestamps(&mut self.object, &old.value);
         let encoded = self.objects.encode(&self.object).await?;
-        if new_times.is_none() || encoded.pack() == old.object.stored() {
+        if new_times.is_none() || encoded.equals(&old.object) {
             return Ok(encoded);
         }
         take_managed_fields(&mut self.object);

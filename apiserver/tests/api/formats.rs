@@ -18,6 +18,7 @@ use crate::tls::{Pki, config, start_with};
 
 const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 const CBOR: &str = "application/cbor";
+const PODS: &str = "/api/v1/namespaces/default/pods";
 
 async fn get_with_headers(server: &Server, path: &str, headers: &[(&str, &str)]) -> TestResponse {
     server.call_with("GET", path, headers, None::<String>).await
@@ -54,6 +55,42 @@ async fn discovery_in_protobuf() {
     };
     assert_eq!(resources(&decoded), resources(&json.json()));
     assert_eq!(response.headers[ETAG], json.headers[ETAG]);
+}
+
+/// Returns the items of the list of Pods in protobuf, without their `apiVersion` and `kind`.
+async fn protobuf_pods(server: &Server, accept: &str) -> Vec<Value> {
+    let response = get_with_headers(server, PODS, &[("accept", accept)]).await.is(200);
+    assert!(response.body.len() > 128 << 10, "the list must have several parts");
+    // A PartialObjectMetadataList has the field numbers of every other list.
+    let schema = catalog().kind("", "v1", "PodList").unwrap();
+    let list = protobuf::decode(protobuf::decode_envelope(&response.body).unwrap().raw, &schema).unwrap();
+    list["items"].as_array().unwrap().clone()
+}
+
+#[tokio::test]
+async fn long_lists_have_the_same_objects_in_every_format() {
+    let server = Server::with_config(without_service_accounts()).await;
+    let summary = |pod: &Value| json!([pod["metadata"], pod["spec"]["containers"][0]["env"]]);
+    let mut created = Vec::new();
+    for number in 30..=110 {
+        // The cache holds no message of the last Pod, so its lists are encoded while they are sent.
+        let value = "v".repeat(if number == 110 { 1000 } else { 1 });
+        let env: Vec<_> = (0..number).map(|at| json!({"name": format!("V{at}"), "value": value})).collect();
+        let spec = json!({"containers": [{"name": "c", "image": "i", "env": env}]});
+        let pod = json!({"metadata": {"name": format!("p{number:03}")}, "spec": spec});
+        created.push(summary(&server.post(PODS, &pod).await.is(201).json()));
+        if number < 109 {
+            continue;
+        }
+        let json = server.get(PODS).await.is(200).json();
+        assert_eq!(Vec::from_iter(json["items"].as_array().unwrap().iter().map(summary)), created);
+        assert_eq!(Vec::from_iter(protobuf_pods(&server, PROTOBUF).await.iter().map(summary)), created);
+        let accept = format!("{PROTOBUF};as=PartialObjectMetadataList;g=meta.k8s.io;v=v1");
+        let partial = protobuf_pods(&server, &accept).await;
+        assert!(partial.iter().map(|pod| &pod["metadata"]).eq(created.iter().map(|pod| &pod[0])));
+        let (_, pods) = server.app.resource_named("", "v1", "pods").unwrap();
+        assert_eq!(pods.snapshot().iter().all(|pod| pod.has_cached_message()), number == 109);
+    }
 }
 
 #[tokio::test]

@@ -37,8 +37,8 @@ enum Repr<'o> {
 /// following a pointer or encoding an uncached message twice.
 #[derive(Default)]
 pub(super) struct MessageLengths {
-    whole: AtomicU32,
-    metadata: AtomicU32,
+    pub(super) whole: AtomicU32,
+    pub(super) metadata: AtomicU32,
 }
 
 pub(super) struct CachedMessage {
@@ -48,7 +48,6 @@ pub(super) struct CachedMessage {
 }
 
 /// A text that belongs at an offset of the cached bytes.
-#[derive(Clone)]
 struct Gap {
     at: usize,
     json: Interned,
@@ -121,8 +120,11 @@ impl Object {
     }
 
     fn cached_message(&self, len: &AtomicU32) -> Option<Message<'_>> {
-        let cached = self.message.get()?;
-        Some(Message(Repr::Cached { cached, len: known(len)? }))
+        self.cached_with_len(len).map(|(cached, len)| Message(Repr::Cached { cached, len }))
+    }
+
+    pub(super) fn cached_with_len(&self, len: &AtomicU32) -> Option<(&CachedMessage, usize)> {
+        Some((self.message.get()?, known(len)?))
     }
 }
 
@@ -153,20 +155,13 @@ impl Message<'_> {
     }
 
     pub fn write(&self, out: &mut Vec<u8>) {
-        let (cached, len) = match &self.0 {
-            Repr::Cached { cached, len } => (cached, len),
-            Repr::Encoded(bytes) => return out.extend_from_slice(bytes),
-        };
-        // All gaps are within the metadata.
-        let bytes = &cached.bytes[..len - cached.gaps.iter().map(|gap| gap.json.as_str().len()).sum::<usize>()];
-        prefetch(bytes);
-        let mut at = 0;
-        for gap in &cached.gaps {
-            out.extend_from_slice(&bytes[at..gap.at]);
-            out.extend_from_slice(gap.json.as_str().as_bytes());
-            at = gap.at;
+        match &self.0 {
+            Repr::Cached { cached, len } => cached.for_each_piece(*len, |piece| {
+                prefetch(piece);
+                out.extend_from_slice(piece);
+            }),
+            Repr::Encoded(bytes) => out.extend_from_slice(bytes),
         }
-        out.extend_from_slice(&bytes[at..]);
     }
 }
 
@@ -180,8 +175,9 @@ impl CachedMessage {
     /// Returns `None` if the message would take more than two thirds of the size of the JSON, or exceed the budget.
     fn new(message: &[u8], object: &Object) -> Option<Self> {
         let (mut metadata, rest) = message.split_at_checked(protobuf::first_field_len(message))?;
-        let (mut bytes, mut gaps) = (Vec::with_capacity(message.len()), Vec::new());
-        for json in object.metadata_json().interned() {
+        let text = object.metadata_json();
+        let (mut bytes, mut gaps) = (Vec::with_capacity(message.len()), Vec::with_capacity(text.interned().len()));
+        for json in text.interned() {
             let at = find(metadata, json.as_str().as_bytes())?;
             bytes.extend_from_slice(&metadata[..at]);
             gaps.push(Gap { at: bytes.len(), json: json.clone() });
@@ -192,7 +188,20 @@ impl CachedMessage {
         }
         let bytes: Box<[u8]> = [&bytes, metadata, rest].concat().into();
         let reservation = BUDGET.reserve(bytes.len() + size_of_val(&*gaps))?;
-        Some(CachedMessage { bytes, gaps: gaps.as_slice().into(), _reservation: reservation })
+        Some(CachedMessage { bytes, gaps: gaps.into(), _reservation: reservation })
+    }
+
+    /// Calls `visit` with the pieces of the first `len` bytes of the message.
+    pub(super) fn for_each_piece<'o>(&'o self, len: usize, mut visit: impl FnMut(&'o [u8])) {
+        // All gaps are within the metadata.
+        let bytes = &self.bytes[..len - self.gaps.iter().map(|gap| gap.json.as_str().len()).sum::<usize>()];
+        let mut at = 0;
+        for gap in &self.gaps {
+            visit(&bytes[at..gap.at]);
+            visit(gap.json.as_str().as_bytes());
+            at = gap.at;
+        }
+        visit(&bytes[at..]);
     }
 }
 
@@ -206,7 +215,7 @@ mod tests {
     use kuorum_schema::{codec, json};
 
     use super::*;
-    use crate::value;
+    use crate::{Encoding, value};
 
     fn config_map(data: &str) -> (Object, Arc<Schema>) {
         let schema = catalog().kind("", "v1", "ConfigMap").unwrap();
@@ -230,6 +239,12 @@ mod tests {
         out.split_off(6)
     }
 
+    fn pieces(object: &Object, encoding: Encoding) -> Vec<u8> {
+        let mut out = Vec::new();
+        object.for_each_piece(encoding, |piece| out.extend_from_slice(piece));
+        out
+    }
+
     fn is_cached(message: &Message<'_>) -> bool {
         matches!(message.0, Repr::Cached { .. })
     }
@@ -243,6 +258,9 @@ mod tests {
         let [metadata, whole] = cached.each_ref().map(bytes);
         assert_eq!(encoded.each_ref().map(bytes), [&metadata[..], &whole]);
         assert_eq!((object.metadata_message_len(), object.message_len(&schema)), (metadata.len(), whole.len()));
+        assert_eq!(pieces(&object, Encoding::Message), whole);
+        assert_eq!(pieces(&object, Encoding::MetadataMessage), metadata);
+        assert_eq!(pieces(&object, Encoding::Json { skip: 1500 }), object.json()[1500..]);
         assert_eq!(protobuf::decode(&whole, &schema).unwrap(), object.value());
         assert_eq!(protobuf::decode(&metadata, &schema).unwrap(), json!({"metadata": object.value()["metadata"]}));
     }

@@ -151,10 +151,10 @@ impl<'d> Parser<'d> {
         if depth > DOCUMENT_DEPTH_MAX {
             return Err(NotJson);
         }
-        if self.reader.rest().starts_with("{}")
+        if self.reader.rest().starts_with(document::PLACEHOLDER)
             && let Some(interned) = self.document.interned_at(self.offset + self.reader.position())
         {
-            self.reader.advance_by(2);
+            self.reader.advance_by(document::PLACEHOLDER.len());
             return Parser::whole(interned).container(open, schema, depth);
         }
         Ok(match (self.skip_container(schema, depth)?, open) {

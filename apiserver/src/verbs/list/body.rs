@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kuorum_cache::{Object, SnapshotCursor};
+use kuorum_cache::{Encoding, Object, SnapshotCursor};
 use kuorum_schema::Value;
 use serde::Serialize;
 
@@ -70,7 +70,7 @@ impl Items {
     }
 
     /// Returns the sum of `size` over the remaining objects.
-    pub(super) fn total(&self, size: impl Fn(&Object) -> usize) -> usize {
+    pub(super) fn total(&self, mut size: impl FnMut(&Object) -> usize) -> usize {
         match self {
             Items::Range(cursor) => {
                 let mut cursor = cursor.clone();
@@ -101,7 +101,7 @@ struct VerbatimItems {
     /// The beginning of the stored JSON that `head` replaces.
     stored_prefix: String,
     /// A comma, and the beginning of an item.
-    head: Bytes,
+    head: String,
 }
 
 /// Encodes a list incrementally.
@@ -112,8 +112,8 @@ pub struct ListEncoder {
     meta: ListMeta,
     now_unix: i64,
     state: EncoderState,
-    /// Whether the last part was a single buffer. The next one probably is too.
-    copies_items: bool,
+    /// How much of the last part was copied.
+    copied_bytes: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -135,9 +135,9 @@ impl ListEncoder {
             _ => items,
         };
         let verbatim = (renderer.item_prefixes())
-            .map(|(stored_prefix, prefix)| VerbatimItems { stored_prefix, head: format!(",{prefix}").into() });
+            .map(|(stored_prefix, prefix)| VerbatimItems { stored_prefix, head: format!(",{prefix}") });
         let (now_unix, state) = (crate::clock::unix_now(), EncoderState::Begin);
-        ListEncoder { renderer, verbatim, items, meta, now_unix, state, copies_items: false }
+        ListEncoder { renderer, verbatim, items, meta, now_unix, state, copied_bytes: 0 }
     }
 
     /// Converts the list to protobuf.
@@ -169,13 +169,9 @@ impl ListEncoder {
         if self.state == EncoderState::Done {
             return None;
         }
-        let mut out = PartBuilder::default();
-        if self.copies_items {
-            // The last item of a part exceeds the limit.
-            out.copied().reserve(limit + limit / 4);
-        }
+        let mut out = PartBuilder::expecting(self.copied_bytes);
         self.fill(&mut out, limit);
-        self.copies_items = out.copied().len() == out.bytes();
+        self.copied_bytes = out.copied().len();
         if self.state == EncoderState::Done {
             out.copied().push(b'\n');
         }
@@ -193,10 +189,10 @@ impl ListEncoder {
             let (renderer, verbatim, now_unix) = (&self.renderer, &self.verbatim, self.now_unix);
             let has_item = self.items.visit_next(|object| {
                 if let Some(VerbatimItems { stored_prefix, head }) = verbatim
-                    && let Some(json) = object.json_text().strip_prefix(stored_prefix)
+                    && object.partial_json().starts_with(stored_prefix.as_bytes())
                 {
-                    let head = if first { &head.slice(1..) } else { head };
-                    return out.push_object(head, object, json);
+                    out.copied().extend_from_slice(&head.as_bytes()[usize::from(first)..]);
+                    return out.push_object(object, Encoding::Json { skip: stored_prefix.len() });
                 }
                 let separator: &[u8] = match (first, renderer.view()) {
                     (false, _) => b",",

@@ -1,10 +1,12 @@
 //! Encodes a protobuf list. The total length comes first, so all items are measured before any is sent.
 
 use bytes::Bytes;
+use kuorum_cache::Encoding;
 use kuorum_schema::protobuf as wire;
 
 use super::body::{Items, ListMeta};
 use crate::body::Body;
+use crate::body::part::{BodyPart, PartBuilder};
 use crate::request::negotiate::View;
 use crate::response::protobuf;
 use crate::response::render::Renderer;
@@ -13,6 +15,9 @@ use crate::response::render::Renderer;
 const CHUNK_BYTES: usize = 128 << 10;
 /// Copying a small message takes less time than waiting for it to be loaded from memory, so several are loaded at once.
 const PREFETCHED_ITEMS: usize = 16;
+/// A part that shares an item keeps the whole object in memory, whereas the budget for stalled responses counts only
+/// the item. Items that are a smaller fraction of their object are therefore copied.
+const RETAINED_PER_BYTE_MAX: usize = 4;
 /// The field number of `items` in every list.
 const ITEMS: u32 = 2;
 
@@ -22,15 +27,26 @@ pub struct ProtobufList {
     /// Magic, envelope and metadata.
     head: Vec<u8>,
     items: Items,
+    /// Set if the items are sent from the cache without a copy.
+    shared: Option<Encoding>,
+    /// The bytes that remain to be sent.
     bytes: usize,
+    /// How much of the last part was copied.
+    copied_bytes: usize,
 }
 
 impl ProtobufList {
     pub fn new(renderer: Renderer, items: Items, meta: &ListMeta) -> Self {
         let mut metadata = Vec::with_capacity(64);
         protobuf::encode_list_meta(&kuorum_schema::value::to_value(meta).unwrap_or_default(), &mut metadata);
+        let mut can_share = true;
         // A message that is not cached is encoded again when it is sent, so that a list holds no memory of its own.
-        let len = metadata.len() + items.total(|object| protobuf::field_len(renderer.message_len(object)));
+        let items_len = items.total(|object| {
+            let len = renderer.message_len(object);
+            can_share &= object.has_cached_message() && object.json_len() <= RETAINED_PER_BYTE_MAX * len;
+            protobuf::field_len(len)
+        });
+        let len = metadata.len() + items_len;
         let (api_version, kind) = match renderer.view() {
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
                 (renderer.view_api_version(), "PartialObjectMetadataList".to_owned())
@@ -42,7 +58,8 @@ impl ProtobufList {
         // The end of the envelope is written after the items.
         head.truncate(head.len() - wire::ENVELOPE_END.len());
         let bytes = head.len() - metadata.len() + len + wire::ENVELOPE_END.len();
-        ProtobufList { renderer, head, items, bytes }
+        let shared = renderer.cached_encoding().filter(|_| can_share && bytes > CHUNK_BYTES);
+        ProtobufList { renderer, head, items, shared, bytes, copied_bytes: bytes.min(CHUNK_BYTES) }
     }
 
     /// The memory that no other list shares.
@@ -50,25 +67,27 @@ impl ProtobufList {
         self.items.unshared_bytes()
     }
 
-    /// Returns the body: a single buffer if it is small, otherwise streamed in parts.
-    pub fn into_body(mut self) -> Body {
+    /// Returns the body: a single buffer if it is small, otherwise streamed in parts. One that `is_compressed` later
+    /// needs a copy anyway, and must keep holding the request's seats.
+    pub fn into_body(mut self, is_compressed: bool) -> Body {
+        self.shared.take_if(|_| is_compressed);
         if self.bytes <= CHUNK_BYTES {
-            let bytes = self.bytes;
-            return Body::full(self.next_part(bytes).unwrap_or_default());
+            return Body::full(self.next_part(usize::MAX).map_or_else(Bytes::new, BodyPart::into_bytes));
         }
-        Body::pull(std::iter::from_fn(move || self.next_part(CHUNK_BYTES)))
+        let is_shared = self.shared.is_some();
+        let parts = std::iter::from_fn(move || self.next_part(CHUNK_BYTES));
+        if is_shared { Body::parts(parts) } else { Body::pull(parts.map(BodyPart::into_bytes)) }
     }
 
     /// Returns the next `limit` bytes or a little more, or `None` at the end.
-    fn next_part(&mut self, limit: usize) -> Option<Bytes> {
+    fn next_part(&mut self, limit: usize) -> Option<BodyPart> {
         if self.bytes == 0 {
             return None;
         }
-        let mut out = std::mem::take(&mut self.head);
-        // The last item of a part exceeds the limit.
-        out.reserve((limit + limit / 4).min(self.bytes));
+        let mut out = PartBuilder::expecting(self.copied_bytes);
+        out.copied().append(&mut self.head);
         let mut prefetched = 0_usize;
-        while out.len() < limit {
+        while out.bytes() < limit {
             if prefetched == 0 {
                 let upcoming = self.items.upcoming().iter().take(PREFETCHED_ITEMS);
                 prefetched = upcoming.len();
@@ -77,16 +96,20 @@ impl ProtobufList {
             prefetched = prefetched.saturating_sub(1);
             let has_item = self.items.visit_next(|object| {
                 let message = self.renderer.message(object);
-                wire::write_field_head(ITEMS, message.encoded_len(), &mut out);
-                message.write(&mut out);
+                wire::write_field_head(ITEMS, message.encoded_len(), out.copied());
+                match self.shared {
+                    Some(encoding) => out.push_object(object, encoding),
+                    None => message.write(out.copied()),
+                }
             });
             if !has_item {
-                out.extend_from_slice(wire::ENVELOPE_END);
-                self.bytes = out.len();
+                out.copied().extend_from_slice(wire::ENVELOPE_END);
+                self.bytes = out.bytes();
                 break;
             }
         }
-        self.bytes = self.bytes.saturating_sub(out.len());
-        Some(Bytes::from(out))
+        self.bytes = self.bytes.saturating_sub(out.bytes());
+        self.copied_bytes = out.copied().len();
+        Some(out.finish())
     }
 }

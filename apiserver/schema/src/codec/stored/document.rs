@@ -15,7 +15,7 @@ const INDEXED_BYTES_MIN: usize = 256;
 /// A smaller field set takes less memory than its entry in the table of interned texts and a reference to it.
 const INTERNED_BYTES_MIN: usize = 384;
 /// Stands for an interned map, so that a document's own text is valid JSON.
-const PLACEHOLDER: &str = "{}";
+pub(super) const PLACEHOLDER: &str = "{}";
 
 /// In valid JSON, the brace at the end of this text begins a map.
 static FIELD_SET: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""fieldsV1":{"#));
@@ -137,14 +137,8 @@ impl<'d> Text<'d> {
         self.pieces().for_each(|piece| out.extend_from_slice(piece.as_bytes()));
     }
 
-    pub fn interned(self) -> impl Iterator<Item = &'d Interned> {
+    pub fn interned(self) -> impl ExactSizeIterator<Item = &'d Interned> {
         self.interned.iter().map(|(_, map)| map)
-    }
-
-    /// Removes a prefix that contains no interned map.
-    pub fn strip_prefix(self, prefix: &str) -> Option<Self> {
-        self.pieces().next()?.strip_prefix(prefix)?;
-        Some(Text { own: &self.own[prefix.len()..], offset: self.offset + prefix.len(), ..self })
     }
 
     /// Removes a suffix that contains no interned map.
@@ -168,7 +162,7 @@ impl<'d> Text<'d> {
             && self.interned.iter().zip(other.interned).all(is_same)
     }
 
-    fn pieces(self) -> impl Iterator<Item = &'d str> {
+    pub fn pieces(self) -> impl Iterator<Item = &'d str> {
         let position = move |(at, _): &(u32, Interned)| *at as usize - self.offset;
         (0..=2 * self.interned.len()).map(move |piece| match (piece / 2, piece % 2) {
             (index, 1) => self.interned[index].1.as_str(),

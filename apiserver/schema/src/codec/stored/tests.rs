@@ -59,7 +59,7 @@ fn interned_field_sets_are_part_of_the_text_and_the_value() {
     assert!(document.own_text().len() < json.len() / 2 && codec::parse(document.own_text().as_bytes()).is_ok());
     assert_eq!((text.len(), &*text.to_str()), (json.len(), &*json));
     assert!(text.is_same(twin.text()) && text.is_prefix_of(&json) && !text.is_prefix_of(&json.replace("-29", "-30")));
-    assert_eq!(text.strip_prefix("{").unwrap().strip_suffix("}").unwrap().to_str(), json[1..json.len() - 1]);
+    assert_eq!(text.strip_suffix("}").unwrap().to_str(), json[..json.len() - 1]);
     for name in ["metadata", "spec"] {
         assert_eq!(document.member(name).unwrap().to_str(), member(&json, name).unwrap());
     }
