@@ -4,41 +4,40 @@
 //! recorder of their own, and merged with the others at each scrape.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, NoopRecorder, Recorder, SharedString, Unit};
-use metrics_exporter_prometheus::{PrometheusHandle, PrometheusRecorder};
 use parking_lot::RwLock;
 
+use super::exporter::Exporter;
+
+#[derive(Default)]
 pub struct Recorders {
-    common: PrometheusRecorder,
+    common: Exporter,
     /// By CRD name. `None` for a deleted one, whose last requests must not register series in `common`.
-    custom: RwLock<HashMap<String, Option<PrometheusRecorder>>>,
+    custom: RwLock<HashMap<String, Option<Arc<Exporter>>>>,
 }
 
 impl Recorders {
-    pub fn new(common: PrometheusRecorder) -> Self {
-        Recorders { common, custom: RwLock::default() }
-    }
-
     /// Adds a recorder for a CRD, unless it already has one.
-    pub fn add(&self, crd: String, recorder: impl FnOnce() -> Option<PrometheusRecorder>) {
-        let mut custom = self.custom.write();
-        let slot = custom.entry(crd).or_default();
-        *slot = slot.take().or_else(recorder);
+    pub fn add(&self, crd: String) {
+        self.custom.write().entry(crd).or_default().get_or_insert_default();
     }
 
     pub fn remove(&self, crd: &str) {
         self.custom.write().get_mut(crd).map(Option::take);
     }
 
-    pub fn handles(&self) -> Vec<PrometheusHandle> {
-        self.custom.read().values().flatten().chain([&self.common]).map(PrometheusRecorder::handle).collect()
+    /// Returns the output of each recorder.
+    pub fn render(&self) -> Vec<String> {
+        let custom: Vec<_> = self.custom.read().values().flatten().cloned().collect();
+        custom.iter().map(Arc::as_ref).chain([&self.common]).map(Exporter::render).collect()
     }
 
     fn register<T>(&self, key: &Key, register: impl FnOnce(&dyn Recorder) -> T) -> T {
         let Some(crd) = crd_name(key) else { return register(&self.common) };
         match self.custom.read().get(&crd) {
-            Some(Some(recorder)) => register(recorder),
+            Some(Some(recorder)) => register(recorder.as_ref()),
             Some(None) => register(&NoopRecorder),
             None => register(&self.common),
         }
