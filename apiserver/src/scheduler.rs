@@ -3,7 +3,7 @@
 //! A task that the [`Scheduler`] runs is polled on the runtime's worker, like any other task, for as long as it is
 //! cheap. Each poll runs on a thread of the [`pool`] instead, which users share fairly, if the task is known to be
 //! expensive (it has called [`offload`], or has used up its time slice at a [`checkpoint`]) or if the recent polls of
-//! its user were long on average.
+//! its user were long on average. A few requests of such users may stay on the workers.
 //!
 //! Any other long poll stays on its worker, and the [`watchdog`] makes another worker take over.
 //! `docs/decisions/0031-cpu-isolation.md` gives the reasons.
@@ -20,7 +20,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use futures_util::{FutureExt, Stream, StreamExt};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use account::Account;
 use pool::Pool;
@@ -29,6 +29,9 @@ use pool::Pool;
 const WORKER_SLICE: Duration = Duration::from_millis(1);
 /// The time slice on a thread of the pool, where a long poll only delays other expensive work.
 const POOL_SLICE: Duration = Duration::from_millis(4);
+/// The requests of heavy users stay on the workers while their average polls add up to at most this. That bounds the
+/// delay of other requests, and spares a user with a few requests in flight the thread switches.
+const TOLERATED_MICROS: usize = 10_000;
 /// Users are hashed to this many accounts, which bounds the memory and needs no lock.
 const ACCOUNTS: usize = 1024;
 
@@ -42,6 +45,8 @@ pub struct Scheduler {
     accounts: Box<[Account]>,
     hasher: RandomState,
     pool: Arc<Pool>,
+    /// What is left of [`TOLERATED_MICROS`].
+    tolerance: Semaphore,
 }
 
 /// The account that the work of a task is charged to. A task without one never leaves its worker.
@@ -49,10 +54,12 @@ pub struct Scheduler {
 pub struct AccountId(usize);
 
 /// The state of a task between its polls.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Task {
     account: Option<AccountId>,
     expensive: bool,
+    /// Whether the task may stay on its worker although its user is heavy.
+    tolerated: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -76,6 +83,7 @@ impl Scheduler {
             accounts: (0..ACCOUNTS).map(|_| Account::new(threads_per_user)).collect(),
             hasher: RandomState::new(),
             pool: Pool::new(2 * threads_per_user),
+            tolerance: Semaphore::new(TOLERATED_MICROS),
         }
     }
 
@@ -88,7 +96,7 @@ impl Scheduler {
     where
         F: Future<Output: Send> + Send + 'static,
     {
-        let (output, task) = self.drive(Box::pin(request), Task { account: None, expensive: false }).await;
+        let (output, task) = self.drive(Box::pin(request), Task::default()).await;
         (output, task.account)
     }
 
@@ -98,7 +106,8 @@ impl Scheduler {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (this, task) = (self.clone(), Task { account: Some(self.account_for(name)), expensive: true });
+        let (this, task) =
+            (self.clone(), Task { account: Some(self.account_for(name)), expensive: true, tolerated: false });
         async move { this.drive(Box::pin(work), task).await.0 }
     }
 
@@ -108,20 +117,33 @@ impl Scheduler {
         S: Stream<Item: Send> + Unpin + Send + 'static,
     {
         let next = move |(this, items): (Arc<Self>, S)| async move {
-            let task = Task { account: Some(account), expensive: false };
+            let task = Task { account: Some(account), ..Task::default() };
             let ((item, items), _) = this.drive(items.into_future(), task).await;
             Some((item?, (this, items)))
         };
         futures_util::stream::unfold((self, items), next).fuse()
     }
 
-    /// Charges the current task to `user`, and moves it to the pool if the user's recent polls were long.
-    pub async fn charge_to(&self, user: &str) {
-        let account = self.account_for(user);
-        update_task(|task| task.account = Some(account));
-        if self.accounts[account.0].is_heavy() {
+    /// Charges the current task to `user`. If the user's recent polls were long, the task either gets a permit to stay
+    /// on its worker, which it must hold until it ends, or moves to the pool.
+    pub async fn charge_to(&self, user: &str) -> Option<SemaphorePermit<'_>> {
+        let id = self.account_for(user);
+        let account = &self.accounts[id.0];
+        let is_heavy = account.is_heavy();
+        let permit = is_heavy.then(|| self.tolerance.try_acquire_many(account.average_micros()).ok()).flatten();
+        update_task(|task| (task.account, task.tolerated) = (Some(id), permit.is_some()));
+        if permit.is_some() {
+            // Otherwise requests that need only one poll would never hold their permits at the same time.
+            tokio::task::yield_now().await;
+        } else if is_heavy {
             leave_worker().await;
         }
+        permit
+    }
+
+    /// Returns the account of a task whose next poll belongs in the pool.
+    fn account_in_pool(&self, task: Task) -> Option<AccountId> {
+        task.account.filter(|account| task.expensive || (!task.tolerated && self.accounts[account.0].is_heavy()))
     }
 
     /// Polls `work` to its end. If this future is dropped, `work` is dropped after the poll that is in progress.
@@ -131,7 +153,7 @@ impl Scheduler {
     {
         loop {
             let progress;
-            match task.account.filter(|account| task.expensive || self.accounts[account.0].is_heavy()) {
+            match self.account_in_pool(task) {
                 Some(account) => (work, task, progress) = Box::pin(self.poll_in_pool(account, work, task)).await,
                 None => {
                     (task, progress) = poll_fn(|cx| Poll::Ready(self.poll(&mut work, task, false, cx))).await;

@@ -19,11 +19,10 @@ pub struct Scheduling<N>(pub N);
 impl<N: Stage<Request>> Stage<Request> for Scheduling<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
         // A probe must not queue behind other requests of the same user.
-        if !health::PATHS.iter().any(|path| request.info().path.starts_with(path)) {
-            request.app.scheduler.charge_to(&request.user.name).await;
-            if has_large_input(request, &payload) {
-                scheduler::offload().await;
-            }
+        let is_probe = health::PATHS.iter().any(|path| request.info().path.starts_with(path));
+        let _permit = if is_probe { None } else { request.app.scheduler.charge_to(&request.user.name).await };
+        if !is_probe && has_large_input(request, &payload) {
+            scheduler::offload().await;
         }
         self.0.run(request, payload).await
     }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-/// A user whose polls take longer than this on average is served by the pool. A hundred such polls in a worker's queue
-/// would delay all requests by tens of milliseconds, while moving to another thread costs a few percent of one poll.
+/// A user whose polls take longer than this on average is heavy. A hundred such polls in a worker's queue would delay
+/// all requests by tens of milliseconds.
 const HEAVY_POLL_NANOS: u64 = 500_000;
 /// The average follows about this many polls, so one poll that the kernel has preempted does not make a user heavy.
 const AVERAGED_POLLS: u64 = 32;
@@ -33,6 +33,10 @@ impl Account {
 
     pub fn is_heavy(&self) -> bool {
         self.average_nanos.load(Relaxed) > HEAVY_POLL_NANOS
+    }
+
+    pub fn average_micros(&self) -> u32 {
+        u32::try_from(self.average_nanos.load(Relaxed) / 1000).unwrap_or(u32::MAX)
     }
 
     /// Adds a poll to the average. Concurrent calls may lose a sample, which is harmless.

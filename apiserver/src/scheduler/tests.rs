@@ -23,7 +23,7 @@ where
 {
     let (inner, user) = (scheduler.clone(), user.into());
     let charged = async move {
-        inner.charge_to(&user).await;
+        let _permit = inner.charge_to(&user).await;
         work.await
     };
     scheduler.run(charged).await.0
@@ -39,7 +39,20 @@ async fn only_a_user_with_long_polls_leaves_the_worker_and_only_for_a_while() {
     scheduler.accounts[scheduler.account_for("heavy").0].record_poll(Duration::from_secs(1));
     assert!(!runs_on_worker(&scheduler, "heavy").await);
     assert!(runs_on_worker(&scheduler, &user_with_other_account(&scheduler, "heavy")).await);
-    while !runs_on_worker(&scheduler, "heavy").await {}
+    while scheduler.accounts[scheduler.account_for("heavy").0].is_heavy() {
+        runs_on_worker(&scheduler, "heavy").await;
+    }
+    assert!(runs_on_worker(&scheduler, "heavy").await);
+}
+
+#[tokio::test]
+async fn only_a_few_requests_of_a_heavy_user_stay_on_the_worker() {
+    let scheduler = scheduler();
+    // The average becomes 6 ms, which leaves room for one request.
+    scheduler.accounts[scheduler.account_for("heavy").0].record_poll(Duration::from_millis(32 * 6));
+    let requests = (0..4).map(|_| runs_on_worker(&scheduler, "heavy"));
+    assert_eq!(futures_util::future::join_all(requests).await, [true, false, false, false]);
+    assert_eq!(scheduler.tolerance.available_permits(), TOLERATED_MICROS);
 }
 
 #[tokio::test]
