@@ -10,7 +10,7 @@ mod deadline;
 mod edge;
 mod errors;
 mod impersonation;
-mod log_span;
+pub mod log_context;
 mod overload;
 mod panic_guard;
 mod path;

@@ -4,6 +4,7 @@
 //! the cost is proportional to the change, and data derived from a group can be checked for staleness. Lookups borrow
 //! their keys and do not allocate.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
@@ -223,9 +224,8 @@ impl Registry {
 
     /// The position of a group in [`Registry::groups`].
     pub fn position(&self, name: &str) -> Option<usize> {
-        let index = self.by_name.partition_point(|&index| self.groups[index as usize].name.as_str() < name);
-        let position = *self.by_name.get(index)? as usize;
-        (self.groups[position].name == name).then_some(position)
+        let found = self.by_name.binary_search_by(|&index| compare_names(&self.groups[index as usize].name, name));
+        Some(self.by_name[found.ok()?] as usize)
     }
 }
 
@@ -300,10 +300,16 @@ impl Group {
 
     /// If two kinds have the same key, the first is returned.
     fn find(&self, index: &[u32], key: fn(&Kind) -> (&str, &str), target: (&str, &str)) -> Option<&Arc<Kind>> {
-        let position = index.partition_point(|&i| key(&self.kinds[i as usize]) < target);
+        let compare = |(version, name)| compare_names(version, target.0).then_with(|| compare_names(name, target.1));
+        let position = index.partition_point(|&i| compare(key(&self.kinds[i as usize])).is_lt());
         let kind = &self.kinds[*index.get(position)? as usize];
         (key(kind) == target).then_some(kind)
     }
+}
+
+/// Equals `a.cmp(b)`. Every request looks up several names, which are too short to be worth calls of `memcmp`.
+fn compare_names(a: &str, b: &str) -> Ordering {
+    a.bytes().cmp(b.bytes())
 }
 
 fn is_storage_version(kind: &Kind) -> bool {

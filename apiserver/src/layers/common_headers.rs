@@ -18,7 +18,10 @@ pub struct CommonHeaders<N>(pub N);
 impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Response> for CommonHeaders<N> {
     async fn run(&self, request: &Arc<ReceivedRequest>, payload: Payload) -> Response {
         let mut response = self.0.run(request, payload).await;
-        response.headers_mut().insert(&AUDIT_ID, request.id.clone());
+        let mut id = request.id.clone();
+        // This keeps a value that never repeats out of HPACK's table.
+        id.set_sensitive(true);
+        response.headers_mut().insert(&AUDIT_ID, id);
         if !response.status().is_informational() && response.extensions().get::<RejectedUpgrade>().is_none() {
             response.headers_mut().entry(CACHE_CONTROL).or_insert(NO_CACHE);
         }

@@ -20,7 +20,7 @@ use super::deadline::Deadline;
 use super::edge::Edge;
 use super::errors::EncodeErrors;
 use super::impersonation::Impersonation;
-use super::log_span::LogSpan;
+use super::log_context::LogContext;
 use super::overload::Overload;
 use super::panic_guard::PanicGuard;
 use super::path::CheckPath;
@@ -36,7 +36,7 @@ use crate::options::Config;
 /// Wraps `router` in the stages. A request passes them from top to bottom, and its response from bottom to top.
 pub fn build_handler_chain(router: Router, config: &Config) -> Box<dyn HandlerChain> {
     let stages = ServiceBuilder::new()
-        .layer_fn(LogSpan)
+        .layer_fn(LogContext)
         .layer_fn(CommonHeaders)
         .layer_fn(|next| Edge::new(&config.serving, next))
         .layer_fn(Compression)

@@ -2,6 +2,7 @@
 //! the tests count requests for kinds that no other test uses.
 
 use http_body_util::BodyExt;
+use kuorum_apiserver::layers::log_context::WithAuditId;
 use kuorum_apiserver::monitoring;
 use kuorum_apiserver::options::Config;
 use kuorum_https_server::{MockResponses, TestServer};
@@ -219,7 +220,8 @@ async fn log_lines_of_a_request_carry_its_audit_id() {
         return;
     }
     let log = tempfile::NamedTempFile::new().unwrap();
-    tracing_subscriber::fmt().with_env_filter("warn").with_ansi(false).with_writer(log.reopen().unwrap()).init();
+    let subscriber = tracing_subscriber::fmt().with_ansi(false).map_event_format(WithAuditId);
+    subscriber.with_env_filter("warn").with_writer(log.reopen().unwrap()).init();
     let server = Server::start().await;
     unreachable_webhook(&server, "validating", rule("CREATE", "configmaps"), "object.metadata.name == 'a'").await;
     for id in ["first", "second"] {

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
+use kuorum_apiserver::layers::log_context::WithAuditId;
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicU32, Ordering};
 use tracing::level_filters::LevelFilter;
@@ -65,8 +66,8 @@ fn is_raised(metadata: &Metadata<'_>) -> bool {
     *metadata.level() <= raised_level() && metadata.target().starts_with("kuorum")
 }
 
-/// Enables what either `--log-level` or the verbosity does. A reloadable filter would take a lock whenever a request
-/// is polled.
+/// Enables what either `--log-level` or the verbosity does. A reloadable filter would take a lock for every span
+/// and event.
 struct Filter(EnvFilter);
 
 impl<S: Subscriber> Layer<S> for Filter {
@@ -124,8 +125,10 @@ pub fn init(level: &str, format: Format, warnings: &[String]) -> Result<()> {
     let lines =
         tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
     match format {
-        Format::Text => filtered.with(lines).init(),
-        Format::Json => filtered.with(lines.json().flatten_event(true).with_span_list(false)).init(),
+        Format::Text => filtered.with(lines.map_event_format(WithAuditId)).init(),
+        Format::Json => {
+            filtered.with(lines.json().flatten_event(true).with_span_list(false).map_event_format(WithAuditId)).init()
+        }
     }
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     Ok(())

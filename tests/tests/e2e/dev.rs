@@ -55,6 +55,7 @@ fn the_log_level_follows_debug_flags_v() -> Result<()> {
         let output = server.output();
         ensure!(output.matches("patch does not apply").count() == expected_lines, "after {verbosity}: {output}");
     }
+    ensure!(server.output().contains("request{audit_id="), "the lines of a request must carry its audit ID");
     ensure!(k.run(&["get", "--raw", "/flagz"])?.contains("\nlog-level=warn\n"), "/flagz must show --log-level");
     Ok(())
 }
