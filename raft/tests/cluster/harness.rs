@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use kuorum_proto::release::Release;
 use kuorum_raft::{
-    Node, NodeConfig, ProposeError, cluster_id, member_id,
+    Node, NodeConfig, ProposeError, ReadError, cluster_id, member_id,
     memory::{MemoryLog, MemoryMachine},
     ports::{Connector, Member, NodeId, PeerIdentity},
 };
@@ -219,31 +219,43 @@ impl Cluster {
         self.running().filter(healthy).filter(|member| member.id != leader).collect()
     }
 
-    /// Proposes `count` commands to the current leader in sequence, retrying each until it is acknowledged.
-    pub async fn propose_many(&self, prefix: &str, count: usize) -> Vec<Bytes> {
-        let mut acknowledged = Vec::new();
-        for i in 0..count {
-            let command = Bytes::from(format!("{prefix}{i}"));
-            let deadline = Instant::now() + TIMEOUT;
-            loop {
-                assert!(Instant::now() < deadline, "{prefix}{i} is not acknowledged");
-                match self.leader().await.node().propose(command.clone()).await {
-                    Ok(proposal) => match proposal.await {
-                        Ok(_) => break,
-                        Err(ProposeError::NotLeader(_)) => tokio::time::sleep(Duration::from_millis(5)).await,
-                        Err(error) => panic!("{prefix}{i}: {error}"),
-                    },
-                    Err(error) => panic!("{prefix}{i}: {error}"),
-                }
+    /// Proposes a command to the current leader, retrying until it is acknowledged.
+    pub async fn propose(&self, command: Bytes) {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            match self.leader().await.node().propose(command.clone()).await.unwrap().await {
+                Ok(_) => return,
+                Err(ProposeError::NotLeader(_)) if Instant::now() < deadline => {}
+                Err(error) => panic!("the command is not acknowledged: {error}"),
             }
-            acknowledged.push(command);
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        acknowledged
+    }
+
+    /// Proposes `count` commands in sequence, and returns them.
+    pub async fn propose_many(&self, prefix: &str, count: usize) -> Vec<Bytes> {
+        let commands: Vec<_> = (0..count).map(|i| Bytes::from(format!("{prefix}{i}"))).collect();
+        for command in &commands {
+            self.propose(command.clone()).await;
+        }
+        commands
+    }
+
+    /// Waits until the leader serves reads. A new one may first have to send a snapshot to its only follower.
+    async fn read_index(&self) -> u64 {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            match self.leader().await.node().read_index().await {
+                Ok(index) => return index,
+                Err(ReadError::NoLeader(_)) if Instant::now() < deadline => {}
+                Err(error) => panic!("no read index: {error}"),
+            }
+        }
     }
 
     /// Waits until every running member has applied what the leader has.
     pub async fn converge(&self) {
-        let index = self.leader().await.node().read_index().await.unwrap();
+        let index = self.read_index().await;
         for member in self.running() {
             let applied = member.node().wait_applied(index);
             tokio::time::timeout(TIMEOUT, applied).await.expect("it catches up").unwrap();

@@ -42,8 +42,7 @@ async fn cluster_with_lagging_member() -> (Cluster, usize) {
     let lagging = cluster.followers().await[0].index;
     cluster.kill(lagging).await;
     for i in 0..COMMANDS {
-        let leader = cluster.leader().await;
-        leader.node().propose(Bytes::from(vec![i as u8; COMMAND_BYTES])).await.unwrap().await.unwrap();
+        cluster.propose(Bytes::from(vec![i as u8; COMMAND_BYTES])).await;
     }
     // Purge on every member, so that a later leader does not have the entries either.
     cluster.converge().await;
