@@ -260,7 +260,7 @@ mod tests {
         assert_eq!((object.metadata_message_len(), object.message_len(&schema)), (metadata.len(), whole.len()));
         assert_eq!(pieces(&object, Encoding::Message), whole);
         assert_eq!(pieces(&object, Encoding::MetadataMessage), metadata);
-        assert_eq!(pieces(&object, Encoding::Json { skip: 1500 }), object.json()[1500..]);
+        assert_eq!(pieces(&object, Encoding::Json { skip: 1000 }), object.json()[1000..]);
         assert_eq!(protobuf::decode(&whole, &schema).unwrap(), object.value());
         assert_eq!(protobuf::decode(&metadata, &schema).unwrap(), json!({"metadata": object.value()["metadata"]}));
     }
