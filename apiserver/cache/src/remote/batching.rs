@@ -10,7 +10,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 /// With fewer concurrent requests, none waits. A sequential client is thus not slowed down by an occasional other one.
 const CONCURRENCY_MIN: usize = 3;
 /// No message waits for more requests than this. More would save little, and leave the store idle meanwhile.
-const BATCH_ENOUGH: usize = 4;
+const BATCH_ENOUGH: usize = 8;
 
 /// Expects as many requests for the next message as were outstanding at once since the last one.
 #[derive(Default)]

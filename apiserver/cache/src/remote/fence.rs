@@ -17,10 +17,11 @@ use super::contact::LeaderContact;
 use crate::error::StoreError;
 
 /// How long after a fence the next one may wait for more readers.
-const BATCH_INTERVAL: Duration = Duration::from_millis(2);
-/// If at least this many readers shared a fence, the next one waits for the whole interval. Each fence costs a round
-/// among the members, which would be a third of all CPU at 20,000 reads per second.
-const BATCH_READERS_MIN: usize = 16;
+const BATCH_INTERVAL: Duration = Duration::from_millis(4);
+/// If at least this many readers shared a fence, the next one waits for [`BUSY_INTERVAL`] however many are ready. Each
+/// fence costs a round among the members, which would be a third of all CPU at 20,000 reads per second.
+const BUSY_READERS_MIN: usize = 16;
+const BUSY_INTERVAL: Duration = Duration::from_millis(2);
 
 pub(crate) struct Fences {
     state: Mutex<FenceState>,
@@ -179,7 +180,9 @@ impl Stream for SessionRequests {
         if state.in_flight_id != 0 || readers == 0 {
             return Poll::Pending;
         }
-        if state.last_batch_size >= BATCH_READERS_MIN || !state.batcher.is_complete(readers) {
+        if state.last_batch_size >= BUSY_READERS_MIN {
+            ready!(state.batcher.poll_elapsed(cx, BUSY_INTERVAL));
+        } else if !state.batcher.is_complete(readers) {
             ready!(state.batcher.poll_elapsed(cx, BATCH_INTERVAL));
         }
         state.batcher.record_send(readers);

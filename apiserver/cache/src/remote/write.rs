@@ -38,7 +38,7 @@ const BATCH_TXNS_MAX: usize = 1024;
 /// Maximum bytes per message. A larger transaction is sent alone.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// How long after a message the next one may wait for more transactions.
-const BATCH_INTERVAL: Duration = Duration::from_millis(4);
+const BATCH_INTERVAL: Duration = Duration::from_millis(6);
 /// Maximum pending transactions; more are rejected immediately. The API server admits fewer concurrent requests, so
 /// this is reached only if the store stalls.
 const PENDING_MAX: usize = 8192;
