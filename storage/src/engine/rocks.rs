@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rocksdb::checkpoint::Checkpoint;
@@ -15,6 +15,8 @@ use super::{Batch, Cursor, Engine, Error, FsUsage, Read, Result, verify};
 const FULL_DISK_RETRY: Duration = Duration::from_millis(200);
 /// What a checkpoint needs besides the flushed memtables: the manifest, and room for writes that arrive meanwhile.
 const CHECKPOINT_MARGIN_BYTES: u64 = 1 << 20;
+/// One huge batch must not inflate the next.
+const RESERVED_BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// A directory with one RocksDB database.
 pub struct RocksEngine {
@@ -24,6 +26,8 @@ pub struct RocksEngine {
     unsynced: WriteOptions,
     /// Write options that fail instead of blocking on a RocksDB write stall.
     no_slowdown: WriteOptions,
+    /// The size of the last batch. The next one gets room for more, because growing would copy it several times.
+    batch_bytes: AtomicUsize,
 }
 
 struct DbFiles {
@@ -51,7 +55,7 @@ impl RocksEngine {
         let mut no_slowdown = unsynced();
         no_slowdown.set_no_slowdown(true);
         let files = DbFiles { directory: directory.to_path_buf(), retired: AtomicBool::new(false) };
-        Ok(Self { db, files, unsynced: unsynced(), no_slowdown })
+        Ok(Self { db, files, unsynced: unsynced(), no_slowdown, batch_bytes: AtomicUsize::new(0) })
     }
 
     pub fn directory(&self) -> &Path {
@@ -163,13 +167,15 @@ impl Read for RocksEngine {
 
 impl Engine for RocksEngine {
     fn batch(&self) -> Batch {
-        Batch::Rocks(rocksdb::WriteBatch::default())
+        let bytes = RESERVED_BATCH_BYTES_MAX.min(2 * self.batch_bytes.load(Ordering::Relaxed));
+        Batch::Rocks(WriteBatch::with_capacity_bytes(bytes))
     }
 
     fn write(&self, batch: Batch) -> Result<()> {
         let batch = batch.into_rocks()?;
         // RocksDB consumes the batch even if the write fails, so keep a copy for the retry.
         let copy = batch.data().to_vec();
+        self.batch_bytes.store(copy.len(), Ordering::Relaxed);
         match self.db.write_opt(batch, &self.no_slowdown) {
             Err(error) if is_full(&error) || error.kind() == rocksdb::ErrorKind::Incomplete => {
                 kuorum_raft::may_block(|| self.write_blocking(&copy))
