@@ -71,13 +71,11 @@ impl PodReferences {
         for secret in pod.spec().image_pull_secrets() {
             references.add(Referenced::Secret, non_empty(secret.name()));
         }
-        let ephemeral = pod.spec().ephemeral_containers().iter().map(|container| Container::of(container));
-        pod.spec()
-            .init_containers()
-            .iter()
-            .chain(pod.spec().containers())
-            .chain(ephemeral)
-            .for_each(|container| references.add_container(container));
+        if may_have_env_references(pod.spec()) {
+            let ephemeral = pod.spec().ephemeral_containers().iter().map(|container| Container::of(container));
+            let containers = pod.spec().init_containers().iter().chain(pod.spec().containers()).chain(ephemeral);
+            containers.for_each(|container| references.add_container(container));
+        }
         let name = pod.metadata().name();
         pod.spec().volumes().iter().for_each(|volume| references.add_volume(name, volume));
         references.add_resource_claims(pod);
@@ -142,6 +140,13 @@ impl PodReferences {
             non_empty(pod.status().extended_resource_claim_status().resource_claim_name()),
         );
     }
+}
+
+/// Returns `false` if the JSON of a stored Pod's spec lacks the fields that [`PodReferences::add_container`] reads. The
+/// containers are most of a Pod, and need not be parsed then.
+fn may_have_env_references(spec: &Value) -> bool {
+    const FIELDS: [&str; 3] = ["secretRef", "configMapRef", "KeyRef"];
+    spec.stored_json().and_then(|json| json.as_str()).is_none_or(|json| FIELDS.iter().any(|name| json.contains(name)))
 }
 
 /// The objects that a PersistentVolume references.

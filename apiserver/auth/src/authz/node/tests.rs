@@ -281,3 +281,20 @@ fn gates_decide_what_nodes_may_read() {
     assert_eq!(allowed(none.with(Gate::ClusterTrustBundle, true)), [true, false, false]);
     assert_eq!(allowed(none.with(Gate::PodCertificateRequest, true)), [false, true, true]);
 }
+
+#[test]
+fn each_environment_reference_of_a_stored_pod_is_found() {
+    use kuorum_schema::codec::stored::{self, Document};
+
+    for (container, count) in [
+        (json!({"envFrom": [{"secretRef": {"name": "a"}}]}), 1),
+        (json!({"envFrom": [{"configMapRef": {"name": "a"}}]}), 1),
+        (json!({"env": [{"valueFrom": {"secretKeyRef": {"name": "a"}}}]}), 1),
+        (json!({"env": [{"valueFrom": {"configMapKeyRef": {"name": "a"}}}]}), 1),
+        (json!({"env": [{"valueFrom": {"fieldRef": {"fieldPath": "a"}}}]}), 0),
+    ] {
+        let pod = json!({"spec": {"containers": [container]}}).to_string();
+        let references = PodReferences::from_pod(&stored::parse(&Document::new(pod.as_str())).unwrap());
+        assert_eq!(references.names().count(), count, "{pod}");
+    }
+}
