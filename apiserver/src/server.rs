@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kuorum_cache::{PlainText, Store};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -114,7 +114,7 @@ async fn start_and_serve(
     let certificates = Arc::new(load_certificates(&config)?);
     let client_ca = Arc::new(ClientCa::load(config.client_ca_file.as_deref())?);
     let address = SocketAddr::new(config.bind_address, config.secure_port);
-    let listener = TcpListener::bind(address).await.map_err(|source| ServeError::Listen { address, source })?;
+    let listener = listen(address).map_err(|source| ServeError::Listen { address, source })?;
     let address = listener.local_addr().map_err(|source| ServeError::Listen { address, source })?;
     let mut authentication = auth::setup::authenticators(&config, &store, client_ca.clone())?;
     let proxy_ca = authentication.authenticator.front_proxy.as_ref().map(|proxy| proxy.ca.clone());
@@ -158,6 +158,15 @@ async fn start_and_serve(
         tracer.shutdown().await;
     }
     result
+}
+
+/// Binds with the longest backlog that the kernel allows (`net.core.somaxconn`), as Go does. With the usual 128, most
+/// of the kubelets that reconnect after a restart would wait for their SYN to be retransmitted.
+fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(u16::MAX.into())
 }
 
 async fn when_ready(app: Arc<App>, ready: ReadyCallback) {
@@ -299,4 +308,21 @@ fn store_config(config: &Config) -> Result<kuorum_cache::Config, ServeError> {
     };
     let tls = kuorum_cache::TlsFiles { ca: ca.clone(), cert: cert.clone(), key: key.clone() };
     Ok(kuorum_cache::Config::new(urls, tls))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn hundreds_of_connections_can_wait_to_be_accepted() {
+        let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap().trim().parse().unwrap();
+        let listener = listen(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = listener.local_addr().unwrap();
+        for connection in 0..usize::min(allowed, 300) {
+            // A connection stays in the backlog after the client has closed it.
+            let connected = std::net::TcpStream::connect_timeout(&address, Duration::from_secs(10));
+            assert!(connected.is_ok(), "connection {connection}: {connected:?}");
+        }
+    }
 }
