@@ -47,7 +47,7 @@ pub use kuorum_proto::Prefix;
 pub use kuorum_proto::prefix::VERSION_GUARD_KEY;
 pub use kuorum_proto::v1::UsageRow;
 pub use memory::MemoryBackend;
-pub use object::{Encoding, Field, LabelSummary, Labels, Message, Object, Variant};
+pub use object::{Field, LabelSummary, Labels, Message, MessagePiece, Object, Variant};
 pub use observer::Observer;
 pub use pinned::{Eviction, Pinned, PinnedStats};
 pub use prefetch::prefetch;

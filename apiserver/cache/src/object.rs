@@ -1,7 +1,6 @@
 //! One version of a cached object, shared by all readers: its JSON and the values that selectors use.
 
 mod budget;
-mod encoding;
 mod label_summary;
 mod message;
 mod selectable;
@@ -15,15 +14,14 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use kuorum_schema::codec::DecodeError;
-use kuorum_schema::codec::stored::{self, Document, Text};
+use kuorum_schema::codec::stored::{self, Document, Piece, Text};
 use kuorum_schema::{Schema, Value};
 
 use crate::transform::KeyTag;
 use crate::value::{self, ValueError};
-pub use encoding::Encoding;
 pub use label_summary::LabelSummary;
-pub use message::Message;
 use message::{CachedMessage, MessageLengths};
+pub use message::{Message, MessagePiece};
 pub use selectable::Field;
 use selectable::SelectableAttributes;
 use variant::CachedVariant;
@@ -146,6 +144,17 @@ impl Object {
     pub fn json_text(&self) -> Text<'_> {
         let line = self.json_line.text();
         line.strip_suffix("\n").unwrap_or(line)
+    }
+
+    /// Calls `visit` with the pieces of [`Object::json_text`], without its first `skip` bytes.
+    pub fn for_each_json_piece<'o>(&'o self, skip: usize, mut visit: impl FnMut(Piece<'o>)) {
+        let (mut skip, mut remaining) = (skip, self.json_len().saturating_sub(skip));
+        for Piece { document, range } in self.json_line.pieces() {
+            let skipped = skip.min(range.len());
+            let len = remaining.min(range.len() - skipped);
+            (skip, remaining) = (skip - skipped, remaining - len);
+            visit(Piece { document, range: range.start + skipped..range.start + skipped + len });
+        }
     }
 
     /// Returns [`Object::json_text`] in one piece, which for most large objects is a copy.
@@ -340,6 +349,11 @@ mod tests {
         let json = format!(r#"{head}"resourceVersion":"10","uid":"u"}}}}"#);
         assert_eq!((&*object.json(), object.json_len()), (json.as_bytes(), json.len()));
         assert_eq!((object.json_line(), object.stored()), (format!("{json}\n").into(), stored));
+        for skip in [0, 10, 100, json.len()] {
+            let mut joined = Vec::new();
+            object.for_each_json_piece(skip, |piece| joined.extend_from_slice(piece.as_bytes()));
+            assert_eq!(joined, json.as_bytes()[skip..]);
+        }
         assert_eq!(object.partial_json().trim_ascii_end(), json.replace(&fields, "{}").as_bytes());
     }
 

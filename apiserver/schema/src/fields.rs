@@ -7,6 +7,7 @@
 //!
 //! Mirrors sigs.k8s.io/structured-merge-diff v6 and apimachinery's `managedfields`.
 
+mod all_fields;
 mod apply;
 mod atomics;
 mod compare;

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::features::{Gate, Release, Releases};
 use crate::gated::Plan;
-use crate::value::{AsKey, Key, Value};
+use crate::value::{AsKey, Key, Name, Value};
 
 /// Text that is borrowed from the catalog for a built-in type and owned for a custom one.
 pub type Text = Cow<'static, str>;
@@ -77,6 +77,8 @@ pub struct Object {
     pub(crate) name: Text,
     /// Declaration order.
     pub(crate) fields: Box<[Field]>,
+    /// The names of `fields` if the catalog has all of them. A lookup then reads one or two cache lines.
+    names: Option<Box<[Name]>>,
     /// Indices into `fields`, sorted by field name.
     pub(crate) by_name: Box<[u16]>,
     /// Indices of the fields that exist in protobuf, sorted by field number path.
@@ -92,6 +94,8 @@ pub struct Object {
     pub(crate) kinds: Box<[GroupVersionKind]>,
     /// The paths to its conditional fields, once an object of this type has been written.
     pub(crate) plan: OnceLock<Box<Plan>>,
+    /// The positions of the fields that Go serializes even when they are unset, once they have been needed.
+    pub(crate) always_printed: OnceLock<Box<[u16]>>,
 }
 
 /// The name under which a type is served.
@@ -348,6 +352,7 @@ impl Object {
         by_proto.sort_by_key(|&at| fields[usize::from(at)].proto_path);
         Object {
             name,
+            names: fields.iter().map(|field| field.key.name()).collect(),
             fields,
             by_name,
             by_proto: by_proto.into(),
@@ -358,6 +363,7 @@ impl Object {
             metadata_defaults: None,
             kinds: Box::default(),
             plan: OnceLock::new(),
+            always_printed: OnceLock::new(),
         }
     }
 
@@ -392,8 +398,11 @@ impl Object {
 
     /// Returns the index of the field `name` in [`Object::fields`].
     pub(crate) fn position(&self, name: impl AsKey) -> Option<usize> {
-        // Names from the catalog are numbers, and most others differ in length, so a short scan beats a binary search.
+        // Most names differ in length, so a short scan beats a binary search.
         const SCAN_FIELDS_MAX: usize = 64;
+        if let (Some(names), Some(name)) = (&self.names, name.name()) {
+            return names.iter().position(|candidate| *candidate == name);
+        }
         if self.fields.len() <= SCAN_FIELDS_MAX {
             return self.fields.iter().position(|field| field.key.matches(&name));
         }

@@ -6,7 +6,7 @@
 //! are always written (so zero means unset), and a few types have their own messages (Time, Quantity, IntOrString, raw
 //! JSON, lists as map values).
 
-mod encode;
+pub(crate) mod encode;
 
 pub use encode::{
     ENVELOPE_END, encode, encode_update, wrap_in_envelope, write_bytes, write_double, write_envelope, write_field_head,

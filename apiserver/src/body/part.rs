@@ -3,15 +3,20 @@
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use kuorum_cache::{Encoding, Object};
+use kuorum_cache::{Message, MessagePiece};
+use kuorum_schema::codec::stored::{Document, Piece};
 
 /// Smaller pieces of an object are copied, because each slice has a cost in HTTP and TLS.
 const SHARED_BYTES_MIN: usize = 1024;
 /// One huge object must not inflate the next part, whose spare capacity no budget counts.
 const RESERVED_BYTES_MAX: usize = 160 << 10;
+/// A piece is looked for in this many of the latest documents of its part. The objects of a list mostly have the same
+/// field sets, and concurrent lists would contend for their reference counts.
+const RECENT_DOCUMENTS: usize = 8;
 
 /// Data of one body frame.
 pub enum BodyPart {
@@ -23,7 +28,7 @@ pub enum BodyPart {
 #[derive(Default)]
 struct Sources {
     copied: Vec<u8>,
-    objects: Vec<(Arc<Object>, Encoding)>,
+    documents: Vec<Arc<Document>>,
 }
 
 type Slices<'a> = VecDeque<&'a [u8]>;
@@ -105,9 +110,16 @@ fn advance_slices(slices: &mut Slices<'_>, mut count: usize) {
 #[derive(Default)]
 pub struct PartBuilder {
     sources: Sources,
-    /// For each shared piece, the offset in the copied bytes at which it belongs.
-    offsets: Vec<usize>,
+    shared: Vec<SharedPiece>,
     shared_bytes: usize,
+}
+
+/// A range of one of a part's documents.
+struct SharedPiece {
+    /// The offset in the copied bytes at which it belongs.
+    at: usize,
+    document: usize,
+    range: Range<usize>,
 }
 
 impl PartBuilder {
@@ -128,53 +140,49 @@ impl PartBuilder {
         &mut self.sources.copied
     }
 
-    /// Appends an encoding that the cache holds of `object`.
-    pub fn push_object(&mut self, object: &Arc<Object>, encoding: Encoding) {
-        let shared_before = self.offsets.len();
-        object.for_each_piece(encoding, |piece| {
-            if is_shared(piece) {
-                self.offsets.push(self.sources.copied.len());
-                self.shared_bytes += piece.len();
-            } else {
-                self.sources.copied.extend_from_slice(piece);
-            }
-        });
-        if self.offsets.len() > shared_before {
-            self.sources.objects.push((object.clone(), encoding));
+    /// Appends a piece of cached JSON.
+    pub fn push(&mut self, piece: Piece<'_>) {
+        let Sources { copied, documents } = &mut self.sources;
+        if piece.range.len() < SHARED_BYTES_MIN {
+            return copied.extend_from_slice(piece.as_bytes());
         }
+        let mut recent = (0..documents.len()).rev().take(RECENT_DOCUMENTS);
+        let document = recent.find(|index| Arc::ptr_eq(&documents[*index], piece.document)).unwrap_or_else(|| {
+            documents.push(piece.document.clone());
+            documents.len() - 1
+        });
+        self.shared_bytes += piece.range.len();
+        self.shared.push(SharedPiece { at: copied.len(), document, range: piece.range });
+    }
+
+    /// Appends a protobuf message, of which only the field sets are shared.
+    pub fn push_message(&mut self, message: &Message<'_>) {
+        message.for_each_piece(|piece| match piece {
+            MessagePiece::Own(bytes) => self.copied().extend_from_slice(bytes),
+            MessagePiece::Interned(json) => self.push(json),
+        });
     }
 
     pub fn finish(self) -> BodyPart {
-        if self.offsets.is_empty() {
+        if self.shared.is_empty() {
             return BodyPart::One(self.sources.copied.into());
         }
         let remaining = self.bytes();
-        BodyPart::Many { slices: Gathered::new(self.sources, |sources| sources.interleave(&self.offsets)), remaining }
+        BodyPart::Many { slices: Gathered::new(self.sources, |sources| sources.interleave(self.shared)), remaining }
     }
 }
 
-fn is_shared(piece: &[u8]) -> bool {
-    piece.len() >= SHARED_BYTES_MIN
-}
-
 impl Sources {
-    /// Returns the copied bytes, with the shared pieces of the objects inserted at `offsets`.
-    fn interleave(&self, offsets: &[usize]) -> Slices<'_> {
-        let mut slices = Slices::with_capacity(2 * offsets.len() + 1);
-        let (mut offsets, mut start) = (offsets.iter(), 0);
-        for (object, encoding) in &self.objects {
-            object.for_each_piece(*encoding, |piece| {
-                if is_shared(piece)
-                    && let Some(&end) = offsets.next()
-                {
-                    slices.extend([&self.copied[start..end], piece]);
-                    start = end;
-                }
-            });
+    /// Returns the copied bytes with the `shared` pieces between them.
+    fn interleave(&self, shared: Vec<SharedPiece>) -> Slices<'_> {
+        let (mut slices, mut start) = (Vec::with_capacity(2 * shared.len() + 1), 0);
+        for SharedPiece { at, document, range } in shared {
+            slices.extend([&self.copied[start..at], &self.documents[document].own_text().as_bytes()[range]]);
+            start = at;
         }
-        slices.push_back(&self.copied[start..]);
+        slices.push(&self.copied[start..]);
         slices.retain(|slice| !slice.is_empty());
-        slices
+        slices.into()
     }
 }
 
@@ -205,6 +213,24 @@ mod tests {
             assert_eq!(text, b"abcdefghi");
         }
         assert_eq!(part().into_bytes(), &b"abcdefghi"[..]);
+    }
+
+    #[test]
+    fn large_pieces_are_shared_and_their_document_is_held_once() {
+        let document = Document::new("0123456789".repeat(SHARED_BYTES_MIN));
+        let (mut builder, mut expected) = (PartBuilder::default(), Vec::new());
+        for range in [1..2000, 5..9, 3..1500, 7..3000] {
+            expected.extend_from_slice(&document.own_text().as_bytes()[range.clone()]);
+            builder.push(Piece { document: &document, range });
+        }
+        assert_eq!((builder.bytes(), builder.copied().len()), (expected.len(), 4));
+        assert_eq!(Arc::strong_count(&document), 2);
+        assert_eq!(builder.finish().into_bytes(), expected);
+    }
+
+    #[test]
+    fn one_huge_part_does_not_inflate_the_next() {
+        assert!(PartBuilder::expecting(3 << 20).copied().capacity() <= RESERVED_BYTES_MAX);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 
-use kuorum_cache::{Encoding, Message, Object, prefetch};
+use kuorum_cache::{Message, Object, prefetch};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::codec;
 use kuorum_schema::codec::stored::Text;
@@ -122,22 +122,25 @@ impl Renderer {
         }
     }
 
-    /// Returns the encoding in the cache that equals [`Renderer::message`], if there is one.
-    pub fn cached_encoding(&self) -> Option<Encoding> {
+    /// Returns whether [`Renderer::message`] is one that the cache can hold.
+    fn is_message_cacheable(&self) -> bool {
         match self.view {
-            View::Object | View::Table => (!self.convert).then_some(Encoding::Message),
-            View::PartialObjectMetadata | View::PartialObjectMetadataList => {
-                (!partial::hides_annotation(&self.kind)).then_some(Encoding::MetadataMessage)
-            }
+            View::Object | View::Table => !self.convert,
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => !partial::hides_annotation(&self.kind),
         }
+    }
+
+    /// Returns whether [`Renderer::message`] needs no encoding.
+    pub fn has_cached_message(&self, object: &Object) -> bool {
+        self.is_message_cacheable() && object.has_cached_message()
     }
 
     /// Returns the length of [`Renderer::message`], which the cache mostly knows.
     pub fn message_len(&self, object: &Object) -> usize {
-        match self.cached_encoding() {
-            Some(Encoding::Message) => object.message_len(&self.kind.schema),
-            Some(Encoding::MetadataMessage) => object.metadata_message_len(),
-            Some(Encoding::Json { .. }) | None => self.message(object).encoded_len(),
+        match self.view {
+            _ if !self.is_message_cacheable() => self.message(object).encoded_len(),
+            View::Object | View::Table => object.message_len(&self.kind.schema),
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => object.metadata_message_len(),
         }
     }
 
@@ -145,8 +148,7 @@ impl Renderer {
     pub fn encoding_work(&self, object: &Object) -> usize {
         /// Reading the length of a cached message costs one cache miss, or about as much as encoding this many bytes.
         const MEASURED_BYTES: usize = 16;
-        let is_cached =
-            self.format == Format::Protobuf && self.cached_encoding().is_some() && object.has_cached_message();
+        let is_cached = self.format == Format::Protobuf && self.has_cached_message(object);
         if is_cached { MEASURED_BYTES } else { object.json_len() }
     }
 

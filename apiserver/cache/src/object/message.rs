@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock};
 
-use kuorum_schema::codec::stored::{Interned, Text};
+use kuorum_schema::codec::stored::{Interned, Piece, Text};
 use kuorum_schema::value::name;
 use kuorum_schema::{Schema, Value, catalog, protobuf};
 
@@ -33,12 +33,19 @@ enum Repr<'o> {
     Encoded(Vec<u8>),
 }
 
+/// A part of a [`Message`].
+pub enum MessagePiece<'m> {
+    Own(&'m [u8]),
+    /// A field set, which many objects may share.
+    Interned(Piece<'m>),
+}
+
 /// The lengths of an object's messages, or 0 while unknown. A list begins with its total length, and finds these without
 /// following a pointer or encoding an uncached message twice.
 #[derive(Default)]
 pub(super) struct MessageLengths {
-    pub(super) whole: AtomicU32,
-    pub(super) metadata: AtomicU32,
+    whole: AtomicU32,
+    metadata: AtomicU32,
 }
 
 pub(super) struct CachedMessage {
@@ -89,6 +96,7 @@ impl Object {
         }
     }
 
+    #[inline]
     pub fn has_cached_message(&self) -> bool {
         self.message.get().is_some()
     }
@@ -120,11 +128,7 @@ impl Object {
     }
 
     fn cached_message(&self, len: &AtomicU32) -> Option<Message<'_>> {
-        self.cached_with_len(len).map(|(cached, len)| Message(Repr::Cached { cached, len }))
-    }
-
-    pub(super) fn cached_with_len(&self, len: &AtomicU32) -> Option<(&CachedMessage, usize)> {
-        Some((self.message.get()?, known(len)?))
+        Some(Message(Repr::Cached { cached: self.message.get()?, len: known(len)? }))
     }
 }
 
@@ -147,6 +151,7 @@ impl Message<'_> {
         message.into()
     }
 
+    #[inline]
     pub fn encoded_len(&self) -> usize {
         match &self.0 {
             Repr::Cached { len, .. } => *len,
@@ -155,13 +160,28 @@ impl Message<'_> {
     }
 
     pub fn write(&self, out: &mut Vec<u8>) {
-        match &self.0 {
-            Repr::Cached { cached, len } => cached.for_each_piece(*len, |piece| {
-                prefetch(piece);
-                out.extend_from_slice(piece);
-            }),
-            Repr::Encoded(bytes) => out.extend_from_slice(bytes),
+        self.for_each_piece(|piece| match piece {
+            MessagePiece::Own(bytes) => out.extend_from_slice(bytes),
+            MessagePiece::Interned(json) => out.extend_from_slice(json.as_bytes()),
+        });
+    }
+
+    /// Calls `visit` with each piece, in order.
+    pub fn for_each_piece(&self, mut visit: impl FnMut(MessagePiece<'_>)) {
+        let (CachedMessage { bytes, gaps, .. }, len) = match &self.0 {
+            Repr::Cached { cached, len } => (cached, len),
+            Repr::Encoded(bytes) => return visit(MessagePiece::Own(bytes)),
+        };
+        // All gaps are within the metadata.
+        let bytes = &bytes[..len - gaps.iter().map(|gap| gap.json.as_str().len()).sum::<usize>()];
+        prefetch(bytes);
+        let mut at = 0;
+        for gap in gaps {
+            visit(MessagePiece::Own(&bytes[at..gap.at]));
+            visit(MessagePiece::Interned(gap.json.piece()));
+            at = gap.at;
         }
+        visit(MessagePiece::Own(&bytes[at..]));
     }
 }
 
@@ -190,19 +210,6 @@ impl CachedMessage {
         let reservation = BUDGET.reserve(bytes.len() + size_of_val(&*gaps))?;
         Some(CachedMessage { bytes, gaps: gaps.into(), _reservation: reservation })
     }
-
-    /// Calls `visit` with the pieces of the first `len` bytes of the message.
-    pub(super) fn for_each_piece<'o>(&'o self, len: usize, mut visit: impl FnMut(&'o [u8])) {
-        // All gaps are within the metadata.
-        let bytes = &self.bytes[..len - self.gaps.iter().map(|gap| gap.json.as_str().len()).sum::<usize>()];
-        let mut at = 0;
-        for gap in &self.gaps {
-            visit(&bytes[at..gap.at]);
-            visit(gap.json.as_str().as_bytes());
-            at = gap.at;
-        }
-        visit(&bytes[at..]);
-    }
 }
 
 /// Returns the position of `fields` in a message. They are a JSON object, so only few positions need a comparison.
@@ -215,7 +222,7 @@ mod tests {
     use kuorum_schema::{codec, json};
 
     use super::*;
-    use crate::{Encoding, value};
+    use crate::value;
 
     fn config_map(data: &str) -> (Object, Arc<Schema>) {
         let schema = catalog().kind("", "v1", "ConfigMap").unwrap();
@@ -239,12 +246,6 @@ mod tests {
         out.split_off(6)
     }
 
-    fn pieces(object: &Object, encoding: Encoding) -> Vec<u8> {
-        let mut out = Vec::new();
-        object.for_each_piece(encoding, |piece| out.extend_from_slice(piece));
-        out
-    }
-
     fn is_cached(message: &Message<'_>) -> bool {
         matches!(message.0, Repr::Cached { .. })
     }
@@ -258,9 +259,6 @@ mod tests {
         let [metadata, whole] = cached.each_ref().map(bytes);
         assert_eq!(encoded.each_ref().map(bytes), [&metadata[..], &whole]);
         assert_eq!((object.metadata_message_len(), object.message_len(&schema)), (metadata.len(), whole.len()));
-        assert_eq!(pieces(&object, Encoding::Message), whole);
-        assert_eq!(pieces(&object, Encoding::MetadataMessage), metadata);
-        assert_eq!(pieces(&object, Encoding::Json { skip: 1000 }), object.json()[1000..]);
         assert_eq!(protobuf::decode(&whole, &schema).unwrap(), object.value());
         assert_eq!(protobuf::decode(&metadata, &schema).unwrap(), json!({"metadata": object.value()["metadata"]}));
     }

@@ -4,6 +4,7 @@
 
 mod document;
 mod intern;
+mod transcode;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use super::unset::set_field;
 use super::{DOCUMENT_DEPTH_MAX, DecodeError, skip};
 use crate::model::{Node, Object, Schema};
 use crate::value::{Array, Key, Map, Members, Str, Value};
-pub use document::{Document, Text};
+pub use document::{Document, Piece, Text};
 pub use intern::Interned;
 
 /// Each unparsed level adds to the index, or scans its text once more, so deeper levels are parsed at once.
@@ -74,6 +75,12 @@ pub(crate) struct Source {
 }
 
 impl Source {
+    /// Wraps the JSON of a non-empty list or map that this crate has printed.
+    pub fn printed(json: String) -> Self {
+        let end = json.len() as u32;
+        Source { document: Document::new(json), start: 0, end, depth: 0, schema: None }
+    }
+
     pub fn text(&self) -> Text<'_> {
         self.document.slice(self.range())
     }
@@ -198,18 +205,33 @@ impl<'d> Parser<'d> {
 
     fn fields(&mut self, object: &Object, depth: usize) -> Result<Members, NotJson> {
         let mut members = Members::for_fields(object.fields.len());
+        self.for_each_field(object, depth, |parser, position| {
+            let field = &object.fields[position];
+            set_field(&mut members, field, Some(parser.value(Some(field.schema()), depth + 1)?), false);
+            Ok(())
+        })?;
+        Ok(members)
+    }
+
+    /// Reads the members of a struct after its opening brace. `read` gets the position of each known field, and must
+    /// consume its value.
+    fn for_each_field(
+        &mut self,
+        object: &Object,
+        depth: usize,
+        mut read: impl FnMut(&mut Self, usize) -> Result<(), NotJson>,
+    ) -> Result<(), NotJson> {
         let (mut first, mut next) = (true, 0);
         while self.reader.next_element(b'}', std::mem::take(&mut first))? {
-            let Some(position) = object.position_from(next, &self.reader.key()?) else {
-                self.reader.skip(depth)?;
-                continue;
-            };
-            next = position + 1;
-            let field = &object.fields[position];
-            let value = self.value(Some(field.schema()), depth + 1)?;
-            set_field(&mut members, field, Some(value), false);
+            match object.position_from(next, &self.reader.key()?) {
+                Some(position) => {
+                    next = position + 1;
+                    read(self, position)?;
+                }
+                None => self.reader.skip(depth)?,
+            }
         }
-        Ok(members)
+        Ok(())
     }
 
     fn items(&mut self, schema: Type<'_>, depth: usize) -> Result<Vec<Value>, NotJson> {

@@ -47,6 +47,11 @@ pub(super) fn is_kept_empty(field: &Field, value: &Value) -> bool {
         }
 }
 
+/// Returns whether decoding keeps `value` in the field.
+pub(super) fn is_kept(field: &Field, value: &Value) -> bool {
+    !is_unset(field, value) || is_kept_empty(field, value) || field.is_omitted_empty_list(value)
+}
+
 /// Stores a field's value. A repeated struct or map is merged into the earlier value, as in Go.
 pub(crate) fn set_field(members: &mut Members, field: &Field, value: Option<Value>, repeated: bool) {
     let Some(value) = value else {
@@ -56,7 +61,7 @@ pub(crate) fn set_field(members: &mut Members, field: &Field, value: Option<Valu
         }
         return;
     };
-    if is_unset(field, &value) && !is_kept_empty(field, &value) && !field.is_omitted_empty_list(&value) {
+    if !is_kept(field, &value) {
         if repeated && !matches!(value, Value::Object(_)) {
             members.remove(&field.key);
         }

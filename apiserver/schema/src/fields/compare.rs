@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 
 use crate::{Map, Value};
 
+use super::all_fields::{ItemOrder, all_fields};
 use super::element::field_key;
 use super::relation::{
-    FieldPosition, Relation, TypeUse, always_printed, deduced, is_omitted_empty_list, item_key, member_or_zero,
-    member_type, zero_value,
+    FieldPosition, Relation, TypeUse, deduced, is_omitted_empty_list, item_key, item_type, member_or_zero, member_type,
 };
-use super::set::{FieldSet, SetNode, Tree};
+use super::set::{FieldSet, SetNode};
 use crate::model::{Object, Schema};
 use crate::value::Key;
 
@@ -38,7 +38,9 @@ pub fn compare(schema: &Schema, old: &Value, new: &Value) -> Comparison {
 
 /// Like [`compare`], but also returns whether every visited list item has a key.
 pub(super) fn compare_checking_keys(schema: &Schema, old: &Value, new: &Value) -> (Comparison, bool) {
-    let walker = CompareWalker { every_item_has_a_key: Cell::new(true) };
+    let is_custom = schema.as_object().is_some_and(|object| object.custom);
+    let order = if is_custom { ItemOrder::ByText } else { ItemOrder::ByElement };
+    let walker = CompareWalker { order, every_item_has_a_key: Cell::new(true) };
     let diff = walker.compare_values(TypeUse::new(schema), FieldPosition::Root, old, new);
     let changed = FieldSet::from_tree(diff.changed.children);
     let comparison = Comparison { changed, removed: FieldSet::from_tree(diff.removed.children) };
@@ -46,6 +48,7 @@ pub(super) fn compare_checking_keys(schema: &Schema, old: &Value, new: &Value) -
 }
 
 struct CompareWalker {
+    order: ItemOrder,
     every_item_has_a_key: Cell<bool>,
 }
 
@@ -134,13 +137,6 @@ fn serialized_member<'v>(object: &Object, name: &str, value: Option<&'v Value>) 
         .or_else(|| member_or_zero(object, &NO_MEMBERS, name))
 }
 
-fn item_type(relation: Relation<'_>) -> TypeUse<'_> {
-    match relation {
-        Relation::Keyed(list) => TypeUse::new(list.items()),
-        _ => deduced(),
-    }
-}
-
 impl CompareWalker {
     /// Compares a value that is present, though possibly null, in both versions.
     fn compare_values(&self, typed: TypeUse<'_>, position: FieldPosition, old: &Value, new: &Value) -> Diff {
@@ -174,8 +170,8 @@ impl CompareWalker {
             Relation::Deduced if old.is_object() != new.is_object() => {
                 // The value changed its type. The entries of the side that is a map count individually as well.
                 let mut diff = Diff::leaf(true);
-                diff.removed.children = self.all_fields(typed, FieldPosition::Other, old).children;
-                diff.changed.children = self.all_fields(typed, FieldPosition::Other, new).children;
+                diff.removed.children = self.all_fields(typed, FieldPosition::Other, old).into_children();
+                diff.changed.children = self.all_fields(typed, FieldPosition::Other, new).into_children();
                 diff
             }
             _ => Diff::leaf(!equal(old, new)),
@@ -282,50 +278,8 @@ impl CompareWalker {
 
     /// Returns all fields of a value that exists in only one version.
     fn all_fields(&self, typed: TypeUse<'_>, position: FieldPosition, value: &Value) -> SetNode {
-        let mut branch = SetNode { is_member: position != FieldPosition::Metadata, children: Tree::new() };
-        match (typed.relation(), value) {
-            (Relation::Struct(object), Value::Object(members)) => {
-                for (name, value) in members {
-                    if position.is_tracked(name) && !is_omitted_empty_list(object, name, value) {
-                        let child = self.all_fields(member_type(object, name), position.child(name), value);
-                        child.insert_into(&mut branch.children, || field_key(name));
-                    }
-                }
-                for field in always_printed(object) {
-                    if position.is_tracked(field.name()) && !members.contains_key(field.name()) {
-                        let child = self.all_fields(
-                            TypeUse::from_field(field),
-                            position.child(field.name()),
-                            zero_value(field),
-                        );
-                        child.insert_into(&mut branch.children, || field_key(field.name()));
-                    }
-                }
-            }
-            (Relation::Map(values), Value::Object(members)) => {
-                for (name, value) in members {
-                    self.all_fields(TypeUse::new(values), FieldPosition::Other, value)
-                        .insert_into(&mut branch.children, || field_key(name));
-                }
-            }
-            (Relation::Deduced, Value::Object(members)) => {
-                for (name, value) in members {
-                    self.all_fields(deduced(), FieldPosition::Other, value)
-                        .insert_into(&mut branch.children, || field_key(name));
-                }
-            }
-            (relation @ (Relation::Set | Relation::Keyed(_)), Value::Array(items)) => {
-                let typed = item_type(relation);
-                for (key, items) in self.group_by_element(relation, items) {
-                    let child = match items.as_slice() {
-                        [item] => self.all_fields(typed, FieldPosition::Other, item),
-                        _ => SetNode::leaf(),
-                    };
-                    child.insert_into(&mut branch.children, || key);
-                }
-            }
-            _ => {}
-        }
-        branch
+        let (node, every_item_has_a_key) = all_fields(typed, position, value, self.order);
+        self.every_item_has_a_key.set(self.every_item_has_a_key.get() && every_item_has_a_key);
+        node
     }
 }

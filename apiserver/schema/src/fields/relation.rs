@@ -88,6 +88,14 @@ pub(super) fn member_type<'s>(object: &'s Object, name: impl AsKey) -> TypeUse<'
     }
 }
 
+/// Returns the type of the items of a set or a keyed list.
+pub(super) fn item_type(relation: Relation<'_>) -> TypeUse<'_> {
+    match relation {
+        Relation::Keyed(list) => TypeUse::new(list.items()),
+        _ => deduced(),
+    }
+}
+
 /// Returns the zero value that Go serializes for an unset field.
 pub(super) fn zero_value(field: &Field) -> &'static Value {
     static NULL: Value = Value::Null;
@@ -109,7 +117,10 @@ pub(super) fn zero_value(field: &Field) -> &'static Value {
 
 /// Returns the fields that Go serializes even when they are unset.
 pub(super) fn always_printed(object: &Object) -> impl Iterator<Item = &Field> {
-    object.fields().iter().filter(|field| !codec::is_omitted_when_unset(field))
+    let positions = object.always_printed.get_or_init(|| {
+        (0..).zip(object.fields()).filter(|(_, field)| !codec::is_omitted_when_unset(field)).map(|(at, _)| at).collect()
+    });
+    positions.iter().map(|at| &object.fields()[usize::from(*at)])
 }
 
 /// Returns a struct member as Go would serialize it: its value, or the zero value if the field is never omitted.

@@ -38,6 +38,12 @@ impl SetNode {
         !self.is_member && self.children.is_empty()
     }
 
+    /// Returns the children without the marker of a member, which printed ones include.
+    pub fn into_children(mut self) -> Tree {
+        self.children.remove(SELF);
+        self.children
+    }
+
     /// Returns the serialized node, or `None` if it is empty.
     fn into_value(mut self) -> Option<Value> {
         if self.is_empty() {
@@ -335,9 +341,13 @@ fn visit_members<'s>(tree: &'s Tree, path: &mut Vec<&'s str>, visit: &mut impl F
 /// Returns the children of a node in path element order. Field names are already sorted.
 fn sorted_children(tree: &Tree) -> Vec<(&str, &Value)> {
     let nodes = child_nodes(tree).map(|(key, node)| (key.as_str(), node));
-    if has_only_fields(tree) {
-        return nodes.collect();
-    }
+    if has_only_fields(tree) { nodes.collect() } else { sort_by_element(nodes) }
+}
+
+/// Sorts pairs by their serialized path elements.
+pub(super) fn sort_by_element<'t>(
+    nodes: impl Iterator<Item = (&'t str, &'t Value)> + Clone,
+) -> Vec<(&'t str, &'t Value)> {
     if let Some(nodes) = sorted_by_name(nodes.clone()) {
         return nodes;
     }

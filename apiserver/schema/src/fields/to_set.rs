@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::Value;
 
 use super::element::field_key;
-use super::relation::{FieldPosition, Relation, TypeUse, deduced, item_key, member_type};
+use super::relation::{FieldPosition, Relation, TypeUse, deduced, item_key, item_type, member_type};
 use super::set::{FieldSet, SetNode};
 use crate::model::Schema;
 
@@ -42,7 +42,7 @@ fn collect_fields(typed: TypeUse<'_>, position: FieldPosition, value: &Value) ->
             }
         }
         (relation @ (Relation::Set | Relation::Keyed(_)), Value::Array(items)) => {
-            let typed = if let Relation::Keyed(list) = relation { TypeUse::new(list.items()) } else { deduced() };
+            let typed = item_type(relation);
             let mut seen = BTreeSet::new();
             for item in items {
                 let Ok(key) = item_key(relation, item) else { continue };

@@ -53,12 +53,18 @@ pub fn write_envelope(api_version: &str, kind: &str, len: usize, out: &mut Vec<u
 pub const ENVELOPE_END: &[u8] = &[0x1a, 0, 0x22, 0];
 
 /// Appends field `number`, a message that `write` appends.
-pub fn write_nested(number: u32, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+pub fn write_nested<T>(number: u32, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> T) -> T {
     write_key(number, WireType::LengthDelimited, out);
     // Most lengths fit in one byte. Making room for a longer one afterwards is cheaper than a sizing pass.
     out.push(0);
     let start = out.len();
-    write(out);
+    let result = write(out);
+    write_len_before(start, out);
+    result
+}
+
+/// Replaces the byte before `start` with the length of what follows it.
+fn write_len_before(start: usize, out: &mut Vec<u8>) {
     let len = out.len() - start;
     let extra = encoded_len_varint(len as u64) - 1;
     if extra == 0 {
@@ -114,6 +120,7 @@ pub fn write_double(number: u32, value: f64, out: &mut Vec<u8>) {
 /// Writes the payload of a length-delimited field, or the root message.
 fn write_content(value: &Value, schema: &Schema, out: &mut Vec<u8>) {
     match (schema.node(), value) {
+        (Node::Object(_), _) if value.source().is_some_and(|source| source.write_message(schema, out)) => {}
         (Node::Object(object), Value::Object(members)) => write_message(members, object, out),
         (Node::Object(object), _) => write_message(&Fields::new(), object, out),
         (Node::List(list), Value::Array(items)) => write_repeated(1, items, list, out),
@@ -134,31 +141,46 @@ fn write_content(value: &Value, schema: &Schema, out: &mut Vec<u8>) {
 }
 
 fn write_message(members: &Fields, object: &Object, out: &mut Vec<u8>) {
-    write_fields(members, object, object.by_proto(), 0, out);
+    write_fields(object, out, &|number, position, out| {
+        let field = &object.fields()[position];
+        write_field(number, field, members.get(&field.key), out);
+    });
 }
 
-/// Writes the fields whose indices are in `order`. They share the first `depth` numbers of their paths.
-fn write_fields(members: &Fields, object: &Object, mut order: &[u16], depth: usize, out: &mut Vec<u8>) {
-    let field_at = |at: u16| &object.fields()[usize::from(at)];
+/// Calls `write` with the number and the position of each field of a struct, in the order of its message.
+pub(crate) fn write_fields(object: &Object, out: &mut Vec<u8>, write: &impl Fn(u32, usize, &mut Vec<u8>)) {
+    write_group(object, object.by_proto(), 0, out, write);
+}
+
+/// Writes the fields whose positions are in `order`. They share the first `depth` numbers of their paths.
+fn write_group(
+    object: &Object,
+    mut order: &[u16],
+    depth: usize,
+    out: &mut Vec<u8>,
+    write: &impl Fn(u32, usize, &mut Vec<u8>),
+) {
+    let path_at = |at: u16| object.fields()[usize::from(at)].proto_path();
     while let Some((&first, rest)) = order.split_first() {
-        let head = field_at(first);
-        let path = head.proto_path();
+        let path = path_at(first);
         let Some(&number) = path.get(depth) else { return };
         if path.len() == depth + 1 {
-            write_field(u32::from(number), head, members.get(&head.key), out);
+            write(u32::from(number), usize::from(first), out);
             order = rest;
             continue;
         }
-        let same = |at: &u16| field_at(*at).proto_path().get(depth) == Some(&number);
-        let end = order.iter().position(|at| !same(at)).unwrap_or(order.len());
+        let end = order.iter().position(|at| path_at(*at).get(depth) != Some(&number)).unwrap_or(order.len());
         let (group, rest) = order.split_at(end);
-        write_nested(u32::from(number), out, |out| write_fields(members, object, group, depth + 1, out));
+        write_nested(u32::from(number), out, |out| write_group(object, group, depth + 1, out, write));
         order = rest;
     }
 }
 
-fn write_field(number: u32, field: &Field, value: Option<&Value>, out: &mut Vec<u8>) {
+pub(crate) fn write_field(number: u32, field: &Field, value: Option<&Value>, out: &mut Vec<u8>) {
     let value = value.filter(|value| !value.is_null());
+    if value.is_none() && field.pointer() {
+        return;
+    }
     let schema = field.schema();
     match (schema.node(), value) {
         (Node::List(list), Some(Value::Array(items))) if is_wrapped_list(schema) => {
@@ -167,7 +189,6 @@ fn write_field(number: u32, field: &Field, value: Option<&Value>, out: &mut Vec<
         (Node::List(list), Some(Value::Array(items))) => write_repeated(number, items, list, out),
         (Node::Map(map), Some(Value::Object(members))) => write_map_entries(number, members, map, out),
         (Node::List(_) | Node::Map(_), _) | (Node::Scalar(ScalarKind::Bytes), None) => {}
-        (_, None) if field.pointer() => {}
         (_, value) => write_single(number, value.unwrap_or(&Value::Null), schema, out),
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kuorum_cache::{Encoding, Object, SnapshotCursor};
+use kuorum_cache::{Object, SnapshotCursor};
 use kuorum_schema::Value;
 use serde::Serialize;
 
@@ -192,7 +192,7 @@ impl ListEncoder {
                     && object.partial_json().starts_with(stored_prefix.as_bytes())
                 {
                     out.copied().extend_from_slice(&head.as_bytes()[usize::from(first)..]);
-                    return out.push_object(object, Encoding::Json { skip: stored_prefix.len() });
+                    return object.for_each_json_piece(stored_prefix.len(), |piece| out.push(piece));
                 }
                 let separator: &[u8] = match (first, renderer.view()) {
                     (false, _) => b",",

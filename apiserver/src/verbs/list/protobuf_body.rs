@@ -1,7 +1,6 @@
 //! Encodes a protobuf list. The total length comes first, so all items are measured before any is sent.
 
 use bytes::Bytes;
-use kuorum_cache::Encoding;
 use kuorum_schema::protobuf as wire;
 
 use super::body::{Items, ListMeta};
@@ -15,9 +14,6 @@ use crate::response::render::Renderer;
 const CHUNK_BYTES: usize = 128 << 10;
 /// Copying a small message takes less time than waiting for it to be loaded from memory, so several are loaded at once.
 const PREFETCHED_ITEMS: usize = 16;
-/// A part that shares an item keeps the whole object in memory, whereas the budget for stalled responses counts only
-/// the item. Items that are a smaller fraction of their object are therefore copied.
-const RETAINED_PER_BYTE_MAX: usize = 4;
 /// The field number of `items` in every list.
 const ITEMS: u32 = 2;
 
@@ -27,8 +23,8 @@ pub struct ProtobufList {
     /// Magic, envelope and metadata.
     head: Vec<u8>,
     items: Items,
-    /// Set if the items are sent from the cache without a copy.
-    shared: Option<Encoding>,
+    /// Set if the cache has all messages, and their field sets are sent without a copy.
+    is_shared: bool,
     /// The bytes that remain to be sent.
     bytes: usize,
     /// How much of the last part was copied.
@@ -39,11 +35,11 @@ impl ProtobufList {
     pub fn new(renderer: Renderer, items: Items, meta: &ListMeta) -> Self {
         let mut metadata = Vec::with_capacity(64);
         protobuf::encode_list_meta(&kuorum_schema::value::to_value(meta).unwrap_or_default(), &mut metadata);
-        let mut can_share = true;
+        let mut is_cached = true;
         // A message that is not cached is encoded again when it is sent, so that a list holds no memory of its own.
         let items_len = items.total(|object| {
             let len = renderer.message_len(object);
-            can_share &= object.has_cached_message() && object.json_len() <= RETAINED_PER_BYTE_MAX * len;
+            is_cached &= renderer.has_cached_message(object);
             protobuf::field_len(len)
         });
         let len = metadata.len() + items_len;
@@ -58,8 +54,8 @@ impl ProtobufList {
         // The end of the envelope is written after the items.
         head.truncate(head.len() - wire::ENVELOPE_END.len());
         let bytes = head.len() - metadata.len() + len + wire::ENVELOPE_END.len();
-        let shared = renderer.cached_encoding().filter(|_| can_share && bytes > CHUNK_BYTES);
-        ProtobufList { renderer, head, items, shared, bytes, copied_bytes: bytes.min(CHUNK_BYTES) }
+        let is_shared = is_cached && bytes > CHUNK_BYTES;
+        ProtobufList { renderer, head, items, is_shared, bytes, copied_bytes: bytes.min(CHUNK_BYTES) }
     }
 
     /// The memory that no other list shares.
@@ -70,11 +66,11 @@ impl ProtobufList {
     /// Returns the body: a single buffer if it is small, otherwise streamed in parts. One that `is_compressed` later
     /// needs a copy anyway, and must keep holding the request's seats.
     pub fn into_body(mut self, is_compressed: bool) -> Body {
-        self.shared.take_if(|_| is_compressed);
+        self.is_shared &= !is_compressed;
         if self.bytes <= CHUNK_BYTES {
             return Body::full(self.next_part(usize::MAX).map_or_else(Bytes::new, BodyPart::into_bytes));
         }
-        let is_shared = self.shared.is_some();
+        let is_shared = self.is_shared;
         let parts = std::iter::from_fn(move || self.next_part(CHUNK_BYTES));
         if is_shared { Body::parts(parts) } else { Body::pull(parts.map(BodyPart::into_bytes)) }
     }
@@ -97,10 +93,7 @@ impl ProtobufList {
             let has_item = self.items.visit_next(|object| {
                 let message = self.renderer.message(object);
                 wire::write_field_head(ITEMS, message.encoded_len(), out.copied());
-                match self.shared {
-                    Some(encoding) => out.push_object(object, encoding),
-                    None => message.write(out.copied()),
-                }
+                if self.is_shared { out.push_message(&message) } else { message.write(out.copied()) }
             });
             if !has_item {
                 out.copied().extend_from_slice(wire::ENVELOPE_END);

@@ -59,8 +59,19 @@ impl Document {
     }
 
     /// Returns the JSON with `{}` in place of each interned map.
+    #[inline]
     pub fn own_text(&self) -> &str {
         &self.own_text
+    }
+
+    /// Like [`Text::pieces`], for a reader that keeps the pieces.
+    pub fn pieces(self: &Arc<Self>) -> impl Iterator<Item = Piece<'_>> {
+        let mut start = 0;
+        let maps = self.interned.iter().map(|(at, map)| (*at as usize, Some(map.piece())));
+        maps.chain([(self.own_text.len(), None)]).flat_map(move |(end, map)| {
+            let range = std::mem::replace(&mut start, end + PLACEHOLDER.len())..end;
+            std::iter::once(Piece { document: self, range }).chain(map)
+        })
     }
 
     /// Counts the interned maps in full, since no other document may use them.
@@ -103,6 +114,19 @@ fn find_large_field_set(json: &str) -> Option<Range<usize>> {
         if end - start >= INTERNED_BYTES_MIN {
             return Some(start..end);
         }
+    }
+}
+
+/// A range of a document's own text.
+pub struct Piece<'d> {
+    pub document: &'d Arc<Document>,
+    pub range: Range<usize>,
+}
+
+impl<'d> Piece<'d> {
+    #[inline]
+    pub fn as_bytes(&self) -> &'d [u8] {
+        &self.document.own_text.as_bytes()[self.range.clone()]
     }
 }
 

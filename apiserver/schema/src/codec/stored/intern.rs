@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock, Weak};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::Document;
+use super::{Document, Piece};
 
 /// The texts that are in use, by their hash. Of two texts with one hash, only the later one is shared.
 static TABLE: LazyLock<Mutex<HashMap<u64, Weak<Entry>>>> = LazyLock::new(Mutex::default);
@@ -32,8 +32,14 @@ impl Interned {
         })
     }
 
+    #[inline]
     pub fn as_str(&self) -> &str {
         self.0.document.own_text()
+    }
+
+    #[inline]
+    pub fn piece(&self) -> Piece<'_> {
+        Piece { document: &self.0.document, range: 0..self.as_str().len() }
     }
 
     pub(super) fn document(&self) -> &Arc<Document> {

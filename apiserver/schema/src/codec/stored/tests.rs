@@ -11,6 +11,12 @@ fn stored(value: &Value, schema: &Schema) -> String {
     String::from_utf8(json).unwrap()
 }
 
+fn message(value: &Value, schema: &Schema) -> Vec<u8> {
+    let mut message = Vec::new();
+    protobuf::encode(value, schema, &mut message);
+    message
+}
+
 fn decode(json: &str, schema: &Arc<Schema>) -> Result<Value, DecodeError> {
     super::decode(&Document::interning(&[json]), schema)
 }
@@ -44,6 +50,7 @@ fn every_kind_reads_as_the_decoder_reads_it() {
             let (lazy, eager) = (decode(&json, &schema).unwrap(), decode_json(json.as_bytes(), &schema).unwrap().value);
             assert_eq!(stored(&lazy, &schema), stored(&eager, &schema), "{name}");
             assert_eq!(decode_update(json.as_bytes(), &schema, &lazy).unwrap().value, eager, "{name}");
+            assert_eq!(message(&lazy, &schema), message(&eager, &schema), "{name}");
             assert_eq!(lazy, eager, "{name}");
             assert_eq!(parse(&json).unwrap(), codec::parse(json.as_bytes()).unwrap(), "{name}");
         }
@@ -59,6 +66,7 @@ fn interned_field_sets_are_part_of_the_text_and_the_value() {
     assert!(document.own_text().len() < json.len() / 2 && codec::parse(document.own_text().as_bytes()).is_ok());
     assert_eq!((text.len(), &*text.to_str()), (json.len(), &*json));
     assert!(text.is_same(twin.text()) && text.is_prefix_of(&json) && !text.is_prefix_of(&json.replace("-29", "-30")));
+    assert_eq!(document.pieces().map(|piece| piece.as_bytes()).collect::<Vec<_>>().concat(), json.as_bytes());
     assert_eq!(text.strip_suffix("}").unwrap().to_str(), json[..json.len() - 1]);
     for name in ["metadata", "spec"] {
         assert_eq!(document.member(name).unwrap().to_str(), member(&json, name).unwrap());
@@ -82,8 +90,7 @@ fn a_protobuf_update_shares_the_field_sets_that_it_sends_back() {
     let old = decode(&json, &schema).unwrap();
     let mut new = old.clone();
     new["metadata"]["managedFields"][2]["fieldsV1"]["f:status"]["f:new"] = json!({});
-    let mut message = Vec::new();
-    protobuf::encode(&new, &schema, &mut message);
+    let message = message(&new, &schema);
     let decoded = protobuf::decode_update(&message, &schema, &old).unwrap();
     assert_eq!(decoded, protobuf::decode(&message, &schema).unwrap());
     let is_shared = |entry: usize| decoded["metadata"]["managedFields"][entry]["fieldsV1"].is_stored();
@@ -132,6 +139,19 @@ fn an_unmodified_part_keeps_the_fields_of_a_later_release() {
 }
 
 #[test]
+fn text_with_unknown_fields_or_null_items_has_the_message_of_its_value() {
+    let (json, schema) = pod();
+    for (from, to) in
+        [(r#""image":"b""#, r#""future":[1],"image":"b""#), (r#""containers":["#, r#""containers":[null,"#)]
+    {
+        let json = json.replace(from, to);
+        let expected = message(&decode_json(json.as_bytes(), &schema).unwrap().value, &schema);
+        assert_eq!(message(&decode(&json, &schema).unwrap(), &schema), expected, "{to}");
+        assert_eq!(message(&parse(&json).unwrap(), &schema), expected, "{to}");
+    }
+}
+
+#[test]
 fn damaged_or_deep_text_does_not_panic() {
     let (json, schema) = pod();
     for len in 0..json.len() {
@@ -139,6 +159,7 @@ fn damaged_or_deep_text_does_not_panic() {
         for replacement in ["\"", "\\", "]", "{", "é"] {
             let damaged = [&json[..len], replacement, &json[len + 1..]].concat();
             let _ = parse(&damaged).map(|value| value.to_string());
+            let _ = decode(&damaged, &schema).map(|value| message(&value, &schema));
         }
     }
     let deep = format!(r#"{{"a":{}{}}}"#, "[".repeat(100_000), "]".repeat(100_000));

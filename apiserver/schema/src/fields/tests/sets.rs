@@ -197,3 +197,36 @@ fn duplicate_items_are_owned_as_one() {
     assert_eq!(printed(&diff.removed), nested("{}"));
     assert!(compare(&schema, &two, &two).is_empty());
 }
+
+#[test]
+fn the_fields_of_a_new_object_are_printed_in_canonical_form() {
+    let mut generator = crate::protobuf::tests::ValueGenerator::new(3);
+    for schema in [deployment(), config_map(), catalog().kind("", "v1", "Service").unwrap()] {
+        for _ in 0..200 {
+            let object = crate::codec::decode_value(&generator.value(&schema, 0), &schema).unwrap().value;
+            let added = compare(&schema, &json!({}), &object).changed;
+            let text = printed(&added);
+            let canonical = FieldSet::parse(&serde_json::from_str(&text).unwrap()).unwrap();
+            assert_eq!(text, printed(&canonical));
+            assert_eq!(added, canonical);
+        }
+    }
+}
+
+#[test]
+fn new_list_items_are_ordered_by_value_but_by_text_in_a_custom_resource() {
+    let object = json!({"spec": {"ports": [{"port": 10}, {"port": 9}]}});
+    let nine_is_first = |schema: &Schema| {
+        let text = printed(&compare(schema, &json!({}), &object).changed);
+        text.find(r#"port\":9"#).unwrap() < text.find(r#"port\":10"#).unwrap()
+    };
+    let ports = json!({
+        "type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["port"],
+        "items": {"type": "object", "properties": {"port": {"type": "integer"}}},
+    });
+    let spec = json!({"type": "object", "properties": {"ports": ports}});
+    let custom =
+        crate::custom::compile("x.io", "v1", "Thing", &json!({"type": "object", "properties": {"spec": spec}}));
+    assert!(nine_is_first(&catalog().kind("", "v1", "Service").unwrap()));
+    assert!(!nine_is_first(&custom));
+}

@@ -1,0 +1,81 @@
+//! Encodes the JSON of a stored struct as protobuf, without building its [`Value`](crate::Value).
+//!
+//! Structs, lists of structs and strings are most of an object, and are written as they are read. Every other field is
+//! parsed and passed to the protobuf encoder.
+
+use std::ops::Range;
+
+use smallvec::SmallVec;
+
+use super::{Parser, Source};
+use crate::codec::DOCUMENT_DEPTH_MAX;
+use crate::codec::reader::NotJson;
+use crate::codec::unset::is_kept;
+use crate::model::{Field, Node, Object, ScalarKind, Schema};
+use crate::protobuf::encode::{write_field, write_fields, write_nested, write_string};
+
+impl Source {
+    /// Appends the protobuf message of a struct of type `schema`. Returns `false` and appends nothing if the text is
+    /// not such a struct.
+    pub fn write_message(&self, schema: &Schema, out: &mut Vec<u8>) -> bool {
+        let Some(object) = schema.as_object().filter(|_| self.has_type(schema) || self.is_untyped()) else {
+            return false;
+        };
+        let start = out.len();
+        self.parser().write_message(object, self.depth.into(), out).inspect_err(|NotJson| out.truncate(start)).is_ok()
+    }
+}
+
+impl Parser<'_> {
+    fn write_message(&mut self, object: &Object, depth: usize, out: &mut Vec<u8>) -> Result<(), NotJson> {
+        if depth > DOCUMENT_DEPTH_MAX {
+            return Err(NotJson);
+        }
+        self.reader.expect(b'{')?;
+        // JSON has the fields in the order of the Go type. They are encoded in that order, and then copied into the
+        // order of their numbers.
+        let start = out.len();
+        let mut encoded = SmallVec::<[Range<u32>; 48]>::from_elem(0..0, object.fields.len());
+        self.for_each_field(object, depth, |parser, position| {
+            let field_start = out.len() as u32;
+            parser.write_field(&object.fields[position], depth + 1, out)?;
+            encoded[position] = field_start..out.len() as u32;
+            Ok(())
+        })?;
+        let end = out.len();
+        write_fields(object, out, &|number, position, out| match encoded[position].clone() {
+            Range { start, end } if start < end => out.extend_from_within(start as usize..end as usize),
+            _ => write_field(number, &object.fields[position], None, out),
+        });
+        out.drain(start..end);
+        Ok(())
+    }
+
+    /// Appends nothing if the field is unset.
+    fn write_field(&mut self, field: &Field, depth: usize, out: &mut Vec<u8>) -> Result<(), NotJson> {
+        let Some(number) = field.proto_path().last().copied().map(u32::from) else { return self.reader.skip(depth) };
+        let schema = field.schema();
+        let struct_items = schema.as_list().and_then(|list| list.items().as_object());
+        match (self.reader.peek(), schema.node(), struct_items) {
+            (b'"', Node::Scalar(ScalarKind::String), _) => write_string(number, &self.reader.string()?, out),
+            (b'{', Node::Object(object), _) => write_nested(number, out, |out| self.write_message(object, depth, out))?,
+            (b'[', _, Some(object)) => self.write_messages(number, object, depth, out)?,
+            _ => {
+                let value = self.value(Some(schema), depth)?;
+                if is_kept(field, &value) {
+                    write_field(number, field, Some(&value), out);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn write_messages(&mut self, number: u32, object: &Object, depth: usize, out: &mut Vec<u8>) -> Result<(), NotJson> {
+        self.reader.expect(b'[')?;
+        let mut first = true;
+        while self.reader.next_element(b']', std::mem::take(&mut first))? {
+            write_nested(number, out, |out| self.write_message(object, depth + 1, out))?;
+        }
+        Ok(())
+    }
+}
