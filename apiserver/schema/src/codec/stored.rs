@@ -75,7 +75,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// Wraps the JSON of a non-empty list or map that this crate has printed.
+    /// Wraps the JSON of a non-empty map that this crate has printed.
     pub fn printed(json: String) -> Self {
         let end = json.len() as u32;
         Source { document: Document::new(json), start: 0, end, depth: 0, schema: None }

@@ -1,7 +1,7 @@
 //! Computes the fields of a value that only one version of an object has.
 //!
-//! For a create, these are all fields of the object, and nothing reads their set before it is stored. It is therefore
-//! printed at once, and is parsed only as far as set operations descend into it.
+//! For a create, these are all fields of the object, and most of their set is stored without being read. It is
+//! therefore printed at once, and is parsed only as far as set operations descend into it.
 
 use smallvec::SmallVec;
 

@@ -12,6 +12,7 @@ use super::relation::{
     FieldPosition, Relation, TypeUse, deduced, is_omitted_empty_list, item_key, item_type, member_or_zero, member_type,
 };
 use super::set::{FieldSet, SetNode};
+use super::tracker::is_custom;
 use crate::model::{Object, Schema};
 use crate::value::Key;
 
@@ -38,8 +39,7 @@ pub fn compare(schema: &Schema, old: &Value, new: &Value) -> Comparison {
 
 /// Like [`compare`], but also returns whether every visited list item has a key.
 pub(super) fn compare_checking_keys(schema: &Schema, old: &Value, new: &Value) -> (Comparison, bool) {
-    let is_custom = schema.as_object().is_some_and(|object| object.custom);
-    let order = if is_custom { ItemOrder::ByText } else { ItemOrder::ByElement };
+    let order = if is_custom(schema) { ItemOrder::ByText } else { ItemOrder::ByElement };
     let walker = CompareWalker { order, every_item_has_a_key: Cell::new(true) };
     let diff = walker.compare_values(TypeUse::new(schema), FieldPosition::Root, old, new);
     let changed = FieldSet::from_tree(diff.changed.children);

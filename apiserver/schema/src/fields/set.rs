@@ -25,6 +25,7 @@ pub(super) type Tree = Map;
 #[derive(Debug, Default)]
 pub(super) struct SetNode {
     pub is_member: bool,
+    /// If these were printed, they include the marker of a member, and `is_member` is `false`.
     pub children: Tree,
 }
 

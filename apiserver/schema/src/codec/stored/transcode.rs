@@ -22,12 +22,15 @@ impl Source {
             return false;
         };
         let start = out.len();
-        self.parser().write_message(object, self.depth.into(), out).inspect_err(|NotJson| out.truncate(start)).is_ok()
+        self.parser()
+            .transcode_struct(object, self.depth.into(), out)
+            .inspect_err(|NotJson| out.truncate(start))
+            .is_ok()
     }
 }
 
 impl Parser<'_> {
-    fn write_message(&mut self, object: &Object, depth: usize, out: &mut Vec<u8>) -> Result<(), NotJson> {
+    fn transcode_struct(&mut self, object: &Object, depth: usize, out: &mut Vec<u8>) -> Result<(), NotJson> {
         if depth > DOCUMENT_DEPTH_MAX {
             return Err(NotJson);
         }
@@ -38,7 +41,7 @@ impl Parser<'_> {
         let mut encoded = SmallVec::<[Range<u32>; 48]>::from_elem(0..0, object.fields.len());
         self.for_each_field(object, depth, |parser, position| {
             let field_start = out.len() as u32;
-            parser.write_field(&object.fields[position], depth + 1, out)?;
+            parser.transcode_field(&object.fields[position], depth + 1, out)?;
             encoded[position] = field_start..out.len() as u32;
             Ok(())
         })?;
@@ -52,14 +55,16 @@ impl Parser<'_> {
     }
 
     /// Appends nothing if the field is unset.
-    fn write_field(&mut self, field: &Field, depth: usize, out: &mut Vec<u8>) -> Result<(), NotJson> {
+    fn transcode_field(&mut self, field: &Field, depth: usize, out: &mut Vec<u8>) -> Result<(), NotJson> {
         let Some(number) = field.proto_path().last().copied().map(u32::from) else { return self.reader.skip(depth) };
         let schema = field.schema();
         let struct_items = schema.as_list().and_then(|list| list.items().as_object());
         match (self.reader.peek(), schema.node(), struct_items) {
             (b'"', Node::Scalar(ScalarKind::String), _) => write_string(number, &self.reader.string()?, out),
-            (b'{', Node::Object(object), _) => write_nested(number, out, |out| self.write_message(object, depth, out))?,
-            (b'[', _, Some(object)) => self.write_messages(number, object, depth, out)?,
+            (b'{', Node::Object(object), _) => {
+                write_nested(number, out, |out| self.transcode_struct(object, depth, out))?
+            }
+            (b'[', _, Some(object)) => self.transcode_list(number, object, depth, out)?,
             _ => {
                 let value = self.value(Some(schema), depth)?;
                 if is_kept(field, &value) {
@@ -70,11 +75,11 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn write_messages(&mut self, number: u32, object: &Object, depth: usize, out: &mut Vec<u8>) -> Result<(), NotJson> {
+    fn transcode_list(&mut self, number: u32, object: &Object, depth: usize, out: &mut Vec<u8>) -> Result<(), NotJson> {
         self.reader.expect(b'[')?;
         let mut first = true;
         while self.reader.next_element(b']', std::mem::take(&mut first))? {
-            write_nested(number, out, |out| self.write_message(object, depth + 1, out))?;
+            write_nested(number, out, |out| self.transcode_struct(object, depth + 1, out))?;
         }
         Ok(())
     }

@@ -214,6 +214,23 @@ fn the_fields_of_a_new_object_are_printed_in_canonical_form() {
 }
 
 #[test]
+fn new_map_keys_are_escaped() {
+    let added = compare(&config_map(), &json!({}), &json!({"data": {"a\"é": "1", "name": "2"}})).changed;
+    assert_eq!(printed(&added), r#"{"f:data":{".":{},"f:a\"é":{},"f:name":{}}}"#);
+}
+
+#[test]
+fn a_schemaless_map_that_becomes_a_scalar_loses_only_its_entries() {
+    let any = json!({"x-kubernetes-preserve-unknown-fields": true});
+    let schema = crate::custom::compile("x.io", "v1", "Thing", &json!({"type": "object", "properties": {"spec": any}}));
+    let (map, scalar) = (json!({"spec": {"x": {"a": 1}}}), json!({"spec": {"x": 1}}));
+    let comparison = compare(&schema, &map, &scalar);
+    assert_eq!(printed(&comparison.changed), r#"{"f:spec":{"f:x":{}}}"#);
+    assert_eq!(printed(&comparison.removed), r#"{"f:spec":{"f:x":{"f:a":{}}}}"#);
+    assert_eq!(printed(&compare(&schema, &scalar, &map).changed), r#"{"f:spec":{"f:x":{".":{},"f:a":{}}}}"#);
+}
+
+#[test]
 fn new_list_items_are_ordered_by_value_but_by_text_in_a_custom_resource() {
     let object = json!({"spec": {"ports": [{"port": 10}, {"port": 9}]}});
     let nine_is_first = |schema: &Schema| {
