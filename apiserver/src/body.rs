@@ -29,7 +29,7 @@ enum Inner {
     Chunks(VecDeque<Bytes>, u64),
     /// Parts that are generated as the client reads (a LIST iterates over its snapshot).
     Pull(Box<dyn Iterator<Item = Bytes> + Send>),
-    /// Like `Pull`, but each part consists of several zero-copy slices.
+    /// Like `Pull`, but each part consists of several slices, of which the large ones are shared with the cache.
     Parts(Box<dyn Iterator<Item = BodyPart> + Send>),
     /// Parts that arrive over time (a watch).
     Stream(Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>),

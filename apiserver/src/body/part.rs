@@ -14,8 +14,8 @@ use kuorum_schema::codec::stored::{Document, Piece};
 const SHARED_BYTES_MIN: usize = 1024;
 /// One huge object must not inflate the next part, whose spare capacity no budget counts.
 const RESERVED_BYTES_MAX: usize = 160 << 10;
-/// A piece is looked for in this many of the latest documents of its part. The objects of a list mostly have the same
-/// field sets, and concurrent lists would contend for their reference counts.
+/// A document is not referenced again if it is among this many of the latest in its part. The objects of a list mostly
+/// have the same field sets, and concurrent lists would contend for their reference counts.
 const RECENT_DOCUMENTS: usize = 8;
 
 /// Data of one body frame.

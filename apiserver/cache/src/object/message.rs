@@ -4,10 +4,11 @@
 //! refers to the same interned text as the object's JSON. Objects that consist of long strings are not cached,
 //! because encoding them is little more than a copy.
 
+use std::hint::black_box;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock};
 
-use kuorum_schema::codec::stored::{Interned, Piece, Text};
+use kuorum_schema::codec::stored::{Document, Piece, Text};
 use kuorum_schema::value::name;
 use kuorum_schema::{Schema, Value, catalog, protobuf};
 
@@ -54,10 +55,12 @@ pub(super) struct CachedMessage {
     _reservation: Reservation,
 }
 
-/// A text that belongs at an offset of the cached bytes.
+/// An interned text that belongs at an offset of the cached bytes.
 struct Gap {
-    at: usize,
-    json: Interned,
+    at: u32,
+    /// The length of `json`, without a cache miss.
+    len: u32,
+    json: Arc<Document>,
 }
 
 impl Object {
@@ -86,14 +89,17 @@ impl Object {
         message.into()
     }
 
-    /// Loads the beginning of the cached message into the CPU's caches. For many objects in a row, these loads overlap.
-    #[inline]
-    pub fn prefetch_message(&self) {
-        const METADATA_BYTES_TYPICAL: usize = 512;
-        if let Some(CachedMessage { bytes, gaps, .. }) = self.message.get() {
-            prefetch(&bytes[..bytes.len().min(METADATA_BYTES_TYPICAL)]);
-            std::hint::black_box(gaps.first().map(|gap| gap.at));
-        }
+    /// Loads the metadata of the cached messages into the CPU's caches. Each pass follows one more pointer of every
+    /// object, so that its loads overlap.
+    pub fn prefetch_messages(objects: &[Arc<Object>]) {
+        const OWN_METADATA_BYTES_TYPICAL: usize = 512;
+        let messages = || objects.iter().filter_map(|object| object.message.get());
+        let field_sets = || messages().flat_map(|message| &message.gaps).map(|gap| gap.json.own_text());
+        black_box(messages().filter_map(|message| Some(message.gaps.first()?.at)).max());
+        black_box(field_sets().map(str::len).max());
+        messages()
+            .for_each(|CachedMessage { bytes, .. }| prefetch(&bytes[..bytes.len().min(OWN_METADATA_BYTES_TYPICAL)]));
+        field_sets().for_each(|json| prefetch(json.as_bytes()));
     }
 
     #[inline]
@@ -173,13 +179,13 @@ impl Message<'_> {
             Repr::Encoded(bytes) => return visit(MessagePiece::Own(bytes)),
         };
         // All gaps are within the metadata.
-        let bytes = &bytes[..len - gaps.iter().map(|gap| gap.json.as_str().len()).sum::<usize>()];
+        let bytes = &bytes[..len - gaps.iter().map(|gap| gap.len as usize).sum::<usize>()];
         prefetch(bytes);
         let mut at = 0;
         for gap in gaps {
-            visit(MessagePiece::Own(&bytes[at..gap.at]));
-            visit(MessagePiece::Interned(gap.json.piece()));
-            at = gap.at;
+            visit(MessagePiece::Own(&bytes[at..gap.at as usize]));
+            visit(MessagePiece::Interned(Piece { document: &gap.json, range: 0..gap.len as usize }));
+            at = gap.at as usize;
         }
         visit(MessagePiece::Own(&bytes[at..]));
     }
@@ -198,10 +204,11 @@ impl CachedMessage {
         let text = object.metadata_json();
         let (mut bytes, mut gaps) = (Vec::with_capacity(message.len()), Vec::with_capacity(text.interned().len()));
         for json in text.interned() {
-            let at = find(metadata, json.as_str().as_bytes())?;
+            let json = json.piece();
+            let (at, len) = (find(metadata, json.as_bytes())?, json.range.len());
             bytes.extend_from_slice(&metadata[..at]);
-            gaps.push(Gap { at: bytes.len(), json: json.clone() });
-            metadata = &metadata[at + json.as_str().len()..];
+            gaps.push(Gap { at: bytes.len().try_into().ok()?, len: len.try_into().ok()?, json: json.document.clone() });
+            metadata = &metadata[at + len..];
         }
         if 3 * (bytes.len() + metadata.len() + rest.len()) > 2 * object.json_len() {
             return None;

@@ -1,6 +1,7 @@
 //! Encodes a protobuf list. The total length comes first, so all items are measured before any is sent.
 
 use bytes::Bytes;
+use kuorum_cache::Object;
 use kuorum_schema::protobuf as wire;
 
 use super::body::{Items, ListMeta};
@@ -64,7 +65,7 @@ impl ProtobufList {
     }
 
     /// Returns the body: a single buffer if it is small, otherwise streamed in parts. One that `is_compressed` later
-    /// needs a copy anyway, and must keep holding the request's seats.
+    /// gains nothing from sharing, and must keep holding the request's seats.
     pub fn into_body(mut self, is_compressed: bool) -> Body {
         self.is_shared &= !is_compressed;
         if self.bytes <= CHUNK_BYTES {
@@ -85,9 +86,9 @@ impl ProtobufList {
         let mut prefetched = 0_usize;
         while out.bytes() < limit {
             if prefetched == 0 {
-                let upcoming = self.items.upcoming().iter().take(PREFETCHED_ITEMS);
-                prefetched = upcoming.len();
-                upcoming.for_each(|object| object.prefetch_message());
+                let upcoming = self.items.upcoming();
+                prefetched = upcoming.len().min(PREFETCHED_ITEMS);
+                Object::prefetch_messages(&upcoming[..prefetched]);
             }
             prefetched = prefetched.saturating_sub(1);
             let has_item = self.items.visit_next(|object| {
