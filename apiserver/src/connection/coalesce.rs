@@ -19,6 +19,8 @@ use tokio_rustls::server::TlsStream;
 /// A connection yields its worker after encrypting this much in one poll. tokio's own budget would allow 8 MiB, and a few
 /// connections with large lists would then delay every other task by tens of milliseconds.
 const BYTES_PER_POLL_MAX: usize = 256 << 10;
+/// The TLS buffer also counts the records' headers and tags. Without room for them, a poll would need two writes.
+const BUFFERED_BYTES_MAX: usize = BYTES_PER_POLL_MAX + (2 << 10);
 /// rustls copies plaintext to a few bytes after the start of an aligned buffer. For copies of more than 2 KiB, glibc
 /// uses `rep movsb`, which AMD's CPUs run 15 times slower at such an offset.
 const COPY_BYTES_MAX: usize = 2 << 10;
@@ -41,7 +43,7 @@ struct CoalesceState<S> {
 
 /// Splits a stream into its two halves.
 pub fn coalesce<S>(mut stream: TlsStream<S>) -> (Coalesced<S>, Flusher<S>) {
-    stream.get_mut().1.set_buffer_limit(Some(BYTES_PER_POLL_MAX));
+    stream.get_mut().1.set_buffer_limit(Some(BUFFERED_BYTES_MAX));
     let shared = Arc::new(Mutex::new(CoalesceState { stream, flushed_by_task: true, written_bytes: 0 }));
     (Coalesced(shared.clone()), Flusher(shared))
 }
