@@ -133,9 +133,14 @@ impl<M: StateMachine> Monitor<M> {
             responded_recently && self.peers.error(id).is_none()
         };
         let followers = status.replication.iter().filter(|(id, _)| **id != status.id && is_healthy(**id));
+        // openraft's metrics show an installed snapshot only after its transfer has ended. The transfers are read first,
+        // so that one that ends meanwhile is not missed.
+        let transfers = &self.peers.transfers;
+        let sending = transfers.needed_from();
+        let stored =
+            followers.filter_map(|(id, matched)| matched.map(|at| at.index).max(transfers.installed_index(*id)));
         // A follower behind the purged index needs a snapshot, and is counted once that transfer starts.
-        let served = followers.filter_map(|(_, matched)| matched.filter(|_| *matched >= status.purged));
-        let needed = served.map(|matched| matched.index).chain(self.peers.transfers.needed_from());
+        let needed = stored.filter(|index| index + 1 >= next_index(status.purged)).chain(sending);
         needed.min().filter(|_| self.peers.disk.get() == DiskSpace::Sufficient)
     }
 

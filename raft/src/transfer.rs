@@ -65,6 +65,8 @@ pub(crate) struct Transfers(Mutex<TransferTable>);
 struct TransferTable {
     current: BTreeMap<(Direction, NodeId), TransferState>,
     counts: BTreeMap<(Direction, NodeId), TransferCount>,
+    /// The last index of the latest snapshot that each peer has installed from this member.
+    installed: BTreeMap<NodeId, u64>,
 }
 
 #[derive(Debug)]
@@ -135,6 +137,11 @@ impl Transfers {
         let state = self.0.lock();
         let sending = state.current.iter().filter(|((direction, _), _)| *direction == Direction::Sending);
         sending.filter(|(_, entry)| !entry.is_expired()).map(|(_, entry)| entry.last_index).min()
+    }
+
+    /// Returns the last index of the latest snapshot that `peer` has installed from this member.
+    pub(crate) fn installed_index(&self, peer: NodeId) -> Option<u64> {
+        self.0.lock().installed.get(&peer).copied()
     }
 }
 
@@ -215,6 +222,7 @@ impl Attempt {
         let seconds = (seconds * 10.0).round() / 10.0;
         match self.key.0 {
             Direction::Sending => {
+                state.installed.insert(self.key.1, self.last_index);
                 tracing::info!(seconds, last_index = self.last_index, "{name} has installed the snapshot");
             }
             Direction::Receiving => {
@@ -300,7 +308,9 @@ mod tests {
         attempt.start();
         let retried = &transfers.list()[0];
         assert_eq!((retried.last_index, retried.bytes_done, retried.failures), (120, 0, 1));
+        assert_eq!(transfers.installed_index(7), None);
         attempt.succeed();
+        assert_eq!(transfers.installed_index(7), Some(120));
         drop(attempt);
         assert_eq!((transfers.list(), transfers.needed_from()), (Vec::new(), None));
         let count = TransferCount { succeeded: 1, failed: 1 };
