@@ -192,6 +192,8 @@ async fn register_under_load(store: &Store) {
     for i in 0..20 {
         create(i).await.unwrap();
     }
+    // A resource is loaded at the cache's revision, which may trail an acknowledged write.
+    store.fence(deadline()).await.unwrap();
     let resource = store.register(spec(PREFIX));
     let writes = async {
         for i in 20..200 {
