@@ -7,6 +7,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "proto/raft.proto",
         "proto/cluster.proto",
         "proto/prefixes.proto",
+        "proto/kubernetes_version.proto",
         "proto/inspect.proto",
         "proto/backup.proto",
     ];

@@ -1,5 +1,8 @@
-//! The gRPC codec of all services. It differs from tonic's in one respect: prost drops unknown fields, and a
-//! transaction or a log entry must not be accepted without one of its parts, which may be a precondition.
+//! The gRPC codec of all services. It differs from tonic's in two respects. prost drops unknown fields, and a
+//! transaction or a log entry must not be accepted without one of its parts, which may be a precondition. And the lists
+//! of a write request are counted before they are decoded.
+
+mod write;
 
 use std::any::Any;
 use std::marker::PhantomData;
@@ -10,7 +13,8 @@ use tonic::Status;
 use tonic::codec::{DecodeBuf, Decoder};
 use tonic_prost::ProstEncoder;
 
-use crate::v1::{AppendRequest, Op, Txn, WriteRequest};
+pub use self::write::TXN_OPS_MAX;
+use crate::v1::{AppendRequest, WriteRequest};
 
 /// Encodes `T` and decodes `U`.
 pub struct Codec<T, U>(PhantomData<(T, U)>);
@@ -42,11 +46,13 @@ impl<T, U: Message + Default + 'static> Decoder for Codec<T, U> {
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         let received = buffer.copy_to_bytes(buffer.remaining());
-        let mut message = U::decode(received.clone()).map_err(invalid)?;
-        let any: &mut dyn Any = &mut message;
-        if let Some(request) = any.downcast_mut() {
-            replace_incomplete_txns(request, received)?;
-        } else if let Some(request) = any.downcast_ref() {
+        let mut message = U::default();
+        if let Some(request) = (&mut message as &mut dyn Any).downcast_mut::<WriteRequest>() {
+            *request = write::decode(received)?;
+            return Ok(Some(message));
+        }
+        message.merge(received.clone()).map_err(invalid)?;
+        if let Some(request) = (&message as &dyn Any).downcast_ref() {
             reject_incomplete_entries(request, received)?;
         }
         Ok(Some(message))
@@ -63,36 +69,21 @@ fn invalid(error: prost::DecodeError) -> Status {
     Status::internal(error.to_string())
 }
 
-/// The transactions of a `WriteRequest` or the entries of an `AppendRequest`, left encoded.
+/// The entries of an `AppendRequest`, left encoded.
 #[derive(Message)]
-struct EncodedParts {
+struct EncodedEntries {
     #[prost(bytes = "bytes", repeated, tag = "3")]
-    parts: Vec<Bytes>,
-}
-
-/// Returns the positions of the `parts` of `request` that lost a field. Unknown fields outside them are harmless.
-fn incomplete(request: &impl Message, parts: &[impl Message], received: Bytes) -> Result<Vec<usize>, Status> {
-    if is_complete(request, &received) {
-        return Ok(Vec::new());
-    }
-    let encoded = EncodedParts::decode(received).map_err(invalid)?.parts;
-    let parts = parts.iter().zip(encoded).enumerate();
-    Ok(parts.filter(|(_, (part, encoded))| !is_complete(*part, encoded)).map(|(position, _)| position).collect())
-}
-
-/// Replaces each transaction that lost a field with a single unknown operation, which every release rejects.
-fn replace_incomplete_txns(request: &mut WriteRequest, received: Bytes) -> Result<(), Status> {
-    for position in incomplete(request, &request.txns, received)? {
-        let txn = &mut request.txns[position];
-        *txn = Txn { seq: txn.seq, ops: vec![Op { op: None }], ..Txn::default() };
-    }
-    Ok(())
+    entries: Vec<Bytes>,
 }
 
 /// Keeps an entry that lost a field, such as a newer membership, out of the log. Commands stay encoded here, and are
-/// checked when they are applied.
+/// checked when they are applied. Unknown fields outside the entries are harmless.
 fn reject_incomplete_entries(request: &AppendRequest, received: Bytes) -> Result<(), Status> {
-    let Some(position) = incomplete(request, &request.entries, received)?.into_iter().next() else { return Ok(()) };
-    let index = request.entries[position].id.unwrap_or_default().index;
+    if is_complete(request, &received) {
+        return Ok(());
+    }
+    let mut entries = request.entries.iter().zip(EncodedEntries::decode(received).map_err(invalid)?.entries);
+    let Some((entry, _)) = entries.find(|(entry, encoded)| !is_complete(*entry, encoded)) else { return Ok(()) };
+    let index = entry.id.unwrap_or_default().index;
     Err(Status::failed_precondition(format!("log entry {index} holds an unknown field: upgrade the member")))
 }

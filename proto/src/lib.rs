@@ -2,15 +2,19 @@
 //! alike: the codec, the metadata, key prefixes, and the comparison of histories.
 
 pub mod codec;
+mod command_result;
 pub mod error;
 mod history;
+pub mod kubernetes_version;
 pub mod prefix;
 mod record;
 pub mod release;
+mod txn;
 mod usage;
 
+pub use command_result::CommandResult;
 pub use prefix::Prefix;
-pub use record::Record;
+pub use v1::Record;
 
 /// The protobuf package `kuorum.v1`, which holds all messages and services.
 pub mod v1 {
@@ -21,3 +25,7 @@ pub mod v1 {
 /// Bytes per read or write system call on connections to a member. By default rustls reads 4 KiB at a time and HTTP/2
 /// writes each 16 KiB frame separately.
 pub const TRANSFER_BYTES: u32 = 128 << 10;
+
+/// A member's largest message: a transaction with a few objects of the largest size, or a chunk of events that holds
+/// one.
+pub const MESSAGE_BYTES_MAX: usize = 64 << 20;

@@ -1,6 +1,8 @@
 //! The key prefix of one Kubernetes cluster (`--etcd-prefix`), and the keys by which members, front-ends and `ctl`
 //! recognize a cluster and its state (`docs/decisions/0039-shared-store.md`).
 
+use std::borrow::Borrow;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
@@ -9,14 +11,19 @@ use prost::bytes::Bytes;
 /// The default prefix. Within a front-end, every key starts with it.
 pub const REGISTRY: &str = "/registry/";
 
-/// Exists while a restore or a drop of the cluster is unfinished. Like the next four, it is relative to the prefix.
+/// Exists while a restore or a drop of the cluster is unfinished. Like the next five, it is relative to the prefix.
 pub const INCOMPLETE_KEY: &str = "kuorum/prefix/state/incomplete";
 /// Was written by the last transaction of a restore. For the cluster's clients, earlier revisions are compacted.
 pub const RESTORED_KEY: &str = "kuorum/prefix/state/restored";
+/// Exists once a certificate that is confined to the prefix has created a nested cluster. The leader writes it.
+pub const OWNS_NESTED_KEY: &str = "kuorum/prefix/state/owns-nested";
 /// Exists if the cluster's Kubernetes version is too new for the front-ends that do not read it. Members refuse those.
 pub const VERSION_GUARD_KEY: &str = "kuorum/cluster/guard";
 const SERVICE_KEY: &str = "core/services/default/kubernetes";
 const NAMESPACE_KEY: &str = "core/namespaces/kube-system";
+
+/// Starts the message with which the leader rejects a put for the quota of its prefix.
+pub const QUOTA_EXCEEDED: &str = "prefix quota exceeded";
 
 /// Leaves room for the longest key of an object within the store's limit of 4 KiB.
 const BYTES_MAX: usize = 1024;
@@ -62,13 +69,20 @@ impl Prefix {
         // The Namespace cannot be deleted, but its key could also be that of a custom resource with the plural `core`,
         // whose group has a dot. The other keys have too many segments for that.
         let is_group = |prefix: &Self| prefix.0.rsplit('/').nth(1).is_some_and(|last| last.contains('.'));
-        let certain = [INCOMPLETE_KEY, RESTORED_KEY, SERVICE_KEY].into_iter().find_map(before);
+        let certain = [INCOMPLETE_KEY, RESTORED_KEY, OWNS_NESTED_KEY, SERVICE_KEY].into_iter().find_map(before);
         certain.or_else(|| before(NAMESPACE_KEY).filter(|prefix| !is_group(prefix)))
     }
 
     /// Returns the innermost of `clusters` that contains `key`.
-    pub fn owner<'a>(clusters: impl IntoIterator<Item = &'a Self>, key: &[u8]) -> Option<&'a Self> {
-        clusters.into_iter().filter(|prefix| prefix.contains(key)).max_by_key(|prefix| prefix.0.len())
+    pub fn owner<'a>(clusters: &'a BTreeSet<Self>, key: &[u8]) -> Option<&'a Self> {
+        let text = key[..key.len().min(BYTES_MAX)].utf8_chunks().next()?.valid();
+        text.rmatch_indices('/').find_map(|(slash, _)| clusters.get(&text[..=slash]))
+    }
+}
+
+impl Borrow<str> for Prefix {
+    fn borrow(&self) -> &str {
+        &self.0
     }
 }
 

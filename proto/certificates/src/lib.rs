@@ -5,24 +5,31 @@
 //! certificates that are in the bundle, and P-521 keys. Everything else is checked as strictly: the validity of every
 //! certificate, key usages, path lengths, name and policy constraints, and critical extensions. MD5, SHA-1 and RSA keys
 //! below 2048 bits are rejected. [`verify_request`] checks the signature of a certificate signing request.
+//!
+//! Modules are listed in dependency order: none uses a module of a later group, and there are no cycles.
 
-mod certificate;
-mod chain;
+// Encodings, algorithms and extensions.
 pub mod ciphers;
 mod error;
+pub mod expiry;
 mod host_name;
-mod identity;
 mod names;
 pub mod pem;
 mod policies;
-mod request;
-mod roots;
 mod signature;
 mod subject_key;
+
+// Certificates, bundles and requests.
+mod certificate;
+mod identity;
+mod request;
+mod roots;
+
+// Verification.
+mod chain;
 pub mod tls;
 
-pub use certificate::{Summary, check_syntax, summarize};
-pub use chain::Purpose;
+pub use certificate::{Purpose, Summary, check_syntax, summarize};
 pub use error::VerificationError;
 pub use identity::{Identity, IdentityError, identity};
 pub use request::{RequestError, request_key, verify_request};

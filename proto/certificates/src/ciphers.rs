@@ -1,12 +1,15 @@
-//! Maps the Go names in a front-end's `--tls-cipher-suites` and a member's `--cipher-suites` to cipher suites.
+//! Maps the Go names in a front-end's `--tls-cipher-suites` and a member's `--cipher-suites` to TLS settings.
 
-use rustls::SupportedCipherSuite;
+use std::sync::Arc;
+
+use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::cipher_suite::{
     TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
     TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
     TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256, TLS13_AES_128_GCM_SHA256,
     TLS13_AES_256_GCM_SHA384, TLS13_CHACHA20_POLY1305_SHA256,
 };
+use rustls::{ProtocolVersion, SupportedCipherSuite, SupportedProtocolVersion};
 
 /// TLS 1.2 suites. Names without a hash suffix are legacy aliases.
 const TLS12: &[(&str, SupportedCipherSuite)] = &[
@@ -47,6 +50,30 @@ const WEAK: &[&str] = &[
     "TLS_RSA_WITH_AES_256_GCM_SHA384",
     "TLS_RSA_WITH_RC4_128_SHA",
 ];
+
+/// The TLS versions and cipher suites that a server offers.
+#[derive(Debug, Clone)]
+pub struct Protocols {
+    pub provider: Arc<CryptoProvider>,
+    pub versions: Vec<&'static SupportedProtocolVersion>,
+}
+
+impl Protocols {
+    /// Selects the named suites, and the `allowed` versions for which a suite is left.
+    ///
+    /// # Errors
+    /// If a name is unknown, or no version is left.
+    pub fn select(allowed: &[&'static SupportedProtocolVersion], suites: &[String]) -> Result<Self, String> {
+        let (cipher_suites, has_tls12) = select(suites)?;
+        let mut versions = allowed.to_vec();
+        versions.retain(|version| has_tls12 || version.version != ProtocolVersion::TLSv1_2);
+        if versions.is_empty() {
+            return Err("no suite is left for TLS 1.2, which is the only allowed version".into());
+        }
+        let provider = Arc::new(CryptoProvider { cipher_suites, ..rustls::crypto::ring::default_provider() });
+        Ok(Self { provider, versions })
+    }
+}
 
 /// Returns the selected suites, and whether any is a TLS 1.2 suite. An empty list selects all.
 pub fn select(names: &[String]) -> Result<(Vec<SupportedCipherSuite>, bool), String> {

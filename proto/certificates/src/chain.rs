@@ -5,7 +5,7 @@
 
 use rustls_pki_types::CertificateDer;
 
-use crate::certificate::Certificate;
+use crate::certificate::{Certificate, Purpose};
 use crate::error::VerificationError;
 use crate::policies;
 use crate::roots::Roots;
@@ -14,15 +14,6 @@ use crate::roots::Roots;
 const SIGNATURES_MAX: usize = 100;
 /// Maximum number of name constraint comparisons per verification.
 const COMPARISONS_MAX: usize = 250_000;
-
-/// The purpose for which a certificate is presented.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
-    /// TLS client authentication.
-    Client,
-    /// TLS server authentication.
-    Server,
-}
 
 impl Roots {
     /// Verifies that a certificate is trusted for `purpose` at the Unix time `now`, using the `intermediates` sent with
@@ -131,7 +122,8 @@ impl<'a> ChainBuilder<'a> {
             self.rejection = Some(VerificationError::IncompatibleUsage);
             return None;
         }
-        if !policies::are_valid(chain) {
+        let links: Vec<_> = chain.iter().map(|certificate| certificate.policy_link()).collect();
+        if !policies::are_valid(&links) {
             self.rejection = Some(VerificationError::InvalidPolicies);
             return None;
         }

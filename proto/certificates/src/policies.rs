@@ -5,8 +5,6 @@ use std::collections::HashSet;
 use x509_parser::asn1_rs::{FromDer, Oid, Sequence};
 use x509_parser::extensions::{PolicyConstraints, PolicyMappings};
 
-use crate::certificate::Certificate;
-
 /// The encoded object identifier of anyPolicy.
 const ANY_POLICY: &[u8] = &[0x55, 0x1d, 0x20, 0x00];
 
@@ -19,6 +17,12 @@ pub struct Policies {
     require_explicit_policy: Option<u32>,
     inhibit_policy_mapping: Option<u32>,
     pub inhibit_any_policy: Option<u32>,
+}
+
+/// A certificate of a chain, as far as policies depend on it.
+pub struct Link<'c> {
+    pub policies: &'c Policies,
+    pub is_self_issued: bool,
 }
 
 impl Policies {
@@ -78,17 +82,15 @@ fn covers(policies: &HashSet<&[u8]>, policy: &[u8]) -> bool {
 ///
 /// Kubernetes accepts any policy, so only the deepest level of the RFC's policy tree matters, and a set replaces the
 /// tree. As in the RFC, the root's own extensions are not applied.
-pub fn are_valid(chain: &[&Certificate]) -> bool {
+pub fn are_valid(chain: &[Link<'_>]) -> bool {
     let [leaf, intermediates @ .., _root] = chain else { return true };
     let mut expected = HashSet::from([ANY_POLICY]);
     // Each counter is the number of certificates that may follow before its constraint applies.
     let (mut explicit_policy, mut policy_mapping, mut any_policy) = (u32::MAX, u32::MAX, u32::MAX);
-    for ca in intermediates.iter().rev() {
-        let policies = ca.policies();
+    for &Link { policies, is_self_issued } in intermediates.iter().rev() {
         if policies.mappings.iter().any(|(from, to)| from == ANY_POLICY || to == ANY_POLICY) {
             return false;
         }
-        let is_self_issued = ca.subject == ca.issuer;
         let valid = policies.narrow(&expected, any_policy > 0 || is_self_issued);
         expected = policies.map(&valid, policy_mapping > 0);
         let count_down = |left: u32, limit: Option<u32>| {
@@ -98,6 +100,6 @@ pub fn are_valid(chain: &[&Certificate]) -> bool {
         policy_mapping = count_down(policy_mapping, policies.inhibit_policy_mapping);
         any_policy = count_down(any_policy, policies.inhibit_any_policy);
     }
-    let needs_policy = explicit_policy <= 1 || leaf.policies().require_explicit_policy == Some(0);
-    !needs_policy || !leaf.policies().narrow(&expected, any_policy > 0).is_empty()
+    let needs_policy = explicit_policy <= 1 || leaf.policies.require_explicit_policy == Some(0);
+    !needs_policy || !leaf.policies.narrow(&expected, any_policy > 0).is_empty()
 }

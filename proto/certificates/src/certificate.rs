@@ -11,10 +11,9 @@ use x509_parser::extensions::{
 use x509_parser::nom::Parser;
 use x509_parser::prelude::FromDer;
 
-use crate::chain::Purpose;
 use crate::error::VerificationError;
 use crate::names::{Constraints, Name};
-use crate::policies::Policies;
+use crate::policies::{Link, Policies};
 use crate::signature::{PublicKey, SigningAlgorithm};
 use crate::subject_key::SubjectKey;
 
@@ -22,6 +21,15 @@ use crate::subject_key::SubjectKey;
 const ID_CE: [u8; 2] = [0x55, 0x1d];
 /// The encoded value of version 3.
 const V3: u32 = 2;
+
+/// The purpose for which a certificate is presented.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// TLS client authentication.
+    Client,
+    /// TLS server authentication.
+    Server,
+}
 
 /// A parsed certificate.
 #[derive(Debug)]
@@ -198,8 +206,8 @@ impl Certificate {
         })
     }
 
-    pub fn policies(&self) -> &Policies {
-        &self.extensions.policies
+    pub fn policy_link(&self) -> Link<'_> {
+        Link { policies: &self.extensions.policies, is_self_issued: self.subject == self.issuer }
     }
 
     /// Whether both certificates have the same subject, key and SANs, in which case a chain needs only one of them.

@@ -7,8 +7,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, OtherError, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use crate::certificate::Certificate;
-use crate::chain::Purpose;
+use crate::certificate::{Certificate, Purpose};
 use crate::error::VerificationError;
 use crate::host_name;
 use crate::roots::Roots;

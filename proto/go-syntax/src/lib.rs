@@ -1,7 +1,13 @@
-//! Booleans, integers and durations as Go's standard library reads them. Kubernetes and etcd accept these spellings in
-//! flags, configuration files and requests.
+//! Booleans, integers, durations and escaped strings as Go's standard library reads and writes them. Kubernetes and
+//! etcd use these spellings in flags, configuration files, requests and messages.
+
+mod percent;
+mod quote;
 
 use std::time::Duration;
+
+pub use percent::percent_encode;
+pub use quote::{quote, quote_list};
 
 /// Parses a boolean. Upstream: `strconv.ParseBool`.
 pub fn parse_bool(text: &str) -> Option<bool> {
