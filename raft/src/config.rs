@@ -1,10 +1,10 @@
 //! A member's Raft configuration, with defaults and validation.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use kuorum_proto::release::Release;
 
-use crate::ports::NodeId;
+use crate::ports::{NodeId, RequestMetadata};
 
 /// Configuration of one member, fixed at start. All members should use the same timeouts.
 #[derive(Debug, Clone)]
@@ -19,6 +19,8 @@ pub struct NodeConfig {
     pub directory_id: u64,
     /// The release that this member announces to the others.
     pub release: Release,
+    /// Further metadata for the requests to other members.
+    pub metadata: Option<Arc<dyn RequestMetadata>>,
     /// Peer URLs by member name, tried after the recorded ones. Members that have all moved find each other through
     /// them, because recording a new URL needs a quorum.
     pub fallback_peer_urls: BTreeMap<String, Vec<String>>,
@@ -61,6 +63,7 @@ impl NodeConfig {
             cluster_id,
             directory_id: 0,
             release: Release::current(),
+            metadata: None,
             fallback_peer_urls: BTreeMap::new(),
             snapshot_dir: snapshot_dir.into(),
             heartbeat_interval: Duration::from_millis(100),

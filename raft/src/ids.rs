@@ -1,8 +1,21 @@
 //! Deterministic 64-bit ids from names, the same on every machine and in every version.
 
+use crate::ports::NodeId;
+
+/// Derives the cluster id from `--initial-cluster-token`. Never 0.
+pub fn cluster_id(token: &str) -> u64 {
+    hash(&[token.as_bytes()])
+}
+
+/// Derives a member id, identically on every machine. Initial members pass a `salt` of 0. A member added later needs an
+/// id that was never used, and passes a unique `salt` (a random number or the time). Never 0.
+pub fn member_id(cluster_id: u64, name: &str, salt: u64) -> NodeId {
+    hash(&[&cluster_id.to_be_bytes(), name.as_bytes(), &salt.to_be_bytes()])
+}
+
 /// FNV-1a over the length-prefixed parts, with a finalizer so that similar names give distant ids. Never returns 0,
 /// which means "no member" on the wire.
-pub(crate) fn hash(parts: &[&[u8]]) -> u64 {
+fn hash(parts: &[&[u8]]) -> u64 {
     let mut h: u64 = 0xcbf2_9ce4_8422_2325;
     let mut update = |byte: u8| h = (h ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
     for part in parts {

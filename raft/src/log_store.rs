@@ -1,6 +1,9 @@
 //! Adapts a [`LogDisk`] to openraft. Log state and recent entries are kept in memory, and writes go through the IO
 //! thread.
 
+pub(crate) mod io_thread;
+pub(crate) mod tail;
+
 use std::{
     fmt::Debug,
     io,
@@ -16,12 +19,14 @@ use openraft::storage::{LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
+use self::{
+    io_thread::{LogIo, LogIoThread},
+    tail::{Tail, entry_size},
+};
 use crate::{
-    log_io::{LogIo, LogIoThread},
     peers::Peers,
     ports::{LogDisk, LogEntry, LogOp, LogRead},
-    tail::{Tail, entry_size},
-    types::{Entry, IoFlushed, LogId, Response, TypeConfig, Vote},
+    types::{Entry, IoFlushed, LogId, TypeConfig, Vote},
 };
 
 /// Maximum payload bytes per read. Bounds both the size of an append message and the memory used by apply.
@@ -31,7 +36,7 @@ const READ_BYTES_MAX: usize = 2 << 20;
 const PROBE_BYTES_MAX: usize = 64 << 10;
 
 /// The write side of the log, owned by the Raft core. Readers use [`LogReader`].
-pub(crate) struct LogStore {
+pub struct LogStore {
     io: LogIo,
     reader: LogReader,
     peers: Arc<Peers>,
@@ -45,7 +50,7 @@ impl Drop for LogStore {
 
 /// Reads the log while it is written. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct LogReader {
+pub struct LogReader {
     shared: Arc<SharedLog>,
     disk: Arc<dyn LogRead>,
     /// The index after this reader's last replication read.
@@ -109,10 +114,10 @@ impl LogStore {
     }
 }
 
-impl<R: Response> RaftLogStorage<TypeConfig<R>> for LogStore {
+impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = LogReader;
 
-    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig<R>>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let state = self.state().read();
         Ok(LogState { last_purged_log_id: state.purged, last_log_id: state.last })
     }
@@ -140,7 +145,7 @@ impl<R: Response> RaftLogStorage<TypeConfig<R>> for LogStore {
         Ok(self.state().read().committed)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: IoFlushed<R>) -> io::Result<()>
+    async fn append<I>(&mut self, entries: I, callback: IoFlushed) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
@@ -231,7 +236,7 @@ impl LogReader {
             }
             (start, end, state.tail.first_index().unwrap_or(end))
         };
-        let entries = crate::blocking(|| self.disk.read(start, end.min(in_memory), bytes_max))?;
+        let entries = crate::threads::blocking(|| self.disk.read(start, end.min(in_memory), bytes_max))?;
         let Some(first) = entries.first().map(|entry| entry.id.index) else {
             return Ok(self.shared.state.read().tail.read(in_memory, end, bytes_max).unwrap_or_default());
         };
@@ -240,7 +245,7 @@ impl LogReader {
     }
 }
 
-impl<R: Response> RaftLogReader<TypeConfig<R>> for LogReader {
+impl RaftLogReader<TypeConfig> for LogReader {
     async fn entries_stream<B>(&mut self, range: B) -> impl Stream<Item = io::Result<Entry>> + Send
     where
         B: RangeBounds<u64> + Clone + Debug + Send,

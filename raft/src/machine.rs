@@ -3,6 +3,7 @@
 use std::{io, sync::Arc};
 
 use futures_util::{FutureExt, Stream, StreamExt};
+use kuorum_proto::CommandResult;
 use openraft::{
     RaftSnapshotBuilder,
     storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot},
@@ -11,11 +12,11 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
-    announcements::Announcements,
-    blocking, catch_panic,
+    log_store::tail::entry_size,
+    peers::announcements::Announcements,
     ports::{self, LogEntry, Payload, SnapshotBuild, StateMachine},
     snapshot::{SnapshotDir, SnapshotStore},
-    tail::entry_size,
+    threads::{blocking, catch_panic},
     types::{LogId, SnapshotMeta, StoredMembership, TypeConfig},
 };
 
@@ -28,21 +29,22 @@ const APPLY_BYTES_MAX: usize = 4 << 20;
 /// another thread.
 const INLINE_BYTES_MAX: usize = 512 << 10;
 
-type Config<M> = TypeConfig<<M as StateMachine>::Response>;
+/// The handle of openraft's core.
+pub(crate) type Raft = openraft::Raft<TypeConfig, Machine>;
 
 /// Wraps the state machine for openraft's apply worker.
-pub(crate) struct Machine<M> {
+pub struct Machine {
     // The mutex only satisfies openraft's `Sync` bound. All access goes through `get_mut`, without locking.
-    machine: Mutex<M>,
+    machine: Mutex<Box<dyn StateMachine>>,
     snapshots: Arc<SnapshotStore>,
     applied_below: watch::Sender<u64>,
     announcements: Arc<Announcements>,
 }
 
-impl<M: StateMachine> Machine<M> {
+impl Machine {
     /// `applied_below` receives the last applied index plus one.
     pub(crate) fn new(
-        machine: M,
+        machine: Box<dyn StateMachine>,
         snapshots: Arc<SnapshotStore>,
         applied_below: watch::Sender<u64>,
         announcements: Arc<Announcements>,
@@ -69,7 +71,7 @@ impl<M: StateMachine> Machine<M> {
     }
 }
 
-impl<M: StateMachine> RaftStateMachine<Config<M>> for Machine<M> {
+impl RaftStateMachine<TypeConfig> for Machine {
     type SnapshotData = Arc<SnapshotDir>;
     type SnapshotBuilder = Builder;
 
@@ -81,11 +83,11 @@ impl<M: StateMachine> RaftStateMachine<Config<M>> for Machine<M> {
 
     async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        S: Stream<Item = io::Result<EntryResponder<Config<M>>>> + Unpin + Send,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
         let mut entries = entries.fuse();
         let mut batch: Vec<LogEntry> = Vec::new();
-        let mut responders: Vec<Option<ApplyResponder<Config<M>>>> = Vec::new();
+        let mut responders: Vec<Option<ApplyResponder<TypeConfig>>> = Vec::new();
         while let Some(first) = entries.next().await {
             let mut bytes = 0;
             let mut next = Some(first);
@@ -103,7 +105,7 @@ impl<M: StateMachine> RaftStateMachine<Config<M>> for Machine<M> {
             let apply = || self.machine.get_mut().apply(&batch);
             let responses = if bytes <= INLINE_BYTES_MAX { catch_panic(apply) } else { blocking(apply) }?;
             self.publish_applied(last);
-            send_responses::<M>(batch.drain(..), responders.drain(..), responses)?;
+            send_responses(batch.drain(..), responders.drain(..), responses)?;
         }
         Ok(())
     }
@@ -147,10 +149,10 @@ impl<M: StateMachine> RaftStateMachine<Config<M>> for Machine<M> {
 type SmSnapshot = Snapshot<crate::types::LeaderId, ports::NodeId, ports::Member, Arc<SnapshotDir>>;
 
 /// Sends each waiting proposer its command's response, or `None` for other entry types.
-fn send_responses<M: StateMachine>(
+fn send_responses(
     batch: impl Iterator<Item = LogEntry>,
-    responders: impl Iterator<Item = Option<ApplyResponder<Config<M>>>>,
-    responses: Vec<M::Response>,
+    responders: impl Iterator<Item = Option<ApplyResponder<TypeConfig>>>,
+    responses: Vec<CommandResult>,
 ) -> io::Result<()> {
     let mut responses = responses.into_iter();
     for (entry, responder) in batch.zip(responders) {
@@ -183,13 +185,13 @@ impl PendingSnapshot {
 }
 
 /// Finishes one snapshot concurrently with the apply worker.
-pub(crate) struct Builder {
+pub struct Builder {
     build: Mutex<Option<io::Result<PendingSnapshot>>>,
     force: bool,
     snapshots: Arc<SnapshotStore>,
 }
 
-impl<R: crate::types::Response> RaftSnapshotBuilder<TypeConfig<R>> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = Arc<SnapshotDir>;
 
     async fn build_snapshot(&mut self) -> io::Result<SmSnapshot> {

@@ -1,12 +1,11 @@
-//! The peer transport: protobuf over gRPC, with one pipelined append stream per follower.
+//! The peer transport: protobuf over gRPC, with one pipelined append stream per follower. Its server side is
+//! [`crate::service`].
 
-pub(crate) mod addresses;
+mod addresses;
 pub(crate) mod client;
 mod exchange;
 mod pacing;
-mod receiver;
-pub mod server;
-mod snapshot;
+pub(crate) mod snapshot;
 
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ use crate::{
 };
 
 /// Maximum peer message size: one log read plus one maximum-size entry.
-const MESSAGE_BYTES_MAX: usize = 64 << 20;
+pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 /// Maximum in-flight append requests per follower.
 const APPEND_WINDOW: usize = 64;
@@ -65,19 +64,19 @@ pub mod header {
     pub const READS: &str = "kuorum-reads";
 }
 
-fn id_to_wire(id: LogId) -> v1::LogId {
+pub(crate) fn id_to_wire(id: LogId) -> v1::LogId {
     ports::LogId::from(id).into()
 }
 
-fn id_from_wire(id: v1::LogId) -> LogId {
+pub(crate) fn id_from_wire(id: v1::LogId) -> LogId {
     ports::LogId::from(id).into()
 }
 
-fn vote_to_wire(vote: Vote) -> v1::VoteState {
+pub(crate) fn vote_to_wire(vote: Vote) -> v1::VoteState {
     ports::Vote::from(vote).into()
 }
 
-fn vote_from_wire(vote: Option<v1::VoteState>) -> Result<Vote, MissingField> {
+pub(crate) fn vote_from_wire(vote: Option<v1::VoteState>) -> Result<Vote, MissingField> {
     Ok(ports::Vote::from(vote.ok_or(MissingField("vote"))?).into())
 }
 

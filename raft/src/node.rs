@@ -1,78 +1,64 @@
-//! [`Node`], the handle of one running member: proposals, reads, status and shutdown. Membership changes are in
-//! [`crate::admin`].
+//! [`Node`], the handle of one running member: its reads, status and shutdown. Each submodule adds the methods for one
+//! further job.
+
+mod admin;
+mod feature_level;
+mod propose;
+mod start;
 
 use std::{
-    collections::{BTreeMap, HashMap},
-    future::Future,
-    io,
-    pin::Pin,
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    task::{Context, Poll},
 };
 
-use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use kuorum_proto::v1::raft_server::RaftServer;
-use openraft::{
-    Raft, RaftLogReader, async_runtime::watch::WatchReceiver, errors::ClientWriteError, impls::ProgressResponder,
-    raft::ClientWriteResult,
-};
+use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
-use tokio::{
-    sync::{oneshot, watch},
-    task::JoinHandle,
-};
+use tokio::{sync::watch, task::JoinHandle};
 
+pub use self::{
+    admin::Unavailable,
+    propose::{PROPOSAL_BYTES_MAX, Proposal},
+};
 use crate::{
-    announcements::Announcements,
-    config::{ConfigError, NodeConfig},
-    disk_stall::DiskWatchdog,
-    failover::Failover,
-    lag::Lag,
-    log_io::LogIoThread,
-    log_store::LogStore,
-    machine::Machine,
-    monitor::{Monitor, SnapshotPolicy},
-    network::{
-        addresses::Addresses,
-        client::{Network, Transport},
-        server::{LocalIds, RaftService},
+    config::NodeConfig,
+    error::ReadError,
+    log_store::io_thread::LogIoThread,
+    machine::Raft,
+    monitor::lag::Lag,
+    network::client::Transport,
+    peers::{
+        Peers,
+        transfer::{Direction, Transfer, TransferCount},
     },
-    peers::Peers,
-    ports::{Connector, DiskStatus, LogDisk, LogId, Member, NodeId, SnapshotVerifier, StateMachine, StoredMembership},
+    ports::{DiskStatus, NodeId},
     read::ReadIndex,
+    service::{LocalIds, RaftService},
     snapshot::SnapshotStore,
-    transfer::{Direction, Transfer, TransferCount},
-    types::{Command, TypeConfig},
+    status::{Leader, Status, leader_of},
 };
-
-/// Maximum proposal size. A proposal and its framing must fit in one peer message.
-pub const PROPOSAL_BYTES_MAX: usize = 32 << 20;
-
-type Config<M> = TypeConfig<<M as StateMachine>::Response>;
 
 /// One member of the cluster. Cheap to clone; all clones are the same member.
-pub struct Node<M: StateMachine> {
-    inner: Arc<NodeInner<M>>,
+///
+/// The body of an `async fn` is compiled in the crate that awaits it. Methods that reach into openraft therefore return
+/// boxed futures, except for [`Node::propose`], which is small and runs for every write.
+#[derive(Clone)]
+pub struct Node {
+    inner: Arc<NodeInner>,
 }
 
-impl<M: StateMachine> Clone for Node<M> {
-    fn clone(&self) -> Self {
-        Self { inner: self.inner.clone() }
-    }
-}
-
-struct NodeInner<M: StateMachine> {
+struct NodeInner {
     config: NodeConfig,
-    raft: Raft<Config<M>, Machine<M>>,
+    raft: Raft,
     transport: Arc<Transport>,
     /// Held for the whole of a membership change.
     membership_lock: tokio::sync::Mutex<()>,
     reads: ReadIndex,
     snapshots: Arc<SnapshotStore>,
-    verifier: Option<Arc<dyn SnapshotVerifier>>,
     peers: Arc<Peers>,
     status: watch::Receiver<Status>,
     lag: watch::Receiver<Lag>,
@@ -85,241 +71,9 @@ struct NodeInner<M: StateMachine> {
     stopping: Arc<AtomicBool>,
 }
 
-/// A member's view of itself and the cluster at one point in time.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Status {
-    /// This member.
-    pub id: NodeId,
-    /// The current term.
-    pub term: u64,
-    /// The leader of that term, if it is known.
-    pub leader: Option<NodeId>,
-    /// The last entry in the log, durable or not.
-    pub last_log_index: Option<u64>,
-    /// The last entry known to be committed.
-    pub committed: Option<LogId>,
-    /// The last applied entry.
-    pub applied: Option<LogId>,
-    /// The last entry in the newest snapshot.
-    pub snapshot: Option<LogId>,
-    /// The last purged entry.
-    pub purged: Option<LogId>,
-    /// The membership in effect.
-    pub membership: Arc<StoredMembership>,
-    /// On the leader: the last entry that each member is known to have on its disk.
-    pub replication: Arc<BTreeMap<NodeId, Option<LogId>>>,
-}
-
-/// The leader, as known to this member.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Leader {
-    /// The leader's id.
-    pub id: NodeId,
-    /// The leader's name and addresses.
-    pub member: Member,
-}
-
-pub(crate) fn leader_of(id: Option<NodeId>, member: Option<Member>) -> Option<Leader> {
-    Some(Leader { id: id?, member: member? })
-}
-
-/// Why a member could not start.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// The configuration is inconsistent.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    /// The log or the snapshots cannot be read.
-    #[error("cannot open the raft storage: {0}")]
-    Storage(#[from] io::Error),
-    /// The persisted state is inconsistent or cannot be applied.
-    #[error("cannot recover: {0}")]
-    Recovery(String),
-}
-
-/// Why a proposal was not applied, or is not known to have been.
-#[derive(Debug, Clone, thiserror::Error)]
-pub enum ProposeError {
-    /// This member is not the leader or cannot confirm its leadership. Nothing was proposed. Retry at the given leader;
-    /// `None` means that there is currently no leader.
-    #[error("not the leader")]
-    NotLeader(Option<Leader>),
-    /// The command is larger than [`PROPOSAL_BYTES_MAX`]; nothing was proposed.
-    #[error("a command of {0} bytes is too large")]
-    TooLarge(usize),
-    /// The command needs a feature level that the cluster has not reached; nothing was proposed.
-    #[error("{0}")]
-    FeatureLevel(String),
-    /// Leadership was lost after the proposal was accepted. The proposal may or may not be applied.
-    #[error("leadership was lost; the outcome of the proposal is unknown")]
-    OutcomeUnknown,
-    /// The member has stopped. Other members may still apply an accepted proposal.
-    #[error("this member is shutting down")]
-    Stopped,
-}
-
-/// Why a linearizable read could not be served.
-#[derive(Debug, Clone, thiserror::Error)]
-pub enum ReadError {
-    /// No leader is known, or it could not confirm its leadership in time.
-    #[error("no leader confirmed the read: {0}")]
-    NoLeader(String),
-    /// The member has stopped.
-    #[error("this member is shutting down")]
-    Stopped,
-}
-
-/// Why a change of membership or leadership was not made.
-#[derive(Debug, Clone, thiserror::Error)]
-pub enum AdminError {
-    /// This member is not the leader.
-    #[error("not the leader")]
-    NotLeader(Option<Leader>),
-    /// No member has this id.
-    #[error("{0:016x} is not a member")]
-    NotAMember(NodeId),
-    /// The id, name, peer URL or vote that the change would add exists already.
-    #[error("{0}")]
-    Exists(String),
-    /// The change is invalid in the current state, for the given reason.
-    #[error("{0}")]
-    Rejected(String),
-    /// The member has stopped.
-    #[error("this member is shutting down")]
-    Stopped,
-}
-
-/// A pending proposal. Resolves to its log index and the state machine's response once it is applied locally. Dropping
-/// it does not cancel the proposal.
-#[must_use = "a proposal may fail after it was accepted"]
-pub struct Proposal<R: crate::types::Response> {
-    outcome: oneshot::Receiver<ClientWriteResult<TypeConfig<R>>>,
-}
-
-impl<R: crate::types::Response> Future for Proposal<R> {
-    type Output = Result<(u64, R), ProposeError>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.outcome).poll(cx).map(|outcome| match outcome {
-            Ok(Ok(written)) => {
-                written.data.map(|response| (written.log_id.index, response)).ok_or(ProposeError::OutcomeUnknown)
-            }
-            Ok(Err(ClientWriteError::ForwardToLeader(forward))) => {
-                Err(ProposeError::NotLeader(leader_of(forward.leader_id, forward.leader_node)))
-            }
-            Ok(Err(_)) => Err(ProposeError::OutcomeUnknown),
-            Err(_) => Err(ProposeError::Stopped),
-        })
-    }
-}
-
-impl<M: StateMachine> Node<M> {
-    /// Opens the log, replays the entries known to be committed, and joins the cluster.
-    ///
-    /// # Errors
-    /// See [`StartError`]. No task is left running on error.
-    pub async fn start(
-        config: NodeConfig,
-        disk: impl Into<Box<dyn LogDisk>>,
-        mut machine: M,
-        connector: Arc<dyn Connector>,
-    ) -> Result<Self, StartError> {
-        let (raft_config, disk) = (config.to_raft()?, disk.into());
-        let fatal = watch::Sender::new(None);
-        let (applied_tx, applied_below) = watch::channel(0);
-
-        let snapshots = Arc::new(SnapshotStore::open(&config.snapshot_dir)?);
-        let has_applied = crate::blocking(|| machine.applied())?.log_id.is_some();
-        let verifier = machine.snapshot_verifier();
-        let peers = Arc::new(Peers::new(DiskStatus::new(disk.blocked_flag())));
-        let machine = Machine::new(machine, snapshots.clone(), applied_tx, peers.announcements.clone());
-        let (store, log_thread) = LogStore::open(disk, config.tail_bytes, peers.clone(), fatal.clone()).await?;
-        let mut log = store.reader();
-        // A vote is persisted before anything is applied and is never removed, so a missing vote means a lost log.
-        if has_applied && RaftLogReader::<Config<M>>::read_vote(&mut log).await?.is_none() {
-            let lost = "state exists but the raft log and its votes are missing: replace the member";
-            return Err(StartError::Recovery(lost.into()));
-        }
-        let (status_tx, status) = watch::channel(Status::default());
-        let transport = Arc::new(Transport {
-            connector,
-            addresses: Addresses { status: status.clone(), fallback: config.fallback_peer_urls.clone() },
-            id: config.id,
-            cluster_id: config.cluster_id,
-            directory_id: config.directory_id,
-            release: config.release.clone(),
-            control: Mutex::new(HashMap::new()),
-            verifier: verifier.clone(),
-            peers: peers.clone(),
-        });
-        let network = Network(transport.clone());
-        let raft = Raft::new(config.id, Arc::new(raft_config), network, store, machine)
-            .await
-            .map_err(|e| StartError::Recovery(e.to_string()))?;
-
-        let failover = Failover {
-            raft: raft.clone(),
-            transport: transport.clone(),
-            election_timeout: config.election_timeout_max,
-        };
-        let reads = ReadIndex::spawn(raft.clone(), transport.clone(), config.election_timeout_max / 2);
-        let fatal_rx = fatal.subscribe();
-        let (lag_tx, lag) = watch::channel(Lag::default());
-        let policy = SnapshotPolicy {
-            entries: config.snapshot_entries,
-            bytes: config.snapshot_bytes,
-            keep: config.keep_entries,
-        };
-        let stopping = Arc::new(AtomicBool::new(false));
-        let monitor = Monitor {
-            raft: raft.clone(),
-            log,
-            policy,
-            peers: peers.clone(),
-            status: status_tx,
-            lag: lag_tx,
-            fatal,
-            stopping: stopping.clone(),
-            contact_timeout: config.election_timeout_max,
-        };
-        let watchdog = DiskWatchdog {
-            raft: raft.clone(),
-            peers: peers.clone(),
-            status: status.clone(),
-            election_timeout: config.election_timeout_min,
-        };
-        let monitor = Mutex::new(Some(tokio::spawn(async move {
-            tokio::select! {
-                biased;
-                () = monitor.run() => {}
-                () = failover.run() => {}
-                () = watchdog.run() => {}
-            }
-        })));
-        let inner = NodeInner {
-            config,
-            raft,
-            transport,
-            membership_lock: tokio::sync::Mutex::default(),
-            reads,
-            snapshots,
-            verifier,
-            peers,
-            status,
-            lag,
-            fatal: fatal_rx,
-            applied_below,
-            monitor,
-            log_thread,
-            stopping,
-        };
-        let node = Self { inner: Arc::new(inner) };
-        tokio::spawn(node.clone().complete_joint_configurations());
-        Ok(node)
-    }
-
+impl Node {
     /// The gRPC service for the other members. Every request must carry a [`crate::ports::PeerIdentity`] extension.
-    pub fn service(&self) -> RaftServer<RaftService<M>> {
+    pub fn service(&self) -> RaftServer<RaftService> {
         let NodeInner { config, raft, reads, snapshots, peers, .. } = &*self.inner;
         let (reads, snapshots, peers) = (reads.clone(), snapshots.clone(), peers.clone());
         let local = LocalIds { cluster_id: config.cluster_id, id: config.id, directory_id: config.directory_id };
@@ -329,7 +83,7 @@ impl<M: StateMachine> Node<M> {
             config.release.clone(),
             reads,
             snapshots,
-            self.inner.verifier.clone(),
+            self.inner.transport.verifier.clone(),
             peers,
         )
     }
@@ -337,20 +91,6 @@ impl<M: StateMachine> Node<M> {
     /// This member's id.
     pub fn id(&self) -> NodeId {
         self.inner.config.id
-    }
-
-    /// Submits a command to the log. Returns once the command is queued; log order is call order. Many proposals may be
-    /// in flight.
-    ///
-    /// # Errors
-    /// [`ProposeError::TooLarge`] or [`ProposeError::Stopped`]. The returned [`Proposal`] reports a non-leader.
-    pub async fn propose(&self, command: Bytes) -> Result<Proposal<M::Response>, ProposeError> {
-        if command.len() > PROPOSAL_BYTES_MAX {
-            return Err(ProposeError::TooLarge(command.len()));
-        }
-        let (responder, outcome) = ProgressResponder::complete_only();
-        let accepted = self.inner.raft.client_write_ff(Command(command), Some(responder)).await;
-        accepted.map(|()| Proposal { outcome }).map_err(|_| ProposeError::Stopped)
     }
 
     /// Runs ReadIndex: returns an index that covers every write acknowledged anywhere in the cluster before this call.
@@ -418,7 +158,7 @@ impl<M: StateMachine> Node<M> {
         let others = status.membership.membership.voters.iter().flatten().copied().filter(|id| *id != local);
         let candidates =
             others.filter(|id| peers.last_response_at(*id).is_some() && !peers.is_short_of_disk(*id, local));
-        candidates.max_by_key(|id| status.replication.get(id).copied().flatten())
+        peers.best_successor(candidates.map(|id| (id, status.replication.get(&id).copied().flatten())))
     }
 
     /// Returns the currently known leader.
@@ -457,40 +197,38 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Stops without a leadership transfer, after flushing queued log writes. The service then returns UNAVAILABLE.
-    pub async fn halt(&self) {
-        self.inner.stopping.store(true, Ordering::Relaxed);
-        crate::shutdown_log::begin_shutdown();
-        if let Err(error) = self.inner.raft.shutdown().await {
-            tracing::warn!("raft core failed while shutting down: {error}");
-        }
-        let monitor = self.inner.monitor.lock().take();
-        if let Some(monitor) = monitor {
-            monitor.abort();
-        }
-        self.inner.log_thread.join().await;
+    pub fn halt(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.inner.stopping.store(true, Ordering::Relaxed);
+            crate::shutdown_log::begin_shutdown();
+            if let Err(error) = self.inner.raft.shutdown().await {
+                tracing::warn!("raft core failed while shutting down: {error}");
+            }
+            let monitor = self.inner.monitor.lock().take();
+            if let Some(monitor) = monitor {
+                monitor.abort();
+            }
+            self.inner.log_thread.join().await;
+        })
     }
 
-    pub(crate) fn raft(&self) -> &Raft<Config<M>, Machine<M>> {
+    fn raft(&self) -> &Raft {
         &self.inner.raft
     }
 
-    pub(crate) fn announcements(&self) -> &Announcements {
-        &self.inner.peers.announcements
-    }
-
-    pub(crate) fn peers(&self) -> &Peers {
+    fn peers(&self) -> &Peers {
         &self.inner.peers
     }
 
-    pub(crate) fn transport(&self) -> &Transport {
+    fn transport(&self) -> &Transport {
         &self.inner.transport
     }
 
-    pub(crate) fn membership_lock(&self) -> &tokio::sync::Mutex<()> {
+    fn membership_lock(&self) -> &tokio::sync::Mutex<()> {
         &self.inner.membership_lock
     }
 
-    pub(crate) fn config(&self) -> &NodeConfig {
+    fn config(&self) -> &NodeConfig {
         &self.inner.config
     }
 }

@@ -1,4 +1,11 @@
-//! Peer state observed outside the log: errors, disk pressure, the commit index, and snapshot transfers.
+//! What a member observes outside the log, about its peers and itself: errors, disk pressure, the commit index, the
+//! leader's streams and snapshot transfers. It stays readable while the Raft core is blocked.
+
+pub(crate) mod announcements;
+pub(crate) mod leader_link;
+mod log_writes;
+mod saved_vote;
+pub(crate) mod transfer;
 
 use std::{
     collections::HashMap,
@@ -6,20 +13,20 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::Instant,
 };
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
-use crate::{
-    announcements::Announcements,
-    disk_stall::LogWrites,
-    leader_link::LeaderLink,
-    ports::{DiskSpace, DiskStatus, LogId, NodeId},
-    saved_vote::SavedVote,
+use self::{
+    announcements::Announcements, leader_link::LeaderLink, log_writes::LogWrites, saved_vote::SavedVote,
     transfer::Transfers,
 };
+use crate::ports::{DiskSpace, DiskStatus, LogId, NodeId};
+
+/// The search for a follower's last matching entry moves back with each conflict, but never below what the follower has
+/// acknowledged. So many repetitions of one conflict therefore mean that it has lost such entries.
+const REVERTED_AFTER_REPEATS: u32 = 2;
 
 /// Written by the transport, and read by the monitor and the node.
 #[derive(Debug, Default)]
@@ -40,6 +47,8 @@ pub(crate) struct Peers {
 struct PeerState {
     /// Why the last append failed.
     error: Option<String>,
+    /// The conflict with which the last append was rejected, and how often it was repeated.
+    conflict: Option<(LogId, u32)>,
     short_of_disk: bool,
     responded_at: Option<Instant>,
     leader_contact: Option<Instant>,
@@ -77,9 +86,19 @@ impl Peers {
         peer.responded_at = Some(now);
     }
 
-    /// Clears the peer's error after a successful append on its replication stream.
-    pub(crate) fn clear_error(&self, id: NodeId) {
-        self.states.lock().entry(id).or_default().error = None;
+    /// Records a response on the peer's replication stream, which clears its error.
+    pub(crate) fn record_append(&self, id: NodeId, conflict: Option<LogId>) {
+        let mut states = self.states.lock();
+        let peer = states.entry(id).or_default();
+        let repeated = peer.conflict.filter(|(last, _)| Some(*last) == conflict);
+        peer.conflict = conflict.map(|at| (at, repeated.map_or(0, |(_, repeats)| repeats.saturating_add(1))));
+        peer.error = None;
+    }
+
+    /// Returns whether the peer's log lacks entries that it has acknowledged.
+    pub(crate) fn has_reverted(&self, id: NodeId) -> bool {
+        let conflict = self.states.lock().get(&id).and_then(|peer| peer.conflict);
+        conflict.is_some_and(|(_, repeats)| repeats >= REVERTED_AFTER_REPEATS)
     }
 
     /// Records an append received from the peer as leader.
@@ -103,7 +122,9 @@ impl Peers {
 
     /// Returns the follower that can take over soonest, given the last entry of each: reachable, then most up to date.
     pub(crate) fn best_successor(&self, followers: impl Iterator<Item = (NodeId, Option<LogId>)>) -> Option<NodeId> {
-        let best = followers.max_by_key(|(id, last)| (self.error(*id).is_none(), *last, self.last_response_at(*id)));
+        let best = followers.max_by_key(|(id, last)| {
+            (self.error(*id).is_none() && !self.has_reverted(*id), *last, self.last_response_at(*id))
+        });
         best.map(|(id, _)| id)
     }
 

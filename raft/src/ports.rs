@@ -2,7 +2,7 @@
 //!
 //! Both traits are synchronous and are called by one thread at a time, so implementations need no internal locking: the
 //! log IO thread owns the [`LogDisk`] and the apply worker owns the [`StateMachine`]. No openraft type appears here.
-//! `storage` provides the production implementations and [`crate::memory`] those for tests.
+//! `storage` provides the production implementations and `kuorum-raft-testing` those for tests.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,6 +16,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use kuorum_proto::CommandResult;
 
 /// A permanent member id. Ids are never reused, not even by the same member after its data was wiped.
 pub type NodeId = u64;
@@ -133,6 +134,13 @@ pub struct LogEntry {
     pub payload: Payload,
 }
 
+impl LogEntry {
+    /// Returns the size of the command, or 0 for other entries.
+    pub fn payload_bytes(&self) -> usize {
+        if let Payload::Command(command) = &self.payload { command.len() } else { 0 }
+    }
+}
+
 /// The payload of a log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Payload {
@@ -179,6 +187,12 @@ impl LogOp {
     /// Returns whether the operation must be fsynced. A lost purge or commit index only causes repeated work.
     pub fn needs_sync(&self) -> bool {
         matches!(self, Self::Append(_) | Self::TruncateAfter(_) | Self::SaveVote(_))
+    }
+
+    /// Returns the size of the commands that the operation appends.
+    pub fn payload_bytes(&self) -> usize {
+        let Self::Append(entries) = self else { return 0 };
+        entries.iter().map(LogEntry::payload_bytes).sum()
     }
 }
 
@@ -301,9 +315,6 @@ pub struct Applied {
 /// All calls come from one worker, one after another. A call may block for as long as a write to RocksDB without
 /// fsync takes. An error is fatal: the member leaves service.
 pub trait StateMachine: Send + 'static {
-    /// The result of a command. Dropped if no proposer is waiting (on followers, or after a restart).
-    type Response: Send + Sync + fmt::Debug + 'static;
-
     /// Returns the applied state. Called at start and after an install. Later entries are replayed from the log, so
     /// this state must be written in the same atomic batch as the entries' effects.
     ///
@@ -319,13 +330,14 @@ pub trait StateMachine: Send + 'static {
     /// Applies a batch of committed entries. Returns one response per [`Payload::Command`] entry, in order. The last
     /// log id and membership must be recorded for [`applied`](Self::applied).
     ///
-    /// A command that fails (a failed compare, for example) produces a response, not an error.
+    /// A command that fails (a failed compare, for example) produces a response, not an error. The response is
+    /// dropped if no proposer is waiting, as on a follower or after a restart.
     ///
     /// Small batches run on a runtime thread, so long waits must be wrapped in [`crate::may_block`].
     ///
     /// # Errors
     /// Storage failures, or a command that this release does not understand.
-    fn apply(&mut self, entries: &[LogEntry]) -> io::Result<Vec<Self::Response>>;
+    fn apply(&mut self, entries: &[LogEntry]) -> io::Result<Vec<CommandResult>>;
 
     /// Starts a snapshot of the applied state in the existing empty directory `dir`. Must be fast, or leave the work to
     /// the returned builder, which runs concurrently with further applies.
@@ -387,6 +399,12 @@ impl SnapshotBuild for () {
 pub struct PeerIdentity {
     /// The member's name in the certificate.
     pub name: String,
+}
+
+/// Adds to the metadata of every request to another member.
+pub trait RequestMetadata: std::fmt::Debug + Send + Sync + 'static {
+    /// Called when a request is sent, or a stream is opened.
+    fn add_to(&self, metadata: &mut tonic::metadata::MetadataMap);
 }
 
 /// Opens connections to other members, presenting this member's certificate and verifying the peer's.

@@ -8,7 +8,7 @@ mod confirm;
 use std::{sync::Arc, time::Duration};
 
 use kuorum_proto::v1;
-use openraft::{Instant as _, Raft, RaftMetrics, ServerState, async_runtime::watch::WatchReceiver};
+use openraft::{Instant as _, RaftMetrics, ServerState, async_runtime::watch::WatchReceiver};
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
@@ -16,10 +16,10 @@ use tokio::{
 
 use self::confirm::Confirmer;
 use crate::{
-    machine::Machine,
+    error::ReadError,
+    machine::Raft,
     network::client::{Transport, with_timeout},
-    node::ReadError,
-    ports::{Member, NodeId, StateMachine},
+    ports::{Member, NodeId},
     types::TypeConfig,
 };
 
@@ -33,7 +33,6 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 type Waiter = oneshot::Sender<Result<u64, ReadError>>;
-type Config<M> = TypeConfig<<M as StateMachine>::Response>;
 
 /// Handle for ReadIndex requests. Cheap to clone.
 #[derive(Clone)]
@@ -45,14 +44,10 @@ pub(crate) struct ReadIndex {
 impl ReadIndex {
     /// Starts the two tasks that run the rounds; they end when the last handle is dropped. For `lease`, see
     /// [`ReadRound::lease`].
-    pub(crate) fn spawn<M: StateMachine>(
-        raft: Raft<Config<M>, Machine<M>>,
-        transport: Arc<Transport>,
-        lease: Duration,
-    ) -> Self {
+    pub(crate) fn spawn(raft: Raft, transport: Arc<Transport>, lease: Duration) -> Self {
         let [any, local] = [true, false].map(|forwards| {
             let (queue, waiting) = mpsc::channel(WAITING_MAX);
-            let round = ReadRound::<M> { raft: raft.clone(), transport: transport.clone(), lease, forwards };
+            let round = ReadRound { raft: raft.clone(), transport: transport.clone(), lease, forwards };
             tokio::spawn(run_rounds(round, waiting));
             queue
         });
@@ -77,7 +72,7 @@ async fn wait(queue: &mpsc::Sender<Waiter>) -> Result<u64, ReadError> {
 }
 
 /// Runs rounds sequentially. Each round serves all readers that were queued when it started.
-async fn run_rounds<M: StateMachine>(round: ReadRound<M>, mut queue: mpsc::Receiver<Waiter>) {
+async fn run_rounds(round: ReadRound, mut queue: mpsc::Receiver<Waiter>) {
     let (mut waiters, mut confirmer) = (Vec::new(), None);
     while queue.recv_many(&mut waiters, WAITING_MAX).await > 0 {
         let outcome = round.run(&mut confirmer).await;
@@ -87,8 +82,8 @@ async fn run_rounds<M: StateMachine>(round: ReadRound<M>, mut queue: mpsc::Recei
     }
 }
 
-struct ReadRound<M: StateMachine> {
-    raft: Raft<Config<M>, Machine<M>>,
+struct ReadRound {
+    raft: Raft,
     transport: Arc<Transport>,
     /// A leader that no quorum has acknowledged for this long asks nobody. No read relies on this, but a member of an
     /// earlier release takes the question for a heartbeat, and would never help to elect another leader.
@@ -105,7 +100,7 @@ enum Role<'a> {
     Follower(NodeId, Member),
 }
 
-impl<M: StateMachine> ReadRound<M> {
+impl ReadRound {
     async fn run(&self, confirmer: &mut Option<Confirmer>) -> Result<u64, ReadError> {
         let deadline = Instant::now() + ROUND_TIMEOUT;
         loop {
@@ -130,7 +125,7 @@ impl<M: StateMachine> ReadRound<M> {
 
     fn role<'a>(
         &self,
-        metrics: &RaftMetrics<Config<M>>,
+        metrics: &RaftMetrics<TypeConfig>,
         confirmer: &'a mut Option<Confirmer>,
     ) -> Result<Role<'a>, ReadError> {
         let (vote, stored) = (metrics.vote, &metrics.membership_config);
@@ -151,13 +146,13 @@ impl<M: StateMachine> ReadRound<M> {
         }
     }
 
-    fn leader(&self, metrics: &RaftMetrics<Config<M>>) -> Option<NodeId> {
+    fn leader(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<NodeId> {
         let announced = self.transport.peers.leader.announced(metrics.vote.into());
         announced.map(|leader| leader.node_id).or(metrics.current_leader)
     }
 
     /// Returns whether this member leads, and its commit index covers everything that earlier leaders have committed.
-    fn is_ready_leader(&self, metrics: &RaftMetrics<Config<M>>) -> bool {
+    fn is_ready_leader(&self, metrics: &RaftMetrics<TypeConfig>) -> bool {
         let id = self.transport.id;
         let is_alone = || metrics.membership_config.voter_ids().all(|voter| voter == id);
         metrics.state == ServerState::Leader

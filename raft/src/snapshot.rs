@@ -33,7 +33,7 @@ const DEPTH_MAX: usize = 4;
 
 /// A snapshot's directory. It is deleted on drop unless `keep` is set.
 #[derive(Debug)]
-pub(crate) struct SnapshotDir {
+pub struct SnapshotDir {
     path: PathBuf,
     keep: AtomicBool,
 }

@@ -1,10 +1,15 @@
-//! Runs blocking work off the async runtime. A member starts threads only through this module, so that a deterministic
-//! simulation can keep all work on one thread.
+//! Runs blocking work off the async runtime. A member starts threads only through this module, so that a test on
+//! simulated time can keep all work on one thread.
 
-use std::{cell::Cell, io, thread};
+use std::{
+    cell::Cell,
+    io,
+    panic::{AssertUnwindSafe, catch_unwind},
+    thread,
+};
 
 use tokio::{
-    runtime::Handle,
+    runtime::{Handle, RuntimeFlavor},
     sync::mpsc::{
         Sender,
         error::{SendError, TrySendError},
@@ -14,11 +19,19 @@ use tokio::{
 
 thread_local! {
     static CONFINED: Cell<bool> = const { Cell::new(false) };
+    static WORKERS_ARE_TASKS: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Makes blocking work that this thread starts run as tasks of its current-thread runtime, in a repeatable order.
 pub fn confine_to_this_thread() {
     CONFINED.set(true);
+    run_workers_as_tasks();
+}
+
+/// Makes long-lived work that this thread starts run as tasks, for tests on tokio's paused clock. That clock waits for
+/// tasks and for [`spawn_blocking`], but would skip ahead while another thread works.
+pub fn run_workers_as_tasks() {
+    WORKERS_ARE_TASKS.set(true);
 }
 
 /// Runs `call` on the runtime's pool for blocking work.
@@ -30,7 +43,7 @@ pub fn spawn_blocking<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'stat
 pub(crate) fn spawn_blocking_future<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {
-    if CONFINED.get() { tokio::spawn(work) } else { spawn_blocking(|| Handle::current().block_on(work)) }
+    if WORKERS_ARE_TASKS.get() { tokio::spawn(work) } else { spawn_blocking(|| Handle::current().block_on(work)) }
 }
 
 /// Sends from a call of [`spawn_blocking`]. Unlike [`Sender::blocking_send`], it also works on a confined thread while
@@ -46,6 +59,29 @@ pub fn blocking_send<T>(sender: &Sender<T>, value: T) -> Result<(), SendError<T>
     }
 }
 
+/// Runs a call that may block on disk IO without starving this thread's other tasks. See [`catch_panic`].
+pub(crate) fn blocking<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    may_block(|| catch_panic(call))
+}
+
+/// Moves this thread's other tasks to another worker while `call` runs.
+pub fn may_block<T>(call: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|handle| handle.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(call),
+        _ => call(),
+    }
+}
+
+/// Calls the log storage or state machine and converts a panic into an error. Their errors are fatal and make the
+/// process exit, whereas a panic would end only one task and leave a leader that never applies. The callee is not used
+/// again afterwards.
+pub(crate) fn catch_panic<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
+        let message = panic.downcast_ref::<&str>().copied().or(panic.downcast_ref::<String>().map(String::as_str));
+        Err(io::Error::other(format!("panic: {}", message.unwrap_or("unknown cause"))))
+    })
+}
+
 /// Long-lived blocking work with a thread of its own.
 pub(crate) enum Worker {
     Thread(thread::JoinHandle<()>),
@@ -56,7 +92,7 @@ impl Worker {
     /// # Errors
     /// When no thread can be started.
     pub(crate) fn spawn(name: &str, work: impl Future<Output = ()> + Send + 'static) -> io::Result<Self> {
-        if CONFINED.get() {
+        if WORKERS_ARE_TASKS.get() {
             return Ok(Self::Confined(tokio::spawn(work)));
         }
         let runtime = Handle::current();

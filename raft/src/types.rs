@@ -1,12 +1,9 @@
 //! openraft's types as kuorum instantiates them, with conversions to and from [`crate::ports`].
 
-use std::{
-    cmp::Ordering,
-    fmt::{self, Debug},
-    marker::PhantomData,
-};
+use std::fmt::{self, Debug};
 
 use bytes::Bytes;
+use kuorum_proto::CommandResult;
 use openraft::{EntryPayload, RaftTypeConfig, impls};
 
 use crate::ports::{self, Member, NodeId};
@@ -27,17 +24,15 @@ impl fmt::Display for Command {
     }
 }
 
-/// Binds openraft to kuorum's types. `R` is the state machine's response to a command.
-pub struct TypeConfig<R>(PhantomData<fn() -> R>);
+/// Binds openraft to kuorum's types. It has no type parameter, so that openraft is compiled in this crate, and not
+/// again in each of its users.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TypeConfig;
 
-/// Bounds on a state machine's response type.
-pub trait Response: Send + Sync + Debug + 'static {}
-impl<R: Send + Sync + Debug + 'static> Response for R {}
-
-impl<R: Response> RaftTypeConfig for TypeConfig<R> {
+impl RaftTypeConfig for TypeConfig {
     type D = Command;
     /// `None` for entries that are not commands.
-    type R = Option<R>;
+    type R = Option<CommandResult>;
     type NodeId = NodeId;
     type Node = Member;
     type Term = u64;
@@ -66,7 +61,7 @@ pub type Entry = openraft::Entry<LeaderId, Payload>;
 pub type Membership = openraft::Membership<NodeId, Member>;
 pub type StoredMembership = openraft::StoredMembership<LeaderId, NodeId, Member>;
 pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, NodeId, Member>;
-pub type IoFlushed<R> = openraft::storage::IOFlushed<TypeConfig<R>>;
+pub type IoFlushed = openraft::storage::IOFlushed<TypeConfig>;
 
 impl From<ports::LogId> for LogId {
     fn from(id: ports::LogId) -> Self {
@@ -152,40 +147,5 @@ impl TryFrom<ports::LogEntry> for Entry {
             ports::Payload::Membership(membership) => EntryPayload::Membership(membership.try_into()?),
         };
         Ok(Self { log_id: entry.id.into(), payload })
-    }
-}
-
-// openraft requires these traits on the marker type, which holds no data.
-
-impl<R> Clone for TypeConfig<R> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-impl<R> Copy for TypeConfig<R> {}
-impl<R> Default for TypeConfig<R> {
-    fn default() -> Self {
-        Self(PhantomData)
-    }
-}
-impl<R> Debug for TypeConfig<R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("TypeConfig")
-    }
-}
-impl<R> PartialEq for TypeConfig<R> {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-impl<R> Eq for TypeConfig<R> {}
-impl<R> PartialOrd for TypeConfig<R> {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-impl<R> Ord for TypeConfig<R> {
-    fn cmp(&self, _: &Self) -> Ordering {
-        Ordering::Equal
     }
 }

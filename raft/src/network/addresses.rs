@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use tokio::sync::watch;
 
 use crate::{
-    node::Status,
     ports::{Member, NO_DIRECTORY, NodeId},
+    status::Status,
 };
 
 /// The sources of peer URLs.
-pub(crate) struct Addresses {
-    pub(crate) status: watch::Receiver<Status>,
+pub(super) struct Addresses {
+    pub(super) status: watch::Receiver<Status>,
     /// See [`crate::NodeConfig::fallback_peer_urls`].
-    pub(crate) fallback: BTreeMap<String, Vec<String>>,
+    pub(super) fallback: BTreeMap<String, Vec<String>>,
 }
 
 impl Addresses {

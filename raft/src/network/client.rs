@@ -17,22 +17,22 @@ use openraft::{
     storage::Snapshot,
 };
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 use tonic::{Request, Status, metadata::MetadataValue, transport::Channel};
 
 use super::{
     MESSAGE_BYTES_MAX,
     addresses::Addresses,
-    exchange::{AppendSession, AppendStream, PeerReporter},
+    exchange::{AppendSession, AppendStream, PeerReporter, StreamError},
     header, id_from_wire, id_to_wire, vote_from_wire, vote_to_wire,
 };
 use crate::{
-    peers::Peers,
-    ports::{Connector, Member, NodeId, SnapshotVerifier},
+    config::NodeConfig,
+    peers::{Peers, transfer::Direction},
+    ports::{Connector, Member, NodeId, RequestMetadata, SnapshotVerifier},
     runtime::RPC_TIMEOUT,
     snapshot::SnapshotDir,
-    transfer::Direction,
-    types::{LeaderId, Response, TypeConfig, Vote},
+    types::{LeaderId, TypeConfig, Vote},
 };
 
 /// Timeout for a follower to accept a stream or acknowledge an append. Longer than any fsync on a healthy disk.
@@ -40,23 +40,47 @@ pub(super) const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a stream could not be opened. openraft's backoff delays only the requests on an open stream, so a
 /// peer that refuses connections would be dialed in a busy loop.
 const REOPEN_PAUSE: Duration = Duration::from_millis(50);
+/// The pause between appends to a follower whose log has gone back. openraft would repeat them in a busy loop.
+const REVERTED_PAUSE: Duration = Duration::from_millis(500);
 
 /// Opens connections and addresses messages, for all peers of one member.
 pub(crate) struct Transport {
     pub(crate) connector: Arc<dyn Connector>,
-    pub(crate) addresses: Addresses,
+    addresses: Addresses,
     pub(crate) id: NodeId,
-    pub(crate) cluster_id: u64,
-    pub(crate) directory_id: u64,
-    pub(crate) release: Release,
+    cluster_id: u64,
+    directory_id: u64,
+    release: Release,
+    metadata: Option<Arc<dyn RequestMetadata>>,
     /// One connection per peer for small messages, so that none of them waits behind entries or a snapshot.
-    pub(crate) control: Mutex<HashMap<NodeId, (Member, Channel)>>,
+    control: Mutex<HashMap<NodeId, (Member, Channel)>>,
     pub(crate) verifier: Option<Arc<dyn SnapshotVerifier>>,
     /// Peer state observed from RPCs.
     pub(crate) peers: Arc<Peers>,
 }
 
 impl Transport {
+    pub(crate) fn new(
+        config: &NodeConfig,
+        connector: Arc<dyn Connector>,
+        status: watch::Receiver<crate::status::Status>,
+        verifier: Option<Arc<dyn SnapshotVerifier>>,
+        peers: Arc<Peers>,
+    ) -> Self {
+        Self {
+            connector,
+            addresses: Addresses { status, fallback: config.fallback_peer_urls.clone() },
+            id: config.id,
+            cluster_id: config.cluster_id,
+            directory_id: config.directory_id,
+            release: config.release.clone(),
+            metadata: config.metadata.clone(),
+            control: Mutex::default(),
+            verifier,
+            peers,
+        }
+    }
+
     /// Returns a client on the peer's control connection.
     ///
     /// # Errors
@@ -90,6 +114,7 @@ impl Transport {
         metadata.insert(header::FROM_DIRECTORY, MetadataValue::from(self.directory_id));
         metadata.insert(header::TO_DIRECTORY, MetadataValue::from(self.addresses.directory_id(to, member)));
         self.release.announce(metadata);
+        self.metadata.iter().for_each(|further| further.add_to(metadata));
         request
     }
 }
@@ -98,7 +123,7 @@ impl Transport {
 #[derive(Clone)]
 pub(crate) struct Network(pub(crate) Arc<Transport>);
 
-impl<R: Response> RaftNetworkFactory<TypeConfig<R>> for Network {
+impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: NodeId, node: &Member) -> Peer {
@@ -130,7 +155,7 @@ pub(crate) struct Peer {
     reopen_at: Option<Instant>,
 }
 
-pub(super) fn unreachable<R: Response>(error: impl std::fmt::Display) -> RPCError<TypeConfig<R>> {
+pub(super) fn unreachable(error: impl std::fmt::Display) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::from_string(error))
 }
 
@@ -158,7 +183,7 @@ impl Peer {
         confirms
     }
 
-    fn control<R: Response>(&self) -> Result<RaftClient<Channel>, RPCError<TypeConfig<R>>> {
+    fn control(&self) -> Result<RaftClient<Channel>, RPCError<TypeConfig>> {
         self.transport.control(self.id, &self.member).map_err(unreachable)
     }
 
@@ -167,7 +192,7 @@ impl Peer {
         PeerReporter { peers: self.transport.peers.clone(), id: self.id, carries_entries }
     }
 
-    async fn take_or_open_stream(&mut self) -> Result<AppendStream, String> {
+    async fn take_or_open_stream(&mut self) -> Result<AppendStream, StreamError> {
         if let Some(stream) = self.stream.take().filter(AppendStream::is_open) {
             return Ok(stream);
         }
@@ -176,36 +201,34 @@ impl Peer {
         }
         let announcements = self.transport.peers.announcements.clone();
         // Boxed, because every read would otherwise allocate room for it.
-        let opened =
-            Box::pin(self.open_stream()).await.and_then(|stream| announcements.admit(&stream.release).map(|()| stream));
+        let opened = Box::pin(self.open_stream())
+            .await
+            .and_then(|stream| Ok(announcements.admit(&stream.release).map(|()| stream)?));
         self.reopen_at = opened.is_err().then(|| Instant::now() + REOPEN_PAUSE);
         opened
     }
 
-    async fn open_stream(&mut self) -> Result<AppendStream, String> {
+    async fn open_stream(&mut self) -> Result<AppendStream, StreamError> {
         let client = match self.traffic {
             Traffic::Entries => self.transport.dedicated(self.id, &self.member),
             Traffic::Heartbeats | Traffic::Reads => self.transport.control(self.id, &self.member),
         };
-        let client = client.map_err(|e| e.to_string())?;
-        let open = AppendStream::open(client, |stream| {
+        let open = AppendStream::open(client?, |stream| {
             let mut request = self.transport.request(self.id, &self.member, stream);
             if self.traffic == Traffic::Reads {
                 request.metadata_mut().insert(header::READS, MetadataValue::from(1));
             }
             request
         });
-        match tokio::time::timeout(APPEND_TIMEOUT, open).await {
-            Ok(opened) => opened.map_err(|status| status.message().to_owned()),
-            Err(_) => Err("timed out opening the append stream".to_owned()),
-        }
+        let opened = tokio::time::timeout(APPEND_TIMEOUT, open).await.map_err(|_| StreamError::OpenTimeout)?;
+        opened.map_err(StreamError::Status)
     }
 
-    async fn request_vote<R: Response>(
+    async fn request_vote(
         &mut self,
-        rpc: VoteRequest<TypeConfig<R>>,
+        rpc: VoteRequest<TypeConfig>,
         pre: bool,
-    ) -> Result<VoteResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let message = v1::VoteRequest {
             vote: Some(vote_to_wire(rpc.vote)),
             last: rpc.last_log_id.map(id_to_wire),
@@ -231,14 +254,14 @@ pub(crate) async fn with_timeout<T>(
     }
 }
 
-impl<R: Response> RaftNetworkV2<TypeConfig<R>> for Peer {
+impl RaftNetworkV2<TypeConfig> for Peer {
     type SnapshotData = Arc<SnapshotDir>;
 
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<TypeConfig<R>>,
+        rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         use futures_util::StreamExt;
         let last = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
         let input = Box::pin(futures_util::stream::once(async { rpc }));
@@ -257,18 +280,21 @@ impl<R: Response> RaftNetworkV2<TypeConfig<R>> for Peer {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Result<AppendResponses<'s, R>, RPCError<TypeConfig<R>>>>
+    ) -> BoxFuture<'s, Result<AppendResponses<'s>, RPCError<TypeConfig>>>
     where
-        S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Send + Unpin + 'static,
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
             let reporter = self.reporter();
+            if reporter.carries_entries && reporter.peers.has_reverted(self.id) {
+                tokio::time::sleep(REVERTED_PAUSE).await;
+            }
             let stream = self
                 .take_or_open_stream()
                 .await
                 .inspect_err(|reason| reporter.record_failure(reason))
                 .map_err(unreachable)?;
-            let responses: AppendResponses<'s, R> =
+            let responses: AppendResponses<'s> =
                 Box::pin(AppendSession::new(&mut self.stream, stream, input, reporter));
             Ok(responses)
         })
@@ -276,17 +302,17 @@ impl<R: Response> RaftNetworkV2<TypeConfig<R>> for Peer {
 
     async fn vote(
         &mut self,
-        rpc: VoteRequest<TypeConfig<R>>,
+        rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.request_vote(rpc, false).await
     }
 
     async fn pre_vote(
         &mut self,
-        rpc: VoteRequest<TypeConfig<R>>,
+        rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.request_vote(rpc, true).await
     }
 
@@ -296,7 +322,7 @@ impl<R: Response> RaftNetworkV2<TypeConfig<R>> for Peer {
         snapshot: Snapshot<LeaderId, NodeId, Member, Arc<SnapshotDir>>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
-    ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         self.transport.peers.announcements.admit_by_id(self.id).map_err(unreachable)?;
         let client = self.transport.dedicated(self.id, &self.member).map_err(unreachable)?;
         let envelope = self.transport.request(self.id, &self.member, ());
@@ -328,16 +354,16 @@ impl<R: Response> RaftNetworkV2<TypeConfig<R>> for Peer {
                     let verify = move || verifier.verify_rejected(dir.path(), &|| dir.discard());
                     let _ = crate::threads::spawn_blocking(verify).await;
                 }
-                Err(unreachable::<R>(status).into())
+                Err(unreachable(status).into())
             }
         }
     }
 
     async fn transfer_leader(
         &mut self,
-        req: TransferLeaderRequest<TypeConfig<R>>,
+        req: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<TransferLeaderResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let message = v1::TransferLeaderRequest {
             from: Some(vote_to_wire(*req.from_leader())),
             to: *req.to_node_id(),
@@ -350,4 +376,4 @@ impl<R: Response> RaftNetworkV2<TypeConfig<R>> for Peer {
     }
 }
 
-type AppendResponses<'s, R> = BoxStream<'s, Result<StreamAppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>>>;
+type AppendResponses<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;

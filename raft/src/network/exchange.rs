@@ -5,7 +5,9 @@
 
 use std::{
     collections::VecDeque,
+    fmt::Display,
     future::{Future, poll_fn},
+    io,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -37,10 +39,29 @@ use super::{
     vote_from_wire, vote_to_wire,
 };
 use crate::{
-    peers::Peers,
+    peers::{Peers, announcements::LevelError},
     ports::NodeId,
-    types::{Response, TypeConfig},
+    types::TypeConfig,
 };
+
+/// Why an append stream could not be opened, or has failed. Operators see the message as the cause of a follower's lag.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StreamError {
+    #[error(transparent)]
+    Address(#[from] io::Error),
+    #[error(transparent)]
+    Level(#[from] LevelError),
+    #[error("{}", .0.message())]
+    Status(Status),
+    #[error("timed out opening the append stream")]
+    OpenTimeout,
+    #[error("timed out waiting for an append response")]
+    ResponseTimeout,
+    #[error("unexpected append response")]
+    UnexpectedResponse,
+    #[error("the append stream was closed")]
+    Closed,
+}
 
 /// Records a peer's responses and failures in the peer state and in metrics.
 #[derive(Clone)]
@@ -52,18 +73,22 @@ pub(super) struct PeerReporter {
 }
 
 impl PeerReporter {
-    pub(super) fn record_failure(&self, reason: &str) {
+    pub(super) fn record_failure(&self, reason: impl Display) {
         metrics::counter!("etcd_network_peer_sent_failures_total", "To" => format!("{:x}", self.id)).increment(1);
         self.peers.announcements.withdraw(self.id);
         if self.carries_entries {
-            self.peers.record_failure(self.id, reason);
+            self.peers.record_failure(self.id, &reason.to_string());
         }
     }
 
     fn record_response(&self, response: &v1::AppendResponse, sent_at: Instant) {
-        self.peers.record_response(self.id, response.short_of_disk, Instant::now().into_std());
+        self.peers.record_response(self.id, response.short_of_disk, Instant::now());
         if self.carries_entries {
-            self.peers.clear_error(self.id);
+            let conflict = match response.result {
+                Some(AppendResult::Conflict(id)) => Some(id.into()),
+                _ => None,
+            };
+            self.peers.record_append(self.id, conflict);
         } else {
             metrics::histogram!("etcd_network_peer_round_trip_time_seconds", "To" => format!("{:x}", self.id))
                 .record(sent_at.elapsed());
@@ -100,25 +125,23 @@ impl AppendStream {
     }
 
     /// Sends one request and waits for its response. After an error, the stream must not be used again.
-    pub(super) async fn call(&mut self, request: v1::AppendRequest) -> Result<v1::AppendResponse, String> {
-        self.requests.try_send(request).map_err(|error| error.to_string())?;
+    pub(super) async fn call(&mut self, request: v1::AppendRequest) -> Result<v1::AppendResponse, StreamError> {
+        self.requests.try_send(request).map_err(|_| StreamError::Closed)?;
         self.deadline.as_mut().reset(Instant::now() + APPEND_TIMEOUT);
         poll_fn(|cx| self.poll_response(cx, true)).await
     }
 
     /// Polls for the next response. `awaited` is true if a request is in flight.
-    fn poll_response(&mut self, cx: &mut Context<'_>, awaited: bool) -> Poll<Result<v1::AppendResponse, String>> {
+    fn poll_response(&mut self, cx: &mut Context<'_>, awaited: bool) -> Poll<Result<v1::AppendResponse, StreamError>> {
         Poll::Ready(match self.responses.poll_next_unpin(cx) {
             Poll::Ready(Some(Ok(response))) if awaited => {
                 self.deadline.as_mut().reset(Instant::now() + APPEND_TIMEOUT);
                 Ok(response)
             }
-            Poll::Ready(Some(Ok(_))) => Err("unexpected append response".to_owned()),
-            Poll::Ready(Some(Err(status))) => Err(status.message().to_owned()),
-            Poll::Ready(None) => Err("the append stream was closed".to_owned()),
-            Poll::Pending if awaited && self.deadline.as_mut().poll(cx).is_ready() => {
-                Err("timed out waiting for an append response".to_owned())
-            }
+            Poll::Ready(Some(Ok(_))) => Err(StreamError::UnexpectedResponse),
+            Poll::Ready(Some(Err(status))) => Err(StreamError::Status(status)),
+            Poll::Ready(None) => Err(StreamError::Closed),
+            Poll::Pending if awaited && self.deadline.as_mut().poll(cx).is_ready() => Err(StreamError::ResponseTimeout),
             Poll::Pending => return Poll::Pending,
         })
     }
@@ -175,9 +198,9 @@ impl<'p, S> AppendSession<'p, S> {
     }
 
     /// Sends the core's pending requests, as far as the window and the pacer allow.
-    fn send<R: Response>(&mut self, cx: &mut Context<'_>)
+    fn send(&mut self, cx: &mut Context<'_>)
     where
-        S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Unpin,
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
     {
         while self.reporter.carries_entries && self.reads.poll_next_unpin(cx).is_ready() {
             self.pacer.hurry();
@@ -231,16 +254,15 @@ impl<'p, S> AppendSession<'p, S> {
     }
 }
 
-type Item<R> = Result<StreamAppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>>;
+type AppendOutcome = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
-impl<R, S> Stream for AppendSession<'_, S>
+impl<S> Stream for AppendSession<'_, S>
 where
-    R: Response,
-    S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Unpin,
+    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 {
-    type Item = Item<R>;
+    type Item = AppendOutcome;
 
-    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Item<R>>> {
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<AppendOutcome>> {
         let this = self.get_mut();
         // Checked before every send, because the cluster's level can rise while the stream is open.
         if let Some(Err(reason)) = this.stream.as_ref().map(|s| this.reporter.peers.announcements.admit(&s.release)) {
@@ -277,7 +299,7 @@ where
     }
 }
 
-fn request_to_wire<R: Response>(request: AppendEntriesRequest<TypeConfig<R>>) -> v1::AppendRequest {
+fn request_to_wire(request: AppendEntriesRequest<TypeConfig>) -> v1::AppendRequest {
     v1::AppendRequest {
         vote: Some(vote_to_wire(request.vote)),
         prev: request.prev_log_id.map(id_to_wire),
@@ -286,7 +308,7 @@ fn request_to_wire<R: Response>(request: AppendEntriesRequest<TypeConfig<R>>) ->
     }
 }
 
-fn response_from_wire<R: Response>(response: v1::AppendResponse) -> Item<R> {
+fn response_from_wire(response: v1::AppendResponse) -> AppendOutcome {
     match response.result {
         Some(AppendResult::Matched(matched)) => Ok(Ok(matched.last.map(id_from_wire))),
         Some(AppendResult::Conflict(id)) => Ok(Err(StreamAppendError::Conflict(id_from_wire(id)))),

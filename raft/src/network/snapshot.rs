@@ -8,7 +8,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -18,14 +18,14 @@ use kuorum_proto::v1::{
     raft_client::RaftClient,
     raft_snapshot_chunk::{Chunk, Data, Start},
 };
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::Instant};
 use tonic::{Request, Status, Streaming, transport::Channel};
 
 use super::vote_to_wire;
 use crate::{
+    peers::transfer::Attempt,
     snapshot::{SnapshotDir, check_files, meta_from_wire, meta_to_wire},
-    threads::{blocking_send, spawn_blocking, spawn_blocking_future},
-    transfer::Attempt,
+    threads::spawn_blocking_future,
     types::{SnapshotMeta, Vote},
 };
 
@@ -95,7 +95,7 @@ async fn transmit(
     attempt: Arc<Attempt>,
 ) -> Result<v1::VoteState, Status> {
     let (chunks, receiver) = mpsc::channel(CHUNKS_AHEAD);
-    let reading = spawn_blocking(move || read_files(&snapshot, &chunks));
+    let reading = spawn_blocking_future(async move { read_files(&snapshot, &chunks).await });
     let (metadata, extensions, ()) = envelope.into_parts();
     let outgoing = ChunkStream { chunks: receiver, attempt: attempt.clone() };
     let request = Request::from_parts(metadata, extensions, outgoing);
@@ -124,13 +124,13 @@ async fn stalled(attempt: &Attempt) {
     }
 }
 
-fn read_files(snapshot: &OutgoingSnapshot, chunks: &mpsc::Sender<RaftSnapshotChunk>) -> io::Result<()> {
-    let send = |chunk| {
+async fn read_files(snapshot: &OutgoingSnapshot, chunks: &mpsc::Sender<RaftSnapshotChunk>) -> io::Result<()> {
+    let send = |chunk| async move {
         let broken_pipe = |_| io::Error::from(io::ErrorKind::BrokenPipe);
-        blocking_send(chunks, RaftSnapshotChunk { chunk: Some(chunk) }).map_err(broken_pipe)
+        chunks.send(RaftSnapshotChunk { chunk: Some(chunk) }).await.map_err(broken_pipe)
     };
     let meta = meta_to_wire(&snapshot.meta, snapshot.files.clone());
-    send(Chunk::Start(Start { vote: Some(vote_to_wire(snapshot.vote)), meta: Some(meta) }))?;
+    send(Chunk::Start(Start { vote: Some(vote_to_wire(snapshot.vote)), meta: Some(meta) })).await?;
     for (number, file) in (0u32..).zip(&snapshot.files) {
         let mut reader = File::open(snapshot.dir.path().join(&file.name))?;
         let mut remaining = file.size_bytes;
@@ -139,7 +139,7 @@ fn read_files(snapshot: &OutgoingSnapshot, chunks: &mpsc::Sender<RaftSnapshotChu
             let mut data = vec![0; size];
             reader.read_exact(&mut data)?;
             remaining -= size as u64;
-            send(Chunk::Data(Data { file: number, crc32: crc32fast::hash(&data), data: Bytes::from(data) }))?;
+            send(Chunk::Data(Data { file: number, crc32: crc32fast::hash(&data), data: Bytes::from(data) })).await?;
         }
     }
     Ok(())
@@ -147,10 +147,10 @@ fn read_files(snapshot: &OutgoingSnapshot, chunks: &mpsc::Sender<RaftSnapshotChu
 
 /// The first message of a snapshot stream.
 #[derive(Debug)]
-pub(super) struct SnapshotHeader {
-    pub(super) vote: v1::VoteState,
-    pub(super) meta: SnapshotMeta,
-    pub(super) files: Vec<v1::SnapshotFile>,
+pub(crate) struct SnapshotHeader {
+    pub(crate) vote: v1::VoteState,
+    pub(crate) meta: SnapshotMeta,
+    pub(crate) files: Vec<v1::SnapshotFile>,
 }
 
 impl SnapshotHeader {
@@ -158,7 +158,7 @@ impl SnapshotHeader {
     ///
     /// # Errors
     /// If the message is not a header or lists invalid file names.
-    pub(super) async fn read(stream: &mut Streaming<RaftSnapshotChunk>) -> Result<Self, Status> {
+    pub(crate) async fn read(stream: &mut Streaming<RaftSnapshotChunk>) -> Result<Self, Status> {
         let start = match next_chunk(stream).await? {
             Some(RaftSnapshotChunk { chunk: Some(Chunk::Start(start)) }) => start,
             _ => return Err(Status::invalid_argument("snapshot stream must start with a header")),
@@ -171,7 +171,7 @@ impl SnapshotHeader {
         Ok(Self { vote, meta: meta_from_wire(wire_meta).map_err(invalid)?, files })
     }
 
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.files.iter().fold(0, |sum, file| sum.saturating_add(file.size_bytes))
     }
 }
@@ -185,7 +185,7 @@ async fn next_chunk(stream: &mut Streaming<RaftSnapshotChunk>) -> Result<Option<
 ///
 /// # Errors
 /// If the stream ends early, a chunk is corrupt or out of order, or the disk is full.
-pub(super) async fn receive(
+pub(crate) async fn receive(
     mut stream: Streaming<RaftSnapshotChunk>,
     files: Vec<v1::SnapshotFile>,
     dir: SnapshotDir,

@@ -1,15 +1,16 @@
 //! The feature levels that members announce, and the exclusion of members below the cluster's level.
 
 use kuorum_proto::release::{Release, SUPPORTED_LEVEL};
+use kuorum_test_support::wait::until_true;
 
-use crate::harness::{Cluster, eventually};
+use crate::harness::Cluster;
 
 async fn wait_for_announced_level(cluster: &Cluster, level: Option<u64>) {
     let leader = cluster.leader().await.node();
-    eventually(&format!("the announced level is {level:?}"), || leader.announced_level() == level).await;
+    until_true(format!("the announced level {level:?}"), async || leader.announced_level() == level).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn announcement_does_not_outlive_a_rollback() {
     let mut cluster = Cluster::start(3).await;
     wait_for_announced_level(&cluster, Some(SUPPORTED_LEVEL)).await;
@@ -25,7 +26,7 @@ async fn announcement_does_not_outlive_a_rollback() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn member_below_the_level_gets_no_entries_until_it_is_upgraded() {
     let mut cluster = Cluster::start(3).await;
     let older = cluster.followers().await[0].index;
@@ -39,8 +40,10 @@ async fn member_below_the_level_gets_no_entries_until_it_is_upgraded() {
     expected.extend(cluster.propose_many("later", 5).await);
     let is_refusal = |error: &str| error.contains("but the member runs kuorum older (feature level 1)");
     let followers = || cluster.running().flat_map(|member| member.node().lag().followers);
-    eventually("the leader reports the member", || followers().any(|f| f.error.as_deref().is_some_and(is_refusal)))
-        .await;
+    until_true("the leader to report the member", async || {
+        followers().any(|f| f.error.as_deref().is_some_and(is_refusal))
+    })
+    .await;
     assert!(cluster.member(older).machine.commands().is_empty());
 
     cluster.kill(older).await;

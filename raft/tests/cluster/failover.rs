@@ -1,8 +1,11 @@
 //! Elections after a leader's crash. The election timeout is longer than the tests, so it never causes one.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::harness::{Cluster, eventually};
+use kuorum_test_support::wait::until_true;
+use tokio::time::Instant;
+
+use crate::harness::Cluster;
 
 fn term(cluster: &Cluster, index: usize) -> u64 {
     cluster.member(index).node().status().borrow().term
@@ -15,7 +18,7 @@ async fn kill_leader(cluster: &mut Cluster) -> usize {
     leader
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn crashed_leader_is_replaced_without_a_timeout() {
     for size in [3, 5] {
         let mut cluster = Cluster::start_without_timeouts(size).await;
@@ -31,7 +34,7 @@ async fn crashed_leader_is_replaced_without_a_timeout() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn survivor_with_the_longer_log_is_elected() {
     for (behind, ahead) in [(1, 2), (2, 1)] {
         let mut cluster = Cluster::start_without_timeouts(3).await;
@@ -43,7 +46,7 @@ async fn survivor_with_the_longer_log_is_elected() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn leader_is_deposed_only_if_a_quorum_is_refused_at_the_same_time() {
     let cluster = Cluster::start_without_timeouts(3).await;
     cluster.propose_many("first", 1).await;
@@ -52,7 +55,7 @@ async fn leader_is_deposed_only_if_a_quorum_is_refused_at_the_same_time() {
     for (refused, other) in [(1, 2), (2, 1), (1, 2)] {
         let before = cluster.links.chunks_between(other, refused);
         cluster.links.refuse(0, refused);
-        eventually("the follower has asked the other one several times", || {
+        until_true("the follower to ask the other one several times", async || {
             cluster.links.chunks_between(other, refused) >= before + 6
         })
         .await;
@@ -63,18 +66,20 @@ async fn leader_is_deposed_only_if_a_quorum_is_refused_at_the_same_time() {
     }
     cluster.links.refuse(0, 1);
     cluster.links.refuse(0, 2);
-    eventually("a follower leads", || [1, 2].iter().any(|index| cluster.member(*index).node().is_leader())).await;
+    until_true("a follower to lead", async || [1, 2].iter().any(|index| cluster.member(*index).node().is_leader()))
+        .await;
     assert!(cluster.leader().await.index != 0);
     cluster.stop().await;
 }
 
 /// The old leader's lease outlasts the election, so a read that relied on it would be stale.
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn deposed_leader_serves_no_read_within_its_lease() {
     let cluster = Cluster::start_without_timeouts(3).await;
     cluster.links.refuse(0, 1);
     cluster.links.refuse(0, 2);
-    eventually("a follower leads", || [1, 2].iter().any(|index| cluster.member(*index).node().is_leader())).await;
+    until_true("a follower to lead", async || [1, 2].iter().any(|index| cluster.member(*index).node().is_leader()))
+        .await;
     let old = cluster.member(0);
     assert!(old.node().is_leader(), "it has not heard of the election");
     let expected = cluster.propose_many("new", 3).await;
@@ -89,14 +94,14 @@ async fn deposed_leader_serves_no_read_within_its_lease() {
     };
     let heal = async {
         let refusals = cluster.links.refusals();
-        eventually("the members have tried to connect", || cluster.links.refusals() >= refusals + 10).await;
+        until_true("the members to try to connect", async || cluster.links.refusals() >= refusals + 10).await;
         cluster.links.restore_all();
     };
     assert_eq!(tokio::join!(read, heal).0, expected);
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn leader_does_not_dial_a_dead_follower_in_a_busy_loop() {
     let cluster = Cluster::start_without_timeouts(3).await;
     let started = Instant::now();
@@ -108,7 +113,7 @@ async fn leader_does_not_dial_a_dead_follower_in_a_busy_loop() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn restarted_leader_does_not_claim_to_lead() {
     let mut cluster = Cluster::start_without_timeouts(3).await;
     for index in [2, 1, 0] {
@@ -116,7 +121,7 @@ async fn restarted_leader_does_not_claim_to_lead() {
     }
     cluster.restart(0).await;
     let node = cluster.member(0).node();
-    eventually("it has published its status", || node.status().borrow().term > 0).await;
+    until_true("its first status", async || node.status().borrow().term > 0).await;
     assert_eq!((node.is_leader(), node.leader(), node.status().borrow().leader), (false, None, None));
     cluster.stop().await;
 }

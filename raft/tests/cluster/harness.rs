@@ -1,30 +1,24 @@
-//! An in-process test cluster whose members can be killed, lose power and restart.
+//! A test cluster whose members can be killed, lose power and restart. It runs on the test's thread, on a network in
+//! memory. On tokio's paused clock, a timeout therefore takes no real time, and a busy machine causes none.
 
-use std::{
-    io,
-    net::SocketAddr,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use kuorum_proto::release::Release;
+use kuorum_proto::{release::Release, v1::raft_client::RaftClient};
 use kuorum_raft::{
     Node, NodeConfig, ProposeError, ReadError, cluster_id, member_id,
-    memory::{MemoryLog, MemoryMachine},
     ports::{Connector, Member, NodeId, PeerIdentity},
 };
-use tokio::{net::TcpListener, task::JoinHandle};
+use kuorum_raft_testing::{MemoryLog, MemoryMachine};
+use kuorum_test_support::wait::{TIMEOUT, until_some};
+use tokio::task::JoinHandle;
 use tonic::{
     Request, Status,
     service::Interceptor,
-    transport::{Channel, Server, server::TcpIncoming},
+    transport::{Channel, Server},
 };
 
-use crate::links::Links;
-
-/// Timeout for every wait in these tests. Generous, because the machine may be loaded.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::links::{Links, MEMBERS_MAX};
 
 /// Metadata key that replaces the certificate name in tests. The sender sets it and the fake TLS layer reads it.
 pub const TEST_IDENTITY: &str = "test-identity";
@@ -66,7 +60,6 @@ impl Interceptor for FakeTlsLayer {
 
 /// Members of every test cluster have the same names, and so the same ids.
 const CLUSTER_TOKEN: &str = "test";
-pub const MEMBERS_MAX: usize = 8;
 
 fn name(index: usize) -> String {
     format!("member-{index}")
@@ -85,15 +78,14 @@ pub struct TestMember {
     pub log: MemoryLog,
     pub machine: MemoryMachine,
     release: Release,
-    address: SocketAddr,
     election_timeout: Duration,
     links: Arc<Links>,
     snapshot_dir: tempfile::TempDir,
-    running: Option<(Node<MemoryMachine>, JoinHandle<()>)>,
+    running: Option<(Node, JoinHandle<()>)>,
 }
 
 impl TestMember {
-    pub fn node(&self) -> &Node<MemoryMachine> {
+    pub fn node(&self) -> &Node {
         &self.running.as_ref().expect("the member runs").0
     }
 
@@ -107,7 +99,12 @@ impl TestMember {
         Member { name: self.name.clone(), peer_urls: vec![self.url.clone()], ..Member::default() }
     }
 
-    async fn run(&mut self, listener: TcpListener) {
+    /// Returns a client through which a test sends Raft messages to this member.
+    pub fn client(&self) -> RaftClient<Channel> {
+        RaftClient::new(self.links.channel(self.index, self.index, &self.as_member()).unwrap())
+    }
+
+    async fn run(&mut self) {
         let config = NodeConfig {
             heartbeat_interval: Duration::from_millis(50),
             election_timeout_min: self.election_timeout,
@@ -118,11 +115,11 @@ impl TestMember {
             ..NodeConfig::new(self.id, &self.name, cluster_id(CLUSTER_TOKEN), self.snapshot_dir.path())
         };
         let connector = Arc::new(PlainConnector { from: self.index, links: self.links.clone() });
-        let node = Node::start(config, self.log.clone(), self.machine.clone(), connector).await;
+        let node = Node::start(config, Box::new(self.log.clone()), Box::new(self.machine.clone()), connector).await;
         let node = node.expect("the member starts");
         let tls = FakeTlsLayer { is_earlier_release: self.release != Release::current() };
         let service = tonic::service::interceptor::InterceptedService::new(node.service(), tls);
-        let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+        let incoming = self.links.listen(&self.url);
         // Only a server with a shutdown signal ends its connections when it is dropped, as a killed process does.
         let server =
             Server::builder().add_service(service).serve_with_incoming_shutdown(incoming, std::future::pending());
@@ -151,6 +148,7 @@ impl Cluster {
     }
 
     async fn launch(size: usize, founders: usize, election_timeout: Duration) -> Self {
+        kuorum_raft::threads::confine_to_this_thread();
         let (id, links) = (cluster_id(CLUSTER_TOKEN), Arc::default());
         let mut cluster = Self { id, links, members: Vec::new(), election_timeout };
         for _ in 0..size {
@@ -167,23 +165,20 @@ impl Cluster {
     /// Starts one more member, which belongs to no cluster yet.
     pub async fn add_member(&mut self) -> usize {
         let index = self.members.len();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
         let mut member = TestMember {
             index,
             name: name(index),
             id: member_id(self.id, &name(index), 0),
-            url: format!("http://{address}"),
+            url: format!("http://{}:2380", name(index)),
             log: MemoryLog::default(),
             machine: MemoryMachine::default(),
             release: Release::current(),
-            address,
             election_timeout: self.election_timeout,
             links: self.links.clone(),
             snapshot_dir: tempfile::tempdir().unwrap(),
             running: None,
         };
-        member.run(listener).await;
+        member.run().await;
         self.members.push(member);
         index
     }
@@ -208,8 +203,7 @@ impl Cluster {
         let has_majority = |id| 2 * self.running().filter(healthy).filter(follows(id)).count() > self.running().count();
         let leader =
             || self.running().filter(healthy).find(|member| member.node().is_leader() && has_majority(member.id));
-        eventually("a majority agrees on a leader", || leader().is_some()).await;
-        leader().expect("the leader is still running")
+        until_some("a majority to agree on a leader", async || leader()).await
     }
 
     /// Returns the running, healthy members other than the leader.
@@ -221,15 +215,12 @@ impl Cluster {
 
     /// Proposes a command to the current leader, retrying until it is acknowledged.
     pub async fn propose(&self, command: Bytes) {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            match self.leader().await.node().propose(command.clone()).await.unwrap().await {
-                Ok(_) => return,
-                Err(ProposeError::NotLeader(_)) if Instant::now() < deadline => {}
-                Err(error) => panic!("the command is not acknowledged: {error}"),
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        let attempt = async || match self.leader().await.node().propose(command.clone()).await.unwrap().await {
+            Ok(_) => Some(()),
+            Err(ProposeError::NotLeader(_)) => None,
+            Err(error) => panic!("the command is not acknowledged: {error}"),
+        };
+        until_some("a leader that accepts the command", attempt).await;
     }
 
     /// Proposes `count` commands in sequence, and returns them.
@@ -243,14 +234,12 @@ impl Cluster {
 
     /// Waits until the leader serves reads. A new one may first have to send a snapshot to its only follower.
     async fn read_index(&self) -> u64 {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            match self.leader().await.node().read_index().await {
-                Ok(index) => return index,
-                Err(ReadError::NoLeader(_)) if Instant::now() < deadline => {}
-                Err(error) => panic!("no read index: {error}"),
-            }
-        }
+        let attempt = async || match self.leader().await.node().read_index().await {
+            Ok(index) => Some(index),
+            Err(ReadError::NoLeader(_)) => None,
+            Err(error) => panic!("no read index: {error}"),
+        };
+        until_some("a read index", attempt).await
     }
 
     /// Waits until every running member has applied what the leader has.
@@ -271,37 +260,30 @@ impl Cluster {
 
     /// Simulates power loss: discards the member's in-memory state and unsynced writes.
     pub async fn cut_power(&mut self, index: usize) {
+        self.replace_log(index, self.members[index].log.after_power_loss()).await;
+    }
+
+    /// Stops a member, and leaves it nothing but `log`.
+    pub async fn replace_log(&mut self, index: usize, log: MemoryLog) {
         let member = &mut self.members[index];
-        let synced = member.log.after_power_loss();
         let (node, server) = member.running.take().expect("the member runs");
         server.abort();
         node.halt().await;
-        member.log = synced;
+        member.log = log;
         member.machine = MemoryMachine::default();
         member.snapshot_dir = tempfile::tempdir().unwrap();
     }
 
     /// Starts a member again, on the address that it had.
     pub async fn restart(&mut self, index: usize) {
-        let address = self.members[index].address;
-        let deadline = Instant::now() + TIMEOUT;
-        let listener = loop {
-            match TcpListener::bind(address).await {
-                Ok(listener) => break listener,
-                Err(error) if Instant::now() > deadline => panic!("{address}: {error}"),
-                Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
-            }
-        };
-        self.members[index].run(listener).await;
+        self.members[index].run().await;
     }
 
     /// Starts a stopped member on a new port.
     pub async fn restart_elsewhere(&mut self, index: usize) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let member = &mut self.members[index];
-        member.address = listener.local_addr().unwrap();
-        member.url = format!("http://{}", member.address);
-        member.run(listener).await;
+        member.url = format!("http://{}:2381", member.name);
+        member.run().await;
     }
 
     pub async fn stop(mut self) {
@@ -311,14 +293,5 @@ impl Cluster {
                 node.halt().await;
             }
         }
-    }
-}
-
-/// Waits for a condition.
-pub async fn eventually(description: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out waiting until {description}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -1,8 +1,9 @@
-//! A simulated network in which each direction of each link can be cut and restored, and latency can be added. As with
-//! TCP, data sent during a cut is delivered afterwards if the connection is still open. A link can also reject traffic, as
-//! a firewall does.
+//! A network in memory, in which each direction of each link can be cut and restored, and latency can be added. As
+//! with TCP, data sent during a cut is delivered afterwards if the connection is still open. A link can also reject
+//! traffic, as a firewall does.
 
 use std::{
+    collections::HashMap,
     io,
     sync::{
         Arc,
@@ -12,15 +13,19 @@ use std::{
 };
 
 use kuorum_raft::{network, ports::Member};
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream},
-    net::TcpStream,
     sync::{mpsc, watch},
     time::Instant,
 };
+use tokio_stream::{Stream, StreamExt, wrappers::UnboundedReceiverStream};
 use tonic::transport::{Channel, Endpoint, Uri};
 
-use crate::harness::MEMBERS_MAX;
+pub const MEMBERS_MAX: usize = 8;
+
+/// Every message takes some time. A paused clock would otherwise stand still while members exchange messages.
+const LATENCY_MIN: Duration = Duration::from_millis(1);
 
 /// Bytes buffered per connection before the sender blocks.
 const IN_FLIGHT_BYTES: usize = 64 << 10;
@@ -29,7 +34,11 @@ const IN_FLIGHT_BYTES: usize = 64 << 10;
 const IN_FLIGHT_CHUNKS: usize = 64;
 
 /// Connectivity between members, by index. Initially all links are up.
-pub struct Links(Vec<Arc<Link>>);
+pub struct Links {
+    links: Vec<Arc<Link>>,
+    /// The queue of accepted connections at each address.
+    listeners: Mutex<HashMap<Uri, mpsc::UnboundedSender<DuplexStream>>>,
+}
 
 /// One direction between two members.
 #[derive(Default)]
@@ -50,7 +59,7 @@ enum State {
 
 impl Default for Links {
     fn default() -> Self {
-        Self((0..MEMBERS_MAX * MEMBERS_MAX).map(|_| Arc::default()).collect())
+        Self { links: (0..MEMBERS_MAX * MEMBERS_MAX).map(|_| Arc::default()).collect(), listeners: Mutex::default() }
     }
 }
 
@@ -68,12 +77,12 @@ impl Links {
 
     /// Sets the one-way latency of all links.
     pub fn set_latency(&self, delay: Duration) {
-        self.0.iter().for_each(|link| link.delay_ms.store(delay.as_millis() as u64, Ordering::Relaxed));
+        self.links.iter().for_each(|link| link.delay_ms.store(delay.as_millis() as u64, Ordering::Relaxed));
     }
 
     /// Returns the number of chunks sent between members.
     pub fn chunks(&self) -> u64 {
-        self.0.iter().map(|link| link.chunks.load(Ordering::Relaxed)).sum()
+        self.links.iter().map(|link| link.chunks.load(Ordering::Relaxed)).sum()
     }
 
     pub fn chunks_between(&self, from: usize, to: usize) -> u64 {
@@ -82,7 +91,7 @@ impl Links {
 
     /// Returns the number of connections that [`Links::refuse`] has refused.
     pub fn refusals(&self) -> u64 {
-        self.0.iter().map(|link| link.refusals.load(Ordering::Relaxed)).sum()
+        self.links.iter().map(|link| link.refusals.load(Ordering::Relaxed)).sum()
     }
 
     pub fn restore(&self, from: usize, to: usize) {
@@ -90,50 +99,62 @@ impl Links {
     }
 
     pub fn restore_all(&self) {
-        for link in &self.0 {
+        for link in &self.links {
             link.state.send_replace(State::Up);
         }
     }
 
     fn link(&self, from: usize, to: usize) -> &Arc<Link> {
-        &self.0[from * MEMBERS_MAX + to]
+        &self.links[from * MEMBERS_MAX + to]
+    }
+
+    /// Accepts connections at `url`. They are refused once the result is dropped.
+    pub fn listen(&self, url: &str) -> impl Stream<Item = io::Result<DuplexStream>> + use<> {
+        let (listener, accepted) = mpsc::unbounded_channel();
+        self.listeners.lock().insert(url.parse().expect("a URL"), listener);
+        UnboundedReceiverStream::new(accepted).map(Ok)
     }
 
     /// A channel between two members that connects when it is used.
-    pub fn channel(&self, from: usize, to: usize, member: &Member) -> io::Result<Channel> {
+    pub fn channel(self: &Arc<Self>, from: usize, to: usize, member: &Member) -> io::Result<Channel> {
         let url = member.peer_urls.first().ok_or_else(|| io::Error::other("no address"))?;
         let endpoint = network::tune(Endpoint::from_shared(url.clone()).map_err(io::Error::other)?);
-        let (out, back) = (self.link(from, to).clone(), self.link(to, from).clone());
+        let links = self.clone();
         let connect = move |url: Uri| {
-            let connecting = connect(url, out.clone(), back.clone());
-            async { connecting.await.map(hyper_util::rt::TokioIo::new) }
+            let links = links.clone();
+            async move { links.connect(from, to, &url).await.map(hyper_util::rt::TokioIo::new) }
         };
         Ok(endpoint.connect_with_connector_lazy(tower::service_fn(connect)))
     }
-}
 
-async fn connect(url: Uri, out: Arc<Link>, back: Arc<Link>) -> io::Result<DuplexStream> {
-    if *out.state.borrow() == State::Refusing {
-        out.refusals.fetch_add(1, Ordering::Relaxed);
-        return Err(io::ErrorKind::ConnectionRefused.into());
+    async fn connect(&self, from: usize, to: usize, url: &Uri) -> io::Result<DuplexStream> {
+        let (out, back) = (self.link(from, to), self.link(to, from));
+        if *out.state.borrow() == State::Refusing {
+            out.refusals.fetch_add(1, Ordering::Relaxed);
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
+        out.wait_until(State::Up).await;
+        back.wait_until(State::Up).await;
+        tokio::time::sleep(2 * out.delay()).await;
+        let (server_read, server_write) = tokio::io::split(self.dial(url)?);
+        let (client, link_end) = tokio::io::duplex(IN_FLIGHT_BYTES);
+        let (client_read, client_write) = tokio::io::split(link_end);
+        tokio::spawn(forward(client_read, server_write, out.clone()));
+        tokio::spawn(forward(server_read, client_write, back.clone()));
+        Ok(client)
     }
-    out.wait_until(State::Up).await;
-    back.wait_until(State::Up).await;
-    tokio::time::sleep(2 * out.delay()).await;
-    let address = url.authority().ok_or_else(|| io::Error::other("no address"))?;
-    let stream = TcpStream::connect(address.as_str()).await?;
-    stream.set_nodelay(true)?;
-    let (near, far) = tokio::io::duplex(IN_FLIGHT_BYTES);
-    let (stream_read, stream_write) = stream.into_split();
-    let (far_read, far_write) = tokio::io::split(far);
-    tokio::spawn(forward(far_read, stream_write, out));
-    tokio::spawn(forward(stream_read, far_write, back));
-    Ok(near)
+
+    /// Hands one end of a new connection to the listener at `url`, and returns the other.
+    fn dial(&self, url: &Uri) -> io::Result<DuplexStream> {
+        let (server, link_end) = tokio::io::duplex(IN_FLIGHT_BYTES);
+        let is_accepted = self.listeners.lock().get(url).is_some_and(|listener| listener.send(server).is_ok());
+        if is_accepted { Ok(link_end) } else { Err(io::ErrorKind::ConnectionRefused.into()) }
+    }
 }
 
 impl Link {
     fn delay(&self) -> Duration {
-        Duration::from_millis(self.delay_ms.load(Ordering::Relaxed))
+        Duration::from_millis(self.delay_ms.load(Ordering::Relaxed)).max(LATENCY_MIN)
     }
 
     async fn wait_until(&self, expected: State) {

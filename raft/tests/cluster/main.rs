@@ -1,4 +1,4 @@
-//! Three members in one process, over real gRPC on loopback: elections, replication, failover, membership, reads.
+//! Three members in one process, over gRPC on simulated time: elections, replication, failover, membership, reads.
 
 mod announcements;
 mod failover;
@@ -10,13 +10,17 @@ mod partitions;
 mod reads;
 mod replication;
 mod snapshots;
+mod storage;
+mod transfers;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use harness::{Cluster, eventually};
-use kuorum_raft::{AdminError, ProposeError, Status, memory::Fault, ports::Member};
+use harness::Cluster;
+use kuorum_raft::{AdminError, ProposeError, Status, ports::Member};
+use kuorum_raft_testing::Fault;
+use kuorum_test_support::wait::{TIMEOUT, until_true};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn elects_replicates_and_applies_in_the_same_order_everywhere() {
     let cluster = Cluster::start(3).await;
     let expected = cluster.propose_many("a", 200).await;
@@ -27,7 +31,7 @@ async fn elects_replicates_and_applies_in_the_same_order_everywhere() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn pipelined_proposals_keep_their_order_and_share_fsyncs() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -48,7 +52,7 @@ async fn pipelined_proposals_keep_their_order_and_share_fsyncs() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn follower_rejects_proposals_with_leader_hint() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -62,7 +66,7 @@ async fn follower_rejects_proposals_with_leader_hint() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn survives_leader_failure_and_rejoin() {
     let mut cluster = Cluster::start(3).await;
     let mut expected = cluster.propose_many("before", 20).await;
@@ -78,7 +82,7 @@ async fn survives_leader_failure_and_rejoin() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn nothing_acknowledged_is_lost_when_all_lose_power() {
     let mut cluster = Cluster::start(3).await;
     let expected = cluster.propose_many("kept", 50).await;
@@ -96,7 +100,7 @@ async fn nothing_acknowledged_is_lost_when_all_lose_power() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn leadership_transfers_to_requested_member() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -104,12 +108,12 @@ async fn leadership_transfers_to_requested_member() {
     assert!(matches!(follower.node().transfer_leader(None).await, Err(AdminError::NotLeader(Some(_)))));
     assert!(matches!(leader.node().transfer_leader(Some(77)).await, Err(AdminError::Rejected(_))));
     leader.node().transfer_leader(Some(follower.id)).await.unwrap();
-    eventually("the follower leads", || follower.node().is_leader()).await;
+    until_true("the follower to lead", async || follower.node().is_leader()).await;
     cluster.propose_many("after", 5).await;
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn graceful_shutdown_transfers_leadership() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -119,13 +123,15 @@ async fn graceful_shutdown_transfers_leadership() {
     let transferred =
         followers.iter().any(|f| f.node().is_leader() || f.node().leader().is_some_and(|l| l.id != leader.id));
     assert!(transferred, "another member leads when shutdown returns");
-    eventually("one election was enough", || followers.iter().any(|f| f.node().status().borrow().term == term + 1))
-        .await;
+    until_true("the term of a single election", async || {
+        followers.iter().any(|f| f.node().status().borrow().term == term + 1)
+    })
+    .await;
     assert!(matches!(leader.node().propose("x".into()).await, Err(ProposeError::Stopped)));
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn learner_is_added_promoted_and_removed() {
     let mut cluster = Cluster::start(3).await;
     cluster.propose_many("a", 10).await;
@@ -140,20 +146,20 @@ async fn learner_is_added_promoted_and_removed() {
     leader.node().promote(id).await.unwrap();
     assert!(matches!(leader.node().promote(id).await, Err(AdminError::Exists(_))));
     let voters = |status: &Status| status.membership.membership.voters.clone();
-    eventually("there are four voters", || voters(&leader.node().status().borrow())[0].len() == 4).await;
+    until_true("four voters", async || voters(&leader.node().status().borrow())[0].len() == 4).await;
 
     let moved = Member { client_urls: vec!["https://elsewhere:1".into()], ..member };
     leader.node().update_member(id, moved.clone()).await.unwrap();
     let known = || leader.node().status().borrow().membership.membership.members.get(&id).cloned();
-    eventually("its new address is known", || known() == Some(moved.clone())).await;
+    until_true("its new address", async || known() == Some(moved.clone())).await;
 
     leader.node().remove(id).await.unwrap();
-    eventually("it is gone", || known().is_none()).await;
+    until_true("its removal", async || known().is_none()).await;
     assert!(matches!(leader.node().remove(id).await, Err(AdminError::NotAMember(_))));
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn a_read_index_covers_what_was_acknowledged_before() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -171,7 +177,7 @@ async fn a_read_index_covers_what_was_acknowledged_before() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn without_a_majority_nothing_is_read_or_written() {
     let mut cluster = Cluster::start(3).await;
     cluster.propose_many("a", 5).await;
@@ -187,7 +193,7 @@ async fn without_a_majority_nothing_is_read_or_written() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn disk_failure_is_fatal_only_to_that_member() {
     let cluster = Cluster::start(3).await;
     let mut expected = cluster.propose_many("a", 5).await;
@@ -202,12 +208,12 @@ async fn disk_failure_is_fatal_only_to_that_member() {
     expected.extend(cluster.propose_many("b", 5).await);
     for member in cluster.running().filter(|member| member.node().fatal().borrow().is_none()) {
         let applied = || member.machine.commands().into_iter().filter(|command| command != "doomed");
-        harness::eventually("the other members apply every command", || applied().eq(expected.iter().cloned())).await;
+        until_true("the other members to apply every command", async || applied().eq(expected.iter().cloned())).await;
     }
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn state_machine_failure_is_fatal() {
     for fault in [Fault::Error, Fault::Panic] {
         let cluster = Cluster::start(3).await;
@@ -216,14 +222,14 @@ async fn state_machine_failure_is_fatal() {
         let proposal = leader.node().propose("unanswered".into()).await.unwrap();
         assert!(proposal.await.is_err(), "{fault:?}");
         let mut fatal = leader.node().fatal();
-        let reported = tokio::time::timeout(harness::TIMEOUT, fatal.wait_for(Option::is_some));
+        let reported = tokio::time::timeout(TIMEOUT, fatal.wait_for(Option::is_some));
         reported.await.expect("the member reports a fatal error").unwrap();
         cluster.propose_many("b", 5).await;
         cluster.stop().await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn single_member_serves_immediately_after_restart() {
     let mut cluster = Cluster::start(1).await;
     let expected = cluster.propose_many("a", 5).await;
@@ -237,7 +243,7 @@ async fn single_member_serves_immediately_after_restart() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn initialize_is_idempotent() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(0);
@@ -247,9 +253,9 @@ async fn initialize_is_idempotent() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn unauthenticated_or_misaddressed_messages_are_rejected() {
-    use kuorum_proto::v1::{ReadIndexRequest, raft_client::RaftClient};
+    use kuorum_proto::v1::ReadIndexRequest;
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let follower = cluster.followers().await.remove(0);
@@ -260,9 +266,8 @@ async fn unauthenticated_or_misaddressed_messages_are_rejected() {
         metadata.insert("kuorum-from", from.into());
         metadata.insert("kuorum-to", to.into());
         metadata.insert(harness::TEST_IDENTITY, identity.unwrap_or_default().parse().unwrap());
-        let url = leader.url.clone();
         async move {
-            let mut client = RaftClient::connect(url).await.unwrap();
+            let mut client = leader.client();
             client.read_index(request).await.map_err(|status| status.code())
         }
     };
@@ -277,8 +282,7 @@ async fn unauthenticated_or_misaddressed_messages_are_rejected() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-#[expect(clippy::await_holding_lock, reason = "the lock is the hung disk")]
+#[tokio::test(start_paused = true)]
 async fn initialize_returns_only_once_the_membership_is_durable() {
     let mut cluster = Cluster::start(1).await;
     let index = cluster.add_member().await;

@@ -6,8 +6,9 @@ use kuorum_raft::{
     AdminError,
     ports::{LogDisk, LogEntry, LogId, LogOp, Member, Payload},
 };
+use kuorum_test_support::wait::until_true;
 
-use crate::harness::{Cluster, TestMember, eventually};
+use crate::harness::{Cluster, TestMember};
 
 fn rejection(result: Result<(), AdminError>) -> String {
     match result {
@@ -35,7 +36,7 @@ async fn roles(cluster: &Cluster) -> [usize; 3] {
     [leader, (leader + 1) % 3, (leader + 2) % 3]
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn changes_that_need_a_member_that_just_died_are_rejected() {
     let mut cluster = Cluster::start(3).await;
     let [leader, live, dead] = roles(&cluster).await;
@@ -61,7 +62,7 @@ async fn changes_that_need_a_member_that_just_died_are_rejected() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn member_that_responds_but_stores_nothing_does_not_count() {
     let cluster = Cluster::start(3).await;
     let [leader, live, full] = roles(&cluster).await.map(|index| cluster.member(index));
@@ -71,7 +72,7 @@ async fn member_that_responds_but_stores_nothing_does_not_count() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn learner_that_died_after_catching_up_is_not_promoted() {
     let mut cluster = Cluster::start(1).await;
     let learner = cluster.add_member().await;
@@ -79,7 +80,7 @@ async fn learner_that_died_after_catching_up_is_not_promoted() {
     cluster.member(0).node().add_learner(id, member).await.unwrap();
     let has_replicated =
         || cluster.member(0).node().status().borrow().replication.get(&id).is_some_and(Option::is_some);
-    eventually("the learner has entries", has_replicated).await;
+    until_true("the learner to have entries", async || has_replicated()).await;
     cluster.kill(learner).await;
     let reason = rejection(cluster.member(0).node().promote(id).await);
     assert!(reason.contains("member-1 does not respond"), "{reason}");
@@ -87,7 +88,7 @@ async fn learner_that_died_after_catching_up_is_not_promoted() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn leader_replicates_to_the_updated_address() {
     let mut cluster = Cluster::start(3).await;
     let [leader, moved, _] = roles(&cluster).await;
@@ -96,14 +97,14 @@ async fn leader_replicates_to_the_updated_address() {
     let (leader, moved) = (cluster.member(leader), cluster.member(moved));
     leader.node().update_member(moved.id, moved.as_member()).await.unwrap();
     let expected = cluster.propose_many("a", 3).await;
-    eventually("the moved member has the commands", || moved.machine.commands() == expected).await;
+    until_true("the moved member to have the commands", async || moved.machine.commands() == expected).await;
     cluster.stop().await;
 }
 
 /// Three members hold a committed joint configuration whose leader is gone. Their next leader is elected, but cannot
 /// commit, because the disks take no entries. If it left the joint configuration now, another leader could leave it in
 /// the other direction.
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn next_leader_leaves_a_joint_configuration_only_after_committing_in_its_term() {
     let mut cluster = Cluster::start(3).await;
     let mut joint = cluster.member(0).node().status().borrow().membership.membership.clone();
@@ -122,7 +123,7 @@ async fn next_leader_leaves_a_joint_configuration_only_after_committing_in_its_t
     }
 
     let newcomer =
-        Member { name: "newcomer".into(), peer_urls: vec!["http://127.0.0.1:1".into()], ..Member::default() };
+        Member { name: "newcomer".into(), peer_urls: vec!["http://newcomer:2380".into()], ..Member::default() };
     while !matches!(cluster.leader().await.node().add_learner(77, newcomer.clone()).await, Err(AdminError::Rejected(_)))
     {
         assert!(cluster.running().all(|member| membership_entries(member) == 2));
@@ -131,12 +132,12 @@ async fn next_leader_leaves_a_joint_configuration_only_after_committing_in_its_t
 
     cluster.running().for_each(|member| set_disk_full(member, false));
     let is_complete = || [0, 1].iter().all(|index| voter_counts(cluster.member(*index)) == [2]);
-    eventually("the change is completed without a request", is_complete).await;
+    until_true("the change to complete without a request", async || is_complete()).await;
     assert_eq!(cluster.member(0).node().status().borrow().membership.membership.members.len(), 2);
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn concurrent_changes_take_turns_and_none_is_overwritten() {
     let cluster = Cluster::start(3).await;
     let [leader, one, other] = roles(&cluster).await.map(|index| cluster.member(index));

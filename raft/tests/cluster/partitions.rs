@@ -1,8 +1,8 @@
 //! Injects network partitions while clients write and read at every member. Checks that no acknowledged write is lost
 //! or reordered, no read is stale, and every member, even an isolated one, holds a prefix of the same history.
 //!
-//! A seed determines the fault order and the client actions; set `KUORUM_SEED` to repeat it. Thread scheduling and
-//! elections are not deterministic, so a rare failure may need several runs.
+//! A seed determines the fault order and the client actions; set `KUORUM_SEED` to repeat it. Election timeouts are
+//! not seeded, so a rare failure may need several runs.
 
 use std::{
     collections::HashMap,
@@ -14,10 +14,12 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use kuorum_raft::{ProposeError, ReadError};
+use kuorum_raft_testing::command_count;
+use kuorum_test_support::wait::until_true;
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
-use crate::harness::{Cluster, eventually};
+use crate::harness::Cluster;
 
 const MEMBERS: usize = 3;
 const WRITERS: usize = 3;
@@ -25,7 +27,7 @@ const WRITERS: usize = 3;
 const PROGRESS: usize = 20;
 /// A client that has waited this long tries another member.
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Pause between a client's requests, which leaves CPU time for handling the faults.
+/// Pause between a client's requests, without which the paused clock would not advance.
 const CLIENT_PAUSE: Duration = Duration::from_millis(2);
 
 #[derive(Debug, Clone, Copy)]
@@ -58,10 +60,10 @@ const FAULTS: [Fault; 8] = [
     Fault::PartialPartition,
     Fault::FullPartition,
 ];
-/// The faults are spread over clusters that run concurrently, because most of the time is spent waiting.
+/// The faults are spread over clusters that run concurrently.
 const FAULTS_PER_CLUSTER: usize = 2;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn partitions_preserve_linearizability() {
     let seed = std::env::var("KUORUM_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().expect("a number"));
     println!("KUORUM_SEED={seed}");
@@ -141,7 +143,8 @@ struct History {
 impl History {
     async fn progress(&self, when: &str) {
         let now = self.acknowledged.lock().len();
-        eventually(&format!("writes succeed {when}"), || self.acknowledged.lock().len() >= now + PROGRESS).await;
+        until_true(format!("successful writes {when}"), async || self.acknowledged.lock().len() >= now + PROGRESS)
+            .await;
     }
 
     async fn write(&self, cluster: &Cluster, writer: usize, mut random: StdRng) -> Infallible {
@@ -151,7 +154,8 @@ impl History {
             let floor = self.floor.load(Ordering::SeqCst);
             let outcome = async { member.node().propose(command.clone()).await?.await };
             match tokio::time::timeout(CLIENT_TIMEOUT, outcome).await {
-                Ok(Ok((_, position))) => {
+                Ok(Ok((_, response))) => {
+                    let position = command_count(&response).expect("a count");
                     assert!(position > floor, "{command:?} is at {position}, but {floor} was acknowledged before it");
                     self.floor.fetch_max(position, Ordering::SeqCst);
                     self.acknowledged.lock().push((command, position));

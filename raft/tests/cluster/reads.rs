@@ -4,19 +4,13 @@
 use std::time::Duration;
 
 use kuorum_proto::release::Release;
+use kuorum_test_support::wait::{until_some, until_true};
 
-use crate::harness::{Cluster, TIMEOUT, eventually};
+use crate::harness::Cluster;
 
-/// Retries until a member gets a read index. An attempt can time out on an overloaded machine.
+/// Retries until a member gets a read index.
 async fn read(cluster: &Cluster, member: usize) -> u64 {
-    let retry = async {
-        loop {
-            if let Ok(index) = cluster.member(member).node().read_index().await {
-                return index;
-            }
-        }
-    };
-    tokio::time::timeout(TIMEOUT, retry).await.expect("a read index")
+    until_some("a read index", async || cluster.member(member).node().read_index().await.ok()).await
 }
 
 fn isolate(cluster: &Cluster, one: usize, others: &[usize]) {
@@ -26,7 +20,7 @@ fn isolate(cluster: &Cluster, one: usize, others: &[usize]) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn either_follower_confirms_a_read_alone() {
     let cluster = Cluster::start_without_timeouts(3).await;
     for silent in [1, 2, 1] {
@@ -38,7 +32,7 @@ async fn either_follower_confirms_a_read_alone() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn five_members_need_two_followers() {
     let cluster = Cluster::start_without_timeouts(5).await;
     isolate(&cluster, 0, &[1, 2]);
@@ -48,7 +42,7 @@ async fn five_members_need_two_followers() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn a_learner_confirms_nothing() {
     let mut cluster = Cluster::start_without_timeouts(3).await;
     let learner = cluster.add_member().await;
@@ -60,7 +54,7 @@ async fn a_learner_confirms_nothing() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn a_late_answer_does_not_confirm_a_later_read() {
     let cluster = Cluster::start_without_timeouts(3).await;
     let leader = cluster.member(0).node();
@@ -81,22 +75,22 @@ async fn a_late_answer_does_not_confirm_a_later_read() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn voters_deny_a_deposed_leader() {
     use futures_util::{StreamExt, stream};
-    use kuorum_proto::v1::{AppendRequest, VoteState, append_response::Result, raft_client::RaftClient};
+    use kuorum_proto::v1::{AppendRequest, VoteState, append_response::Result};
     use kuorum_raft::network::header;
 
     let cluster = Cluster::start_without_timeouts(3).await;
     let (old, new, voter) = (cluster.member(0), cluster.member(1), cluster.member(2));
     let status = old.node().status();
-    eventually("the status names the leader", || status.borrow().leader == Some(old.id)).await;
+    until_true("the status to name the leader", async || status.borrow().leader == Some(old.id)).await;
     let vote = Some(VoteState { term: status.borrow().term, node_id: old.id, committed: true });
     let ask = async || {
         let mut request = tonic::Request::new(stream::iter([AppendRequest { vote, ..AppendRequest::default() }]));
         let ids = [(header::CLUSTER, cluster.id), (header::FROM, old.id), (header::TO, voter.id), (header::READS, 1)];
         ids.into_iter().for_each(|(key, value)| drop(request.metadata_mut().insert(key, value.into())));
-        let mut client = RaftClient::connect(voter.url.clone()).await.unwrap();
+        let mut client = voter.client();
         client.append(request).await.unwrap().into_inner().next().await.unwrap().unwrap().result
     };
     assert!(matches!(ask().await, Some(Result::Matched(_))));
@@ -107,7 +101,7 @@ async fn voters_deny_a_deposed_leader() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn a_stopped_member_confirms_nothing_on_its_open_stream() {
     let cluster = Cluster::start_without_timeouts(3).await;
     isolate(&cluster, 0, &[2]);
@@ -117,7 +111,7 @@ async fn a_stopped_member_confirms_nothing_on_its_open_stream() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn a_member_of_an_earlier_release_confirms_reads() {
     let mut cluster = Cluster::start_without_timeouts(3).await;
     cluster.kill(1).await;

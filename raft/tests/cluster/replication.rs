@@ -1,19 +1,20 @@
 //! Tests of replication in batches to the followers that a commit does not need.
 
-use crate::harness::{Cluster, eventually};
+use kuorum_test_support::wait::until_true;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+use crate::harness::Cluster;
+
+#[tokio::test(start_paused = true)]
 async fn every_follower_applies_the_last_write_without_a_read() {
     let cluster = Cluster::start_without_timeouts(5).await;
     let commands = cluster.propose_many("a", 50).await;
     for member in cluster.running() {
-        eventually("it has applied everything", || member.machine.commands() == commands).await;
+        until_true("the member to apply everything", async || member.machine.commands() == commands).await;
     }
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-#[expect(clippy::await_holding_lock, reason = "the lock is the hung disk")]
+#[tokio::test(start_paused = true)]
 async fn either_follower_takes_over_when_the_disk_of_the_other_hangs() {
     let cluster = Cluster::start_without_timeouts(3).await;
     for (hanging, working) in [(1, 2), (2, 1), (1, 2)] {

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuorum_raft::{Direction, Lag, Transfer};
+use kuorum_proto::v1::{self, raft_snapshot_chunk};
+use kuorum_raft::{Direction, Lag, Transfer, network::header};
+use kuorum_test_support::wait::until_true;
 
-use crate::harness::{Cluster, TestMember, eventually};
+use crate::harness::{Cluster, TestMember};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_lags_behind_the_log_catches_up_by_snapshot() {
     let mut cluster = Cluster::start(3).await;
     cluster.propose_many("first", 10).await;
@@ -16,12 +18,12 @@ async fn a_member_that_lags_behind_the_log_catches_up_by_snapshot() {
     let mut total = cluster.propose_many("more", 300).await.len() + 10;
     let leader = cluster.leader().await;
     leader.node().snapshot().await.unwrap();
-    eventually("the log is purged", || leader.log.purged_index() > Some(200)).await;
+    until_true("the log to be purged", async || leader.log.purged_index() > Some(200)).await;
     cluster.restart(lagging).await;
     cluster.converge().await;
     let caught_up = cluster.member(lagging);
     assert_eq!(caught_up.machine.commands(), cluster.leader().await.machine.commands());
-    eventually("it purges what the snapshot covers", || caught_up.log.purged_index() > Some(200)).await;
+    until_true("the purge of what the snapshot covers", async || caught_up.log.purged_index() > Some(200)).await;
 
     // The member now has its own snapshot, which survives a restart.
     cluster.kill(lagging).await;
@@ -29,6 +31,33 @@ async fn a_member_that_lags_behind_the_log_catches_up_by_snapshot() {
     total += cluster.propose_many("last", 10).await.len();
     cluster.converge().await;
     assert_eq!(cluster.member(lagging).machine.commands().len(), total);
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_is_not_needed_is_acknowledged_only_when_its_entries_are_durable() {
+    let cluster = Cluster::start_without_timeouts(3).await;
+    let (leader, follower) = (cluster.member(0), cluster.member(1));
+    let hung_disk = follower.log.hold_writes();
+    let (index, _) = leader.node().propose("a".into()).await.unwrap().await.unwrap();
+    let status = follower.node().status();
+    until_true("the entry to be applied", async || status.borrow().applied.is_some_and(|id| id.index == index)).await;
+    let last = status.borrow().applied.unwrap();
+
+    let vote = Some(v1::VoteState { term: last.term, node_id: leader.id, committed: true });
+    let membership = Some((*status.borrow().membership).clone().into());
+    let meta = Some(v1::SnapshotMeta { last: Some(last.into()), membership, files: Vec::new() });
+    let chunk = Some(raft_snapshot_chunk::Chunk::Start(raft_snapshot_chunk::Start { vote, meta }));
+    let mut request = tonic::Request::new(futures_util::stream::iter([v1::RaftSnapshotChunk { chunk }]));
+    for (key, value) in [(header::CLUSTER, cluster.id), (header::FROM, leader.id), (header::TO, follower.id)] {
+        request.metadata_mut().insert(key, value.into());
+    }
+    let mut client = follower.client();
+    let mut acknowledged = std::pin::pin!(client.install_snapshot(request));
+    assert!(tokio::time::timeout(Duration::from_millis(300), &mut acknowledged).await.is_err());
+    drop(hung_disk);
+    acknowledged.await.unwrap();
+    assert_eq!(follower.log.after_power_loss().last_index(), Some(index));
     cluster.stop().await;
 }
 
@@ -48,9 +77,9 @@ async fn cluster_with_lagging_member() -> (Cluster, usize) {
     cluster.converge().await;
     for member in cluster.running() {
         member.node().snapshot().await.unwrap();
-        eventually("the log is purged", || member.log.purged_index() > Some(COMMANDS as u64 / 2)).await;
+        until_true("the log to be purged", async || member.log.purged_index() > Some(COMMANDS as u64 / 2)).await;
     }
-    // Latency makes the transfer observable in progress, however fast the machine is.
+    // Latency makes the transfer last long enough to be observed in progress.
     cluster.links.set_latency(Duration::from_millis(30));
     (cluster, lagging)
 }
@@ -69,7 +98,7 @@ fn receiving(member: &TestMember) -> Option<Transfer> {
 /// Waits until a part of a snapshot has arrived.
 async fn wait_for_partial_transfer(member: &TestMember) {
     let is_partial = || receiving(member).is_some_and(|t| t.bytes_done > 0 && t.bytes_done < t.bytes_total);
-    eventually("a part of the snapshot has arrived", is_partial).await;
+    until_true("a part of the snapshot", async || is_partial()).await;
 }
 
 /// Asserts that the member has caught up and has no leftover transfer state.
@@ -78,10 +107,10 @@ async fn assert_caught_up(cluster: &Cluster, member: usize) {
     let member = cluster.member(member);
     assert_eq!(member.machine.commands(), cluster.leader().await.machine.commands());
     let only_one = || matches!(&member.snapshot_dirs()[..], [one] if one.starts_with("snapshot-"));
-    eventually("nothing is left of the transfers", || only_one() && receiving(member).is_none()).await;
+    until_true("the cleanup of the transfers", async || only_one() && receiving(member).is_none()).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn transfer_is_reported_and_writes_continue() {
     let (mut cluster, lagging) = cluster_with_lagging_member().await;
     cluster.restart(lagging).await;
@@ -106,7 +135,7 @@ async fn transfer_is_reported_and_writes_continue() {
         1,
         "expected a single transfer: {counts:?}"
     );
-    eventually("no member lags", || {
+    until_true("every member to catch up", async || {
         let Lag { entries, error, followers } = leader.node().lag();
         (entries, error) == (0, None) && followers.iter().all(|f| f.entries == 0 && f.error.is_none())
     })
@@ -114,7 +143,7 @@ async fn transfer_is_reported_and_writes_continue() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn transfer_survives_crash_of_either_side() {
     let (mut cluster, lagging) = cluster_with_lagging_member().await;
     cluster.restart(lagging).await;
@@ -132,7 +161,7 @@ async fn transfer_survives_crash_of_either_side() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn transfer_survives_partition() {
     let (mut cluster, lagging) = cluster_with_lagging_member().await;
     cluster.restart(lagging).await;
@@ -140,14 +169,14 @@ async fn transfer_survives_partition() {
     isolate(&cluster, lagging);
     let leader = cluster.leader().await;
     // The leader detects the failure by itself.
-    eventually("the transfer fails", || leader.node().transfers().iter().all(|t| t.failures > 0)).await;
+    until_true("the transfer to fail", async || leader.node().transfers().iter().all(|t| t.failures > 0)).await;
     cluster.propose_many("meanwhile", 5).await;
     cluster.links.restore_all();
     assert_caught_up(&cluster, lagging).await;
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn full_disk_is_reported_by_follower_and_leader() {
     let (mut cluster, lagging) = cluster_with_lagging_member().await;
     isolate(&cluster, lagging);
@@ -155,23 +184,23 @@ async fn full_disk_is_reported_by_follower_and_leader() {
     let member = cluster.member(lagging);
     member.node().disk().set(false, 1 << 20, 0);
     cluster.links.restore_all();
-    eventually("the member reports that it cannot catch up", || {
+    until_true("the member to report that it cannot catch up", async || {
         member.node().lag().error.is_some_and(|error| error.contains("not enough disk space"))
     })
     .await;
     let leader = cluster.leader().await;
-    eventually("the leader reports the same error", || {
+    until_true("the leader to report the same error", async || {
         let errors = leader.node().lag().followers.into_iter().filter_map(|follower| follower.error);
         errors.collect::<String>().contains("not enough disk space")
     })
     .await;
     member.node().disk().set(false, u64::MAX, 0);
     assert_caught_up(&cluster, lagging).await;
-    eventually("the lag and its error are cleared", || member.node().lag() == Lag::default()).await;
+    until_true("the lag and its error to be cleared", async || member.node().lag() == Lag::default()).await;
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[tokio::test(start_paused = true)]
 async fn puts_need_disk_space_on_leader_and_majority() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -182,9 +211,9 @@ async fn puts_need_disk_space_on_leader_and_majority() {
     cluster.propose_many("heard", 3).await;
     assert!(leader.node().has_disk_space(), "one of three may be full");
     followers[1].node().disk().set(true, 0, 0);
-    eventually("two members low on disk block puts", || !leader.node().has_disk_space()).await;
+    until_true("two members low on disk to block puts", async || !leader.node().has_disk_space()).await;
     followers[1].node().disk().set(false, 0, 0);
-    eventually("puts are accepted again", || leader.node().has_disk_space()).await;
+    until_true("puts to be accepted again", async || leader.node().has_disk_space()).await;
     leader.node().disk().set(true, 0, 0);
     assert!(!leader.node().has_disk_space());
     cluster.stop().await;

@@ -1,18 +1,24 @@
 //! Probes members, so that a membership change cannot leave the cluster without a quorum (etcd's
-//! `--strict-reconfig-check`). Earlier responses do not count, because a member may have died a moment ago.
+//! `--strict-reconfig-check`), nor a transfer without a leader. Earlier responses do not count, because a member may
+//! have died a moment ago.
 
 use std::{collections::BTreeSet, fmt, io, time::Duration};
 
-use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use futures_util::{
+    StreamExt,
+    future::{BoxFuture, join_all},
+    stream::FuturesUnordered,
+};
 use kuorum_proto::error::failure_reason;
 use kuorum_proto::v1::{self, raft_client::RaftClient};
 use openraft::async_runtime::watch::WatchReceiver;
 use tonic::transport::Channel;
 
 use crate::{
+    error::AdminError,
     network::client::with_timeout,
-    node::{AdminError, Node},
-    ports::{Member, Membership, NodeId, StateMachine},
+    node::Node,
+    ports::{Member, Membership, NodeId},
 };
 
 /// Lower bound of the probe timeout, which includes a TLS handshake on a loaded machine.
@@ -31,14 +37,16 @@ impl fmt::Display for Unavailable {
     }
 }
 
-impl<M: StateMachine> Node<M> {
+impl Node {
     /// Probes the other voters, and returns those that do not respond.
-    pub async fn unreachable_voters(&self) -> Vec<Unavailable> {
-        let stored = self.status().borrow().membership.clone();
-        let membership = &stored.membership;
-        let others = membership.members.iter().filter(|(id, _)| **id != self.id() && membership.is_voter(**id));
-        let probes = others.map(|(id, member)| self.probe(*id, member, self.transport().control(*id, member)));
-        join_all(probes).await.into_iter().filter_map(Result::err).collect()
+    pub fn unreachable_voters(&self) -> BoxFuture<'_, Vec<Unavailable>> {
+        Box::pin(async move {
+            let stored = self.status().borrow().membership.clone();
+            let membership = &stored.membership;
+            let others = membership.members.iter().filter(|(id, _)| **id != self.id() && membership.is_voter(**id));
+            let probes = others.map(|(id, member)| self.probe(*id, member, self.transport().control(*id, member)));
+            join_all(probes).await.into_iter().filter_map(Result::err).collect()
+        })
     }
 
     /// Checks that every voter set of `current` and `target` has a live majority, which the joint configuration needs,
@@ -63,6 +71,13 @@ impl<M: StateMachine> Node<M> {
             }
         }
         Ok(())
+    }
+
+    /// Checks that a voter can take over the leadership. openraft would stop serving without asking.
+    pub(super) async fn require_successor(&self, id: NodeId) -> Result<(), AdminError> {
+        let stored = self.status().borrow().membership.clone();
+        let checked = self.check_voter(id, &stored.membership, &stored.membership).await;
+        checked.map_err(|member| AdminError::Rejected(format!("leadership was not transferred: {member}")))
     }
 
     /// Checks that a voter responds at the address that it will have, and stores the log.

@@ -9,15 +9,15 @@ use std::{collections::BTreeMap, error::Error, io, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use kuorum_proto::v1::{self, raft_client::RaftClient};
-use openraft::{Raft, raft::TransferLeaderRequest};
+use openraft::raft::TransferLeaderRequest;
 use tonic::{Status, transport::Channel};
 
 use crate::{
-    leader_link::{LinkState, Streams},
-    machine::Machine,
+    core_state,
+    machine::Raft,
     network::client::{Transport, with_timeout},
-    ports::{LogId, Member, Membership, NodeId, StateMachine, StoredMembership, Vote},
-    types::TypeConfig,
+    peers::leader_link::{LinkState, Streams},
+    ports::{LogId, Member, Membership, NodeId, StoredMembership, Vote},
 };
 
 /// The first pause between attempts, which then doubles. A dying process closes its sockets within about this time.
@@ -27,14 +27,14 @@ const RETRY_MIN: Duration = Duration::from_millis(2);
 type Witnesses = BTreeMap<NodeId, Option<LogId>>;
 
 /// The task that watches the link to the leader.
-pub(crate) struct Failover<M: StateMachine> {
-    pub(crate) raft: Raft<TypeConfig<M::Response>, Machine<M>>,
+pub(crate) struct Failover {
+    pub(crate) raft: Raft,
     pub(crate) transport: Arc<Transport>,
     /// The longest election timeout. After it, the ordinary election has begun.
     pub(crate) election_timeout: Duration,
 }
 
-impl<M: StateMachine> Failover<M> {
+impl Failover {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
         let mut link = self.transport.peers.leader.subscribe();
@@ -77,10 +77,10 @@ impl<M: StateMachine> Failover<M> {
     /// Returns the last log entry and the membership, if this member is still a voter that follows `leader`. The Raft
     /// core responds after it has handled every append that was received.
     async fn state_under(&self, leader: Vote) -> Option<(Option<LogId>, Membership)> {
-        let state = self.raft.with_raft_state(|state| {
+        let state = core_state::read(&self.raft, |state| {
             (*state.vote_ref(), state.log_ids.last().copied(), state.membership_state.effective().clone())
         });
-        let (vote, last, stored) = state.await.ok()?;
+        let (vote, last, stored) = state.await?;
         let membership = StoredMembership::from((*stored).clone()).membership;
         let follows = Vote::from(vote) == leader && membership.is_voter(self.transport.id);
         follows.then(|| (last.map(LogId::from), membership))

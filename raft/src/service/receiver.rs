@@ -3,27 +3,33 @@
 use std::sync::Arc;
 
 use kuorum_proto::v1::{self, RaftSnapshotChunk};
-use openraft::{Raft, async_runtime::watch::WatchReceiver, storage::Snapshot};
+use openraft::{
+    async_runtime::watch::WatchReceiver,
+    raft::{AppendEntriesRequest, AppendEntriesResponse},
+    storage::Snapshot,
+};
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tonic::{Status, Streaming};
 
-use super::{server::stopped, snapshot};
+use super::stopped;
 use crate::{
-    machine::Machine,
-    peers::Peers,
-    ports::{NodeId, SnapshotVerifier, StateMachine},
+    machine::Raft,
+    network::snapshot,
+    peers::{
+        Peers,
+        transfer::{Attempt, Direction},
+    },
+    ports::{NodeId, SnapshotVerifier},
     snapshot::{SnapshotDir, SnapshotStore},
-    transfer::{Attempt, Direction},
-    types::{TypeConfig, Vote},
+    types::Vote,
 };
 
-type Config<M> = TypeConfig<<M as StateMachine>::Response>;
-
 /// A member's snapshot receiver. Clones share state.
-pub(super) struct SnapshotReceiver<M: StateMachine>(Arc<ReceiverState<M>>);
+#[derive(Clone)]
+pub(super) struct SnapshotReceiver(Arc<ReceiverState>);
 
-struct ReceiverState<M: StateMachine> {
-    raft: Raft<Config<M>, Machine<M>>,
+struct ReceiverState {
+    raft: Raft,
     snapshots: Arc<SnapshotStore>,
     verifier: Option<Arc<dyn SnapshotVerifier>>,
     peers: Arc<Peers>,
@@ -34,15 +40,9 @@ struct ReceiverState<M: StateMachine> {
     newest: watch::Sender<u64>,
 }
 
-impl<M: StateMachine> Clone for SnapshotReceiver<M> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
-}
-
-impl<M: StateMachine> SnapshotReceiver<M> {
+impl SnapshotReceiver {
     pub(super) fn new(
-        raft: Raft<Config<M>, Machine<M>>,
+        raft: Raft,
         snapshots: Arc<SnapshotStore>,
         verifier: Option<Arc<dyn SnapshotVerifier>>,
         peers: Arc<Peers>,
@@ -57,12 +57,34 @@ impl<M: StateMachine> SnapshotReceiver<M> {
         }))
     }
 
-    /// Receives and installs a snapshot. Returns this member's vote, even if the snapshot was not needed.
+    /// Receives and installs a snapshot. Returns the sender's vote once this member has the snapshot's entries
+    /// durably, even if the snapshot was not needed, or else its own higher vote.
     ///
     /// # Errors
     /// If the snapshot is incomplete, does not fit on disk or is superseded, or if the member has stopped.
     pub(super) async fn install(
         self,
+        sender: (NodeId, String),
+        vote: Vote,
+        header: snapshot::SnapshotHeader,
+        stream: Streaming<RaftSnapshotChunk>,
+    ) -> Result<Vote, Status> {
+        let local_vote = self.install_if_needed(sender, vote, header, stream).await?;
+        if local_vote > vote {
+            return Ok(local_vote);
+        }
+        // Entries are committed and applied before they are synced, and the leader takes the response to mean that
+        // they are on this disk. The pinned openraft responds to a heartbeat only after all earlier writes.
+        let heartbeat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+        match self.0.raft.append_entries(heartbeat).await.map_err(stopped)? {
+            AppendEntriesResponse::HigherVote(higher) => Ok(higher),
+            _ => Ok(vote),
+        }
+    }
+
+    /// Returns this member's vote.
+    async fn install_if_needed(
+        &self,
         (from, name): (NodeId, String),
         vote: Vote,
         header: snapshot::SnapshotHeader,

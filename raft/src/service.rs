@@ -1,36 +1,32 @@
 //! The server side of the peer transport: authenticates the sender and passes the message to the Raft core.
 
-use std::{
-    pin::Pin,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+mod receiver;
+
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures_util::{Stream, StreamExt};
 use kuorum_proto::release::Release;
 use kuorum_proto::v1::{self, append_response::Result as AppendResult, raft_server::RaftServer};
 use openraft::{
-    Raft,
     async_runtime::watch::WatchReceiver,
     raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest},
 };
+use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
-use super::{
-    MESSAGE_BYTES_MAX, header, id_from_wire, id_to_wire, receiver::SnapshotReceiver, snapshot, vote_from_wire,
-    vote_to_wire,
-};
+use self::receiver::SnapshotReceiver;
 use crate::{
-    leader_link::{OpenStream, Streams},
-    machine::Machine,
-    peers::Peers,
-    ports::{self, DiskSpace, NodeId, PeerIdentity, StateMachine},
+    machine::Raft,
+    network::{MESSAGE_BYTES_MAX, header, id_from_wire, id_to_wire, snapshot, vote_from_wire, vote_to_wire},
+    peers::{
+        Peers,
+        leader_link::{OpenStream, Streams},
+    },
+    ports::{self, DiskSpace, NodeId, PeerIdentity},
     read::ReadIndex,
     snapshot::SnapshotStore,
     types::{TypeConfig, Vote},
 };
-
-type Config<M> = TypeConfig<<M as StateMachine>::Response>;
 
 type AppendResponses = Pin<Box<dyn Stream<Item = Result<v1::AppendResponse, Status>> + Send>>;
 
@@ -46,18 +42,18 @@ pub(crate) struct LocalIds {
 }
 
 /// Serves the raft messages of the other members.
-pub struct RaftService<M: StateMachine> {
-    raft: Raft<Config<M>, Machine<M>>,
+pub struct RaftService {
+    raft: Raft,
     local: LocalIds,
     release: Release,
     reads: ReadIndex,
     peers: Arc<Peers>,
-    receiver: SnapshotReceiver<M>,
+    receiver: SnapshotReceiver,
 }
 
-impl<M: StateMachine> RaftService<M> {
+impl RaftService {
     pub(crate) fn new(
-        raft: Raft<Config<M>, Machine<M>>,
+        raft: Raft,
         local: LocalIds,
         release: Release,
         reads: ReadIndex,
@@ -103,14 +99,15 @@ impl<M: StateMachine> RaftService<M> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
-        check_identity(membership, from, identity).map_err(Status::permission_denied)?;
+        check_identity(membership, from, identity)?;
         if membership
             .get_node(&from)
             .is_some_and(|member| member.has_other_directory(directory(header::FROM_DIRECTORY)))
         {
             return Err(Status::permission_denied("the sender's id belongs to another data directory"));
         }
-        self.peers.announcements.admit(&Release::from_metadata(metadata)).map_err(Status::failed_precondition)?;
+        let admitted = self.peers.announcements.admit(&Release::from_metadata(metadata));
+        admitted.map_err(|error| Status::failed_precondition(error.to_string()))?;
         Ok(from)
     }
 }
@@ -118,13 +115,15 @@ impl<M: StateMachine> RaftService<M> {
 /// Checks that the certificate belongs to member `from`. If the local membership does not have the sender or its name
 /// yet (this member is joining or has not seen a membership change), any peer certificate whose name belongs to no
 /// other member is accepted.
-fn check_identity(membership: &crate::types::Membership, from: NodeId, peer: &PeerIdentity) -> Result<(), String> {
+fn check_identity(membership: &crate::types::Membership, from: NodeId, peer: &PeerIdentity) -> Result<(), Status> {
     let PeerIdentity { name } = peer;
     match membership.get_node(&from).filter(|member| !member.is_nameless(from)) {
         Some(member) if member.name == *name => Ok(()),
-        Some(member) => Err(format!("certificate name {name:?} does not match member {:?}", member.name)),
+        Some(member) => {
+            Err(Status::permission_denied(format!("certificate name {name:?} does not match member {:?}", member.name)))
+        }
         None => match membership.nodes().find(|(id, member)| **id != from && member.name == *name) {
-            Some((id, _)) => Err(format!("{name:?} is member {id:016x}, not {from:016x}")),
+            Some((id, _)) => Err(Status::permission_denied(format!("{name:?} is member {id:016x}, not {from:016x}"))),
             None => Ok(()),
         },
     }
@@ -160,14 +159,11 @@ fn invalid(error: impl std::fmt::Display) -> Status {
     Status::invalid_argument(error.to_string())
 }
 
-pub(super) fn stopped(error: impl std::fmt::Display) -> Status {
+fn stopped(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("the member has stopped: {error}"))
 }
 
-fn append_from_wire<M: StateMachine>(
-    request: v1::AppendRequest,
-    from: NodeId,
-) -> Result<AppendEntriesRequest<Config<M>>, Status> {
+fn append_from_wire(request: v1::AppendRequest, from: NodeId) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
     let entry = |entry: v1::LogEntry| {
         let entry = ports::LogEntry::try_from(entry).map_err(invalid)?;
         crate::types::Entry::try_from(entry).map_err(invalid)
@@ -211,9 +207,9 @@ struct IncomingAppends {
 }
 
 impl IncomingAppends {
-    async fn next<M: StateMachine>(&mut self) -> Result<Option<AppendEntriesRequest<Config<M>>>, Status> {
+    async fn next(&mut self) -> Result<Option<AppendEntriesRequest<TypeConfig>>, Status> {
         let Some(message) = self.input.message().await? else { return Ok(None) };
-        let request = append_from_wire::<M>(message, self.from)?;
+        let request = append_from_wire(message, self.from)?;
         self.peers.record_leader_contact(self.from, Instant::now());
         self.open.get_or_insert_with(|| self.peers.leader.open(request.vote.into()));
         if !request.entries.is_empty() {
@@ -225,7 +221,7 @@ impl IncomingAppends {
 }
 
 #[tonic::async_trait]
-impl<M: StateMachine> v1::raft_server::Raft for RaftService<M> {
+impl v1::raft_server::Raft for RaftService {
     type AppendStream = AppendResponses;
 
     async fn append(
@@ -241,7 +237,7 @@ impl<M: StateMachine> v1::raft_server::Raft for RaftService<M> {
         let (rejected_tx, mut rejected) = tokio::sync::oneshot::channel();
         let appends = IncomingAppends { input: request.into_inner(), from, peers: self.peers.clone(), open: None };
         let requests = futures_util::stream::unfold((appends, rejected_tx), |(mut appends, rejected)| async move {
-            match appends.next::<M>().await {
+            match appends.next().await {
                 Ok(request) => Some((request?, (appends, rejected))),
                 Err(rejection) => {
                     let _ = rejected.send(rejection);
@@ -257,6 +253,9 @@ impl<M: StateMachine> v1::raft_server::Raft for RaftService<M> {
         });
         let peers = self.peers.clone();
         let responses = responses.map(move |response| {
+            if matches!(response, Ok(AppendResult::Conflict(_))) {
+                peers.leader.linger_after_conflict();
+            }
             let short_of_disk = peers.disk.get() != DiskSpace::Sufficient;
             response.map(|result| v1::AppendResponse { result: Some(result), short_of_disk })
         });
@@ -345,7 +344,7 @@ impl<M: StateMachine> v1::raft_server::Raft for RaftService<M> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{memory::MemoryMachine, ports::Member};
+    use crate::ports::Member;
 
     #[test]
     fn sender_certificate_must_match_claimed_member() {
@@ -375,12 +374,12 @@ mod tests {
         };
         let prev = Some(v1::LogId { term: 1, node_id: 7, index: 4 });
         let good = v1::AppendRequest { vote, prev, entries: vec![entry(5), entry(6)], commit: None };
-        let check = |request: v1::AppendRequest| append_from_wire::<MemoryMachine>(request, 7).map(|_| ());
+        let check = |request: v1::AppendRequest| append_from_wire(request, 7).map(|_| ());
         assert!(check(good.clone()).is_ok());
         assert!(check(v1::AppendRequest { vote: None, ..good.clone() }).is_err());
         assert!(check(v1::AppendRequest { prev: None, ..good.clone() }).is_err());
         assert!(check(v1::AppendRequest { entries: vec![entry(5), entry(7)], ..good.clone() }).is_err());
         assert!(check(v1::AppendRequest { entries: vec![v1::LogEntry::default()], ..good.clone() }).is_err());
-        assert!(append_from_wire::<MemoryMachine>(good, 8).is_err());
+        assert!(append_from_wire(good, 8).is_err());
     }
 }

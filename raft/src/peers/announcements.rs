@@ -10,10 +10,7 @@ use kuorum_proto::release::{BASE_LEVEL, Release};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::{
-    node::Node,
-    ports::{NO_DIRECTORY, NodeId, StateMachine},
-};
+use crate::ports::NodeId;
 
 /// How long an announcement is valid. Every response to a heartbeat renews it.
 const VALIDITY: Duration = Duration::from_secs(2);
@@ -24,6 +21,15 @@ pub(crate) struct Announcements {
     /// The feature level that the local state machine has applied.
     cluster_level: AtomicU64,
     releases: Mutex<HashMap<NodeId, (Release, Instant)>>,
+}
+
+/// Why a member may not exchange Raft messages with this one.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LevelError {
+    #[error("the cluster is at feature level {level}, but the member runs {release}: upgrade it")]
+    TooLow { level: u64, release: Release },
+    #[error("the member has not announced a sufficient feature level")]
+    NotAnnounced,
 }
 
 impl Announcements {
@@ -42,48 +48,30 @@ impl Announcements {
         releases.get(&id).filter(|(_, renewed)| renewed.elapsed() < VALIDITY).map(|(release, _)| release.clone())
     }
 
+    pub(crate) fn cluster_level(&self) -> u64 {
+        self.cluster_level.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn set_cluster_level(&self, level: u64) {
         self.cluster_level.store(level, Ordering::Relaxed);
     }
 
     /// Checks that a member with this release may exchange Raft messages with this one. Release 0.1 would skip the
     /// entries that it does not understand, so it must not receive any.
-    pub(crate) fn admit(&self, release: &Release) -> Result<(), String> {
-        let level = self.cluster_level.load(Ordering::Relaxed);
+    pub(crate) fn admit(&self, release: &Release) -> Result<(), LevelError> {
+        let level = self.cluster_level();
         match release.level < level {
-            true => Err(format!("the cluster is at feature level {level}, but the member runs {release}: upgrade it")),
+            true => Err(LevelError::TooLow { level, release: release.clone() }),
             false => Ok(()),
         }
     }
 
     /// Like [`Self::admit`], by the member's current announcement. Without one, it may run any release.
-    pub(crate) fn admit_by_id(&self, id: NodeId) -> Result<(), String> {
+    pub(crate) fn admit_by_id(&self, id: NodeId) -> Result<(), LevelError> {
         match self.release(id) {
             Some(release) => self.admit(&release),
-            None if self.cluster_level.load(Ordering::Relaxed) <= BASE_LEVEL => Ok(()),
-            None => Err("the member has not announced a sufficient feature level".to_owned()),
+            None if self.cluster_level() <= BASE_LEVEL => Ok(()),
+            None => Err(LevelError::NotAnnounced),
         }
-    }
-}
-
-impl<M: StateMachine> Node<M> {
-    /// Returns the cluster's feature level, as far as this member has applied the log.
-    pub fn feature_level(&self) -> u64 {
-        self.announcements().cluster_level.load(Ordering::Relaxed)
-    }
-
-    /// Returns the release that a member currently announces. Only the leader knows those of the other members.
-    pub fn announced_release(&self, id: NodeId) -> Option<Release> {
-        if id == self.id() { Some(self.config().release.clone()) } else { self.announcements().release(id) }
-    }
-
-    /// Returns the lowest feature level that the voters and learners announce, or `None` if this member is not the
-    /// leader or one of them does not respond. Members that have never started hold no data, and do not count.
-    pub fn announced_level(&self) -> Option<u64> {
-        let stored = self.status().borrow().membership.clone();
-        let started = stored.membership.members.iter().filter(|(_, member)| member.directory_id != NO_DIRECTORY);
-        // `None` is less than every level.
-        let lowest = started.map(|(id, _)| self.announced_release(*id).map(|release| release.level)).min();
-        lowest.flatten().filter(|_| self.is_leader())
     }
 }

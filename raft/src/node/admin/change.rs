@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::BoxFuture;
 use openraft::{
     ChangeMembers, Precondition, RaftMetrics,
     async_runtime::watch::WatchReceiver,
@@ -13,10 +14,15 @@ use openraft::{
 };
 
 use crate::{
-    node::{AdminError, Node, Status, leader_of},
-    ports::{Member, Membership, NodeId, StateMachine},
-    types::{LeaderId, LogId, Response, TypeConfig},
+    error::AdminError,
+    node::Node,
+    ports::{Member, Membership, NodeId},
+    status::{Status, leader_of},
+    types::{LeaderId, LogId, TypeConfig},
 };
+
+/// Changes a membership, or rejects the change.
+type Edit<'a> = Box<dyn FnOnce(&mut Membership) -> Result<(), AdminError> + Send + 'a>;
 
 /// The committed state on which a leader bases a change.
 struct Base {
@@ -25,13 +31,14 @@ struct Base {
     membership_log_id: Option<LogId>,
 }
 
-impl<M: StateMachine> Node<M> {
+impl Node {
     /// Commits the membership that `edit` makes of the current one, unless too few of its voters respond. Both have a
     /// single voter set.
-    pub(super) async fn change_membership(
-        &self,
-        edit: impl FnOnce(&mut Membership) -> Result<(), AdminError>,
-    ) -> Result<(), AdminError> {
+    pub(super) fn change_membership<'a>(&'a self, edit: Edit<'a>) -> BoxFuture<'a, Result<(), AdminError>> {
+        Box::pin(self.commit_edit(edit))
+    }
+
+    async fn commit_edit(&self, edit: Edit<'_>) -> Result<(), AdminError> {
         if !self.is_leader() {
             return Err(AdminError::NotLeader(self.leader()));
         }
@@ -57,7 +64,7 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Leaves every joint configuration that an earlier leader or a cancelled request did not. Runs until Raft stops.
-    pub(crate) async fn complete_joint_configurations(self) {
+    pub(in crate::node) async fn complete_joint_configurations(self) {
         let mut changes = self.raft().server_metrics();
         loop {
             let is_joint = changes.borrow_and_update().membership_config.membership().get_joint_config().len() > 1;
@@ -126,7 +133,7 @@ impl<M: StateMachine> Node<M> {
     /// Waits until `check` returns a value.
     pub(super) async fn wait_for_metrics<T>(
         &self,
-        check: impl Fn(&RaftMetrics<TypeConfig<M::Response>>) -> Option<T>,
+        check: impl Fn(&RaftMetrics<TypeConfig>) -> Option<T>,
     ) -> Result<T, AdminError> {
         let mut metrics = self.raft().metrics();
         loop {
@@ -140,7 +147,7 @@ impl<M: StateMachine> Node<M> {
 }
 
 /// Returns the base for a change once the leader has committed an entry of its own, and the membership in effect.
-fn committed_base<R: Response>(metrics: &RaftMetrics<TypeConfig<R>>) -> Option<Result<Base, AdminError>> {
+fn committed_base(metrics: &RaftMetrics<TypeConfig>) -> Option<Result<Base, AdminError>> {
     let stored = &metrics.membership_config;
     if metrics.current_leader != Some(metrics.id) {
         let member = metrics.current_leader.and_then(|id| stored.get_node(&id).cloned());
@@ -165,7 +172,7 @@ fn transition(current: &Membership, mut target: Membership) -> ChangeMembers<Nod
     ChangeMembers::Batch(vec![ChangeMembers::ReplaceAllNodes(target.members), ChangeMembers::ReplaceAllVoters(voters)])
 }
 
-fn admin_error<R: Response>(error: RaftError<TypeConfig<R>, ClientWriteError<TypeConfig<R>>>) -> AdminError {
+fn admin_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> AdminError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
             AdminError::NotLeader(leader_of(forward.leader_id, forward.leader_node))

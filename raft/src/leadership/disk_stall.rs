@@ -1,22 +1,15 @@
 //! Detects a disk that has stopped completing writes to the log, and hands leadership to a member whose disk works.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use openraft::Raft;
 use tokio::{sync::watch, time::MissedTickBehavior};
 
+use super::step_down::begin_transfer;
 use crate::{
-    machine::Machine,
-    node::Status,
+    machine::Raft,
     peers::Peers,
-    ports::{DiskSpace, NodeId, StateMachine},
-    types::TypeConfig,
+    ports::{DiskSpace, NodeId},
+    status::Status,
 };
 
 /// The disk is stalled when a write has taken this many election timeouts.
@@ -25,50 +18,16 @@ const STALL_TIMEOUTS: u32 = 3;
 const CHECKS_PER_TIMEOUT: u32 = 4;
 const STALL_CHECKS: u32 = STALL_TIMEOUTS * CHECKS_PER_TIMEOUT;
 
-/// The progress of the log's synced writes.
-#[derive(Debug, Default)]
-pub(crate) struct LogWrites {
-    begun: AtomicU64,
-    finished: AtomicU64,
-    stalled: AtomicBool,
-}
-
-/// A write that is in progress until this is dropped.
-pub(crate) struct PendingWrite(Arc<LogWrites>);
-
-impl LogWrites {
-    pub(crate) fn begin(self: &Arc<Self>) -> PendingWrite {
-        self.begun.fetch_add(1, Ordering::Relaxed);
-        PendingWrite(self.clone())
-    }
-
-    pub(crate) fn is_stalled(&self) -> bool {
-        self.stalled.load(Ordering::Relaxed)
-    }
-
-    /// Returns the number of the oldest write in progress.
-    fn oldest_pending(&self) -> Option<u64> {
-        let finished = self.finished.load(Ordering::Relaxed);
-        (self.begun.load(Ordering::Relaxed) > finished).then_some(finished)
-    }
-}
-
-impl Drop for PendingWrite {
-    fn drop(&mut self) {
-        self.0.finished.fetch_add(1, Ordering::Relaxed);
-    }
-}
-
-/// The task that watches [`LogWrites`].
-pub(crate) struct DiskWatchdog<M: StateMachine> {
-    pub(crate) raft: Raft<TypeConfig<M::Response>, Machine<M>>,
+/// The task that watches [`Peers::log_writes`].
+pub(crate) struct DiskWatchdog {
+    pub(crate) raft: Raft,
     pub(crate) peers: Arc<Peers>,
     pub(crate) status: watch::Receiver<Status>,
     /// The shortest election timeout.
     pub(crate) election_timeout: Duration,
 }
 
-impl<M: StateMachine> DiskWatchdog<M> {
+impl DiskWatchdog {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
         let mut checks = tokio::time::interval(self.election_timeout / CHECKS_PER_TIMEOUT);
@@ -89,14 +48,15 @@ impl<M: StateMachine> DiskWatchdog<M> {
                 others_kept_up = 0;
                 tracing::warn!("this member is transferring leadership: its disk is stalled");
                 // A core that is blocked on the disk sends no heartbeats, which ends its leadership too.
-                let _ = tokio::time::timeout(self.election_timeout, self.raft.trigger().transfer_leader(to)).await;
+                let transfer = begin_transfer(&self.raft, to, self.election_timeout);
+                let _ = tokio::time::timeout(self.election_timeout, transfer).await;
             }
         }
     }
 
     fn report(&self, stalled: bool) {
         metrics::gauge!("kuorum_disk_stalled").set(f64::from(u8::from(stalled)));
-        match (self.peers.log_writes.stalled.swap(stalled, Ordering::Relaxed), stalled) {
+        match (self.peers.log_writes.set_stalled(stalled), stalled) {
             (false, true) => {
                 let limit = self.election_timeout * STALL_TIMEOUTS;
                 tracing::error!("the disk is stalled: an fsync of the raft log has not returned for {limit:?}");

@@ -7,7 +7,10 @@ use tokio::sync::watch;
 
 use crate::ports::{LogId, NodeId, Vote};
 
-/// Written by the append handler and by [`crate::failover`].
+/// How long a stream that this member has ended with a conflict still counts as open. Longer than a heartbeat interval.
+const CONFLICT_LINGER: Duration = Duration::from_millis(250);
+
+/// Written by the append handler and by [`crate::leadership::failover`].
 #[derive(Debug, Default)]
 pub(crate) struct LeaderLink(watch::Sender<LinkState>);
 
@@ -59,6 +62,17 @@ impl LeaderLink {
             true
         });
         OpenStream { link: self.0.clone(), leader }
+    }
+
+    /// Records that this member ends a stream with a conflict, which is no sign that the leader is gone. A member whose
+    /// log has gone back would otherwise probe the leader after every heartbeat.
+    pub(crate) fn linger_after_conflict(&self) {
+        let Some(leader) = self.0.borrow().leader else { return };
+        let stream = self.open(leader);
+        tokio::spawn(async move {
+            tokio::time::sleep(CONFLICT_LINGER).await;
+            drop(stream);
+        });
     }
 
     /// Records that `leader` has refused a connection, unless it has opened a stream meanwhile.

@@ -1,16 +1,17 @@
 //! Tracks replication lag and detects stalled members. A stalled member adds no fault tolerance, so each member reports
 //! its own stall and the leader reports those of its followers.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, time::Duration};
+
+use tokio::time::Instant;
 
 use crate::{
-    node::Status,
-    peers::Peers,
+    peers::{
+        Peers,
+        transfer::{Direction, Transfer},
+    },
     ports::{DiskSpace, NodeId},
-    transfer::{Direction, Transfer},
+    status::Status,
 };
 
 /// A lagging member without progress for this long is stalled. Longer than an election with retries.
@@ -18,6 +19,10 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Consecutive snapshot failures tolerated before a member counts as stalled. Network errors are transient, whereas
 /// repeated failures indicate a persistent cause such as a full disk.
 const FAILURES_TOLERATED: u32 = 2;
+
+const REVERTED: &str = "it lacks entries that it has acknowledged, so its data directory was rolled back; replace it";
+const NO_MATCH: &str =
+    "no entries from the leader match the local log; if this member's data directory was rolled back, replace it";
 
 /// Replication lag relative to the commit index.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -135,6 +140,9 @@ impl MemberProgress {
         if now.saturating_duration_since(last_contact) > STALL_TIMEOUT {
             return with_cause("peer is not responding", peers.error(id));
         }
+        if entries > 0 && sending.is_none() && peers.has_reverted(id) {
+            return with_cause("peer is not accepting entries", Some(REVERTED.to_owned()));
+        }
         if entries > 0 && is_stalled(idle, sending) {
             let reason = sending.and_then(|transfer| transfer.error.clone()).or_else(|| peers.error(id));
             return with_cause("peer is not accepting entries", reason);
@@ -162,7 +170,7 @@ fn local_stall_reason(receiving: Option<&Transfer>, peers: &Peers) -> String {
         return format!("failed to receive the required snapshot: {error}");
     }
     match peers.disk.get() {
-        DiskSpace::Sufficient => "no entries from the leader match the local log".to_owned(),
+        DiskSpace::Sufficient => NO_MATCH.to_owned(),
         DiskSpace::Low | DiskSpace::Full => "its disk is full".to_owned(),
     }
 }
@@ -236,13 +244,13 @@ mod tests {
         let mut update =
             |last, matched, at| tracker.update(&status(1, last, last, matched), &peers, at).followers.remove(0);
         peers.record_response(2, false, start);
-        peers.clear_error(2);
+        peers.record_append(2, None);
         assert_eq!(update(10, 10, start), Follower { id: 2, name: "b".into(), entries: 0, error: None });
         assert_eq!(update(20, 10, later(5)).error, None);
         peers.record_failure(2, "connection refused");
         assert_eq!(update(20, 10, later(20)).error.unwrap(), "peer is not responding: connection refused");
         peers.record_response(2, false, later(40));
-        peers.clear_error(2);
+        peers.record_append(2, None);
         assert_eq!(update(20, 20, later(41)).error, None);
         assert_eq!(update(21, 20, later(49)).error, None, "nothing was missing for long");
         peers.record_response(2, false, later(59));

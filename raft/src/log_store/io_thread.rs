@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    ports::{LogDisk, LogId, LogOp, Payload},
+    ports::{LogDisk, LogId, LogOp},
     threads::Worker,
 };
 
@@ -109,7 +109,7 @@ impl LogWriter {
             let committed = self.committed.lock().take();
             let (mut next, mut bytes) = (Some(first), 0);
             while let Some(QueuedOp { op, callback }) = next {
-                bytes += op_bytes(&op);
+                bytes += op.payload_bytes();
                 ops.push(op);
                 callbacks.extend(callback);
                 next = if bytes < BATCH_BYTES_MAX { queue.try_recv().ok() } else { None };
@@ -135,7 +135,7 @@ impl LogWriter {
         if sync && let Some(delay) = self.disk.sync_delay() {
             delay.await;
         }
-        if let Err(error) = crate::catch_panic(|| self.disk.write(ops, sync)) {
+        if let Err(error) = crate::threads::catch_panic(|| self.disk.write(ops, sync)) {
             let reason = format!("cannot write the raft log: {error}");
             tracing::error!("{reason}; this member is shutting down");
             self.fatal.send_if_modified(|fatal| {
@@ -155,26 +155,44 @@ impl LogWriter {
     }
 }
 
-/// Returns the payload bytes of an operation.
-pub(crate) fn op_bytes(op: &LogOp) -> usize {
-    let LogOp::Append(entries) = op else { return 0 };
-    let payload = |entry: &crate::ports::LogEntry| match &entry.payload {
-        Payload::Command(bytes) => bytes.len(),
-        _ => 0,
-    };
-    entries.iter().map(payload).sum()
-}
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::{
-        memory::MemoryLog,
-        ports::{LogEntry, Vote},
-    };
+    use crate::ports::{LogDiskState, LogEntry, LogRead, Payload, Vote};
+
+    /// A disk that records its writes. They block while the test holds the lock.
+    #[derive(Clone, Default)]
+    struct MockDisk(Arc<Mutex<Writes>>);
+
+    #[derive(Default)]
+    struct Writes {
+        ops: Vec<LogOp>,
+        syncs: u64,
+        failing: bool,
+    }
+
+    impl LogDisk for MockDisk {
+        fn load(&mut self) -> io::Result<LogDiskState> {
+            unreachable!("the thread only writes")
+        }
+
+        fn write(&mut self, ops: &[LogOp], sync: bool) -> io::Result<()> {
+            let mut writes = self.0.lock();
+            if writes.failing {
+                return Err(io::Error::other("injected disk failure"));
+            }
+            writes.ops.extend_from_slice(ops);
+            writes.syncs += u64::from(sync);
+            Ok(())
+        }
+
+        fn reader(&self) -> Arc<dyn LogRead> {
+            unreachable!("the thread only writes")
+        }
+    }
 
     fn append(index: u64) -> LogOp {
         LogOp::Append(vec![LogEntry {
@@ -185,9 +203,9 @@ mod tests {
 
     #[tokio::test]
     async fn queued_operations_share_one_fsync() {
-        let log = MemoryLog::default();
-        let gate = log.hold_writes();
-        let (io, thread) = LogIo::spawn(Box::new(log.clone()), watch::Sender::new(None)).unwrap();
+        let disk = MockDisk::default();
+        let gate = disk.0.lock();
+        let (io, thread) = LogIo::spawn(Box::new(disk.clone()), watch::Sender::new(None)).unwrap();
         for index in 0..100 {
             io.submit(append(index), None).now_or_never().unwrap().unwrap();
         }
@@ -195,35 +213,37 @@ mod tests {
         io.write(LogOp::SaveVote(Vote::default())).await.unwrap();
         drop(io);
         thread.join().await;
-        assert!(log.syncs() <= 3, "{} fsyncs for 101 changes", log.syncs());
+        let syncs = disk.0.lock().syncs;
+        assert!(syncs <= 3, "{syncs} fsyncs for 101 changes");
     }
 
     #[tokio::test]
     async fn never_writes_again_after_an_error() {
-        let log = MemoryLog::default();
+        let disk = MockDisk::default();
         let fatal = watch::Sender::new(None);
-        let (io, thread) = LogIo::spawn(Box::new(log.clone()), fatal.clone()).unwrap();
+        let (io, thread) = LogIo::spawn(Box::new(disk.clone()), fatal.clone()).unwrap();
         io.write(append(0)).await.unwrap();
-        log.fail_writes(true);
+        disk.0.lock().failing = true;
         io.write(append(1)).await.unwrap_err();
-        log.fail_writes(false);
+        disk.0.lock().failing = false;
         io.write(append(1)).await.unwrap_err();
         assert!(fatal.borrow().as_deref().unwrap().contains("cannot write"));
         drop(io);
         thread.join().await;
-        assert_eq!(log.last_index(), Some(0));
+        assert_eq!(disk.0.lock().ops.len(), 1);
     }
 
     #[tokio::test]
     async fn commit_index_is_flushed_on_shutdown() {
-        let log = MemoryLog::default();
-        let (io, thread) = LogIo::spawn(Box::new(log.clone()), watch::Sender::new(None)).unwrap();
+        let disk = MockDisk::default();
+        let (io, thread) = LogIo::spawn(Box::new(disk.clone()), watch::Sender::new(None)).unwrap();
         let id = LogId { term: 1, node_id: 1, index: 0 };
         io.write(append(0)).await.unwrap();
         io.save_committed(Some(id));
         drop(io);
         thread.join().await;
-        assert_eq!(log.clone().load().unwrap().committed, Some(id));
-        assert_eq!(log.syncs(), 1);
+        let writes = disk.0.lock();
+        assert!(matches!(writes.ops.last(), Some(LogOp::SaveCommitted(saved)) if *saved == Some(id)));
+        assert_eq!(writes.syncs, 1);
     }
 }

@@ -6,6 +6,7 @@ mod liveness;
 
 use std::{collections::BTreeMap, time::Duration};
 
+use futures_util::future::BoxFuture;
 use openraft::{
     async_runtime::watch::WatchReceiver,
     errors::{InitializeError, RaftError},
@@ -14,20 +15,22 @@ use openraft::{
 pub use liveness::Unavailable;
 
 use crate::{
-    node::{AdminError, Node},
-    ports::{LogId, Member, Membership, NodeId, StateMachine},
+    error::AdminError,
+    leadership::step_down::begin_transfer,
+    node::Node,
+    ports::{LogId, Member, Membership, NodeId},
 };
 
 /// Maximum lag, in entries, at which a learner can be promoted. A lagging voter cannot help to commit.
 const PROMOTE_LAG_MAX: u64 = 5000;
 
-impl<M: StateMachine> Node<M> {
+impl Node {
     /// Whether this member belongs to a cluster (has a log or has voted).
     ///
     /// # Errors
     /// [`AdminError::Stopped`].
-    pub async fn is_initialized(&self) -> Result<bool, AdminError> {
-        self.raft().is_initialized().await.map_err(|_| AdminError::Stopped)
+    pub fn is_initialized(&self) -> BoxFuture<'_, Result<bool, AdminError>> {
+        Box::pin(async move { self.raft().is_initialized().await.map_err(|_| AdminError::Stopped) })
     }
 
     /// Bootstraps a cluster with these voters. Every initial member calls this with the same map. Returns once the
@@ -35,13 +38,15 @@ impl<M: StateMachine> Node<M> {
     ///
     /// # Errors
     /// [`AdminError::Rejected`] if this member is not in `members`.
-    pub async fn initialize(&self, members: BTreeMap<NodeId, Member>) -> Result<(), AdminError> {
-        match self.raft().initialize(members).await {
-            Ok(()) => self.first_entry_synced().await,
-            Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(RaftError::APIError(error)) => Err(AdminError::Rejected(error.to_string())),
-            Err(RaftError::Fatal(_)) => Err(AdminError::Stopped),
-        }
+    pub fn initialize(&self, members: BTreeMap<NodeId, Member>) -> BoxFuture<'_, Result<(), AdminError>> {
+        Box::pin(async move {
+            match self.raft().initialize(members).await {
+                Ok(()) => self.first_entry_synced().await,
+                Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
+                Err(RaftError::APIError(error)) => Err(AdminError::Rejected(error.to_string())),
+                Err(RaftError::Fatal(_)) => Err(AdminError::Stopped),
+            }
+        })
     }
 
     /// openraft responds to `initialize` before the entry is synced. A vote for a later term is synced after it.
@@ -57,22 +62,23 @@ impl<M: StateMachine> Node<M> {
     ///
     /// # Errors
     /// [`AdminError::Exists`] if the id, the name or a peer URL is in use.
-    pub async fn add_learner(&self, id: NodeId, member: Member) -> Result<(), AdminError> {
-        self.change_membership(|membership| {
+    pub fn add_learner(&self, id: NodeId, member: Member) -> BoxFuture<'_, Result<(), AdminError>> {
+        self.change_membership(Box::new(move |membership| {
             if let Some(other) = membership.members.values().find(|other| other.has_peer_url(&member.peer_urls)) {
                 return Err(AdminError::Exists(format!("member {} has this peer URL already", other.name)));
             }
             add(membership, id, member)
-        })
-        .await
+        }))
     }
 
     /// Removes a member and adds a learner under a new id, in one membership change.
     ///
     /// # Errors
     /// If `old` is not a member or is the last voter.
-    pub async fn replace(&self, old: NodeId, new: NodeId, member: Member) -> Result<(), AdminError> {
-        self.change_membership(|membership| remove(membership, old).and_then(|()| add(membership, new, member))).await
+    pub fn replace(&self, old: NodeId, new: NodeId, member: Member) -> BoxFuture<'_, Result<(), AdminError>> {
+        self.change_membership(Box::new(move |membership| {
+            remove(membership, old).and_then(|()| add(membership, new, member))
+        }))
     }
 
     /// Promotes a learner to a voter.
@@ -80,8 +86,8 @@ impl<M: StateMachine> Node<M> {
     /// # Errors
     /// [`AdminError::Exists`] for a voter, and [`AdminError::Rejected`] for a learner that does not respond or has not
     /// caught up.
-    pub async fn promote(&self, id: NodeId) -> Result<(), AdminError> {
-        self.change_membership(|membership| {
+    pub fn promote(&self, id: NodeId) -> BoxFuture<'_, Result<(), AdminError>> {
+        self.change_membership(Box::new(move |membership| {
             let name = &membership.members.get(&id).ok_or(AdminError::NotAMember(id))?.name;
             if membership.is_voter(id) {
                 return Err(AdminError::Exists(format!("{name} is already a voter")));
@@ -95,8 +101,7 @@ impl<M: StateMachine> Node<M> {
                 }
             };
             Err(AdminError::Rejected(format!("{name} {objection}")))
-        })
-        .await
+        }))
     }
 
     fn entries_behind(&self, id: NodeId) -> Option<u64> {
@@ -110,33 +115,36 @@ impl<M: StateMachine> Node<M> {
     ///
     /// # Errors
     /// If `id` is not a member or is the last voter.
-    pub async fn remove(&self, id: NodeId) -> Result<(), AdminError> {
-        self.change_membership(|membership| remove(membership, id)).await
+    pub fn remove(&self, id: NodeId) -> BoxFuture<'_, Result<(), AdminError>> {
+        self.change_membership(Box::new(move |membership| remove(membership, id)))
     }
 
     /// Changes a member's attributes. A voter that does not respond at its new peer URLs counts as unavailable.
     ///
     /// # Errors
     /// If `id` is not a member, another member has the name, or another call changes the member first.
-    pub async fn update_member(&self, id: NodeId, member: Member) -> Result<(), AdminError> {
+    pub fn update_member(&self, id: NodeId, member: Member) -> BoxFuture<'_, Result<(), AdminError>> {
         // The caller derived `member` from this, and must not undo a change that it has not seen.
         let seen = self.status().borrow().membership.membership.members.get(&id).cloned();
-        self.change_membership(|membership| {
+        self.change_membership(Box::new(move |membership| {
             let stored = membership.members.remove(&id).ok_or(AdminError::NotAMember(id))?;
             if seen.as_ref() != Some(&stored) && stored != member {
                 return Err(AdminError::Rejected(format!("{} was changed meanwhile; try again", stored.name)));
             }
             add(membership, id, member)
-        })
-        .await
+        }))
     }
 
-    /// Transfers leadership to `to`, or to the most up-to-date other voter if `None`. Returns once the leader has
-    /// changed.
+    /// Transfers leadership to `to`, or to the most up-to-date other voter if `None`. Returns once another member
+    /// leads, which may not be the target if the transfer ends in an election.
     ///
     /// # Errors
-    /// [`AdminError::Rejected`] if the target is not a voter or the transfer times out.
-    pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<(), AdminError> {
+    /// [`AdminError::Rejected`] if the target is not a voter, does not respond or lags, or if no member takes over.
+    pub fn transfer_leader(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), AdminError>> {
+        Box::pin(self.hand_over(to))
+    }
+
+    async fn hand_over(&self, to: Option<NodeId>) -> Result<(), AdminError> {
         if !self.is_leader() {
             return Err(AdminError::NotLeader(self.leader()));
         }
@@ -151,32 +159,34 @@ impl<M: StateMachine> Node<M> {
         let followers = voters.iter().map(|id| (*id, replication.get(id).copied().flatten()));
         let to = match to {
             Some(to) if to == self.id() => return Ok(()),
-            Some(to) => Some(to).filter(|to| voters.contains(to)),
+            Some(to) if voters.contains(&to) => self.require_successor(to).await.map(|()| Some(to))?,
+            Some(_) => None,
             None => self.peers().best_successor(followers),
         };
         let to = to.ok_or_else(|| AdminError::Rejected("no eligible voter to transfer leadership to".into()))?;
-        self.raft().trigger().transfer_leader(to).await.map_err(|_| AdminError::Stopped)?;
+        begin_transfer(self.raft(), to, self.config().election_timeout_max).await?;
 
         // The status names the new leader even if the Raft core is blocked on a stalled disk.
         let mut status = self.status();
-        let taken_over = async {
-            let changed =
-                status.wait_for(|status| status.term > term && status.leader.is_some_and(|id| id != self.id()));
-            changed.await.map(drop).map_err(|_| AdminError::Stopped)
+        let elected = async {
+            let changed = status.wait_for(|status| status.term > term && status.leader.is_some());
+            changed.await.map(|status| status.leader).map_err(|_| AdminError::Stopped)
         };
         let timeout: Duration = self.config().election_timeout_max * 2;
-        let in_time = tokio::time::timeout(timeout, taken_over).await;
-        in_time.unwrap_or_else(|_| {
-            Err(AdminError::Rejected(format!("leadership transfer to {to:016x} timed out after {timeout:?}")))
-        })
+        let failure = match tokio::time::timeout(timeout, elected).await.ok().transpose()? {
+            Some(leader) if leader != Some(self.id()) => return Ok(()),
+            Some(_) => "failed, and the old leader was elected again".to_owned(),
+            None => format!("timed out after {timeout:?}"),
+        };
+        Err(AdminError::Rejected(format!("leadership transfer to {to:016x} {failure}")))
     }
 
     /// Triggers a snapshot without waiting for it. For automatic snapshots, see [`crate::NodeConfig`].
     ///
     /// # Errors
     /// [`AdminError::Stopped`].
-    pub async fn snapshot(&self) -> Result<(), AdminError> {
-        self.raft().trigger().snapshot().await.map_err(|_| AdminError::Stopped)
+    pub fn snapshot(&self) -> BoxFuture<'_, Result<(), AdminError>> {
+        Box::pin(async move { self.raft().trigger().snapshot().await.map_err(|_| AdminError::Stopped) })
     }
 }
 

@@ -1,0 +1,5 @@
+//! Changes the leader sooner than an election timeout would: after its crash, when its disk stalls, or on request.
+
+pub(crate) mod disk_stall;
+pub(crate) mod failover;
+pub(crate) mod step_down;

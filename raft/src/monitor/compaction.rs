@@ -1,0 +1,223 @@
+//! Decides when to build a snapshot, and how much of the log to purge after it.
+
+use std::{collections::VecDeque, time::Duration};
+
+use tokio::time::Instant;
+
+use crate::{
+    config::NodeConfig,
+    ports::{self, DiskSpace},
+    status::Status,
+};
+
+/// Delay before a snapshot that failed or has not finished is triggered again.
+const SNAPSHOT_RETRY: Duration = Duration::from_secs(30);
+/// How long disk space must have been low before a snapshot is built to free some. Another process may still be filling
+/// the disk, and take the space that the snapshot has counted on.
+const LOW_DISK_DELAY: Duration = Duration::from_secs(5);
+
+/// Maximum extra log retained for followers that are catching up. A slower follower needs another snapshot, so that it
+/// cannot fill the disk.
+const RETAINED_BYTES_MAX: u64 = 1 << 30;
+/// Bounds [`SnapshotPolicy::keep`] in bytes, so that a client cannot fill the disk with large entries.
+const KEPT_BYTES_MAX: u64 = 1 << 30;
+
+/// Thresholds for snapshots and log retention.
+pub(crate) struct SnapshotPolicy {
+    /// Entries applied since the last snapshot.
+    entries: u64,
+    /// Bytes appended since the last snapshot.
+    bytes: u64,
+    /// Entries retained in the log after a snapshot.
+    keep: u64,
+}
+
+impl SnapshotPolicy {
+    pub(crate) fn of(config: &NodeConfig) -> Self {
+        Self { entries: config.snapshot_entries, bytes: config.snapshot_bytes, keep: config.keep_entries }
+    }
+}
+
+/// Returns the index plus one, or 0 for `None`.
+pub(super) fn next_index(id: Option<ports::LogId>) -> u64 {
+    id.map_or(0, |id| id.index + 1)
+}
+
+/// State for deciding when to trigger a snapshot.
+#[derive(Default)]
+pub(super) struct SnapshotTrigger {
+    last: Option<ports::LogId>,
+    bytes_at_last: u64,
+    requested: Option<Instant>,
+    built_at: Option<Instant>,
+    low_disk_since: Option<Instant>,
+}
+
+impl SnapshotTrigger {
+    pub(super) fn due(
+        &mut self,
+        policy: &SnapshotPolicy,
+        status: &Status,
+        appended_bytes: u64,
+        disk_space: DiskSpace,
+        now: Instant,
+    ) -> bool {
+        if status.snapshot != self.last {
+            self.last = status.snapshot;
+            self.bytes_at_last = appended_bytes;
+            (self.requested, self.built_at) = (None, Some(now));
+        }
+        let entries = next_index(status.applied).saturating_sub(next_index(status.snapshot));
+        // An old snapshot pins files that were compacted since, so a new snapshot frees space on a full disk.
+        let old = self.built_at.is_none_or(|built_at| now.duration_since(built_at) >= SNAPSHOT_RETRY);
+        self.low_disk_since = (disk_space != DiskSpace::Sufficient).then(|| self.low_disk_since.unwrap_or(now));
+        let is_disk_low = self.low_disk_since.is_some_and(|since| now.duration_since(since) >= LOW_DISK_DELAY);
+        let enough = appended_bytes - self.bytes_at_last >= policy.bytes || (is_disk_low && old);
+        // The log no longer continues from the snapshot: the member crashed between installing a snapshot and building
+        // its own.
+        let has_gap = status.purged > status.snapshot;
+        let needed = entries >= policy.entries || has_gap || (entries > 0 && enough);
+        let waiting = self.requested.is_some_and(|requested| now.duration_since(requested) < SNAPSHOT_RETRY);
+        let due = needed && !waiting;
+        if due {
+            self.requested = Some(now);
+        }
+        due
+    }
+}
+
+/// Decides how much of the log to purge. Everything covered by a snapshot is eligible, but retained entries spare
+/// briefly disconnected followers a snapshot and let lagging followers finish catching up.
+#[derive(Default)]
+pub(super) struct PurgeTrigger {
+    /// The last purge index passed to openraft.
+    requested: Option<u64>,
+    /// The first entry retained for a follower, and the appended byte count when retention began.
+    retained: Option<(u64, u64)>,
+    /// The end of each snapshot since the last that is [`KEPT_BYTES_MAX`] old, and the appended byte count at its time.
+    snapshots: VecDeque<(u64, u64)>,
+}
+
+impl PurgeTrigger {
+    /// Returns the first entry to keep for followers that are briefly disconnected.
+    fn first_kept(&mut self, policy: &SnapshotPolicy, snapshot_end: u64, appended_bytes: u64) -> u64 {
+        if self.snapshots.back().is_none_or(|(end, _)| *end < snapshot_end) {
+            self.snapshots.push_back((snapshot_end, appended_bytes));
+        }
+        let by_count = snapshot_end.saturating_sub(policy.keep);
+        let is_past = |(end, at): &(u64, u64)| *end <= by_count || appended_bytes - at >= KEPT_BYTES_MAX;
+        while self.snapshots.get(1).is_some_and(is_past) {
+            self.snapshots.pop_front();
+        }
+        self.snapshots.front().filter(|first| is_past(first)).map_or(by_count, |(end, _)| by_count.max(*end))
+    }
+
+    /// Returns the index to purge up to, if it has advanced.
+    pub(super) fn due(
+        &mut self,
+        policy: &SnapshotPolicy,
+        status: &Status,
+        needed_from: Option<u64>,
+        appended_bytes: u64,
+    ) -> Option<u64> {
+        let end = self.first_kept(policy, next_index(status.snapshot), appended_bytes);
+        let since = self.retained.map_or(appended_bytes, |(_, since)| since);
+        self.retained = needed_from.map(|index| (index + 1, since)).filter(|(first, _)| *first < end);
+        let end = match self.retained {
+            Some((first, since)) if appended_bytes - since < RETAINED_BYTES_MAX => first,
+            _ => end,
+        };
+        let upto = end.checked_sub(1)?;
+        let advanced = end > next_index(status.purged) && self.requested.is_none_or(|requested| requested < upto);
+        advanced.then(|| {
+            self.requested = Some(upto);
+            upto
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn snapshot_is_triggered_once_by_entries_or_bytes() {
+        let policy = SnapshotPolicy { entries: 100, bytes: 1000, keep: 0 };
+        let at = |applied: u64, snapshot: Option<u64>| {
+            let id = |index| ports::LogId { term: 1, node_id: 1, index };
+            Status { applied: Some(id(applied)), snapshot: snapshot.map(id), ..Status::default() }
+        };
+        let start = Instant::now();
+        let mut snapshots = SnapshotTrigger::default();
+        assert!(!snapshots.due(&policy, &at(50, None), 999, DiskSpace::Sufficient, start));
+        assert!(snapshots.due(&policy, &at(50, None), 1000, DiskSpace::Sufficient, start));
+        assert!(!snapshots.due(&policy, &at(60, None), 1100, DiskSpace::Sufficient, start));
+        assert!(snapshots.due(&policy, &at(60, None), 1100, DiskSpace::Sufficient, start + SNAPSHOT_RETRY));
+        assert!(!snapshots.due(&policy, &at(60, Some(60)), 1200, DiskSpace::Sufficient, start + SNAPSHOT_RETRY));
+        assert!(
+            !snapshots.due(&policy, &at(60, Some(60)), 9999, DiskSpace::Sufficient, start + SNAPSHOT_RETRY),
+            "nothing new to keep"
+        );
+        assert!(!snapshots.due(&policy, &at(159, Some(60)), 2199, DiskSpace::Sufficient, start + SNAPSHOT_RETRY));
+        assert!(snapshots.due(&policy, &at(160, Some(60)), 2199, DiskSpace::Sufficient, start + SNAPSHOT_RETRY));
+    }
+
+    #[test]
+    fn snapshot_older_than_purged_index_is_rebuilt() {
+        let policy = SnapshotPolicy { entries: 100, bytes: 1000, keep: 0 };
+        let id = |index| Some(ports::LogId { term: 1, node_id: 1, index });
+        let status = |snapshot| Status { applied: id(70), purged: id(70), snapshot: id(snapshot), ..Status::default() };
+        assert!(SnapshotTrigger::default().due(&policy, &status(60), 0, DiskSpace::Sufficient, Instant::now()));
+        assert!(!SnapshotTrigger::default().due(&policy, &status(70), 0, DiskSpace::Sufficient, Instant::now()));
+    }
+
+    #[test]
+    fn low_disk_space_triggers_snapshot_after_any_entry() {
+        let policy = SnapshotPolicy { entries: 100, bytes: 1000, keep: 0 };
+        let id = |index| Some(ports::LogId { term: 1, node_id: 1, index });
+        let status = |applied| Status { applied: id(applied), snapshot: id(10), ..Status::default() };
+        let (mut snapshots, start) = (SnapshotTrigger::default(), Instant::now());
+        let later = start + SNAPSHOT_RETRY;
+        assert!(!snapshots.due(&policy, &status(11), 0, DiskSpace::Sufficient, start));
+        assert!(!snapshots.due(&policy, &status(11), 0, DiskSpace::Low, start), "the last snapshot is recent");
+        assert!(!snapshots.due(&policy, &status(10), 0, DiskSpace::Low, later), "nothing has changed");
+        assert!(!snapshots.due(&policy, &status(11), 0, DiskSpace::Sufficient, later));
+        assert!(!snapshots.due(&policy, &status(11), 0, DiskSpace::Low, later), "the disk may still be filling");
+        assert!(snapshots.due(&policy, &status(11), 0, DiskSpace::Low, later + LOW_DISK_DELAY));
+    }
+
+    #[test]
+    fn large_entries_are_purged_before_their_count_is_reached() {
+        let (policy, mut purges) = (SnapshotPolicy { entries: 100, bytes: 1000, keep: 5000 }, PurgeTrigger::default());
+        let due = [1, 2, 3, 4].map(|step| {
+            let snapshot = Some(ports::LogId { term: 1, node_id: 1, index: 10 * step });
+            purges.due(&policy, &Status { snapshot, ..Status::default() }, None, step * KEPT_BYTES_MAX / 2)
+        });
+        assert_eq!(due, [None, None, Some(10), Some(20)]);
+    }
+
+    #[test]
+    fn purge_retains_entries_that_followers_need() {
+        let policy = SnapshotPolicy { entries: 100, bytes: 1000, keep: 20 };
+        let id = |index| Some(ports::LogId { term: 1, node_id: 1, index });
+        let status = |snapshot, purged| Status { snapshot, purged, ..Status::default() };
+        let mut purges = PurgeTrigger::default();
+        assert_eq!(purges.due(&policy, &status(None, None), None, 0), None);
+        assert_eq!(purges.due(&policy, &status(id(10), None), None, 0), None);
+        assert_eq!(purges.due(&policy, &status(id(99), None), None, 0), Some(79));
+        assert_eq!(purges.due(&policy, &status(id(99), None), None, 0), None, "requested only once");
+        assert_eq!(purges.due(&policy, &status(id(99), id(79)), None, 0), None);
+        // A follower is receiving the snapshot at 99 while newer snapshots are built.
+        assert_eq!(purges.due(&policy, &status(id(199), id(79)), Some(99), 5), Some(99));
+        assert_eq!(purges.due(&policy, &status(id(299), id(99)), Some(99), 6), None);
+        assert_eq!(
+            purges.due(&policy, &status(id(299), id(99)), Some(99), 5 + RETAINED_BYTES_MAX),
+            Some(279),
+            "retention is bounded"
+        );
+        assert_eq!(purges.due(&policy, &status(id(399), id(279)), None, 6), Some(379));
+        // A follower that is nearly current retains nothing. Its byte budget starts when it does.
+        assert_eq!(purges.due(&policy, &status(id(499), id(379)), Some(490), 7), Some(479));
+        assert_eq!(purges.due(&policy, &status(id(599), id(479)), Some(490), 8 + RETAINED_BYTES_MAX), Some(490));
+    }
+}

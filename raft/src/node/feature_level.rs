@@ -1,0 +1,28 @@
+//! The cluster's feature level, and those that its members announce.
+
+use kuorum_proto::release::Release;
+
+use super::Node;
+use crate::ports::{NO_DIRECTORY, NodeId};
+
+impl Node {
+    /// Returns the cluster's feature level, as far as this member has applied the log.
+    pub fn feature_level(&self) -> u64 {
+        self.peers().announcements.cluster_level()
+    }
+
+    /// Returns the release that a member currently announces. Only the leader knows those of the other members.
+    pub fn announced_release(&self, id: NodeId) -> Option<Release> {
+        if id == self.id() { Some(self.config().release.clone()) } else { self.peers().announcements.release(id) }
+    }
+
+    /// Returns the lowest feature level that the voters and learners announce, or `None` if this member is not the
+    /// leader or one of them does not respond. Members that have never started hold no data, and do not count.
+    pub fn announced_level(&self) -> Option<u64> {
+        let stored = self.status().borrow().membership.clone();
+        let started = stored.membership.members.iter().filter(|(_, member)| member.directory_id != NO_DIRECTORY);
+        // `None` is less than every level.
+        let lowest = started.map(|(id, _)| self.announced_release(*id).map(|release| release.level)).min();
+        lowest.flatten().filter(|_| self.is_leader())
+    }
+}

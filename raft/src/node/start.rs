@@ -1,0 +1,123 @@
+//! Assembles a member from its storage, transport and Raft core, and starts its background tasks.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use openraft::RaftLogReader;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::{Node, NodeInner};
+use crate::{
+    config::NodeConfig,
+    error::StartError,
+    leadership::{disk_stall::DiskWatchdog, failover::Failover},
+    log_store::LogStore,
+    machine::{Machine, Raft},
+    monitor::{Monitor, compaction::SnapshotPolicy, lag::Lag},
+    network::client::{Network, Transport},
+    peers::Peers,
+    ports::{Connector, DiskStatus, LogDisk, StateMachine},
+    read::ReadIndex,
+    snapshot::SnapshotStore,
+    status::Status,
+    threads::blocking,
+};
+
+impl Node {
+    /// Opens the log, replays the entries known to be committed, and joins the cluster.
+    ///
+    /// # Errors
+    /// See [`StartError`]. No task is left running on error.
+    pub fn start(
+        config: NodeConfig,
+        disk: Box<dyn LogDisk>,
+        machine: Box<dyn StateMachine>,
+        connector: Arc<dyn Connector>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(assemble(config, disk, machine, connector))
+    }
+}
+
+async fn assemble(
+    config: NodeConfig,
+    disk: Box<dyn LogDisk>,
+    mut machine: Box<dyn StateMachine>,
+    connector: Arc<dyn Connector>,
+) -> Result<Node, StartError> {
+    let raft_config = Arc::new(config.to_raft()?);
+    let (fatal_tx, fatal) = watch::channel(None);
+    let (applied_tx, applied_below) = watch::channel(0);
+    let (status_tx, status) = watch::channel(Status::default());
+    let (lag_tx, lag) = watch::channel(Lag::default());
+
+    let snapshots = Arc::new(SnapshotStore::open(&config.snapshot_dir)?);
+    let has_applied = blocking(|| machine.applied())?.log_id.is_some();
+    let verifier = machine.snapshot_verifier();
+    let peers = Arc::new(Peers::new(DiskStatus::new(disk.blocked_flag())));
+    let machine = Machine::new(machine, snapshots.clone(), applied_tx, peers.announcements.clone());
+    let (store, log_thread) = LogStore::open(disk, config.tail_bytes, peers.clone(), fatal_tx.clone()).await?;
+    let mut log = store.reader();
+    // A vote is persisted before anything is applied and is never removed, so a missing vote means a lost log.
+    if has_applied && log.read_vote().await?.is_none() {
+        let lost = "the data directory is corrupt: state exists but the raft log and its votes are missing";
+        return Err(StartError::Recovery(lost.into()));
+    }
+    let transport = Arc::new(Transport::new(&config, connector, status.clone(), verifier, peers.clone()));
+    let raft = Raft::new(config.id, raft_config, Network(transport.clone()), store, machine)
+        .await
+        .map_err(|e| StartError::Recovery(e.to_string()))?;
+
+    let inner = NodeInner {
+        reads: ReadIndex::spawn(raft.clone(), transport.clone(), config.election_timeout_max / 2),
+        config,
+        raft,
+        transport,
+        membership_lock: tokio::sync::Mutex::default(),
+        snapshots,
+        peers,
+        status,
+        lag,
+        fatal,
+        applied_below,
+        monitor: Mutex::default(),
+        log_thread,
+        stopping: Arc::default(),
+    };
+    let monitor = Monitor {
+        raft: inner.raft.clone(),
+        log,
+        policy: SnapshotPolicy::of(&inner.config),
+        peers: inner.peers.clone(),
+        status: status_tx,
+        lag: lag_tx,
+        fatal: fatal_tx,
+        stopping: inner.stopping.clone(),
+        contact_timeout: inner.config.election_timeout_max,
+    };
+    let node = Node { inner: Arc::new(inner) };
+    spawn_tasks(&node, monitor);
+    Ok(node)
+}
+
+/// The failover and the watchdog share the monitor's task, so that they end with it.
+fn spawn_tasks(node: &Node, monitor: Monitor) {
+    let NodeInner { config, raft, transport, peers, status, .. } = &*node.inner;
+    let failover =
+        Failover { raft: raft.clone(), transport: transport.clone(), election_timeout: config.election_timeout_max };
+    let watchdog = DiskWatchdog {
+        raft: raft.clone(),
+        peers: peers.clone(),
+        status: status.clone(),
+        election_timeout: config.election_timeout_min,
+    };
+    *node.inner.monitor.lock() = Some(tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            () = monitor.run() => {}
+            () = failover.run() => {}
+            () = watchdog.run() => {}
+        }
+    }));
+    tokio::spawn(node.clone().complete_joint_configurations());
+}
