@@ -3,10 +3,11 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use crate::error::Result;
+use crate::error::{Error, Result};
+use crate::identity::Identity;
 use crate::location::Location;
 use crate::moment::Moment;
-use crate::name::{Content, Name, Segment};
+use crate::name::{Claim, Content, Name, Segment};
 
 /// Moments that can all be restored.
 #[derive(Debug, Clone)]
@@ -17,7 +18,10 @@ pub struct Range {
     pub gap: Option<String>,
     /// In order. The first is at `first`.
     pub bases: Vec<Moment>,
-    pub(crate) chain: u32,
+    /// The end of the later changes that the backup has, if files are missing between the range and them.
+    pub unreachable: Option<Moment>,
+    pub chain: u32,
+    pub identity: Identity,
     pub(crate) segments: Arc<[Segment]>,
 }
 
@@ -35,6 +39,14 @@ impl Range {
 
     pub fn end(&self) -> Point {
         self.point(self.last)
+    }
+
+    /// Checks that the range ends where the backup's changes do.
+    ///
+    /// # Errors
+    /// [`Error::CutShort`] names the later changes.
+    pub fn check_complete(&self) -> Result<()> {
+        self.unreachable.map_or(Ok(()), |unreachable| Err(Error::CutShort { last: self.last, unreachable }))
     }
 
     pub(crate) fn point(&self, moment: Moment) -> Point {
@@ -71,9 +83,10 @@ impl Range {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Chain {
     pub number: u32,
+    /// In order.
     pub files: Vec<Content>,
     pub size_bytes: u64,
     /// The complete bases, in order.
@@ -82,9 +95,40 @@ pub struct Chain {
     pub segments: Arc<[Segment]>,
 }
 
+/// The files of a location.
+#[derive(Debug)]
+pub struct Listing {
+    /// Oldest first.
+    pub chains: Vec<Chain>,
+    /// In order.
+    pub claims: Vec<Claim>,
+}
+
+impl Listing {
+    pub async fn load(location: &Location) -> Result<Self> {
+        let files = location.0.list().await?;
+        let mut claims: Vec<Claim> = files.iter().filter_map(|(name, _)| Claim::parse(name)).collect();
+        claims.sort_unstable();
+        let names = files.iter().filter_map(|(name, size)| Some((Name::parse(name)?, *size)));
+        Ok(Self { chains: chains(names.collect()), claims })
+    }
+
+    pub fn chain(&self, number: u32) -> Option<&Chain> {
+        self.chains.iter().find(|chain| chain.number == number)
+    }
+
+    /// Returns whether a file was added since `earlier`.
+    pub fn has_more_than(&self, earlier: &Self) -> bool {
+        let has_more = |chain: &Chain| {
+            earlier.chain(chain.number).is_none_or(|known| chain.files.iter().any(|file| !known.has(*file)))
+        };
+        self.claims.last() > earlier.claims.last() || self.chains.iter().any(has_more)
+    }
+}
+
 /// Returns the chains, oldest first.
 pub async fn load(location: &Location) -> Result<Vec<Chain>> {
-    Ok(chains(location.list().await?))
+    Ok(Listing::load(location).await?.chains)
 }
 
 pub fn chains(mut files: Vec<(Name, u64)>) -> Vec<Chain> {
@@ -117,6 +161,10 @@ impl Chain {
         Name { chain: self.number, content }
     }
 
+    pub fn has(&self, content: Content) -> bool {
+        self.files.binary_search(&content).is_ok()
+    }
+
     /// Returns one range once the chain has a base, and more if segments were lost.
     pub fn ranges(&self) -> Vec<Range> {
         let mut ranges: Vec<Range> = Vec::new();
@@ -134,7 +182,9 @@ impl Chain {
                 last: self.segments.iter().fold(base, extend),
                 gap: (!ranges.is_empty()).then(|| "segments are missing".into()),
                 bases: vec![base],
+                unreachable: None,
                 chain: self.number,
+                identity: Identity::default(),
                 segments: self.segments.clone(),
             });
         }

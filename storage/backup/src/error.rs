@@ -2,6 +2,7 @@
 
 use kuorum_proto::error::failure_reason;
 
+use crate::identity::Id;
 use crate::moment::{Moment, When};
 
 #[derive(Debug, thiserror::Error)]
@@ -9,12 +10,40 @@ pub enum Error {
     /// The backup's directory or bucket, or a temporary file, failed.
     #[error("{operation} {path}: {reason}")]
     Io { operation: &'static str, path: String, reason: String },
+    /// The bucket rejects the credentials, or they lack a permission.
+    #[error("{operation} {path}: {reason}")]
+    Denied { operation: &'static str, path: String, reason: String },
     #[error("{0} has no restorable backup: check the location, or wait for `kuorum ctl backup run` to write a base")]
     Empty(String),
     #[error("{when} is outside the ranges that `kuorum ctl backup list` shows{}", advice(Some(nearest)))]
     Outside { when: When, nearest: Moment },
-    #[error("several ranges have revision {0}, because the store has had several histories: use --at")]
-    Ambiguous(u64),
+    #[error("{when} is ambiguous, because the backup has several clusters or histories. Name one:{choices}")]
+    Ambiguous { when: When, choices: String },
+    #[error("the backup has no restorable chain {0}: see `kuorum ctl backup list`")]
+    NoChain(u32),
+    #[error(
+        "{location} holds the backup of another cluster ({cluster}), from which this store (history {history}) was not \
+         restored. If the store has lost its data, restore it from there. Otherwise choose another location, or add \
+         this cluster to that one with --take-over"
+    )]
+    OtherCluster { location: String, cluster: Id, history: Id },
+    #[error(
+        "another backup{} is writing to {location}. Stop it, choose another location, or replace it with --take-over",
+        name.as_ref().map(|name| format!(", named {name:?},")).unwrap_or_default()
+    )]
+    OtherWriter { location: String, name: Option<String> },
+    #[error(
+        "{location} has a backup of the cluster from which this store was restored, and that cluster went on until \
+         {until}, so this store is a copy. Choose another location, or let it replace that cluster with --take-over"
+    )]
+    Copy { location: String, until: Moment },
+    /// It is not yet clear who writes to the location.
+    #[error("{0}")]
+    Contested(String),
+    #[error(
+        "the changes after {last}, up to {unreachable}, cannot be restored, because a segment or a base is missing"
+    )]
+    CutShort { last: Moment, unreachable: Moment },
     #[error("{file} {problem}{}", advice(nearest.as_ref()))]
     Damaged { file: String, problem: String, nearest: Option<Moment> },
     #[error("{}", failure_reason(.0))]

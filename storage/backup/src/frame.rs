@@ -21,7 +21,7 @@ const HEADER_BYTES: usize = 24;
 /// A writer ends a frame once it has this many bytes of changes.
 pub const FULL_BYTES: usize = 4 << 20;
 /// The last message of a frame may be of the largest size.
-const BYTES_MAX: usize = 2 * FULL_BYTES + kuorum_storage::MESSAGE_BYTES_MAX;
+const BYTES_MAX: usize = 2 * FULL_BYTES + kuorum_proto::MESSAGE_BYTES_MAX;
 
 pub const TRUNCATED: &str = "is truncated";
 

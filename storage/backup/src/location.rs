@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use object_store::ObjectStore;
 
+pub use self::bucket::Clients;
 use crate::error::Result;
 use crate::name::Name;
 
@@ -37,8 +37,8 @@ impl Location {
     }
 
     /// The objects under `prefix`. Messages call them `url`.
-    pub fn bucket(store: Arc<dyn ObjectStore>, prefix: &str, url: &str) -> Self {
-        Self(Arc::new(bucket::Bucket { store, prefix: prefix.trim_matches('/').into(), url: url.into() }))
+    pub fn bucket(clients: Clients, prefix: &str, url: &str) -> Self {
+        Self(Arc::new(bucket::Bucket::new(clients, prefix, url)))
     }
 
     /// Returns whether `path` is a directory that has a backup's files.
@@ -47,21 +47,16 @@ impl Location {
         path.read_dir().is_ok_and(|entries| entries.flatten().any(is_ours))
     }
 
-    pub(crate) async fn list(&self) -> Result<Vec<(Name, u64)>> {
-        let files = self.0.list().await?;
-        Ok(files.into_iter().filter_map(|(name, size)| Some((Name::parse(&name)?, size))).collect())
-    }
-
-    pub(crate) async fn get(&self, name: Name) -> Result<Option<Bytes>> {
+    pub(crate) async fn get(&self, name: impl ToString) -> Result<Option<Bytes>> {
         self.0.get(name.to_string()).await
     }
 
-    pub(crate) async fn put(&self, name: Name, content: Bytes) -> Result<()> {
+    pub(crate) async fn put(&self, name: impl ToString, content: Bytes) -> Result<()> {
         self.0.put(name.to_string(), content).await
     }
 
-    pub(crate) async fn delete(&self, names: &[Name]) -> Result<()> {
-        if names.is_empty() { Ok(()) } else { self.0.delete(names.iter().map(Name::to_string).collect()).await }
+    pub(crate) async fn delete(&self, names: &[impl ToString]) -> Result<()> {
+        if names.is_empty() { Ok(()) } else { self.0.delete(names.iter().map(ToString::to_string).collect()).await }
     }
 }
 

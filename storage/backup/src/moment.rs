@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::{Span, SpanRelativeTo, Timestamp};
 use kuorum_proto::v1::ChangeBatch;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
@@ -62,18 +62,24 @@ pub fn format_time(time_ms: u64) -> String {
     format!("{:.3}", timestamp.unwrap_or(Timestamp::MAX))
 }
 
-/// Parses RFC 3339, or a duration before now such as `10m ago`, to milliseconds since the Unix epoch.
+/// Parses RFC 3339, or an age such as `10m ago` or `10 minutes ago`, to milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// A message with examples.
 pub fn parse_time(text: &str) -> Result<u64, String> {
     let time_ms = match text.trim().strip_suffix("ago") {
         Some(duration) => u128::from(crate::now_ms())
-            .checked_sub(parse_duration(duration.trim_end())?.as_millis())
+            .checked_sub(parse_age(duration.trim_end())?.as_millis())
             .and_then(|time_ms| u64::try_from(time_ms).ok()),
         None => text.parse::<Timestamp>().ok().and_then(|time| u64::try_from(time.as_millisecond()).ok()),
     };
     time_ms.ok_or_else(|| "expected a time with its offset, such as 2026-12-25T10:15:00Z, or '10m ago'".into())
+}
+
+fn parse_age(text: &str) -> Result<Duration, String> {
+    let in_words =
+        || Duration::try_from(text.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?).ok();
+    parse_duration(text).or_else(|error| in_words().ok_or(error))
 }
 
 /// Parses one of Go's durations, which may begin with whole days: `90s`, `7d`, `1d12h`.
@@ -97,8 +103,19 @@ mod tests {
     fn times_are_absolute_or_relative() {
         let time_ms = parse_time("2026-12-25T11:15:00.25+01:00").unwrap();
         assert_eq!(format_time(time_ms), "2026-12-25T10:15:00.250Z");
-        let (before, parsed, after) = (crate::now_ms(), parse_time("1d10m ago").unwrap(), crate::now_ms());
-        assert!((before..=after).contains(&(parsed + 87_000_000)));
+        for (text, seconds) in [
+            ("1d10m ago", 87_000),
+            ("10 minutes ago", 600),
+            ("1 hour 30 min ago", 5400),
+            ("2 days ago", 172_800),
+            ("1 week ago", 604_800),
+        ] {
+            let (before, parsed, after) = (crate::now_ms(), parse_time(text).unwrap(), crate::now_ms());
+            assert!((before..=after).contains(&(parsed + seconds * 1000)), "{text}");
+        }
+        for bad in ["1 month ago", "5 minutes ago ago"] {
+            assert!(parse_time(bad).is_err(), "{bad}");
+        }
         for bad in ["", "ago", "10 ago", "-5m ago", "10m", "2026-12-25T10:15:00", "1969-01-01T00:00:00Z", "65000d ago"]
         {
             assert!(parse_time(bad).is_err(), "{bad}");

@@ -62,6 +62,27 @@ impl fmt::Display for Name {
     }
 }
 
+/// The file with which a writer claims the location. The nonce keeps two writers from using one name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Claim {
+    pub number: u64,
+    pub nonce: u64,
+}
+
+impl Claim {
+    pub fn parse(text: &str) -> Option<Self> {
+        let (number, nonce) = text.strip_prefix("writer-")?.strip_suffix(".json")?.split_once('-')?;
+        let claim = Self { number: number.parse().ok()?, nonce: u64::from_str_radix(nonce, 16).ok()? };
+        Some(claim).filter(|claim| claim.to_string() == text)
+    }
+}
+
+impl fmt::Display for Claim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "writer-{:06}-{:016x}.json", self.number, self.nonce)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -74,6 +95,8 @@ mod tests {
             let name = Name { chain: 2, content };
             assert_eq!(Name::parse(&name.to_string()), Some(name));
         }
+        let claim = Claim { number: 3, nonce: u64::MAX };
+        assert_eq!((Claim::parse(&claim.to_string()), Claim::parse("writer-3-f.json")), (Some(claim), None));
         for other in ["", "notes.txt", "1-chain.json", "000001-chain.bak", "000001-base-7-1.json", "000001-chain"] {
             assert_eq!(Name::parse(other), None, "{other}");
         }

@@ -2,16 +2,21 @@
 
 mod base;
 mod changes;
+mod choice;
+pub(crate) mod origin;
 mod state;
+mod unreachable;
 
 use std::path::PathBuf;
 
 pub(crate) use self::base::BaseReader;
 pub use self::changes::Changes;
 pub(crate) use self::changes::Frames;
+use self::choice::require_one_history;
 pub use self::state::State;
-use crate::catalog::{self, Point, Range};
+use crate::catalog::{self, Chain, Point, Range};
 use crate::error::{Error, Result};
+use crate::identity::Identities;
 use crate::location::Location;
 use crate::manifest::{self, ChainManifest};
 use crate::moment::{Moment, When};
@@ -20,6 +25,9 @@ use crate::name::{Content, Segment};
 /// A backup as it was when it was opened.
 pub struct Backup {
     pub(crate) location: Location,
+    pub(crate) identities: Identities,
+    /// The chains whose manifests have no identity.
+    pub(crate) derived: Vec<u32>,
     ranges: Vec<Range>,
     size_bytes: u64,
 }
@@ -37,25 +45,43 @@ impl Backup {
     /// # Errors
     /// [`Error::Empty`] if nothing is restorable.
     pub async fn open(location: Location) -> Result<Self> {
-        let (mut ranges, mut size_bytes) = (Vec::new(), 0);
-        for chain in catalog::load(&location).await? {
-            let mut of_chain = chain.ranges();
-            if let Some(first) = of_chain.first_mut() {
-                first.gap = match manifest::read::<ChainManifest>(&location, chain.name(Content::Chain)).await {
-                    Ok(manifest) => manifest.gap,
-                    // No restore needs this file.
-                    Err(error @ Error::Damaged { .. }) => Some(error.to_string()),
-                    Err(error) => return Err(error),
-                };
+        let chains = catalog::load(&location).await?;
+        let mut backup = Self::of(location, &chains).await?;
+        backup.find_unreachable(&chains).await?;
+        if backup.ranges.is_empty() { Err(Error::Empty(backup.location.to_string())) } else { Ok(backup) }
+    }
+
+    /// Reads the manifests of `chains`. The result may have no range.
+    pub(crate) async fn of(location: Location, chains: &[Chain]) -> Result<Self> {
+        let size_bytes = chains.iter().map(|chain| chain.size_bytes).sum();
+        let mut backup =
+            Self { location, identities: Identities::new(), derived: Vec::new(), ranges: Vec::new(), size_bytes };
+        for chain in chains {
+            let ChainManifest { gap, identity } = match manifest::read(&backup.location, chain.name(Content::Chain))
+                .await
+            {
+                // No restore needs this file.
+                Err(error @ Error::Damaged { .. }) => ChainManifest { gap: Some(error.to_string()), identity: None },
+                read => read?,
+            };
+            let mut ranges = chain.ranges();
+            if let Some(first) = ranges.first_mut() {
+                first.gap = gap;
             }
-            ranges.append(&mut of_chain);
-            size_bytes += chain.size_bytes;
+            backup.ranges.append(&mut ranges);
+            backup.identities.extend(identity.map(|identity| (chain.number, identity)));
         }
-        if ranges.is_empty() {
-            Err(Error::Empty(location.to_string()))
-        } else {
-            Ok(Self { location, ranges, size_bytes })
+        for chain in chains {
+            if !backup.identities.contains_key(&chain.number) {
+                backup.derived.push(chain.number);
+                let derived = backup.derive_identity(chain).await?;
+                backup.identities.extend(derived.map(|identity| (chain.number, identity)));
+            }
         }
+        for range in &mut backup.ranges {
+            range.identity = backup.identities.get(&range.chain).copied().unwrap_or_default();
+        }
+        Ok(backup)
     }
 
     /// Returns the ranges, oldest first. There is at least one.
@@ -70,36 +96,37 @@ impl Backup {
     /// Finds a restorable moment. For a time, it is the one before the first later change.
     ///
     /// # Errors
-    /// [`Error::Outside`] and [`Error::Damaged`] name the nearest good moment.
+    /// [`Error::Outside`] and [`Error::Damaged`] name the nearest good moment, and [`Error::Ambiguous`] the chains.
     pub async fn resolve(&self, when: When) -> Result<Point> {
         match when {
             When::Time(time_ms) => self.resolve_time(time_ms).await,
             When::Revision(revision) => self.resolve_revision(revision).await,
-            When::Latest => Ok(self.ranges[self.ranges.len() - 1].end()),
+            When::Latest => self.latest().map(Range::end),
         }
     }
 
     async fn resolve_time(&self, time_ms: u64) -> Result<Point> {
-        let spans = self.ranges.iter().flat_map(|range| range.spans().into_iter().map(move |span| (range, span)));
+        let has_time = |span: &Segment| (span.start.time_ms..span.end.time_ms).contains(&time_ms);
+        let is_found = |range: &&Range| range.last.time_ms == time_ms || range.spans().iter().any(has_time);
+        let found: Vec<&Range> = self.ranges.iter().filter(is_found).collect();
+        require_one_history(When::Time(time_ms), &found)?;
+        let spans = found.iter().flat_map(|&range| range.spans().into_iter().map(move |span| (range, span)));
         // A span in which the clock leapt forward claims times that shorter ones really have.
-        let shortest = spans
-            .filter(|(_, span)| (span.start.time_ms..span.end.time_ms).contains(&time_ms))
-            .min_by_key(|(_, span)| span.end.time_ms - span.start.time_ms);
+        let shortest =
+            spans.filter(|(_, span)| has_time(span)).min_by_key(|(_, span)| span.end.time_ms - span.start.time_ms);
         if let Some((range, span)) = shortest {
             return Ok(range.point(self.last_where(range, span, |moment| moment.time_ms <= time_ms).await?));
         }
-        let ending = self.ranges.iter().find(|range| range.last.time_ms == time_ms);
-        ending.map(Range::end).ok_or_else(|| self.outside(When::Time(time_ms), |end| end.time_ms.abs_diff(time_ms)))
+        let outside = || self.outside(When::Time(time_ms), |end| end.time_ms.abs_diff(time_ms));
+        found.first().map(|range| range.end()).ok_or_else(outside)
     }
 
     async fn resolve_revision(&self, revision: u64) -> Result<Point> {
-        let mut found =
-            self.ranges.iter().filter(|range| (range.first.revision..=range.last.revision).contains(&revision));
+        let has_revision = |range: &&Range| (range.first.revision..=range.last.revision).contains(&revision);
+        let found: Vec<&Range> = self.ranges.iter().filter(has_revision).collect();
+        require_one_history(When::Revision(revision), &found)?;
         let outside = || self.outside(When::Revision(revision), |end| end.revision.abs_diff(revision));
-        let range = found.next().ok_or_else(outside)?;
-        if found.next().is_some() {
-            return Err(Error::Ambiguous(revision));
-        }
+        let range = *found.last().ok_or_else(outside)?;
         let span = Segment { start: range.moment_before(revision), end: Moment { revision, time_ms: 0 } };
         let time_ms = self.last_where(range, span, |_| true).await?.time_ms;
         Ok(range.point(Moment { revision, time_ms }))

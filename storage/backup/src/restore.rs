@@ -1,9 +1,10 @@
-//! Creates a member's data directory from a moment of a backup.
+//! Creates a member's data directory, or a snapshot file, from a moment of a backup.
 
 use std::path::Path;
 
 use kuorum_proto::Record;
 use kuorum_storage::snapshot::{Builder, RestoreOptions, SnapshotInfo};
+use tempfile::{NamedTempFile, TempPath};
 use tokio::sync::mpsc;
 
 use crate::catalog::Point;
@@ -30,10 +31,34 @@ impl Backup {
         report: impl Fn(Progress),
     ) -> Result<Restored> {
         options.check()?;
+        let (builder, avoided) = self.build_from_any_base(point, &options.data_dir, &report).await?;
+        let (revision, options) = (point.moment.revision, options.clone());
+        Ok(Restored { info: blocking(move || builder.restore(revision, &options)).await?, avoided })
+    }
+
+    /// Saves a snapshot file in `$TMPDIR`, which lasts as long as the returned path.
+    ///
+    /// # Errors
+    /// If a file that the point needs is damaged, and those of [`Builder::save`].
+    pub async fn snapshot(&self, point: &Point, report: impl Fn(Progress)) -> Result<(TempPath, Restored)> {
+        let file = NamedTempFile::new().map_err(Error::io("create a file in", "$TMPDIR"))?.into_temp_path();
+        let (builder, avoided) = self.build_from_any_base(point, &file, &report).await?;
+        let revision = point.moment.revision;
+        let (info, file) = blocking(move || (builder.save(revision, &file), file)).await;
+        Ok((file, Restored { info: info?, avoided }))
+    }
+
+    /// Also returns the damaged files of later bases.
+    async fn build_from_any_base(
+        &self,
+        point: &Point,
+        target: &Path,
+        report: &impl Fn(Progress),
+    ) -> Result<(Builder, Vec<String>)> {
         let (mut point, mut avoided) = (point.clone(), Vec::new());
-        let builder = loop {
-            match self.build(&point, &options.data_dir, &report).await {
-                Ok(builder) => break builder,
+        loop {
+            match self.build(&point, target, report).await {
+                Ok(builder) => return Ok((builder, avoided)),
                 Err(Error::Damaged { file, .. }) if point.base() != point.range.first && is_of_base(&file) => {
                     let damaged = point.base();
                     point.range.bases.retain(|base| *base != damaged);
@@ -41,17 +66,14 @@ impl Backup {
                 }
                 Err(error) => return Err(error),
             }
-        };
-        let options = options.clone();
-        let info = blocking(move || builder.restore(point.moment.revision, &options)).await?;
-        Ok(Restored { info, avoided })
+        }
     }
 
     /// Reads the keys on this thread, while another one writes them.
-    async fn build(&self, point: &Point, data_dir: &Path, report: &impl Fn(Progress)) -> Result<Builder> {
-        let existing = data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
+    async fn build(&self, point: &Point, target: &Path, report: &impl Fn(Progress)) -> Result<Builder> {
+        let existing = target.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
         let mut state = self.whole_state(point, existing.into()).await?;
-        let mut builder = Builder::beside(data_dir)?;
+        let mut builder = Builder::beside(target)?;
         builder.set_source(format!(" from the base of {}", point.base()));
         let (sender, mut receiver) = mpsc::channel::<Vec<Record>>(2);
         let write = blocking(move || {

@@ -1,27 +1,69 @@
-//! Decides which files a backup no longer needs.
+//! Decides which files a backup no longer needs. A wrong clock must not delete anything, so a base expires only if it
+//! is old by a [`RetentionClock`], and enough bases have followed it.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use crate::catalog::Chain;
+use crate::moment::Moment;
 use crate::name::{Content, Name};
 
-/// Returns the files without which every moment since `cutoff_ms`, and the end of the last range, stay restorable. No
-/// base may be in progress.
-pub fn expired(chains: &[Chain], cutoff_ms: u64) -> Vec<Name> {
-    let last_restorable = chains.iter().rposition(|chain| !chain.bases.is_empty());
+/// How far the wall clocks may be ahead before that is reported.
+const LEAP_MIN: Duration = Duration::from_secs(60);
+
+/// The wall clock, without the leaps ahead that it has made since the writer started.
+#[derive(Debug)]
+pub struct RetentionClock {
+    /// The wall clock showed this time at that instant.
+    anchor: (u64, Instant),
+    ahead_since: Option<Instant>,
+}
+
+impl RetentionClock {
+    pub fn new(time_ms: u64, now: Instant) -> Self {
+        Self { anchor: (time_ms, now), ahead_since: None }
+    }
+
+    /// Returns the time up to which moments have expired, and the size of a leap that has just been noticed. A leap is
+    /// believed after it has lasted for the `retention`, because all moments before it have then expired anyway.
+    pub fn cutoff_ms(&mut self, wall_ms: u64, now: Instant, retention: Duration) -> (u64, Option<Duration>) {
+        let steady_ms = self.anchor.0 + (now - self.anchor.1).as_millis() as u64;
+        let lead = Some(Duration::from_millis(wall_ms.saturating_sub(steady_ms))).filter(|lead| *lead >= LEAP_MIN);
+        let noticed = lead.filter(|_| self.ahead_since.is_none());
+        self.ahead_since = lead.map(|_| self.ahead_since.unwrap_or(now));
+        if self.ahead_since.is_some_and(|since| now - since >= retention) {
+            *self = Self::new(wall_ms, now);
+        }
+        (wall_ms.min(steady_ms).saturating_sub(retention.as_millis() as u64), noticed)
+    }
+}
+
+/// Returns how many bases a backup has when its oldest is about to expire.
+pub fn bases_min(retention: Duration, base_interval: Duration) -> usize {
+    usize::try_from(retention.as_millis() / base_interval.as_millis().max(1) + 1).unwrap_or(usize::MAX)
+}
+
+/// Returns the files without which every moment since `cutoff_ms`, and since the last `bases_min` bases, stays
+/// restorable. The chains are those of one cluster, with the writer's last. No base may be in progress.
+pub fn expired(chains: &[Chain], cutoff_ms: u64, mut bases_min: usize) -> Vec<Name> {
     let mut names = Vec::new();
-    for (index, chain) in chains.iter().enumerate() {
+    for (age, chain) in chains.iter().rev().enumerate() {
+        let counted = &chain.bases[chain.bases.len().saturating_sub(bases_min)..];
+        bases_min -= counted.len();
         let moments = chain.segments.iter().map(|segment| &segment.end).chain(&chain.bases);
         let is_recent = moments.map(|moment| moment.time_ms).any(|time_ms| time_ms >= cutoff_ms);
-        let is_kept = is_recent || Some(index) == last_restorable || index + 1 == chains.len();
-        let files = chain.files.iter().filter(|content| !is_kept || !is_needed(chain, content, cutoff_ms));
+        let is_kept = is_recent || !counted.is_empty() || age == 0;
+        // A base from a time when the clock was behind must not pass for the oldest one that is needed.
+        let by_time = chain.bases.iter().take_while(|base| base.time_ms <= cutoff_ms).last().or(chain.bases.first());
+        let oldest = by_time.into_iter().chain(counted.first()).min();
+        let files = chain.files.iter().filter(|content| !is_kept || !is_needed(chain, content, oldest, cutoff_ms));
         names.extend(files.map(|content| chain.name(*content)));
     }
     names
 }
 
-fn is_needed(chain: &Chain, content: &Content, cutoff_ms: u64) -> bool {
-    // A base from a time when the clock was behind must not pass for the oldest one that is needed.
-    let old_bases = chain.bases.iter().take_while(|base| base.time_ms <= cutoff_ms);
-    let oldest = old_bases.last().or(chain.bases.first());
+fn is_needed(chain: &Chain, content: &Content, oldest: Option<&Moment>, cutoff_ms: u64) -> bool {
     match content {
         Content::Chain => true,
         Content::Base(base) | Content::Part(base, _) => Some(base) >= oldest && chain.bases.contains(base),
@@ -38,11 +80,10 @@ fn is_needed(chain: &Chain, content: &Content, cutoff_ms: u64) -> bool {
 mod tests {
     use super::*;
     use crate::catalog::fixtures::*;
-    use crate::moment::Moment;
     use crate::name::Content::{Base, Part};
 
     fn expired_at(cutoff_ms: u64, contents: &[&[Content]]) -> Vec<Content> {
-        expired(&catalog(contents), cutoff_ms).iter().map(|name| name.content).collect()
+        expired(&catalog(contents), cutoff_ms, 1).iter().map(|name| name.content).collect()
     }
 
     #[test]
@@ -62,6 +103,39 @@ mod tests {
         assert_eq!(expired_at(50, &[&old, &[segment(60, 70)]]), []);
         assert_eq!(expired_at(4, &[&old, &[Base(at(60)), segment(60, 70)]]), []);
         assert_eq!(expired_at(50, &[&old, &[Base(at(60)), segment(60, 70)]]), old);
+    }
+
+    #[test]
+    fn enough_bases_stay_whatever_the_time() {
+        let (old, new) = ([Base(at(2)), Base(at(6)), segment(1, 4), segment(4, 8)], [Base(at(60)), segment(60, 70)]);
+        let expired = |bases_min| {
+            Vec::from_iter(expired(&catalog(&[&old, &new]), u64::MAX, bases_min).iter().map(|name| name.content))
+        };
+        assert_eq!(expired(1), old);
+        assert_eq!(expired(2), [Base(at(2)), segment(1, 4)]);
+        assert_eq!((expired(3), expired(usize::MAX)), (vec![], vec![]));
+        let hours = |number: u64| Duration::from_secs(number * 3600);
+        assert_eq!([168, 36, 1].map(|retention| bases_min(hours(retention), hours(24))), [8, 2, 1]);
+    }
+
+    #[test]
+    fn a_leap_counts_only_after_it_has_lasted_for_the_retention() {
+        let (start, retention) = (Instant::now(), Duration::from_secs(100));
+        let mut clock = RetentionClock::new(1_000_000, start);
+        // Seconds since the start, the wall clock, the cutoff, and the leap that is reported.
+        for (elapsed, wall, cutoff, leap) in [
+            (10, 1010, 910, None),
+            (20, 9020, 920, Some(8000)),
+            (30, 9030, 930, None),
+            (40, 540, 440, None),
+            (50, 1050, 950, None),
+            (60, 9060, 960, Some(8000)),
+            (160, 9160, 1060, None),
+            (170, 9170, 9070, None),
+        ] {
+            let read = clock.cutoff_ms(wall * 1000, start + Duration::from_secs(elapsed), retention);
+            assert_eq!(read, (cutoff * 1000, leap.map(Duration::from_secs)), "{elapsed}");
+        }
     }
 
     #[test]

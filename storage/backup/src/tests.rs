@@ -1,6 +1,8 @@
 //! Writes backups of a store in this process, and compares what they hold with the store's own history.
 
+mod clusters;
 mod damage;
+mod failures;
 mod moments;
 mod writing;
 
@@ -13,31 +15,31 @@ use kuorum_proto::Record;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::{HashKvRequest, RangeRequest, StatusRequest, StatusResponse};
 use kuorum_storage::snapshot::RestoreOptions;
-use kuorum_storage::suite::{Client, put};
 use kuorum_storage::{Config, Embedded};
+use kuorum_storage_testing::{Client, put};
+use kuorum_test_support::wait::{TIMEOUT, until_some};
 use object_store::memory::InMemory;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Backup, Event, Location, Options, Point, Restored, Result, When, Writer};
+use crate::name::Name;
+use crate::{Backup, Clients, Error, Event, Location, Options, Point, Restored, Result, When, Writer, catalog};
 
-const TIMEOUT: Duration = Duration::from_secs(90);
 const DAY: Duration = Duration::from_secs(86_400);
 
 fn options() -> Options {
-    Options { name: "test".into(), base_interval: DAY, retention: DAY, new_base: false }
+    Options {
+        name: "test".into(),
+        base_interval: DAY,
+        segment_interval: Duration::from_millis(400),
+        retention: DAY,
+        new_base: false,
+        take_over: false,
+    }
 }
 
-async fn until<T>(mut condition: impl AsyncFnMut() -> Option<T>) -> T {
-    let poll = async {
-        loop {
-            match condition().await {
-                Some(value) => return value,
-                None => tokio::time::sleep(Duration::from_millis(20)).await,
-            }
-        }
-    };
-    tokio::time::timeout(TIMEOUT, poll).await.expect("the condition is met in time")
+async fn until<T>(condition: impl AsyncFnMut() -> Option<T>) -> T {
+    until_some("a state of the backup", condition).await
 }
 
 struct Fixture {
@@ -61,7 +63,9 @@ impl Fixture {
 
     /// Unlike a directory, this location has no write in flight after a writer was dropped.
     async fn in_memory() -> Self {
-        let location = Location::bucket(Arc::new(InMemory::new()), "some/prefix/", "s3://bucket/some/prefix/");
+        let store = Arc::new(InMemory::new());
+        let location =
+            Location::bucket(Clients { full: store.clone(), basic: store }, "some/prefix/", "s3://bucket/some/prefix/");
         Self { location, ..Self::start().await }
     }
 
@@ -89,6 +93,19 @@ impl Fixture {
             ended = Box::pin(writer.run(async || Ok(self.store.channel()), &stop)) => panic!("{ended:?}"),
             result = Box::pin(body) => result,
         }
+    }
+
+    /// Runs a writer until it gives up.
+    async fn refusal(&self, options: Options) -> Error {
+        let report = |event| self.events.borrow_mut().push(event);
+        let (writer, stop) = (Writer::new(self.location.clone(), options, &report), CancellationToken::new());
+        let run = Box::pin(writer.run(async || Ok(self.store.channel()), &stop));
+        tokio::time::timeout(TIMEOUT, run).await.expect("the writer gives up in time").unwrap_err()
+    }
+
+    async fn files(&self) -> Vec<Name> {
+        let chains = catalog::load(&self.location).await.unwrap();
+        chains.iter().flat_map(|chain| chain.files.iter().map(|content| chain.name(*content))).collect()
     }
 
     /// Waits for an event, and forgets all up to it.

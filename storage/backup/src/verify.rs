@@ -66,19 +66,11 @@ impl Backup {
             let outcome = verifier.replay(Segment { start, end }, model.as_mut()).await;
             replayed = verifier.note(outcome).and(model);
         }
-        if range.is_cut_short() && !self.is_continued(range).await {
+        if range.is_cut_short() && range.unreachable.is_some() {
             let file = format!("the segment after revision {}", range.last.revision);
             verifier.result.problems.push(Error::damaged(file, "is missing", Some(range.last)));
         }
         verifier.result
-    }
-
-    /// A listing may miss a segment that is written meanwhile, and yet have the next one, so this lists again.
-    async fn is_continued(&self, range: &Range) -> bool {
-        let chains = crate::catalog::load(&self.location).await.unwrap_or_default();
-        let continues =
-            |segment: &Segment| (segment.start.revision..segment.end.revision).contains(&range.last.revision);
-        chains.iter().any(|chain| chain.number == range.chain && chain.segments.iter().any(continues))
     }
 }
 

@@ -1,7 +1,10 @@
 //! A backup in an object store.
 
+mod failure;
+
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -9,18 +12,40 @@ use futures_util::{StreamExt, stream};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 
+use self::failure::Failure;
 use super::Files;
 use crate::error::{Error, Result};
 
+/// Two clients of one bucket.
+pub struct Clients {
+    /// Sends checksums, which Object Lock requires, and deletes in bulk.
+    pub full: Arc<dyn ObjectStore>,
+    /// Does neither, for the servers that reject them.
+    pub basic: Arc<dyn ObjectStore>,
+}
+
 pub struct Bucket {
-    pub store: Arc<dyn ObjectStore>,
-    pub prefix: String,
-    pub url: String,
+    clients: Clients,
+    prefix: String,
+    url: String,
+    /// Whether the last write has succeeded with the basic client only.
+    rejects_checksums: AtomicBool,
+    /// The same for deletions.
+    rejects_bulk_deletes: AtomicBool,
 }
 
 impl Bucket {
+    pub fn new(clients: Clients, prefix: &str, url: &str) -> Self {
+        let (prefix, url) = (prefix.trim_matches('/').into(), url.into());
+        Self { clients, prefix, url, rejects_checksums: false.into(), rejects_bulk_deletes: false.into() }
+    }
+
     fn path(&self, name: &str) -> Path {
         Path::from(format!("{}/{name}", self.prefix))
+    }
+
+    fn error<E: Into<Failure>>(&self, operation: &'static str) -> impl FnOnce(E) -> Error {
+        move |error| error.into().into_error(operation, &self.url)
     }
 }
 
@@ -31,6 +56,33 @@ fn if_exists<T>(result: object_store::Result<T>) -> object_store::Result<Option<
     }
 }
 
+async fn delete_all(client: &Arc<dyn ObjectStore>, paths: Vec<Path>, is_bulk: bool) -> object_store::Result<()> {
+    let mut results = client.delete_stream(stream::iter(paths.into_iter().map(Ok)).boxed());
+    while let Some(result) = results.next().await {
+        // A 404 for a bulk request does not mean that the files are gone.
+        let deleted = if is_bulk { result.map(Some) } else { if_exists(result) };
+        deleted?;
+    }
+    Ok(())
+}
+
+/// Sends the `full` request, or the `basic` one if the server rejects that or is known to.
+async fn with_fallback(
+    is_rejected: &AtomicBool,
+    full: impl Future<Output = object_store::Result<()>>,
+    basic: impl Future<Output = object_store::Result<()>>,
+) -> Result<(), Failure> {
+    if !is_rejected.load(Ordering::Relaxed) {
+        match full.await.map_err(Failure::from) {
+            Err(failure) if failure.may_be_unsupported() => {}
+            result => return result,
+        }
+    }
+    let result = basic.await;
+    is_rejected.store(result.is_ok(), Ordering::Relaxed);
+    Ok(result?)
+}
+
 #[async_trait]
 impl Files for Bucket {
     async fn prepare(&self) -> Result<()> {
@@ -38,27 +90,28 @@ impl Files for Bucket {
     }
 
     async fn list(&self) -> Result<Vec<(String, u64)>> {
-        let listing = self.store.list_with_delimiter(Some(&self.path(""))).await.map_err(Error::io("list", self))?;
+        let listing = self.clients.full.list_with_delimiter(Some(&self.path(""))).await.map_err(self.error("list"))?;
         let file = |object: ObjectMeta| Some((object.location.filename()?.to_owned(), object.size));
         Ok(listing.objects.into_iter().filter_map(file).collect())
     }
 
     async fn get(&self, name: String) -> Result<Option<Bytes>> {
-        let content = async { self.store.get(&self.path(&name)).await?.bytes().await };
-        if_exists(content.await).map_err(Error::io("read from", self))
+        let content = async { self.clients.full.get(&self.path(&name)).await?.bytes().await };
+        if_exists(content.await).map_err(self.error("read from"))
     }
 
     async fn put(&self, name: String, content: Bytes) -> Result<()> {
-        self.store.put(&self.path(&name), content.into()).await.map(drop).map_err(Error::io("write to", self))
+        let path = self.path(&name);
+        let full = async { self.clients.full.put(&path, content.clone().into()).await.map(drop) };
+        let basic = async { self.clients.basic.put(&path, content.clone().into()).await.map(drop) };
+        with_fallback(&self.rejects_checksums, full, basic).await.map_err(self.error("write to"))
     }
 
     async fn delete(&self, names: Vec<String>) -> Result<()> {
-        let paths: Vec<_> = names.iter().map(|name| Ok(self.path(name))).collect();
-        let mut results = self.store.delete_stream(stream::iter(paths).boxed());
-        while let Some(result) = results.next().await {
-            if_exists(result).map_err(Error::io("delete from", self))?;
-        }
-        Ok(())
+        let paths: Vec<Path> = names.iter().map(|name| self.path(name)).collect();
+        let full = delete_all(&self.clients.full, paths.clone(), true);
+        let basic = delete_all(&self.clients.basic, paths, false);
+        with_fallback(&self.rejects_bulk_deletes, full, basic).await.map_err(self.error("delete from"))
     }
 }
 

@@ -1,8 +1,10 @@
 //! Damaged, truncated and missing files are found, and never restore as other data.
 
+use kuorum_proto::v1::CompactRequest;
+
 use super::*;
-use crate::name::{Content, Name};
-use crate::{Error, catalog, frame};
+use crate::name::{Content, Segment};
+use crate::{Moment, frame};
 
 /// Returns a backup with two bases, and changes after each.
 async fn two_bases() -> (Fixture, Vec<Name>) {
@@ -77,11 +79,12 @@ async fn verify_finds_a_lost_change_and_a_lost_segment() {
     fixture.location.put(name, rewritten.into()).await.unwrap();
     assert!(problems(&fixture.open().await).await[0].contains("differs from the previous base"));
 
-    let all = fixture.location.list().await.unwrap().into_iter().map(|(name, _)| name);
+    let all = fixture.files().await.into_iter();
     fixture.location.delete(&Vec::from_iter(all.filter(|name| has_it(name.content)))).await.unwrap();
     let backup = fixture.open().await;
     assert!(problems(&backup).await[0].contains("is missing"));
     assert_eq!(backup.ranges()[1].gap.as_deref(), Some("segments are missing"));
+    assert_eq!(backup.ranges()[0].unreachable, Some(backup.ranges()[1].first));
     assert!(matches!(backup.resolve(When::Revision(first_change)).await, Err(Error::Outside { .. })));
 }
 
@@ -96,4 +99,65 @@ async fn a_writer_does_not_continue_a_damaged_segment() {
     fixture.with_writer(options(), fixture.caught_up()).await;
     let backup = fixture.open().await;
     assert!(backup.ranges()[1].gap.as_ref().unwrap().ends_with("is truncated"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_last_range_names_the_changes_that_it_does_not_reach() {
+    let (fixture, _) = two_bases().await;
+    let range = fixture.open().await.ranges()[0].clone();
+    range.check_complete().unwrap();
+    let (lost, end) = (range.last.revision - 1, Moment { time_ms: range.last.time_ms + 1, ..range.last });
+    // The lost segment may have been merged with all later ones.
+    let heartbeat = range.name(Content::Segment(Segment { start: range.last, end }));
+    fixture.location.put(heartbeat, "".into()).await.unwrap();
+    let has_it =
+        |name: &Name| matches!(name.content, Content::Segment(s) if s.start.revision < lost && lost <= s.end.revision);
+    fixture.location.delete(&Vec::from_iter(fixture.files().await.into_iter().filter(has_it))).await.unwrap();
+    let error = fixture.open().await.ranges()[0].check_complete().unwrap_err();
+    assert!(matches!(error, Error::CutShort { last, unreachable } if last.revision == lost - 1 && unreachable == end));
+
+    // A new chain whose base is missing.
+    let (fixture, _) = two_bases().await;
+    let (_, revision) = (fixture.put("/missed").await, fixture.put("/d").await);
+    ClusterClient::new(fixture.store.channel()).compact(CompactRequest { revision }).await.unwrap();
+    let base = fixture.with_writer(options(), fixture.caught_up()).await.ranges()[1].first;
+    fixture.location.delete(&[Name { chain: 2, content: Content::Base(base) }]).await.unwrap();
+    assert_eq!(fixture.open().await.ranges()[0].unreachable.unwrap().revision, revision);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_running_writer_notices_missing_files_and_becomes_restorable_again() {
+    let fixture = Fixture::in_memory().await;
+    let delete = async |is_lost: &dyn Fn(Content) -> bool| {
+        let names = Vec::from_iter(fixture.files().await.into_iter().filter(|name| is_lost(name.content)));
+        fixture.location.delete(&names).await.unwrap();
+    };
+    let body = async {
+        fixture.base().await;
+        let lost = fixture.put_durably("/a").await;
+        // Merging would write the lost change again.
+        let is_merged =
+            |backup: &Backup| backup.ranges()[0].segments.iter().filter(|s| s.start.revision >= lost).count() > 3;
+        until(async || Some(fixture.open().await).filter(is_merged)).await;
+        delete(&|content| matches!(content, Content::Segment(s) if s.start.revision < lost)).await;
+        fixture.event(|event| *event == Event::SegmentMissing { after_revision: lost - 1 }).await;
+        fixture.base().await;
+        fixture.assert_state(&fixture.caught_up().await, lost).await;
+
+        delete(&|content| matches!(content, Content::Part(..))).await;
+        fixture.event(|event| *event == Event::Unrestorable).await;
+        fixture.base().await;
+
+        let everything = fixture.location.0.list().await.unwrap().into_iter().map(|(name, _)| name);
+        fixture.location.0.delete(everything.collect()).await.unwrap();
+        fixture.event(|event| matches!(event, Event::Retrying { error } if error.contains("deleted"))).await;
+        fixture.base().await;
+        let revision = fixture.put_durably("/b").await;
+        let backup = fixture.open().await;
+        fixture.assert_state(&backup, revision).await;
+        assert_eq!(backup.ranges()[0].gap.as_deref(), Some("files of the backup were deleted"));
+        assert_eq!(problems(&backup).await, [""; 0]);
+    };
+    // The files are listed at least once per retention.
+    fixture.with_writer(Options { retention: Duration::from_secs(3), ..options() }, body).await;
 }

@@ -2,11 +2,11 @@
 
 use kuorum_proto::v1::backup_client::BackupClient;
 use kuorum_proto::v1::{Change, ChangeBatch, HistoryRequest, Position, RevisionAtRequest};
-use kuorum_storage::suite::put_with_ttl;
+use kuorum_storage_testing::put_with_ttl;
 
 use super::*;
-use crate::name::{Content, Name, Segment};
-use crate::{Error, Moment, frame, now_ms};
+use crate::name::{Content, Segment};
+use crate::{Moment, frame, now_ms};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_keep_the_time_at_which_they_were_made_and_keys_their_expiry() {

@@ -1,20 +1,15 @@
-//! What a writer leaves through crashes, gaps, full disks and retention.
+//! What a writer leaves through crashes, gaps and retention.
 
-use std::fmt;
 use std::os::unix::fs::PermissionsExt;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use async_trait::async_trait;
-use bytes::Bytes;
 use kuorum_proto::v1::{CompactRequest, HistoryRequest};
-use kuorum_storage::suite::delete;
+use kuorum_storage_testing::delete;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::location::Files;
+use crate::frame;
 use crate::name::Content;
-use crate::{Error, catalog, frame};
 
 async fn write_randomly(fixture: &Fixture, rng: &mut StdRng, transactions: usize) {
     for _ in 0..transactions {
@@ -167,64 +162,7 @@ async fn a_store_that_reuses_revisions_starts_a_new_range_and_is_left_alone() {
     assert_eq!(fixture.put("/other").await, lost);
     assert_eq!(gap(&fixture).await, "the store has gone back in time");
     assert_eq!(fixture.status().await.history, history, "a reader must not begin a new history");
-    assert!(matches!(fixture.open().await.resolve(When::Revision(lost)).await, Err(Error::Ambiguous(_))));
-}
-
-struct FullDisk(Location, AtomicBool);
-
-impl fmt::Display for FullDisk {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-#[async_trait]
-impl Files for FullDisk {
-    async fn prepare(&self) -> Result<()> {
-        self.0.0.prepare().await
-    }
-
-    async fn list(&self) -> Result<Vec<(String, u64)>> {
-        self.0.0.list().await
-    }
-
-    async fn get(&self, name: String) -> Result<Option<Bytes>> {
-        self.0.0.get(name).await
-    }
-
-    async fn put(&self, name: String, content: Bytes) -> Result<()> {
-        match self.1.load(Ordering::Relaxed) {
-            true => Err(Error::io("write", name)("no space")),
-            false => self.0.0.put(name, content).await,
-        }
-    }
-
-    async fn delete(&self, names: Vec<String>) -> Result<()> {
-        self.0.0.delete(names).await
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_shows_as_lag_and_leaves_no_gap() {
-    let fixture = Fixture::start().await;
-    let disk = Arc::new(FullDisk(fixture.location.clone(), AtomicBool::new(false)));
-    let fixture = Fixture { location: Location(disk.clone()), ..fixture };
-    let body = async {
-        fixture.base().await;
-        let before = fixture.put_durably("/before").await;
-        disk.1.store(true, Ordering::Relaxed);
-        let during = fixture.put("/during").await;
-        fixture.event(|event| matches!(event, Event::Retrying { error } if error.contains("no space"))).await;
-        until(async || (fixture.status().await.backups[0].lag_ms > 3000).then_some(())).await;
-        assert_eq!(fixture.restore(When::Latest, "restored").await.unwrap().info.revision, before);
-
-        disk.1.store(false, Ordering::Relaxed);
-        let backup = fixture.caught_up().await;
-        assert_eq!(backup.ranges().len(), 1);
-        fixture.assert_state(&backup, during).await;
-        until(async || (fixture.status().await.backups[0].lag_ms < 3000).then_some(())).await;
-    };
-    fixture.with_writer(options(), body).await;
+    assert!(matches!(fixture.open().await.resolve(When::Revision(lost)).await, Err(Error::Ambiguous { .. })));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -266,4 +204,23 @@ async fn a_second_writer_waits_for_the_first() {
     let (revision, backup) = tokio::join!(first, second);
     assert_eq!(backup.ranges().len(), 1);
     fixture.assert_state(&backup, revision).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_segment_interval_collects_changes_and_heartbeats() {
+    let fixture = Fixture::in_memory().await;
+    let report = |event| fixture.events.borrow_mut().push(event);
+    let writer = Writer::new(fixture.location.clone(), Options { segment_interval: DAY, ..options() }, &report);
+    let stop = CancellationToken::new();
+    let body = async {
+        fixture.base().await;
+        let before = fixture.files().await;
+        fixture.put("/a").await;
+        until(async || (fixture.status().await.backups[0].lag_ms > 3000).then_some(())).await;
+        assert_eq!(fixture.files().await, before);
+        stop.cancel();
+    };
+    let (ended, ()) = tokio::join!(Box::pin(writer.run(async || Ok(fixture.store.channel()), &stop)), body);
+    ended.unwrap();
+    fixture.with_writer(options(), fixture.caught_up()).await;
 }

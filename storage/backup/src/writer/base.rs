@@ -1,56 +1,25 @@
-//! Writes bases and applies the retention, while the session goes on writing segments.
+//! Writes a base, while the session goes on writing segments.
 
 use std::time::Duration;
 
 use kuorum_proto::v1::{BaseRequest, ChangeBatch};
 use prost::Message;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::Instant;
 
 use super::Event;
-use super::session::{Session, ended, within};
+use super::session::{READ_TIMEOUT, Session, ended, within};
 use crate::error::{Result, blocking};
 use crate::frame;
 use crate::manifest::{self, BaseManifest};
 use crate::moment::Moment;
 use crate::name::Content;
 
-/// Bounds of the pause between two listings of the files.
-const CLEAN_INTERVAL_MIN: Duration = Duration::from_secs(1);
-const CLEAN_INTERVAL_MAX: Duration = Duration::from_secs(600);
-/// A base may have to wait for other reads of the leader.
-const READ_TIMEOUT: Duration = Duration::from_secs(120);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Session<'_> {
-    /// Never ends. A failure here does not keep changes from being written.
-    pub(super) async fn maintain(&self) -> Result<()> {
-        loop {
-            let pause = self.maintain_once().await.unwrap_or_else(|error| {
-                self.writer.delay_base_after(&error);
-                (self.writer.report)(Event::Retrying { error: error.to_string() });
-                Duration::ZERO
-            });
-            sleep(pause.min(self.writer.options.retention).clamp(CLEAN_INTERVAL_MIN, CLEAN_INTERVAL_MAX)).await;
-        }
-    }
-
-    /// Cleans, and writes a base if one is due. Returns the time until that is needed again.
-    async fn maintain_once(&self) -> Result<Duration> {
-        let time_ms = self.durable().time_ms;
-        let base = self.usable_base(&self.writer.clean(time_ms).await?);
-        self.is_restorable.set(base.is_some());
-        let base = base.filter(|_| !self.writer.is_base_requested.get());
-        // After the clock was set back, the next base must not wait until it has caught up.
-        let age = base.map_or(Duration::MAX, |base| Duration::from_millis(base.time_ms.abs_diff(time_ms)));
-        let remaining = self.writer.options.base_interval.saturating_sub(age);
-        if remaining.is_zero() {
-            sleep_until(self.writer.base_not_before.get()).await;
-            self.write_base().await?;
-        }
-        Ok(remaining)
-    }
-
-    async fn write_base(&self) -> Result<()> {
+    pub(super) async fn write_base(&self) -> Result<()> {
+        let started = Instant::now();
+        self.writer.is_writing_base.set(true);
         let mut client = self.client.clone();
         let mut stream = within(READ_TIMEOUT, client.base(BaseRequest {})).await?.into_inner();
         let mut part = within(READ_TIMEOUT, stream.message()).await?.ok_or_else(ended)?;
@@ -77,7 +46,10 @@ impl Session<'_> {
         let _ = self.durable.subscribe().wait_for(|durable| durable.revision >= moment.revision).await;
         manifest::write(&self.writer.location, self.name(Content::Base(moment)), &written).await?;
         self.is_restorable.set(true);
+        self.report_restorable(self.durable());
+        self.writer.is_writing_base.set(false);
         self.writer.is_base_requested.set(false);
+        self.writer.base_due.set(Some(started + self.writer.options.base_interval));
         (self.writer.report)(Event::Base { moment, keys: written.keys });
         Ok(())
     }

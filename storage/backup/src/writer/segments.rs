@@ -18,8 +18,6 @@ use crate::frame;
 use crate::moment::Moment;
 use crate::name::{Content, Name, Segment};
 
-/// How long a frame collects changes. The rest of a second is left for writing it.
-const FRAME_DELAY: Duration = Duration::from_millis(400);
 /// Segments are merged when they reach either limit.
 const MERGE_FILES: usize = if cfg!(test) { 3 } else { 512 };
 const MERGE_BYTES: usize = 8 << 20;
@@ -32,19 +30,20 @@ impl Session<'_> {
     /// the cluster may be gone for good.
     pub(super) async fn write_segments(&self, stream: Streaming<ChangeBatch>, stop: &CancellationToken) -> Result<()> {
         let ((frames, received), (to_merge, unmerged)) = (mpsc::channel(1), mpsc::channel(1));
-        let (ended, written, ()) =
-            tokio::join!(receive(stream, frames, stop), self.write(received, to_merge), self.merge(unmerged));
+        let receiving = receive(stream, self.writer.options.segment_interval, frames, stop);
+        let (ended, written, ()) = tokio::join!(receiving, self.write(received, to_merge), self.merge(unmerged));
         written.and(ended)
     }
 
     async fn write(&self, mut received: mpsc::Receiver<ChangeBatch>, to_merge: mpsc::Sender<Unmerged>) -> Result<()> {
         let mut unmerged = Unmerged::new();
-        while let Some(batch) = received.recv().await {
-            let segment = Segment { start: self.durable(), end: Moment::end_of(&batch) };
-            // The store is idle, and the leader's clock was set back.
-            if segment.end <= segment.start {
-                continue;
+        while let Some(mut batch) = received.recv().await {
+            let start = self.durable();
+            // The store is idle, and the leader's clock was set back. Other writers must still see that this one runs.
+            if Moment::end_of(&batch) <= start {
+                batch.time_ms = start.time_ms.saturating_add(1);
             }
+            let segment = Segment { start, end: Moment::end_of(&batch) };
             let frame = blocking(move || frame::encode(&batch)).await;
             self.writer.location.put(self.name(Content::Segment(segment)), frame.clone()).await?;
             self.advance(segment.end);
@@ -66,15 +65,14 @@ impl Session<'_> {
             let [(first, _), .., (last, _)] = &segments[..] else { continue };
             let merged = self.name(Content::Segment(Segment { start: first.start, end: last.end }));
             let content = segments.iter().map(|(_, frame)| &frame[..]).collect::<Vec<_>>().concat();
-            let replace = async {
-                location.delete(&std::mem::take(&mut replaced)).await?;
-                location.put(merged, content.into()).await
-            };
-            match replace.await {
+            if let Err(error) = location.delete(&std::mem::take(&mut replaced)).await {
+                self.writer.report_rarely(Event::NotDeleted { error: error.to_string() });
+            }
+            match location.put(merged, content.into()).await {
                 Ok(()) => {
                     replaced = segments.iter().map(|(segment, _)| self.name(Content::Segment(*segment))).collect()
                 }
-                Err(error) => (self.writer.report)(Event::Retrying { error: error.to_string() }),
+                Err(error) => self.writer.report_rarely(Event::Retrying { error: error.to_string() }),
             }
         }
     }
@@ -83,6 +81,7 @@ impl Session<'_> {
 /// Joins the leader's batches into frames, until the stream fails, `stop` is cancelled or nobody takes them.
 async fn receive(
     mut stream: Streaming<ChangeBatch>,
+    interval: Duration,
     frames: mpsc::Sender<ChangeBatch>,
     stop: &CancellationToken,
 ) -> Result<()> {
@@ -114,8 +113,9 @@ async fn receive(
                         earlier.changes.append(&mut batch.changes);
                         (batch.after_revision, batch.changes) = (earlier.after_revision, earlier.changes);
                     }
-                    None if batch.changes.is_empty() => due = Instant::now(),
-                    None => due = Instant::now() + FRAME_DELAY,
+                    // The store has been idle since the previous frame.
+                    None if batch.changes.is_empty() => due = Instant::now().max(due + interval),
+                    None => due = Instant::now() + interval,
                 }
                 pending = Some(batch);
             }

@@ -1,12 +1,12 @@
-//! One connection to the leader. It resumes the last chain if the store can continue it, or else starts a new one.
+//! One connection to the leader. It writes to one chain, once the location is known to be its own.
 
 use std::cell::Cell;
 use std::time::Duration;
 
+use kuorum_proto::MESSAGE_BYTES_MAX;
 use kuorum_proto::v1::backup_client::BackupClient;
 use kuorum_proto::v1::follow_request::{Open, Request as Step};
 use kuorum_proto::v1::{ChangeBatch, FollowRequest, Position};
-use kuorum_storage::MESSAGE_BYTES_MAX;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
@@ -16,20 +16,29 @@ use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
 use super::{Event, Writer};
-use crate::catalog::{self, Chain};
-use crate::error::{Error, Result};
+use crate::catalog::Listing;
+use crate::error::Result;
 use crate::frame;
+use crate::identity::Identity;
 use crate::manifest::{self, ChainManifest};
 use crate::moment::Moment;
 use crate::name::{Content, Name, Segment};
+use crate::reader::Backup;
 
 /// A leader sends something every second, unless it is stalled or cut off.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// A base may have to wait for other reads of the leader.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(super) const FILES_DELETED: &str = "files of the backup were deleted";
 
 pub(super) struct Session<'a> {
     pub writer: &'a Writer<'a>,
     pub client: BackupClient<Channel>,
     pub chain: u32,
+    identity: Identity,
+    /// The chains of this cluster. The files of all others are left alone.
+    pub own_chains: Vec<u32>,
     /// The end of the last segment.
     pub durable: watch::Sender<Moment>,
     /// Whether a base leads up to `durable`.
@@ -39,67 +48,53 @@ pub(super) struct Session<'a> {
     start: Moment,
 }
 
-/// Where a session starts.
-enum Start {
-    After { chain: u32, last: ChangeBatch },
-    NewChain { gap: Option<String> },
-}
-
 /// Waits for the leader's response for at most `limit`.
 pub(super) async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     timeout(limit, call).await.unwrap_or_else(|_| Err(Status::deadline_exceeded("the leader does not respond")))
 }
 
 impl<'a> Session<'a> {
-    /// Returns the session with its stream of changes. Nothing is written or deleted before the leader has admitted it.
-    pub async fn open(writer: &'a Writer<'a>, channel: Channel) -> Result<(Self, Streaming<ChangeBatch>)> {
-        let chains = catalog::load(&writer.location).await?;
-        let mut session = Self {
+    pub fn new(writer: &'a Writer<'a>, channel: Channel) -> Self {
+        Self {
             writer,
             client: BackupClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX),
-            chain: chains.last().map_or(1, |last| last.number.saturating_add(1)),
+            chain: 0,
+            identity: Identity::default(),
+            own_chains: Vec::new(),
             durable: watch::Sender::default(),
             is_restorable: Cell::new(false),
             reported_ms: watch::Sender::default(),
             start: Moment::default(),
-        };
-        let gap = match session.find_start(&chains).await? {
-            Start::After { chain, last } => match session.follow(last.position.clone()).await {
-                Ok(stream) => {
-                    session.chain = chain;
-                    session.prepare(Moment::end_of(&last)).await?;
-                    return Ok((session, stream));
-                }
-                Err(status) => Some(gap_reason(&status).ok_or(status)?),
-            },
-            Start::NewChain { gap } => gap,
-        };
-        let stream = session.start_chain(gap).await?;
-        Ok((session, stream))
-    }
-
-    async fn find_start(&self, chains: &[Chain]) -> Result<Start> {
-        let Some(chain) = chains.iter().rfind(|chain| !chain.segments.is_empty() || !chain.bases.is_empty()) else {
-            return Ok(Start::NewChain { gap: None });
-        };
-        let Some(&segment) = chain.segments.last() else {
-            return Ok(Start::NewChain { gap: Some("the segments are missing".into()) });
-        };
-        let name = chain.name(Content::Segment(segment));
-        let content = self.writer.location.get(name).await?;
-        let mut rest = content.ok_or("it was deleted").map_err(Error::io("read", name))?;
-        loop {
-            match frame::decode(&mut rest) {
-                Ok(last) if Moment::end_of(&last) == segment.end => {
-                    return Ok(Start::After { chain: chain.number, last });
-                }
-                Ok(_) => {}
-                Err(problem) => return Ok(Start::NewChain { gap: Some(format!("{name} {problem}")) }),
-            }
         }
     }
 
-    async fn follow(&mut self, position: Option<Position>) -> Result<Streaming<ChangeBatch>, Status> {
+    /// Returns the session with its stream of changes. Nothing is written or deleted before the leader has admitted it.
+    pub async fn open(mut self) -> Result<(Self, Streaming<ChangeBatch>)> {
+        let writer = self.writer;
+        let listing = Listing::load(&writer.location).await?;
+        let start = self.find_start(&listing.chains).await?;
+        let backup = Backup::of(writer.location.clone(), &listing.chains).await?;
+        self.identity = self.identify(&backup, &start).await?;
+        let previous = writer.previous_claim(&listing).await?;
+        let held = writer.held.get().map(|(_, chain)| chain);
+        let highest = listing.chains.last().map(|last| last.number).max(previous.as_ref().map(|claim| claim.chain));
+        self.chain = start.chain.unwrap_or(highest.max(held).map_or(1, |number| number.saturating_add(1)));
+        let related = backup.identities.iter().filter(|(_, other)| other.cluster == self.identity.cluster);
+        self.own_chains = related.map(|(chain, _)| *chain).chain([self.chain]).collect();
+        writer.exclude_others(&listing, previous.as_ref(), self.chain).await?;
+        self.refuse_copy(&listing, &backup, &start.last)?;
+
+        self.prepare(&listing, Moment::end_of(&start.last)).await?;
+        // A bucket may forbid overwriting, and the identities are then derived again.
+        let _ = self.record_identities(&backup).await;
+        if start.chain.is_none() {
+            let is_emptied = held.is_some() && listing.chains.is_empty() && listing.claims.is_empty();
+            self.start_chain(&start.last, start.gap.or_else(|| is_emptied.then(|| FILES_DELETED.into()))).await?;
+        }
+        Ok((self, start.stream))
+    }
+
+    pub async fn follow(&mut self, position: Option<Position>) -> Result<Streaming<ChangeBatch>, Status> {
         let open = Step::Open(Open { name: self.writer.options.name.clone(), position });
         let reports = WatchStream::from_changes(self.reported_ms.subscribe()).map(Step::DurableTimeMs);
         let requests = tokio_stream::once(open).chain(reports).map(|step| FollowRequest { request: Some(step) });
@@ -111,42 +106,45 @@ impl<'a> Session<'a> {
         }
     }
 
-    async fn start_chain(&mut self, gap: Option<String>) -> Result<Streaming<ChangeBatch>> {
-        let mut stream = self.follow(None).await?;
-        let first = within(SILENCE_MAX, stream.message()).await?.ok_or_else(ended)?;
-        let start = Moment::end_of(&first);
-        self.prepare(start).await?;
-        let location = &self.writer.location;
-        manifest::write(location, self.name(Content::Chain), &ChainManifest { gap: gap.clone() }).await?;
-        location.put(self.name(Content::Segment(Segment { start, end: start })), frame::encode(&first)).await?;
+    /// Cleans before anything is written, because the disk may be full.
+    async fn prepare(&mut self, listing: &Listing, start: Moment) -> Result<()> {
+        self.writer.location.0.prepare().await?;
+        let base = self.usable_base(listing, start).await?;
+        // A full disk may have cut the first base of a chain short, and the earlier chains must make room for it.
+        let has_no_base = listing.chain(self.chain).is_none_or(|chain| chain.bases.is_empty());
+        self.clean(listing, (base.is_some() || has_no_base).then_some(start.time_ms)).await;
+        self.writer.claim(listing, self.chain).await?;
+        self.start = start;
+        self.durable.send_replace(start);
+        self.is_restorable.set(base.is_some());
+        // A time from a clock that was ahead would make a writer that keeps failing look current.
+        if start.time_ms <= crate::now_ms() {
+            self.report_restorable(start);
+        }
+        Ok(())
+    }
+
+    async fn start_chain(&self, first: &ChangeBatch, gap: Option<String>) -> Result<()> {
+        self.write_chain_manifest(gap.clone()).await?;
+        let segment = Segment { start: self.start, end: self.start };
+        self.writer.location.put(self.name(Content::Segment(segment)), frame::encode(first)).await?;
         if let Some(reason) = gap {
             (self.writer.report)(Event::Gap { reason });
         }
-        Ok(stream)
+        Ok(())
     }
 
-    /// Cleans before anything is written, because the disk may be full.
-    async fn prepare(&mut self, start: Moment) -> Result<()> {
-        self.writer.location.0.prepare().await?;
-        let chains = self.writer.clean(start.time_ms).await?;
-        self.start = start;
-        self.is_restorable.set(self.usable_base(&chains).is_some());
-        self.advance(start);
-        Ok(())
+    pub async fn write_chain_manifest(&self, gap: Option<String>) -> Result<()> {
+        let manifest = ChainManifest { gap, identity: Some(self.identity).filter(Identity::is_known) };
+        manifest::write(&self.writer.location, self.name(Content::Chain), &manifest).await
     }
 
     /// Writes until `stop` is cancelled or something fails.
     pub async fn run(&self, stream: Streaming<ChangeBatch>, stop: &CancellationToken) -> Result<()> {
         tokio::select! {
             ended = self.write_segments(stream, stop) => ended,
-            never = self.maintain() => never,
+            lost = self.maintain() => lost,
         }
-    }
-
-    /// Returns the newest base from which the end of the chain can be restored.
-    pub fn usable_base(&self, chains: &[Chain]) -> Option<Moment> {
-        let range = chains.iter().find(|chain| chain.number == self.chain)?.ranges().pop()?;
-        range.bases.last().copied().filter(|_| !range.is_cut_short())
     }
 
     /// Records that everything up to `moment` is durable.
@@ -155,6 +153,11 @@ impl<'a> Session<'a> {
         if previous == self.start && moment != previous {
             (self.writer.report)(Event::Following { after: self.start });
         }
+        self.report_restorable(moment);
+    }
+
+    /// Tells the leader that the backup reaches `moment`, if a base leads there.
+    pub fn report_restorable(&self, moment: Moment) {
         if self.is_restorable.get() {
             self.reported_ms.send_replace(moment.time_ms);
         }
@@ -175,14 +178,4 @@ impl<'a> Session<'a> {
 
 pub(super) fn ended() -> Status {
     Status::unavailable("the leader has ended the stream")
-}
-
-/// Returns why the chain cannot be continued, if that is what the leader's refusal means.
-fn gap_reason(status: &Status) -> Option<String> {
-    match status.code() {
-        Code::FailedPrecondition => Some("the cluster was restored or replaced".into()),
-        Code::Aborted => Some("the store has gone back in time".into()),
-        Code::OutOfRange => Some("the backup fell behind compaction".into()),
-        _ => None,
-    }
 }

@@ -1,0 +1,149 @@
+//! Finds where a session starts: at the end of a chain that the store can continue, or else with a new chain.
+
+use kuorum_proto::v1::{BaseRequest, ChangeBatch};
+use tonic::{Code, Streaming};
+
+use super::session::{READ_TIMEOUT, SILENCE_MAX, Session, ended, within};
+use crate::catalog::{Chain, Listing, Range};
+use crate::error::{Error, Result};
+use crate::frame;
+use crate::identity::Identity;
+use crate::manifest::{self, ChainManifest};
+use crate::moment::Moment;
+use crate::name::Content;
+use crate::reader::Backup;
+use crate::reader::origin::Versions;
+
+const RESTORED: &str = "the cluster was restored or replaced";
+/// How far the clocks of a cluster and of its successor may differ.
+const SKEW_MAX_MS: u64 = 5000;
+
+pub(super) struct Start {
+    /// The chain that is continued, if any.
+    pub chain: Option<u32>,
+    /// Why a new chain does not continue the previous one.
+    pub gap: Option<String>,
+    /// The batch after which the stream begins.
+    pub last: ChangeBatch,
+    pub stream: Streaming<ChangeBatch>,
+}
+
+impl Session<'_> {
+    /// Tries the last chain of the store's history, which is not the last of all if a copy has written meanwhile.
+    pub(super) async fn find_start(&mut self, chains: &[Chain]) -> Result<Start> {
+        let mut gap = None;
+        for chain in chains.iter().rev().filter(|chain| !chain.segments.is_empty() || !chain.bases.is_empty()) {
+            let reason = match self.last_batch(chain).await? {
+                Ok(last) => match self.follow(last.position.clone()).await {
+                    Ok(stream) => return Ok(Start { chain: Some(chain.number), gap: None, last, stream }),
+                    Err(status) => gap_reason(status.code()).ok_or(status)?.to_owned(),
+                },
+                Err(damage) => damage,
+            };
+            if reason != RESTORED {
+                gap = gap.or(Some(reason));
+                break;
+            }
+            gap = Some(reason);
+        }
+        let mut stream = self.follow(None).await?;
+        let last = within(SILENCE_MAX, stream.message()).await?.ok_or_else(ended)?;
+        Ok(Start { chain: None, gap, last, stream })
+    }
+
+    /// Returns the chain's last frame, or why it has none.
+    async fn last_batch(&self, chain: &Chain) -> Result<Result<ChangeBatch, String>> {
+        let Some(&segment) = chain.segments.last() else { return Ok(Err("the segments are missing".into())) };
+        let name = chain.name(Content::Segment(segment));
+        let content = self.writer.location.get(name).await?;
+        let mut rest = content.ok_or("it was deleted").map_err(Error::io("read", name))?;
+        loop {
+            match frame::decode(&mut rest) {
+                Ok(last) if Moment::end_of(&last) == segment.end => return Ok(Ok(last)),
+                Ok(_) => {}
+                Err(problem) => return Ok(Err(format!("{name} {problem}"))),
+            }
+        }
+    }
+
+    /// Returns the identity of the chain that begins at `start`.
+    ///
+    /// # Errors
+    /// [`Error::OtherCluster`] if the location has a backup, and the store has not come from it.
+    pub(super) async fn identify(&self, backup: &Backup, start: &Start) -> Result<Identity> {
+        let own = Identity::of(&start.last);
+        let continued = start.chain.and_then(|chain| backup.identities.get(&chain)).map(|chain| chain.cluster);
+        let mut cluster = continued.or_else(|| backup.cluster_with_history(&own));
+        let candidates: Vec<&Range> =
+            backup.ranges().iter().filter(|range| own.may_continue(&range.identity)).collect();
+        if cluster.is_none() && !candidates.is_empty() {
+            cluster = backup.cluster_with_any(&self.current_versions().await?, &candidates).await?;
+        }
+        match backup.ranges().last() {
+            Some(other) if cluster.is_none() && !self.writer.may_take_over.get() => Err(Error::OtherCluster {
+                location: self.writer.location.to_string(),
+                cluster: other.identity.cluster,
+                history: own.history,
+            }),
+            _ => Ok(Identity { cluster: cluster.unwrap_or(own.cluster), ..own }),
+        }
+    }
+
+    /// Refuses a restored store whose original was still being backed up after this store had begun, and had last been
+    /// backed up itself. A drill's copy would otherwise get the location as soon as the original's writer pauses.
+    pub(super) fn refuse_copy(&self, listing: &Listing, backup: &Backup, start: &ChangeBatch) -> Result<()> {
+        let (writer, own) = (self.writer, Identity::of(start));
+        if !own.restored || writer.may_take_over.get() || writer.is_last_claimant(listing) {
+            return Ok(());
+        }
+        let history = start.position.as_ref().and_then(|position| position.history).unwrap_or_default();
+        let related = listing.chains.iter().filter(|chain| self.own_chains.contains(&chain.number));
+        let ends = related.filter_map(|chain| Some((chain.number, chain.segments.last()?.end)));
+        let is_own = |chain: &u32| backup.identities.get(chain).is_some_and(|other| other.history == own.history);
+        let (own_ends, other_ends): (Vec<_>, Vec<_>) = ends.partition(|(chain, _)| is_own(chain));
+        // The first revision of a restored history is the time in microseconds.
+        let since_ms = own_ends.iter().map(|(_, end)| end.time_ms).fold(history.first_revision / 1000, u64::max);
+        // A time in the future is from a wrong clock.
+        let later = since_ms.saturating_add(SKEW_MAX_MS)..crate::now_ms().saturating_add(SKEW_MAX_MS);
+        let first_own = own_ends.first().map_or(u32::MAX, |(chain, _)| *chain);
+        let is_older = |chain: u32, end: Moment| chain < first_own || end.revision < history.first_revision;
+        match other_ends.into_iter().find(|&(chain, end)| is_older(chain, end) && later.contains(&end.time_ms)) {
+            Some((_, until)) => Err(Error::Copy { location: writer.location.to_string(), until }),
+            None => Ok(()),
+        }
+    }
+
+    /// Adds the identity to the manifests of this cluster that lack it, since deriving it can mean reading whole bases.
+    pub(super) async fn record_identities(&self, backup: &Backup) -> Result<()> {
+        let location = &self.writer.location;
+        let is_derived = |range: &&Range| backup.derived.contains(&range.chain) && range.identity.is_known();
+        for range in backup.ranges().iter().filter(is_derived).filter(|range| self.own_chains.contains(&range.chain)) {
+            let name = range.name(Content::Chain);
+            if let Ok(ChainManifest { gap, .. }) = manifest::read(location, name).await {
+                manifest::write(location, name, &ChainManifest { gap, identity: Some(range.identity) }).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn current_versions(&self) -> Result<Versions> {
+        let mut stream = within(READ_TIMEOUT, self.client.clone().base(BaseRequest {})).await?.into_inner();
+        let mut versions = Versions::default();
+        loop {
+            match within(READ_TIMEOUT, stream.message()).await?.ok_or_else(ended)?.changes {
+                keys if keys.is_empty() => return Ok(versions),
+                keys => versions.extend(&keys),
+            }
+        }
+    }
+}
+
+/// Returns why a chain cannot be continued, if that is what the leader's refusal means.
+fn gap_reason(code: Code) -> Option<&'static str> {
+    match code {
+        Code::FailedPrecondition => Some(RESTORED),
+        Code::Aborted => Some("the store has gone back in time"),
+        Code::OutOfRange => Some("the backup fell behind compaction"),
+        _ => None,
+    }
+}
