@@ -1,5 +1,6 @@
 //! A member's configuration. Flags use etcd's names and are validated before anything is opened.
 
+mod prefix_quota;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use kuorum_go_syntax::parse_duration;
 
+pub use prefix_quota::QuotaRule;
 pub use tls::TlsOptions;
 pub use urls::{Address, Serves};
 
@@ -61,10 +63,15 @@ pub struct Config {
     /// 0 means the default, and a negative value no quota
     #[arg(long, default_value_t = DEFAULT_QUOTA_BYTES, value_parser = parse_quota, help_heading = "Disk and history")]
     pub quota_backend_bytes: u64,
+    /// Quotas for the objects under key prefixes, such as /blue=500000000. Objects and history together may take twice
+    /// as much. A last segment of * stands for each prefix in its place, and 0 exempts one from that. Give all members
+    /// the same value
+    #[arg(long, value_name = "PREFIX=BYTES", value_delimiter = ',', help_heading = "Disk and history")]
+    pub prefix_quota_bytes: Vec<QuotaRule>,
     /// Number of Raft log entries between snapshots. One entry can hold many transactions
     #[arg(long, default_value_t = DEFAULT_SNAPSHOT_COUNT, value_parser = parse_snapshot_count, help_heading = "Raft")]
     pub snapshot_count: u64,
-    /// Number of Raft log entries kept after a snapshot is taken. A follower that lags by more receives a full snapshot
+    /// Number of Raft log entries kept after a snapshot is taken, up to about 1 GiB. A follower that lags by more receives a full snapshot
     #[arg(long, alias = "experimental-snapshot-catchup-entries", default_value_t = 5_000, help_heading = "Raft")]
     pub snapshot_catchup_entries: u64,
     /// Reject puts while the disk has fewer free bytes than this; 0 disables the check. Defaults to 2% of the disk, but
@@ -121,6 +128,9 @@ pub struct Config {
     /// http:// is allowed on loopback only
     #[arg(long, value_delimiter = ',', help_heading = "Logging and metrics")]
     pub listen_metrics_urls: Vec<String>,
+    /// Ports of plaintext URLs on 127.0.0.1 that also listen on ::1, if the host has it. The alias `etcd` sets them
+    #[arg(long, value_delimiter = ',', hide = true, help_heading = "Member")]
+    pub ipv6_loopback_ports: Vec<u16>,
     /// Minimum log level, or filter directives such as `info,kuorum_raft=debug`
     #[arg(long, default_value = "info", help_heading = "Logging and metrics")]
     pub log_level: String,
@@ -238,6 +248,7 @@ impl Config {
         if self.snapshot_count == 0 {
             return Err(flag_error("snapshot-count", "must be greater than 0"));
         }
+        prefix_quota::check_unique(&self.prefix_quota_bytes)?;
         self.tls.protocols()?;
         self.listeners()?;
         self.initial_members().map(|_| ())

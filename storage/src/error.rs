@@ -8,8 +8,8 @@ pub enum Error {
     Config(#[from] config::Error),
     #[error(transparent)]
     Engine(#[from] engine::Error),
-    #[error("cannot listen on {address}: {source}")]
-    Listen { address: String, source: std::io::Error },
+    #[error("cannot listen on {address}: {source}; change it with {flag}")]
+    Listen { address: String, flag: &'static str, source: std::io::Error },
     #[error("the data directory belongs to member {found:?}, not to {expected:?}")]
     WrongMember { found: String, expected: String },
     #[error("joining the cluster failed: {0}")]
@@ -23,8 +23,8 @@ pub enum Error {
     )]
     DataLost { name: String, id: u64, directory: std::path::PathBuf, by: String },
     #[error(
-        "member {name:?} has founded a second cluster in {}: the members of its former cluster are still calling it. Remove \
-         that directory, run `kuorum ctl member replace {name}` against the other members, and start it with the flags \
+        "member {name:?} has founded a second cluster in {}: the members of its former cluster are still calling it. Move \
+         that directory aside, run `kuorum ctl member replace {name}` against the other members, and start it with the flags \
          that the command prints. To keep the new cluster instead, stop the other members",
         directory.display()
     )]
@@ -42,6 +42,23 @@ pub enum Error {
     Admin(#[from] kuorum_raft::AdminError),
     #[error("the member stopped after a fatal error: {0}")]
     Fatal(String),
+    #[error(
+        "{cause}. Do not delete the data directory, which may be the only copy. If a restart fails too and the other members \
+         have a quorum, move it aside and run `kuorum ctl member replace {name}`. Without them, restore a backup, or save \
+         what is readable with `kuorum ctl snapshot save FILE --data-dir {} --skip-damaged`",
+        directory.display()
+    )]
+    Damaged { cause: Box<Error>, name: String, directory: std::path::PathBuf },
+}
+
+impl Error {
+    /// Adds the remedy to an error that reports damaged data. Raft passes such errors on as text.
+    pub(crate) fn with_remedy(self, name: &str, directory: &std::path::Path) -> Self {
+        match self.to_string().contains("data directory is corrupt") {
+            true => Self::Damaged { cause: Box::new(self), name: name.to_owned(), directory: directory.to_path_buf() },
+            false => self,
+        }
+    }
 }
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;

@@ -3,28 +3,26 @@
 //! A history is one sequence of revisions, named by a random id in the replicated state. A restore begins a new history
 //! above all earlier revisions, and so does a store that a front-end finds to have gone back in time. `admit` checks a
 //! front-end's position against this member's history, and `assign` is the leader's task that names histories.
+//! `leftover` keeps out the members of an earlier restore.
 
 mod admit;
 mod assign;
+mod leftover;
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use kuorum_proto::v1::{HistoryIdentity, command};
 use kuorum_raft::{Node, ProposeError};
 use tokio::sync::Mutex;
 
 pub use self::admit::Refusal;
-use crate::feature_level::Requirement;
-use crate::fence::Fences;
-use crate::machine::{Machine, Store};
+pub use self::leftover::LeftoverCheck;
+use crate::consensus::requirement::HISTORY_RENEWAL;
+use crate::consensus::{Fences, propose};
+use crate::machine::Store;
 use crate::mvcc::HistoryRow;
-use crate::propose::propose;
+use crate::timing::wall_clock_us;
 
-/// Release 0.1 skips the command that names a history, which does no harm.
-pub const NAMING: Requirement = Requirement::Announced(2);
-/// A new history raises the revision, so no member may skip it.
-pub const RENEWAL: Requirement = Requirement::Committed(2);
 /// Revisions stay well below 2^53, so that clients that parse them as floating-point numbers still work.
 const FIRST_REVISION_MAX: u64 = (1 << 53) - (1 << 48);
 /// How far a new history begins above the known revisions if the wall clock is of no use, like etcd's
@@ -34,7 +32,7 @@ const REVISION_BUMP: u64 = 1 << 30;
 /// This member's history. Cheap to clone.
 #[derive(Clone)]
 pub struct History {
-    node: Arc<Node<Machine>>,
+    node: Arc<Node>,
     store: Arc<Store>,
     fences: Fences,
     cluster_id: u64,
@@ -43,7 +41,7 @@ pub struct History {
 }
 
 impl History {
-    pub fn new(node: Arc<Node<Machine>>, store: Arc<Store>, fences: Fences, cluster_id: u64) -> Self {
+    pub fn new(node: Arc<Node>, store: Arc<Store>, fences: Fences, cluster_id: u64) -> Self {
         Self { node, store, fences, cluster_id, changing: Arc::default() }
     }
 
@@ -64,13 +62,13 @@ impl History {
     }
 
     fn is_level_raised(&self) -> bool {
-        RENEWAL.is_met(&self.node)
+        HISTORY_RENEWAL.is_met(&self.node)
     }
 
     /// Returns a revision above `seen` and every other revision that was ever in use, in this or any other store, or
     /// `None` if `seen` leaves no room.
     pub fn revision_above(&self, seen: u64) -> Option<u64> {
-        (seen <= FIRST_REVISION_MAX).then(|| first_revision(seen.max(self.revision()), now_us()))
+        (seen <= FIRST_REVISION_MAX).then(|| first_revision(seen.max(self.revision()), wall_clock_us()))
     }
 
     /// Skips to `revision` within the current history, which no session notices.
@@ -83,17 +81,12 @@ impl History {
 
     /// Begins a new history with the current data, above `seen` and every other revision that was ever in use.
     async fn renew(&self, seen: u64) -> Result<(), ProposeError> {
-        let first_revision = first_revision(seen.max(self.revision()), now_us());
+        let first_revision = first_revision(seen.max(self.revision()), wall_clock_us());
         let set = command::SetHistory { id: random_id(), first_revision };
         propose(&self.node, command::Body::SetHistory(set)).await?;
         tracing::info!(revision = self.revision(), "{} has begun", self.identity());
         Ok(())
     }
-}
-
-fn now_us() -> u64 {
-    let now_us = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros());
-    u64::try_from(now_us).unwrap_or(u64::MAX)
 }
 
 fn random_id() -> u64 {

@@ -1,56 +1,61 @@
-//! A replicated MVCC key-value store. It has no knowledge of Kubernetes kinds.
+//! A replicated MVCC key-value store. It has no knowledge of Kubernetes kinds. [`run`] runs a cluster member, and
+//! [`Embedded`] runs one inside another process.
 //!
-//! `engine` persists data, `mvcc` evaluates transactions, `machine` combines them into the Raft state machine, `watch`
-//! fans out events, `service` implements gRPC, and `member` wires everything together. [`run`] runs a cluster member
-//! and [`Embedded`] runs one inside another process.
+//! Each module depends only on those above it, and on [`engine`], the crate that owns the member's files.
+
+// Clocks and timers.
+mod timing;
+
+// Settings: certificates, flags, and the errors that stop a member.
+mod tls;
+
+pub mod config;
+
+mod error;
+
+// The state: transactions, their events, and Raft's state machine over both.
+pub mod mvcc;
+
+mod watch;
+
+mod machine;
+
+// Callers: their connections, and the limits of those that are confined to a prefix.
+mod transport;
+
+mod tenant;
+
+// The cluster: writes and reads through Raft, its lineage of revisions, and its snapshot files.
+mod consensus;
+
+mod history;
+
+pub mod snapshot;
+
+// The member: what it serves, how it first starts, what it does in the background, and the assembly of it all.
+mod service;
+
+mod metrics;
 
 mod bootstrap;
-mod bootstrap_server;
-mod clock;
-pub mod config;
-pub mod confinement;
-mod connect;
-mod corruption_check;
-mod data_dir;
-mod disk;
-mod embedded;
-pub mod engine;
-mod error;
-mod expiry;
-mod feature_level;
-mod fence;
-mod history;
-mod housekeeping;
-mod listen;
-pub mod local_snapshot;
-mod lone_founder;
-pub mod machine;
+
+mod tasks;
+
 mod member;
-mod metrics;
-pub mod mvcc;
-mod peer_report;
-pub mod platform;
-mod propose;
-mod quota;
-mod readiness;
-mod scratch;
-mod service;
-pub mod snapshot;
-mod snapshot_check;
-pub mod suite;
+
 #[cfg(test)]
 mod tests;
-mod throttle;
-mod tls;
-pub mod watch;
 
-pub use self::metrics::METRICS_TABLE;
-pub use clock::wall_clock_ms;
-pub use config::Config;
-pub use data_dir::DataDir;
-pub use embedded::{Connector, Embedded};
-pub use error::{Error, Result};
 pub use kuorum_raft::is_shutdown_noise;
-pub use member::{MESSAGE_BYTES_MAX, run, run_on};
-pub use readiness::Readiness;
-pub use service::ETCD_VERSION;
+pub use kuorum_storage_engine as engine;
+pub use kuorum_storage_engine::data_dir::DataDir;
+
+pub use self::config::Config;
+pub use self::error::{Error, Result};
+pub use self::member::embedded::{Connector, Embedded};
+pub use self::member::{Readiness, run, run_on};
+pub use self::metrics::METRICS_TABLE;
+pub use self::service::ETCD_VERSION;
+pub use self::timing::wall_clock_ms;
+pub use self::tls::subject;
+pub use self::transport::platform;

@@ -5,11 +5,11 @@ pub mod grpc;
 mod health;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::extract::State;
+use axum::http::Extensions;
 use axum::routing::get;
 use kuorum_proto::release::{SUPPORTED_LEVEL, VERSION};
 use kuorum_raft::{Direction, Node, Status};
@@ -17,11 +17,11 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::expiry::Certificates;
-use crate::fence::Fences;
-use crate::housekeeping::ticks;
-use crate::machine::{Machine, Store};
+use crate::consensus::Fences;
+use crate::machine::Store;
 use crate::service::Backups;
+use crate::timing::ticks;
+use crate::tls::{Certificates, Identity};
 
 /// Latency buckets in seconds, from a fast SSD's fsync to a failing disk.
 const FSYNC_BUCKETS: &[f64] =
@@ -77,7 +77,7 @@ pub fn install() {
 /// The member state that the endpoints report.
 #[derive(Clone)]
 pub struct MetricsSource {
-    pub node: Arc<Node<Machine>>,
+    pub node: Arc<Node>,
     pub store: Arc<Store>,
     pub fences: Fences,
     pub quota_bytes: u64,
@@ -122,7 +122,7 @@ async fn count_leaders(mut status: watch::Receiver<Status>) {
     }
 }
 
-async fn render(State(source): State<MetricsSource>) -> String {
+async fn render(State(source): State<MetricsSource>, extensions: Extensions) -> String {
     let progress = source.store.hub().current_progress();
     let counters = source.store.counters();
     let status = source.node.status().borrow().clone();
@@ -155,14 +155,25 @@ async fn render(State(source): State<MetricsSource>) -> String {
     for backup in source.backups.list() {
         metrics::gauge!("kuorum_backup_lag_seconds", "backup" => backup.name).set(backup.lag_ms as f64 / 1000.0);
     }
+    for (prefix, quota) in source.store.prefix_quotas().map(|quotas| quotas.list()).unwrap_or_default() {
+        let labels = [("prefix", prefix.to_string())];
+        metrics::gauge!("kuorum_prefix_quota_bytes", &labels).set(quota.limit_bytes as f64);
+        metrics::gauge!("kuorum_prefix_object_bytes", &labels).set(quota.object_bytes as f64);
+        metrics::gauge!("kuorum_prefix_history_bytes", &labels).set(quota.history_bytes as f64);
+    }
     render_progress(&source.node);
     metrics_process::Collector::default().collect();
     recorder().run_upkeep();
-    recorder().render()
+    let text = recorder().render();
+    if extensions.get::<Identity>().is_none_or(|identity| identity.prefix.is_none()) {
+        return text;
+    }
+    // A confined certificate must not learn the names and sizes of the other clusters.
+    text.split_inclusive('\n').filter(|line| !line.contains("kuorum_prefix_")).collect()
 }
 
 /// Updates the metrics for replication lag, snapshot transfers and disk space.
-fn render_progress(node: &Node<Machine>) {
+fn render_progress(node: &Node) {
     let lag = node.lag();
     metrics::gauge!("kuorum_behind_entries").set(lag.entries as f64);
     metrics::gauge!("kuorum_stands_still").set(f64::from(u8::from(lag.error.is_some())));

@@ -4,14 +4,17 @@
 //! Each version of a value is stored once. The current version has its own row. When it is overwritten or deleted, it
 //! becomes an *undo row* keyed by (key, revision of the change). An *event row* keyed by (revision, index) records each
 //! change. A read at an old revision takes the current state and undoes newer changes. Compaction deletes event rows as
-//! one range and finds the undo rows through them.
+//! one range and finds the undo rows through them. Both kinds of rows together are the *change log*, which flags and
+//! messages call history, as etcd does.
 
 mod apply;
+mod change_log;
+mod charge;
 mod clients;
 mod compact;
+mod current;
 mod footprint;
 mod hash;
-mod history;
 mod history_row;
 pub mod key;
 mod key_cache;
@@ -22,21 +25,25 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use apply::{Applier, CommandResult, RevisionEvents};
+pub use apply::{Applier, RevisionEvents, validate_txn};
+pub use change_log::{ChangeLogReader, prefix_end, revision_at};
+pub use charge::{Charge, charges};
 pub use clients::{CLIENT_ID_BYTES, CLIENT_IDLE_MS, ClientTable, RecordedOutcome, idle_clients};
 pub use compact::{CLEAN_EVENTS_MAX, clean, compaction_target};
+pub use current::ObjectCursor;
 pub use footprint::{Footprint, deletions, footprints};
 pub use hash::hash_at;
-pub use history::{HistoryReader, prefix_end, revision_at};
 pub use history_row::HistoryRow;
 pub use key_cache::KeyCache;
+pub use kuorum_proto::CommandResult;
+pub use kuorum_proto::codec::TXN_OPS_MAX;
 pub use range::{Bounds, RangeReader};
 pub use state::{Alarm, MvccState};
 
 /// Why a read failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// History up to this revision is gone; a reader has to start again from the current state.
+    /// The change log up to this revision is gone; a reader has to start again from the current state.
     #[error("revision {requested} was compacted (compact revision is {compacted})")]
     Compacted { requested: u64, compacted: u64 },
     /// This member has not applied the revision yet.
@@ -52,5 +59,3 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub const KEY_BYTES_MAX: usize = 4 << 10;
 /// Maximum value size: above the API server's 3 MiB request limit and below the gRPC message limit.
 pub const VALUE_BYTES_MAX: usize = 6 << 20;
-/// Maximum operations, and maximum compares, per transaction.
-pub const TXN_OPS_MAX: usize = 512;

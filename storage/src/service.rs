@@ -1,7 +1,6 @@
 //! The gRPC services: `Store` for front-ends, `Cluster` and `Bootstrap` for operators and members, and the operational
 //! part of etcd's API. They translate requests and contain no storage logic.
 
-mod access;
 mod backup;
 mod bootstrap;
 mod changes;
@@ -11,6 +10,7 @@ mod etcd;
 mod feature_level;
 mod front_ends;
 mod inspect;
+mod kubernetes_version;
 mod prefixes;
 mod progress;
 mod range;
@@ -18,11 +18,10 @@ mod session;
 mod snapshot;
 mod status;
 mod store;
-mod tenants;
+mod subscriber;
 mod version_guard;
 mod write;
 
-pub use access::{peer_interceptor, require_role};
 pub use backup::Backups;
 pub use bootstrap::{authorize_meet, is_forwarded};
 pub use cluster::ClusterService;

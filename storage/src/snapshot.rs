@@ -1,4 +1,5 @@
-//! The backup file format of `kuorum ctl snapshot save`, and restoring a new cluster from such a file.
+//! The snapshot files of `kuorum ctl snapshot save`: writing and reading one, and restoring a new cluster from it. The
+//! snapshots that Raft sends between members are directories of database files instead; see [`crate::machine`].
 //!
 //! ```text
 //! "KUORUMSN"  u32 format  u32 length  header (JSON: SnapshotInfo)
@@ -12,21 +13,24 @@ mod builder;
 mod contents;
 mod decode;
 mod encode;
+mod local;
 mod restore;
+mod scratch;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kuorum_raft::ports::Applied;
 use serde::{Deserialize, Serialize};
 
 pub use self::builder::Builder;
 pub use self::contents::Contents;
 pub use self::decode::status;
 pub use self::encode::SnapshotEncoder;
+pub use self::local::{LocalSnapshot, Loss};
 pub use self::restore::{RestoreOptions, restore};
-use crate::engine::{Error, Read as _, Result, RocksEngine};
-use crate::mvcc::{MvccState, hash_at, key};
+use crate::engine::{Error, Result, RocksEngine};
+use crate::machine::load_applied;
+use crate::mvcc::{MvccState, hash_at};
 
 const MAGIC: &[u8; 8] = b"KUORUMSN";
 
@@ -78,10 +82,7 @@ fn database_files(directory: &Path) -> Result<Vec<DatabaseFile>> {
 fn describe(directory: &Path) -> Result<(SnapshotInfo, u32)> {
     let engine = RocksEngine::open(directory)?;
     let state = MvccState::load(&engine)?;
-    let applied = match engine.get(key::CONSENSUS)? {
-        Some(row) => crate::engine::decode_applied(&row).unwrap_or_default(),
-        None => Applied::default(),
-    };
+    let applied = load_applied(&engine)?;
     let hash =
         hash_at(&engine, state.revision, state.revision, state.compact_revision).map_err(|error| match error {
             crate::mvcc::Error::Engine(error) => error,

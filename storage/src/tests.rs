@@ -1,4 +1,7 @@
-//! In-process tests of whole members: the contract on every backend, roles, crashes, membership and benchmarks.
+//! Tests of whole members, in one process.
+//!
+//! Nearly all run on tokio's paused clock and a network in memory. The clock moves only while no member has work, so a
+//! timeout takes no time, and a busy machine cannot cause one. Files and RocksDB are real.
 
 mod bootstrap;
 mod builder;
@@ -9,16 +12,21 @@ mod contract;
 mod corrupt;
 mod crash;
 mod damaged_files;
+mod embedded;
 mod etcd_api;
+mod fair_share;
 mod feature_levels;
 mod format;
 mod fuzz;
 mod history;
 mod inspect;
 mod monitoring;
+mod network;
+mod pki;
+mod prefix_quota;
 mod prefixes;
 mod quota;
 mod roles;
 mod snapshots;
-mod speed;
+mod tenants;
 mod version_guard;

@@ -1,95 +1,27 @@
-//! Mutual TLS. A certificate's organization gives the role and its common name the member name. Changed certificate
-//! files are reloaded for new connections.
+//! Mutual TLS. Changed certificate files are reloaded for new connections.
 
-mod restrictions;
+mod allowed;
+mod certificate_expiry;
+mod identity;
+pub mod subject;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
-use kuorum_proto::Prefix;
+use kuorum_certificates::ciphers::Protocols;
+use kuorum_certificates::expiry::Expiry;
 use parking_lot::Mutex;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use x509_parser::certificate::X509Certificate;
+use tokio::time::Instant;
 
-pub use self::restrictions::{Allowed, Protocols, Version};
-use self::restrictions::{Filter, FilteredClients};
-use crate::confinement::{self, Malformed};
-use crate::expiry::Expiry;
-
-/// The role that a certificate grants.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
-    /// A front-end, which may call the `Store` service.
-    FrontEnd,
-    /// A front-end that may use only the keys under [`Identity::prefix`].
-    Confined,
-    /// A certificate whose role or prefix is unclear. It has no permissions, even where roles are not required.
-    Malformed,
-    /// A member, which may call the `Raft` service, and the `Cluster` service on the peer listener.
-    Peer,
-    /// An operator, who may call the `Cluster` service.
-    Operator,
-    /// A continuous backup, which may read all keys and change nothing.
-    Backup,
-    /// A client whose certificate has no role, if that is allowed. It has both front-end and operator permissions.
-    Client,
-    /// A peer whose certificate has no role, if that is allowed. As in etcd, it may act as any member, because
-    /// installers do not put member names into their certificates.
-    AnyPeer,
-    /// A connection without TLS, in-process or on loopback. It has all permissions.
-    Local,
-}
-
-/// The authenticated identity of a connection.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Identity {
-    /// `None` for a trusted certificate without a role.
-    pub role: Option<Role>,
-    /// The common name.
-    pub name: String,
-    /// Set for [`Role::Confined`].
-    pub prefix: Option<Prefix>,
-}
-
-impl Identity {
-    /// A connection that never left the process or the machine.
-    pub fn local() -> Self {
-        Self { role: Some(Role::Local), name: "local".into(), prefix: None }
-    }
-
-    /// Reads role and name from a certificate's subject.
-    ///
-    /// # Errors
-    /// A certificate that does not parse.
-    fn from_certificate(der: &[u8]) -> Result<Self, Error> {
-        let (_, certificate) =
-            x509_parser::parse_x509_certificate(der).map_err(|e| Error::Certificate(e.to_string()))?;
-        let subject = certificate.subject();
-        let name = common_name(&certificate);
-        let role = subject.iter_organization().filter_map(|a| a.as_str().ok()).find_map(|o| match o {
-            "kuorum:front-end" => Some(Role::FrontEnd),
-            "kuorum:peer" => Some(Role::Peer),
-            "kuorum:operator" => Some(Role::Operator),
-            "kuorum:backup" => Some(Role::Backup),
-            _ => None,
-        });
-        let (role, prefix) =
-            match confinement::from_organizations(subject.iter_organization().map(|a| a.attr_value().data)) {
-                Ok(None) => (role, None),
-                Ok(prefix) => (Some(Role::Confined), prefix),
-                Err(Malformed) => (Some(Role::Malformed), None),
-            };
-        Ok(Self { role, name: name.to_string(), prefix })
-    }
-}
-
-fn common_name<'a>(certificate: &'a X509Certificate<'_>) -> &'a str {
-    certificate.subject().iter_common_name().next().and_then(|a| a.as_str().ok()).unwrap_or_default()
-}
+pub use self::allowed::Allowed;
+use self::allowed::{Filter, FilteredClients};
+pub use self::certificate_expiry::Certificates;
+pub use self::identity::{Identity, Role};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -234,11 +166,8 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
 }
 
 fn first_expiry(path: &Path, certificates: &[CertificateDer<'_>]) -> Result<Expiry, Error> {
-    let parsed = certificates.iter().filter_map(|der| x509_parser::parse_x509_certificate(der).ok());
-    let not_after = parsed.map(|(_, certificate)| certificate.validity().not_after.to_datetime()).min();
-    let not_after =
-        not_after.ok_or_else(|| Error::File { path: path.into(), message: "no valid certificate".into() })?;
-    Ok(Expiry { path: path.into(), not_after })
+    Expiry::of(path, certificates)
+        .ok_or_else(|| Error::File { path: path.into(), message: "no valid certificate".into() })
 }
 
 fn load(settings: &Settings) -> Result<LoadedConfig, Error> {
@@ -250,7 +179,7 @@ fn load(settings: &Settings) -> Result<LoadedConfig, Error> {
     let own_expiry = std::cmp::min_by_key(
         first_expiry(&settings.server.certificate, &server_chain)?,
         first_expiry(&settings.client.certificate, &client_chain)?,
-        |expiry| expiry.not_after,
+        Expiry::not_after,
     );
     let expiries = [own_expiry, first_expiry(&settings.ca, &cas)?];
     let filter = Arc::new(Filter::load(&settings.allowed)?);

@@ -1,8 +1,238 @@
 //! Event fan-out. Committed revisions go into a small in-memory ring, and each subscriber reads from its own position.
-//! A subscriber behind the ring reads the history on disk and never blocks the others.
+//! Publishers and readers hold the ring's lock only to copy pointers, so a slow reader never delays publishing.
 
-mod hub;
-mod subscriber;
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
-pub use hub::{Hub, Progress, RingRead, Subscription};
-pub use subscriber::{Delivery, Subscriber};
+use bytes::Bytes;
+use parking_lot::RwLock;
+use tokio::sync::{Notify, watch};
+
+use crate::mvcc::RevisionEvents;
+
+/// Maximum bytes of events in the ring. It serves only sessions that lag slightly; older events are read from disk.
+const RING_BYTES_MAX: usize = 2 << 20;
+/// Maximum revisions in the ring. Small events reach this limit before [`RING_BYTES_MAX`].
+const RING_REVISIONS_MAX: usize = 8_192;
+
+/// The state machine's position. Values only increase, except when a snapshot is installed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Progress {
+    pub applied_index: u64,
+    pub revision: u64,
+    pub compact_revision: u64,
+}
+
+/// The result of reading the ring after a position.
+#[derive(Debug)]
+pub enum RingRead {
+    /// The revisions after the position, in order and complete up to `up_to`. Empty if there are none yet.
+    Events { revisions: Vec<Arc<RevisionEvents>>, up_to: u64 },
+    /// The ring no longer reaches so far back.
+    Behind,
+}
+
+/// One subscriber's place in the hub. Events under other prefixes neither wake it nor make it fall behind.
+pub struct Subscription {
+    pub prefix: Bytes,
+    /// No revision between the subscriber's position and this one has an event under the prefix. The ring's lock orders
+    /// all accesses.
+    first_unread: AtomicU64,
+    /// Signaled when there may be something to read.
+    pub wake: Notify,
+}
+
+impl Subscription {
+    fn notify(&self, revision: u64) {
+        self.first_unread.fetch_min(revision, Ordering::Relaxed);
+        self.wake.notify_one();
+    }
+}
+
+/// The ring, its subscriptions, and the state machine's progress.
+pub struct Hub {
+    ring: RwLock<Ring>,
+    progress: watch::Sender<Progress>,
+}
+
+/// Invariant: holds every revision in `(floor, newest]` that changed something.
+struct Ring {
+    revisions: VecDeque<Arc<RevisionEvents>>,
+    bytes: usize,
+    floor: u64,
+    newest: u64,
+    subscriptions: Vec<Weak<Subscription>>,
+}
+
+fn revision_bytes(revision: &RevisionEvents) -> usize {
+    revision.events.iter().map(|e| e.key.len() + e.value.len() + size_of_val(e)).sum()
+}
+
+impl Hub {
+    pub fn new(progress: Progress) -> Self {
+        let (floor, newest) = (progress.revision, progress.revision);
+        let ring = Ring { revisions: VecDeque::new(), bytes: 0, floor, newest, subscriptions: Vec::new() };
+        Self { ring: RwLock::new(ring), progress: watch::Sender::new(progress) }
+    }
+
+    /// Subscribes to the events under `prefix`, until the result is dropped.
+    pub fn subscribe(&self, prefix: Bytes) -> Arc<Subscription> {
+        let subscription = Arc::new(Subscription { prefix, first_unread: AtomicU64::new(0), wake: Notify::new() });
+        let mut ring = self.ring.write();
+        ring.subscriptions.retain(|other| other.strong_count() > 0);
+        ring.subscriptions.push(Arc::downgrade(&subscription));
+        subscription
+    }
+
+    /// Adds committed and written revisions, then notifies subscribers.
+    pub fn publish(&self, revisions: Vec<RevisionEvents>, progress: Progress) {
+        // Revisions were skipped. Only the disk tells whether a new history has begun, which ends all sessions.
+        if progress.revision > self.current_progress().revision + revisions.len() as u64 {
+            return self.reset(progress);
+        }
+        if !revisions.is_empty() {
+            let mut ring = self.ring.write();
+            for subscription in ring.subscriptions.iter().filter_map(Weak::upgrade) {
+                let is_wanted = |r: &&RevisionEvents| r.events.iter().any(|e| e.key.starts_with(&subscription.prefix));
+                if let Some(first) = revisions.iter().find(is_wanted) {
+                    subscription.notify(first.revision);
+                }
+            }
+            for revision in revisions {
+                debug_assert!(revision.revision > ring.newest);
+                ring.bytes += revision_bytes(&revision);
+                ring.newest = revision.revision;
+                ring.revisions.push_back(Arc::new(revision));
+            }
+            while ring.bytes > RING_BYTES_MAX || ring.revisions.len() > RING_REVISIONS_MAX {
+                let Some(oldest) = ring.revisions.pop_front() else { break };
+                ring.bytes -= revision_bytes(&oldest);
+                ring.floor = oldest.revision;
+            }
+        }
+        self.progress.send_replace(progress);
+    }
+
+    /// Clears the ring after a snapshot install or a skip of revisions, because its events do not lead up to `progress`.
+    pub fn reset(&self, progress: Progress) {
+        let mut ring = self.ring.write();
+        ring.revisions.clear();
+        (ring.bytes, ring.floor, ring.newest) = (0, progress.revision, progress.revision);
+        ring.subscriptions.iter().filter_map(Weak::upgrade).for_each(|subscription| subscription.notify(0));
+        drop(ring);
+        self.progress.send_replace(progress);
+    }
+
+    /// Returns the revisions after `after`, up to about `bytes_max` but at least one if any exists. Leading
+    /// revisions that have nothing for the subscription may be left out. `after` must not decrease between calls.
+    pub fn read_after(&self, subscription: &Subscription, after: u64, bytes_max: usize) -> RingRead {
+        let ring = self.ring.read();
+        let after = after.max(subscription.first_unread.load(Ordering::Relaxed).saturating_sub(1).min(ring.newest));
+        if after < ring.floor {
+            return RingRead::Behind;
+        }
+        let first = ring.revisions.partition_point(|r| r.revision <= after);
+        let mut revisions = Vec::new();
+        let mut bytes = 0;
+        let mut up_to = ring.newest.max(after);
+        for revision in ring.revisions.range(first..) {
+            if bytes >= bytes_max {
+                break;
+            }
+            bytes += revision_bytes(revision);
+            revisions.push(revision.clone());
+        }
+        if let Some(last) = revisions.last() {
+            up_to = last.revision;
+        }
+        subscription.first_unread.store(if up_to < ring.newest { up_to + 1 } else { u64::MAX }, Ordering::Relaxed);
+        RingRead::Events { revisions, up_to }
+    }
+
+    /// Subscribes to the state machine's progress.
+    pub fn progress(&self) -> watch::Receiver<Progress> {
+        self.progress.subscribe()
+    }
+
+    /// Returns the state machine's current progress.
+    pub fn current_progress(&self) -> Progress {
+        *self.progress.borrow()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use kuorum_proto::v1::Event;
+
+    use super::*;
+
+    fn publish(hub: &Hub, revision: u64, bytes: usize) {
+        let event = Event { revision, value: vec![0; bytes].into(), ..Default::default() };
+        let events = RevisionEvents { revision, events: vec![event] };
+        hub.publish(vec![events], Progress { revision, ..Default::default() });
+    }
+
+    fn revisions(read: RingRead) -> Option<(Vec<u64>, u64)> {
+        match read {
+            RingRead::Events { revisions, up_to } => Some((revisions.iter().map(|r| r.revision).collect(), up_to)),
+            RingRead::Behind => None,
+        }
+    }
+
+    #[test]
+    fn read_returns_all_later_revisions_or_behind() {
+        let hub = Hub::new(Progress { revision: 10, ..Default::default() });
+        assert_eq!(revisions(hub.read_after(&hub.subscribe(Bytes::new()), 9, 1)), None);
+        assert_eq!(revisions(hub.read_after(&hub.subscribe(Bytes::new()), 10, 1)), Some((vec![], 10)));
+        publish(&hub, 11, 1);
+        publish(&hub, 12, 1);
+        assert_eq!(revisions(hub.read_after(&hub.subscribe(Bytes::new()), 10, usize::MAX)), Some((vec![11, 12], 12)));
+        assert_eq!(
+            revisions(hub.read_after(&hub.subscribe(Bytes::new()), 10, 1)),
+            Some((vec![11], 11)),
+            "at least one, whatever its size"
+        );
+        assert_eq!(revisions(hub.read_after(&hub.subscribe(Bytes::new()), 12, 1)), Some((vec![], 12)));
+        publish(&hub, 13, RING_BYTES_MAX);
+        assert_eq!(revisions(hub.read_after(&hub.subscribe(Bytes::new()), 11, 1)), None, "evicted by a large revision");
+        assert_eq!(hub.current_progress().revision, 13);
+        hub.reset(Progress { revision: 50, ..Default::default() });
+        assert_eq!(revisions(hub.read_after(&hub.subscribe(Bytes::new()), 13, 1)), None);
+        publish(&hub, 1000, 1);
+        assert_eq!(revisions(hub.read_after(&hub.subscribe(Bytes::new()), 50, 1)), None, "a new history has begun");
+    }
+
+    #[test]
+    fn other_prefixes_neither_wake_a_subscription_nor_leave_it_behind() {
+        let hub = Hub::new(Progress::default());
+        let quiet = hub.subscribe("/quiet/".into());
+        let is_woken = || quiet.wake.notified().now_or_never().is_some();
+        assert_eq!(revisions(hub.read_after(&quiet, 0, 1)), Some((vec![], 0)));
+        (1..=3).for_each(|revision| publish(&hub, revision, RING_BYTES_MAX));
+        assert!(!is_woken());
+        assert_eq!(revisions(hub.read_after(&quiet, 0, 1)), Some((vec![], 3)));
+
+        publish(&hub, 4, RING_BYTES_MAX);
+        let events = vec![Event { key: "/quiet/a".into(), revision: 5, ..Default::default() }];
+        hub.publish(vec![RevisionEvents { revision: 5, events }], Progress { revision: 5, ..Default::default() });
+        assert!(is_woken());
+        assert_eq!(revisions(hub.read_after(&quiet, 3, 1)), Some((vec![5], 5)));
+
+        hub.reset(Progress { revision: 9, ..Default::default() });
+        assert!(is_woken());
+        assert_eq!(revisions(hub.read_after(&quiet, 5, 1)), None, "the snapshot may hold its events");
+    }
+
+    #[test]
+    fn the_ring_is_bounded() {
+        let hub = Hub::new(Progress::default());
+        for revision in 1..=2 * RING_REVISIONS_MAX as u64 {
+            publish(&hub, revision, 0);
+        }
+        let ring = hub.ring.read();
+        assert!(ring.revisions.len() <= RING_REVISIONS_MAX && ring.bytes <= RING_BYTES_MAX);
+        assert_eq!(ring.floor + 1, ring.revisions[0].revision);
+    }
+}

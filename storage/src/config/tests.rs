@@ -103,3 +103,13 @@ fn initial_cluster_must_name_this_member() {
     config.initial_cluster = "c".into();
     assert!(config.initial_members().is_err());
 }
+
+#[test]
+fn prefix_quotas_are_unambiguous() {
+    let rules = parse("--prefix-quota-bytes=blue/=1,/*=2,/blue/*=0").unwrap().prefix_quota_bytes;
+    let rules: Vec<_> = rules.iter().map(|rule| (rule.prefix.as_str(), rule.is_wildcard, rule.bytes)).collect();
+    assert_eq!(rules, [("/blue/", false, 1), ("/", true, 2), ("/blue/", true, 0)]);
+    for value in ["1000", "/a", "/a=", "/a=1GiB", "/a=-1", "=1", "/=1", "/a*=1", "/*/a=1", "/a=1,a/=2"] {
+        parse(&format!("--prefix-quota-bytes={value}")).unwrap_err();
+    }
+}

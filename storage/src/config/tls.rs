@@ -2,10 +2,12 @@
 
 use std::path::PathBuf;
 
+use kuorum_certificates::ciphers::{self, Protocols};
 use rustls::pki_types::ServerName;
+use rustls::version::{TLS12, TLS13};
 
 use super::{Config, Error, flag_error};
-use crate::tls::{Allowed, KeyPair, Protocols, Role, Settings, Version};
+use crate::tls::{Allowed, KeyPair, Role, Settings};
 
 /// The TLS flags besides the certificates that every member needs.
 #[derive(Debug, Clone, clap::Args)]
@@ -46,6 +48,15 @@ pub struct TlsOptions {
     pub peer_crl_file: Option<PathBuf>,
 }
 
+/// A TLS version, by etcd's name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+pub enum Version {
+    #[value(name = "TLS1.2")]
+    Tls12,
+    #[value(name = "TLS1.3")]
+    Tls13,
+}
+
 fn parse_host(text: &str) -> Result<ServerName<'static>, &'static str> {
     ServerName::try_from(text.to_owned()).map_err(|_| "neither a host name nor an IP address")
 }
@@ -55,8 +66,17 @@ impl TlsOptions {
         if self.tls_min_version > self.tls_max_version {
             return Err(flag_error("tls-min-version", "must not be greater than --tls-max-version"));
         }
-        Protocols::select(self.tls_min_version, self.tls_max_version, &self.cipher_suites)
-            .map_err(|message| flag_error("cipher-suites", message))
+        let suites = &self.cipher_suites;
+        if !suites.is_empty() && ciphers::weak_suites(suites).len() == suites.len() {
+            let message = "all of these suites are weak; name one with ECDHE, and GCM or CHACHA20";
+            return Err(flag_error("cipher-suites", message));
+        }
+        let allowed: &[_] = match (self.tls_min_version, self.tls_max_version) {
+            (Version::Tls13, _) => &[&TLS13],
+            (_, Version::Tls12) => &[&TLS12],
+            (Version::Tls12, Version::Tls13) => &[&TLS13, &TLS12],
+        };
+        Protocols::select(allowed, suites).map_err(|message| flag_error("cipher-suites", message))
     }
 
     pub(super) fn allowed_clients(&self) -> Allowed {

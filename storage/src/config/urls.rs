@@ -1,6 +1,7 @@
 //! Parses the URLs that a member listens on, and keeps plaintext on loopback.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use tonic::transport::Uri;
 
@@ -37,6 +38,14 @@ impl Address {
     }
 }
 
+/// Prints `host:port`, with an IPv6 address in brackets.
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { host, port, .. } = self;
+        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
+    }
+}
+
 /// What a listener serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Serves {
@@ -44,6 +53,28 @@ pub enum Serves {
     Clients,
     /// Only the metrics and health endpoints.
     Http,
+}
+
+impl Serves {
+    /// Returns the flags that set the addresses of such listeners.
+    pub fn flag(self) -> &'static str {
+        match self {
+            Self::Peers => "--listen-peer-urls",
+            Self::Clients => "--listen-client-urls",
+            Self::Http => "--listen-metrics-urls or --listen-client-http-urls",
+        }
+    }
+}
+
+/// Confines `0.0.0.0` to IPv4 on each port that has an IPv6 URL too, which could not be bound otherwise.
+fn leave_ipv6_to_its_urls(listeners: &mut [(Serves, Address)]) {
+    let ipv6 = listeners.iter().filter(|(_, address)| address.host.parse::<Ipv6Addr>().is_ok());
+    let ports: Vec<u16> = ipv6.map(|(_, address)| address.port).collect();
+    for (_, address) in listeners {
+        if address.host == Ipv4Addr::UNSPECIFIED.to_string() && ports.contains(&address.port) {
+            address.host = kuorum_listener::ALL_IPV4.to_string();
+        }
+    }
 }
 
 impl Config {
@@ -71,6 +102,7 @@ impl Config {
                 listeners.push((serves, address));
             }
         }
+        leave_ipv6_to_its_urls(&mut listeners);
         Ok(listeners)
     }
 

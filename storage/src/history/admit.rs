@@ -11,9 +11,9 @@ use prost::Message;
 use tonic::{Code, Status};
 
 use super::{FIRST_REVISION_MAX, History};
-use crate::confinement::Confinement;
 use crate::machine::Store;
 use crate::mvcc;
+use crate::tenant::PrefixRestriction;
 
 /// Maximum fingerprints checked per request. Each costs a few reads.
 const FINGERPRINTS_MAX: usize = 64;
@@ -63,17 +63,16 @@ impl History {
     pub async fn admit(
         &self,
         position: Option<&Position>,
-        confinement: &Confinement,
+        restriction: &PrefixRestriction,
     ) -> Result<HistoryIdentity, Refusal> {
         self.wait_for_restore().await?;
         let Some(position) = position else { return Ok(self.identity()) };
-        let prefix = confinement.prefix().map_or(&[][..], Prefix::as_bytes);
-        if let Ok(own) = self.compare(position, prefix).await {
+        if let Ok(own) = self.compare(position, restriction).await {
             return Ok(own);
         }
         self.fences.read().await.map_err(undecided)?;
-        match self.compare(position, prefix).await {
-            Err(Refusal::RolledBack(_)) => Err(self.leave_rolled_back_history(position, confinement).await),
+        match self.compare(position, restriction).await {
+            Err(Refusal::RolledBack(_)) => Err(self.leave_rolled_back_history(position, restriction).await),
             outcome => outcome,
         }
     }
@@ -86,7 +85,7 @@ impl History {
         self.wait_for_restore().await?;
         self.fences.read().await.map_err(undecided)?;
         match position {
-            Some(position) => self.compare(position, &[]).await,
+            Some(position) => self.compare(position, &PrefixRestriction::default()).await,
             None => Ok(self.identity()),
         }
     }
@@ -101,31 +100,29 @@ impl History {
     }
 
     /// Compares the position with what this member has applied so far.
-    async fn compare(&self, position: &Position, prefix: &[u8]) -> Result<HistoryIdentity, Refusal> {
+    async fn compare(&self, position: &Position, restriction: &PrefixRestriction) -> Result<HistoryIdentity, Refusal> {
         let own = self.identity();
         if own.conflicts_with(&position.history.unwrap_or_default()) {
             return Err(Refusal::OtherHistory(own));
         }
-        if position.revision > self.revision() || !self.has_events(&position.fingerprints, prefix).await? {
+        if position.revision > self.revision() || !self.has_events(&position.fingerprints, restriction).await? {
             return Err(Refusal::RolledBack(position.revision));
         }
         Ok(own)
     }
 
-    async fn has_events(&self, fingerprints: &[Fingerprint], prefix: &[u8]) -> Result<bool, Refusal> {
+    async fn has_events(&self, fingerprints: &[Fingerprint], restriction: &PrefixRestriction) -> Result<bool, Refusal> {
         if fingerprints.is_empty() {
             return Ok(true);
         }
         let latest: Vec<_> = fingerprints.iter().rev().take(FINGERPRINTS_MAX).copied().collect();
-        let (store, prefix) = (self.store.clone(), prefix.to_vec());
-        kuorum_raft::threads::spawn_blocking(move || has_events(&store, &latest, &prefix))
-            .await
-            .map_err(undecided)?
-            .map_err(undecided)
+        let (store, prefix) = (self.store.clone(), restriction.prefix().map_or(&[][..], Prefix::as_bytes).to_vec());
+        let lookup = restriction.read_on(|tenant| &tenant.lookups, move || has_events(&store, &latest, &prefix));
+        lookup.await.map_err(undecided)?.map_err(undecided)
     }
 
     /// Begins a new history if this member can, so that the lost revisions are not used again and every client relists.
-    async fn leave_rolled_back_history(&self, position: &Position, confinement: &Confinement) -> Refusal {
+    async fn leave_rolled_back_history(&self, position: &Position, restriction: &PrefixRestriction) -> Refusal {
         let _changing = self.changing.lock().await;
         let (own, seen) = (self.identity(), position.history.unwrap_or_default());
         // A newly founded cluster has no id for a moment.
@@ -137,7 +134,7 @@ impl History {
         }
         // Without equal ids, this may be a newly founded cluster, which must not pass for the successor of the lost one.
         let is_same_store = own.id != 0 && own.id == seen.id;
-        let is_trusted = confinement.prefix().is_none();
+        let is_trusted = restriction.prefix().is_none();
         if !is_same_store || !is_trusted || !self.is_level_raised() || position.revision > FIRST_REVISION_MAX {
             return Refusal::RolledBack(position.revision);
         }
@@ -157,7 +154,7 @@ impl History {
 fn has_events(store: &Store, fingerprints: &[Fingerprint], prefix: &[u8]) -> mvcc::Result<bool> {
     for expected in fingerprints.chunk_by(|a, b| a.revision == b.revision) {
         let revision = expected[0].revision;
-        let revisions = match store.history(prefix, revision.saturating_sub(1), revision, false, usize::MAX) {
+        let revisions = match store.change_log(prefix, revision.saturating_sub(1), revision, false, usize::MAX) {
             Ok((revisions, _)) => revisions,
             Err(mvcc::Error::Compacted { .. }) => continue,
             Err(error) => return Err(error),

@@ -7,15 +7,28 @@ use futures_util::future::join_all;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::{StatusRequest, command};
 use kuorum_raft::ports::{Connector, Member, NO_DIRECTORY, NodeId};
+use kuorum_raft::{ProposeError, ReadError};
 
-use super::{History, NAMING, random_id};
-use crate::connect::PeerConnector;
-use crate::propose::propose;
+use super::{History, random_id};
+use crate::consensus::propose;
+use crate::consensus::requirement::HISTORY_NAMING;
+use crate::transport::connect::PeerConnector;
 
 /// Longest time between checks. A change of leader is noticed at once.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a member may take to report its history.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Why the history was not named.
+#[derive(Debug, thiserror::Error)]
+enum AssignError {
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+    #[error("a member that may know the ID does not respond")]
+    SilentPeer,
+}
 
 impl History {
     /// Names the history whenever this member leads a cluster in which some member may lack the id.
@@ -24,12 +37,12 @@ impl History {
         let mut done_in_term = None;
         loop {
             let term = status.borrow_and_update().term;
-            if !self.node.is_leader() || !NAMING.is_met(&self.node) {
+            if !self.node.is_leader() || !HISTORY_NAMING.is_met(&self.node) {
                 done_in_term = None;
             } else if done_in_term != Some(term) {
                 match self.assign_id(&connector).await {
                     Ok(()) => done_in_term = Some(term),
-                    Err(error) => tracing::debug!(error, "the history has no ID yet"),
+                    Err(error) => tracing::debug!(%error, "the history has no ID yet"),
                 }
             }
             if let Ok(Err(_)) = tokio::time::timeout(CHECK_INTERVAL, status.changed()).await {
@@ -38,13 +51,13 @@ impl History {
         }
     }
 
-    async fn assign_id(&self, connector: &PeerConnector) -> Result<(), String> {
+    async fn assign_id(&self, connector: &PeerConnector) -> Result<(), AssignError> {
         // An earlier leader's command may not be applied yet.
-        self.fences.read().await.map_err(|error| error.to_string())?;
+        self.fences.read().await?;
         let _changing = self.changing.lock().await;
         let own = self.row();
         if own.is_unstarted_restore() {
-            return self.renew(0).await.map_err(|error| error.to_string());
+            return Ok(self.renew(0).await?);
         }
         // Until the level is raised, a member may have skipped the command while it ran the previous release. The id is
         // therefore repeated, and a leader without one asks the others before it draws one.
@@ -54,21 +67,21 @@ impl History {
             id => id,
         };
         let set = command::SetHistory { id, first_revision: 0 };
-        propose(&self.node, command::Body::SetHistory(set)).await.map_err(|error| error.to_string())?;
+        propose(&self.node, command::Body::SetHistory(set)).await?;
         if own.id == 0 {
             tracing::info!("the store has {}", self.identity());
         }
         Ok(())
     }
 
-    async fn id_known_to_peers(&self, connector: &PeerConnector) -> Result<Option<u64>, String> {
+    async fn id_known_to_peers(&self, connector: &PeerConnector) -> Result<Option<u64>, AssignError> {
         let members = self.node.status().borrow().membership.membership.members.clone();
         // A member that has never joined may hold the data of the cluster that this one was founded beside.
         let peers = members.iter().filter(|(id, member)| **id != self.node.id() && member.directory_id != NO_DIRECTORY);
         let responses = join_all(peers.map(|(id, member)| fetch_id(connector, *id, member))).await;
         let known = responses.iter().flatten().copied().find(|id| *id != 0);
         if known.is_none() && responses.contains(&None) && !self.is_level_raised() {
-            return Err("a member that may know the ID does not respond".into());
+            return Err(AssignError::SilentPeer);
         }
         Ok(known)
     }

@@ -33,7 +33,9 @@ fn labels(path: &str) -> Vec<Label> {
     let kind = match method {
         "Session" | "Write" | "Follow" => "bidi_stream",
         "Range" if service == "etcdserverpb.KV" => "unary",
-        "Range" | "History" | "Snapshot" | "Save" | "Remove" | "Usage" | "Deletions" | "Base" => "server_stream",
+        "Range" | "History" | "Snapshot" | "Save" | "Remove" | "RemoveAll" | "Usage" | "Deletions" | "Base" => {
+            "server_stream"
+        }
         "Restore" => "client_stream",
         _ => "unary",
     };

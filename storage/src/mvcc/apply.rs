@@ -4,8 +4,10 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use kuorum_proto::CommandResult;
 use kuorum_proto::v1::{self, command, event, op, txn_result};
 
+use super::charge::Charge;
 use super::clients::{CLIENT_ID_BYTES, RecordedOutcome, SeqStatus};
 use super::key_cache::KeyCache;
 use super::row::{EventRow, Meta, Object};
@@ -13,7 +15,7 @@ use super::state::{Alarm, MvccState, encode_alarms};
 use super::{KEY_BYTES_MAX, TXN_OPS_MAX, VALUE_BYTES_MAX, key};
 use crate::engine::{Batch, Engine, Error, Result};
 
-/// Quota cost of a history row in addition to its key and value.
+/// Quota cost of a row of the change log in addition to its key and value.
 pub(super) const ROW_OVERHEAD_BYTES: u64 = 48;
 
 /// The events of one revision, shared by all subscribers.
@@ -21,19 +23,6 @@ pub(super) const ROW_OVERHEAD_BYTES: u64 = 48;
 pub struct RevisionEvents {
     pub revision: u64,
     pub events: Vec<v1::Event>,
-}
-
-/// The result of a command.
-#[derive(Debug, Clone, PartialEq)]
-pub enum CommandResult {
-    /// One result per transaction of a batch, in order.
-    Txns(Vec<v1::TxnResult>),
-    /// The compact revision after the command. `Err` holds the current revision if the requested one is in the future.
-    Compacted(Result<u64, u64>),
-    /// Alarms after the command.
-    Alarms(Vec<Alarm>),
-    /// The command has no result value.
-    Done,
 }
 
 /// Applies commands on top of an engine's state and collects the resulting writes.
@@ -45,11 +34,13 @@ pub struct Applier<'a> {
     /// Keys read or changed in this batch, whose changes the engine does not have yet.
     overlay: HashMap<Bytes, Option<Object>>,
     events: Vec<RevisionEvents>,
-    /// The value of `history_bytes` after each revision of this batch.
-    history_marks: Vec<(u64, u64)>,
+    /// The value of `change_log_bytes` after each revision of this batch.
+    change_log_marks: Vec<(u64, u64)>,
     /// The leader's wall clock in the command that is being applied.
     wall_time_ms: u64,
     alarms_changed: bool,
+    /// If set, it collects the charge of each change, with its key.
+    pub charges: Option<Vec<(Bytes, Charge)>>,
     scratch: Vec<u8>,
 }
 
@@ -68,9 +59,10 @@ impl<'a> Applier<'a> {
             cache,
             overlay: HashMap::new(),
             events: Vec::new(),
-            history_marks: Vec::new(),
+            change_log_marks: Vec::new(),
             wall_time_ms: 0,
             alarms_changed: false,
+            charges: None,
             scratch: Vec::new(),
         }
     }
@@ -163,9 +155,9 @@ impl<'a> Applier<'a> {
             op::Op::Put(put) => {
                 let ttl_ms = put.ttl_seconds.saturating_mul(1000);
                 let expires_ms = if ttl_ms == 0 { 0 } else { time_ms.saturating_add(ttl_ms) };
-                Some(Change::Put { key: put.key, value: put.value, expires_ms })
+                Some(Change::Put { key: detach(&put.key), value: detach(&put.value), expires_ms })
             }
-            op::Op::Delete(key) => Some(Change::Delete { key }),
+            op::Op::Delete(key) => Some(Change::Delete { key: detach(&key) }),
         });
         let revision = self.commit(changes.collect())?;
         self.state.clients.record(&id, seq, RecordedOutcome::Committed { revision });
@@ -188,7 +180,7 @@ impl<'a> Applier<'a> {
     }
 
     fn compare_failed(&mut self, seq: u64, index: u32, revision: u64, key: &Bytes) -> Result<v1::TxnResult> {
-        let current = self.object(key)?.map(|object| key_value(key.clone(), object));
+        let current = self.object(key)?.map(|object| key_value(detach(key), object));
         let failed = txn_result::CompareFailed { index, current, revision };
         Ok(v1::TxnResult { seq, outcome: Some(txn_result::Outcome::Failed(failed)) })
     }
@@ -211,8 +203,10 @@ impl<'a> Applier<'a> {
         if events.is_empty() {
             return Ok(self.state.revision);
         }
+        // The deletes of absent keys have left room that the watch ring would keep, and not count.
+        events.shrink_to_fit();
         self.state.revision = revision;
-        self.history_marks.push((revision, self.state.history_bytes));
+        self.change_log_marks.push((revision, self.state.change_log_bytes));
         self.events.push(RevisionEvents { revision, events });
         Ok(revision)
     }
@@ -225,7 +219,8 @@ impl<'a> Applier<'a> {
             version: previous.as_ref().map_or(1, |p| p.meta.version + 1),
             expires_ms,
         };
-        self.record_history(revision, index, &key, previous, Some(meta));
+        self.charge(revision, &key, previous.as_ref(), Some(value.len()));
+        self.log_change(revision, index, &key, previous, Some(meta));
         self.state.live_keys += u64::from(meta.version == 1);
         self.state.live_bytes += (key.len() + value.len()) as u64;
         if expires_ms != 0 {
@@ -250,7 +245,8 @@ impl<'a> Applier<'a> {
 
     fn delete(&mut self, revision: u64, index: u32, key: Bytes, previous: Object) -> Result<v1::Event> {
         let create_revision = previous.meta.create_revision;
-        self.record_history(revision, index, &key, Some(previous), None);
+        self.charge(revision, &key, Some(&previous), None);
+        self.log_change(revision, index, &key, Some(previous), None);
         self.state.live_keys = self.state.live_keys.saturating_sub(1);
         self.batch.delete(&key::current(&key));
         self.cache.insert(&key, None);
@@ -258,21 +254,20 @@ impl<'a> Applier<'a> {
         Ok(v1::Event { kind: event::Kind::Delete as i32, key, revision, create_revision, ..Default::default() })
     }
 
-    /// Writes the history rows of one change, and subtracts the previous value from the live counters.
-    fn record_history(
-        &mut self,
-        revision: u64,
-        index: u32,
-        key: &Bytes,
-        previous: Option<Object>,
-        new_meta: Option<Meta>,
-    ) {
-        let mut history_bytes = ROW_OVERHEAD_BYTES + key.len() as u64;
+    fn charge(&mut self, revision: u64, key: &Bytes, previous: Option<&Object>, value_bytes: Option<usize>) {
+        if let Some(charges) = &mut self.charges {
+            charges.push((key.clone(), Charge::new(key, revision, previous.map(|p| p.value.len()), value_bytes)));
+        }
+    }
+
+    /// Writes the undo and event rows of one change, and subtracts the previous value from the live counters.
+    fn log_change(&mut self, revision: u64, index: u32, key: &Bytes, previous: Option<Object>, new_meta: Option<Meta>) {
+        let mut change_log_bytes = ROW_OVERHEAD_BYTES + key.len() as u64;
         let prev_revision = previous.as_ref().map_or(0, |p| p.meta.mod_revision);
         let create_revision = new_meta.or(previous.as_ref().map(|p| p.meta)).map_or(revision, |m| m.create_revision);
         if let Some(previous) = previous {
             let bytes = (key.len() + previous.value.len()) as u64;
-            history_bytes += ROW_OVERHEAD_BYTES + bytes;
+            change_log_bytes += ROW_OVERHEAD_BYTES + bytes;
             self.state.live_bytes = self.state.live_bytes.saturating_sub(bytes);
             if previous.meta.expires_ms != 0 {
                 self.batch.delete(&key::expiry(previous.meta.expires_ms, key));
@@ -280,13 +275,13 @@ impl<'a> Applier<'a> {
             previous.encode(&mut self.scratch);
             self.batch.put(&key::undo(key, revision), &self.scratch);
         }
-        self.state.history_bytes += history_bytes;
+        self.state.change_log_bytes += change_log_bytes;
         let row = EventRow {
             delete: new_meta.is_none(),
             create_revision,
             version: new_meta.map_or(0, |m| m.version),
             prev_revision,
-            history_bytes: self.state.history_bytes,
+            change_log_bytes: self.state.change_log_bytes,
             time_ms: self.wall_time_ms,
             key: key.to_vec(),
         };
@@ -303,7 +298,7 @@ impl<'a> Applier<'a> {
                 m.mod_revision == expired.mod_revision && m.expires_ms != 0 && m.expires_ms <= self.state.time_ms
             });
             if due && seen.insert(expired.key.clone()) {
-                changes.push(Change::Delete { key: expired.key });
+                changes.push(Change::Delete { key: detach(&expired.key) });
             }
         }
         self.commit(changes).map(|_| ())
@@ -314,29 +309,29 @@ impl<'a> Applier<'a> {
             return Ok(Err(self.state.revision));
         }
         if revision > self.state.compact_revision {
-            self.state.history_floor = self.history_bytes_at(revision)?.max(self.state.history_floor);
+            self.state.change_log_floor = self.change_log_bytes_at(revision)?.max(self.state.change_log_floor);
             self.state.compact_revision = revision;
         }
         Ok(Ok(self.state.compact_revision))
     }
 
-    /// Returns the value of `history_bytes` immediately after `revision`.
-    fn history_bytes_at(&self, revision: u64) -> Result<u64> {
+    /// Returns the value of `change_log_bytes` immediately after `revision`.
+    fn change_log_bytes_at(&self, revision: u64) -> Result<u64> {
         if revision == self.state.revision {
-            return Ok(self.state.history_bytes);
+            return Ok(self.state.change_log_bytes);
         }
-        if let Some((_, bytes)) = self.history_marks.iter().rfind(|(r, _)| *r <= revision) {
+        if let Some((_, bytes)) = self.change_log_marks.iter().rfind(|(r, _)| *r <= revision) {
             return Ok(*bytes);
         }
         let revision = self.last_change_up_to(revision)?;
-        let mut bytes = self.state.history_floor;
+        let mut bytes = self.state.change_log_floor;
         // Each member deletes the rows of the compact revision at its own time.
         if revision == self.state.compact_revision {
             return Ok(bytes);
         }
         let mut cursor = self.engine.cursor(&key::event(revision, 0), &key::event(revision + 1, 0))?;
         while let Some((row_key, row)) = cursor.current()? {
-            bytes = EventRow::decode(row).ok_or_else(|| Error::bad_row("event", row_key))?.history_bytes;
+            bytes = EventRow::decode(row).ok_or_else(|| Error::bad_row("event", row_key))?.change_log_bytes;
             cursor.advance()?;
         }
         Ok(bytes)
@@ -356,7 +351,7 @@ impl<'a> Applier<'a> {
         Ok(low)
     }
 
-    fn set_alarm(&mut self, set: v1::command::SetAlarm) -> Vec<Alarm> {
+    fn set_alarm(&mut self, set: v1::command::SetAlarm) -> Vec<v1::ActiveAlarm> {
         let before = self.state.alarms.len();
         if set.active {
             self.state.alarms.insert(Alarm { member_id: set.member_id, kind: set.kind });
@@ -368,7 +363,7 @@ impl<'a> Applier<'a> {
             });
         }
         self.alarms_changed |= before != self.state.alarms.len();
-        self.state.alarms.iter().cloned().collect()
+        self.state.alarms.iter().cloned().map(Into::into).collect()
     }
 
     /// Returns a key's metadata, from the cache if possible.
@@ -398,8 +393,12 @@ impl<'a> Applier<'a> {
     }
 }
 
-/// Returns the reason to reject a transaction before evaluating it, if any.
-fn validate_txn(txn: &v1::Txn, blocked: Option<&'static str>) -> Option<(txn_result::rejected::Code, &'static str)> {
+/// Returns the reason to reject a transaction before evaluating it, if any. All members must agree on it, so a new
+/// rule belongs before the proposal instead.
+pub fn validate_txn(
+    txn: &v1::Txn,
+    blocked: Option<&'static str>,
+) -> Option<(txn_result::rejected::Code, &'static str)> {
     use txn_result::rejected::Code;
     if txn.ops.len() > TXN_OPS_MAX || txn.compares.len() > TXN_OPS_MAX {
         return Some((Code::TooLarge, "too many operations in one transaction"));
@@ -427,6 +426,12 @@ fn validate_txn(txn: &v1::Txn, blocked: Option<&'static str>) -> Option<(txn_res
         }
     }
     None
+}
+
+/// Copies a part of a command for an event or a result, which outlive it. A slice would keep the whole log entry in
+/// memory, and on a follower the whole message that has carried it.
+fn detach(slice: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(slice)
 }
 
 fn rejected(seq: u64, code: txn_result::rejected::Code, message: &str) -> v1::TxnResult {

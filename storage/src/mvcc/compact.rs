@@ -1,4 +1,4 @@
-//! Chooses how far to compact, and deletes the history rows that a replicated compaction made unreadable. Each member
+//! Chooses how far to compact, and deletes the rows that a replicated compaction made unreadable. Each member
 //! deletes them in the background, off the apply path. No read uses these rows, so the timing is not observable.
 
 use super::row::EventRow;
@@ -48,14 +48,14 @@ pub fn clean(engine: &dyn Engine, compact_revision: u64) -> Result<bool> {
     Ok(more)
 }
 
-/// Returns the oldest revision whose compaction is certain to leave at most `keep_bytes` of history.
+/// Returns the oldest revision whose compaction is certain to leave at most `keep_bytes` of the change log.
 pub fn compaction_target(view: &dyn Read, keep_bytes: u64) -> Result<u64> {
     let state = MvccState::load_counters(view)?;
-    let floor = state.history_bytes.saturating_sub(keep_bytes);
-    if floor <= state.history_floor {
+    let floor = state.change_log_bytes.saturating_sub(keep_bytes);
+    if floor <= state.change_log_floor {
         return Ok(state.compact_revision);
     }
-    // Event rows hold the cumulative size of the history, so a binary search finds the revision.
+    // Event rows hold the cumulative size of the change log, so a binary search finds the revision.
     let (mut low, mut high) = (state.compact_revision + 1, state.revision);
     let mut target = high;
     while low < high {
@@ -67,7 +67,7 @@ pub fn compaction_target(view: &dyn Read, keep_bytes: u64) -> Result<u64> {
         let row = EventRow::decode(&row).ok_or_else(|| Error::bad_row("event", &row_key))?;
         // This is above `middle` where revisions were skipped.
         let revision = key::event_revision(&row_key).ok_or_else(|| Error::bad_row("event", &row_key))?;
-        if row.history_bytes >= floor { (target, high) = (revision, middle) } else { low = revision + 1 }
+        if row.change_log_bytes >= floor { (target, high) = (revision, middle) } else { low = revision + 1 }
     }
     Ok(target)
 }

@@ -8,10 +8,10 @@ use crate::engine::{Error as EngineError, Read};
 /// One key's share of the store.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Footprint {
-    /// False for a deleted key, of which only history remains.
+    /// False for a deleted key, of which only the change log remains.
     pub exists: bool,
     pub bytes: u64,
-    pub history_bytes: u64,
+    pub change_log_bytes: u64,
     pub writes: u64,
 }
 
@@ -19,7 +19,7 @@ impl Footprint {
     /// Counts the event row of a create, which is the one change that leaves no undo row.
     fn add_create(&mut self, key_bytes: u64, meta: Meta, compacted: u64, since: u64) {
         if meta.version == 1 && meta.mod_revision > compacted {
-            self.history_bytes += ROW_OVERHEAD_BYTES + key_bytes;
+            self.change_log_bytes += ROW_OVERHEAD_BYTES + key_bytes;
             self.writes += u64::from(meta.mod_revision > since);
         }
     }
@@ -33,7 +33,7 @@ struct Undo {
     value_bytes: u64,
 }
 
-/// Calls `visit` for each key in `bounds` that exists or has history, in order, until it returns false. Writes are
+/// Calls `visit` for each key in `bounds` that exists or is in the change log, in order, until it returns false. Writes are
 /// counted after the revision `since`, as far as they are not compacted. Returns the view's counters.
 pub fn footprints(
     view: &dyn Read,
@@ -70,7 +70,7 @@ pub fn footprints(
         while let Some(Undo { revision, meta, value_bytes, .. }) = change.take_if(|change| change.key == user_key) {
             // Compacted rows remain until they are cleaned up in the background.
             if revision > compacted {
-                footprint.history_bytes += 2 * (ROW_OVERHEAD_BYTES + key_bytes) + value_bytes;
+                footprint.change_log_bytes += 2 * (ROW_OVERHEAD_BYTES + key_bytes) + value_bytes;
                 footprint.writes += u64::from(revision > since);
                 footprint.add_create(key_bytes, meta, compacted, since);
             }

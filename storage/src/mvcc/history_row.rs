@@ -46,7 +46,7 @@ impl MvccState {
         if first_revision > self.revision {
             self.revision = first_revision;
             self.compact_revision = first_revision;
-            self.history_floor = self.history_bytes;
+            self.change_log_floor = self.change_log_bytes;
         } else if first_revision != 0 || self.history.first_revision != 0 {
             // The command was overtaken by another new history.
             return;
@@ -58,8 +58,10 @@ impl MvccState {
 
 #[cfg(test)]
 mod tests {
+    use kuorum_storage_testing::MemoryEngine;
+
     use super::*;
-    use crate::engine::{Engine, MemoryEngine};
+    use crate::engine::Engine;
 
     #[test]
     fn naming_keeps_the_revision_and_a_new_history_raises_it() {

@@ -15,7 +15,8 @@ pub const ALARMS: &[u8] = b"malarms";
 pub const HISTORY: &[u8] = b"mhistory";
 /// The Raft applied state: log id and membership.
 pub const CONSENSUS: &[u8] = b"mconsensus";
-/// Up to which revision history rows have been removed. Follows the compact revision; not part of replicated state.
+/// Up to which revision the rows of the change log have been removed. It follows the compact revision, and is not
+/// replicated.
 pub const CLEANED: &[u8] = b"mcleaned";
 
 const CURRENT: u8 = b'k';

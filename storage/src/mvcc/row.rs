@@ -1,6 +1,7 @@
 //! Row encodings: fixed little-endian headers followed by opaque bytes, so that values are never parsed.
 
 use bytes::Bytes;
+use kuorum_proto::Record;
 
 /// The metadata of an existing key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +58,20 @@ impl Meta {
             expires_ms: read_u64(row, 24)?,
         })
     }
+
+    /// Returns the key as a record, with the time to live that remains at the store time `now_ms`.
+    pub fn record(self, key: &[u8], value: &[u8], now_ms: u64) -> Record {
+        // A key that is overdue must still expire.
+        let remaining_seconds = self.expires_ms.saturating_sub(now_ms).div_ceil(1000).max(1);
+        Record {
+            key: Bytes::copy_from_slice(key),
+            value: Bytes::copy_from_slice(value),
+            create_revision: self.create_revision,
+            mod_revision: self.mod_revision,
+            version: self.version,
+            ttl_seconds: if self.expires_ms == 0 { 0 } else { remaining_seconds },
+        }
+    }
 }
 
 /// The change made by one operation. A put's value is in the current row, or in the undo row of the key's next change.
@@ -68,9 +83,8 @@ pub struct EventRow {
     pub version: u64,
     /// Mod revision before the change; 0 when the key did not exist.
     pub prev_revision: u64,
-    /// Cumulative bytes of history written, including this row. Subtracting two rows gives the history size between
-    /// them.
-    pub history_bytes: u64,
+    /// Cumulative bytes of the change log, including this row. Subtracting two rows gives the size between them.
+    pub change_log_bytes: u64,
     /// The leader's wall clock, in milliseconds since the Unix epoch; 0 if unknown.
     pub time_ms: u64,
     pub key: Vec<u8>,
@@ -85,7 +99,7 @@ impl EventRow {
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.clear();
         out.push(if self.delete { IS_DELETE } else { 0 } | if self.time_ms != 0 { HAS_TIME } else { 0 });
-        for number in [self.create_revision, self.version, self.prev_revision, self.history_bytes] {
+        for number in [self.create_revision, self.version, self.prev_revision, self.change_log_bytes] {
             out.extend_from_slice(&number.to_le_bytes());
         }
         if self.time_ms != 0 {
@@ -105,7 +119,7 @@ impl EventRow {
             create_revision: read_u64(row, 1)?,
             version: read_u64(row, 9)?,
             prev_revision: read_u64(row, 17)?,
-            history_bytes: read_u64(row, 25)?,
+            change_log_bytes: read_u64(row, 25)?,
             time_ms,
             key: row.get(key_offset..)?.to_vec(),
         })
@@ -132,7 +146,7 @@ mod tests {
             create_revision: 1,
             version: 0,
             prev_revision: 4,
-            history_bytes: 77,
+            change_log_bytes: 77,
             time_ms: 0,
             key: b"/a".to_vec(),
         };

@@ -27,21 +27,27 @@ impl Alarm {
     }
 }
 
-/// Invariant: `compact_revision <= revision` and `history_floor <= history_bytes`.
+impl From<Alarm> for kuorum_proto::v1::ActiveAlarm {
+    fn from(alarm: Alarm) -> Self {
+        Self { member_id: alarm.member_id, kind: alarm.kind }
+    }
+}
+
+/// Invariant: `compact_revision <= revision` and `change_log_floor <= change_log_bytes`.
 #[derive(Debug, Default)]
 pub struct MvccState {
     /// The revision of the last change. An empty store is at 1, as in etcd, so that 0 can mean "none".
     pub revision: u64,
-    /// Reads below this revision are rejected. History up to and including it is gone.
+    /// Reads below this revision are rejected. The change log up to and including it is gone.
     pub compact_revision: u64,
     /// The latest store time from a leader. Never decreases.
     pub time_ms: u64,
     /// Keys that exist, and the bytes of their keys and values.
     pub live_keys: u64,
     pub live_bytes: u64,
-    /// Cumulative bytes of history written and compacted. Their difference is the current history size.
-    pub history_bytes: u64,
-    pub history_floor: u64,
+    /// Cumulative bytes of the change log that were written and compacted. Their difference is its current size.
+    pub change_log_bytes: u64,
+    pub change_log_floor: u64,
     /// The feature level that the cluster has committed. Never decreases.
     pub feature_level: u64,
     pub history: HistoryRow,
@@ -77,11 +83,11 @@ impl MvccState {
             state.time_ms = next();
             state.live_keys = next();
             state.live_bytes = next();
-            state.history_bytes = next();
-            state.history_floor = next();
+            state.change_log_bytes = next();
+            state.change_log_floor = next();
             state.feature_level = next().max(BASE_LEVEL);
         }
-        if state.compact_revision > state.revision || state.history_floor > state.history_bytes {
+        if state.compact_revision > state.revision || state.change_log_floor > state.change_log_bytes {
             return Err(Error::Corrupt(format!(
                 "compact revision {} is above revision {}",
                 state.compact_revision, state.revision
@@ -98,8 +104,8 @@ impl MvccState {
             self.time_ms,
             self.live_keys,
             self.live_bytes,
-            self.history_bytes,
-            self.history_floor,
+            self.change_log_bytes,
+            self.change_log_floor,
             self.feature_level,
         ];
         for (slot, number) in row.chunks_exact_mut(8).zip(numbers) {
@@ -108,9 +114,9 @@ impl MvccState {
         row
     }
 
-    /// Returns the bytes counted against the quota: live objects and uncompacted history.
+    /// Returns the bytes counted against the quota: live objects and the change log.
     pub fn used_bytes(&self) -> u64 {
-        self.live_bytes + (self.history_bytes - self.history_floor)
+        self.live_bytes + (self.change_log_bytes - self.change_log_floor)
     }
 
     pub fn has_alarm(&self, kind: &str) -> bool {

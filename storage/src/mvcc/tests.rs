@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kuorum_proto::v1::{self, Event, KeyValue, command, event, op, txn_result};
+use kuorum_storage_testing::MemoryEngine;
 use proptest::prelude::*;
+use prost::Message;
 
 use super::*;
-use crate::engine::{Engine, MemoryEngine, Read, RocksEngine};
+use crate::engine::{Engine, Read, RocksEngine};
 
 /// A store without Raft that applies commands directly.
 struct Fixture {
@@ -56,10 +58,10 @@ impl Fixture {
         Ok(items)
     }
 
-    fn history(&self, after: u64, with_previous: bool) -> Result<Vec<RevisionEvents>> {
+    fn change_log(&self, after: u64, with_previous: bool) -> Result<Vec<RevisionEvents>> {
         let view = self.engine.view();
         let (newest, compacted) = (self.state.revision, self.state.compact_revision);
-        let mut reader = HistoryReader::new(view.as_ref(), b"", (after, u64::MAX), newest, compacted, with_previous)?;
+        let mut reader = ChangeLogReader::new(view.as_ref(), b"", (after, u64::MAX), newest, compacted, with_previous)?;
         let mut items = Vec::new();
         while let Some(revision) = reader.next_revision()? {
             items.push(revision);
@@ -103,6 +105,27 @@ fn committed(outcome: txn_result::Outcome) -> u64 {
         txn_result::Outcome::Committed(revision) => revision,
         other => panic!("not committed: {other:?}"),
     }
+}
+
+#[test]
+fn nothing_keeps_an_applied_log_entry_in_memory() {
+    let mut fixture = Fixture::memory();
+    let mut ops = vec![put("/kept", "value", 0), put("/deleted", "value", 0), put("/expired", "value", 1)];
+    ops.extend((0..100).map(|number| delete(&format!("/absent/{number}"))));
+    let txns =
+        vec![txn(1, &[("/absent", 0)], ops), txn(2, &[], vec![delete("/deleted")]), txn(3, &[("/kept", 0)], vec![])];
+    let keys = vec![command::ExpiredKey { key: "/expired".into(), mod_revision: fixture.state.revision + 1 }];
+    let mut results = Vec::new();
+    for (time_ms, body) in [(0, batch(txns)), (1000, command::Body::Expire(command::Expire { keys }))] {
+        let entry = Bytes::from(v1::Command { body: Some(body), ..Default::default() }.encode_to_vec());
+        let body = v1::Command::decode(entry.clone()).unwrap().body.unwrap();
+        assert!(!entry.is_unique());
+        results.extend(fixture.apply(time_ms, vec![body]));
+        assert!(entry.is_unique());
+    }
+    let CommandResult::Txns(txns) = &results[0] else { panic!("{results:?}") };
+    assert!(matches!(&txns[2].outcome, Some(txn_result::Outcome::Failed(failed)) if failed.current.is_some()));
+    assert_eq!(Vec::from_iter(fixture.events.iter().map(|revision| revision.events.capacity())), [3, 1, 1]);
 }
 
 #[test]
@@ -205,9 +228,9 @@ fn nospace_alarm_blocks_only_puts() {
     assert_eq!(committed(fixture.txn(txn(2, &[], vec![put("c", "1", 0)]))), 4, "a rejected one may be tried again");
 }
 
-/// One step of a random history. There are few keys and times, so that they collide.
+/// One step of a random run. There are few keys and times, so that they collide.
 #[derive(Debug, Clone)]
-enum HistoryStep {
+enum Step {
     Txns(Vec<TxnStep>),
     Expire,
     Compact(u8),
@@ -230,7 +253,7 @@ enum Change {
     Delete(u8),
 }
 
-fn steps() -> impl Strategy<Value = Vec<HistoryStep>> {
+fn steps() -> impl Strategy<Value = Vec<Step>> {
     let compare_kind = prop_oneof![
         1 => Just(CompareKind::Absent),
         1 => Just(CompareKind::Exists),
@@ -243,9 +266,9 @@ fn steps() -> impl Strategy<Value = Vec<HistoryStep>> {
     ];
     let one = (prop::collection::vec((0..8u8, compare_kind), 0..2), prop::collection::vec(change, 0..4));
     let step = prop_oneof![
-        6 => prop::collection::vec(one, 1..5).prop_map(HistoryStep::Txns),
-        1 => Just(HistoryStep::Expire),
-        1 => (0..4u8).prop_map(HistoryStep::Compact),
+        6 => prop::collection::vec(one, 1..5).prop_map(Step::Txns),
+        1 => Just(Step::Expire),
+        1 => (0..4u8).prop_map(Step::Compact),
     ];
     prop::collection::vec(step, 1..40)
 }
@@ -274,13 +297,13 @@ fn key_name(key: u8) -> String {
     format!("/k\0{}", key / 2).repeat(1 + usize::from(key % 2))
 }
 
-fn run(steps: &[HistoryStep], fixture: &mut Fixture) -> Model {
+fn run(steps: &[Step], fixture: &mut Fixture) -> Model {
     let mut model = Model { states: vec![Objects::new(), Objects::new()], compacted: 0, time_ms: 0 };
     let mut seq = 0;
     for step in steps {
         model.time_ms += 700;
         match step {
-            HistoryStep::Txns(txns) => {
+            Step::Txns(txns) => {
                 let mut requests = Vec::new();
                 let mut expected = Vec::new();
                 for (compares, changes) in txns {
@@ -300,7 +323,7 @@ fn run(steps: &[HistoryStep], fixture: &mut Fixture) -> Model {
                     .collect();
                 assert_eq!(got, expected);
             }
-            HistoryStep::Expire => {
+            Step::Expire => {
                 let due = |o: &(String, u64, u64, u64, u64)| o.4 != 0 && o.4 <= model.time_ms;
                 let keys: Vec<_> =
                     model.latest().iter().filter(|(_, o)| due(o)).map(|(k, o)| (k.clone(), o.2)).collect();
@@ -313,7 +336,7 @@ fn run(steps: &[HistoryStep], fixture: &mut Fixture) -> Model {
                     keys.into_iter().map(|(key, mod_revision)| command::ExpiredKey { key: key.into(), mod_revision });
                 fixture.apply(model.time_ms, vec![command::Body::Expire(command::Expire { keys: keys.collect() })]);
             }
-            HistoryStep::Compact(back) => {
+            Step::Compact(back) => {
                 let revision = model.revision().saturating_sub(u64::from(*back));
                 fixture.apply(model.time_ms, vec![command::Body::Compact(command::Compact { revision })]);
                 model.compacted = model.compacted.max(revision);
@@ -418,12 +441,12 @@ fn check(model: &Model, fixture: &Fixture) {
     }
     let text = |b: &Bytes| String::from_utf8(b.to_vec()).unwrap();
     let after = model.compacted.max(1);
-    let history = fixture.history(after, true).unwrap();
+    let logged = fixture.change_log(after, true).unwrap();
     assert_eq!(
-        history.iter().map(|r| r.revision).collect::<Vec<_>>(),
+        logged.iter().map(|r| r.revision).collect::<Vec<_>>(),
         (after + 1..=model.revision()).collect::<Vec<_>>()
     );
-    for changes in &history {
+    for changes in &logged {
         let summarize = |e: &Event| (text(&e.key), (e.kind() == event::Kind::Put).then(|| text(&e.value)));
         assert_eq!(
             changes.events.iter().map(summarize).collect::<BTreeMap<_, _>>(),
@@ -435,9 +458,9 @@ fn check(model: &Model, fixture: &Fixture) {
             assert_eq!(text(&event.prev_value), before.map_or(String::new(), |o| o.0.clone()));
         }
     }
-    // Published events must equal the history read from disk.
+    // Published events must equal the change log read from disk.
     let published: Vec<_> = fixture.events.iter().filter(|r| r.revision > after).cloned().collect();
-    assert_eq!(fixture.history(after, false).unwrap(), published);
+    assert_eq!(fixture.change_log(after, false).unwrap(), published);
 }
 
 proptest! {
@@ -472,20 +495,20 @@ proptest! {
 }
 
 #[test]
-fn compaction_among_skipped_revisions_frees_the_history_below_them() {
+fn compaction_among_skipped_revisions_frees_the_change_log_below_them() {
     let mut fixture = Fixture::memory();
     let write = |fixture: &mut Fixture, seq| committed(fixture.txn(txn(seq, &[], vec![put("/a", "value", 0)])));
     let before = write(&mut fixture, 1);
-    let bytes_before = fixture.state.history_bytes;
+    let bytes_before = fixture.state.change_log_bytes;
     fixture.apply(0, vec![command::Body::RaiseRevision(command::RaiseRevision { revision: 1 << 50 })]);
     let after = write(&mut fixture, 2);
     assert_eq!(after, (1 << 50) + 1);
-    assert_eq!(fixture.history(before, false).unwrap().len(), 1);
+    assert_eq!(fixture.change_log(before, false).unwrap().len(), 1);
     write(&mut fixture, 3);
-    let keep_bytes = fixture.state.history_bytes - bytes_before - 1;
+    let keep_bytes = fixture.state.change_log_bytes - bytes_before - 1;
     assert_eq!(compaction_target(fixture.engine.view().as_ref(), keep_bytes).unwrap(), after);
 
     fixture.apply(0, vec![command::Body::Compact(command::Compact { revision: 1 << 40 })]);
-    assert_eq!(fixture.state.history_floor, bytes_before);
+    assert_eq!(fixture.state.change_log_floor, bytes_before);
     assert_eq!(fixture.range(1 << 40).unwrap()[0].mod_revision, before);
 }

@@ -16,9 +16,9 @@ pub use self::registry::Backups;
 use super::StoreService;
 use super::range::{self, CHUNK_BYTES_MAX, Responses, Sender};
 use super::status::{from_engine, from_join, from_mvcc};
-use crate::clock::wall_clock_ms;
 use crate::machine::Store;
 use crate::mvcc::Bounds;
+use crate::timing::wall_clock_ms;
 use crate::tls::Role;
 
 const READERS: &[Role] = &[Role::Backup, Role::Operator];
@@ -34,10 +34,10 @@ impl Backup for StoreService {
     }
 
     async fn base(&self, request: Request<BaseRequest>) -> Result<Response<Self::BaseStream>, Status> {
-        let confinement = self.check_access(&request, READERS)?;
+        let restriction = self.check_access(&request, READERS)?;
         let history = self.history.admit_reader(None).await?;
         let read = move |service: &Self, sender: &Sender<ChangeBatch>| send_base(service, history, sender);
-        range::stream(self.clone(), &confinement, read).await.map(Response::new)
+        range::stream(self.clone(), &restriction, read).await.map(Response::new)
     }
 
     async fn revision_at(&self, request: Request<RevisionAtRequest>) -> Result<Response<RevisionAtResponse>, Status> {

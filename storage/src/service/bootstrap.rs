@@ -11,10 +11,10 @@ use kuorum_raft::Leader;
 use kuorum_raft::ports::{Connector, Member, Membership, NO_DIRECTORY, NodeId, StoredMembership};
 use tonic::{Request, Response, Status};
 
-use super::access::require_role;
 use super::cluster::{ClusterService, FORWARDED_KEY, Unhandled, forwarded};
 use super::status::{LEADERSHIP_CHANGING, NO_LEADER};
 use crate::tls::{Identity, Role};
+use crate::transport::access::require_role;
 
 /// Timeout for forwarding to the leader. Shorter than the caller's own timeout.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);

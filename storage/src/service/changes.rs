@@ -7,11 +7,11 @@ use kuorum_raft::Node;
 use tokio::sync::watch;
 
 use crate::history::History;
-use crate::machine::{Machine, Store};
+use crate::machine::Store;
 
 /// Returns a receiver that is notified of a new leader, term, membership, feature level or history identity. It is
 /// closed when Raft has stopped.
-pub(super) fn watch(node: Arc<Node<Machine>>, store: &Store, history: History) -> watch::Receiver<()> {
+pub(super) fn watch(node: Arc<Node>, store: &Store, history: History) -> watch::Receiver<()> {
     let (sender, receiver) = watch::channel(());
     let (mut status, mut progress) = (node.status(), store.hub().progress());
     tokio::spawn(async move {

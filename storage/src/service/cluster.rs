@@ -14,24 +14,23 @@ use kuorum_raft::{AdminError, Leader, Node, ProposeError};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use super::access::require_role;
 use super::backup::Backups;
 use super::bootstrap::is_forwarded;
+use super::feature_level::UNCONFINED_ONLY;
 use super::front_ends::FrontEnds;
 use super::status::{LEADERSHIP_CHANGING, NO_LEADER, from_admin, from_join, from_mvcc, from_propose, from_read};
 use super::store::corrupt_status;
-use crate::config::Address;
-use crate::confinement::Confinement;
-use crate::connect::PeerConnector;
-use crate::data_dir::Identity;
-use crate::expiry::Certificates;
-use crate::feature_level::NAMELESS_MEMBER_LEVEL;
-use crate::fence::Fences;
-use crate::history::{History, Refusal};
-use crate::machine::{Machine, Store};
+use crate::config::{Address, Retention};
+use crate::consensus::requirement::NAMELESS_MEMBER_LEVEL;
+use crate::consensus::{Fences, propose};
+use crate::engine::data_dir::Identity;
+use crate::history::{History, LeftoverCheck, Refusal};
+use crate::machine::Store;
 use crate::mvcc::{Alarm, CommandResult};
-use crate::propose::propose;
-use crate::tls::{Identity as TlsIdentity, Role};
+use crate::tenant::PrefixRestriction;
+use crate::tls::{Certificates, Identity as TlsIdentity, Role};
+use crate::transport::access::require_role;
+use crate::transport::connect::PeerConnector;
 
 /// Metadata key that marks a forwarded request. Prevents a loop between two members that each consider the other the
 /// leader.
@@ -46,14 +45,16 @@ const MEMBERS_MAX: usize = 15;
 /// The `Cluster` service's state. Cheap to clone.
 #[derive(Clone)]
 pub struct ClusterService {
-    pub node: Arc<Node<Machine>>,
+    pub node: Arc<Node>,
     pub store: Arc<Store>,
     pub log: Arc<dyn LogRead>,
     pub fences: Fences,
     pub history: History,
+    pub leftovers: Arc<LeftoverCheck>,
     pub connector: Arc<PeerConnector>,
     pub identity: Identity,
     pub quota_bytes: u64,
+    pub retention: Retention,
     /// Where snapshots are built for sending.
     pub saves: std::path::PathBuf,
     pub front_ends: FrontEnds,
@@ -127,6 +128,7 @@ impl ClusterService {
         }
         if status.leader.is_none() {
             errors.push(NO_LEADER.to_string());
+            errors.extend(self.leftovers.problem().map(str::to_owned));
         }
         if counters.history.is_unstarted_restore() {
             errors.push(Refusal::UnstartedRestore.to_string());
@@ -149,6 +151,10 @@ impl ClusterService {
             live_bytes: counters.live_bytes,
             live_keys: counters.live_keys,
             quota_bytes: self.quota_bytes,
+            retention_ms: match self.retention {
+                Retention::Period(period) => period.as_millis() as u64,
+                Retention::Revisions(_) => 0,
+            },
             alarms: counters.alarms.iter().map(|a| format!("{}:{}", a.member_id, a.kind)).collect(),
             errors,
             certificates: self.certificates.to_wire(),
@@ -243,7 +249,7 @@ impl ClusterService {
     async fn disarm_alarm(&self, request: &v1::AlarmRequest) -> Result<v1::AlarmResponse, Unhandled> {
         let set = command::SetAlarm { member_id: request.member_id, kind: request.kind.clone(), active: false };
         match propose(&self.node, command::Body::Alarm(set)).await? {
-            CommandResult::Alarms(alarms) => Ok(alarm_response(alarms)),
+            CommandResult::Alarms(alarms) => Ok(v1::AlarmResponse { alarms }),
             _ => Err(Status::internal("unexpected result for an alarm").into()),
         }
     }
@@ -273,8 +279,7 @@ fn member_to_wire(id: NodeId, member: &Member, learner: bool) -> v1::Member {
 }
 
 fn alarm_response(alarms: impl IntoIterator<Item = Alarm>) -> v1::AlarmResponse {
-    let alarms = alarms.into_iter().map(|a| v1::ActiveAlarm { member_id: a.member_id, kind: a.kind });
-    v1::AlarmResponse { alarms: alarms.collect() }
+    v1::AlarmResponse { alarms: alarms.into_iter().map(Into::into).collect() }
 }
 
 pub(super) fn forwarded<T>(message: T) -> Request<T> {
@@ -321,8 +326,11 @@ impl Cluster for ClusterService {
     async fn status(&self, request: Request<v1::StatusRequest>) -> Result<Response<v1::StatusResponse>, Status> {
         require_role(&request, &[Role::Operator, Role::Peer, Role::FrontEnd, Role::Confined, Role::Backup])?;
         let mut status = self.local_status().await;
-        let confinement = Confinement::of(&request);
-        status.front_ends.retain(|front_end| confinement.check_key(front_end.prefix.as_bytes()).is_ok());
+        if request.metadata().contains_key(UNCONFINED_ONLY) {
+            status.front_ends = self.front_ends.list_unconfined();
+        }
+        let restriction = PrefixRestriction::of(&request);
+        status.front_ends.retain(|front_end| restriction.check_key(front_end.prefix.as_bytes()).is_ok());
         Ok(Response::new(status))
     }
 

@@ -1,4 +1,4 @@
-//! Returns the disk space of deleted objects and compacted history to the file system, at an operator's request.
+//! Returns the disk space of deleted objects and compacted changes to the file system, at an operator's request.
 
 use std::time::Duration;
 

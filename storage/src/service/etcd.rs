@@ -17,10 +17,10 @@ use kuorum_etcd::api::maintenance_server::MaintenanceServer;
 use tokio::time::Instant;
 use tonic::{Extensions, Request, Response, Status};
 
-use super::access::require_role;
 use super::cluster::ClusterService;
 use super::status::{LEADERSHIP_CHANGING, NO_LEADER};
 use crate::tls::Role;
+use crate::transport::access::require_role;
 
 /// The version that a member reports to etcd's tools, which choose flags and calls by it.
 pub const ETCD_VERSION: &str = concat!("3.6.0+kuorum.", env!("CARGO_PKG_VERSION"));

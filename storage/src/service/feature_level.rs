@@ -8,28 +8,33 @@ use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::{self, command};
 use kuorum_raft::ProposeError;
 use kuorum_raft::ports::{Connector, Member, NO_DIRECTORY, NodeId};
-use tonic::Status;
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Status};
 
 use super::cluster::{ClusterService, Unhandled};
-use crate::propose::propose;
+use crate::consensus::propose;
 
 /// Timeout for another member's status. Shorter than the default timeout of `ctl`.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause between the attempts of a founder.
 const FOUNDER_RETRY: Duration = Duration::from_millis(50);
 
+/// In the metadata of a status request, it leaves out the confined front-ends. What they announce is not trusted, and
+/// must not block a raise.
+pub(super) const UNCONFINED_ONLY: &str = "kuorum-unconfined-only";
+
 /// A member's name, and its status or why there is none.
 type Report = (String, Result<v1::StatusResponse, String>);
 
 impl ClusterService {
-    /// Raises the level to that of the newest member, if every member and front-end supports it. A raise cannot be
-    /// undone, so all members are asked now, and earlier announcements do not count.
+    /// Raises the level to that of the newest member, if every member and unconfined front-end supports it. A raise
+    /// cannot be undone, so all members are asked now, and earlier announcements do not count.
     pub(super) async fn raise(&self) -> Result<v1::RaiseFeatureLevelResponse, Unhandled> {
         if !self.node.is_leader() {
             return Err(ProposeError::NotLeader(self.node.leader()).into());
         }
         let previous_level = self.node.feature_level();
-        let reports = self.survey(|_| true).await;
+        let reports = self.query_members(|_| true).await;
         let supported = reports.iter().filter_map(|(_, status)| Some(status.as_ref().ok()?.supported_feature_level));
         let level = supported.fold(SUPPORTED_LEVEL, u64::max);
         if level > previous_level {
@@ -66,7 +71,7 @@ impl ClusterService {
 
     /// Returns `None` until all founders respond.
     async fn lowest_level_of_founders(&self) -> Option<u64> {
-        let reports = self.survey(|member| member.directory_id != NO_DIRECTORY).await;
+        let reports = self.query_members(|member| member.directory_id != NO_DIRECTORY).await;
         reports.into_iter().map(|(_, status)| Some(status.ok()?.supported_feature_level)).min().flatten()
     }
 
@@ -75,7 +80,7 @@ impl ClusterService {
     }
 
     /// Asks the selected members for their status.
-    async fn survey(&self, select: impl Fn(&Member) -> bool) -> Vec<Report> {
+    async fn query_members(&self, select: impl Fn(&Member) -> bool) -> Vec<Report> {
         let stored = self.node.status().borrow().membership.clone();
         let mut queries = Vec::new();
         for (id, member) in &stored.membership.members {
@@ -88,10 +93,13 @@ impl ClusterService {
 
     async fn status_of(&self, id: NodeId, member: &Member) -> Result<v1::StatusResponse, String> {
         if id == self.identity.member_id {
-            return Ok(self.local_status().await);
+            let status = self.local_status().await;
+            return Ok(v1::StatusResponse { front_ends: self.front_ends.list_unconfined(), ..status });
         }
         let mut client = ClusterClient::new(self.connector.channel(id, member).map_err(|error| error.to_string())?);
-        let response = tokio::time::timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest {})).await;
+        let mut request = Request::new(v1::StatusRequest {});
+        request.metadata_mut().insert(UNCONFINED_ONLY, MetadataValue::from_static("true"));
+        let response = tokio::time::timeout(STATUS_TIMEOUT, client.status(request)).await;
         let response = response.map_err(|_| format!("timed out after {STATUS_TIMEOUT:?}"))?;
         response.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
     }

@@ -13,7 +13,13 @@ use crate::tls::Identity;
 
 /// The open sessions, by a number that increases. Clones share state.
 #[derive(Clone, Default)]
-pub struct FrontEnds(Arc<Mutex<BTreeMap<u64, FrontEnd>>>);
+pub struct FrontEnds(Arc<Mutex<BTreeMap<u64, Session>>>);
+
+struct Session {
+    front_end: FrontEnd,
+    is_confined: bool,
+    is_opened: bool,
+}
 
 /// Keeps a front-end listed until it is dropped.
 pub(super) struct Registration {
@@ -23,30 +29,41 @@ pub(super) struct Registration {
 }
 
 impl FrontEnds {
-    /// Lists the front-end that opens a session with `request`.
+    /// Lists the front-end that opens a session with `request`. A confined one is listed only once it has named its
+    /// prefix, because an entry without a prefix counts for the default one.
     pub(super) fn register<T>(&self, request: &Request<T>) -> Registration {
-        let release = Release::from_metadata(request.metadata());
+        let (release, identity) = (Release::from_metadata(request.metadata()), request.extensions().get::<Identity>());
         let front_end = FrontEnd {
-            name: request.extensions().get::<Identity>().map(|identity| identity.name.clone()).unwrap_or_default(),
+            name: identity.map(|identity| identity.name.clone()).unwrap_or_default(),
             version: release.version.to_string(),
             supported_feature_level: release.level,
             ..FrontEnd::default()
         };
+        let is_confined = identity.is_some_and(|identity| identity.prefix.is_some());
         let mut sessions = self.0.lock();
         let number = sessions.last_key_value().map_or(0, |(last, _)| last + 1);
-        sessions.insert(number, front_end);
+        sessions.insert(number, Session { front_end, is_confined, is_opened: false });
         Registration { front_ends: self.clone(), number, release }
     }
 
     pub(super) fn list(&self) -> Vec<FrontEnd> {
-        self.0.lock().values().cloned().collect()
+        self.select(|session| session.is_opened || !session.is_confined)
+    }
+
+    pub(super) fn list_unconfined(&self) -> Vec<FrontEnd> {
+        self.select(|session| !session.is_confined)
+    }
+
+    fn select(&self, is_wanted: impl Fn(&Session) -> bool) -> Vec<FrontEnd> {
+        self.0.lock().values().filter(|session| is_wanted(session)).map(|session| session.front_end.clone()).collect()
     }
 }
 
 impl Registration {
     /// Records what the first message of the session says.
     pub(super) fn record(&self, open: &Open) {
-        if let Some(front_end) = self.front_ends.0.lock().get_mut(&self.number) {
+        if let Some(Session { front_end, is_opened, .. }) = self.front_ends.0.lock().get_mut(&self.number) {
+            *is_opened = true;
             front_end.prefix = String::from_utf8_lossy(&open.prefix).into_owned();
             front_end.kubernetes_minor = open.kubernetes_minor;
         }

@@ -1,19 +1,19 @@
 //! The `Inspect` service: who fills the store, and which keys were deleted. It reads this member's state without a
 //! fence, so that it also works without a quorum.
 
+mod aggregate;
 mod recent;
-mod tally;
 
 use kuorum_proto::Prefix;
 use kuorum_proto::v1::inspect_server::Inspect;
-use kuorum_proto::v1::{DeletedKeys, DeletionsRequest, UsageReport, UsageRequest, UsageResponse};
+use kuorum_proto::v1::{DeletedKeys, DeletionsRequest, NestedClusters, UsageReport, UsageRequest, UsageResponse};
 use kuorum_raft::threads::blocking_send;
 use tonic::{Request, Response, Status};
 
+use self::aggregate::UsageAggregator;
 pub(super) use self::recent::RecentRevisions;
-use self::tally::Tally;
 use super::StoreService;
-use super::prefixes::{Survey, parse_prefix};
+use super::prefixes::{PrefixInfo, is_owns_nested_key, parse_prefix};
 use super::range::{self, CHUNK_BYTES_MAX, Responses, Sender};
 use super::status::from_mvcc;
 use crate::mvcc::{self, Bounds};
@@ -30,26 +30,26 @@ impl Inspect for StoreService {
     type DeletionsStream = Responses<DeletedKeys>;
 
     async fn usage(&self, request: Request<UsageRequest>) -> Result<Response<Self::UsageStream>, Status> {
-        let confinement = self.check_access(&request, &[Role::Operator, Role::FrontEnd, Role::Confined])?;
-        let UsageRequest { prefix, limit } = request.into_inner();
+        let restriction = self.check_access(&request, &[Role::Operator, Role::FrontEnd, Role::Confined])?;
+        let UsageRequest { prefix, limit, recursive } = request.into_inner();
         let prefix = parse_prefix(&prefix)?;
-        confinement.check_key(prefix.as_bytes())?;
+        restriction.check_key(prefix.as_bytes())?;
         if limit > LIMIT_MAX {
             return Err(Status::invalid_argument(format!("the limit must be at most {LIMIT_MAX}")));
         }
         let read = move |service: &Self, sender: &Sender<UsageResponse>| {
-            send_usage(service, prefix, limit as usize, sender).map_err(from_mvcc)
+            send_usage(service, prefix, limit as usize, recursive, sender).map_err(from_mvcc)
         };
-        Ok(Response::new(range::stream(self.clone(), &confinement, read).await?))
+        Ok(Response::new(range::stream(self.clone(), &restriction, read).await?))
     }
 
     async fn deletions(&self, request: Request<DeletionsRequest>) -> Result<Response<Self::DeletionsStream>, Status> {
-        let confinement = self.check_access(&request, &[Role::Operator])?;
+        let restriction = self.check_access(&request, &[Role::Operator])?;
         let request = request.into_inner();
         let read = move |service: &Self, sender: &Sender<DeletedKeys>| {
             send_deletions(service, &request, sender).map_err(from_mvcc)
         };
-        Ok(Response::new(range::stream(self.clone(), &confinement, read).await?))
+        Ok(Response::new(range::stream(self.clone(), &restriction, read).await?))
     }
 }
 
@@ -57,25 +57,30 @@ fn send_usage(
     service: &StoreService,
     prefix: Prefix,
     limit: usize,
+    recursive: bool,
     sender: &Sender<UsageResponse>,
 ) -> mvcc::Result<()> {
     let bounds = Bounds::new(prefix.as_bytes(), &prefix.end());
-    let survey = Survey::take(&service.store, prefix)?;
+    let mut info = PrefixInfo::read(&service.store, prefix)?;
+    info.is_recursive = recursive || info.owns_nested;
+    let prefixes = info.nested.iter().take(limit).map(Prefix::to_string).collect();
+    let nested = Some(NestedClusters { count: info.nested.len() as u64, prefixes, included: info.is_recursive });
     let progress = service.store.hub().current_progress();
     let window = service.recent_revisions.oldest_from(progress.compact_revision);
     let (since, window_ms) = window.map_or((u64::MAX, 0), |(revision, age)| (revision, age.as_millis() as u64));
-    let (mut tally, mut scanned_keys) = (Tally::new(limit), 0_u64);
+    let (mut usage, mut scanned_keys) = (UsageAggregator::new(limit), 0_u64);
     let state = service.store.read(|view| {
         mvcc::footprints(view, &bounds, since, |key, footprint| {
-            if survey.owns(key) {
-                tally.add(&String::from_utf8_lossy(&key[bounds.start.len()..]), footprint);
+            if info.owns(key) && !is_owns_nested_key(&info.prefix, key) {
+                usage.add(&String::from_utf8_lossy(&key[bounds.start.len()..]), footprint);
             }
             scanned_keys += 1;
             !scanned_keys.is_multiple_of(PROGRESS_KEYS)
                 || blocking_send(sender, Ok(UsageResponse { scanned_keys, report: None })).is_ok()
         })
     })?;
-    let report = UsageReport { revision: state.revision, window_ms, store_bytes: state.used_bytes(), ..tally.finish() };
+    let report =
+        UsageReport { revision: state.revision, window_ms, store_bytes: state.used_bytes(), nested, ..usage.finish() };
     let _ = blocking_send(sender, Ok(UsageResponse { scanned_keys, report: Some(report) }));
     Ok(())
 }

@@ -2,7 +2,7 @@
 //! (`docs/decisions/0039-shared-store.md`).
 
 mod rewrite;
-mod survey;
+mod scan;
 
 use kuorum_proto::Prefix;
 use kuorum_proto::prefix::{INCOMPLETE_KEY, RESTORED_KEY};
@@ -10,40 +10,40 @@ use kuorum_proto::v1::prefixes_server::Prefixes;
 use kuorum_proto::v1::restore_prefix_request::{Begin, Request as RestoreStep};
 use kuorum_proto::v1::{
     ListPrefixesRequest, ListPrefixesResponse, PrefixProgress, PrefixRequest, RecordChunk, RestorePrefixRequest,
-    StoredRecord,
 };
 use kuorum_raft::threads::blocking_send;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use self::rewrite::Rewrite;
-use self::survey::Content;
-pub(super) use self::survey::Survey;
+use self::rewrite::{Rewrite, store_is_full};
+use self::scan::Content;
+pub(super) use self::scan::{PrefixInfo, is_owns_nested_key};
 use super::StoreService;
 use super::range::{self, CHUNK_BYTES_MAX, Responses, Sender};
 use super::status::{from_mvcc, from_propose, from_read};
-use crate::confinement::Confinement;
-use crate::mvcc::Bounds;
+use crate::mvcc::{Alarm, Bounds};
+use crate::tenant::PrefixRestriction;
 use crate::tls::Role;
 
 #[tonic::async_trait]
 impl Prefixes for StoreService {
     type SaveStream = Responses<RecordChunk>;
     type RemoveStream = Responses<PrefixProgress>;
+    type RemoveAllStream = Responses<PrefixProgress>;
 
     async fn list(&self, request: Request<ListPrefixesRequest>) -> Result<Response<ListPrefixesResponse>, Status> {
         self.check_access(&request, &[Role::Operator])?;
         self.catch_up().await?;
-        let prefixes = survey::read(self, survey::usage).await?;
+        let prefixes = scan::read(self, scan::usage).await?;
         Ok(Response::new(ListPrefixesResponse { prefixes }))
     }
 
     async fn save(&self, request: Request<PrefixRequest>) -> Result<Response<Self::SaveStream>, Status> {
-        let confinement = self.check_access(&request, &[Role::Operator])?;
-        let survey = self.survey_cluster(&request.get_ref().prefix).await?;
-        let read = move |service: &Self, sender: &Sender<RecordChunk>| send_records(service, &survey, sender);
-        Ok(Response::new(range::stream(self.clone(), &confinement, read).await?))
+        let restriction = self.check_access(&request, &[Role::Operator])?;
+        let info = self.cluster_info(&request.get_ref().prefix).await?;
+        let read = move |service: &Self, sender: &Sender<RecordChunk>| send_records(service, &info, sender);
+        Ok(Response::new(range::stream(self.clone(), &restriction, read).await?))
     }
 
     async fn restore(
@@ -57,36 +57,50 @@ impl Prefixes for StoreService {
 
     async fn remove(&self, request: Request<PrefixRequest>) -> Result<Response<Self::RemoveStream>, Status> {
         self.check_access(&request, &[Role::Operator])?;
-        let rewrite = Rewrite::new(self.clone(), self.survey_cluster(&request.get_ref().prefix).await?);
+        let info = self.cluster_info(&request.get_ref().prefix).await?;
+        Ok(Response::new(self.start_drop(info)))
+    }
+
+    async fn remove_all(&self, request: Request<PrefixRequest>) -> Result<Response<Self::RemoveAllStream>, Status> {
+        self.check_access(&request, &[Role::Operator])?;
+        let info = self.prefix_info(&request.get_ref().prefix).await?;
+        if info.content == Content::Nothing && info.nested.is_empty() {
+            return Err(Status::not_found(format!("no key has the prefix {}", info.prefix)));
+        }
+        Ok(Response::new(self.start_drop(PrefixInfo { is_recursive: true, ..info })))
+    }
+}
+
+impl StoreService {
+    fn start_drop(&self, info: PrefixInfo) -> Responses<PrefixProgress> {
+        let rewrite = Rewrite::new(self.clone(), info);
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(async move {
             // The drop continues if the client goes away. A slow client misses reports, but not the last one.
             let dropped = rewrite.drop_cluster(|progress| drop(sender.try_send(Ok(progress)))).await;
             let _ = sender.send(dropped).await;
         }));
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+        Box::pin(ReceiverStream::new(receiver))
     }
-}
 
-impl StoreService {
     /// Waits until this member has every acknowledged write.
     async fn catch_up(&self) -> Result<(), Status> {
-        self.history.admit(None, &Confinement::default()).await?;
+        self.history.admit(None, &PrefixRestriction::default()).await?;
         self.fences.read().await.map(drop).map_err(from_read)
     }
 
-    async fn survey(&self, prefix: &str) -> Result<Survey, Status> {
+    async fn prefix_info(&self, prefix: &str) -> Result<PrefixInfo, Status> {
         let prefix = parse_prefix(prefix)?;
         self.catch_up().await?;
-        survey::read(self, move |store| Survey::take(store, prefix)).await
+        scan::read(self, move |store| PrefixInfo::read(store, prefix)).await
     }
 
-    async fn survey_cluster(&self, prefix: &str) -> Result<Survey, Status> {
-        let survey = self.survey(prefix).await?;
-        match survey.content {
-            Content::Cluster | Content::Incomplete => Ok(survey),
+    async fn cluster_info(&self, prefix: &str) -> Result<PrefixInfo, Status> {
+        let info = self.prefix_info(prefix).await?;
+        match info.content {
+            Content::Cluster | Content::Incomplete => Ok(info),
             Content::Nothing | Content::OtherKeys => {
-                Err(Status::not_found(format!("no cluster has the prefix {}", survey.prefix)))
+                Err(Status::not_found(format!("no cluster has the prefix {}", info.prefix)))
             }
         }
     }
@@ -110,11 +124,11 @@ impl StoreService {
         }
     }
 
-    /// Leaves the prefix empty and marked as incomplete.
+    /// Leaves the prefix marked as incomplete, and empty apart from the nested clusters that it does not own.
     async fn begin_restore(&self, begin: &Begin) -> Result<Rewrite, Status> {
-        let survey = self.survey(&begin.prefix).await?;
-        let prefix = &survey.prefix;
-        match survey.content {
+        let info = self.prefix_info(&begin.prefix).await?;
+        let prefix = &info.prefix;
+        match info.content {
             Content::Cluster if !begin.overwrite => {
                 return Err(Status::already_exists(format!("a cluster has the prefix {prefix} already")));
             }
@@ -123,10 +137,13 @@ impl StoreService {
             }
             Content::Cluster | Content::Incomplete | Content::Nothing => {}
         }
+        if self.store.counters().alarms.iter().any(|alarm| alarm.kind == Alarm::NO_SPACE) {
+            return Err(store_is_full());
+        }
         let revision = self.history.revision_above(begin.source_revision);
         let revision = revision.ok_or_else(|| Status::invalid_argument("the snapshot's revision is too high"))?;
         self.history.raise_revision(revision).await.map_err(from_propose)?;
-        let mut rewrite = Rewrite::new(self.clone(), survey);
+        let mut rewrite = Rewrite::new(self.clone(), PrefixInfo { is_recursive: info.owns_nested, ..info });
         rewrite.clear().await?;
         Ok(rewrite)
     }
@@ -139,31 +156,19 @@ pub(super) fn parse_prefix(prefix: &str) -> Result<Prefix, Status> {
 }
 
 /// Sends the keys of a cluster from one view.
-fn send_records(service: &StoreService, survey: &Survey, sender: &Sender<RecordChunk>) -> Result<(), Status> {
-    let prefix = &survey.prefix;
+fn send_records(service: &StoreService, info: &PrefixInfo, sender: &Sender<RecordChunk>) -> Result<(), Status> {
+    let prefix = &info.prefix;
     let (incomplete_key, restored_key) = (prefix.key(INCOMPLETE_KEY), prefix.key(RESTORED_KEY));
     let now_ms = service.store.clock().now_ms();
     let (mut records, mut bytes, mut is_incomplete) = (Vec::new(), 0, false);
     let bounds = Bounds::new(prefix.as_bytes(), &prefix.end());
     let scanned = service.store.scan(&bounds, |revision, key, meta, value| {
         is_incomplete = key == incomplete_key;
-        if is_incomplete || key == restored_key || !survey.owns(key) {
+        if is_incomplete || key == restored_key || !info.owns(key) {
             return !is_incomplete;
         }
         bytes += key.len() + value.len();
-        records.push(StoredRecord {
-            key: key.to_vec().into(),
-            value: value.to_vec().into(),
-            create_revision: meta.create_revision,
-            mod_revision: meta.mod_revision,
-            version: meta.version,
-            // A key that is due must not become permanent.
-            ttl_seconds: if meta.expires_ms == 0 {
-                0
-            } else {
-                meta.expires_ms.saturating_sub(now_ms).div_ceil(1000).max(1)
-            },
-        });
+        records.push(meta.record(key, value, now_ms));
         if bytes < CHUNK_BYTES_MAX {
             return true;
         }

@@ -4,28 +4,33 @@ use kuorum_proto::v1::{Follower, SnapshotTransfer, StatusResponse};
 use kuorum_raft::ports::DiskSpace;
 use kuorum_raft::{Direction, Node, Transfer};
 
-use crate::machine::Machine;
 use crate::mvcc::Alarm;
 
 /// Describes the problem if a write to the log hangs.
-pub fn stalled_disk(node: &Node<Machine>) -> Option<String> {
+pub fn stalled_disk(node: &Node) -> Option<String> {
     node.is_disk_stalled().then(|| "the disk is stalled: an fsync of the raft log hangs".to_owned())
 }
 
-/// Describes the problem if this member is behind its leader and makes no progress.
-pub fn stalled_replication(node: &Node<Machine>) -> Option<String> {
-    node.lag().error.map(|error| format!("cannot catch up with the leader: {error}"))
+/// Describes the problem if this member is behind its leader and makes no progress, or leads a majority that makes none.
+pub fn stalled_replication(node: &Node) -> Option<String> {
+    let lag = node.lag();
+    let is_stalled = |id| lag.followers.iter().any(|follower| follower.id == id && follower.error.is_some());
+    let stored = node.status().borrow().membership.clone();
+    if !lag.followers.is_empty() && !stored.membership.is_quorum(|id| !is_stalled(id)) {
+        return Some("this leader cannot commit: replication to too many members is stalled".to_owned());
+    }
+    lag.error.map(|error| format!("cannot catch up with the leader: {error}"))
 }
 
 /// Describes the problem if the disk's reserve is in use.
-pub fn full_disk(node: &Node<Machine>) -> Option<String> {
+pub fn full_disk(node: &Node) -> Option<String> {
     let (free, reserve) = node.disk().bytes();
     (node.disk().get() != DiskSpace::Sufficient)
         .then(|| format!("the disk is full: {free} bytes are free, the reserve is {reserve}"))
 }
 
 /// Fills in the replication lag, snapshot transfers, disk space, and the errors and alarms that follow from them.
-pub(super) fn fill_status(node: &Node<Machine>, status: &mut StatusResponse) {
+pub(super) fn fill_status(node: &Node, status: &mut StatusResponse) {
     let lag = node.lag();
     status.behind_entries = lag.entries;
     status.transfers = node.transfers().into_iter().map(transfer_to_wire).collect();

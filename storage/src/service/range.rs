@@ -13,8 +13,8 @@ use tonic::Status;
 
 use super::StoreService;
 use super::status::{from_engine, from_join, from_mvcc, from_read};
-use crate::confinement::Confinement;
 use crate::mvcc::{Bounds, KEY_BYTES_MAX};
+use crate::tenant::PrefixRestriction;
 
 /// Maximum bytes of keys and values per message. A message is copied several times and should fit in the CPU cache.
 pub(super) const CHUNK_BYTES_MAX: usize = 128 << 10;
@@ -29,19 +29,19 @@ pub(super) type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Se
 
 pub(super) async fn serve_range(
     service: StoreService,
-    confinement: &Confinement,
+    restriction: &PrefixRestriction,
     request: RangeRequest,
 ) -> Result<Responses<RangeResponse>, Status> {
-    confinement.check_range(&request)?;
+    restriction.check_range(&request)?;
     if request.start.len() > KEY_BYTES_MAX || request.end.len() > KEY_BYTES_MAX + 1 {
         return Err(Status::invalid_argument("key is too large"));
     }
     if request.linearizable {
         service.fences.read().await.map_err(from_read)?;
     }
-    let history = service.history.admit(request.position.as_ref(), confinement).await?;
+    let history = service.history.admit(request.position.as_ref(), restriction).await?;
     wait_for_revision(&service, request.revision).await;
-    stream(service, confinement, move |service, sender| read_range(service, &request, history, sender)).await
+    stream(service, restriction, move |service, sender| read_range(service, &request, history, sender)).await
 }
 
 pub(super) type Sender<T> = mpsc::Sender<Result<T, Status>>;
@@ -49,22 +49,24 @@ pub(super) type Sender<T> = mpsc::Sender<Result<T, Status>>;
 /// Waits for the caller's turn, runs `read` on a blocking thread, and returns what it sends.
 pub(super) async fn stream<T: Send + 'static>(
     service: StoreService,
-    confinement: &Confinement,
+    restriction: &PrefixRestriction,
     read: impl FnOnce(&StoreService, &Sender<T>) -> Result<(), Status> + Send + 'static,
 ) -> Result<Responses<T>, Status> {
-    let own = confinement.prefix().map(|prefix| service.tenants.get(prefix).reads.clone());
-    let mut permits = Vec::new();
-    for reads in own.into_iter().chain([service.reads.clone()]) {
-        permits.push(reads.acquire_owned().await.map_err(|_| Status::unavailable("this member is shutting down"))?);
-    }
-    let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
+    let is_confined = restriction.tenant().is_some();
+    let reads = restriction.tenant().map_or(&service.reads, |tenant| &tenant.reads).clone();
+    let turn = reads.acquire_owned().await.map_err(|_| Status::unavailable("this member is shutting down"))?;
+    let (sender, receiver) = restriction.channel(CHUNKS_AHEAD);
     tokio::spawn(async move {
-        let failed = sender.clone();
+        let last = sender.clone();
         let read = spawn_blocking(move || read(&service, &sender)).await;
+        // A tenant's turn lasts until the channel is empty, because nothing else counts the chunk in it.
+        let tenants_turn = is_confined.then_some(turn);
         if let Err(status) = read.map_err(from_join).flatten() {
-            let _ = failed.send(Err(status)).await;
+            let _ = last.send(Err(status)).await;
+        } else if tenants_turn.is_some() {
+            let _ = last.reserve().await;
         }
-        drop(permits);
+        drop(tenants_turn);
     });
     Ok(Box::pin(ReceiverStream::new(receiver)))
 }
@@ -107,18 +109,18 @@ fn read_range(
 
 pub(super) async fn serve_history(
     service: StoreService,
-    confinement: &Confinement,
+    restriction: &PrefixRestriction,
     request: HistoryRequest,
 ) -> Result<Responses<EventBatch>, Status> {
-    confinement.check_key(&request.prefix)?;
-    service.history.admit(request.position.as_ref(), confinement).await?;
+    restriction.check_key(&request.prefix)?;
+    service.history.admit(request.position.as_ref(), restriction).await?;
     wait_for_revision(&service, request.up_to_revision).await;
     let newest = service.store.hub().current_progress().revision;
     if request.up_to_revision > newest {
         let message = format!("revision {} is in the future (current revision is {newest})", request.up_to_revision);
         return Err(Status::unavailable(message));
     }
-    stream(service, confinement, move |service, sender| read_history(service, &request, sender)).await
+    stream(service, restriction, move |service, sender| read_history(service, &request, sender)).await
 }
 
 fn read_history(service: &StoreService, request: &HistoryRequest, sender: &Sender<EventBatch>) -> Result<(), Status> {
@@ -127,7 +129,7 @@ fn read_history(service: &StoreService, request: &HistoryRequest, sender: &Sende
         // Each chunk uses a new view. A compaction in between causes an error, never a gap.
         let (revisions, reached) = service
             .store
-            .history(&request.prefix, after, request.up_to_revision, true, CHUNK_BYTES_MAX)
+            .change_log(&request.prefix, after, request.up_to_revision, true, CHUNK_BYTES_MAX)
             .map_err(from_mvcc)?;
         let events: Vec<_> = revisions.into_iter().flat_map(|r| r.events).collect();
         if !events.is_empty() && blocking_send(sender, Ok(EventBatch { events })).is_err() {

@@ -22,16 +22,18 @@ use super::front_ends::Registration;
 use super::status::from_mvcc;
 use super::store::corrupt_status;
 use super::version_guard::VersionGuard;
-use crate::confinement::Confinement;
 use crate::history::Refusal;
 use crate::mvcc;
-use crate::watch::Subscriber;
+use crate::service::subscriber::Subscriber;
+use crate::tenant::PrefixRestriction;
 
 /// Maximum pending fences per session. A front-end shares one fence among its requests, and blocks beyond this limit.
 const FENCES_MAX: usize = 256;
 /// Outgoing messages buffered per session. A session that does not read falls behind without affecting others.
 const MESSAGES_AHEAD: usize = 16;
 
+/// How long a session may take to send `open`. A front-end sends it with the call.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a session waits for its first revision to be applied here.
 const FUTURE_WAIT: Duration = Duration::from_secs(3);
 
@@ -43,13 +45,13 @@ struct Disconnected;
 pub(super) fn serve(
     service: StoreService,
     front_end: Registration,
-    confinement: Confinement,
+    restriction: PrefixRestriction,
     requests: Streaming<SessionRequest>,
 ) -> Pin<Box<dyn Stream<Item = Result<SessionResponse, Status>> + Send>> {
-    let (responses, receiver) = mpsc::channel(MESSAGES_AHEAD);
+    let (responses, receiver) = restriction.channel(MESSAGES_AHEAD);
     tokio::spawn(async move {
         metrics::gauge!("kuorum_sessions").increment(1.0);
-        if let Err(status) = run(service, front_end, &confinement, requests, &responses).await {
+        if let Err(status) = run(service, front_end, &restriction, requests, &responses).await {
             let _ = responses.send(Err(status)).await;
         }
         metrics::gauge!("kuorum_sessions").decrement(1.0);
@@ -64,27 +66,28 @@ async fn send(responses: &Sender, response: ResponseKind) -> Result<(), Disconne
 async fn run(
     service: StoreService,
     front_end: Registration,
-    confinement: &Confinement,
+    restriction: &PrefixRestriction,
     mut requests: Streaming<SessionRequest>,
     responses: &Sender,
 ) -> Result<(), Status> {
-    let open = match requests.message().await? {
+    let first = tokio::time::timeout(OPEN_TIMEOUT, requests.message()).await;
+    let open = match first.map_err(|_| Status::deadline_exceeded("the session was not opened in time"))?? {
         Some(SessionRequest { request: Some(RequestKind::Open(open)) }) => open,
         Some(_) => return Err(Status::invalid_argument("the first message must be open")),
         None => return Ok(()),
     };
-    confinement.check_key(&open.prefix)?;
+    restriction.check_key(&open.prefix)?;
     if open.prefix.len() > mvcc::KEY_BYTES_MAX {
         return Err(Status::invalid_argument("key is too large"));
     }
     front_end.record(&open);
-    if let Err(refusal) = service.history.admit(open.position.as_ref(), confinement).await {
+    if let Err(refusal) = service.history.admit(open.position.as_ref(), restriction).await {
         if matches!(refusal, Refusal::NotLeader) {
             let _ = send(responses, ResponseKind::Leader(service.leader())).await;
         }
         return Err(refusal.into());
     }
-    let session = Session::new(service, front_end, open);
+    let session = Session::new(service, front_end, restriction.clone(), open);
     match session.run(requests, responses).await {
         Ok(()) | Err(SessionEnd::Disconnected) => Ok(()),
         Err(SessionEnd::Failed(status)) => Err(status),
@@ -105,6 +108,7 @@ impl From<Disconnected> for SessionEnd {
 struct Session {
     service: StoreService,
     front_end: Registration,
+    restriction: PrefixRestriction,
     guard: VersionGuard,
     /// The cluster's feature level as last sent.
     reported_level: u64,
@@ -116,12 +120,22 @@ struct Session {
 }
 
 impl Session {
-    fn new(service: StoreService, front_end: Registration, open: Open) -> Self {
+    fn new(service: StoreService, front_end: Registration, restriction: PrefixRestriction, open: Open) -> Self {
         let guard = VersionGuard::new(&open);
         let prefix: Bytes = open.prefix;
-        let subscriber = Subscriber::new(service.store.clone(), prefix, open.after_revision);
+        let subscriber =
+            Subscriber::new(service.store.clone(), prefix, open.after_revision).on_behalf_of(restriction.clone());
         let announced = HistoryIdentity::default();
-        Self { service, front_end, guard, reported_level: 0, subscriber, pending_acks: VecDeque::new(), announced }
+        Self {
+            service,
+            front_end,
+            restriction,
+            guard,
+            reported_level: 0,
+            subscriber,
+            pending_acks: VecDeque::new(),
+            announced,
+        }
     }
 
     async fn run(mut self, mut requests: Streaming<SessionRequest>, responses: &Sender) -> Result<(), SessionEnd> {
@@ -135,7 +149,7 @@ impl Session {
                 format!("revision {position} is in the future (current revision is {})", current_progress.revision);
             return Err(SessionEnd::Failed(Status::unavailable(message)));
         }
-        self.guard.check_store(&self.service).await.map_err(SessionEnd::Failed)?;
+        self.guard.check_store(&self.service, &self.restriction).await.map_err(SessionEnd::Failed)?;
         let opened = Opened {
             member_id: self.service.member_id,
             revision: current_progress.revision,
@@ -232,7 +246,9 @@ impl Session {
                 Ok(Some(delivery)) => {
                     self.guard.check_events(&delivery.events).map_err(SessionEnd::Failed)?;
                     if !delivery.events.is_empty() {
-                        send(responses, ResponseKind::Events(EventBatch { events: delivery.events })).await?;
+                        let batch = EventBatch { events: delivery.events };
+                        self.restriction.reserve_response(&batch).map_err(SessionEnd::Failed)?;
+                        send(responses, ResponseKind::Events(batch)).await?;
                     }
                     self.acknowledge(responses).await?;
                 }

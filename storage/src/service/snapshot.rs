@@ -9,8 +9,7 @@ use tonic::Status;
 
 use super::cluster::ClusterService;
 use super::status::{from_engine, from_join};
-use crate::local_snapshot::LocalSnapshot;
-use crate::snapshot::SnapshotEncoder;
+use crate::snapshot::{LocalSnapshot, SnapshotEncoder};
 
 /// Bytes of one message of a snapshot.
 const CHUNK_BYTES: usize = 512 << 10;

@@ -16,21 +16,20 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::access::require_role;
 use super::backup::Backups;
 use super::front_ends::FrontEnds;
 use super::inspect::RecentRevisions;
-use super::tenants::Tenants;
 use super::{changes, range, session, write};
-use crate::confinement::Confinement;
-use crate::fence::Fences;
+use crate::consensus::{Fences, Proposer};
 use crate::history::History;
-use crate::machine::{Machine, Store};
+use crate::machine::Store;
 use crate::mvcc::Alarm;
-use crate::propose::Proposer;
+use crate::tenant::PrefixRestriction;
 use crate::tls::Role;
+use crate::transport::access::require_role;
 
-/// Maximum concurrent range and history reads. Each holds a thread and an engine view; further reads wait.
+/// Maximum concurrent range and history reads of the callers that are not confined. Each holds a thread and an engine
+/// view; further reads wait.
 const READS_MAX: usize = 8;
 
 type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -38,7 +37,7 @@ type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 /// The `Store` service's state. Cheap to clone.
 #[derive(Clone)]
 pub struct StoreService {
-    pub(super) node: Arc<Node<Machine>>,
+    pub(super) node: Arc<Node>,
     pub(super) store: Arc<Store>,
     pub(super) fences: Fences,
     pub(super) proposer: Proposer,
@@ -47,7 +46,6 @@ pub struct StoreService {
     pub(super) reads: Arc<Semaphore>,
     pub(crate) front_ends: FrontEnds,
     pub(crate) backups: Backups,
-    pub(super) tenants: Tenants,
     pub(super) recent_revisions: RecentRevisions,
     /// See [`changes::watch`].
     pub(super) changes: watch::Receiver<()>,
@@ -57,7 +55,7 @@ pub struct StoreService {
 
 impl StoreService {
     pub fn new(
-        node: Arc<Node<Machine>>,
+        node: Arc<Node>,
         store: Arc<Store>,
         fences: Fences,
         proposer: Proposer,
@@ -66,7 +64,7 @@ impl StoreService {
         stop: CancellationToken,
     ) -> Self {
         let (reads, front_ends) = (Arc::new(Semaphore::new(READS_MAX)), FrontEnds::default());
-        let (tenants, changes) = (Tenants::default(), changes::watch(node.clone(), &store, history.clone()));
+        let changes = changes::watch(node.clone(), &store, history.clone());
         let recent_revisions = RecentRevisions::start(&store, &stop);
         Self {
             node,
@@ -78,7 +76,6 @@ impl StoreService {
             reads,
             front_ends,
             backups: Backups::default(),
-            tenants,
             recent_revisions,
             changes,
             stop,
@@ -89,11 +86,11 @@ impl StoreService {
     ///
     /// # Errors
     /// PERMISSION_DENIED, or DATA_LOSS while this member has a CORRUPT alarm.
-    pub(super) fn check_access<T>(&self, request: &Request<T>, roles: &[Role]) -> Result<Confinement, Status> {
+    pub(super) fn check_access<T>(&self, request: &Request<T>, roles: &[Role]) -> Result<PrefixRestriction, Status> {
         require_role(request, roles)?;
         match Alarm::is_corrupt(&self.store.alarms().borrow(), self.member_id) {
             true => Err(corrupt_status()),
-            false => Ok(Confinement::of(request)),
+            false => Ok(PrefixRestriction::of(request)),
         }
     }
 
@@ -142,25 +139,25 @@ impl StoreApi for StoreService {
         &self,
         request: Request<Streaming<SessionRequest>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
-        let confinement = self.check_access(&request, &[Role::FrontEnd, Role::Confined])?;
+        let restriction = self.check_access(&request, &[Role::FrontEnd, Role::Confined])?;
         let front_end = self.front_ends.register(&request);
-        let mut response = Response::new(session::serve(self.clone(), front_end, confinement, request.into_inner()));
+        let mut response = Response::new(session::serve(self.clone(), front_end, restriction, request.into_inner()));
         Release::current().announce(response.metadata_mut());
         Ok(response)
     }
 
     async fn write(&self, request: Request<Streaming<WriteRequest>>) -> Result<Response<Self::WriteStream>, Status> {
-        let confinement = self.check_access(&request, &[Role::FrontEnd, Role::Confined])?;
-        Ok(Response::new(write::serve(self.clone(), confinement, request.into_inner())))
+        let restriction = self.check_access(&request, &[Role::FrontEnd, Role::Confined])?;
+        Ok(Response::new(write::serve(self.clone(), restriction, request.into_inner())))
     }
 
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<Self::RangeStream>, Status> {
-        let confinement = self.check_access(&request, &[Role::FrontEnd, Role::Confined, Role::Operator])?;
-        Ok(Response::new(range::serve_range(self.clone(), &confinement, request.into_inner()).await?))
+        let restriction = self.check_access(&request, &[Role::FrontEnd, Role::Confined, Role::Operator])?;
+        Ok(Response::new(range::serve_range(self.clone(), &restriction, request.into_inner()).await?))
     }
 
     async fn history(&self, request: Request<HistoryRequest>) -> Result<Response<Self::HistoryStream>, Status> {
-        let confinement = self.check_access(&request, &[Role::FrontEnd, Role::Confined, Role::Operator])?;
-        Ok(Response::new(range::serve_history(self.clone(), &confinement, request.into_inner()).await?))
+        let restriction = self.check_access(&request, &[Role::FrontEnd, Role::Confined, Role::Operator])?;
+        Ok(Response::new(range::serve_history(self.clone(), &restriction, request.into_inner()).await?))
     }
 }

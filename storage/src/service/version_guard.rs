@@ -5,12 +5,12 @@ use bytes::Bytes;
 use kuorum_proto::prefix::VERSION_GUARD_KEY;
 use kuorum_proto::v1::Event;
 use kuorum_proto::v1::session_request::Open;
-use kuorum_raft::threads::spawn_blocking;
 use tonic::Status;
 
 use super::StoreService;
 use super::status::{from_join, from_mvcc};
 use crate::mvcc::Bounds;
+use crate::tenant::PrefixRestriction;
 
 /// The key whose existence ends a session, or `None` if the front-end reads the version.
 pub(super) struct VersionGuard(Option<Bytes>);
@@ -21,17 +21,22 @@ impl VersionGuard {
     }
 
     /// Checks the current state. Call it once this member has reached the revision at which the session starts.
-    pub(super) async fn check_store(&self, service: &StoreService) -> Result<(), Status> {
+    pub(super) async fn check_store(
+        &self,
+        service: &StoreService,
+        restriction: &PrefixRestriction,
+    ) -> Result<(), Status> {
         let Some(key) = &self.0 else { return Ok(()) };
         let (store, bounds) = (service.store.clone(), Bounds::single(key));
-        let lookup = spawn_blocking(move || {
+        let read = move || {
             let mut exists = false;
             let scanned = store.scan(&bounds, |_, _, _, _| {
                 exists = true;
                 false
             });
             scanned.map(|_| exists)
-        });
+        };
+        let lookup = restriction.read_on(|tenant| &tenant.lookups, read);
         if lookup.await.map_err(from_join)?.map_err(from_mvcc)? { Err(refusal()) } else { Ok(()) }
     }
 

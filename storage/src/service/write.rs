@@ -1,147 +1,140 @@
 //! `Write`: a stream of pipelined transactions. Results are sent as they complete, several per message.
 
-use std::pin::Pin;
+mod measure;
+mod submit;
 
-use bytes::Bytes;
-use futures_util::Stream;
-use kuorum_proto::v1::txn_result::{Outcome, rejected::Code};
-use kuorum_proto::v1::{Txn, TxnResult, WriteRequest, WriteResponse};
-use tokio::sync::mpsc;
-use tokio::time::Instant;
+use futures_util::FutureExt;
+use kuorum_proto::v1::txn_result::Outcome;
+use kuorum_proto::v1::txn_result::rejected::Code;
+use kuorum_proto::v1::{TxnResult, WriteRequest, WriteResponse};
+use prost::Message;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
+use self::submit::Submitter;
 use super::StoreService;
+use super::range::{Responses, Sender};
 use super::store::corrupt_status;
-use crate::confinement::Confinement;
-use crate::propose::{TxnReply, rejected};
+use crate::consensus::TxnReply;
+use crate::tenant::PrefixRestriction;
 
-/// Maximum pending transactions per stream. Beyond this, flow control blocks the front-end.
-const OUTSTANDING_MAX: usize = 4_096;
 /// Maximum results per message.
 const RESULTS_PER_MESSAGE_MAX: usize = 512;
+/// A message ends with the result that reaches this size. That of a failed compare holds a value.
+const MESSAGE_BYTES_ENOUGH: usize = 512 << 10;
 /// Outgoing messages buffered per stream.
 const MESSAGES_AHEAD: usize = 16;
 
+type Decided = (TxnReply, Option<OwnedSemaphorePermit>);
+
 pub(super) fn serve(
     service: StoreService,
-    confinement: Confinement,
+    restriction: PrefixRestriction,
     requests: Streaming<WriteRequest>,
-) -> Pin<Box<dyn Stream<Item = Result<WriteResponse, Status>> + Send>> {
-    let (responses, receiver) = mpsc::channel(MESSAGES_AHEAD);
-    tokio::spawn(run(service, confinement, requests, responses));
+) -> Responses<WriteResponse> {
+    let (responses, receiver) = restriction.channel(MESSAGES_AHEAD);
+    let stream = WriteStream { service, restriction, responses, not_leader: CancellationToken::new() };
+    tokio::spawn(async move {
+        if let Err(status) = stream.run(requests).await {
+            let _ = stream.responses.send(Err(status)).await;
+        }
+    });
     Box::pin(ReceiverStream::new(receiver))
 }
 
-async fn run(
+struct WriteStream {
     service: StoreService,
-    confinement: Confinement,
-    mut requests: Streaming<WriteRequest>,
-    responses: mpsc::Sender<Result<WriteResponse, Status>>,
-) {
-    let (reply, mut replies) = mpsc::unbounded_channel();
-    let (status, mut changes) = (service.node.status(), service.changes.clone());
-    let tenant = confinement.prefix().map(|prefix| service.tenants.get(prefix));
-    let corruption_detected = service.corruption_detected();
-    tokio::pin!(corruption_detected);
-    let mut outstanding = 0;
-    // Whether this member is the leader and can report outcomes. Once false, the stream ends after the pending
-    // transactions.
-    let mut is_leader = true;
-    let mut open = true;
-    let mut ready = Vec::with_capacity(RESULTS_PER_MESSAGE_MAX);
-    loop {
-        is_leader &= status.borrow().leader == Some(service.member_id);
-        if outstanding == 0 && !is_leader {
-            // A member that cannot propose must not name itself as the leader.
-            let leader = Some(service.leader()).filter(|leader| leader.member_id != service.member_id);
-            let (not_leader, history) = (Some(leader.unwrap_or_default()), Some(service.history.identity()));
-            let response = WriteResponse { not_leader, history, ..Default::default() };
-            let _ = responses.send(Ok(response)).await;
-            return;
+    restriction: PrefixRestriction,
+    responses: Sender<WriteResponse>,
+    /// Cancelled once this member is not the leader, or cannot report outcomes. The stream then submits nothing more,
+    /// and ends after the pending transactions.
+    not_leader: CancellationToken,
+}
+
+impl WriteStream {
+    async fn run(&self, requests: Streaming<WriteRequest>) -> Result<(), Status> {
+        let Self { service, not_leader, .. } = self;
+        self.check_leader();
+        // The channel closes when the submitter has ended and every transaction has its reply.
+        let (replies, decided) = mpsc::unbounded_channel();
+        let submitting = not_leader.run_until_cancelled(Submitter::new(self, replies).run(requests));
+        let (submitted, ()) = tokio::try_join!(submitting.map(Ok), self.respond(decided))?;
+        if !not_leader.is_cancelled() {
+            return submitted.unwrap_or(Ok(()));
         }
-        if outstanding == 0 && !open {
-            return;
+        // A member that cannot propose must not name itself as the leader.
+        let leader = Some(service.leader()).filter(|leader| leader.member_id != service.member_id);
+        let (not_leader, history) = (Some(leader.unwrap_or_default()), Some(service.history.identity()));
+        self.send(WriteResponse { not_leader, history, ..Default::default() }).await
+    }
+
+    fn check_leader(&self) {
+        if self.service.node.status().borrow().leader != Some(self.service.member_id) {
+            self.not_leader.cancel();
         }
-        tokio::select! {
-            biased;
-            received = replies.recv_many(&mut ready, RESULTS_PER_MESSAGE_MAX) => {
-                outstanding -= received;
-                let results: Vec<TxnResult> = ready.drain(..).filter_map(|r| match r {
-                    TxnReply::Result(result) => {
-                        is_leader &= !is_unknown(&result);
-                        Some(result)
-                    }
-                    TxnReply::NotLeader => {
-                        is_leader = false;
-                        None
-                    }
-                }).collect();
-                if !results.is_empty() && responses.send(Ok(WriteResponse { results, ..Default::default() })).await.is_err() {
-                    return;
+    }
+
+    /// Sends the results until none is pending and none can follow.
+    async fn respond(&self, mut decided: mpsc::UnboundedReceiver<Decided>) -> Result<(), Status> {
+        let mut changes = self.service.changes.clone();
+        let mut corruption_detected = std::pin::pin!(self.service.corruption_detected());
+        let mut stopped = std::pin::pin!(self.service.stop.cancelled());
+        loop {
+            tokio::select! {
+                biased;
+                first = decided.recv() => match first {
+                    Some(first) => self.send_results(first, &mut decided).await?,
+                    None => return Ok(()),
+                },
+                changed = changes.changed() => {
+                    changed.map_err(|_| shutting_down())?;
+                    self.check_leader();
                 }
-            }
-            request = requests.message(), if open && is_leader && outstanding < OUTSTANDING_MAX => {
-                let Ok(Some(request)) = request else {
-                    open = false;
-                    continue;
-                };
-                if service.history.admit(request.position.as_ref(), &confinement).await.is_err() {
-                    // The front-end's session reports the reason. The stream only has to say that nothing was proposed.
-                    is_leader = false;
-                    continue;
-                }
-                let client_id = match &tenant {
-                    Some(tenant) => tenant.client_id(&request.client_id, Instant::now()),
-                    None => Some(request.client_id),
-                };
-                for txn in request.txns {
-                    outstanding += 1;
-                    let client_id = match admit_txn(&confinement, client_id.as_ref(), &txn) {
-                        Ok(client_id) => client_id,
-                        Err(rejection) => {
-                            let _ = reply.send(rejection);
-                            continue;
-                        }
-                    };
-                    if !service.proposer.submit(client_id, request.acked_below, txn, reply.clone()).await {
-                        let _ = responses.send(Err(Status::unavailable("this member is shutting down"))).await;
-                        return;
-                    }
-                }
-            }
-            changed = changes.changed() => {
-                if changed.is_err() {
-                    let _ = responses.send(Err(Status::unavailable("this member is shutting down"))).await;
-                    return;
-                }
-            }
-            () = service.stop.cancelled() => {
-                // Raft has stopped. Pending transactions either have a queued result or will never get one.
-                while let Ok(TxnReply::Result(result)) = replies.try_recv() {
-                    let response = WriteResponse { results: vec![result], ..Default::default() };
-                    if responses.send(Ok(response)).await.is_err() {
-                        return;
-                    }
-                }
-                let _ = responses.send(Err(Status::unavailable("this member is shutting down"))).await;
-                return;
-            }
-            () = &mut corruption_detected => {
+                // Raft has stopped. Pending transactions whose result has not been sent will never get one.
+                () = &mut stopped => return Err(shutting_down()),
                 // A corrupt member's results are unreliable, including those of pending transactions.
-                let _ = responses.send(Err(corrupt_status())).await;
-                return;
+                () = &mut corruption_detected => return Err(corrupt_status()),
+                () = self.responses.closed() => return Err(disconnected()),
             }
-            () = responses.closed() => return,
         }
+    }
+
+    /// Sends one message with `first` and the results that are ready after it.
+    async fn send_results(&self, first: Decided, decided: &mut mpsc::UnboundedReceiver<Decided>) -> Result<(), Status> {
+        let (mut results, mut permits, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for (reply, permit) in std::iter::once(first).chain(std::iter::from_fn(|| decided.try_recv().ok())) {
+            permits.push(permit);
+            if !matches!(&reply, TxnReply::Result(result) if !is_unknown(result)) {
+                self.not_leader.cancel();
+            }
+            if let TxnReply::Result(result) = reply {
+                bytes += result.encoded_len();
+                results.push(result);
+            }
+            if results.len() == RESULTS_PER_MESSAGE_MAX || bytes >= MESSAGE_BYTES_ENOUGH {
+                break;
+            }
+        }
+        if results.is_empty() {
+            return Ok(());
+        }
+        self.send(WriteResponse { results, ..Default::default() }).await
+    }
+
+    async fn send(&self, response: WriteResponse) -> Result<(), Status> {
+        self.restriction.reserve_response(&response)?;
+        self.responses.send(Ok(response)).await.map_err(|_| disconnected())
     }
 }
 
-/// Returns the client id to propose a transaction with, or its rejection.
-fn admit_txn(confinement: &Confinement, client_id: Option<&Bytes>, txn: &Txn) -> Result<Bytes, TxnReply> {
-    confinement.check_txn(txn).map_err(|denied| rejected(txn.seq, Code::Unknown, denied.message()))?;
-    let too_many = || rejected(txn.seq, Code::Overloaded, "too many front-ends with this prefix have started recently");
-    client_id.cloned().ok_or_else(too_many)
+fn shutting_down() -> Status {
+    Status::unavailable("this member is shutting down")
+}
+
+fn disconnected() -> Status {
+    Status::cancelled("the front-end has disconnected")
 }
 
 fn is_unknown(result: &TxnResult) -> bool {

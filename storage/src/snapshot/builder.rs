@@ -1,18 +1,16 @@
 //! Builds a snapshot from records, for data that does not come from one member's state.
 
-use std::fs::{self, File};
 use std::io::{self, BufReader};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use kuorum_files::{AtomicFile, MODE_SECRET, remove_abandoned};
 use kuorum_proto::Record;
 
-use super::contents::current_objects;
+use super::scratch::Scratch;
 use super::{RestoreOptions, SnapshotEncoder, SnapshotInfo, database_files, describe, restore};
-use crate::engine::{Batch, Engine, Error, Result, RocksEngine, sync_parent};
+use crate::engine::{Batch, Engine, Error, Result, RocksEngine};
 use crate::mvcc::row::{Meta, Object};
-use crate::mvcc::{KEY_BYTES_MAX, MvccState, VALUE_BYTES_MAX, key};
-use crate::scratch::Scratch;
+use crate::mvcc::{Bounds, KEY_BYTES_MAX, MvccState, ObjectCursor, VALUE_BYTES_MAX, key};
 
 /// The store time of the result. Only differences matter, and a constant gives every member the same state.
 const TIME_MS: u64 = 1;
@@ -21,7 +19,7 @@ const REVISION_MAX: u64 = i64::MAX as u64;
 /// Bytes of rows that are written, or copied to the file, at a time.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// A state without history that is being filled. Equal records give equal states.
+/// A state without a change log that is being filled. Equal records give equal states.
 pub struct Builder {
     engine: RocksEngine,
     batch: Batch,
@@ -97,18 +95,22 @@ impl Builder {
     /// # Errors
     /// Storage failures.
     pub fn save(self, revision: u64, file: &Path) -> Result<SnapshotInfo> {
-        let (database, scratch) = self.finish(revision)?;
-        let (encoder, info) = SnapshotEncoder::of_database(database)?;
-        let part = scratch.path().join("snapshot");
+        let (encoder, info, _scratch) = self.encode(revision)?;
         let write = || {
-            let mut output = File::options().write(true).create_new(true).mode(0o600).open(&part)?;
+            remove_abandoned(file);
+            let mut output = AtomicFile::create(file, MODE_SECRET)?;
             io::copy(&mut BufReader::with_capacity(BATCH_BYTES, encoder), &mut output)?;
-            output.sync_all()?;
-            fs::rename(&part, file)
+            output.commit()
         };
         write().map_err(Error::io("write", file))?;
-        sync_parent(file)?;
         Ok(info)
+    }
+
+    /// Returns the bytes of the file that [`Self::save`] writes, its header, and the directory that they are read from.
+    pub(crate) fn encode(self, revision: u64) -> Result<(SnapshotEncoder, SnapshotInfo, Scratch)> {
+        let (database, scratch) = self.finish(revision)?;
+        let (encoder, info) = SnapshotEncoder::of_database(database)?;
+        Ok((encoder, info, scratch))
     }
 
     /// Creates a member's data directory, as [`restore`](super::restore()) would from the saved file.
@@ -141,16 +143,17 @@ impl Builder {
 /// Writes the expiry rows of the keys, and returns their counters. This waits for the end, since a key may be replaced.
 fn index(engine: &dyn Engine) -> Result<MvccState> {
     let mut state = MvccState { time_ms: TIME_MS, ..MvccState::load(engine)? };
-    for entry in current_objects(engine, b"") {
-        let (user_key, Object { meta, value }) = entry?;
+    let mut objects = ObjectCursor::new(engine, &Bounds::everything())?;
+    while let Some((user_key, meta, value)) = objects.current()? {
         state.revision = state.revision.max(meta.mod_revision);
         state.live_keys += 1;
         state.live_bytes += (user_key.len() + value.len()) as u64;
         if meta.expires_ms != 0 {
             let mut batch = engine.batch();
-            batch.put(&key::expiry(meta.expires_ms, &user_key), b"");
+            batch.put(&key::expiry(meta.expires_ms, user_key), b"");
             engine.write(batch)?;
         }
+        objects.advance()?;
     }
     Ok(state)
 }

@@ -1,16 +1,16 @@
-//! Reads the keys of a snapshot file.
+//! Reads the keys of a snapshot file, and their change log.
 
+use std::fs::File;
+use std::io;
 use std::path::Path;
 
-use bytes::Bytes;
 use kuorum_proto::Record;
 
-use super::SnapshotInfo;
 use super::decode::unpack;
-use crate::engine::{Cursor, Error, Read, Result, RocksEngine};
-use crate::mvcc::row::Object;
-use crate::mvcc::{Bounds, MvccState, key, prefix_end};
-use crate::scratch::Scratch;
+use super::scratch::Scratch;
+use super::{LocalSnapshot, SnapshotInfo};
+use crate::engine::{Error, Read, Result, RocksEngine};
+use crate::mvcc::{self, Bounds, ChangeLogReader, MvccState, ObjectCursor, RangeReader, prefix_end};
 
 /// An unpacked snapshot file.
 pub struct Contents {
@@ -34,49 +34,79 @@ impl Contents {
         Ok(Self { info, time_ms, engine, _scratch: scratch })
     }
 
+    /// Reads a stopped member's data directory without writing to it, using space below `temporary`.
+    ///
+    /// # Errors
+    /// See [`LocalSnapshot::of_directory`].
+    pub fn of_directory(data_dir: &Path, temporary: &Path) -> Result<Self> {
+        let scratch = Scratch::create(temporary)?;
+        let path = scratch.path().join("snapshot");
+        let mut snapshot = LocalSnapshot::of_directory(data_dir, temporary, false)?;
+        File::create(&path)
+            .and_then(|mut file| io::copy(&mut snapshot, &mut file))
+            .map_err(Error::io("write", &path))?;
+        drop(snapshot);
+        Self::open(&path, temporary)
+    }
+
     pub fn info(&self) -> &SnapshotInfo {
         &self.info
     }
 
+    /// Reads the keys within `bounds` as they were at `revision`.
+    ///
+    /// # Errors
+    /// If the snapshot does not have that revision.
+    pub fn range(&self, bounds: &Bounds, revision: u64) -> mvcc::Result<RangeReader<'_>> {
+        RangeReader::new(&self.engine, bounds, revision, self.info.revision, self.info.compact_revision)
+    }
+
+    /// Reads the changes of the keys with `prefix` in the revisions `(after, up_to]`.
+    ///
+    /// # Errors
+    /// If `after` had been compacted.
+    pub fn change_log(&self, prefix: &[u8], after: u64, up_to: u64) -> mvcc::Result<ChangeLogReader<'_>> {
+        ChangeLogReader::new(
+            &self.engine,
+            prefix,
+            (after, up_to),
+            self.info.revision,
+            self.info.compact_revision,
+            false,
+        )
+    }
+
+    /// See [`mvcc::revision_at`].
+    ///
+    /// # Errors
+    /// Storage failures.
+    pub fn revision_at(&self, time_ms: u64) -> mvcc::Result<Option<(u64, u64)>> {
+        mvcc::revision_at(&self.engine, time_ms, self.info.revision, self.info.compact_revision)
+    }
+
     /// Returns the keys with `prefix` in key order, each with the time to live that remained.
     pub fn records<'a>(&'a self, prefix: &[u8]) -> impl Iterator<Item = Result<Record>> + use<'a> {
-        current_objects(&self.engine, prefix).map(|entry| {
-            let (key, Object { meta, value }) = entry?;
-            // A key that is overdue must still expire.
-            let remaining_seconds = meta.expires_ms.saturating_sub(self.time_ms).div_ceil(1000).max(1);
-            Ok(Record {
-                key,
-                value,
-                create_revision: meta.create_revision,
-                mod_revision: meta.mod_revision,
-                version: meta.version,
-                ttl_seconds: if meta.expires_ms == 0 { 0 } else { remaining_seconds },
-            })
-        })
+        records(&self.engine, prefix, self.time_ms)
     }
 }
 
-/// Returns the current object of each key with `prefix`. The iterator ends after an error.
-pub(super) fn current_objects<'a>(
+/// Returns the keys with `prefix` in key order, each with the time to live that remains at `time_ms`. The iterator
+/// ends after an error.
+pub(super) fn records<'a>(
     view: &'a dyn Read,
     prefix: &[u8],
-) -> impl Iterator<Item = Result<(Bytes, Object)>> + use<'a> {
+    time_ms: u64,
+) -> impl Iterator<Item = Result<Record>> + use<'a> {
     let end = prefix_end(prefix).unwrap_or_else(|| Bounds::everything().end);
-    let mut remaining = Some(view.cursor(&key::current(prefix), &key::current(&end)));
+    let mut remaining = Some(ObjectCursor::new(view, &Bounds { start: prefix.to_vec(), end }));
     std::iter::from_fn(move || {
-        let entry = remaining.take()?.and_then(|mut cursor| {
-            let entry = take_object(cursor.as_mut())?;
+        let record = remaining.take()?.and_then(|mut cursor| {
+            let Some((key, meta, value)) = cursor.current()? else { return Ok(None) };
+            let record = meta.record(key, value, time_ms);
+            cursor.advance()?;
             remaining = Some(Ok(cursor));
-            Ok(entry)
+            Ok(Some(record))
         });
-        entry.transpose()
+        record.transpose()
     })
-}
-
-fn take_object(cursor: &mut dyn Cursor) -> Result<Option<(Bytes, Object)>> {
-    let Some((row_key, row)) = cursor.current()? else { return Ok(None) };
-    let object = Object::decode(row.to_vec()).ok_or_else(|| Error::bad_row("object", row_key))?;
-    let user_key = Bytes::copy_from_slice(key::current_user(row_key));
-    cursor.advance()?;
-    Ok(Some((user_key, object)))
 }

@@ -9,10 +9,11 @@ use kuorum_raft::ports::{Applied, LogDisk, LogId, LogOp, Member, Membership, Sto
 
 use super::SnapshotInfo;
 use super::decode::unpack;
-use crate::data_dir::{DataDir, Identity};
+use super::scratch::Scratch;
+use crate::engine::data_dir::{DataDir, Identity};
 use crate::engine::{Engine, Error, LogTuning, RaftLog, Result, StateLocation, encode_applied};
 use crate::mvcc::{HistoryRow, MvccState, key};
-use crate::scratch::Scratch;
+use crate::timing::wall_clock_us;
 
 /// Options for restoring one member. All members are restored from the same file, each with its own name and directory.
 #[derive(Debug, Clone)]
@@ -75,6 +76,7 @@ pub(super) fn install(
     write_state_and_log(&directory, database, members.collect(), info.applied_index.max(1))?;
     directory.set_id(directory_of(&options.name))?;
     directory.set_identity(&Identity::new(&options.name, id_of(&options.name), cluster_id))?;
+    directory.restore_mark().write(wall_clock_us())?;
     directory.move_to(&options.data_dir)
 }
 
@@ -99,7 +101,7 @@ fn rewrite(engine: &dyn Engine, applied: &Applied) -> Result<()> {
     let mut state = MvccState::load(engine)?;
     state.feature_level = SUPPORTED_LEVEL;
     state.compact_revision = state.revision;
-    state.history_floor = state.history_bytes;
+    state.change_log_floor = state.change_log_bytes;
     let mut batch = engine.batch();
     for (start, end) in [(key::event(0, 0), key::event(u64::MAX, u32::MAX)), key::undo_table(), key::client_table()] {
         batch.delete_range(&start, &end);

@@ -1,19 +1,18 @@
 //! Members without data: cluster bootstrap in any start order, and wiped data directories.
 
-use std::time::Duration;
-
 use kuorum_proto::v1;
+use kuorum_storage_testing::{Client, put};
+use kuorum_test_support::wait::{until_some, until_true};
 
 use super::cluster::Cluster;
 use super::snapshots::save;
 use crate::snapshot::{self, RestoreOptions};
-use crate::suite::{Client, TIMEOUT, put};
 
 /// A cluster whose members are configured and not started.
 async fn unstarted(members: usize) -> Cluster {
     let mut cluster = Cluster::start(0).await;
     for i in 1..=members {
-        cluster.configure(&format!("m{i}")).await;
+        cluster.configure(&format!("m{i}"));
     }
     let initial: Vec<_> = cluster.configs.values().map(|c| format!("{}={}", c.name, c.listen_peer_urls[0])).collect();
     for config in cluster.configs.values_mut() {
@@ -37,25 +36,19 @@ fn wipe(cluster: &Cluster, name: &str) {
 
 /// Waits until a member has a vote.
 async fn wait_until_voter(cluster: &Cluster, via: &str, name: &str) {
-    let promoted = async {
-        while !members(cluster, via).await.iter().any(|m| m.name == name && !m.learner) {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, promoted).await.expect("it has a vote");
+    until_true("the member has a vote", async || {
+        members(cluster, via).await.iter().any(|m| m.name == name && !m.learner)
+    })
+    .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn majority_bootstraps_the_cluster_on_request() {
     let mut cluster = unstarted(3).await;
     cluster.configs.values_mut().for_each(|config| config.bootstrap_with_majority = true);
     cluster.launch("m1").await;
-    let waits = async {
-        while !status(&cluster, "m1").await.is_err_and(|s| s.message().contains("no data yet")) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, waits).await.expect("the member reports that it has no data yet");
+    let has_no_data = async || status(&cluster, "m1").await.is_err_and(|s| s.message().contains("no data yet"));
+    until_true("the member reports that it has no data yet", has_no_data).await;
     cluster.stop("m1").await;
     cluster.launch("m1").await;
     cluster.launch("m2").await;
@@ -73,24 +66,17 @@ async fn majority_bootstraps_the_cluster_on_request() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn initial_membership_has_all_client_urls() {
     let cluster = Cluster::start(3).await;
-    let listed = async {
-        loop {
-            // The call fails before bootstrap and never returns an empty list.
-            if let Ok(list) = cluster.operator("m1").member_list(v1::MemberListRequest {}).await {
-                return list.into_inner().members;
-            }
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    let listed = tokio::time::timeout(TIMEOUT, listed).await.unwrap();
+    // The call fails before bootstrap and never returns an empty list.
+    let list = async || cluster.operator("m1").member_list(v1::MemberListRequest {}).await.ok();
+    let listed = until_some("the first list of members", list).await.into_inner().members;
     assert!(listed.len() == 3 && listed.iter().all(|m| !m.client_urls.is_empty()), "{listed:?}");
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn wiped_member_cannot_elect_a_leader_that_lacks_writes() {
     let mut cluster = Cluster::start(3).await;
     cluster.leader().await;
@@ -130,11 +116,11 @@ async fn wiped_member_cannot_elect_a_leader_that_lacks_writes() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn member_id_is_bound_to_one_directory() {
     let mut cluster = Cluster::start(1).await;
     cluster.leader().await;
-    cluster.configure("m2").await;
+    cluster.configure("m2");
     let peer_urls = cluster.configs["m2"].listen_peer_urls.clone();
     let initial = format!("{},m2={}", cluster.configs["m1"].initial_cluster, peer_urls[0]);
     cluster.configs.get_mut("m2").unwrap().initial_cluster = initial;
@@ -158,7 +144,7 @@ async fn member_id_is_bound_to_one_directory() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn restored_directory_cannot_impersonate_lost_member() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -180,16 +166,11 @@ async fn restored_directory_cannot_impersonate_lost_member() {
     snapshot::restore(&file, &options).unwrap();
     cluster.launch(&lost).await;
     client.commit(vec![], vec![put("/after", "")]).await.unwrap();
-    let rejected = async {
-        loop {
-            let followers = status(&cluster, &leader).await.map(|s| s.followers).unwrap_or_default();
-            if followers.iter().any(|f| f.name == lost && f.error.contains("another data directory")) {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, rejected).await.expect("the leader reports why replication is stalled");
+    until_true("the leader reports why replication is stalled", async || {
+        let followers = status(&cluster, &leader).await.map(|s| s.followers).unwrap_or_default();
+        followers.iter().any(|f| f.name == lost && f.error.contains("another data directory"))
+    })
+    .await;
     assert_eq!(status(&cluster, &lost).await.unwrap().leader_id, 0);
     cluster.shutdown().await;
 }

@@ -2,14 +2,14 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use kuorum_proto::{Record, v1};
+use kuorum_storage_testing::Client;
+use kuorum_test_support::wait::until_some;
 
 use super::snapshots::cluster_to_restore;
 use crate::engine::Error;
 use crate::snapshot::{self, Builder, Contents, RestoreOptions};
-use crate::suite::Client;
 
 fn record(key: &str, mod_revision: u64, ttl_seconds: u64) -> Record {
     let (key, value) = (key.to_owned().into(), format!("value of {key}").into());
@@ -68,7 +68,7 @@ fn a_failed_restore_leaves_nothing() {
     assert_eq!(entries(directory.path()), 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn members_that_are_built_separately_form_a_cluster_whose_keys_expire() {
     let (mut cluster, members) = cluster_to_restore().await;
     let mut records = [record("/k/kept", 7, 0), record("/k/expires", 8, 1), record("/k/later", 9, 3600)];
@@ -82,15 +82,8 @@ async fn members_that_are_built_separately_form_a_cluster_whose_keys_expire() {
     cluster.leader().await;
     let client = Client::new(cluster.front_end());
     let request = v1::RangeRequest { start: "/k/".into(), end: "/k0".into(), linearizable: true, ..Default::default() };
-    let deadline = Instant::now() + Duration::from_secs(60);
-    let kvs = loop {
-        let (_, kvs, ..) = client.range(1, request.clone()).await.unwrap();
-        if kvs.len() < 3 {
-            break kvs;
-        }
-        assert!(Instant::now() < deadline, "no key has expired");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    };
+    let read = async || client.range(1, request.clone()).await.unwrap().1;
+    let kvs = until_some("a key expires", async || Some(read().await).filter(|kvs| kvs.len() < 3)).await;
     assert_eq!(kvs.iter().map(|kv| (kv.mod_revision, kv.version)).collect::<Vec<_>>(), [(7, 3), (9, 3)]);
     cluster.assert_same_hash().await;
     cluster.shutdown().await;

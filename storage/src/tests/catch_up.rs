@@ -1,17 +1,18 @@
 //! Members that are behind the purged log catch up by snapshot, on real directories and under concurrent writes.
 
 use std::path::Path;
-use std::time::Duration;
 
 use kuorum_proto::v1;
-use kuorum_proto::v1::txn_result::{Outcome, rejected::Code};
+use kuorum_proto::v1::txn_result::Outcome;
+use kuorum_proto::v1::txn_result::rejected::Code;
 use kuorum_raft::ports::DiskSpace;
+use kuorum_storage_testing::{Client, delete, put};
+use kuorum_test_support::wait::until_true;
 
 use super::cluster::Cluster;
+use super::embedded;
 use crate::config::Config;
-use crate::embedded::Embedded;
 use crate::snapshot::{self, RestoreOptions};
-use crate::suite::{Client, TIMEOUT, delete, put};
 
 /// Retains so few log entries that a member that misses a few writes needs a snapshot.
 pub(super) fn short_log(config: &mut Config) {
@@ -26,22 +27,13 @@ pub(super) async fn write(client: &Client, prefix: &str, keys: usize) -> u64 {
     last
 }
 
-pub(super) async fn wait_until(description: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let met = async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, met).await.unwrap_or_else(|_| panic!("timed out waiting until {description}"));
-}
-
 async fn status(cluster: &Cluster, name: &str) -> Option<v1::StatusResponse> {
     cluster.operator(name).status(v1::StatusRequest {}).await.ok().map(tonic::Response::into_inner)
 }
 
 /// Waits until a member has applied the leader's entries and no errors are reported.
 pub(super) async fn caught_up(cluster: &Cluster, name: &str) {
-    wait_until(&format!("{name} has caught up"), async || {
+    until_true(&format!("{name} has caught up"), async || {
         let leader = status(cluster, &cluster.leader().await).await;
         let (Some(leader), Some(member)) = (leader, status(cluster, name).await) else { return false };
         let follower = leader.followers.iter().find(|follower| follower.name == name);
@@ -79,7 +71,7 @@ fn leftovers(data_dir: &Path) -> Vec<String> {
 pub(super) async fn outrun_log(cluster: &Cluster, leader: &str, client: &Client) {
     let directory = cluster.configs[leader].data_dir.join("snapshots");
     let mut built = std::collections::BTreeSet::new();
-    wait_until("the leader has made three snapshots", async || {
+    until_true("the leader has made three snapshots", async || {
         write(client, "without", 30).await;
         let names =
             std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
@@ -91,10 +83,10 @@ pub(super) async fn outrun_log(cluster: &Cluster, leader: &str, client: &Client)
 
 async fn wait_for_cleanup(cluster: &Cluster, name: &str) {
     let data_dir = &cluster.configs[name].data_dir;
-    wait_until("the old files are gone", async || leftovers(data_dir).is_empty()).await;
+    until_true("the old files are gone", async || leftovers(data_dir).is_empty()).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn long_absent_member_catches_up_by_snapshot() {
     let mut cluster = Cluster::start_with(3, short_log).await;
     let leader = cluster.leader().await;
@@ -131,7 +123,7 @@ async fn long_absent_member_catches_up_by_snapshot() {
 pub(super) async fn join(cluster: &mut Cluster, name: &str, adjust: impl Fn(&mut Config)) {
     let existing = cluster.names()[0].clone();
     let mut initial = cluster.configs[&existing].initial_cluster.clone();
-    cluster.configure(name).await;
+    cluster.configure(name);
     let config = cluster.configs.get_mut(name).unwrap();
     adjust(config);
     let peer_urls = config.listen_peer_urls.clone();
@@ -141,7 +133,7 @@ pub(super) async fn join(cluster: &mut Cluster, name: &str, adjust: impl Fn(&mut
     let members = cluster.operator(&existing).member_add(add).await.unwrap().into_inner().members;
     assert_eq!(members.len(), cluster.configs.len(), "the response lists the new member");
     cluster.launch(name).await;
-    wait_until("the new member has a vote", async || {
+    until_true("the new member has a vote", async || {
         let list = cluster.operator(&existing).member_list(v1::MemberListRequest {}).await;
         let members = list.map(|list| list.into_inner().members).unwrap_or_default();
         members.iter().any(|member| member.name == name && !member.learner)
@@ -149,7 +141,7 @@ pub(super) async fn join(cluster: &mut Cluster, name: &str, adjust: impl Fn(&mut
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn new_member_joins_after_log_purge() {
     let mut cluster = Cluster::start_with(3, short_log).await;
     let leader = cluster.leader().await;
@@ -161,7 +153,7 @@ async fn new_member_joins_after_log_purge() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn new_member_joins_restored_cluster() {
     let cluster = Cluster::start(1).await;
     let client = Client::new(cluster.front_end());
@@ -177,7 +169,7 @@ async fn new_member_joins_restored_cluster() {
     cluster.shutdown().await;
 
     let mut restored = Cluster::start(0).await;
-    restored.configure("m1").await;
+    restored.configure("m1");
     let config = restored.configs.get_mut("m1").unwrap();
     config.initial_cluster = format!("m1={}", config.listen_peer_urls[0]);
     let options = RestoreOptions {
@@ -202,12 +194,12 @@ fn is_no_space(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Rejected(rejected) if rejected.code() == Code::NoSpace)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn full_disk_rejects_only_puts_until_space_is_freed() {
     let directory = tempfile::tempdir().unwrap();
     // Disable the disk monitor, so that only this test sets the disk status.
     let config = Config { data_dir: directory.path().into(), disk_reserve_bytes: Some(0), ..Config::defaults() };
-    let store = Embedded::with_config(config).await.unwrap();
+    let store = embedded::with_config(config).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     write(&client, "kept", 5).await;
 

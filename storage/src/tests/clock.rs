@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use kuorum_proto::v1::{self, command};
+use kuorum_storage_testing::{Client, put, put_with_ttl};
+use kuorum_test_support::wait::until_true;
 
-use crate::embedded::Embedded;
-use crate::propose::propose_at;
-use crate::suite::{Client, TIMEOUT, put, put_with_ttl};
+use super::embedded;
+use crate::consensus::propose_at;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -16,18 +17,13 @@ async fn exists(client: &Client, key: &str) -> bool {
 }
 
 async fn expires(client: &Client, key: &str) {
-    let gone = async {
-        while exists(client, key).await {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, gone).await.unwrap_or_else(|_| panic!("{key} does not expire"));
+    until_true(format!("{key} expires"), async || !exists(client, key).await).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_store_with_a_wrong_time_recovers() {
     let directory = tempfile::tempdir().unwrap();
-    let store = Embedded::start(directory.path()).await.unwrap();
+    let store = embedded::start(directory.path()).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     client.commit(vec![], vec![put_with_ttl("/event", "", 3600)]).await.unwrap();
     // Simulate an entry from an older version that used the wall clock, on a leader three hours ahead.
@@ -36,7 +32,7 @@ async fn a_store_with_a_wrong_time_recovers() {
     propose_at(&store.member.node, ahead, nothing).await.unwrap();
     store.shutdown().await;
 
-    let store = Embedded::start(directory.path()).await.unwrap();
+    let store = embedded::start(directory.path()).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     client.commit(vec![], vec![put_with_ttl("/front-end", "", 15), put("/kept", "")]).await.unwrap();
     store.member.store.clock().advance(Duration::from_secs(16));
@@ -45,10 +41,10 @@ async fn a_store_with_a_wrong_time_recovers() {
     store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn store_time_advances_while_idle_and_pauses_while_stopped() {
     let directory = tempfile::tempdir().unwrap();
-    let store = Embedded::start(directory.path()).await.unwrap();
+    let store = embedded::start(directory.path()).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     client.commit(vec![], vec![put_with_ttl("/hour", "", 3600), put_with_ttl("/two", "", 7200)]).await.unwrap();
     let written = store.member.store.counters().time_ms;
@@ -56,7 +52,7 @@ async fn store_time_advances_while_idle_and_pauses_while_stopped() {
     expires(&client, "/hour").await;
     assert!(exists(&client, "/two").await, "half of its time is left");
     store.shutdown().await;
-    let store = Embedded::start(directory.path()).await.unwrap();
+    let store = embedded::start(directory.path()).await.unwrap();
     let now = store.member.store.clock().now_ms();
     assert!(now >= written + HOUR.as_millis() as u64, "elapsed store time is persisted");
     assert!(now < written + 2 * HOUR.as_millis() as u64);

@@ -1,74 +1,28 @@
-//! An in-process cluster with kernel-assigned ports and generated certificates.
+//! A cluster on the network in memory, with generated certificates.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use kuorum_proto::v1;
 use kuorum_proto::v1::cluster_client::ClusterClient;
-use parking_lot::Mutex;
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
-use tokio::net::TcpListener;
-use tokio::sync::oneshot;
+use kuorum_raft::threads::run_workers_as_tasks;
+use kuorum_test_support::wait::{TIMEOUT, until_some};
 use tokio::task::JoinHandle;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tokio_util::sync::CancellationToken;
+use tonic::transport::Channel;
 
-use crate::config::{Config, Serves};
+use super::network::{self, Host};
+use super::pki::Pki;
+use crate::config::Config;
 use crate::error::Result;
-use crate::listen::Socket;
 use crate::member::serve;
-use crate::platform::Os;
-use crate::suite::TIMEOUT;
-
-/// A test CA that writes its certificates to files.
-pub struct Pki {
-    issuer: Issuer<'static, KeyPair>,
-    directory: PathBuf,
-}
-
-impl Pki {
-    pub fn new(directory: &Path) -> Self {
-        std::fs::create_dir_all(directory).unwrap();
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.distinguished_name.push(DnType::CommonName, "test authority");
-        let key = KeyPair::generate().unwrap();
-        let certificate = params.self_signed(&key).unwrap();
-        std::fs::write(directory.join("ca.crt"), certificate.pem()).unwrap();
-        Self { issuer: Issuer::new(params, key), directory: directory.to_path_buf() }
-    }
-
-    /// Issues a certificate with the role in `organization`, and returns the certificate and key paths.
-    pub fn issue(&self, name: &str, organization: &str) -> (PathBuf, PathBuf) {
-        let mut params = CertificateParams::new(vec!["localhost".to_string(), "127.0.0.1".to_string()]).unwrap();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.distinguished_name.push(DnType::OrganizationName, organization);
-        let key = KeyPair::generate().unwrap();
-        let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        let (crt, pem) = (self.directory.join(format!("{name}.crt")), self.directory.join(format!("{name}.key")));
-        std::fs::write(&crt, certificate.pem()).unwrap();
-        std::fs::write(&pem, key.serialize_pem()).unwrap();
-        (crt, pem)
-    }
-
-    pub fn ca_file(&self) -> PathBuf {
-        self.directory.join("ca.crt")
-    }
-
-    /// Returns a channel that authenticates with a newly issued certificate.
-    pub fn channel(&self, url: &str, name: &str, organization: &str) -> Channel {
-        let (crt, key) = self.issue(name, organization);
-        let read = |path: &Path| std::fs::read(path).unwrap();
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(read(&self.ca_file())))
-            .identity(Identity::from_pem(read(&crt), read(&key)));
-        Endpoint::from_shared(url.to_string()).unwrap().tls_config(tls).unwrap().tcp_nodelay(true).connect_lazy()
-    }
-}
+use crate::transport::listen::Socket;
 
 struct RunningMember {
     task: JoinHandle<Result<()>>,
-    stop: Option<oneshot::Sender<()>>,
+    stop: CancellationToken,
+    /// Kept, so that polling does not cost a certificate and a handshake each time.
+    operator: ClusterClient<Channel>,
 }
 
 /// Members by name. Each keeps its ports and its directory when it is started again.
@@ -79,18 +33,6 @@ pub struct Cluster {
     running: BTreeMap<String, RunningMember>,
 }
 
-/// Returns a port that this process has not handed out before. The kernel alone could offer a stopped member's port
-/// again.
-async fn free_port() -> u16 {
-    static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    loop {
-        let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
-        if TAKEN.lock().insert(port) {
-            return port;
-        }
-    }
-}
-
 impl Cluster {
     /// Starts `members` members.
     pub async fn start(members: usize) -> Self {
@@ -98,11 +40,12 @@ impl Cluster {
     }
 
     pub async fn start_with(members: usize, adjust: impl Fn(&mut Config)) -> Self {
+        run_workers_as_tasks();
         let root = tempfile::tempdir().unwrap();
         let pki = Pki::new(&root.path().join("pki"));
         let mut cluster = Self { root, pki, configs: BTreeMap::new(), running: BTreeMap::new() };
         for i in 1..=members {
-            cluster.configure(&format!("m{i}")).await;
+            cluster.configure(&format!("m{i}"));
         }
         let initial: Vec<_> =
             cluster.configs.values().map(|c| format!("{}={}", c.name, c.listen_peer_urls[0])).collect();
@@ -118,14 +61,14 @@ impl Cluster {
     }
 
     /// Settings for a new member, not started.
-    pub async fn configure(&mut self, name: &str) {
+    pub fn configure(&mut self, name: &str) {
         let (crt, key) = self.pki.issue(name, "kuorum:peer");
         let ca_file = Some(self.pki.ca_file());
         let config = Config {
             name: name.to_string(),
             data_dir: self.root.path().join(name),
-            listen_peer_urls: vec![format!("https://127.0.0.1:{}", free_port().await)],
-            listen_client_urls: vec![format!("https://127.0.0.1:{}", free_port().await)],
+            listen_peer_urls: vec![network::new_url()],
+            listen_client_urls: vec![network::new_url()],
             cert_file: Some(crt.clone()),
             key_file: Some(key.clone()),
             trusted_ca_file: ca_file.clone(),
@@ -142,38 +85,18 @@ impl Cluster {
     /// Starts a member that is not running.
     pub async fn launch(&mut self, name: &str) {
         let config = self.configs[name].clone();
-        let (stop, stopped) = oneshot::channel();
-        let deadline = tokio::time::Instant::now() + TIMEOUT;
-        let bind = |url: String| async move {
-            let address = url.trim_start_matches("https://").to_string();
-            // Connections from the member's previous run may still hold the port.
-            loop {
-                match TcpListener::bind(&address).await {
-                    Ok(listener) => return std::sync::Arc::new(listener),
-                    Err(e) if tokio::time::Instant::now() > deadline => panic!("{address}: {e}"),
-                    Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-                }
-            }
-        };
-        let sockets = vec![
-            Socket { listener: bind(config.listen_peer_urls[0].clone()).await, serves: Serves::Peers, secure: true },
-            Socket {
-                listener: bind(config.listen_client_urls[0].clone()).await,
-                serves: Serves::Clients,
-                secure: true,
-            },
-        ];
-        let shutdown = async move {
-            let _ = stopped.await;
-        };
-        let task = tokio::spawn(serve(std::sync::Arc::new(Os), config, sockets, shutdown, Box::new(|_| {})));
-        self.running.insert(name.to_string(), RunningMember { task, stop: Some(stop) });
+        let sockets = Socket::bind_all(&Host, &config).await.unwrap();
+        let operator = self.new_operator(name);
+        let stop = CancellationToken::new();
+        let task =
+            tokio::spawn(serve(Arc::new(Host), config, sockets, stop.clone().cancelled_owned(), Box::new(|_| {})));
+        self.running.insert(name.to_string(), RunningMember { task, stop, operator });
     }
 
     /// Stops a member gracefully.
     pub async fn stop(&mut self, name: &str) {
-        let mut running = self.running.remove(name).expect("running");
-        drop(running.stop.take());
+        let running = self.running.remove(name).expect("running");
+        running.stop.cancel();
         running.task.await.unwrap().unwrap();
     }
 
@@ -195,6 +118,10 @@ impl Cluster {
     }
 
     pub fn operator(&self, name: &str) -> ClusterClient<Channel> {
+        self.running.get(name).map_or_else(|| self.new_operator(name), |running| running.operator.clone())
+    }
+
+    fn new_operator(&self, name: &str) -> ClusterClient<Channel> {
         let url = &self.configs[name].listen_client_urls[0];
         ClusterClient::new(self.pki.channel(url, "operator", "kuorum:operator"))
     }
@@ -202,15 +129,7 @@ impl Cluster {
     /// Waits until all running members agree on a leader and have published their client URLs. Returns the leader's
     /// name.
     pub async fn leader(&self) -> String {
-        let ready = async {
-            loop {
-                if let Some(name) = self.agreed_leader().await {
-                    return name;
-                }
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        tokio::time::timeout(TIMEOUT, ready).await.expect("a leader in time")
+        until_some("a leader", async || self.agreed_leader().await).await
     }
 
     async fn agreed_leader(&self) -> Option<String> {

@@ -4,31 +4,32 @@
 use std::time::Duration;
 
 use kuorum_proto::v1;
-use kuorum_raft::memory::MemoryLog;
-use kuorum_raft::suite::Fixture;
+use kuorum_raft_testing::MemoryLog;
+use kuorum_storage_testing::{Client, contract, in_memory, put};
+use kuorum_test_support::wait::until_true;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::cluster::Cluster;
+use super::embedded;
 use crate::config::{Config, Retention};
-use crate::embedded::Embedded;
 use crate::engine::{LogTuning, RaftLog, StateLocation};
-use crate::listen::Connection;
 use crate::machine::Machine;
 use crate::member::Member;
-use crate::suite::{self, Client, put};
+use crate::member::embedded::Embedded;
+use crate::transport::listen::Connection;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn on_memory() {
     let directory = tempfile::tempdir().unwrap();
     let config = Config { data_dir: directory.path().join("data"), ..Config::defaults() };
-    let open_storage = |_: &crate::data_dir::DataDir| Ok((MemoryLog::default(), StateLocation::Memory));
+    let open_storage = |_: &crate::engine::data_dir::DataDir| Ok((MemoryLog::default(), in_memory()));
     let member = Member::open_on(&config, None, open_storage).await.unwrap();
     let (connections, waiting) = tokio::sync::mpsc::channel(16);
     let incoming = ReceiverStream::new(waiting).map(|io| Ok::<_, std::io::Error>(Connection::pipe(io)));
     let server = tokio::spawn(member.client_router().serve_with_incoming(incoming));
-    let connector = crate::embedded::Connector::from_queue(connections);
-    suite::run(vec![connector.channel()]).await.unwrap();
+    let connector = crate::member::embedded::Connector::from_queue(connections);
+    contract::run(vec![connector.channel()]).await.unwrap();
     member.shutdown().await;
     server.abort();
 }
@@ -37,7 +38,7 @@ async fn on_memory() {
 async fn on_rocksdb_before_and_after_a_restart() {
     let directory = tempfile::tempdir().unwrap();
     let store = Embedded::start(directory.path()).await.unwrap();
-    suite::run(vec![store.channel()]).await.unwrap();
+    contract::run(vec![store.channel()]).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     let last = client.commit(vec![], vec![put("/restart", "kept")]).await.unwrap();
     store.shutdown().await;
@@ -50,11 +51,11 @@ async fn on_rocksdb_before_and_after_a_restart() {
     store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn on_three_members() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
-    suite::run(cluster.front_end()).await.unwrap();
+    contract::run(cluster.front_end()).await.unwrap();
     cluster.assert_same_hash().await;
 
     // Request the compaction from a follower, which must forward it.
@@ -66,14 +67,14 @@ async fn on_three_members() {
     for member in 0..3 {
         client.session(member, "/", revision).await.unwrap().fence().await.unwrap();
     }
-    suite::compacted(&client, revision).await.unwrap();
+    contract::compacted(&client, revision).await.unwrap();
     let beyond = cluster.operator(&follower).compact(v1::CompactRequest { revision: revision + 1000 }).await;
     assert_eq!(beyond.unwrap_err().code(), tonic::Code::OutOfRange);
     cluster.assert_same_hash().await;
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn history_is_compacted_by_time() {
     let directory = tempfile::tempdir().unwrap();
     let config = Config {
@@ -81,26 +82,21 @@ async fn history_is_compacted_by_time() {
         auto_compaction_retention: Retention::Period(Duration::from_secs(1)),
         ..Config::defaults()
     };
-    let store = Embedded::with_config(config).await.unwrap();
+    let store = embedded::with_config(config).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     let revision = client.commit(vec![], vec![put("/a", "1")]).await.unwrap();
     let mut session = client.session(0, "/", revision - 1).await.unwrap();
-    let wait = async {
-        loop {
-            client.commit(vec![], vec![put("/a", "2")]).await.unwrap();
-            let request = v1::RangeRequest { start: "/a".into(), revision, ..Default::default() };
-            if client.range(0, request).await.is_err_and(|s| s.code() == tonic::Code::OutOfRange) {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(suite::TIMEOUT, wait).await.unwrap();
+    until_true("the first revision is compacted", async || {
+        client.commit(vec![], vec![put("/a", "2")]).await.unwrap();
+        let request = v1::RangeRequest { start: "/a".into(), revision, ..Default::default() };
+        client.range(0, request).await.is_err_and(|s| s.code() == tonic::Code::OutOfRange)
+    })
+    .await;
     session.fence().await.expect("a session that follows is not disturbed");
     store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn history_is_compacted_by_revision() {
     let directory = tempfile::tempdir().unwrap();
     let config = Config {
@@ -109,36 +105,30 @@ async fn history_is_compacted_by_revision() {
         auto_compaction_mode: "revision".into(),
         ..Config::defaults()
     };
-    let store = Embedded::with_config(config).await.unwrap();
+    let store = embedded::with_config(config).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     let mut last = 0;
     for _ in 0..5 {
         last = client.commit(vec![], vec![put("/a", "1")]).await.unwrap();
     }
     let read = |revision| client.range(0, v1::RangeRequest { start: "/a".into(), revision, ..Default::default() });
-    let wait = async {
-        while !read(last - 3).await.is_err_and(|s| s.code() == tonic::Code::OutOfRange) {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(suite::TIMEOUT, wait).await.unwrap();
+    let is_compacted = async || read(last - 3).await.is_err_and(|s| s.code() == tonic::Code::OutOfRange);
+    until_true("the older revisions are compacted", is_compacted).await;
     read(last - 2).await.expect("the retained revisions stay readable");
     store.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn openraft_storage_suite_passes() {
-    let make = || {
-        let guard = tempfile::tempdir().unwrap();
+    let suite = kuorum_raft_testing::suite::run(|directory| {
         let path = |name: &str| {
-            let path = guard.path().join(name);
+            let path = directory.join(name);
             std::fs::create_dir(&path).unwrap();
             path
         };
         let disk = RaftLog::open(&path("log"), LogTuning::default()).unwrap();
         let (machine, _) = Machine::open(StateLocation::Disk(path("state"))).unwrap();
-        let snapshot_dir = path("snapshots");
-        Fixture { guard, disk, machine, snapshot_dir }
-    };
-    kuorum_raft::suite::run(make).await.unwrap();
+        (Box::new(disk), Box::new(machine))
+    });
+    suite.await.unwrap();
 }

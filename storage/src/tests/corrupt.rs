@@ -1,14 +1,16 @@
 //! A member with silently corrupted data is detected and stops serving.
 
+use std::time::Duration;
+
 use kuorum_proto::v1;
 use kuorum_proto::v1::store_client::StoreClient;
-use std::time::Duration;
+use kuorum_storage_testing::{Client, put};
+use kuorum_test_support::wait::{until_some, until_true};
 use tonic::Code;
 
 use super::cluster::Cluster;
 use crate::engine::StateLocation;
 use crate::mvcc::{Alarm, key};
-use crate::suite::{Client, TIMEOUT, put};
 
 /// Flips a bit of a value on a stopped member. The write goes through RocksDB, so block checksums cannot detect it.
 fn damage(cluster: &Cluster, name: &str, user_key: &str) {
@@ -28,19 +30,10 @@ async fn alarms(cluster: &Cluster, name: &str) -> Vec<v1::ActiveAlarm> {
 }
 
 async fn wait_for_alarms(cluster: &Cluster, name: &str) -> Vec<v1::ActiveAlarm> {
-    let raised = async {
-        loop {
-            let alarms = alarms(cluster, name).await;
-            if !alarms.is_empty() {
-                return alarms;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, raised).await.expect("the alarm is raised")
+    until_some("an alarm", async || Some(alarms(cluster, name).await).filter(|alarms| !alarms.is_empty())).await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn corrupt_member_is_detected_and_stops_serving() {
     let check = |config: &mut crate::Config| config.corrupt_check_time = Duration::from_millis(300);
     let mut cluster = Cluster::start_with(3, check).await;
@@ -68,16 +61,8 @@ async fn corrupt_member_is_detected_and_stops_serving() {
     let channels = cluster.front_end();
     let mut corrupt_client = StoreClient::new(channels[position].clone());
     let range = || v1::RangeRequest { start: "/corrupt/7".into(), ..Default::default() };
-    let rejected = async {
-        loop {
-            match corrupt_client.range(range()).await {
-                Err(status) if status.code() == Code::DataLoss => return,
-                // The alarm has not reached the member yet.
-                Ok(_) | Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-            }
-        }
-    };
-    tokio::time::timeout(TIMEOUT, rejected).await.expect("reads are rejected");
+    let is_rejected = async || corrupt_client.range(range()).await.is_err_and(|status| status.code() == Code::DataLoss);
+    until_true("the alarm reaches the member", is_rejected).await;
     let open = v1::SessionRequest { request: None };
     assert_eq!(corrupt_client.session(tokio_stream::iter([open])).await.unwrap_err().code(), Code::DataLoss);
     let write = v1::WriteRequest::default();
@@ -97,12 +82,7 @@ async fn corrupt_member_is_detected_and_stops_serving() {
 
     // The member gives up leadership if it is made leader.
     let _ = cluster.operator(&leader).move_leader(v1::MemberIdRequest { id }).await;
-    let stepped_down = async {
-        while cluster.leader().await == bad {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, stepped_down).await.expect("another member leads");
+    until_true("another member leads", async || cluster.leader().await != bad).await;
     client.commit(vec![], vec![put("/corrupt/after", "")]).await.unwrap();
 
     // The alarm returns if it is disarmed without a repair. After the key is rewritten, the member serves again.
@@ -110,14 +90,15 @@ async fn corrupt_member_is_detected_and_stops_serving() {
     assert_eq!(cluster.operator(&leader).alarm(disarm()).await.unwrap().into_inner().alarms, []);
     assert_eq!(wait_for_alarms(&cluster, &leader).await, active);
     client.commit(vec![], vec![put("/corrupt/7", "right again")]).await.unwrap();
-    let served = async {
+    until_true("the member serves again", async || {
+        let serves = alarms(&cluster, &leader).await.is_empty() && corrupt_client.range(range()).await.is_ok();
         // A check that started before the repair can raise the alarm once more.
-        while !alarms(&cluster, &leader).await.is_empty() || corrupt_client.range(range()).await.is_err() {
+        if !serves {
             cluster.operator(&leader).alarm(disarm()).await.unwrap();
-            tokio::time::sleep(Duration::from_millis(20)).await;
         }
-    };
-    tokio::time::timeout(TIMEOUT, served).await.expect("it serves again");
+        serves
+    })
+    .await;
     cluster.assert_same_hash().await;
     assert_eq!(alarms(&cluster, &leader).await, []);
     cluster.shutdown().await;

@@ -4,10 +4,10 @@
 use std::path::Path;
 
 use kuorum_proto::v1;
+use kuorum_storage_testing::{Client, put};
 
-use crate::embedded::Embedded;
 use crate::error::Error;
-use crate::suite::{Client, put};
+use crate::member::embedded::Embedded;
 
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();

@@ -6,11 +6,11 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use kuorum_proto::v1;
+use kuorum_storage_testing::{Client, put};
 
 use super::catch_up::{caught_up, outrun_log, short_log};
 use super::cluster::Cluster;
 use crate::config::Config;
-use crate::suite::{Client, put};
 
 const KEYS: usize = 8;
 /// Each value fills a block of its own, and all of them fit into one table file.
@@ -79,13 +79,14 @@ async fn damaged_member(is_overwritten: bool) -> (Cluster, Vec<u8>) {
 async fn assert_stops(cluster: &mut Cluster, name: &str) {
     let line = cluster.wait_for_exit(name).await;
     assert!(line.contains("data directory is corrupt") && line.contains("checksum mismatch"), "{line}");
+    assert!(line.contains("Do not delete the data directory") && line.contains("--skip-damaged"), "{line}");
 }
 
 fn everything() -> v1::RangeRequest {
     v1::RangeRequest { start: "/".into(), end: "0".into(), ..Default::default() }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_read_stops_the_member_until_the_files_are_sound() {
     let (mut cluster, value) = damaged_member(false).await;
     Client::new(cluster.front_end()).range(0, everything()).await.unwrap_err();
@@ -102,14 +103,14 @@ async fn a_read_stops_the_member_until_the_files_are_sound() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_hash_stops_the_member() {
     let (mut cluster, _) = damaged_member(false).await;
     cluster.operator("m1").hash_kv(v1::HashKvRequest::default()).await.unwrap_err();
     assert_stops(&mut cluster, "m1").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_write_stops_the_member() {
     let (mut cluster, _) = damaged_member(false).await;
     let client = Client::new(cluster.front_end());
@@ -119,7 +120,7 @@ async fn a_write_stops_the_member() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_read_of_history_stops_the_member() {
     let (mut cluster, _) = damaged_member(true).await;
     let request = v1::HistoryRequest { after_revision: 1, up_to_revision: 1 + KEYS as u64, ..Default::default() };
@@ -127,7 +128,7 @@ async fn a_read_of_history_stops_the_member() {
     assert_stops(&mut cluster, "m1").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_background_compaction_stops_the_member() {
     let (mut cluster, _) = damaged_member(true).await;
     let client = Client::new(cluster.front_end());
@@ -142,7 +143,7 @@ async fn a_background_compaction_stops_the_member() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn damaged_history_is_not_saved_in_a_backup() {
     let (mut cluster, _) = damaged_member(true).await;
     let mut chunks = cluster.operator("m1").snapshot(v1::SnapshotRequest::default()).await.unwrap().into_inner();
@@ -165,7 +166,7 @@ async fn with_a_follower_behind(adjust: fn(&mut Config)) -> (Cluster, String, St
     (cluster, leader, follower, value)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_damaged_snapshot_stops_its_sender_and_not_its_receiver() {
     let (mut cluster, leader, follower, value) = with_a_follower_behind(short_log).await;
     outrun_log(&cluster, &leader, &Client::new(cluster.front_end())).await;
@@ -178,7 +179,7 @@ async fn a_damaged_snapshot_stops_its_sender_and_not_its_receiver() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_damaged_log_entry_stops_the_leader_and_another_one_repairs_the_follower() {
     let (mut cluster, leader, follower, value) = with_a_follower_behind(|_| {}).await;
     // Push the values out of the entries that are held in memory, and their segment out of use.

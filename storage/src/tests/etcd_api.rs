@@ -10,15 +10,15 @@ use kuorum_etcd::api::{
 };
 use kuorum_proto::v1;
 use kuorum_proto::v1::meet_response::Place;
+use kuorum_storage_testing::{Client, delete, put};
+use kuorum_test_support::wait::{until_some, until_true};
 use sha2::{Digest, Sha256};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use super::catch_up::wait_until;
 use super::cluster::Cluster;
 use crate::config::Config;
 use crate::snapshot;
-use crate::suite::{Client, delete, put};
 
 /// Long enough that a loaded machine causes no election, whose errors would differ from the expected ones.
 const ELECTION_TIMEOUT_MS: u64 = 5000;
@@ -33,7 +33,7 @@ async fn start(adjust: impl Fn(&mut Config)) -> Cluster {
     cluster.leader().await;
     let has_level =
         async || cluster.operator("m1").status(v1::StatusRequest {}).await.unwrap().into_inner().feature_level;
-    wait_until("the feature level is committed", async || has_level().await > 1).await;
+    until_true("the feature level is committed", async || has_level().await > 1).await;
     cluster
 }
 
@@ -52,17 +52,12 @@ fn maintenance(cluster: &Cluster) -> MaintenanceClient<Channel> {
 /// Lists the members as a Go client does, which repeats the call while it is unavailable.
 async fn list(cluster: &Cluster, via: &str) -> Vec<Member> {
     let call = async || members_api(cluster, via).member_list(MemberListRequest { linearizable: true }).await;
-    let members = std::cell::RefCell::new(Vec::new());
-    wait_until("the members are listed", async || {
-        call().await.map(|list| members.replace(list.into_inner().members)).is_ok()
-    })
-    .await;
-    members.into_inner()
+    until_some("the list of members", async || call().await.ok()).await.into_inner().members
 }
 
 /// Adds a member by its peer URL, and configures it with `others` as the rest of its `--initial-cluster`.
 async fn add(cluster: &mut Cluster, via: &str, name: &str, others: &str, is_learner: bool) -> Member {
-    cluster.configure(name).await;
+    cluster.configure(name);
     let first = cluster.configs["m1"].initial_cluster.clone();
     let config = cluster.configs.get_mut(name).unwrap();
     let peer_urls = config.listen_peer_urls.clone();
@@ -76,7 +71,7 @@ async fn join_as_voter(cluster: &mut Cluster, name: &str) -> u64 {
     let id = add(cluster, "m1", name, "", false).await.id;
     cluster.launch(name).await;
     let is_voter = |member: &Member| member.id == id && !member.is_learner;
-    wait_until("it is a voter", async || list(cluster, "m1").await.iter().any(is_voter)).await;
+    until_true("it is a voter", async || list(cluster, "m1").await.iter().any(is_voter)).await;
     id
 }
 
@@ -90,7 +85,7 @@ fn health_read() -> RangeRequest {
     RangeRequest { key: "health".into(), ..Default::default() }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn members_without_names_join_at_the_same_time() {
     let mut cluster = start(|_| {}).await;
     let second = add(&mut cluster, "m1", "m2", "", true).await;
@@ -107,12 +102,12 @@ async fn members_without_names_join_at_the_same_time() {
     cluster.launch("m3").await;
     cluster.launch("m2").await;
     let is_third_voter = |member: &Member| (member.id, &*member.name, member.is_learner) == (third.id, "m3", false);
-    wait_until("the voter is promoted", async || list(&cluster, "m2").await.iter().any(is_third_voter)).await;
+    until_true("the voter is promoted", async || list(&cluster, "m2").await.iter().any(is_third_voter)).await;
     let client_urls = cluster.configs["m2"].listen_client_urls.clone();
     let started = Member { name: "m2".into(), client_urls, ..second.clone() };
     assert!(list(&cluster, "m3").await.contains(&started), "the learner is not promoted");
 
-    wait_until("the learner is promoted", async || promote(&cluster, "m3", second.id).await.is_ok()).await;
+    until_true("the learner is promoted", async || promote(&cluster, "m3", second.id).await.is_ok()).await;
     assert!(list(&cluster, "m2").await.contains(&Member { is_learner: false, ..started }));
     assert_error(
         promote(&cluster, "m3", second.id).await,
@@ -134,7 +129,7 @@ async fn members_without_names_join_at_the_same_time() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_nameless_member_is_claimed_only_with_its_url_and_a_free_certified_name() {
     let mut cluster = start(|_| {}).await;
     let added = add(&mut cluster, "m1", "m2", "", true).await;
@@ -159,7 +154,7 @@ async fn a_nameless_member_is_claimed_only_with_its_url_and_a_free_certified_nam
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn members_remove_themselves_down_to_one() {
     let mut cluster = start(|_| {}).await;
     let first = list(&cluster, "m1").await[0].id;
@@ -175,7 +170,7 @@ async fn members_remove_themselves_down_to_one() {
     // A removed member turns clients away, so that they try their next endpoint.
     let mut removed = MaintenanceClient::new(channel_as(&cluster, "m1", "kuorum:operator"));
     let errors = async || removed.clone().status(Empty {}).await.unwrap().into_inner().errors;
-    wait_until("it has no leader", async || errors().await.contains(&"etcdserver: no leader".into())).await;
+    until_true("it has no leader", async || errors().await.contains(&"etcdserver: no leader".into())).await;
     let listed = members_api(&cluster, "m1").member_list(MemberListRequest { linearizable: true }).await;
     assert_error(listed, Code::Unavailable, "no leader");
     let mut request = Request::new(Empty {});
@@ -189,7 +184,7 @@ async fn members_remove_themselves_down_to_one() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn invalid_requests_get_the_errors_of_etcd() {
     let mut cluster = start(|_| {}).await;
     let id = add(&mut cluster, "m1", "m2", "", true).await.id;
@@ -228,7 +223,7 @@ async fn invalid_requests_get_the_errors_of_etcd() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn roles_apply_and_other_methods_are_explained() {
     let cluster = start(|_| {}).await;
     let call = async |organization: &str, path: &str| {
@@ -275,7 +270,7 @@ async fn roles_apply_and_other_methods_are_explained() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_alarm_is_listed_and_disarmed() {
     let cluster = start(|config| config.quota_backend_bytes = 100_000).await;
     let client = Client::new(cluster.front_end());
@@ -311,7 +306,7 @@ fn table_bytes(directory: &std::path::Path) -> u64 {
     entries.map(bytes).sum()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn defragmentation_frees_the_disk() {
     let cluster = start(|_| {}).await;
     let (client, directory) = (Client::new(cluster.front_end()), &cluster.configs["m1"].data_dir);
@@ -323,7 +318,7 @@ async fn defragmentation_frees_the_disk() {
 
     let revision = client.commit(vec![], vec![delete("/large")]).await.unwrap();
     cluster.operator("m1").compact(v1::CompactRequest { revision }).await.unwrap();
-    wait_until("the space is free", async || {
+    until_true("the space is free", async || {
         maintenance(&cluster).defragment(Empty {}).await.unwrap();
         table_bytes(directory) < 50_000
     })
@@ -331,7 +326,7 @@ async fn defragmentation_frees_the_disk() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_has_the_trailer_of_etcd() {
     let cluster = start(|_| {}).await;
     let mut value = vec![0; 700_000];

@@ -1,32 +1,34 @@
 //! Feature levels: what a member refuses to apply, what the leader refuses to propose, and how the level rises.
 
 use std::path::Path;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kuorum_proto::codec::Codec;
 use kuorum_proto::release::{Release, SUPPORTED_LEVEL, VERSION};
+use kuorum_proto::v1;
 use kuorum_proto::v1::bootstrap_client::BootstrapClient;
 use kuorum_proto::v1::cluster_client::ClusterClient;
+use kuorum_proto::v1::command;
 use kuorum_proto::v1::session_request::{Open, Request as RequestKind};
 use kuorum_proto::v1::session_response::Response as ResponseKind;
 use kuorum_proto::v1::txn_result::Outcome;
-use kuorum_proto::v1::{self, command};
 use kuorum_raft::ProposeError;
 use kuorum_raft::ports::{LogEntry, LogId, Payload, StateMachine};
+use kuorum_storage_testing::{Client, compare, in_memory, put};
+use kuorum_test_support::wait::until_true;
 use prost::Message;
 use tokio_stream::StreamExt;
 use tonic::transport::Channel;
 
 use super::cluster::Cluster;
+use super::embedded;
 use super::format::unpack;
-use crate::data_dir::DataDir;
-use crate::embedded::Embedded;
+use crate::config::Config;
+use crate::consensus::propose;
 use crate::engine::StateLocation;
+use crate::engine::data_dir::DataDir;
 use crate::machine::{Machine, STATE_FILES};
 use crate::mvcc::{MvccState, key};
-use crate::propose::propose;
-use crate::suite::{Client, TIMEOUT, compare, put};
 
 const UNKNOWN_TAG: u32 = 1000;
 
@@ -86,12 +88,8 @@ fn open_machine(directory: &DataDir) -> crate::engine::Result<Machine> {
 
 /// Polls a member's status until `condition` holds.
 async fn wait_for_status(mut member: ClusterClient<Channel>, condition: impl Fn(&v1::StatusResponse) -> bool) {
-    let reached = async {
-        while !member.status(v1::StatusRequest {}).await.is_ok_and(|status| condition(status.get_ref())) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, reached).await.expect("the status in time");
+    let is_reached = async || member.status(v1::StatusRequest {}).await.is_ok_and(|status| condition(status.get_ref()));
+    until_true("the status", is_reached).await;
 }
 
 #[test]
@@ -104,7 +102,7 @@ fn machine_stops_before_an_entry_that_it_does_not_understand() {
     ];
     cases.extend(newer_txns().iter().map(|txn| (batch(txn), "holds an unknown field")));
     for (unknown, problem) in cases {
-        let (mut machine, store) = Machine::open(StateLocation::Memory).unwrap();
+        let (mut machine, store) = Machine::open(in_memory()).unwrap();
         let known = |index| entry(index, batch(&txn(index).encode_to_vec()));
         let error = machine.apply(&[known(1), entry(2, unknown), known(3)]).unwrap_err().to_string();
         assert!(error.starts_with(&format!("log entry 2 {problem}, which kuorum {VERSION} ")), "{error}");
@@ -145,16 +143,19 @@ fn level_is_not_applied_unless_the_format_was_written() {
     let root = tempfile::tempdir().unwrap();
     let directory = DataDir::open(root.path()).unwrap();
     let mut machine = open_machine(&directory).unwrap();
-    std::fs::create_dir(root.path().join("FORMAT.tmp")).unwrap();
+    // A directory cannot be replaced with a file.
+    let [path, aside] = ["FORMAT", "aside"].map(|name| root.path().join(name));
+    std::fs::rename(&path, &aside).and_then(|()| std::fs::create_dir(&path)).unwrap();
     machine.apply(&[entry(1, encode(raise_to(2)))]).unwrap_err();
     drop(machine);
+    std::fs::remove_dir(&path).and_then(|()| std::fs::rename(&aside, &path)).unwrap();
     assert_eq!(open_machine(&directory).unwrap().feature_level(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn member_stops_at_an_unknown_entry_at_every_start() {
     let root = tempfile::tempdir().unwrap();
-    let store = Embedded::start(root.path()).await.unwrap();
+    let store = embedded::start(root.path()).await.unwrap();
     Client::new(vec![store.channel()]).commit(vec![], vec![put("/before", "")]).await.unwrap();
     let proposal = store.member.node.propose(field(UNKNOWN_TAG, b"new").into()).await.unwrap();
     let mut reasons = vec![store.fatal().await];
@@ -162,7 +163,7 @@ async fn member_stops_at_an_unknown_entry_at_every_start() {
     store.shutdown().await;
     for _ in 0..2 {
         // The entry is reached during the start if its commit was saved, and after the election otherwise.
-        match Embedded::start(root.path()).await {
+        match embedded::start(root.path()).await {
             Err(error) => reasons.push(error.to_string()),
             Ok(store) => {
                 reasons.push(store.fatal().await);
@@ -177,7 +178,7 @@ async fn member_stops_at_an_unknown_entry_at_every_start() {
     assert_eq!(store.counters().live_keys, 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn membership_with_an_unknown_field_is_not_appended() {
     let cluster = Cluster::start(1).await;
     let config = &cluster.configs[&cluster.leader().await];
@@ -211,10 +212,10 @@ struct NewerRequest {
     hint: bool,
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn transactions_with_unknown_parts_are_rejected() {
     let root = tempfile::tempdir().unwrap();
-    let store = Embedded::start(root.path()).await.unwrap();
+    let store = embedded::start(root.path()).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     let revision = client.commit(vec![], vec![put("/before", "")]).await.unwrap();
     let parts = [newer_txns(), vec![txn(15).encode_to_vec()]].concat();
@@ -238,11 +239,11 @@ async fn transactions_with_unknown_parts_are_rejected() {
     store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn existing_cluster_is_raised_on_request_once_older_front_ends_are_gone() {
     let root = tempfile::tempdir().unwrap();
     let data = unpack(2, root.path()).join("data");
-    let store = Embedded::start(&data).await.unwrap();
+    let store = embedded::start(&data).await.unwrap();
     let (client, mut operator) = (Client::new(vec![store.channel()]), ClusterClient::new(store.channel()));
     let after_revision = client.commit(vec![], vec![put("/new", "")]).await.unwrap();
     let refused = propose(&store.member.node, raise_to(SUPPORTED_LEVEL + 1)).await;
@@ -278,7 +279,33 @@ async fn existing_cluster_is_raised_on_request_once_older_front_ends_are_gone() 
     store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
+async fn confined_front_end_does_not_block_a_raise() {
+    let root = tempfile::tempdir().unwrap();
+    let data = unpack(2, root.path()).join("data");
+    let cluster = Cluster::start_with(1, |config| {
+        (config.name, config.data_dir, config.initial_cluster) = (Config::defaults().name, data.clone(), String::new());
+    })
+    .await;
+    let url = &cluster.configs["m1"].listen_client_urls[0];
+    let tenant = Client::new(vec![cluster.pki.channel(url, "tenant", "kuorum:front-end:/a")]);
+    let revision = tenant.commit(vec![], vec![put("/a/x", "")]).await.unwrap();
+    let mut session = tenant.session(0, "/a/", revision).await.unwrap();
+    session.fence().await.unwrap();
+
+    let mut operator = cluster.operator("m1");
+    let listed = operator.status(v1::StatusRequest {}).await.unwrap().into_inner().front_ends;
+    assert_eq!(Vec::from_iter(listed.iter().map(|front_end| front_end.supported_feature_level)), [1]);
+    let mut as_leader = tonic::Request::new(v1::StatusRequest {});
+    as_leader.metadata_mut().insert("kuorum-unconfined-only", "true".parse().unwrap());
+    assert_eq!(operator.status(as_leader).await.unwrap().into_inner().front_ends, []);
+    let raised = operator.raise_feature_level(v1::RaiseFeatureLevelRequest {}).await.unwrap().into_inner();
+    assert_eq!(raised, v1::RaiseFeatureLevelResponse { previous_level: 1, level: 2 });
+    session.fence().await.unwrap();
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn new_cluster_raises_its_level_and_admits_no_older_member() {
     let cluster = Cluster::start(3).await;
     for name in cluster.names() {

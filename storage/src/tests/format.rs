@@ -12,12 +12,12 @@ use bytes::Bytes;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::txn_result::Outcome;
 use kuorum_proto::v1::{self, WriteRequest};
+use kuorum_storage_testing::{Client, delete, put, put_with_ttl};
 use tonic::transport::Channel;
 
 use crate::config::Config;
-use crate::embedded::Embedded;
+use crate::member::embedded::Embedded;
 use crate::snapshot::{self, RestoreOptions};
-use crate::suite::{Client, delete, put, put_with_ttl};
 
 const KEYS: usize = 120;
 /// Revisions: one is the empty store, then one for each write.

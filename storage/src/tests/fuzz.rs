@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use kuorum_proto::v1;
+use kuorum_storage_testing::{Client, put};
+use kuorum_test_support::wait::TIMEOUT;
 use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tokio_stream::StreamExt;
@@ -17,10 +19,9 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::config::Config;
-use crate::embedded::Connector;
-use crate::listen::Connection;
 use crate::member::Member;
-use crate::suite::{Client, TIMEOUT, put};
+use crate::member::embedded::Connector;
+use crate::transport::listen::Connection;
 
 /// Messages per method.
 const ROUNDS: usize = 60;
@@ -312,7 +313,7 @@ async fn oversized_messages_are_rejected() {
     let fixture = Fixture::start().await;
     let to = Target { cluster: 1, from: 1, member: 1 };
     for (path, limit) in
-        [("/kuorum.v1.Store/Write", crate::MESSAGE_BYTES_MAX), ("/kuorum.v1.Cluster/MemberAdd", 4 << 20)]
+        [("/kuorum.v1.Store/Write", kuorum_proto::MESSAGE_BYTES_MAX), ("/kuorum.v1.Cluster/MemberAdd", 4 << 20)]
     {
         let large = Bytes::from(vec![0; limit + 1]);
         let status = call(&fixture.channel, path, &to, vec![large]).await.expect("the call ends with a status");

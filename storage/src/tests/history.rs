@@ -1,20 +1,21 @@
 //! The history's identity: which positions a member serves, and what a restore does.
 
-use std::time::Duration;
+use std::path::{Path, PathBuf};
 
 use futures_util::stream;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::store_client::StoreClient;
 use kuorum_proto::v1::{self, Fingerprint, HistoryIdentity, Position};
+use kuorum_storage_testing::{Client, SessionMessage, put};
+use kuorum_test_support::wait::{TIMEOUT, until_some};
 use tonic::Code;
 use tonic::transport::Channel;
 
 use super::cluster::Cluster;
+use super::embedded;
 use super::format::unpack;
 use super::snapshots::{restore_options, save};
-use crate::embedded::Embedded;
 use crate::snapshot;
-use crate::suite::{Client, SessionMessage, TIMEOUT, put};
 
 /// Waits until a member's status satisfies `condition`.
 async fn wait_for_status(
@@ -22,15 +23,8 @@ async fn wait_for_status(
     name: &str,
     condition: impl Fn(&v1::StatusResponse) -> bool,
 ) -> v1::StatusResponse {
-    let poll = async {
-        loop {
-            match cluster.operator(name).status(v1::StatusRequest {}).await {
-                Ok(status) if condition(status.get_ref()) => return status.into_inner(),
-                _ => tokio::time::sleep(Duration::from_millis(20)).await,
-            }
-        }
-    };
-    tokio::time::timeout(TIMEOUT, poll).await.expect("the status in time")
+    let status = async || cluster.operator(name).status(v1::StatusRequest {}).await.map(tonic::Response::into_inner);
+    until_some("the status", async || status().await.ok().filter(&condition)).await
 }
 
 async fn identity(cluster: &Cluster, name: &str) -> HistoryIdentity {
@@ -52,7 +46,7 @@ async fn writes_at(channel: &Channel, position: &Position) -> bool {
     !responses.message().await.unwrap().unwrap().results.is_empty()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn only_a_prefix_of_the_own_history_is_served() {
     let cluster = Cluster::start(1).await;
     let (history, channel) = (identity(&cluster, "m1").await, cluster.front_end().remove(0));
@@ -83,7 +77,7 @@ async fn only_a_prefix_of_the_own_history_is_served() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn write_from_another_past_begins_a_new_history_once() {
     let cluster = Cluster::start(1).await;
     let (history, channel) = (identity(&cluster, "m1").await, cluster.front_end().remove(0));
@@ -103,7 +97,7 @@ async fn write_from_another_past_begins_a_new_history_once() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn lagging_member_is_no_rollback() {
     let mut cluster = Cluster::start(3).await;
     let history = identity(&cluster, "m3").await;
@@ -124,7 +118,7 @@ async fn lagging_member_is_no_rollback() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn member_restored_from_another_file_stays_out() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -152,13 +146,98 @@ async fn member_restored_from_another_file_stays_out() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// Saves a snapshot of three members with one key, and stops them.
+async fn stopped_with_snapshot() -> (Cluster, PathBuf) {
+    let mut cluster = Cluster::start(3).await;
+    let (leader, file) = (cluster.leader().await, cluster.root.path().join("snapshot"));
+    Client::new(cluster.front_end()).commit(vec![], vec![put("/saved", "")]).await.unwrap();
+    save(&cluster, &leader, &file).await;
+    for name in cluster.names() {
+        cluster.stop(&name).await;
+    }
+    (cluster, file)
+}
+
+async fn restore_and_launch(cluster: &mut Cluster, file: &Path, names: &[&str]) {
+    for name in names {
+        let config = &cluster.configs[*name];
+        std::fs::remove_dir_all(&config.data_dir).unwrap();
+        snapshot::restore(file, &restore_options(config)).unwrap();
+        cluster.launch(name).await;
+    }
+}
+
+async fn wait_for_error(cluster: &Cluster, name: &str, text: &str) -> v1::StatusResponse {
+    wait_for_status(cluster, name, |status| status.errors.iter().any(|error| error.contains(text))).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn member_left_over_from_an_equal_restore_does_not_undo_the_next_one() {
+    for is_running_meanwhile in [true, false] {
+        let (mut cluster, file) = stopped_with_snapshot().await;
+        restore_and_launch(&mut cluster, &file, &["m1", "m2", "m3"]).await;
+        Client::new(cluster.front_end()).commit(vec![], vec![put("/undone", "")]).await.unwrap();
+        let first = identity(&cluster, "m3").await;
+        cluster.stop("m1").await;
+        cluster.stop("m2").await;
+        if !is_running_meanwhile {
+            cluster.stop("m3").await;
+        }
+        restore_and_launch(&mut cluster, &file, &["m1", "m2"]).await;
+        assert_ne!(identity(&cluster, "m1").await, first);
+        if !is_running_meanwhile {
+            cluster.launch("m3").await;
+        }
+        assert_eq!(wait_for_error(&cluster, "m3", "this member is left over").await.history, Some(first));
+        assert_eq!(wait_for_status(&cluster, "m1", |_| true).await.live_keys, 1);
+        cluster.shutdown().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_whose_clocks_were_ahead_at_the_restore_form_a_quorum() {
+    let (mut cluster, file) = stopped_with_snapshot().await;
+    // Whichever is elected, its history seems to begin before the other's restore.
+    for (name, hours) in [("m1", 1), ("m2", 2)] {
+        let config = &cluster.configs[name];
+        std::fs::remove_dir_all(&config.data_dir).unwrap();
+        snapshot::restore(&file, &restore_options(config)).unwrap();
+        let ahead_us = (crate::wall_clock_ms() + hours * 3_600_000) * 1000;
+        std::fs::write(config.data_dir.join("RESTORED"), ahead_us.to_string()).unwrap();
+        cluster.launch(name).await;
+    }
+    assert_eq!(identity(&cluster, "m1").await, identity(&cluster, "m2").await);
+    Client::new(cluster.front_end()).commit(vec![], vec![put("/after", "")]).await.unwrap();
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn member_that_is_restored_late_joins_once() {
+    let (mut cluster, file) = stopped_with_snapshot().await;
+    restore_and_launch(&mut cluster, &file, &["m1", "m2"]).await;
+    let history = identity(&cluster, "m1").await;
+    restore_and_launch(&mut cluster, &file, &["m3"]).await;
+    assert_eq!(identity(&cluster, "m3").await, history);
+    cluster.leader().await;
+    let mark = cluster.configs["m3"].data_dir.join("RESTORED");
+    let guards_history = |_: &v1::StatusResponse| {
+        std::fs::read_to_string(&mark).is_ok_and(|time| time.trim() == history.first_revision.to_string())
+    };
+    wait_for_status(&cluster, "m3", guards_history).await;
+
+    cluster.stop("m3").await;
+    restore_and_launch(&mut cluster, &file, &["m3"]).await;
+    assert_eq!(wait_for_error(&cluster, "m3", "was restored after the history").await.history.unwrap().id, 0);
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn upgraded_store_gets_an_id_and_keeps_its_revision_until_the_level_is_raised() {
     let root = tempfile::tempdir().unwrap();
     let data = unpack(2, root.path()).join("data");
     let mut ids = Vec::new();
     for is_last in [false, true] {
-        let store = Embedded::start(&data).await.unwrap();
+        let store = embedded::start(&data).await.unwrap();
         let mut progress = store.member.store.hub().progress();
         let named = progress.wait_for(|_| store.member.store.counters().history.id != 0);
         tokio::time::timeout(TIMEOUT, named).await.unwrap().map(drop).unwrap();

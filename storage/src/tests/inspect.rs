@@ -3,11 +3,11 @@
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::inspect_client::InspectClient;
 use kuorum_proto::v1::{CompactRequest, DeletionsRequest, UsageReport, UsageRequest};
+use kuorum_storage_testing::{Client, delete, put};
 use tonic::Code;
 use tonic::transport::Channel;
 
 use super::cluster::Cluster;
-use crate::suite::{Client, delete, put};
 
 const OPERATOR: &str = "kuorum:operator";
 
@@ -24,7 +24,10 @@ fn channel(cluster: &Cluster, organization: &str) -> Channel {
 
 async fn usage(cluster: &Cluster, organization: &str, prefix: &str) -> Result<UsageReport, Code> {
     let mut client = InspectClient::new(channel(cluster, organization));
-    let response = client.usage(UsageRequest { prefix: prefix.into(), limit: 10 }).await.map_err(|s| s.code())?;
+    let response = client
+        .usage(UsageRequest { prefix: prefix.into(), limit: 10, recursive: false })
+        .await
+        .map_err(|s| s.code())?;
     Ok(response.into_inner().message().await.unwrap().unwrap().report.unwrap())
 }
 
@@ -38,7 +41,7 @@ async fn compact(cluster: &Cluster, revision: u64) {
     ClusterClient::new(channel(cluster, OPERATOR)).compact(CompactRequest { revision }).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn usage_adds_up_to_what_the_quota_counts() {
     let (cluster, client) = start().await;
     let (kept, gone) = ("/a/core/pods/x/kept", "/a/core/pods/y/gone");
@@ -63,7 +66,7 @@ async fn usage_adds_up_to_what_the_quota_counts() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn usage_is_of_one_cluster_and_for_those_who_may_read_it() {
     let (cluster, client) = start().await;
     let keys = ["/a", "/a/nested", "/b"].map(|prefix| put(&format!("{prefix}/core/namespaces/kube-system"), "v"));
@@ -78,7 +81,7 @@ async fn usage_is_of_one_cluster_and_for_those_who_may_read_it() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn deletions_are_of_keys_that_existed_at_the_revision() {
     let (cluster, client) = start().await;
     let before = client.commit(vec![], vec![put("/a/kept", ""), put("/a/old", ""), put("/b/old", "")]).await.unwrap();

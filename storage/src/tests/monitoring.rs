@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use kuorum_storage_testing::{Client, put};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
 use crate::config::{Config, Serves};
-use crate::listen::Socket;
 use crate::member::serve;
-use crate::platform::Os;
-use crate::suite::{Client, put};
+use crate::transport::listen::Socket;
+use crate::transport::platform::Os;
 
 async fn get(address: std::net::SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
@@ -27,9 +27,9 @@ fn value(text: &str, name: &str) -> Option<f64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_include_etcd_alert_series() {
     let directory = tempfile::tempdir().unwrap();
-    let listener = || async { TcpListener::bind("127.0.0.1:0").await.unwrap() };
-    let (client, metrics) = (listener().await, listener().await);
-    let (client_address, address) = (client.local_addr().unwrap(), metrics.local_addr().unwrap());
+    let listener = || kuorum_listener::Listener::bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let (client, metrics) = (listener(), listener());
+    let (client_address, address) = (client.address(), metrics.address());
     let config = Config {
         data_dir: directory.path().into(),
         listen_client_urls: vec![format!("http://{client_address}")],
@@ -37,7 +37,8 @@ async fn metrics_include_etcd_alert_series() {
         ..Config::defaults()
     };
     let quota = config.quota_backend_bytes;
-    let socket = |listener: TcpListener, serves| Socket { listener: Arc::new(listener), serves, secure: false };
+    let socket =
+        |listener: kuorum_listener::Listener, serves| Socket { listener: Arc::new(listener), serves, secure: false };
     let sockets = vec![socket(client, Serves::Clients), socket(metrics, Serves::Http)];
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     crate::metrics::install();

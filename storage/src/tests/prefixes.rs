@@ -1,29 +1,31 @@
 //! Clusters that share a store: confined certificates, and the `Prefixes` service.
 
-use kuorum_proto::prefix::{INCOMPLETE_KEY, RESTORED_KEY};
+use kuorum_proto::prefix::{INCOMPLETE_KEY, OWNS_NESTED_KEY, RESTORED_KEY};
 use kuorum_proto::v1::cluster_client::ClusterClient;
+use kuorum_proto::v1::inspect_client::InspectClient;
 use kuorum_proto::v1::prefixes_client::PrefixesClient;
 use kuorum_proto::v1::restore_prefix_request::{Begin, End, Request as Step};
 use kuorum_proto::v1::txn_result::Outcome;
-use kuorum_proto::v1::{self, Fingerprint, Position, RangeRequest, RestorePrefixRequest, StoredRecord};
+use kuorum_proto::v1::{self, Fingerprint, Position, RangeRequest, Record, RestorePrefixRequest};
+use kuorum_storage_testing::{Client, compare, delete, put, put_with_ttl};
+use kuorum_test_support::wait::until_true;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::cluster::Cluster;
 use crate::mvcc::TXN_OPS_MAX;
-use crate::suite::{Client, TIMEOUT, compare, delete, put, put_with_ttl};
 
 const NAMESPACE: &str = "core/namespaces/kube-system";
 
 /// One member at the newest feature level.
-struct Fixture {
-    cluster: Cluster,
+pub struct Fixture {
+    pub cluster: Cluster,
     /// A front-end that is not confined.
-    all: Client,
+    pub all: Client,
 }
 
 impl Fixture {
-    async fn start(quota_bytes: u64) -> Self {
+    pub async fn start(quota_bytes: u64) -> Self {
         let cluster = Cluster::start_with(1, |config| {
             (config.require_certificate_roles, config.quota_backend_bytes) = (false, quota_bytes);
         })
@@ -31,20 +33,15 @@ impl Fixture {
         cluster.leader().await;
         let fixture = Self { all: Client::new(cluster.front_end()), cluster };
         let is_settled = |status: v1::StatusResponse| status.feature_level >= 2 && status.history.unwrap().id != 0;
-        let settled = async {
-            while !is_settled(fixture.status("kuorum:operator").await) {
-                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            }
-        };
-        tokio::time::timeout(TIMEOUT, settled).await.unwrap();
+        until_true("the level and the ID are set", async || is_settled(fixture.status("kuorum:operator").await)).await;
         fixture
     }
 
-    fn channel(&self, organization: &str) -> Channel {
+    pub fn channel(&self, organization: &str) -> Channel {
         self.cluster.pki.channel(&self.cluster.configs["m1"].listen_client_urls[0], "client", organization)
     }
 
-    fn confined(&self, prefix: &str) -> Client {
+    pub fn confined(&self, prefix: &str) -> Client {
         Client::new(vec![self.channel(&format!("kuorum:front-end:{prefix}"))])
     }
 
@@ -52,7 +49,7 @@ impl Fixture {
         PrefixesClient::new(self.channel("kuorum:operator"))
     }
 
-    async fn status(&self, organization: &str) -> v1::StatusResponse {
+    pub async fn status(&self, organization: &str) -> v1::StatusResponse {
         ClusterClient::new(self.channel(organization)).status(v1::StatusRequest {}).await.unwrap().into_inner()
     }
 
@@ -71,7 +68,7 @@ impl Fixture {
         listed.into_iter().map(|usage| (usage.prefix, usage.keys, usage.incomplete)).collect()
     }
 
-    async fn save(&self, prefix: &str) -> Result<Vec<StoredRecord>, Status> {
+    async fn save(&self, prefix: &str) -> Result<Vec<Record>, Status> {
         let mut chunks = self.prefixes().save(v1::PrefixRequest { prefix: prefix.into() }).await?.into_inner();
         let mut records = Vec::new();
         while let Some(chunk) = chunks.message().await? {
@@ -95,7 +92,7 @@ impl Fixture {
     }
 }
 
-fn range(start: &str, end: &str) -> RangeRequest {
+pub fn range(start: &str, end: &str) -> RangeRequest {
     RangeRequest { start: start.to_owned().into(), end: end.to_owned().into(), ..Default::default() }
 }
 
@@ -103,11 +100,11 @@ fn begin(prefix: &str, overwrite: bool) -> Step {
     Step::Begin(Begin { prefix: prefix.into(), source_revision: 1 << 40, overwrite })
 }
 
-fn chunk(records: &[StoredRecord]) -> Step {
+fn chunk(records: &[Record]) -> Step {
     Step::Chunk(v1::RecordChunk { records: records.to_vec(), revision: 0 })
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn confined_certificate_reaches_only_its_prefix() {
     let fixture = Fixture::start(1 << 30).await;
     let revision = fixture.put(["/a/x", "/ab/x", "/b/x"].map(String::from)).await;
@@ -161,7 +158,7 @@ async fn confined_certificate_reaches_only_its_prefix() {
     fixture.cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn confined_claims_do_not_affect_other_prefixes() {
     let fixture = Fixture::start(1 << 30).await;
     let revision = fixture.put(["/a/x", "/b/x"].map(String::from)).await;
@@ -188,7 +185,7 @@ async fn confined_claims_do_not_affect_other_prefixes() {
     fixture.cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn nested_clusters_are_listed_saved_and_dropped_apart() {
     let fixture = Fixture::start(1 << 30).await;
     let others = [format!("/a/inner/{NAMESPACE}"), format!("/ab/{NAMESPACE}")];
@@ -213,7 +210,7 @@ async fn nested_clusters_are_listed_saved_and_dropped_apart() {
     fixture.cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn interrupted_restore_is_marked_and_can_be_repeated() {
     let fixture = Fixture::start(1 << 30).await;
     let start = fixture.put([format!("/a/{NAMESPACE}"), format!("/b/{NAMESPACE}")]).await;
@@ -223,7 +220,7 @@ async fn interrupted_restore_is_marked_and_can_be_repeated() {
     fixture.put(["/a/core/pods/default/later".to_owned()]).await;
 
     assert_eq!(fixture.restore(vec![begin("/a", false)]).await.unwrap_err().code(), Code::AlreadyExists);
-    let stray = StoredRecord { key: "/b/x".into(), ..Default::default() };
+    let stray = Record { key: "/b/x".into(), ..Default::default() };
     for end in [vec![], vec![chunk(&[stray]), Step::End(End {})]] {
         let steps = [vec![begin("/a", true), chunk(&saved[..1])], end].concat();
         assert_eq!(fixture.restore(steps).await.unwrap_err().code(), Code::InvalidArgument);
@@ -246,10 +243,10 @@ async fn interrupted_restore_is_marked_and_can_be_repeated() {
     fixture.cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn drop_makes_room_in_a_full_store() {
     let fixture = Fixture::start(4 << 20).await;
-    fixture.put([format!("/a/{NAMESPACE}")]).await;
+    fixture.put([format!("/a/{NAMESPACE}"), format!("/small/{NAMESPACE}")]).await;
     for number in 0.. {
         let ops = vec![put(&format!("/a/core/secrets/default/{number}"), vec![0; 200 << 10])];
         if let Outcome::Rejected(_) = fixture.all.write(vec![], ops).await.unwrap() {
@@ -257,8 +254,76 @@ async fn drop_makes_room_in_a_full_store() {
         }
     }
     assert_eq!(fixture.status("kuorum:operator").await.alarms.len(), 1);
-    fixture.remove("/a").await.unwrap();
+    let (keys, revision) = (fixture.keys().await, fixture.status("kuorum:operator").await.revision);
+    let refused = fixture.restore(vec![begin("/a", true), Step::End(End {})]).await.unwrap_err();
+    assert!(refused.code() == Code::FailedPrecondition && refused.message().contains("nothing was changed"));
+    assert_eq!((fixture.keys().await, fixture.status("kuorum:operator").await.revision), (keys, revision));
+
+    for (prefix, alarms) in [("/small", 1), ("/a", 0)] {
+        let after_revision = fixture.status("kuorum:operator").await.revision;
+        fixture.remove(prefix).await.unwrap();
+        let request = v1::HistoryRequest { after_revision, up_to_revision: after_revision + 1, ..Default::default() };
+        let first = fixture.all.history(0, request).await.unwrap().remove(0);
+        assert_eq!(first.key, format!("{prefix}/{INCOMPLETE_KEY}"), "the mark precedes the deletes");
+        let has_alarms = async || fixture.status("kuorum:operator").await.alarms.len() == alarms;
+        until_true("the alarm shows whether the store is full", has_alarms).await;
+    }
     assert_eq!(fixture.keys().await, [""; 0]);
     fixture.put(["/b/x".to_owned()]).await;
+    fixture.cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn nested_clusters_of_a_confined_certificate_belong_to_its_prefix() {
+    let fixture = Fixture::start(1 << 30).await;
+    fixture.put([format!("/ab/{NAMESPACE}"), format!("/ab/inner/{NAMESPACE}")]).await;
+    let a = fixture.confined("/a");
+    a.commit(vec![], (0..300).map(|number| put(&format!("/a/{number}/{NAMESPACE}"), "")).collect()).await.unwrap();
+    let disowned = a.write(vec![], vec![delete(&format!("/a/{OWNS_NESTED_KEY}"))]).await.unwrap();
+    assert!(matches!(disowned, Outcome::Rejected(_)));
+
+    let usage = async |prefix: &str, recursive| {
+        let request = v1::UsageRequest { prefix: prefix.into(), limit: 1, recursive };
+        let mut responses = InspectClient::new(fixture.channel("kuorum:operator")).usage(request).await.unwrap();
+        let report = responses.get_mut().message().await.unwrap().unwrap().report.unwrap();
+        let nested = report.nested.unwrap();
+        (report.total.unwrap().objects, nested.count, nested.prefixes.concat())
+    };
+    assert_eq!(usage("/a", false).await, (300, 300, "/a/0".into()));
+    assert_eq!(usage("/ab", false).await, (1, 1, "/ab/inner".into()));
+    assert_eq!(usage("/ab", true).await, (2, 1, "/ab/inner".into()));
+    let listed = fixture.list().await;
+    assert_eq!((listed.len(), &listed[0]), (103, &("/a".into(), 200, false)), "the list stays short");
+
+    let mut reports = fixture.prefixes().remove_all(v1::PrefixRequest { prefix: "/a".into() }).await.unwrap();
+    while reports.get_mut().message().await.unwrap().is_some() {}
+    assert_eq!(fixture.keys().await, [format!("/ab/{NAMESPACE}"), format!("/ab/inner/{NAMESPACE}")]);
+    fixture.cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn overwrite_deletes_only_the_nested_clusters_that_the_prefix_owns() {
+    let fixture = Fixture::start(1 << 30).await;
+    let keys = |prefix| [format!("{prefix}/{NAMESPACE}"), format!("{prefix}/inner/{NAMESPACE}")];
+    fixture.confined("/a").commit(vec![], keys("/a").map(|key| put(&key, "")).to_vec()).await.unwrap();
+    fixture.put(keys("/b")).await;
+    for prefix in ["/a", "/b"] {
+        fixture.restore(vec![begin(prefix, true), Step::End(End {})]).await.unwrap();
+    }
+    let expected = [format!("/a/{RESTORED_KEY}"), format!("/b/inner/{NAMESPACE}"), format!("/b/{RESTORED_KEY}")];
+    assert_eq!(fixture.keys().await, expected);
+    fixture.cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn confined_session_without_open_is_not_listed_and_ends() {
+    let fixture = Fixture::start(1 << 30).await;
+    let mut silent = fixture.confined("/a").member(0).session(tokio_stream::pending()).await.unwrap();
+    assert_eq!(fixture.status("kuorum:operator").await.front_ends, []);
+    let mut opened = fixture.confined("/a").session(0, "/a/", 1).await.unwrap();
+    opened.fence().await.unwrap();
+    assert_eq!(silent.get_mut().message().await.unwrap_err().code(), Code::DeadlineExceeded);
+    let listed = fixture.status("kuorum:operator").await.front_ends;
+    assert_eq!(Vec::from_iter(listed.iter().map(|front_end| &front_end.prefix)), ["/a/"]);
     fixture.cluster.shutdown().await;
 }

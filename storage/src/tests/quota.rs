@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use kuorum_proto::v1;
 use kuorum_proto::v1::cluster_client::ClusterClient;
-use kuorum_proto::v1::txn_result::{Outcome, rejected::Code};
+use kuorum_proto::v1::txn_result::Outcome;
+use kuorum_proto::v1::txn_result::rejected::Code;
+use kuorum_storage_testing::{Client, delete, put};
+use kuorum_test_support::wait::until_true;
 
-use super::catch_up::wait_until;
+use super::embedded;
 use crate::config::{Config, Retention};
-use crate::embedded::Embedded;
-use crate::suite::{Client, delete, put};
+use crate::member::embedded::Embedded;
 
 const QUOTA: u64 = 1 << 20;
 /// Twenty values fit into the quota.
@@ -30,7 +32,7 @@ impl Fixture {
             auto_compaction_retention: Retention::Period(retention),
             ..Config::defaults()
         };
-        let store = Embedded::with_config(config).await.unwrap();
+        let store = embedded::with_config(config).await.unwrap();
         Self { client: Client::new(vec![store.channel()]), store, _directory: directory }
     }
 
@@ -57,13 +59,13 @@ impl Fixture {
     }
 
     async fn wait_for_no_alarm(&self) {
-        wait_until("the alarm is cleared", async || self.status().await.alarms.is_empty()).await;
+        until_true("the alarm is cleared", async || self.status().await.alarms.is_empty()).await;
     }
 }
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_oldest_history_makes_room_for_puts() {
     let fixture = Fixture::start(HOUR).await;
     assert!(fixture.put("/one", VALUE_BYTES).await);
@@ -79,7 +81,7 @@ async fn the_oldest_history_makes_room_for_puts() {
     fixture.store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn concurrent_puts_are_not_rejected_for_each_others_history() {
     let fixture = Fixture::start(HOUR).await;
     let writer = async |key: &str| {
@@ -92,7 +94,7 @@ async fn concurrent_puts_are_not_rejected_for_each_others_history() {
     fixture.store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_alarm_stays_until_deletes_have_freed_a_tenth() {
     let fixture = Fixture::start(HOUR).await;
     assert_eq!(fixture.fill(|i| format!("/quota/{i}")).await, 20);
@@ -111,7 +113,7 @@ async fn the_alarm_stays_until_deletes_have_freed_a_tenth() {
     fixture.store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_put_larger_than_the_free_space_does_not_block_others() {
     let fixture = Fixture::start(HOUR).await;
     assert!(!fixture.put("/huge", QUOTA as usize).await);
@@ -120,7 +122,7 @@ async fn a_put_larger_than_the_free_space_does_not_block_others() {
     fixture.store.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn without_automatic_compaction_only_the_operator_discards_history() {
     let fixture = Fixture::start(Duration::ZERO).await;
     assert_eq!(fixture.fill(|_| "/one".into()).await, 20);

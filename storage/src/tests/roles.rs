@@ -1,16 +1,22 @@
 //! Certificates are authorized by role.
 
+use futures_util::FutureExt;
 use kuorum_proto::v1;
 use kuorum_proto::v1::backup_client::BackupClient;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::raft_client::RaftClient;
 use kuorum_proto::v1::store_client::StoreClient;
+use kuorum_storage_testing::Client;
+use kuorum_test_support::wait::until_true;
 use tonic::Code;
 
-use super::cluster::{Cluster, Pki};
-use crate::suite::Client;
+use super::cluster::Cluster;
+use super::network;
+use super::pki::Pki;
+use crate::config::Address;
+use crate::transport::listen::HANDSHAKES_MAX;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn calls_are_authorized_by_role() {
     let cluster = Cluster::start(1).await;
     cluster.leader().await;
@@ -74,7 +80,7 @@ async fn calls_are_authorized_by_role() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_new_certificate_is_used_without_a_restart() {
     let cluster = Cluster::start(1).await;
     cluster.leader().await;
@@ -86,21 +92,15 @@ async fn a_new_certificate_is_used_without_a_restart() {
     std::fs::copy(&crt, cluster.configs["m1"].cert_file.as_ref().unwrap()).unwrap();
     std::fs::copy(&key, cluster.configs["m1"].key_file.as_ref().unwrap()).unwrap();
     let url = &cluster.configs["m1"].listen_client_urls[0];
-    let wait = async {
-        loop {
-            let client = Client::new(vec![next.channel(url, "f", "kuorum:front-end")]);
-            let range = client.range(0, v1::RangeRequest { start: "/".into(), ..Default::default() });
-            if range.await.is_ok() {
-                return;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(crate::suite::TIMEOUT, wait).await.expect("clients of the new CA are accepted");
+    until_true("clients of the new CA are accepted", async || {
+        let client = Client::new(vec![next.channel(url, "f", "kuorum:front-end")]);
+        client.range(0, v1::RangeRequest { start: "/".into(), ..Default::default() }).await.is_ok()
+    })
+    .await;
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn idle_connections_do_not_block_handshakes() {
     use tokio::io::AsyncReadExt;
 
@@ -110,13 +110,11 @@ async fn idle_connections_do_not_block_handshakes() {
         ClusterClient::new(cluster.pki.channel(url, "o", "kuorum:operator")).status(v1::StatusRequest {}).await
     };
     cluster.leader().await;
-    let mut idle = Vec::new();
-    for _ in 0..crate::listen::HANDSHAKES_MAX {
-        idle.push(tokio::net::TcpStream::connect(url.trim_start_matches("https://")).await.unwrap());
-    }
+    let port = Address::parse("listen-client-urls", url).unwrap().port;
+    let mut idle: Vec<_> = (0..HANDSHAKES_MAX).map(|_| network::connect(port).unwrap()).collect();
     status().await.unwrap();
     assert_eq!(idle[0].read(&mut [0]).await.unwrap(), 0, "the oldest has made room");
-    let still_open = idle[idle.len() - 1].try_read(&mut [0]).unwrap_err();
-    assert_eq!(still_open.kind(), std::io::ErrorKind::WouldBlock, "the client did not wait for their timeout");
+    let is_open = idle[HANDSHAKES_MAX - 1].read(&mut [0]).now_or_never().is_none();
+    assert!(is_open, "the client did not wait for their timeout");
     cluster.shutdown().await;
 }

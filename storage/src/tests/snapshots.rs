@@ -1,14 +1,14 @@
 //! Membership changes, leadership transfer, and restoring a cluster from a snapshot.
 
 use kuorum_proto::v1;
+use kuorum_storage_testing::{Client, put};
 
 use super::catch_up::{join, outrun_log, short_log, write};
 use super::cluster::Cluster;
 use crate::Config;
 use crate::snapshot::{self, RestoreOptions};
-use crate::suite::{Client, put};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn added_member_receives_snapshot_and_can_be_removed() {
     let mut cluster = Cluster::start_with(3, short_log).await;
     let leader = cluster.leader().await;
@@ -32,7 +32,7 @@ async fn added_member_receives_snapshot_and_can_be_removed() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leadership_moves_on_request_and_at_shutdown() {
     let mut cluster = Cluster::start(3).await;
     let first = cluster.leader().await;
@@ -56,7 +56,7 @@ async fn leadership_moves_on_request_and_at_shutdown() {
 pub(super) async fn cluster_to_restore() -> (Cluster, Vec<RestoreOptions>) {
     let mut cluster = Cluster::start(0).await;
     for name in ["m1", "m2", "m3"] {
-        cluster.configure(name).await;
+        cluster.configure(name);
     }
     let peers: Vec<_> = cluster.configs.values().map(|c| format!("{}={}", c.name, c.listen_peer_urls[0])).collect();
     cluster.configs.values_mut().for_each(|config| config.initial_cluster = peers.join(","));
@@ -87,7 +87,7 @@ pub(super) async fn save(cluster: &Cluster, name: &str, file: &std::path::Path) 
     std::fs::write(file, bytes).unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn snapshot_restores_into_new_cluster() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -131,7 +131,7 @@ async fn snapshot_restores_into_new_cluster() {
     assert!(revision > last + (1 << 40), "{revision} is not above the restores of the previous release");
     assert_eq!(kvs.len(), 50);
     let mut session = client.session(0, "/", last).await.unwrap();
-    assert_eq!(session.next().await.unwrap(), crate::suite::SessionMessage::Compacted(revision));
+    assert_eq!(session.next().await.unwrap(), kuorum_storage_testing::SessionMessage::Compacted(revision));
     assert_eq!(client.commit(vec![], vec![put("/new", "")]).await.unwrap(), revision + 1);
     restored.shutdown().await;
 }

@@ -5,11 +5,11 @@ use kuorum_proto::v1;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::session_request::{Open, Request};
 use kuorum_proto::v1::session_response::Response;
+use kuorum_storage_testing::{Client, put};
 use tokio_stream::StreamExt;
 use tonic::{Code, Status, Streaming};
 
-use crate::embedded::Embedded;
-use crate::suite::{Client, put};
+use super::embedded;
 
 /// Returns a session that the member has confirmed.
 async fn open(client: &Client, open: Open) -> Result<Streaming<v1::SessionResponse>, Status> {
@@ -28,10 +28,10 @@ async fn next_key(session: &mut Streaming<v1::SessionResponse>) -> Result<bytes:
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_guard_key_ends_and_refuses_only_the_sessions_of_older_front_ends_of_its_cluster() {
     let root = tempfile::tempdir().unwrap();
-    let store = Embedded::start(root.path()).await.unwrap();
+    let store = embedded::start(root.path()).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     let before = client.commit(vec![], vec![put("/a/pod", "")]).await.unwrap();
     let request = |prefix: &'static str, kubernetes_minor, after_revision| Open {

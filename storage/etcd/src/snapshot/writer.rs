@@ -9,9 +9,9 @@ use std::io::{BufWriter, ErrorKind, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use kuorum_files::{AtomicFile, MODE_SECRET, parent_of};
 use kuorum_proto::Record;
 use prost::Message;
-use tempfile::NamedTempFile;
 
 use super::{AUTH_BUCKET, COMPACTION_KEYS, KEY_BUCKET, LEASE_BUCKET, META_BUCKET, RowKey, USERS_BUCKET, sha256};
 use crate::api::{KeyValue, StoredLease};
@@ -54,7 +54,7 @@ impl Writer {
         if path.symlink_metadata().is_ok() {
             return Err(Error::Exists);
         }
-        let scratch = BufWriter::with_capacity(1 << 20, tempfile::tempfile_in(directory(path))?);
+        let scratch = BufWriter::with_capacity(1 << 20, tempfile::tempfile_in(parent_of(path))?);
         Ok(Self { path: path.to_owned(), scratch, scratch_length: 0, rows: Vec::new(), leases: Leases::default() })
     }
 
@@ -90,17 +90,15 @@ impl Writer {
         }
         self.scratch.flush()?;
 
-        let output = NamedTempFile::new_in(directory(&self.path))?;
+        let output = AtomicFile::create(&self.path, MODE_SECRET)?;
         let file = output.as_file();
         self.write_database(file, revision)?;
         let length = file.metadata()?.len();
         file.write_all_at(sha256(file, length)?.as_ref(), length)?;
-        file.sync_all()?;
-        output.persist_noclobber(&self.path).map_err(|failure| match failure.error.kind() {
+        output.commit_new().map_err(|error| match error.kind() {
             ErrorKind::AlreadyExists => Error::Exists,
-            _ => failure.error.into(),
-        })?;
-        Ok(File::open(directory(&self.path))?.sync_all()?)
+            _ => error.into(),
+        })
     }
 
     fn write_database(&self, file: &File, revision: i64) -> Result<()> {
@@ -166,8 +164,4 @@ impl Leases {
 fn positive(number: u64, name: std::fmt::Arguments) -> Result<i64> {
     let converted = i64::try_from(number).ok().filter(|&number| number > 0);
     converted.ok_or_else(|| Error::Unrepresentable(format!("{name} is {number}")))
-}
-
-fn directory(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

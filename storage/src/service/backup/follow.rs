@@ -11,12 +11,12 @@ use tonic::{Status, Streaming};
 
 use super::Now;
 use super::registry::Registration;
-use crate::clock::wall_clock_ms;
 use crate::service::StoreService;
 use crate::service::range::{Responses, Sender};
 use crate::service::status::{from_mvcc, from_read};
 use crate::service::store::corrupt_status;
-use crate::watch::{Delivery, Subscriber};
+use crate::service::subscriber::{Delivery, Subscriber};
+use crate::timing::wall_clock_ms;
 
 /// How long changes accumulate, so that a backup costs a few large messages instead of one per log entry. The ring of
 /// the watch hub must outlast this at the highest write rate.

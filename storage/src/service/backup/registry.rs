@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kuorum_proto::v1::BackupStatus;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tonic::Status;
 
 /// Names become metric labels, so their number and length are limited.

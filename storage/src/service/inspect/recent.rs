@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::housekeeping::ticks;
 use crate::machine::Store;
+use crate::timing::ticks;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 const SAMPLES: usize = 30;

@@ -3,26 +3,28 @@
 //! Front-ends do not serve a marked cluster. Every transaction requires the mark to be this run's, so a second run takes
 //! over from one that was interrupted or still runs.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use kuorum_proto::Prefix;
 use kuorum_proto::prefix::{INCOMPLETE_KEY, RESTORED_KEY};
 use kuorum_proto::v1::txn_result::{Outcome, rejected};
-use kuorum_proto::v1::{Compare, Op, PrefixProgress, StoredRecord, Txn, op};
+use kuorum_proto::v1::{Compare, Op, PrefixProgress, Record, Txn, op};
 use tokio::sync::mpsc;
 use tonic::{Code, Status};
 
-use super::survey::{self, Survey};
+use super::scan::{self, PrefixInfo, is_owns_nested_key};
+use crate::consensus::{Limits, Reply, Submission, TxnReply};
 use crate::machine::Store;
 use crate::mvcc::{self, Bounds, CLIENT_ID_BYTES, TXN_OPS_MAX};
-use crate::propose::TxnReply;
 use crate::service::StoreService;
 
-/// Maximum bytes that one transaction deletes. Each value is copied into the history, which delays other clusters.
+/// Maximum bytes that one transaction deletes. Each value is copied into the change log, which delays other clusters.
 const DELETE_BYTES_MAX: usize = 1 << 20;
 
 pub(super) struct Rewrite {
     service: StoreService,
-    survey: Survey,
+    info: Arc<PrefixInfo>,
     client_id: Bytes,
     seq: u64,
     mark_key: Bytes,
@@ -31,33 +33,36 @@ pub(super) struct Rewrite {
 }
 
 impl Rewrite {
-    pub fn new(service: StoreService, survey: Survey) -> Self {
+    pub fn new(service: StoreService, info: PrefixInfo) -> Self {
         let client_id = Bytes::copy_from_slice(&rand::random::<[u8; CLIENT_ID_BYTES]>());
-        Self { service, mark_key: survey.prefix.key(INCOMPLETE_KEY), survey, client_id, seq: 0, marked_at: None }
+        let (mark_key, info) = (info.prefix.key(INCOMPLETE_KEY), Arc::new(info));
+        Self { service, mark_key, info, client_id, seq: 0, marked_at: None }
     }
 
     /// Deletes the cluster and its mark. Only the returned progress has a revision.
     pub async fn drop_cluster(mut self, report: impl Fn(PrefixProgress)) -> Result<PrefixProgress, Status> {
+        self.mark(Limits::None).await?;
         let (keys, mut last) = self.delete_most(report).await?;
-        let keys = keys + last.len() as u64;
+        let keys = keys + last.iter().filter(|key| !is_owns_nested_key(&self.info.prefix, key)).count() as u64;
         last.push(self.mark_key.clone());
         let revision = self.commit(last.into_iter().map(delete).collect()).await?;
-        tracing::info!(prefix = %self.survey.prefix, keys, revision, "dropped a cluster");
+        tracing::info!(prefix = %self.info.prefix, keys, revision, "dropped a cluster");
         Ok(PrefixProgress { keys, revision })
     }
 
     /// Marks the cluster as incomplete, and deletes all its other keys.
     pub async fn clear(&mut self) -> Result<(), Status> {
-        self.mark().await?;
+        // Unlike a drop, a restore must not begin in a store that would reject its puts.
+        let marked = self.mark(Limits::Store).await;
+        marked.map_err(|error| if error.code() == Code::ResourceExhausted { store_is_full() } else { error })?;
         let (_, last) = self.delete_most(drop).await?;
         self.commit(last.into_iter().map(delete).collect()).await.map(drop)
     }
 
     /// Writes the records in one transaction.
-    pub async fn put(&mut self, records: Vec<StoredRecord>) -> Result<(), Status> {
-        if let Some(stray) = records.iter().find(|record| !self.survey.owns(&record.key) || record.key == self.mark_key)
-        {
-            let (key, prefix) = (stray.key.escape_ascii(), &self.survey.prefix);
+    pub async fn put(&mut self, records: Vec<Record>) -> Result<(), Status> {
+        if let Some(stray) = records.iter().find(|record| !self.info.owns(&record.key) || record.key == self.mark_key) {
+            let (key, prefix) = (stray.key.escape_ascii(), &self.info.prefix);
             return Err(Status::invalid_argument(format!("the key {key} does not belong to the cluster {prefix}")));
         }
         let ops = records.into_iter().map(|record| put(record.key, record.value, record.ttl_seconds));
@@ -66,14 +71,14 @@ impl Rewrite {
 
     /// Replaces the mark with the key that ends the watches from earlier revisions. Returns its revision.
     pub async fn finish(mut self) -> Result<u64, Status> {
-        let restored = put(self.survey.prefix.key(RESTORED_KEY), Bytes::new(), 0);
+        let restored = put(self.info.prefix.key(RESTORED_KEY), Bytes::new(), 0);
         let revision = self.commit(vec![delete(self.mark_key.clone()), restored]).await?;
-        tracing::info!(prefix = %self.survey.prefix, revision, "restored a cluster");
+        tracing::info!(prefix = %self.info.prefix, revision, "restored a cluster");
         Ok(revision)
     }
 
-    async fn mark(&mut self) -> Result<(), Status> {
-        self.marked_at = Some(self.commit(vec![put(self.mark_key.clone(), Bytes::new(), 0)]).await?);
+    async fn mark(&mut self, limits: Limits) -> Result<(), Status> {
+        self.marked_at = Some(self.commit_within(limits, vec![put(self.mark_key.clone(), Bytes::new(), 0)]).await?);
         Ok(())
     }
 
@@ -81,21 +86,14 @@ impl Rewrite {
     /// deleted, and the remaining ones without the mark.
     async fn delete_most(&mut self, report: impl Fn(PrefixProgress)) -> Result<(u64, Vec<Bytes>), Status> {
         let (mut deleted, mut last) = (0, Vec::new());
-        let mut start = self.survey.prefix.as_bytes().to_vec();
+        let mut start = self.info.prefix.as_bytes().to_vec();
         loop {
-            // A full store takes the mark only once the deletes have made room.
-            if self.marked_at.is_none()
-                && let Err(error) = self.mark().await
-                && error.code() != Code::ResourceExhausted
-            {
-                return Err(error);
-            }
-            let survey = self.survey.clone();
-            let mut keys = survey::read(&self.service, move |store| next_keys(store, &survey, &start)).await?;
+            let info = self.info.clone();
+            let mut keys = scan::read(&self.service, move |store| next_keys(store, &info, &start)).await?;
             let Some(highest) = keys.last() else { return Ok((deleted, last)) };
             start = [highest, &b"\0"[..]].concat();
             keys.retain(|key| *key != self.mark_key);
-            last.extend(keys.extract_if(.., |key| Prefix::identified_by(key).as_ref() == Some(&self.survey.prefix)));
+            last.extend(keys.extract_if(.., |key| Prefix::identified_by(key).as_ref() == Some(&self.info.prefix)));
             deleted += keys.len() as u64;
             self.commit(keys.into_iter().map(delete).collect()).await?;
             report(PrefixProgress { keys: deleted, revision: 0 });
@@ -103,12 +101,17 @@ impl Rewrite {
     }
 
     async fn commit(&mut self, ops: Vec<Op>) -> Result<u64, Status> {
+        self.commit_within(Limits::Store, ops).await
+    }
+
+    async fn commit_within(&mut self, limits: Limits, ops: Vec<Op>) -> Result<u64, Status> {
         self.seq += 1;
         let is_own_mark = self.marked_at.map(|mod_revision| Compare { key: self.mark_key.clone(), mod_revision });
         let txn = Txn { seq: self.seq, compares: is_own_mark.into_iter().collect(), ops };
         let (reply, mut replies) = mpsc::unbounded_channel();
-        self.service.proposer.submit(self.client_id.clone(), self.seq, txn, reply).await;
-        let Some(TxnReply::Result(result)) = replies.recv().await else {
+        let reply = Reply::new(reply, None);
+        self.service.proposer.submit(Submission::new(self.client_id.clone(), self.seq, txn, limits, reply));
+        let Some((TxnReply::Result(result), _)) = replies.recv().await else {
             return Err(Status::unavailable("this member is not the leader"));
         };
         match result.outcome {
@@ -123,11 +126,16 @@ impl Rewrite {
     }
 }
 
+/// Returns the error of a restore that has not begun.
+pub(super) fn store_is_full() -> Status {
+    Status::failed_precondition("the store is full, so nothing was changed: make room first, see `kuorum ctl usage`")
+}
+
 /// Returns as many of the cluster's keys from `start` on as one transaction may delete.
-fn next_keys(store: &Store, survey: &Survey, start: &[u8]) -> mvcc::Result<Vec<Bytes>> {
+fn next_keys(store: &Store, info: &PrefixInfo, start: &[u8]) -> mvcc::Result<Vec<Bytes>> {
     let (mut keys, mut bytes) = (Vec::new(), 0);
-    store.scan(&Bounds::new(start, &survey.prefix.end()), |_, key, _, value| {
-        if survey.owns(key) {
+    store.scan(&Bounds::new(start, &info.prefix.end()), |_, key, _, value| {
+        if info.owns(key) {
             keys.push(Bytes::copy_from_slice(key));
             bytes += key.len() + value.len();
         }

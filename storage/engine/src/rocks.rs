@@ -1,0 +1,218 @@
+//! The state machine's RocksDB: one column family, no WAL, so that what survives a crash is a prefix of the batches.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use rocksdb::checkpoint::Checkpoint;
+use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions};
+
+use crate::options::{self, db_error};
+use crate::{Batch, Cursor, Engine, Error, FsUsage, Read, Result, verify};
+
+/// Retry interval for a write while the disk is full. RocksDB checks for free space every five seconds.
+const FULL_DISK_RETRY: Duration = Duration::from_millis(200);
+/// What a checkpoint needs besides the flushed memtables: the manifest, and room for writes that arrive meanwhile.
+const CHECKPOINT_MARGIN_BYTES: u64 = 1 << 20;
+/// One huge batch must not inflate the next.
+const RESERVED_BATCH_BYTES_MAX: usize = 1 << 20;
+
+/// A directory with one RocksDB database.
+pub struct RocksEngine {
+    db: DB,
+    // Declared after `db`, which must be closed before its files are deleted.
+    files: DbFiles,
+    unsynced: WriteOptions,
+    /// Write options that fail instead of blocking on a RocksDB write stall.
+    no_slowdown: WriteOptions,
+    /// The size of the last batch. The next one gets room for more, because growing would copy it several times.
+    batch_bytes: AtomicUsize,
+}
+
+struct DbFiles {
+    directory: PathBuf,
+    retired: AtomicBool,
+}
+
+impl Drop for DbFiles {
+    fn drop(&mut self) {
+        if *self.retired.get_mut()
+            && let Err(error) = std::fs::remove_dir_all(&self.directory)
+        {
+            // The next start removes it.
+            tracing::warn!("cannot remove the old state {}: {error}", self.directory.display());
+        }
+    }
+}
+
+impl RocksEngine {
+    /// Opens the database, creating it if the directory does not exist.
+    pub fn open(directory: &Path) -> Result<Self> {
+        verify::verify_if_suspect(directory)?;
+        let options = options::state_machine_options(options::block_cache());
+        let db = DB::open(&options, directory).map_err(db_error("open state machine"))?;
+        let mut no_slowdown = unsynced();
+        no_slowdown.set_no_slowdown(true);
+        let files = DbFiles { directory: directory.to_path_buf(), retired: AtomicBool::new(false) };
+        Ok(Self { db, files, unsynced: unsynced(), no_slowdown, batch_bytes: AtomicUsize::new(0) })
+    }
+
+    pub fn directory(&self) -> &Path {
+        &self.files.directory
+    }
+
+    fn property(&self, name: &str) -> u64 {
+        self.db.property_int_value(name).ok().flatten().unwrap_or(0)
+    }
+
+    fn memtable_bytes(&self) -> u64 {
+        self.property("rocksdb.cur-size-all-mem-tables")
+    }
+
+    /// Fails unless a checkpoint fits on the disk. A flush that fails would block the deletes that free space, which
+    /// otherwise still fit in the memtable.
+    fn check_checkpoint_space(&self) -> io::Result<()> {
+        let fits = FsUsage::measure(self.directory())?.free >= self.memtable_bytes() + CHECKPOINT_MARGIN_BYTES;
+        if fits { Ok(()) } else { Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is full")) }
+    }
+
+    fn write_blocking(&self, batch: &[u8]) -> Result<()> {
+        match self.db.write_opt(WriteBatch::from_data(batch), &self.unsynced) {
+            Err(error) if is_full(&error) => self.retry_until_space(batch),
+            written => written.map_err(db_error("write state machine")),
+        }
+    }
+
+    /// Retries until there is disk space. After a failed flush RocksDB rejects whole batches, and it recovers by
+    /// itself.
+    fn retry_until_space(&self, batch: &[u8]) -> Result<()> {
+        tracing::error!("the disk of {} is full: the state machine is waiting for space", self.directory().display());
+        loop {
+            std::thread::sleep(FULL_DISK_RETRY);
+            match self.db.write_opt(WriteBatch::from_data(batch), &self.unsynced) {
+                Err(error) if is_full(&error) => {}
+                written => {
+                    if written.is_ok() {
+                        tracing::info!("disk space is available: state machine writes resumed");
+                    }
+                    return written.map_err(db_error("write state machine"));
+                }
+            }
+        }
+    }
+}
+
+fn unsynced() -> WriteOptions {
+    let mut options = WriteOptions::default();
+    options.disable_wal(true);
+    options
+}
+
+/// Detects ENOSPC, which RocksDB reports only in the error text.
+fn is_full(error: &rocksdb::Error) -> bool {
+    error.kind() == rocksdb::ErrorKind::IOError && error.as_ref().contains("No space left on device")
+}
+
+struct RocksView<'a>(SnapshotWithThreadMode<'a, DB>);
+
+struct RocksCursor<'a>(DBRawIteratorWithThreadMode<'a, DB>);
+
+fn bounded(start: &[u8], end: &[u8]) -> ReadOptions {
+    let mut read = ReadOptions::default();
+    read.set_iterate_lower_bound(start);
+    read.set_iterate_upper_bound(end);
+    read
+}
+
+impl Cursor for RocksCursor<'_> {
+    fn current(&mut self) -> Result<Option<(&[u8], &[u8])>> {
+        if !self.0.valid() {
+            self.0.status().map_err(db_error("iterate"))?;
+        }
+        Ok(self.0.item())
+    }
+
+    fn advance(&mut self) -> Result<()> {
+        if self.0.valid() {
+            self.0.next();
+        }
+        Ok(())
+    }
+}
+
+impl Read for RocksView<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        self.0.get(key).map_err(db_error("read"))
+    }
+
+    fn cursor<'a>(&'a self, start: &[u8], end: &[u8]) -> Result<Box<dyn Cursor + 'a>> {
+        let mut iterator = self.0.raw_iterator_opt(bounded(start, end));
+        iterator.seek(start);
+        Ok(Box::new(RocksCursor(iterator)))
+    }
+}
+
+impl Read for RocksEngine {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        self.db.get(key).map_err(db_error("read"))
+    }
+
+    fn cursor<'a>(&'a self, start: &[u8], end: &[u8]) -> Result<Box<dyn Cursor + 'a>> {
+        let mut iterator = self.db.raw_iterator_opt(bounded(start, end));
+        iterator.seek(start);
+        Ok(Box::new(RocksCursor(iterator)))
+    }
+}
+
+impl Engine for RocksEngine {
+    fn batch(&self) -> Batch {
+        let bytes = RESERVED_BATCH_BYTES_MAX.min(2 * self.batch_bytes.load(Ordering::Relaxed));
+        Batch::Rocks(WriteBatch::with_capacity_bytes(bytes))
+    }
+
+    fn write(&self, batch: Batch) -> Result<()> {
+        let batch = batch.into_rocks()?;
+        // RocksDB consumes the batch even if the write fails, so keep a copy for the retry.
+        let copy = batch.data().to_vec();
+        self.batch_bytes.store(copy.len(), Ordering::Relaxed);
+        match self.db.write_opt(batch, &self.no_slowdown) {
+            Err(error) if is_full(&error) || error.kind() == rocksdb::ErrorKind::Incomplete => {
+                kuorum_raft::may_block(|| self.write_blocking(&copy))
+            }
+            written => written.map_err(db_error("write state machine")),
+        }
+    }
+
+    fn view(&self) -> Box<dyn Read + '_> {
+        Box::new(RocksView(self.db.snapshot()))
+    }
+
+    fn flush(&self) -> Result<()> {
+        self.db.flush().map_err(db_error("flush state machine"))
+    }
+
+    fn checkpoint(&self, directory: &Path) -> Result<()> {
+        self.check_checkpoint_space().map_err(Error::io("checkpoint", self.directory()))?;
+        let checkpoint = Checkpoint::new(&self.db).map_err(db_error("checkpoint"))?;
+        // Without a WAL a checkpoint has only what is in files: flush first, whatever the log size.
+        self.flush()?;
+        checkpoint.create_checkpoint(directory).map_err(db_error("checkpoint"))
+    }
+
+    fn shrink(&self) {
+        self.db.compact_range(None::<&[u8]>, None::<&[u8]>);
+    }
+
+    fn mark_suspect(&self) {
+        verify::mark_suspect(self.directory());
+    }
+
+    fn retire(&self) {
+        self.files.retired.store(true, Ordering::Relaxed);
+    }
+
+    fn size_bytes(&self) -> u64 {
+        self.property("rocksdb.total-sst-files-size") + self.memtable_bytes()
+    }
+}

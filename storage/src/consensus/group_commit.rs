@@ -1,0 +1,315 @@
+//! Group commit: all waiting transactions become one log entry. An idle store proposes immediately. A busy one fills
+//! the next entry while earlier ones are in flight, so many transactions share an fsync and a round trip. When
+//! more wait than fit into an entry, each tenant gets an equal share of it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kuorum_proto::v1::txn_result::rejected::Code;
+use kuorum_proto::v1::{self, command};
+use kuorum_raft::{Node, Proposal, ProposeError};
+use prost::Message;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::Instant;
+
+use super::Quota;
+use super::command::encode;
+use super::fair_queue::FairQueue;
+use super::reply::{Reply, TxnReply, send_replies};
+use crate::machine::Store;
+use crate::machine::prefix_quota::Reservation;
+use crate::mvcc::CommandResult;
+
+/// Maximum transactions per entry: enough to amortize an entry's fixed cost, and few enough to apply within a
+/// millisecond.
+const BATCH_TXNS_MAX: usize = 512;
+/// Maximum [`Submission::size`] per entry, which keeps replication and apply smooth. A larger transaction gets an entry
+/// of its own.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Maximum entries in flight. A small number makes batches form, and more than one keeps the disk and the network busy
+/// concurrently.
+const ENTRIES_IN_FLIGHT_MAX: usize = 2;
+
+/// An entry that takes longer has lost its quorum or is on a stalled disk. Its transactions fail with an unknown
+/// outcome, and it keeps its in-flight slot. Longer than a write to a loaded disk, shorter than a front-end's timeout.
+const STALLED_AFTER: Duration = Duration::from_secs(2);
+
+/// How long a leader with an expired lease retries an entry. Longer than a healthy leader's lease gaps, and short
+/// enough for clients to fail over to a new leader.
+const LEASE_GAP_MAX: Duration = Duration::from_millis(500);
+/// Short, because a new leader has no lease until its first round trip, and every write after a failover waits for it.
+const LEASE_GAP_PAUSE: Duration = Duration::from_millis(2);
+
+/// What a key costs a member apart from its bytes: a lookup, and the rows of a change.
+const KEY_COST: usize = 512;
+
+const SPACE_EXCEEDED: &str = "database space exceeded";
+
+/// A transaction on its way into the log.
+pub struct Submission {
+    pub client_id: Bytes,
+    pub acked_below: u64,
+    pub txn: v1::Txn,
+    /// Waiting transactions with the same value keep their order, and have one share of each entry.
+    pub flow: Bytes,
+    /// The work of applying it, in bytes, by which the flows share. At least [`cost`].
+    pub cost: usize,
+    /// The bytes that it takes of an entry.
+    pub size: usize,
+    pub limits: Limits,
+    pub reply: Reply,
+}
+
+/// The limits on space that apply to the puts of a transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Limits {
+    /// The store's, and the quotas of prefixes.
+    All,
+    /// The store's quota and the disk's reserve, for an operator's restore.
+    Store,
+    /// For the mark with which a drop begins, because a drop makes room.
+    None,
+}
+
+/// Returns the cost of a transaction without the stored values that it reads.
+pub fn cost(txn: &v1::Txn) -> usize {
+    txn.encoded_len() + KEY_COST * (1 + txn.compares.len() + txn.ops.len())
+}
+
+impl Submission {
+    /// Creates the submission of a trusted client, which is a flow of its own, and fills entries by its bytes alone.
+    pub fn new(client_id: Bytes, acked_below: u64, txn: v1::Txn, limits: Limits, reply: Reply) -> Self {
+        let (flow, cost, size) = (client_id.clone(), cost(&txn), txn.encoded_len());
+        Self { client_id, acked_below, txn, flow, cost, size, limits, reply }
+    }
+
+    /// Moves it to the flow of a tenant. It then takes its whole cost of an entry, so that no tenant can make an entry
+    /// slow to apply.
+    pub fn for_tenant(self, flow: Bytes, cost: usize) -> Self {
+        Self { flow, cost, size: cost, ..self }
+    }
+
+    /// Returns the bytes that it needs of the store's quota.
+    fn put_bytes(&self) -> u64 {
+        self.txn.puts().next().filter(|_| self.limits != Limits::None).map_or(0, |_| self.txn.encoded_len() as u64)
+    }
+}
+
+fn next_entry(waiting: &mut FairQueue<Submission>) -> Vec<Submission> {
+    waiting.pop_batch(BATCH_TXNS_MAX, BATCH_BYTES_MAX, |submission| submission.size)
+}
+
+/// Removes the submissions that `is_full` has no room for, and rejects them.
+fn reject_no_space(group: &mut Vec<Submission>, message: &str, mut is_full: impl FnMut(u64) -> bool) {
+    for Submission { txn, reply, .. } in group.extract_if(.., |submission| is_full(submission.put_bytes())) {
+        reply.reject(txn.seq, Code::NoSpace, message);
+    }
+}
+
+/// Handle for submitting transactions. Cheap to clone.
+#[derive(Clone)]
+pub struct Proposer {
+    /// Each submitter limits what it has pending. A shared limit would let one of them keep the others out.
+    queue: mpsc::UnboundedSender<Submission>,
+}
+
+impl Proposer {
+    /// Starts the task that batches transactions into entries. It ends when the last clone is dropped.
+    pub fn start(node: Arc<Node>, store: Arc<Store>, member_id: u64, quota: Arc<Quota>) -> Self {
+        let (queue, arrivals) = mpsc::unbounded_channel();
+        let in_flight = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT_MAX));
+        let worker = ProposeWorker { node, store, member_id, quota, in_flight, unapplied: Arc::default() };
+        tokio::spawn(worker.run(arrivals));
+        Self { queue }
+    }
+
+    /// Queues a transaction. It gets a reply, even if it cannot be proposed. Returns false if the member has stopped.
+    pub fn submit(&self, submission: Submission) -> bool {
+        self.queue.send(submission).is_ok()
+    }
+}
+
+struct ProposeWorker {
+    node: Arc<Node>,
+    store: Arc<Store>,
+    member_id: u64,
+    quota: Arc<Quota>,
+    in_flight: Arc<Semaphore>,
+    /// Bytes of puts that are proposed and not yet in the counters.
+    unapplied: Arc<AtomicU64>,
+}
+
+impl ProposeWorker {
+    async fn run(self, mut arrivals: mpsc::UnboundedReceiver<Submission>) {
+        let mut waiting = FairQueue::default();
+        // How long to wait for an in-flight slot. After one timeout, fail fast until a slot is free again.
+        let mut slot_timeout = STALLED_AFTER;
+        loop {
+            let first = if waiting.is_empty() { arrivals.recv().await } else { None };
+            if first.is_none() && waiting.is_empty() {
+                return;
+            }
+            let slot = tokio::time::timeout(slot_timeout, self.in_flight.clone().acquire_owned()).await;
+            for submission in first.into_iter().chain(std::iter::from_fn(|| arrivals.try_recv().ok())) {
+                waiting.push(submission.flow.clone(), submission.cost, submission);
+            }
+            match slot {
+                Ok(Ok(permit)) => {
+                    slot_timeout = STALLED_AFTER;
+                    self.admit_and_propose(next_entry(&mut waiting), permit).await;
+                }
+                Ok(Err(_)) => return,
+                Err(_) => {
+                    slot_timeout = Duration::ZERO;
+                    waiting.pop_batch(usize::MAX, usize::MAX, |_| 0).into_iter().for_each(reply_not_leader);
+                }
+            }
+        }
+    }
+
+    fn is_leader(&self) -> bool {
+        self.node.status().borrow().leader == Some(self.member_id)
+    }
+
+    async fn admit_and_propose(&self, mut group: Vec<Submission>, permit: OwnedSemaphorePermit) {
+        self.reject_if_disk_low(&mut group);
+        let reservation = self.reject_over_prefix_quotas(&mut group);
+        self.reject_over_quota(&mut group).await;
+        // Under the alarm, members reject every put. It is lifted for this one entry, which has no other puts.
+        let lifts_alarm = group.iter().any(|submission| submission.limits == Limits::None) && self.quota.is_alarmed();
+        if lifts_alarm {
+            reject_no_space(&mut group, SPACE_EXCEEDED, |bytes| bytes > 0);
+            let _ = tokio::time::timeout(STALLED_AFTER, self.quota.clear_alarm()).await;
+        }
+        if !group.is_empty() {
+            self.propose(group, permit, reservation).await;
+        }
+        if lifts_alarm {
+            // If this fails, the next put that does not fit raises the alarm.
+            let _ = tokio::time::timeout(STALLED_AFTER, self.quota.raise_alarm()).await;
+        }
+    }
+
+    /// Rejects the puts for which the quota of a prefix has no room, and reserves room for the others.
+    fn reject_over_prefix_quotas(&self, group: &mut Vec<Submission>) -> Option<Reservation> {
+        let mut reservation = Reservation::new(self.store.prefix_quotas().filter(|_| self.is_leader())?.clone());
+        for submission in std::mem::take(group) {
+            match if submission.limits == Limits::All { reservation.add(&submission.txn) } else { Ok(()) } {
+                Ok(()) => group.push(submission),
+                Err(exceeded) => submission.reply.reject(submission.txn.seq, Code::NoSpace, &exceeded.to_string()),
+            }
+        }
+        Some(reservation)
+    }
+
+    /// Rejects puts while disk space is low, keeping the reserve for deletes and compaction. No alarm is raised, so
+    /// puts resume as soon as there is space.
+    fn reject_if_disk_low(&self, group: &mut Vec<Submission>) {
+        if self.node.has_disk_space() || !self.is_leader() {
+            return;
+        }
+        reject_no_space(group, "no space on the disk of the store", |bytes| bytes > 0);
+    }
+
+    /// Rejects the puts for which the quota has no room, even after [`Quota::make_room`].
+    async fn reject_over_quota(&self, group: &mut Vec<Submission>) {
+        let bytes: u64 = group.iter().map(Submission::put_bytes).sum();
+        // Read before the counters, so that an entry that is applied in between is not missed.
+        let unapplied = self.unapplied.load(Ordering::Acquire);
+        let fits = bytes + unapplied <= self.quota.free_bytes() && !self.quota.is_alarmed();
+        if bytes == 0 || fits || !self.is_leader() {
+            return;
+        }
+        let make_room = async {
+            // The counters are exact only when no other entry is in flight.
+            let _others = self.in_flight.acquire_many(ENTRIES_IN_FLIGHT_MAX as u32 - 1).await;
+            self.quota.make_room(bytes).await
+        };
+        let Ok(Ok(mut free)) = tokio::time::timeout(STALLED_AFTER, make_room).await else {
+            return group.drain(..).for_each(reply_not_leader);
+        };
+        reject_no_space(group, SPACE_EXCEEDED, |bytes| free.checked_sub(bytes).map(|left| free = left).is_none());
+    }
+
+    async fn propose(&self, group: Vec<Submission>, permit: OwnedSemaphorePermit, reservation: Option<Reservation>) {
+        metrics::histogram!("kuorum_group_commit_transactions").record(group.len() as f64);
+        let bytes: u64 = group.iter().map(Submission::put_bytes).sum();
+        let split = |Submission { client_id, acked_below, txn, reply, .. }| {
+            let seq = txn.seq;
+            (command::ClientTxn { client_id, acked_below, txn: Some(txn) }, (seq, reply))
+        };
+        let (txns, replies): (Vec<_>, Vec<_>) = group.into_iter().map(split).unzip();
+        let time_ms = self.store.clock().now_ms();
+        let command = encode(&self.node, time_ms, command::Body::Batch(command::Batch { txns }));
+        let proposal = match self.node.propose(command.clone()).await {
+            Ok(proposal) => proposal,
+            Err(error) => return send_replies(replies, Err(error)),
+        };
+        self.unapplied.fetch_add(bytes, Ordering::Relaxed);
+        let (node, unapplied) = (self.node.clone(), self.unapplied.clone());
+        tokio::spawn(async move {
+            let mut applied = std::pin::pin!(await_with_lease_retry(&node, command, proposal));
+            match tokio::time::timeout(STALLED_AFTER, &mut applied).await {
+                Ok(outcome) => {
+                    // Before the replies, so that a client's next put is not rejected for its last one.
+                    drop(reservation);
+                    send_replies(replies, outcome.map(|(_, response)| response));
+                }
+                Err(_) => {
+                    send_replies(replies, Err(ProposeError::OutcomeUnknown));
+                    // Keep the slot, because more entries would only lengthen the wait.
+                    let _ = applied.await;
+                }
+            }
+            unapplied.fetch_sub(bytes, Ordering::Release);
+            drop(permit);
+        });
+    }
+}
+
+/// Waits for an entry's outcome. A leader whose lease has expired rejects entries without proposing them. This happens
+/// briefly on high-latency links, so the entry is retried.
+async fn await_with_lease_retry(
+    node: &Node,
+    command: Bytes,
+    first: Proposal,
+) -> Result<(u64, CommandResult), ProposeError> {
+    let started = Instant::now();
+    let mut outcome = first.await;
+    while matches!(outcome, Err(ProposeError::NotLeader(None))) && node.is_leader() && started.elapsed() < LEASE_GAP_MAX
+    {
+        tokio::time::sleep(LEASE_GAP_PAUSE).await;
+        outcome = node.propose(command.clone()).await?.await;
+    }
+    outcome
+}
+
+/// Reports that the transaction was not proposed. The client may retry on any member.
+fn reply_not_leader(submission: Submission) {
+    submission.reply.send(TxnReply::NotLeader);
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_storage_testing::{compare, put};
+
+    use super::*;
+
+    #[test]
+    fn only_confined_transactions_fill_an_entry_by_their_cost() {
+        let txn = v1::Txn { seq: 1, compares: vec![compare("/a", 1)], ops: vec![put("/a", vec![0; 1_500])] };
+        let count = |adjust: fn(Submission) -> Submission| {
+            let mut waiting = FairQueue::default();
+            for _ in 0..2 * BATCH_TXNS_MAX {
+                let reply = Reply::new(mpsc::unbounded_channel().0, None);
+                let submission = adjust(Submission::new(Bytes::new(), 0, txn.clone(), Limits::All, reply));
+                waiting.push(submission.flow.clone(), submission.cost, submission);
+            }
+            next_entry(&mut waiting).len()
+        };
+        assert_eq!(count(|trusted| trusted), BATCH_TXNS_MAX);
+        assert_eq!(count(|submission| submission.for_tenant("/a/".into(), BATCH_BYTES_MAX / 8)), 8);
+    }
+}

@@ -1,0 +1,126 @@
+//! Carries the outcome of a transaction back to its submitter, with the budget that the transaction holds.
+
+use kuorum_proto::v1::TxnResult;
+use kuorum_proto::v1::txn_result::rejected::Code;
+use kuorum_proto::v1::txn_result::{Outcome, Rejected};
+use kuorum_raft::ProposeError;
+use prost::Message;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+
+use crate::mvcc::CommandResult;
+
+/// The response to a submitted transaction.
+#[derive(Debug)]
+pub enum TxnReply {
+    Result(TxnResult),
+    /// The transaction was not proposed, because this member is not the leader or is stalled.
+    NotLeader,
+}
+
+/// A channel of replies. The receiver frees a transaction's budget by dropping the permit.
+pub type Replies = mpsc::UnboundedSender<(TxnReply, Option<OwnedSemaphorePermit>)>;
+
+/// Where the reply to one transaction goes.
+pub struct Reply {
+    replies: Replies,
+    permit: Option<OwnedSemaphorePermit>,
+    /// Whether the permit counts bytes, and must cover the result.
+    counts_bytes: bool,
+    /// Freed by the reply, and not only once the client has read it.
+    _unapplied: Option<OwnedSemaphorePermit>,
+}
+
+impl Reply {
+    pub fn new(replies: Replies, slot: Option<OwnedSemaphorePermit>) -> Self {
+        Self { replies, permit: slot, counts_bytes: false, _unapplied: None }
+    }
+
+    /// Creates a reply whose result must fit into `bytes`, or into what their semaphore has left.
+    pub fn within(replies: Replies, bytes: Option<OwnedSemaphorePermit>) -> Self {
+        Self { replies, permit: bytes, counts_bytes: true, _unapplied: None }
+    }
+
+    /// Keeps `permit` until the transaction has its outcome.
+    pub fn holding(self, permit: Option<OwnedSemaphorePermit>) -> Self {
+        Self { _unapplied: permit, ..self }
+    }
+
+    pub fn reject(self, seq: u64, code: Code, message: &str) {
+        let rejected = Rejected { code: code as i32, message: message.into() };
+        self.send(TxnReply::Result(TxnResult { seq, outcome: Some(Outcome::Rejected(rejected)) }));
+    }
+
+    /// Sends the reply, unless the submitter has disconnected.
+    pub(super) fn send(mut self, reply: TxnReply) {
+        // A failed compare returns a value, which may have grown since the transaction was measured. The transaction
+        // had no effect, so a rejection is as true.
+        if let TxnReply::Result(TxnResult { seq, outcome: Some(Outcome::Failed(failed)) }) = &reply
+            && !self.make_room(failed.encoded_len())
+        {
+            return self.reject(*seq, Code::Overloaded, "the prefix has too many bytes of results in flight");
+        }
+        let _ = self.replies.send((reply, self.permit));
+    }
+
+    fn make_room(&mut self, bytes: usize) -> bool {
+        let Some(held) = self.permit.as_mut().filter(|_| self.counts_bytes) else { return true };
+        let missing = bytes.saturating_sub(held.num_permits()) as u32;
+        held.semaphore().clone().try_acquire_many_owned(missing).map(|more| held.merge(more)).is_ok()
+    }
+}
+
+/// Sends each submitter of an entry its result.
+pub(super) fn send_replies(replies: Vec<(u64, Reply)>, outcome: Result<CommandResult, ProposeError>) {
+    match outcome {
+        Ok(CommandResult::Txns(results)) if results.len() == replies.len() => {
+            for ((_, reply), result) in replies.into_iter().zip(results) {
+                reply.send(TxnReply::Result(result));
+            }
+        }
+        Err(ProposeError::NotLeader(_)) => {
+            for (_, reply) in replies {
+                reply.send(TxnReply::NotLeader);
+            }
+        }
+        outcome => {
+            let (code, message) = match outcome {
+                Err(error @ ProposeError::TooLarge(_)) => (Code::TooLarge, error.to_string()),
+                Err(error) => (Code::OutcomeUnknown, error.to_string()),
+                Ok(_) => (Code::OutcomeUnknown, "unexpected result type for a transaction batch".to_string()),
+            };
+            metrics::counter!("etcd_server_proposals_failed_total").increment(replies.len() as u64);
+            for (seq, reply) in replies {
+                reply.reject(seq, code, &message);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use kuorum_proto::v1::KeyValue;
+    use kuorum_proto::v1::txn_result::CompareFailed;
+    use tokio::sync::Semaphore;
+
+    use super::*;
+
+    #[test]
+    fn result_that_outgrows_the_budget_becomes_a_rejection() {
+        let (budget, (replies, mut unread)) = (Arc::new(Semaphore::new(1500)), mpsc::unbounded_channel());
+        let current = Some(KeyValue { value: vec![0; 1000].into(), ..Default::default() });
+        let outcome = Some(Outcome::Failed(CompareFailed { current, ..Default::default() }));
+        for seq in 0..2 {
+            let reply = Reply::within(replies.clone(), budget.clone().try_acquire_many_owned(10).ok());
+            reply.send(TxnReply::Result(TxnResult { seq, outcome: outcome.clone() }));
+        }
+        let mut next = || match unread.try_recv().unwrap().0 {
+            TxnReply::Result(result) => result.outcome,
+            TxnReply::NotLeader => None,
+        };
+        assert_eq!(next(), outcome);
+        assert!(matches!(next(), Some(Outcome::Rejected(rejected)) if rejected.code() == Code::Overloaded));
+        assert_eq!(budget.available_permits(), 1500);
+    }
+}

@@ -1,0 +1,373 @@
+//! The readable side of a member's state: point-in-time reads, counters and alarms.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use kuorum_proto::v1;
+use kuorum_raft::ports;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::clock::Clock;
+use super::prefix_quota::PrefixQuotas;
+use crate::engine::{self, ClosedEngine, Engine, Read, decode_applied};
+use crate::mvcc::{
+    self, Alarm, Bounds, ChangeLogReader, HistoryRow, MvccState, ObjectCursor, RangeReader, RevisionEvents, key,
+};
+use crate::watch::{Hub, Progress};
+
+/// The replicated counters as of the last applied entry, for status and for the leader's decisions.
+#[derive(Debug, Clone, Default)]
+pub struct Counters {
+    pub live_keys: u64,
+    /// Bytes of live objects and the change log, counted against the quota.
+    pub used_bytes: u64,
+    /// The part of `used_bytes` that no compaction frees.
+    pub live_bytes: u64,
+    pub time_ms: u64,
+    /// The feature level that the cluster has committed.
+    pub feature_level: u64,
+    pub history: HistoryRow,
+    pub alarms: BTreeSet<Alarm>,
+}
+
+impl Counters {
+    pub(super) fn of(state: &MvccState) -> Self {
+        Self {
+            live_keys: state.live_keys,
+            used_bytes: state.used_bytes(),
+            live_bytes: state.live_bytes,
+            time_ms: state.time_ms,
+            feature_level: state.feature_level,
+            history: state.history,
+            alarms: state.alarms.clone(),
+        }
+    }
+}
+
+/// How long [`Store::close`] waits for readers. A range read could block forever on a client that stopped reading.
+const CLOSE_WAIT: Duration = Duration::from_secs(2);
+const CLOSE_POLL: Duration = Duration::from_millis(2);
+/// Bounds the values that one expiry command copies into the change log, in one write batch.
+const EXPIRE_BYTES_MAX: usize = 1 << 20;
+
+/// The readable side of one member's state. Reads never wait for apply.
+pub struct Store {
+    engine: ArcSwap<Box<dyn Engine>>,
+    hub: Hub,
+    counters: ArcSwapOption<Counters>,
+    alarms: watch::Sender<BTreeSet<Alarm>>,
+    clock: Clock,
+    /// This member's id, once it is known.
+    pub(super) member_id: AtomicU64,
+    /// The first corruption that was found.
+    corruption: watch::Sender<Option<String>>,
+    pub(super) prefix_quotas: OnceLock<Arc<PrefixQuotas>>,
+}
+
+impl Store {
+    pub(super) fn new(engine: Arc<Box<dyn Engine>>, state: &MvccState, progress: Progress) -> Self {
+        let store = Self {
+            engine: ArcSwap::new(engine),
+            hub: Hub::new(progress),
+            counters: ArcSwapOption::default(),
+            alarms: watch::Sender::default(),
+            clock: Clock::new(state.time_ms),
+            member_id: AtomicU64::new(0),
+            corruption: watch::Sender::default(),
+            prefix_quotas: OnceLock::new(),
+        };
+        store.set_counters(Counters::of(state));
+        store
+    }
+
+    /// Switches to the state of an installed snapshot.
+    pub(super) fn replace(&self, engine: Arc<Box<dyn Engine>>, state: &MvccState, progress: Progress) {
+        self.engine.store(engine);
+        self.set_counters(Counters::of(state));
+        self.clock.reset(state.time_ms);
+        self.hub.reset(progress);
+    }
+
+    pub fn hub(&self) -> &Hub {
+        &self.hub
+    }
+
+    /// The time by which keys expire.
+    pub fn clock(&self) -> &Clock {
+        &self.clock
+    }
+
+    /// Records the id of the member that owns this store.
+    pub fn set_member_id(&self, id: u64) {
+        self.member_id.store(id, Ordering::Relaxed);
+    }
+
+    pub fn counters(&self) -> Arc<Counters> {
+        self.counters.load_full().unwrap_or_default()
+    }
+
+    /// Returns `None` on a member without `--prefix-quota-bytes`.
+    pub(crate) fn prefix_quotas(&self) -> Option<&Arc<PrefixQuotas>> {
+        self.prefix_quotas.get()
+    }
+
+    /// The alarms, and their changes.
+    pub fn alarms(&self) -> watch::Receiver<BTreeSet<Alarm>> {
+        self.alarms.subscribe()
+    }
+
+    pub(super) fn set_counters(&self, counters: Counters) {
+        self.alarms.send_if_modified(|alarms| {
+            let changed = *alarms != counters.alarms;
+            if changed {
+                alarms.clone_from(&counters.alarms);
+            }
+            changed
+        });
+        self.counters.store(Some(Arc::new(counters)));
+    }
+
+    /// Takes the member out of service if `error` shows that its own data is corrupt.
+    pub fn stop_if_corrupt(&self, error: &engine::Error) {
+        if matches!(error, engine::Error::Corrupt(_)) && self.corruption.borrow().is_none() {
+            self.engine.load().mark_suspect();
+            self.corruption.send_replace(Some(error.to_string()));
+        }
+    }
+
+    /// Resolves with a description once corruption is found.
+    pub async fn corruption(&self) -> String {
+        let mut corruption = self.corruption.subscribe();
+        let found = corruption.wait_for(Option::is_some).await;
+        found.ok().and_then(|description| description.clone()).unwrap_or_default()
+    }
+
+    /// Calls `read` with a point-in-time view. All reads go through here, so that none can miss corruption.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&dyn Read) -> mvcc::Result<T>) -> mvcc::Result<T> {
+        let engine = self.engine.load_full();
+        let result = read(engine.view().as_ref());
+        if let Err(mvcc::Error::Engine(error)) = &result {
+            self.stop_if_corrupt(error);
+        }
+        result
+    }
+
+    pub fn size_bytes(&self) -> u64 {
+        self.engine.load().size_bytes()
+    }
+
+    /// See [`Engine::shrink`].
+    pub fn shrink(&self) {
+        self.engine.load_full().shrink();
+    }
+
+    /// Flushes the state and makes every later call fail. Waits up to [`CLOSE_WAIT`] for active readers to release the
+    /// database.
+    ///
+    /// # Errors
+    /// Storage failures.
+    pub async fn close(&self) -> io::Result<()> {
+        let engine = self.engine.swap(Arc::new(Box::new(ClosedEngine)));
+        let started = Instant::now();
+        while Arc::strong_count(&engine) > 1 && started.elapsed() < CLOSE_WAIT {
+            tokio::time::sleep(CLOSE_POLL).await;
+        }
+        kuorum_raft::threads::spawn_blocking(move || engine.flush()).await?.map_err(io::Error::other)
+    }
+
+    /// Writes a durable copy of the state into `directory`, which must not exist.
+    pub fn checkpoint(&self, directory: &Path) -> engine::Result<()> {
+        self.engine.load_full().checkpoint(directory).inspect_err(|error| self.stop_if_corrupt(error))
+    }
+
+    /// Calls `visit` with each key of a range at a revision (0: the newest), in order, until it returns false.
+    /// Returns the revision that was read.
+    ///
+    /// # Errors
+    /// A revision that is compacted or in the future.
+    pub fn range(
+        &self,
+        bounds: &Bounds,
+        revision: u64,
+        mut visit: impl FnMut(u64, v1::KeyValue) -> bool,
+    ) -> mvcc::Result<u64> {
+        self.read(|view| {
+            let (newest, compacted) = revisions(view)?;
+            let revision = if revision == 0 { newest } else { revision };
+            let mut range = RangeReader::new(view, bounds, revision, newest, compacted)?;
+            while let Some(kv) = range.next_key()? {
+                if !visit(revision, kv) {
+                    break;
+                }
+            }
+            Ok(revision)
+        })
+    }
+
+    /// Calls `visit` with the revision, the key, the metadata and the value of each current key in `bounds`, until it
+    /// returns false. Returns that revision.
+    ///
+    /// # Errors
+    /// Storage failures.
+    pub fn scan(
+        &self,
+        bounds: &Bounds,
+        mut visit: impl FnMut(u64, &[u8], mvcc::row::Meta, &[u8]) -> bool,
+    ) -> mvcc::Result<u64> {
+        self.read(|view| {
+            let (revision, _) = revisions(view)?;
+            let mut cursor = ObjectCursor::new(view, bounds)?;
+            while let Some((key, meta, value)) = cursor.current()?
+                && visit(revision, key, meta, value)
+            {
+                cursor.advance()?;
+            }
+            Ok(revision)
+        })
+    }
+
+    /// Returns the events in `(after, up_to]` under a prefix, in whole revisions up to about `bytes_max`, and the
+    /// revision up to which the result is complete.
+    ///
+    /// # Errors
+    /// [`mvcc::Error::Compacted`] if `after` is below the compact revision.
+    pub fn change_log(
+        &self,
+        prefix: &[u8],
+        after: u64,
+        up_to: u64,
+        with_previous: bool,
+        bytes_max: usize,
+    ) -> mvcc::Result<(Vec<RevisionEvents>, u64)> {
+        self.read(|view| {
+            let (newest, compacted) = revisions(view)?;
+            let end = up_to.min(newest);
+            let mut reader = ChangeLogReader::new(view, prefix, (after, end), newest, compacted, with_previous)?;
+            let mut batches = Vec::new();
+            let mut bytes = 0;
+            while bytes < bytes_max {
+                let Some(revision) = reader.next_revision()? else { return Ok((batches, end.max(after))) };
+                bytes +=
+                    revision.events.iter().map(|e| e.key.len() + e.value.len() + e.prev_value.len()).sum::<usize>();
+                batches.push(revision);
+            }
+            let reached = batches.last().map_or(end, |r| r.revision);
+            Ok((batches, reached))
+        })
+    }
+
+    /// See [`mvcc::revision_at`].
+    ///
+    /// # Errors
+    /// Storage failures.
+    pub fn revision_at(&self, time_ms: u64) -> mvcc::Result<Option<(u64, u64)>> {
+        self.read(|view| {
+            let (newest, compacted) = revisions(view)?;
+            mvcc::revision_at(view, time_ms, newest, compacted)
+        })
+    }
+
+    /// Reads the history's row. Unlike [`Store::counters`], it is never older than the data of an earlier read.
+    ///
+    /// # Errors
+    /// Storage failures.
+    pub fn history_row(&self) -> engine::Result<HistoryRow> {
+        HistoryRow::load(self.engine.load_full().view().as_ref())
+    }
+
+    /// Reads the applied membership. After a fence it has every acknowledged change, which Raft's status may lack.
+    ///
+    /// # Errors
+    /// Storage failures.
+    pub fn membership(&self) -> mvcc::Result<ports::Membership> {
+        self.read(|view| Ok(load_applied(view)?.membership.membership))
+    }
+
+    /// A hash of the state at a revision (0: the newest), that revision, and the compact revision.
+    ///
+    /// # Errors
+    /// A revision that is compacted or in the future.
+    pub fn hash(&self, revision: u64) -> mvcc::Result<(u64, u64, u64)> {
+        self.read(|view| {
+            let (newest, compacted) = revisions(view)?;
+            let revision = if revision == 0 { newest } else { revision };
+            Ok((mvcc::hash_at(view, revision, newest, compacted)?, revision, compacted))
+        })
+    }
+
+    /// Returns up to `limit` keys whose TTL has expired at `now_ms`, oldest first, with their mod revisions. Their
+    /// values have about [`EXPIRE_BYTES_MAX`] at most.
+    ///
+    /// # Errors
+    /// Storage failures.
+    pub fn expired_keys(&self, now_ms: u64, limit: usize) -> mvcc::Result<Vec<v1::command::ExpiredKey>> {
+        self.read(|view| {
+            let (start, end) = key::expiry_due(now_ms);
+            let mut cursor = view.cursor(&start, &end)?;
+            let (mut expired, mut bytes) = (Vec::new(), 0);
+            while let Some((row_key, _)) = cursor.current()? {
+                if expired.len() >= limit || bytes >= EXPIRE_BYTES_MAX {
+                    break;
+                }
+                let (_, user_key) =
+                    key::expiry_parts(row_key).ok_or_else(|| engine::Error::bad_row("expiry", row_key))?;
+                let row = view.get(&key::current(user_key))?.unwrap_or_default();
+                if let Some(meta) = mvcc::row::Meta::decode(&row) {
+                    bytes += row.len();
+                    expired.push(v1::command::ExpiredKey {
+                        key: user_key.to_vec().into(),
+                        mod_revision: meta.mod_revision,
+                    });
+                }
+                cursor.advance()?;
+            }
+            Ok(expired)
+        })
+    }
+
+    /// Returns the clients that are idle according to store time.
+    ///
+    /// # Errors
+    /// Storage failures.
+    pub fn idle_clients(&self) -> mvcc::Result<Vec<bytes::Bytes>> {
+        self.read(|view| Ok(mvcc::idle_clients(view, self.counters().time_ms)?))
+    }
+
+    /// See [`mvcc::compaction_target`].
+    ///
+    /// # Errors
+    /// Storage failures.
+    pub fn compaction_target(&self, keep_bytes: u64) -> mvcc::Result<u64> {
+        self.read(|view| Ok(mvcc::compaction_target(view, keep_bytes)?))
+    }
+
+    /// Deletes one batch of compacted rows, and returns whether more remain.
+    ///
+    /// # Errors
+    /// Storage failures.
+    pub fn clean(&self) -> engine::Result<bool> {
+        let engine = self.engine.load_full();
+        mvcc::clean(engine.as_ref().as_ref(), self.hub.current_progress().compact_revision)
+            .inspect_err(|error| self.stop_if_corrupt(error))
+    }
+}
+
+/// Newest and compact revision of a view.
+fn revisions(view: &dyn Read) -> engine::Result<(u64, u64)> {
+    let state = MvccState::load_counters(view)?;
+    Ok((state.revision, state.compact_revision))
+}
+
+/// Reads the last applied log entry and the membership.
+pub(crate) fn load_applied(view: &dyn Read) -> engine::Result<ports::Applied> {
+    match view.get(key::CONSENSUS)? {
+        Some(row) => decode_applied(&row).ok_or_else(|| engine::Error::bad_row("consensus", key::CONSENSUS)),
+        None => Ok(ports::Applied::default()),
+    }
+}

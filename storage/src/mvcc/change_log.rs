@@ -1,0 +1,142 @@
+//! Reads past events from disk in whole revisions, for watchers that are behind the in-memory ring.
+
+use bytes::Bytes;
+use kuorum_proto::v1::{Event, event};
+
+use super::apply::RevisionEvents;
+use super::row::{EventRow, Object};
+use super::{Error, Result, key};
+use crate::engine::{Cursor, Error as EngineError, Read};
+
+/// Returns the first key after all keys with `prefix`, or `None` if there is no such key.
+pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
+    let mut end = prefix.to_vec();
+    while let Some(last) = end.pop() {
+        if last < u8::MAX {
+            end.push(last + 1);
+            return Some(end);
+        }
+    }
+    None
+}
+
+/// Walks the events in `(after, up_to]`. All reads must come from one view.
+pub struct ChangeLogReader<'a> {
+    view: &'a dyn Read,
+    rows: Box<dyn Cursor + 'a>,
+    prefix: Vec<u8>,
+    with_previous: bool,
+}
+
+impl<'a> ChangeLogReader<'a> {
+    /// Creates a reader. `newest` and `compacted` are the view's revisions. `with_previous` adds each event's previous
+    /// value.
+    ///
+    /// # Errors
+    /// If `after` is below the compact revision.
+    pub fn new(
+        view: &'a dyn Read,
+        prefix: &[u8],
+        range: (u64, u64),
+        newest: u64,
+        compacted: u64,
+        with_previous: bool,
+    ) -> Result<Self> {
+        let (after, up_to) = (range.0, range.1.min(newest));
+        if after < compacted {
+            return Err(Error::Compacted { requested: after, compacted });
+        }
+        let rows = view.cursor(&key::event(after.saturating_add(1), 0), &key::event(up_to.saturating_add(1), 0))?;
+        Ok(Self { view, rows, prefix: prefix.to_vec(), with_previous })
+    }
+
+    /// The next revision that changed something under the prefix, with those events.
+    pub fn next_revision(&mut self) -> Result<Option<RevisionEvents>> {
+        let mut next: Option<RevisionEvents> = None;
+        while let Some((row_key, row)) = self.rows.current()? {
+            let revision = key::event_revision(row_key).ok_or_else(|| EngineError::bad_row("event", row_key))?;
+            if next.as_ref().is_some_and(|f| f.revision != revision) {
+                break;
+            }
+            let row = EventRow::decode(row).ok_or_else(|| EngineError::bad_row("event", row_key))?;
+            if row.key.starts_with(&self.prefix) {
+                let event = self.event(revision, row)?;
+                next.get_or_insert_with(|| RevisionEvents { revision, events: Vec::new() }).events.push(event);
+            }
+            self.rows.advance()?;
+        }
+        Ok(next)
+    }
+
+    fn event(&self, revision: u64, row: EventRow) -> Result<Event> {
+        let written = if row.delete { None } else { Some(self.object_at(&row.key, revision)?) };
+        let (expires_ms, value) = written.map_or((0, Bytes::new()), |object| (object.meta.expires_ms, object.value));
+        let mut event = Event {
+            kind: if row.delete { event::Kind::Delete } else { event::Kind::Put } as i32,
+            value,
+            revision,
+            create_revision: row.create_revision,
+            version: row.version,
+            time_ms: row.time_ms,
+            expires_ms,
+            ..Default::default()
+        };
+        if self.with_previous && row.prev_revision != 0 {
+            let undo = key::undo(&row.key, revision);
+            let object = self.view.get(&undo)?.and_then(Object::decode).ok_or_else(|| missing(&row.key, revision))?;
+            event.prev_revision = row.prev_revision;
+            event.prev_value = object.value;
+        }
+        event.key = row.key.into();
+        Ok(event)
+    }
+
+    /// Returns what a put wrote, from the current row or from the undo row of the key's next change.
+    fn object_at(&self, user_key: &[u8], revision: u64) -> Result<Object> {
+        let row = self.view.get(&key::current(user_key))?.and_then(Object::decode);
+        if let Some(object) = row.filter(|o| o.meta.mod_revision == revision) {
+            return Ok(object);
+        }
+        let next = self.view.first(&key::undo(user_key, revision + 1), &key::undo(user_key, u64::MAX))?;
+        let object = next.and_then(|(_, row)| Object::decode(row)).filter(|o| o.meta.mod_revision == revision);
+        object.ok_or_else(|| missing(user_key, revision))
+    }
+}
+
+/// Returns the revision and the time of the last change at or before `time_ms`, or else of the oldest change after
+/// `compacted`. Where a leader's clock was set back, it is one of the changes that are followed by a later time.
+pub fn revision_at(view: &dyn Read, time_ms: u64, newest: u64, compacted: u64) -> Result<Option<(u64, u64)>> {
+    let first_change = |from: u64, to: u64| -> Result<_> {
+        let Some((row_key, row)) = view.first(&key::event(from, 0), &key::event(to + 1, 0))? else { return Ok(None) };
+        let change = key::event_revision(&row_key).zip(EventRow::decode(&row).map(|row| row.time_ms));
+        Ok(Some(change.ok_or_else(|| EngineError::bad_row("event", &row_key))?))
+    };
+    let Some(mut found) = first_change(compacted + 1, newest)? else { return Ok(None) };
+    let mut high = newest;
+    while found.0 < high {
+        let middle = found.0.midpoint(high + 1);
+        match first_change(middle, high)? {
+            Some(change) if change.1 <= time_ms => found = change,
+            _ => high = middle - 1,
+        }
+    }
+    Ok(Some(found))
+}
+
+fn missing(user_key: &[u8], revision: u64) -> Error {
+    let message = format!("no value of {} at revision {revision}", user_key.escape_ascii());
+    Error::Engine(EngineError::Corrupt(message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::prefix_end;
+
+    #[test]
+    fn prefix_ends() {
+        assert_eq!(prefix_end(b"/a/"), Some(b"/a0".to_vec()));
+        assert_eq!(prefix_end(b"a\xff\xff"), Some(b"b".to_vec()));
+        assert_eq!(prefix_end(b"\xff"), None);
+        assert_eq!(prefix_end(b""), None);
+    }
+}

@@ -1,0 +1,86 @@
+//! A subscriber to events under a prefix. It reads from the ring, or from disk when it is behind.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kuorum_proto::v1::Event;
+
+use crate::machine::Store;
+use crate::mvcc::{self, RevisionEvents};
+use crate::tenant::PrefixRestriction;
+use crate::watch::{RingRead, Subscription};
+
+/// Maximum payload per delivery: large enough to be efficient, and small enough for sessions to interleave.
+const DELIVERY_BYTES_MAX: usize = 512 << 10;
+
+/// One batch of events: whole revisions, in order.
+#[derive(Debug)]
+pub struct Delivery {
+    pub events: Vec<Event>,
+    /// Everything under the prefix up to this revision has now been delivered.
+    pub up_to: u64,
+}
+
+/// Delivers each event under its prefix once, in revision order, from its starting position.
+pub struct Subscriber {
+    store: Arc<Store>,
+    subscription: Arc<Subscription>,
+    position: u64,
+    restriction: PrefixRestriction,
+}
+
+impl Subscriber {
+    /// Creates a subscriber for the events with a revision greater than `after`.
+    pub fn new(store: Arc<Store>, prefix: Bytes, after: u64) -> Self {
+        let subscription = store.hub().subscribe(prefix);
+        Self { store, subscription, position: after, restriction: PrefixRestriction::default() }
+    }
+
+    /// Counts the reads from disk against the caller's tenant.
+    pub fn on_behalf_of(self, restriction: PrefixRestriction) -> Self {
+        Self { restriction, ..self }
+    }
+
+    /// Returns the revision up to which all events were delivered.
+    pub fn position(&self) -> u64 {
+        self.position
+    }
+
+    /// Resolves when there may be new events under the prefix since the last call.
+    pub async fn changed(&self) {
+        self.subscription.wake.notified().await;
+    }
+
+    /// Returns the next events after the position, or `None` if there are none.
+    ///
+    /// # Errors
+    /// [`mvcc::Error::Compacted`] if the position was compacted.
+    pub async fn next(&mut self) -> mvcc::Result<Option<Delivery>> {
+        match self.store.hub().read_after(&self.subscription, self.position, DELIVERY_BYTES_MAX) {
+            RingRead::Events { up_to, .. } if up_to == self.position => Ok(None),
+            RingRead::Events { revisions, up_to } => {
+                let events = revisions.iter().flat_map(|r| r.events.iter());
+                let events = events.filter(|e| e.key.starts_with(&self.subscription.prefix)).cloned().collect();
+                self.position = up_to;
+                Ok(Some(Delivery { events, up_to }))
+            }
+            RingRead::Behind => {
+                let (store, prefix, after) = (self.store.clone(), self.subscription.prefix.clone(), self.position);
+                let read = move || store.change_log(&prefix, after, u64::MAX, false, DELIVERY_BYTES_MAX);
+                let (revisions, up_to) =
+                    self.restriction.read_on(|tenant| &tenant.catch_ups, read).await.map_err(|e| {
+                        mvcc::Error::Engine(crate::engine::Error::Database {
+                            operation: "read history",
+                            message: e.to_string(),
+                        })
+                    })??;
+                self.position = up_to;
+                Ok(Some(Delivery { events: flatten(revisions), up_to }))
+            }
+        }
+    }
+}
+
+fn flatten(revisions: Vec<RevisionEvents>) -> Vec<Event> {
+    revisions.into_iter().flat_map(|r| r.events).collect()
+}

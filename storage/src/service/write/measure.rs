@@ -1,0 +1,108 @@
+//! Checks transactions before they are proposed, so that no member spends memory on an invalid one.
+//!
+//! A transaction of a few bytes can make every member read large values: a compare returns one, and a put or a delete
+//! copies one into the change log. The cost of a confined front-end's transaction therefore includes those values.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use kuorum_proto::v1::Txn;
+use kuorum_proto::v1::txn_result::rejected::Code;
+use prost::Message;
+
+use crate::consensus::cost;
+use crate::engine::Read;
+use crate::machine::Store;
+use crate::mvcc::{self, KEY_BYTES_MAX, key, validate_txn};
+use crate::tenant::PrefixRestriction;
+
+/// Maximum size of a confined transaction, and so of the events of its revision: the largest value, and small ones.
+const TXN_BYTES_MAX: usize = 8 << 20;
+/// Maximum cost of a confined transaction, which may replace one of the largest values with another.
+const TXN_COST_MAX: usize = 16 << 20;
+/// The cost after which a stream lets the tenant's other streams take their turn.
+const TURN_COST: usize = 1 << 20;
+/// The cost of a turn itself. Each entry rewrites the rows of its clients, which hold their unacknowledged results.
+const CLIENT_ROW_COST: usize = 32 << 10;
+/// The cost of a later expiry. All prefixes share one queue of those, of which the leader proposes 256 at a time, behind
+/// the entries in flight. With this cost an entry has fewer than 64 puts with a TTL, unless it is one transaction.
+const EXPIRY_COST: usize = 16 << 10;
+/// The cost of a result that waits for its client.
+const REJECTION_COST: usize = 2 << 10;
+
+pub(super) struct Rejection {
+    pub code: Code,
+    pub message: String,
+}
+
+impl Rejection {
+    pub fn new(code: Code, message: &str) -> Self {
+        Self { code, message: message.to_owned() }
+    }
+}
+
+pub(super) struct Measured {
+    pub seq: u64,
+    pub cost: usize,
+    pub txn: Result<Txn, Rejection>,
+}
+
+/// Checks what needs no read of the store, and adds what [`PrefixRestriction::claim_nested`] requires.
+pub(super) fn validate(txn: &mut Txn, restriction: &PrefixRestriction) -> Result<(), Rejection> {
+    let permitted = restriction.check_txn(txn).and_then(|()| restriction.claim_nested(txn));
+    permitted.map_err(|denied| Rejection::new(Code::Unknown, denied.message()))?;
+    match validate_txn(txn, None) {
+        Some((code, message)) => Err(Rejection::new(code, message)),
+        None if txn.compares.iter().any(|compare| compare.key.len() > KEY_BYTES_MAX) => {
+            Err(Rejection::new(Code::TooLarge, "the key of a compare is too large"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Checks and measures the next transactions of a confined front-end, as many as make one turn.
+pub(super) fn measure_some(
+    store: &Store,
+    restriction: &PrefixRestriction,
+    txns: &mut impl Iterator<Item = Txn>,
+) -> mvcc::Result<Vec<Measured>> {
+    store.read(|view| {
+        let (mut measured, mut spent) = (Vec::new(), 0);
+        while spent < TURN_COST
+            && let Some(mut txn) = txns.next()
+        {
+            let (seq, checked) = (txn.seq, validate(&mut txn, restriction));
+            let own = cost(&txn) + if measured.is_empty() { CLIENT_ROW_COST } else { 0 };
+            let cost = if checked.is_ok() { add_stored_bytes(view, &txn, own)? } else { own };
+            let txn = checked.and_then(|()| detach(&txn, cost));
+            let cost = cost + txn.as_ref().map_or(0, expiry_cost);
+            spent += cost;
+            measured.push(Measured { seq, cost: if txn.is_ok() { cost } else { REJECTION_COST }, txn });
+        }
+        Ok(measured)
+    })
+}
+
+fn expiry_cost(txn: &Txn) -> usize {
+    EXPIRY_COST * txn.puts().filter(|put| put.ttl_seconds != 0).count()
+}
+
+/// Adds the sizes of the values that the transaction's keys have now. Stops once the cost is above the limit.
+fn add_stored_bytes(view: &dyn Read, txn: &Txn, mut cost: usize) -> mvcc::Result<usize> {
+    let mut seen = HashSet::new();
+    for user_key in txn.keys().filter(|key| seen.insert(*key)) {
+        if cost > TXN_COST_MAX {
+            break;
+        }
+        cost += view.get(&key::current(user_key))?.map_or(0, |row| row.len());
+    }
+    Ok(cost)
+}
+
+/// Returns a copy of a transaction that is within the limits. The original keeps its whole message in memory.
+fn detach(txn: &Txn, cost: usize) -> Result<Txn, Rejection> {
+    if txn.encoded_len() > TXN_BYTES_MAX || cost > TXN_COST_MAX {
+        return Err(Rejection::new(Code::TooLarge, "the values that one transaction reads and writes are too large"));
+    }
+    Txn::decode(Bytes::from(txn.encode_to_vec())).map_err(|error| Rejection::new(Code::Unknown, &error.to_string()))
+}

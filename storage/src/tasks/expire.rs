@@ -1,0 +1,59 @@
+//! The leader's tasks that remove keys whose time to live has ended, and idle clients.
+
+use std::time::Duration;
+
+use kuorum_proto::v1::command;
+use kuorum_raft::threads::spawn_blocking;
+
+use super::Housekeeping;
+use crate::consensus::propose_at;
+use crate::timing::ticks;
+
+/// Interval between the leader's scans for expired keys. A key expires at most this much late, plus the commit latency.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum keys per expiry command, which is one revision and therefore one batch of events.
+const EXPIRE_KEYS_MAX: usize = 256;
+/// Interval between scans for idle clients.
+const CLIENT_EVICTION_INTERVAL: Duration = Duration::from_secs(60);
+
+impl Housekeeping {
+    pub(super) async fn expire(self) {
+        let mut ticks = ticks(EXPIRY_INTERVAL);
+        loop {
+            ticks.tick().await;
+            let now_ms = self.store.clock().now_ms();
+            while self.is_leader() {
+                let store = self.store.clone();
+                let due = spawn_blocking(move || store.expired_keys(now_ms, EXPIRE_KEYS_MAX)).await;
+                let Ok(Ok(keys)) = due else { break };
+                if keys.is_empty() {
+                    break;
+                }
+                let expire = command::Body::Expire(command::Expire { keys });
+                if propose_at(&self.node, now_ms, expire).await.is_err() {
+                    break;
+                }
+            }
+        }
+    }
+
+    pub(super) async fn evict_idle_clients(self) {
+        let mut ticks = ticks(CLIENT_EVICTION_INTERVAL);
+        loop {
+            ticks.tick().await;
+            if !self.is_leader() {
+                continue;
+            }
+            let store = self.store.clone();
+            let idle = spawn_blocking(move || store.idle_clients()).await;
+            if let Ok(Ok(client_ids)) = idle
+                && !client_ids.is_empty()
+            {
+                let command = command::ForgetClients { client_ids };
+                // Tried again at the next tick.
+                let now_ms = self.store.clock().now_ms();
+                let _ = propose_at(&self.node, now_ms, command::Body::ForgetClients(command)).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! The wall clock, and the pace of recurring work and log lines.
+
+mod throttle;
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use tokio::time::{Interval, MissedTickBehavior, interval};
+
+pub use self::throttle::Throttle;
+
+/// Returns the milliseconds since the Unix epoch, and never 0, which stands for an unknown time.
+pub fn wall_clock_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64).max(1)
+}
+
+/// Returns the microseconds since the Unix epoch.
+pub fn wall_clock_us() -> u64 {
+    let now_us = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros());
+    u64::try_from(now_us).unwrap_or(u64::MAX)
+}
+
+/// Returns a timer that ticks at once and then every `period`, without a burst after a delay.
+pub fn ticks(period: Duration) -> Interval {
+    let mut ticks = interval(period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}

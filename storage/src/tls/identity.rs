@@ -1,0 +1,77 @@
+//! Who a certificate stands for. Its organization gives the role, and its common name the member name.
+
+use kuorum_proto::Prefix;
+use x509_parser::certificate::X509Certificate;
+
+use super::Error;
+use super::subject::{self, Malformed};
+
+/// The role that a certificate grants.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// A front-end, which may call the `Store` service.
+    FrontEnd,
+    /// A front-end that may use only the keys under [`Identity::prefix`].
+    Confined,
+    /// A certificate whose role or prefix is unclear. It has no permissions, even where roles are not required.
+    Malformed,
+    /// A member, which may call the `Raft` service, and the `Cluster` service on the peer listener.
+    Peer,
+    /// An operator, who may call the `Cluster` service.
+    Operator,
+    /// A continuous backup, which may read all keys and change nothing.
+    Backup,
+    /// A client whose certificate has no role, if that is allowed. It has both front-end and operator permissions.
+    Client,
+    /// A peer whose certificate has no role, if that is allowed. As in etcd, it may act as any member, because
+    /// installers do not put member names into their certificates.
+    AnyPeer,
+    /// A connection without TLS, in-process or on loopback. It has all permissions.
+    Local,
+}
+
+/// The authenticated identity of a connection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Identity {
+    /// `None` for a trusted certificate without a role.
+    pub role: Option<Role>,
+    /// The common name.
+    pub name: String,
+    /// Set for [`Role::Confined`].
+    pub prefix: Option<Prefix>,
+}
+
+impl Identity {
+    /// A connection that never left the process or the machine.
+    pub fn local() -> Self {
+        Self { role: Some(Role::Local), name: "local".into(), prefix: None }
+    }
+
+    /// Reads role and name from a certificate's subject.
+    ///
+    /// # Errors
+    /// A certificate that does not parse.
+    pub(super) fn from_certificate(der: &[u8]) -> Result<Self, Error> {
+        let (_, certificate) =
+            x509_parser::parse_x509_certificate(der).map_err(|e| Error::Certificate(e.to_string()))?;
+        let organizations = || certificate.subject().iter_organization();
+        let name = common_name(&certificate);
+        let role = organizations().filter_map(|a| a.as_str().ok()).find_map(|o| match o {
+            "kuorum:front-end" => Some(Role::FrontEnd),
+            "kuorum:peer" => Some(Role::Peer),
+            "kuorum:operator" => Some(Role::Operator),
+            "kuorum:backup" => Some(Role::Backup),
+            _ => None,
+        });
+        let (role, prefix) = match subject::restricted_prefix(organizations().map(|a| a.attr_value().data)) {
+            Ok(None) => (role, None),
+            Ok(prefix) => (Some(Role::Confined), prefix),
+            Err(Malformed) => (Some(Role::Malformed), None),
+        };
+        Ok(Self { role, name: name.to_string(), prefix })
+    }
+}
+
+pub(super) fn common_name<'a>(certificate: &'a X509Certificate<'_>) -> &'a str {
+    certificate.subject().iter_common_name().next().and_then(|a| a.as_str().ok()).unwrap_or_default()
+}

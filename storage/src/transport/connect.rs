@@ -1,0 +1,128 @@
+//! Connections to other members, with mutual TLS and verification of the peer's member name.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kuorum_raft::network::tune;
+use kuorum_raft::ports::{Connector, Member, NodeId};
+use rustls::pki_types::ServerName;
+use tokio_rustls::TlsConnector;
+use tonic::transport::{Channel, Endpoint, Uri};
+
+use super::platform::{Platform, Stream};
+use crate::tls::{Role, Tls};
+
+/// The head start of each of a member's URLs over the next.
+const ATTEMPT_DELAY: Duration = Duration::from_millis(100);
+
+/// Opens channels to peer URLs.
+pub struct PeerConnector {
+    platform: Arc<dyn Platform>,
+    tls: Option<Arc<Tls>>,
+}
+
+impl PeerConnector {
+    /// Without TLS only loopback addresses are connected to.
+    pub fn new(platform: Arc<dyn Platform>, tls: Option<Arc<Tls>>) -> Self {
+        Self { platform, tls }
+    }
+
+    /// Returns a lazy channel that tries `urls` in order. If `name` is set, the peer's certificate must be that
+    /// member's.
+    ///
+    /// # Errors
+    /// If `urls` is empty or contains an invalid URL.
+    pub fn open(&self, urls: &[String], name: Option<&str>) -> io::Result<Channel> {
+        let targets: Vec<Uri> = urls
+            .iter()
+            .map(|url| url.parse().map_err(|e| io::Error::other(format!("peer URL {url:?}: {e}"))))
+            .collect::<io::Result<_>>()?;
+        let first = targets.first().ok_or_else(|| io::Error::other("member without a peer URL"))?;
+        let authority = first.authority().ok_or_else(|| io::Error::other(format!("peer URL {first} has no host")))?;
+        // The connector handles TLS, so the endpoint uses `http` to disable tonic's own.
+        let endpoint = tune(Endpoint::from_shared(format!("http://{authority}")).map_err(io::Error::other)?);
+        let (platform, tls, name) = (self.platform.clone(), self.tls.clone(), name.map(str::to_string));
+        Ok(endpoint.connect_with_connector_lazy(tower_connector(move || {
+            let (platform, tls, name, targets) = (platform.clone(), tls.clone(), name.clone(), targets.clone());
+            async move { connect_any(platform.as_ref(), &targets, tls.as_deref(), name.as_deref()).await }
+        })))
+    }
+}
+
+impl Connector for PeerConnector {
+    fn channel(&self, _id: NodeId, member: &Member) -> io::Result<Channel> {
+        self.open(&member.peer_urls, Some(&member.name))
+    }
+}
+
+type Io = hyper_util::rt::TokioIo<Box<dyn Stream>>;
+
+/// Returns a tower service that ignores the URI, because `connect` already has its targets.
+fn tower_connector<F, Fut>(
+    connect: F,
+) -> impl tower::Service<Uri, Response = Io, Error = io::Error, Future = impl Send> + Send + 'static
+where
+    F: Fn() -> Fut + Send + 'static,
+    Fut: Future<Output = io::Result<Box<dyn Stream>>> + Send + 'static,
+{
+    tower::service_fn(move |_: Uri| {
+        let connecting = connect();
+        async move { Ok(hyper_util::rt::TokioIo::new(connecting.await?)) }
+    })
+}
+
+/// Returns the first connection that succeeds. Attempts overlap, so that an address that drops packets does not use up
+/// the timeout.
+async fn connect_any(
+    platform: &dyn Platform,
+    targets: &[Uri],
+    tls: Option<&Tls>,
+    name: Option<&str>,
+) -> io::Result<Box<dyn Stream>> {
+    let attempts = targets.iter().zip(0..).map(|(target, position)| {
+        Box::pin(async move {
+            if position > 0 {
+                tokio::time::sleep(ATTEMPT_DELAY * position).await;
+            }
+            connect(platform, target, tls, name).await
+        })
+    });
+    // `open` has rejected an empty list.
+    let attempts: Vec<_> = attempts.collect();
+    futures_util::future::select_ok(attempts).await.map(|(stream, _)| stream)
+}
+
+async fn connect(
+    platform: &dyn Platform,
+    target: &Uri,
+    tls: Option<&Tls>,
+    name: Option<&str>,
+) -> io::Result<Box<dyn Stream>> {
+    let host = target.host().ok_or_else(|| io::Error::other(format!("{target} has no host")))?;
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    let port = target.port_u16().ok_or_else(|| io::Error::other(format!("{target} has no port")))?;
+    let (stream, address) = platform.connect(host, port).await?;
+    let Some(tls) = tls else {
+        if !address.ip().is_loopback() {
+            return Err(io::Error::other(format!("{target}: only loopback peers are allowed without TLS")));
+        }
+        return Ok(stream);
+    };
+    let server = ServerName::try_from(host.to_string()).map_err(io::Error::other)?;
+    let stream = TlsConnector::from(tls.client()).connect(server, stream).await?;
+    let chain = stream.get_ref().1.peer_certificates().and_then(<[_]>::split_first);
+    let (leaf, intermediates) = chain.ok_or_else(|| io::Error::other(format!("{target}: no certificate")))?;
+    tls.check_server(leaf, intermediates).map_err(|error| io::Error::other(format!("{target}: {error}")))?;
+    if let Some(name) = name {
+        let identity = tls.identify(leaf).map_err(io::Error::other)?;
+        let is_named = identity.role == Some(Role::Peer) && identity.name == name;
+        if !is_named && identity.role != Some(Role::AnyPeer) {
+            return Err(io::Error::other(format!(
+                "{target} has the certificate of {:?}, not of member {name:?}",
+                identity.name
+            )));
+        }
+    }
+    Ok(Box::new(stream))
+}

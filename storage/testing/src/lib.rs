@@ -1,0 +1,8 @@
+//! What tests and benchmarks of the store share: a minimal client, the store's contract, and an engine in memory.
+
+mod client;
+pub mod contract;
+mod memory;
+
+pub use client::{Client, Session, SessionMessage, compare, delete, put, put_with_ttl};
+pub use memory::{MemoryEngine, in_memory};
