@@ -7,9 +7,10 @@ use std::cell::{Cell, OnceCell};
 
 use crate::authorizer::{AuthorizationCheck, Decision};
 use crate::budget::Budget;
-use crate::eval::{EvalResult, Evaluator};
-use crate::program::{Error, Program};
-use crate::value::Value;
+use crate::error::Error;
+use crate::eval::{Evaluator, Resolver};
+use crate::program::Program;
+use crate::value::{EvalResult, Value};
 
 /// Maximum evaluation depth at which a variable is computed. A long chain of variables would overflow the stack.
 const DEPTH_MAX: usize = 200;
@@ -68,13 +69,15 @@ impl<'a> Activation<'a> {
             return Err(Error::OverBudget);
         }
         let budget = Budget::new(Budget::PER_CALL);
-        let result = Evaluator::new(program, &self.inputs, &budget).with_activation(self, depth).eval(&program.root);
+        let result =
+            Evaluator::new(&program.plan, &self.inputs, &budget).with_resolver(self, depth).eval(&program.plan.root);
         self.units_left.update(|left| left?.checked_sub(Budget::PER_CALL - budget.remaining()));
         result
     }
+}
 
-    /// `depth` and `budget` are those of the expression that reads the variable.
-    pub(crate) fn variable(&self, name: &str, depth: usize, budget: &Budget) -> Result<Option<Value<'a>>, Error> {
+impl<'a> Resolver<'a> for Activation<'a> {
+    fn variable(&self, name: &str, depth: usize, budget: &Budget) -> Result<Option<Value<'a>>, Error> {
         let index = self.variables.iter().position(|(declared, _)| declared == name);
         budget.spend_steps(index.unwrap_or(self.variables.len()) as u64 / NAMES_PER_STEP)?;
         let Some(index) = index else { return Ok(None) };
@@ -92,7 +95,7 @@ impl<'a> Activation<'a> {
             .map_err(|reason| Error::new(format!("composited variable {name:?} fails to evaluate: {reason}")))
     }
 
-    pub(crate) fn check(&self, check: &AuthorizationCheck, verb: &str) -> EvalResult<'a> {
+    fn check(&self, check: &AuthorizationCheck, verb: &str) -> EvalResult<'a> {
         let check = AuthorizationCheck { verb: verb.to_owned(), ..check.clone() };
         if let Some((_, decision)) = self.decisions.iter().find(|(decided, _)| *decided == check) {
             return Ok(Value::Decision(decision));

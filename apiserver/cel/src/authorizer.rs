@@ -1,13 +1,4 @@
-//! The `authorizer` variable of admission expressions. Upstream: `library.Authz`.
-
-use std::rc::Rc;
-
-use kuorum_schema::names;
-
-use crate::eval::EvalResult;
-use crate::functions::FunctionCall;
-use crate::program::Error;
-use crate::value::Value;
+//! The authorization checks that admission expressions make through the `authorizer` variable, and their decisions.
 
 /// The attributes of an authorization check that an expression builds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,49 +45,7 @@ impl AuthorizationCheck {
         texts.into_iter().flatten().map(String::len).sum()
     }
 
-    pub(crate) fn request_resource<'a>(&self) -> Value<'a> {
-        Value::Authorizer(Rc::new(AuthorizationCheck { inherits_request: true, ..self.clone() }))
+    pub(crate) fn request_resource(&self) -> Self {
+        AuthorizationCheck { inherits_request: true, ..self.clone() }
     }
-}
-
-/// Dispatches all authorizer functions except `check`, which needs the activation.
-pub(crate) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
-    Some(Ok(match (call.target?, call.function) {
-        (Value::Authorizer(check), _) => {
-            return Some(with_attribute((**check).clone(), call).map(|check| Value::Authorizer(Rc::new(check))));
-        }
-        (Value::Decision(decision), "allowed") => Value::Bool(decision.allowed),
-        (Value::Decision(decision), "reason") => Value::text(decision.reason.as_str()),
-        (Value::Decision(decision), "errored") => Value::Bool(decision.error.is_some()),
-        (Value::Decision(decision), "error") => Value::text(decision.error.as_deref().unwrap_or_default()),
-        _ => return None,
-    }))
-}
-
-fn with_attribute(mut check: AuthorizationCheck, call: &FunctionCall<'_, '_>) -> Result<AuthorizationCheck, Error> {
-    let text = |at: usize| call.arguments.get(at).ok_or_else(Error::no_overload)?.as_text().map(str::to_owned);
-    let first = text(0)?;
-    let slot = match call.function {
-        "serviceAccount" if !names::validate_dns1123_subdomain(&text(1)?).is_empty() => {
-            return Err(Error::new("Invalid service account name"));
-        }
-        "serviceAccount" if !names::validate_dns1123_label(&first).is_empty() => {
-            return Err(Error::new("Invalid service account namespace"));
-        }
-        "serviceAccount" => return Ok(AuthorizationCheck { service_account: Some((first, text(1)?)), ..check }),
-        name @ ("path" | "resource") if first.trim().is_empty() => {
-            return Err(Error::new(format!("{name} must not be empty")));
-        }
-        "path" => &mut check.path,
-        "group" => &mut check.group,
-        "resource" => &mut check.resource,
-        "subresource" => &mut check.subresource,
-        "namespace" => &mut check.namespace,
-        "name" => &mut check.name,
-        "fieldSelector" => &mut check.field_selector,
-        "labelSelector" => &mut check.label_selector,
-        _ => return Err(Error::no_overload()),
-    };
-    *slot = Some(first);
-    Ok(check)
 }

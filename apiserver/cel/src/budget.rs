@@ -6,7 +6,7 @@
 
 use std::cell::Cell;
 
-use crate::program::Error;
+use crate::error::Error;
 
 /// Ordinary expressions take far fewer steps than this for each unit, so they cost exactly what they cost upstream.
 const STEPS_PER_UNIT: u64 = 32;

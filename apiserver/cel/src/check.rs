@@ -2,83 +2,17 @@
 
 pub(crate) mod infer;
 mod literals;
-pub(crate) mod types;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use self::infer::{CheckError, CheckedTypes, Checker};
-use self::types::Ty;
 use crate::budget::Budget;
-use crate::parse::{self, Extensions, Parsed};
+use crate::declarations::Extensions;
+use crate::parse::{self, Parsed};
 use crate::schema::Schema;
-
-/// The static type of a variable or of an expression's result.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Type {
-    Bool,
-    Int,
-    Uint,
-    Double,
-    String,
-    Bytes,
-    Null,
-    Timestamp,
-    Duration,
-    Map,
-    /// A map from strings to values of one type.
-    MapOf(Box<Type>),
-    /// An object with a fixed set of fields.
-    Fields(Arc<BTreeMap<String, Type>>),
-    /// The `Object` type of a mutating policy's apply configuration.
-    Object,
-    /// The `JSONPatch` type of a mutating policy.
-    Patch,
-    List(Box<Type>),
-    /// CEL's `dyn`: the type is known only at runtime.
-    Dyn,
-    /// `google.protobuf.Any`: like `dyn`, but a comprehension needs an explicit `dyn()` conversion.
-    ProtobufAny,
-    /// Not type-checked: every operation is accepted.
-    Unchecked,
-}
-
-impl fmt::Display for Type {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Type::Bool => "bool",
-            Type::Int => "int",
-            Type::Uint => "uint",
-            Type::Double => "double",
-            Type::String => "string",
-            Type::Bytes => "bytes",
-            Type::Null => "null_type",
-            Type::Timestamp => "timestamp",
-            Type::Duration => "duration",
-            Type::Map => "map",
-            Type::MapOf(value) => return write!(f, "map(string, {value})"),
-            Type::Fields(_) => "object",
-            Type::Object => "Object",
-            Type::Patch => "JSONPatch",
-            Type::List(item) => return write!(f, "list({item})"),
-            Type::Dyn | Type::Unchecked => "dyn",
-            Type::ProtobufAny => "any",
-        })
-    }
-}
-
-impl Type {
-    /// Returns whether this type satisfies `expected`. Unchecked types always do.
-    fn satisfies(&self, expected: &Type) -> bool {
-        match (self, expected) {
-            (Type::Unchecked, _) => true,
-            // The items of an empty list are of any type.
-            (Type::List(item), Type::List(expected)) => matches!(**item, Type::Dyn) || item.satisfies(expected),
-            _ => self == expected,
-        }
-    }
-}
+use crate::types::Ty;
+pub use crate::types::Type;
 
 /// The variables that an expression may reference.
 #[derive(Default)]
@@ -87,8 +21,6 @@ pub struct Scope<'a> {
     pub names: &'a [&'a str],
     /// Variables of known types.
     pub typed: &'a [(&'a str, Type)],
-    /// A variable and its typed fields, as in device selectors. Also enables `cel.bind`.
-    pub object: Option<(&'a str, &'a [(&'a str, Type)])>,
     /// The fields of `variables`, if it is in scope.
     pub variables: Option<&'a Variables>,
     /// Variables that hold Kubernetes objects: the variable name, the kind and its schema.
@@ -112,10 +44,6 @@ impl Scope<'_> {
         all.extend(
             self.kinds.iter().map(|(name, kind, schema)| (*name, Ty::from_schema(schema, &|| (*kind).to_owned()))),
         );
-        if let Some((name, fields)) = self.object {
-            let fields = fields.iter().map(|(name, kind)| ((*name).to_owned(), kind.clone()));
-            all.push((name, Ty::Fields(Arc::new(fields.collect()))));
-        }
         if let Some(Variables(fields)) = self.variables {
             all.push(("variables", Ty::Fields(fields.clone())));
         }
@@ -125,8 +53,7 @@ impl Scope<'_> {
 
 /// Type-checks an expression and returns its result type, or the compilation error.
 pub fn check(source: &str, scope: &Scope) -> Result<Type, String> {
-    let extensions = if scope.object.is_some() { Extensions::Bindings } else { Extensions::Mutations };
-    let (parsed, checked) = compile(source, scope.variables(), extensions)?;
+    let (parsed, checked) = compile(source, scope.variables(), Extensions::Mutations)?;
     Ok(checked.types[parsed.root.id].to_public())
 }
 

@@ -12,9 +12,8 @@ use std::collections::HashMap;
 use self::size::{EntrySizes, SizeEstimate, ValuePath};
 use crate::ast::{Call, Comprehension, Expr, Literal, Node};
 use crate::check::infer::CheckedTypes;
-use crate::check::types::Ty;
 use crate::declarations::Cost;
-use crate::schema::Schema;
+use crate::types::Ty;
 
 /// The cost per character of a string traversal.
 const TRAVERSAL_COST: f64 = 0.1;
@@ -24,11 +23,14 @@ const LIST_COST: u64 = 10;
 const MAP_COST: u64 = 30;
 const STRUCT_COST: u64 = 40;
 
-/// Returns the worst-case cost of one evaluation whose variables have the type `schema`.
-pub(crate) fn estimate(root: &Node, checked: &CheckedTypes, schema: &Schema) -> u64 {
+/// Returns the maximum size of the value at a path, which begins with the name of a variable.
+pub(crate) type SizeLimits<'a> = &'a dyn Fn(&[&str]) -> Option<u64>;
+
+/// Returns the worst-case cost of one evaluation.
+pub(crate) fn estimate(root: &Node, checked: &CheckedTypes, limits: SizeLimits<'_>) -> u64 {
     let node_count = checked.types.len();
     let (paths, sizes, entries) = (vec![None; node_count], vec![None; node_count], vec![None; node_count]);
-    Estimator { checked, schema, variables: HashMap::new(), paths, sizes, entries }.estimate_node(root)
+    Estimator { checked, limits, variables: HashMap::new(), paths, sizes, entries }.estimate_node(root)
 }
 
 /// The path and size estimates of a comprehension variable.
@@ -53,7 +55,7 @@ impl Operand<'_> {
 
 struct Estimator<'a> {
     checked: &'a CheckedTypes,
-    schema: &'a Schema,
+    limits: SizeLimits<'a>,
     /// By name, the innermost last.
     variables: HashMap<&'a str, Vec<LocalVariable<'a>>>,
     // Indexed by node ID.
@@ -231,13 +233,13 @@ impl<'a> Estimator<'a> {
         self.size(node).unwrap_or(SizeEstimate::UNKNOWN)
     }
 
-    /// Estimates the size of a node's value from the first source that has one: the expression, the schema, the type,
+    /// Estimates the size of a node's value from the first source that has one: the expression, the limits, the type,
     /// the variable.
     fn size(&mut self, node: &Node) -> Option<SizeEstimate> {
         if let Some(size) = self.sizes[node.id].or_else(|| literal_size(&node.expr)) {
             return Some(size);
         }
-        if let Some(size) = self.path(node).and_then(|path| path.size(self.schema)) {
+        if let Some(size) = self.path(node).and_then(|path| path.size(self.limits)) {
             self.sizes[node.id] = Some(size);
             return Some(size);
         }

@@ -5,8 +5,20 @@ use std::sync::{Arc, LazyLock};
 
 use kuorum_schema::features::Release;
 
-use crate::check::types::Ty;
-use crate::parse::Extensions;
+use crate::types::Ty;
+
+/// Functions and macros in addition to the base environment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Extensions {
+    #[default]
+    None,
+    /// `jsonpatch.escapeKey`, `Object{…}` and `JSONPatch{…}`, for mutating policies.
+    Mutations,
+    /// `cel.bind`, for device selectors.
+    Bindings,
+    /// Everything that an earlier version of kuorum accepted, so that stored expressions keep working.
+    Stored,
+}
 
 /// The cost model of a call, excluding its arguments. The target counts as an argument only where stated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

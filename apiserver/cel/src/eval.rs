@@ -6,21 +6,21 @@
 mod comprehension;
 mod cost;
 mod operators;
+mod plan;
 #[cfg(test)]
 mod tests;
 
 use std::collections::HashMap;
 
-use crate::activation::Activation;
+pub(crate) use self::plan::Plan;
 use crate::ast::{Call, Expr, ListItem, Literal, MapEntry, Node, Struct, operators as names};
+use crate::authorizer::AuthorizationCheck;
 use crate::budget::{Budget, ITEM_STEPS};
 use crate::declarations::Cost;
+use crate::error::Error;
 use crate::functions::{self, format_value};
 use crate::patterns::Patterns;
-use crate::program::{Error, Program};
-use crate::value::{Entries, Map, Text, Value};
-
-pub(crate) type EvalResult<'a> = Result<Value<'a>, Error>;
+use crate::value::{Entries, EvalResult, Map, Text, Value};
 
 const LIST_COST: u64 = 10;
 const STRUCT_COST: u64 = 40;
@@ -32,15 +32,24 @@ const VALUE_DEPTH_MAX: usize = 256;
 /// Constant lists and maps with more items are built once per evaluation, not once per iteration.
 const REBUILT_ITEMS_MAX: u64 = 4;
 
+/// Resolves what the expression of a policy or webhook reads only on demand.
+pub(crate) trait Resolver<'a> {
+    /// Returns a field of `variables`. `depth` and `budget` are those of the expression that reads it.
+    fn variable(&self, name: &str, depth: usize, budget: &Budget) -> Result<Option<Value<'a>>, Error>;
+
+    /// Returns the decision of an authorization check.
+    fn check(&self, check: &AuthorizationCheck, verb: &str) -> EvalResult<'a>;
+}
+
 /// The state of one evaluation.
 pub(crate) struct Evaluator<'a, 'e> {
-    program: &'a Program,
+    plan: &'a Plan,
     /// Variables in scope, innermost last. An accumulator may hold an error, because a later item can still decide the
     /// result.
     variables: Vec<(&'a str, EvalResult<'a>)>,
     budget: &'e Budget,
     /// Set when evaluating for a policy or a webhook.
-    activation: Option<&'e Activation<'a>>,
+    resolver: Option<&'e dyn Resolver<'a>>,
     /// The number of nodes under evaluation, including those of expressions that are waiting for this one.
     depth: usize,
     /// Set while evaluating a constant, which costs nothing.
@@ -51,14 +60,14 @@ pub(crate) struct Evaluator<'a, 'e> {
 }
 
 impl<'a, 'e> Evaluator<'a, 'e> {
-    pub fn new(program: &'a Program, variables: &[(&'a str, Value<'a>)], budget: &'e Budget) -> Self {
+    pub fn new(plan: &'a Plan, variables: &[(&'a str, Value<'a>)], budget: &'e Budget) -> Self {
         let variables = variables.iter().map(|(name, value)| (*name, Ok(value.clone()))).collect();
-        let (constants, patterns) = (HashMap::new(), Patterns::new(&program.patterns));
-        Evaluator { program, variables, budget, activation: None, depth: 0, in_constant: false, constants, patterns }
+        let (constants, patterns) = (HashMap::new(), Patterns::new(&plan.patterns));
+        Evaluator { plan, variables, budget, resolver: None, depth: 0, in_constant: false, constants, patterns }
     }
 
-    pub fn with_activation(self, activation: &'e Activation<'a>, depth: usize) -> Self {
-        Evaluator { activation: Some(activation), depth, ..self }
+    pub fn with_resolver(self, resolver: &'e dyn Resolver<'a>, depth: usize) -> Self {
+        Evaluator { resolver: Some(resolver), depth, ..self }
     }
 
     fn spend(&self, units: u64) -> Result<(), Error> {
@@ -68,7 +77,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
     pub fn eval(&mut self, node: &'a Node) -> EvalResult<'a> {
         self.budget.spend_steps(NODE_STEPS)?;
         self.depth += 1;
-        let result = if self.program.constant[node.id] && !self.in_constant {
+        let result = if self.plan.constant[node.id] && !self.in_constant {
             self.eval_constant(node)
         } else {
             self.eval_node(node)
@@ -132,7 +141,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
                     let operand = self.eval_operand(operand, charged)?;
                     // A constant or computed index costs one unit like a field. An attribute index costs only its own
                     // evaluation.
-                    let step = u64::from(self.program.constant[index.id] || !is_attribute(index));
+                    let step = u64::from(self.plan.constant[index.id] || !is_attribute(index));
                     let key = self.eval(index)?;
                     self.select(&operand, &key, function != names::INDEX, step)
                 }
@@ -144,7 +153,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
 
     /// Returns whether a node is evaluated by [`Self::eval_attribute`], which can omit the cost of its variable.
     fn is_dynamic_attribute(&self, node: &Node) -> bool {
-        is_attribute(node) && !self.program.constant[node.id]
+        is_attribute(node) && !self.plan.constant[node.id]
     }
 
     fn eval_nested_attribute(&mut self, node: &'a Node, charged: bool) -> EvalResult<'a> {
@@ -177,11 +186,11 @@ impl<'a, 'e> Evaluator<'a, 'e> {
     }
 
     fn lookup(&self, value: &Value<'a>, key: &Value<'a>) -> Result<Option<Value<'a>>, Error> {
-        match (value, key.as_str(), self.activation) {
-            (Value::Variables, Some(name), Some(activation)) => activation.variable(name, self.depth, self.budget),
+        match (value, key.as_str(), self.resolver) {
+            (Value::Variables, Some(name), Some(resolver)) => resolver.variable(name, self.depth, self.budget),
             (Value::Authorizer(check), Some("requestResource"), _) => {
                 self.budget.spend_steps(value.bytes())?;
-                Ok(Some(check.request_resource()))
+                Ok(Some(Value::Authorizer(check.request_resource().into())))
             }
             _ => operators::lookup(value, key, self.budget),
         }
@@ -263,7 +272,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
                 };
             }
             // Membership in a constant list has no cost of its own.
-            (names::IN, _, [item, list]) if self.program.constant[list.id] => {
+            (names::IN, _, [item, list]) if self.plan.constant[list.id] => {
                 let item = self.eval(item)?;
                 let list = self.eval(list)?;
                 return operators::binary(names::IN, &item, &list, self.budget);
@@ -275,7 +284,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         for arg in &call.args {
             args.push(self.eval(arg)?);
         }
-        self.apply(&call.function, self.program.costs[node.id], target.as_ref(), &args)
+        self.apply(&call.function, self.plan.costs[node.id], target.as_ref(), &args)
     }
 
     /// Calls a function or an operator on values. Not inlined, to keep its locals out of the recursive frames.
@@ -293,7 +302,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
             }
             (None, [a]) if function == names::NEGATE => operators::negate(a),
             (Some(Value::Authorizer(check)), [Value::String(verb)]) if function == "check" => {
-                self.activation.ok_or_else(Error::no_overload)?.check(check, verb)
+                self.resolver.ok_or_else(Error::no_overload)?.check(check, verb)
             }
             _ => functions::call(&functions::FunctionCall {
                 function,

@@ -1,72 +1,22 @@
 //! Dispatches calls to the CEL standard functions and the Kubernetes libraries.
 
-mod address;
-pub(crate) mod cidr;
+mod authorizer;
 pub(crate) mod format;
 mod lists;
 pub(crate) mod names;
 mod net;
 mod numbers;
-pub(crate) mod semver;
+mod semver;
 mod strings;
 mod time;
 
-use std::sync::Arc;
-
-use kuorum_schema::patch::gofmt;
+use kuorum_schema::gofmt;
 
 use crate::budget::{Budget, ITEM_STEPS};
-use crate::check::types::Ty;
-use crate::eval::EvalResult;
+use crate::error::Error;
 use crate::patterns::Patterns;
-use crate::program::Error;
-use crate::value::Value;
-
-/// Types that expressions can name.
-const TYPES: [&str; 15] = [
-    "bool",
-    "int",
-    "uint",
-    "double",
-    "string",
-    "bytes",
-    "list",
-    "map",
-    "null_type",
-    "type",
-    "google.protobuf.Timestamp",
-    "google.protobuf.Duration",
-    "optional_type",
-    "net.IP",
-    "net.CIDR",
-];
-
-/// Returns whether a qualified name is a type.
-pub(crate) fn is_type(name: &str) -> bool {
-    TYPES.contains(&name)
-}
-
-/// Resolves a type name.
-pub(crate) fn type_named(name: &str) -> Option<Ty> {
-    Some(match name {
-        "bool" => Ty::Bool,
-        "int" => Ty::Int,
-        "uint" => Ty::Uint,
-        "double" => Ty::Double,
-        "string" => Ty::String,
-        "bytes" => Ty::Bytes,
-        "list" => Ty::list(Ty::Dyn),
-        "map" => Ty::map(Ty::Dyn, Ty::Dyn),
-        "null_type" => Ty::Null,
-        "type" => Ty::TypeOf(Arc::new(Ty::Dyn)),
-        "google.protobuf.Timestamp" => Ty::Timestamp,
-        "google.protobuf.Duration" => Ty::Duration,
-        "optional_type" => Ty::optional(Ty::Dyn),
-        "net.IP" => Ty::Library("net.IP"),
-        "net.CIDR" => Ty::Library("net.CIDR"),
-        _ => return None,
-    })
-}
+use crate::types::TYPES;
+use crate::value::{EvalResult, Value};
 
 /// A type as a value.
 pub(crate) fn type_value<'a>(name: &str) -> Option<Value<'a>> {
@@ -112,7 +62,7 @@ fn dispatch<'a>(call: &FunctionCall<'_, 'a>) -> EvalResult<'a> {
         net::call,
         names::call,
         semver::call,
-        crate::authorizer::call,
+        authorizer::call,
         escape_key,
     ] {
         if let Some(result) = library(call) {

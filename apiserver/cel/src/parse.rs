@@ -8,6 +8,7 @@ mod macros;
 mod tree;
 
 use crate::ast::Node;
+use crate::declarations::Extensions;
 
 /// Maximum length of an expression, in characters. Longer ones are rejected before parsing.
 const LENGTH_MAX: usize = 100_000;
@@ -25,19 +26,6 @@ const EXPLAINED_ERRORS_MAX: usize = 100;
 const SNIPPET_BYTES_MAX: usize = 16_384;
 /// Maximum number of nodes that macros may copy. A macro that copies its target can double the expression each time.
 const COPIED_NODES_MAX: usize = 200_000;
-
-/// Functions and macros in addition to the base environment.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Extensions {
-    #[default]
-    None,
-    /// `jsonpatch.escapeKey`, `Object{…}` and `JSONPatch{…}`, for mutating policies.
-    Mutations,
-    /// `cel.bind`, for device selectors.
-    Bindings,
-    /// Everything that an earlier version of kuorum accepted, so that stored expressions keep working.
-    Stored,
-}
 
 /// A parse error.
 #[derive(Debug)]

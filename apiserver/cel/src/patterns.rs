@@ -9,7 +9,7 @@ use regex::Regex;
 
 use crate::ast::{Expr, Literal, Node};
 use crate::budget::Budget;
-use crate::program::Error;
+use crate::error::Error;
 
 /// Increasing size limits for a compiled pattern, in bytes. A short pattern can compile to a huge program, so each
 /// limit is charged before it is tried.

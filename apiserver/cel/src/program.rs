@@ -1,51 +1,24 @@
 //! Compiled expressions that are ready for evaluation.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
-use crate::ast::{Expr, Node};
+use crate::ast::Expr;
 use crate::budget::Budget;
 use crate::check::infer::{CheckedTypes, Checker};
-use crate::check::types::Ty;
-use crate::declarations::Cost;
-use crate::eval::Evaluator;
-use crate::functions;
-use crate::parse::{self, Extensions, Parsed};
-use crate::patterns::LiteralPatterns;
-use crate::rule;
+use crate::declarations::Extensions;
+use crate::error::Error;
+use crate::eval::{Evaluator, Plan};
+use crate::parse::{self, Parsed};
 use crate::schema::Schema;
+use crate::types::Ty;
 use crate::value::Value;
 
-/// An evaluation error.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
-    /// An error with cel-go's message.
-    #[error("{0}")]
-    Evaluation(String),
-    #[error("operation cancelled: actual cost limit exceeded")]
-    OverBudget,
-}
-
-impl Error {
-    pub(crate) fn new(reason: impl Into<String>) -> Self {
-        Error::Evaluation(reason.into())
-    }
-
-    pub(crate) fn no_overload() -> Self {
-        Error::new("no such overload")
-    }
-}
+pub(crate) const OLD_SELF: &str = "oldSelf";
 
 /// A parsed expression.
 pub struct Program {
     source: String,
-    pub(crate) root: Node,
-    /// The cost model of each call, indexed by node ID.
-    pub(crate) costs: Vec<Cost>,
-    /// Marks the constant nodes, which cost nothing.
-    pub(crate) constant: Vec<bool>,
-    /// The expression's literal regular expressions.
-    pub(crate) patterns: LiteralPatterns,
+    pub(crate) plan: Plan,
 }
 
 impl std::fmt::Debug for Program {
@@ -68,7 +41,7 @@ impl Program {
     /// # Errors
     /// The syntax error, with the source line and a caret under its position.
     pub fn parse_rule(source: &str, schema: &Arc<Schema>, old_is_optional: bool) -> Result<Self, String> {
-        Self::with_variables(source, rule::variables(schema, old_is_optional))
+        Self::with_variables(source, rule_variables(schema, old_is_optional))
     }
 
     fn with_variables(source: &str, variables: Vec<(&str, Ty)>) -> Result<Self, String> {
@@ -80,11 +53,7 @@ impl Program {
     }
 
     pub(crate) fn assemble(source: &str, parsed: Parsed, checked: &CheckedTypes) -> Self {
-        let mut constant = vec![false; parsed.node_count];
-        mark_constants(&parsed.root, checked, &comprehension_variables(&parsed.root), &mut constant);
-        let patterns = LiteralPatterns::collect(&parsed.root);
-        let costs = checked.calls.iter().map(|overloads| Cost::at_runtime(overloads)).collect();
-        Program { source: source.to_owned(), root: parsed.root, costs, constant, patterns }
+        Program { source: source.to_owned(), plan: Plan::new(parsed, checked) }
     }
 
     pub fn source(&self) -> &str {
@@ -95,18 +64,18 @@ impl Program {
     pub(crate) fn constant_error(&self) -> Option<Error> {
         let budget = Budget::new(Budget::PER_CALL);
         let mut failed = None;
-        self.root.visit(&mut |node| {
-            if failed.is_none() && matches!(node.expr, Expr::Call(_)) && self.constant[node.id] {
-                failed = Evaluator::new(self, &[], &budget).eval(node).err();
+        self.plan.root.visit(&mut |node| {
+            if failed.is_none() && matches!(node.expr, Expr::Call(_)) && self.plan.constant[node.id] {
+                failed = Evaluator::new(&self.plan, &[], &budget).eval(node).err();
             }
         });
-        failed.or_else(|| self.patterns.first_error())
+        failed.or_else(|| self.plan.patterns.first_error())
     }
 
     /// Returns whether the expression references the variable `name`.
     pub fn uses(&self, name: &str) -> bool {
         let mut found = false;
-        self.root.visit(&mut |node| found |= matches!(&node.expr, Expr::Ident(ident) if ident == name));
+        self.plan.root.visit(&mut |node| found |= matches!(&node.expr, Expr::Ident(ident) if ident == name));
         found
     }
 
@@ -115,45 +84,15 @@ impl Program {
     /// # Errors
     /// An operation failed on these values, or the budget was exceeded.
     pub fn evaluate<'a>(&'a self, variables: &[(&'a str, Value<'a>)], budget: &Budget) -> Result<Value<'a>, Error> {
-        Evaluator::new(self, variables, budget).eval(&self.root)
+        Evaluator::new(&self.plan, variables, budget).eval(&self.plan.root)
     }
 }
 
-/// The names that macros bind anywhere in an expression.
-fn comprehension_variables(root: &Node) -> HashSet<&String> {
-    let mut names = HashSet::new();
-    root.visit(&mut |node| {
-        if let Expr::Comprehension(comprehension) = &node.expr {
-            names.extend(
-                [&comprehension.variable, &comprehension.accumulator].into_iter().chain(&comprehension.second_variable),
-            );
-        }
-    });
-    names
-}
-
-/// Conversion functions, which are folded when their argument is constant.
-const CONVERSIONS: [&str; 10] =
-    ["bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "type", "uint"];
-
-fn mark_constants(node: &Node, checked: &CheckedTypes, bound: &HashSet<&String>, constant: &mut [bool]) {
-    node.for_each_child(&mut |child| mark_constants(child, checked, bound, constant));
-    constant[node.id] = match &node.expr {
-        Expr::Literal(_) => true,
-        // A variable may have the name of a type.
-        Expr::Ident(name) => {
-            functions::type_named(name).is_some()
-                && matches!(checked.types[node.id], Ty::TypeOf(_))
-                && !bound.contains(name)
-        }
-        Expr::List(items) => items.iter().all(|item| constant[item.value.id]),
-        Expr::Map(entries) => entries.iter().all(|entry| constant[entry.key.id] && constant[entry.value.id]),
-        Expr::Call(call) => {
-            let is_conversion = CONVERSIONS.contains(&call.function.as_str()) && call.target.is_none();
-            is_conversion && matches!(call.args.as_slice(), [only] if constant[only.id])
-        }
-        _ => false,
-    };
+/// Returns the variables that are in scope in a CRD validation rule.
+pub(crate) fn rule_variables(schema: &Arc<Schema>, old_is_optional: bool) -> Vec<(&'static str, Ty)> {
+    let value = Ty::from_schema(schema, &|| "selfType".to_owned());
+    let old = if old_is_optional { Ty::optional(value.clone()) } else { value.clone() };
+    vec![("self", value), (OLD_SELF, old)]
 }
 
 #[cfg(test)]

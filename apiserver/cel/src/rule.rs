@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::check::types::Ty;
 use crate::check::{self, Type};
 use crate::cost;
-use crate::parse::Extensions;
-use crate::program::Program;
-use crate::schema::Schema;
+use crate::declarations::Extensions;
+use crate::program::{OLD_SELF, Program, rule_variables};
+use crate::schema::{Kind, Schema, field_by_cel_name};
 
 /// The static properties of a valid rule.
 #[derive(Debug)]
@@ -26,22 +25,28 @@ impl Rule {
     /// # Errors
     /// All compilation errors, with kube-apiserver's messages.
     pub fn check(source: &str, schema: &Arc<Schema>, old_is_optional: bool) -> Result<Rule, String> {
-        let (parsed, checked) = check::compile(source, variables(schema, old_is_optional), Extensions::None)?;
+        let (parsed, checked) = check::compile(source, rule_variables(schema, old_is_optional), Extensions::None)?;
         let program = Program::assemble(source, parsed, &checked);
         if let Some(reason) = program.constant_error() {
             return Err(format!("program instantiation failed: {reason}"));
         }
-        let returns = checked.types[program.root.id].to_public();
-        let cost = cost::estimate(&program.root, &checked, schema);
+        let returns = checked.types[program.plan.root.id].to_public();
+        let cost = cost::estimate(&program.plan.root, &checked, &|path| size_max(schema, path));
         Ok(Rule { returns, cost, uses_old_self: program.uses(OLD_SELF) })
     }
 }
 
-const OLD_SELF: &str = "oldSelf";
-
-/// Returns the variables that are in scope in a rule.
-pub(crate) fn variables(schema: &Arc<Schema>, old_is_optional: bool) -> Vec<(&'static str, Ty)> {
-    let value = Ty::from_schema(schema, &|| "selfType".to_owned());
-    let old = if old_is_optional { Ty::optional(value.clone()) } else { value.clone() };
-    vec![("self", value), (OLD_SELF, old)]
+/// Returns the size limit at a path. All variables have the schema `root`.
+fn size_max(root: &Schema, path: &[&str]) -> Option<u64> {
+    let mut schema = root;
+    for step in path.iter().skip(1) {
+        schema = match (&schema.kind, *step) {
+            (Kind::List(items, _) | Kind::Map(items), "@items" | "@values") => items,
+            // Keys have no known limit, and upstream's estimator treats them as empty.
+            (Kind::Map(_), "@keys") => return Some(0),
+            (Kind::Object(fields), name) => &field_by_cel_name(fields, name)?.schema,
+            _ => return None,
+        };
+    }
+    Some(schema.size_max)
 }

@@ -1,7 +1,10 @@
 //! Runtime values. Lists and maps from an object borrow its JSON and convert their elements lazily.
 
+pub(crate) mod address;
+pub(crate) mod cidr;
 mod entries;
 pub(crate) mod equality;
+pub(crate) mod semver;
 
 use std::cmp::Ordering;
 use std::net::IpAddr;
@@ -15,18 +18,20 @@ use kuorum_schema::time::{Timestamp, parse_duration};
 use kuorum_schema::url::Url;
 use kuorum_schema::{Map as JsonMap, Value as Json};
 
+use self::cidr::Cidr;
 pub(crate) use self::entries::Entries;
+use self::semver::Version;
 use crate::authorizer::{AuthorizationCheck, Decision};
 use crate::budget::Budget;
-use crate::functions::cidr::Cidr;
-use crate::functions::semver::Version;
-use crate::program::Error;
+use crate::error::Error;
 use crate::schema::{DYNAMIC, Kind, ListKind, Schema, field_by_cel_name, field_by_json_name};
 
 /// The valid range of timestamps (years 1 to 9999), in Unix seconds.
 pub(crate) const TIMESTAMP_RANGE: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
 
 const BYTES_PER_STEP: u64 = 64;
+
+pub(crate) type EvalResult<'a> = Result<Value<'a>, Error>;
 
 /// A value of any type.
 #[derive(Clone, Debug)]

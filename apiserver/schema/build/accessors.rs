@@ -49,13 +49,13 @@ pub fn names(types: &[Type]) -> String {
 /// Returns a module for each group version. Rules are written for stable versions, so others get no accessors.
 pub fn modules(types: &[Type]) -> String {
     let mut modules: BTreeMap<String, String> = BTreeMap::new();
-    for definition in types.iter().filter(|definition| definition.alias_of.is_none()) {
+    for (number, definition) in types.iter().enumerate().filter(|(_, definition)| definition.alias_of.is_none()) {
         let (module, name) = rust_name(definition.definition);
         if !is_stable(&module) || is_list_kind(definition) {
             continue;
         }
         let fields: String = definition.fields.iter().map(|field| accessor(types, field)).collect();
-        *modules.entry(module).or_default() += &format!("accessors!({name} {{\n{fields}}});\n");
+        *modules.entry(module).or_default() += &format!("accessors!({name} {number} {{\n{fields}}});\n");
     }
     let attributes = "#[allow(clippy::should_implement_trait, clippy::wrong_self_convention)]";
     modules.iter().map(|(name, types)| format!("{attributes}\npub mod {name} {{\nuse super::*;\n{types}}}\n")).collect()

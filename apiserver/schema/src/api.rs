@@ -19,6 +19,7 @@
 //! assert!(!pod.spec().host_network());
 //! ```
 
+mod literal;
 mod read;
 mod slot;
 
@@ -28,14 +29,20 @@ pub use read::{Entries, FromValue, Items, ItemsIter};
 use ref_cast::RefCast;
 pub use slot::{ListOf, MapOf, Slot};
 
+use crate::catalog::catalog;
+use crate::model::Schema;
 use crate::value::{Name, ToValue, Value, name};
 
 /// A generated type.
-pub trait Struct: RefCast<From = Value> + DerefMut<Target = Value> + Sized {}
+pub trait Struct: RefCast<From = Value> + DerefMut<Target = Value> + Sized {
+    /// Returns the type in the catalog from which this one was generated.
+    fn catalog_type() -> &'static Schema;
+}
 
-/// Defines a type and its accessors. `$zero` says whether a zero value means that the field is unset.
+/// Defines a type and its accessors. `$number` is its position in the catalog, and `$zero` says whether a zero value
+/// means that the field is unset.
 macro_rules! accessors {
-    ($type:ident { $($name:ident $get:ident -> $read:ty, $get_mut:ident -> $write:ty, $zero:literal;)* }) => {
+    ($type:ident $number:literal { $($name:ident $get:ident -> $read:ty, $get_mut:ident -> $write:ty, $zero:literal;)* }) => {
         #[derive(RefCast, PartialEq, Debug)]
         #[repr(transparent)]
         pub struct $type(Value);
@@ -72,7 +79,12 @@ macro_rules! accessors {
             )*
         }
 
-        impl Struct for $type {}
+        impl Struct for $type {
+            #[inline]
+            fn catalog_type() -> &'static Schema {
+                catalog().by_number($number)
+            }
+        }
 
         impl ToValue for $type {
             #[inline]

@@ -13,11 +13,45 @@ use crate::time::Timestamp;
 
 /// The tag "self-described CBOR", which every body begins with.
 const MAGIC: &[u8] = &[0xd9, 0xd9, 0xf7];
+/// The major types of lists and maps, in the first byte of their encoding.
+const LIST: u8 = 4 << 5;
+const MAP: u8 = 5 << 5;
+
 /// Appends the CBOR encoding of `value` to `out`.
 pub fn encode(value: &Value, out: &mut Vec<u8>) {
     out.extend_from_slice(MAGIC);
+    encode_item(value, out);
+}
+
+/// Appends a value that is part of a document.
+pub fn encode_item(value: &Value, out: &mut Vec<u8>) {
     // Writing to memory does not fail.
     let _ = ciborium::into_writer(&from_json(value), out);
+}
+
+/// Encodes a document whose member `key` is a list of `len` items, between the members `before` and `after`. Returns
+/// the bytes that precede the items and those that follow them.
+pub fn around_list(before: &Map, key: &str, len: usize, after: &Map) -> (Vec<u8>, Vec<u8>) {
+    let encode_members = |members: &Map, out: &mut Vec<u8>| {
+        for (name, value) in members {
+            encode_item(&Value::from(&**name), out);
+            encode_item(value, out);
+        }
+    };
+    let (mut head, mut tail) = (MAGIC.to_vec(), Vec::new());
+    encode_length(MAP, before.len() + 1 + after.len(), &mut head);
+    encode_members(before, &mut head);
+    encode_item(&key.into(), &mut head);
+    encode_length(LIST, len, &mut head);
+    encode_members(after, &mut tail);
+    (head, tail)
+}
+
+/// A length is encoded like an unsigned integer, whose major type is 0.
+fn encode_length(major_type: u8, len: usize, out: &mut Vec<u8>) {
+    let start = out.len();
+    encode_item(&len.into(), out);
+    out[start] |= major_type;
 }
 
 /// Decodes a CBOR document into a JSON value.

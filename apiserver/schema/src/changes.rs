@@ -50,4 +50,8 @@ impl Change {
     pub const IMAGE_REFERENCE_IN_TEMPLATES: Self = Self(Release::new(37));
     /// Each immutable field that an update of a StatefulSet changes has an error of its own.
     pub const STATEFUL_SET_IMMUTABLE_FIELDS: Self = Self(Release::new(37));
+    /// The UID in a container's status may be any unsigned 32-bit number.
+    pub const UNSIGNED_STATUS_UID: Self = Self(Release::new(37));
+    /// The target of a Binding must be a valid node name.
+    pub const BINDING_NODE_NAME: Self = Self(Release::new(37));
 }

@@ -6,35 +6,33 @@
 //! encoded.
 
 mod decode;
-mod depth;
+pub(crate) mod document;
 mod encode;
+pub(crate) mod fields_v1;
 mod print;
-mod reader;
 mod scalar;
-mod scan;
-mod skip;
+pub(crate) mod shallow;
 pub mod stored;
 mod type_error;
 mod type_meta;
-mod unset;
 
 use std::borrow::Cow;
 use std::fmt::Write;
 
-use crate::Value;
 use thiserror::Error;
 
+use crate::Value;
+pub use crate::json_text::scan::check_object;
+pub use crate::model::depth::{BUILT_IN_DEPTH_MAX, CUSTOM_DEPTH_MAX, DOCUMENT_DEPTH_MAX};
+pub(crate) use crate::model::depth::{depth, depth_max, too_deep};
+pub(crate) use crate::model::unset::{set_field, zero_value};
 use crate::model::{AnyKind, Node, Schema};
 pub(crate) use decode::whole_or_float;
-pub use depth::{BUILT_IN_DEPTH_MAX, CUSTOM_DEPTH_MAX, DOCUMENT_DEPTH_MAX};
-pub(crate) use depth::{depth, depth_max, too_deep};
 pub(crate) use encode::is_omitted_when_unset;
 pub use encode::{encode, encode_stored};
+pub use print::{Indenter, pretty, print, print_verbatim};
 pub(crate) use print::{copy_stored, print_number, print_string as print_text, print_with};
-pub use print::{pretty, print, print_verbatim};
 pub(crate) use scalar::canonicalize_quantity;
-pub use scan::check_object;
-pub(crate) use unset::{set_field, zero_value};
 
 /// Maximum number of strict decoding errors kept per document, as in Go.
 pub const STRICT_ERRORS_MAX: usize = 100;
@@ -50,6 +48,9 @@ pub struct Decoded {
     /// Strict decoding errors such as `unknown field "spec.foo"` or `duplicate field "metadata.name"`, in Go's order.
     /// Deduplicated and limited to [`STRICT_ERRORS_MAX`].
     pub strict_errors: Vec<String>,
+    /// Describes the first `metadata`, `apiVersion` or `kind` of the wrong type in a custom resource or an embedded one.
+    /// A request is rejected for it, but a stored object must stay readable.
+    pub malformed: Option<String>,
 }
 
 /// A decoding error, with kube-apiserver's message.
@@ -72,12 +73,17 @@ pub struct TypeMeta {
     pub kind: String,
 }
 
-/// Reads `apiVersion` and `kind` before the schema is known. Upstream: `SimpleMetaFactory.Interpret`.
+/// Reads `apiVersion` and `kind` before the schema is known. Their keys match in any case, and the last match wins.
+/// Upstream: `SimpleMetaFactory.Interpret`.
 ///
 /// The error is the text after `couldn't get version/kind; json parse error: `.
 pub fn type_meta(json: &[u8]) -> Result<TypeMeta, DecodeError> {
-    let text = to_utf8(json);
-    type_meta::read(&text, json)
+    type_meta::read(&to_utf8(json), json, type_meta::Keys::AnyCase)
+}
+
+/// Like [`type_meta()`], for what may be a custom resource. There, a key such as `apiversion` is an ordinary field.
+pub fn exact_type_meta(json: &[u8]) -> Result<TypeMeta, DecodeError> {
+    type_meta::read(&to_utf8(json), json, type_meta::Keys::Exact)
 }
 
 /// Decodes a JSON document of type `schema`.
@@ -101,15 +107,6 @@ pub(crate) fn decode_any(json: &[u8]) -> Result<Value, DecodeError> {
 /// resources or CRDs must use this function.
 pub fn parse(json: &[u8]) -> serde_json::Result<Value> {
     serde_json::from_slice(json).or_else(|error| decode_any(json).map_err(|_| error))
-}
-
-/// Decodes the first document of a YAML stream. Duplicate keys are strict errors with the YAML library's message.
-pub fn decode_yaml(yaml: &[u8], schema: &Schema) -> Result<Decoded, DecodeError> {
-    let document = crate::yaml::to_json(yaml).map_err(|error| DecodeError::Syntax(error.to_string()))?;
-    let mut decoded = decode_value(&document.value, schema)?;
-    let duplicates = document.duplicates.into_iter().take(STRICT_ERRORS_MAX);
-    decoded.strict_errors.splice(0..0, duplicates);
-    Ok(decoded)
 }
 
 /// Applies the decoding rules to an in-memory object, such as the result of a patch.
@@ -147,14 +144,6 @@ pub fn summarize(body: &[u8]) -> String {
         summary.push_str(" ...");
     }
     summary
-}
-
-/// Returns the length of a prefix without `special` bytes, in whole blocks so that the check vectorizes.
-#[inline]
-fn plain_prefix_len(bytes: &[u8], special: impl Fn(u8) -> bool) -> usize {
-    const BLOCK: usize = 16;
-    let blocks = bytes.chunks_exact(BLOCK);
-    BLOCK * blocks.take_while(|block| !block.iter().fold(false, |any, &byte| any | special(byte))).count()
 }
 
 pub(crate) fn to_utf8(bytes: &[u8]) -> Cow<'_, str> {

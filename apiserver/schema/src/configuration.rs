@@ -13,7 +13,7 @@ use serde::de::{
     Unexpected, Visitor,
 };
 
-use crate::patch::document;
+use crate::codec::document;
 use crate::{text, yaml};
 
 /// A configuration file that is parsed but not yet decoded into a struct.

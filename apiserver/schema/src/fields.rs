@@ -11,7 +11,6 @@ mod all_fields;
 mod apply;
 mod atomics;
 mod compare;
-mod element;
 mod managed;
 mod merge;
 mod relation;
@@ -21,15 +20,14 @@ mod to_set;
 mod tracker;
 mod validate;
 
+pub use crate::codec::fields_v1::element::PathElement;
 pub use apply::ApplyError;
 pub use atomics::atomic_paths;
 pub use compare::{Comparison, compare};
-pub use element::PathElement;
 pub use managed::{Conflict, Conflicts, ManagedFields, ManagedFieldsEntry, Operation, equal_ignoring_timestamps};
 pub use merge::{merge, remove};
 pub use scale::ScaleHandler;
 pub use set::FieldSet;
-pub(crate) use set::print_fields;
 pub use to_set::to_field_set;
 pub use tracker::{
     FieldTracker, ResetFields, SingleVersion, VersionConverter, managed_fields_of, set_managed_fields,

@@ -4,15 +4,11 @@
 //! the old object uses any field of a gate, or of another release, all fields of it stay. Upstream:
 //! `dropDisabledFields` of each kind.
 
-mod plan;
-
 use std::fmt::Write;
-
-pub(crate) use plan::Plan;
-use plan::{Condition, Conditions, Place};
 
 use crate::codec::STRICT_ERRORS_MAX;
 use crate::features::{Features, Release};
+use crate::model::plan::{Condition, Conditions, Place, Plan};
 use crate::value::{Name, name};
 use crate::{Schema, Value};
 

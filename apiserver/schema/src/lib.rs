@@ -2,40 +2,53 @@
 //! no clock.
 //!
 //! A compact catalog describes every built-in type. A CRD's OpenAPI schema compiles into the same model.
+//!
+//! Modules are listed in dependency order: none uses a module of a later group, and there are no cycles.
 
-pub mod api;
-pub mod catalog;
-pub mod cbor;
-pub mod changes;
-pub mod codec;
-pub mod configuration;
-pub mod custom;
+// Text, names and scalars, which know nothing of objects.
 pub mod der;
 pub mod features;
-pub mod fields;
-pub mod formats;
-pub mod gated;
+mod json_text;
 pub mod messages;
-pub mod model;
 pub mod names;
-pub mod openapi;
-pub mod patch;
 pub mod pattern;
-pub mod protobuf;
 pub mod quantity;
-pub mod selector;
 pub mod text;
 pub mod time;
 pub mod time_zones;
 pub mod url;
-pub mod value;
 mod verb;
+
+// Rules that are made of those.
+pub mod changes;
+pub mod formats;
+
+// Types and values.
+pub mod model;
+
+// Reading and printing values.
+pub mod api;
+pub mod codec;
+pub mod gofmt;
+
+// Other encodings, and operations on objects.
+pub mod cbor;
+pub mod custom;
+pub mod gated;
+pub mod patch;
+pub mod protobuf;
+pub mod selector;
 pub mod yaml;
 
-pub use catalog::{Catalog, catalog};
+// What combines several of those.
+pub mod configuration;
+pub mod fields;
+pub mod openapi;
+
+pub use model::catalog::{Catalog, catalog};
+pub use model::value::{Map, Number, Value};
 pub use model::{
     AnyKind, Field, GroupVersionKind, List, ListType, MapType, Node, Object, Omit, PatchStrategy, ScalarKind, Schema,
-    Union,
+    Union, catalog, value,
 };
-pub use value::{Map, Number, Value};
 pub use verb::Verb;

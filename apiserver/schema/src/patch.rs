@@ -4,13 +4,12 @@
 //! is independent of HTTP; the [`PatchError`] variant determines the response status.
 
 mod display;
-pub(crate) mod document;
-pub mod gofmt;
 pub mod json;
 pub mod merge;
 mod numbers;
 pub mod strategic;
 
+pub use crate::gofmt;
 pub use display::{TouchedPaths, format_patched};
 pub use json::JsonPatch;
 pub use merge::MergePatch;

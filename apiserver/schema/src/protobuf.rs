@@ -6,7 +6,8 @@
 //! are always written (so zero means unset), and a few types have their own messages (Time, Quantity, IntOrString, raw
 //! JSON, lists as map values).
 
-pub(crate) mod encode;
+mod encode;
+mod transcode;
 
 pub use encode::{
     ENVELOPE_END, encode, encode_update, wrap_in_envelope, write_bytes, write_double, write_envelope, write_field_head,

@@ -162,8 +162,7 @@ fn escaped(text: &str, punctuation: &[u8]) -> Result<String, String> {
     if text.bytes().all(|byte| is_plain(byte) || TOLERATED_PUNCTUATION.contains(&byte)) {
         return Ok(text.to_owned());
     }
-    let encode = |byte: u8| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") };
-    Ok(decoded.into_iter().map(encode).collect())
+    Ok(kuorum_go_syntax::percent_encode(decoded, punctuation))
 }
 
 fn percent_decoded(text: &str) -> Option<Vec<u8>> {

@@ -11,14 +11,12 @@ mod writer;
 
 use std::collections::HashMap;
 
-use crate::{Map, Value};
-
-use crate::codec::{DOCUMENT_DEPTH_MAX, too_deep};
-use crate::patch::{document, gofmt};
+use crate::codec::{self, DOCUMENT_DEPTH_MAX, DecodeError, Decoded, STRICT_ERRORS_MAX, document, too_deep};
+use crate::{Map, Schema, Value, gofmt};
 pub use error::YamlError;
 use parser::{Event, Parser, Properties};
 use scalar::Scalar;
-pub use writer::write;
+pub use writer::{Writer, write};
 
 /// Maximum number of bytes that aliases may add to a document: a few times the size of the largest request.
 pub const ALIAS_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -69,6 +67,15 @@ pub fn to_json(yaml: &[u8]) -> Result<Document, YamlError> {
         Some(failure) => Err(failure),
         None => Ok(Document { value: builder.root, duplicates: builder.duplicates }),
     }
+}
+
+/// Decodes the first document of a YAML stream. Duplicate keys are strict errors with the YAML library's message.
+pub fn decode(yaml: &[u8], schema: &Schema) -> Result<Decoded, DecodeError> {
+    let document = to_json(yaml).map_err(|error| DecodeError::Syntax(error.to_string()))?;
+    let mut decoded = codec::decode_value(&document.value, schema)?;
+    let duplicates = document.duplicates.into_iter().take(STRICT_ERRORS_MAX);
+    decoded.strict_errors.splice(0..0, duplicates);
+    Ok(decoded)
 }
 
 /// Fast path for JSON, which clients often send as YAML and which parses ten times faster. Input with duplicate keys or

@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use super::types::{Ty, Unifier};
 use crate::ast::{Call, Comprehension, Expr, Literal, Node, Select, operators};
-use crate::declarations::{self, Overload};
-use crate::functions;
-use crate::parse::Extensions;
+use crate::declarations::{self, Extensions, Overload};
 use crate::schema::{Kind, field_by_cel_name};
+use crate::types::{Ty, Unifier, type_named};
 
 /// The results of type checking, indexed by node ID.
 #[derive(Debug)]
@@ -123,7 +121,7 @@ impl<'a> Checker<'a> {
         if let Some((_, ty)) = self.scope.iter().rev().find(|(variable, _)| *variable == name) {
             return ty.clone();
         }
-        match functions::type_named(name) {
+        match type_named(name) {
             Some(ty) => Ty::TypeOf(Arc::new(ty)),
             None if self.lenient => Ty::Dyn,
             None => self.undeclared(node.offset, name),

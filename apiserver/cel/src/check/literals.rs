@@ -3,11 +3,11 @@
 use kuorum_schema::time::Timestamp;
 
 use super::infer::{CheckError, CheckedTypes};
-use super::types::Ty;
 use crate::ast::{Call, Expr, Literal, Node};
 use crate::budget::Budget;
 use crate::functions::format::{self, Clause};
 use crate::patterns;
+use crate::types::Ty;
 use crate::value::{TIMESTAMP_RANGE, parse_duration_nanos};
 
 /// Validates the literals of a well-typed expression. `budget` limits the compilation of its regular expressions.

@@ -3,8 +3,8 @@
 use super::size::{SizeEstimate, ValuePath, scaled};
 use super::{Estimator, LIST_COST, Operand, REGEX_COST, STRUCT_COST, TRAVERSAL_COST};
 use crate::ast::{Expr, Literal, Node};
-use crate::check::types::Ty;
 use crate::declarations::Cost;
+use crate::types::Ty;
 
 /// The size of an IP address in bytes.
 const ADDRESS: SizeEstimate = SizeEstimate { min: 4, max: 16 };
@@ -53,7 +53,7 @@ impl<'a> Estimator<'a> {
             _ => return None,
         };
         let path = list.path.as_ref().map(ValuePath::items);
-        let size = path.and_then(|path| path.size(self.schema)).unwrap_or(SizeEstimate::UNKNOWN);
+        let size = path.and_then(|path| path.size(self.limits)).unwrap_or(SizeEstimate::UNKNOWN);
         Some((size, matches!(kind, Ty::String | Ty::Bytes)))
     }
 

@@ -1,9 +1,9 @@
-//! Size estimates, and the paths that look them up in a schema.
+//! Size estimates, and the paths that look them up.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use crate::schema::{Kind, Schema};
+use super::SizeLimits;
 
 /// The range of a value's size, in characters, bytes, items or entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,20 +97,8 @@ impl<'a> ValuePath<'a> {
         ValuePath { length: steps.len(), capacity: steps.len(), steps: Rc::new(RefCell::new(steps)) }
     }
 
-    /// Looks up the size limit at this path. All variables have the schema `root`.
-    pub fn size(&self, root: &Schema) -> Option<SizeEstimate> {
-        let steps = self.steps.borrow();
-        let mut schema = root;
-        for step in &steps[1..self.length] {
-            schema = match (&schema.kind, *step) {
-                (Kind::List(items, _), "@items" | "@values") => items,
-                (Kind::Map(values), "@items" | "@values") => values,
-                // Keys have no known limit, and upstream's estimator treats them as empty.
-                (Kind::Map(_), "@keys") => return Some(SizeEstimate { min: 0, max: 0 }),
-                (Kind::Object(fields), name) => &crate::schema::field_by_cel_name(fields, name)?.schema,
-                _ => return None,
-            };
-        }
-        Some(SizeEstimate { min: 0, max: schema.size_max })
+    /// Looks up the size limit at this path.
+    pub fn size(&self, limits: SizeLimits<'_>) -> Option<SizeEstimate> {
+        limits(&self.steps.borrow()[..self.length]).map(|max| SizeEstimate { min: 0, max })
     }
 }

@@ -3,7 +3,7 @@
 use super::{EvalResult, Evaluator, LIST_COST};
 use crate::ast::{Comprehension, Expr, Node, operators};
 use crate::budget::ITEM_STEPS;
-use crate::program::Error;
+use crate::error::Error;
 use crate::value::{Entries, Map, Value};
 
 /// The step of a comprehension that only builds a list or map, with its optional filter.
@@ -118,7 +118,7 @@ impl<'a> Evaluator<'a, '_> {
         };
         match collect_step.added {
             Addition::Item(item) => {
-                if !self.program.constant[item.id] {
+                if !self.plan.constant[item.id] {
                     self.spend(LIST_COST)?;
                 }
                 budget.spend_steps(ITEM_STEPS)?;

@@ -2,7 +2,7 @@
 
 use crate::budget::Budget;
 use crate::declarations::{Cost, Overload};
-use crate::program::Error;
+use crate::error::Error;
 use crate::value::Value;
 
 const TRAVERSAL_COST: f64 = 0.1;

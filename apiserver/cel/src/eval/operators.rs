@@ -8,8 +8,8 @@ use kuorum_schema::time::Timestamp;
 use super::EvalResult;
 use crate::ast::operators;
 use crate::budget::Budget;
+use crate::error::Error;
 use crate::functions;
-use crate::program::Error;
 use crate::value::{TIMESTAMP_RANGE, Value};
 
 pub(super) fn binary<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>, budget: &Budget) -> EvalResult<'a> {

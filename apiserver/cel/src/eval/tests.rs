@@ -8,6 +8,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::ast::Comprehension;
+use crate::program::Program;
 
 /// Every form of expression, by the type of its value: `B`ool, `I`nt, `L`ist of ints, `M`ap of ints, `O`ptional int.
 /// `$B` is a hole for a form of that type, and `x` an int, which macros shadow.
@@ -177,9 +178,10 @@ fn assert_agreement(source: &str) -> bool {
     let object = json!({"yes": true, "no": false, "n": 1, "l": [2, 0, 1], "m": {"a": 0, "b": 1}});
     let program = Program::parse(source).unwrap_or_else(|reason| panic!("{source}: {reason}"));
     let variables = [("self", Value::dynamic(&object)), ("x", Value::Int(2))];
-    let reference = ReferenceEvaluator { budget: Budget::new(u64::MAX), patterns: Patterns::new(&program.patterns) };
+    let reference =
+        ReferenceEvaluator { budget: Budget::new(u64::MAX), patterns: Patterns::new(&program.plan.patterns) };
     let expected =
-        reference.eval(&program.root, &variables.iter().map(|(name, value)| (*name, Ok(value.clone()))).collect());
+        reference.eval(&program.plan.root, &variables.iter().map(|(name, value)| (*name, Ok(value.clone()))).collect());
     let actual = program.evaluate(&variables, &Budget::new(Budget::PER_CALL));
     let printed = |result: &EvalResult<'_>| result.as_ref().ok().map(|value| (value.type_name(), format_value(value)));
     assert_eq!(printed(&actual), printed(&expected), "{source}");

@@ -1,10 +1,10 @@
 //! Implements `string.format`, as in `'%s is %d'.format([…])`.
 
-use kuorum_schema::patch::gofmt;
+use kuorum_schema::gofmt;
 
 use super::format_value;
 use crate::budget::{Budget, ITEM_STEPS};
-use crate::program::Error;
+use crate::error::Error;
 use crate::value::{List, Value};
 
 /// A segment of a format string.

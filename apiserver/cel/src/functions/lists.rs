@@ -5,10 +5,9 @@ use std::cmp::Ordering;
 use super::{FunctionCall, numbers};
 use crate::ast::operators;
 use crate::budget::{Budget, ITEM_STEPS};
-use crate::eval::EvalResult;
-use crate::program::Error;
+use crate::error::Error;
 use crate::value::equality::{all, position};
-use crate::value::{Entries, List, Value};
+use crate::value::{Entries, EvalResult, List, Value};
 
 pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
     let budget = call.budget;

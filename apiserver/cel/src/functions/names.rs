@@ -3,9 +3,8 @@
 use kuorum_schema::{formats, names};
 
 use super::FunctionCall;
-use crate::eval::EvalResult;
-use crate::program::Error;
-use crate::value::Value;
+use crate::error::Error;
+use crate::value::{EvalResult, Value};
 
 const FORMATS: [&str; 13] = [
     "dns1123Label",

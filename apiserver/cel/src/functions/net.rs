@@ -7,12 +7,11 @@ use std::rc::Rc;
 use kuorum_schema::names;
 use kuorum_schema::url::Url;
 
-use super::cidr::Cidr;
-use super::{FunctionCall, address};
+use super::FunctionCall;
 use crate::budget::{Budget, ITEM_STEPS};
-use crate::eval::EvalResult;
-use crate::program::Error;
-use crate::value::{Entries, Map, Value};
+use crate::error::Error;
+use crate::value::cidr::Cidr;
+use crate::value::{Entries, EvalResult, Map, Value, address};
 
 pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
     Some(match (call.target, call.function, call.arguments) {

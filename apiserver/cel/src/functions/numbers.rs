@@ -4,9 +4,8 @@ use kuorum_schema::quantity::{Format, Quantity};
 
 use super::FunctionCall;
 use crate::budget::Budget;
-use crate::eval::EvalResult;
-use crate::program::Error;
-use crate::value::{List, Value};
+use crate::error::Error;
+use crate::value::{EvalResult, List, Value};
 
 pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
     if let Some(Value::Quantity(quantity)) = call.target {

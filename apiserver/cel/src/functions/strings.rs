@@ -5,9 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use regex::Regex;
 
 use super::{FunctionCall, format, format_value};
-use crate::eval::EvalResult;
-use crate::program::Error;
-use crate::value::Value;
+use crate::error::Error;
+use crate::value::{EvalResult, Value};
 
 pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
     if let (None, "string", [value]) = (call.target, call.function, call.arguments) {

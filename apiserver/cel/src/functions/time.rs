@@ -5,9 +5,8 @@ use kuorum_schema::time_zones;
 
 use super::FunctionCall;
 use super::numbers::conversion_error;
-use crate::eval::EvalResult;
-use crate::program::Error;
-use crate::value::{TIMESTAMP_RANGE, Value, parse_duration_nanos};
+use crate::error::Error;
+use crate::value::{EvalResult, TIMESTAMP_RANGE, Value, parse_duration_nanos};
 
 const SECOND: i64 = 1_000_000_000;
 const DAY_SECONDS: i64 = 86_400;

@@ -3,7 +3,7 @@
 use super::lexer::Token;
 use super::{DEPTH_MAX, Extensions, Parsed, SyntaxError, TREE_DEPTH_MAX, macros};
 use crate::ast::{Call, Expr, ListItem, Literal, MapEntry, Node, Select, Struct, operators};
-use crate::{declarations, functions};
+use crate::{declarations, types};
 
 /// Reserved words, which are not valid identifiers.
 const RESERVED: [&str; 17] = [
@@ -252,7 +252,7 @@ impl Parser {
         let select = self.node(offset, Expr::Select(Select { operand: Box::new(operand), field, test: false }));
         match select.qualified_name() {
             // The name of a type.
-            Some(name) if functions::is_type(&name) => Node { expr: Expr::Ident(name), ..select },
+            Some(name) if types::is_type(&name) => Node { expr: Expr::Ident(name), ..select },
             _ => select,
         }
     }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::Value;
 use super::equality::position;
 use crate::budget::{Budget, ITEM_STEPS};
-use crate::program::Error;
+use crate::error::Error;
 
 /// Maps with at most this many entries use a linear search.
 const UNINDEXED_MAX: usize = 8;

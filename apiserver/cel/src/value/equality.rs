@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use super::{Entries, List, Map, Value};
 use crate::budget::{Budget, ITEM_STEPS};
-use crate::program::Error;
+use crate::error::Error;
 use crate::schema::{DYNAMIC, Kind, ListKind, escape, field_by_json_name};
 
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);

@@ -1,17 +1,22 @@
 //! The typed decoder, which makes a single schema-driven pass over the input.
 
-use std::borrow::Cow;
-use std::fmt::Write;
+mod errors;
 
+use std::borrow::Cow;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use smallvec::SmallVec;
 
-use super::depth::{MANAGED_FIELDS_LEVELS, depth_max, too_deep};
-use super::reader::{NotJson, Reader};
-use super::type_error::{Mismatch, TypeError};
+use self::errors::StrictError;
+use super::type_error::TypeError;
 use super::type_meta::json_type_name;
-use super::unset::{set_field, zero_value};
-use super::{DecodeError, Decoded, STRICT_ERRORS_MAX, scalar, scan};
-use crate::messages::{LISTED_BYTES_MAX, abbreviate};
+use super::{DecodeError, Decoded, STRICT_ERRORS_MAX, scalar};
+use crate::json_text::reader::{NotJson, Reader};
+use crate::json_text::scan;
+use crate::model::depth::{MANAGED_FIELDS_LEVELS, depth_max, too_deep};
+use crate::model::lazy::untyped_number;
+use crate::model::unset::{set_field, zero_value};
 use crate::model::{AnyKind, Field, Node, Object, ScalarKind, Schema, TypeRef, Union};
 use crate::value::{Map, Members, Number, Value};
 
@@ -27,6 +32,7 @@ pub(super) fn decode(text: &str, original: &[u8], schema: &Schema, old: &Value) 
         record_strict: true,
         lenient: false,
         type_error: None,
+        malformed: None,
     };
     let outcome = decoder.decode_value(schema, old).and_then(|value| {
         decoder.reader.end()?;
@@ -40,7 +46,7 @@ pub(super) fn decode(text: &str, original: &[u8], schema: &Schema, old: &Value) 
                 strict_errors.sort_by_cached_key(StrictError::rank_in_custom_resource);
             }
             let strict_errors = strict_errors.into_iter().map(|error| error.message).collect();
-            return Ok(Decoded { value, strict_errors });
+            return Ok(Decoded { value, strict_errors, malformed: decoder.malformed });
         }
         Ok(_) => None,
         Err(FatalError::NotJson) => Some(DecodeError::Syntax("invalid JSON".to_owned())),
@@ -75,25 +81,6 @@ impl From<NotJson> for FatalError {
     }
 }
 
-/// An unknown or duplicate field.
-struct StrictError {
-    message: String,
-    /// Whether the field's parent has a Go type. In a custom resource, only metadata does.
-    is_typed: bool,
-}
-
-impl StrictError {
-    /// Upstream reports duplicate fields first. The unknown ones follow: in the metadata, elsewhere, and in the metadata
-    /// of embedded resources.
-    fn rank_in_custom_resource(&self) -> (u8, String) {
-        match self.message.strip_prefix("unknown field ") {
-            None => (0, String::new()),
-            Some(path) if path.starts_with("\"metadata.") => (1, path.to_owned()),
-            Some(path) => (if self.is_typed { 3 } else { 2 }, path.to_owned()),
-        }
-    }
-}
-
 /// A segment of the path from the root to the current value.
 enum PathSegment<'s, 't> {
     /// A field and the struct that contains it.
@@ -115,6 +102,7 @@ struct Decoder<'s, 't> {
     lenient: bool,
     /// The first type mismatch. Decoding continues after it.
     type_error: Option<TypeError>,
+    malformed: Option<String>,
 }
 
 /// A decoded value; `None` when it was `null`, unset or of a wrong type.
@@ -212,6 +200,9 @@ impl<'s, 't> Decoder<'s, 't> {
             self.path.push(PathSegment::Field(field, schema));
             let value = self.decode_value(field.schema(), &old[&field.key])?;
             self.path.pop();
+            if let Some(value) = value.as_ref().filter(|_| object.embedded_resource) {
+                self.check_resource_field(field.name(), value);
+            }
             let value = if field.keeps_null { value.or(Some(Value::Null)) } else { value };
             set_field(&mut members, field, value, repeated);
         }
@@ -296,6 +287,7 @@ impl<'s, 't> Decoder<'s, 't> {
                     Ok(None)
                 }
             },
+            ScalarKind::Bytes if first == b'[' => self.decode_byte_list(),
             ScalarKind::Time | ScalarKind::MicroTime => {
                 if first != b'"' {
                     return self.wrong_type_in_unmarshaler("string");
@@ -316,6 +308,26 @@ impl<'s, 't> Decoder<'s, 't> {
             }
             _ => self.wrong_type(schema),
         }
+    }
+
+    /// Decodes bytes that are a list of numbers, which Go accepts besides base64.
+    fn decode_byte_list(&mut self) -> ValueResult {
+        self.enter_container()?;
+        let mut bytes = Vec::new();
+        while self.reader.next_element(b']', bytes.is_empty())? {
+            let (first, start) = (self.reader.peek(), self.reader.position());
+            self.reader.skip(self.depth)?;
+            let text = self.reader.since(start);
+            let byte = text.parse::<u8>().ok();
+            match json_type_name(first).filter(|_| byte.is_none()) {
+                Some("number") => self.record_mismatch(&format!("number {text}"), "uint8"),
+                Some(json_type) => self.record_mismatch(json_type, "uint8"),
+                None => {}
+            }
+            bytes.push(byte.unwrap_or_default());
+        }
+        self.depth -= 1;
+        Ok(Some(STANDARD.encode(bytes).into()))
     }
 
     fn decode_number(&mut self, kind: ScalarKind, schema: &'s Schema) -> ValueResult {
@@ -487,79 +499,11 @@ impl<'s, 't> Decoder<'s, 't> {
         self.reader.skip(self.depth)?;
         Err(FatalError::Type(self.mismatch(json_type, go_type)))
     }
-
-    #[cold]
-    fn record_mismatch(&mut self, json_type: &str, go_type: &str) {
-        if self.type_error.is_none() {
-            self.type_error = Some(self.mismatch(json_type, go_type));
-        }
-    }
-
-    /// Builds the mismatch error for the current value.
-    #[cold]
-    fn mismatch(&self, json_type: &str, go_type: &str) -> TypeError {
-        self.with_current_path(TypeError::Mismatch(Mismatch::new(json_type, go_type)))
-    }
-
-    /// Prepends the current path to the path of `error`.
-    #[cold]
-    fn with_current_path(&self, mut error: TypeError) -> TypeError {
-        if let TypeError::Mismatch(mismatch) = &mut error {
-            let fields = self.path.iter().filter_map(|step| match step {
-                PathSegment::Field(field, owner) => Some((*field, *owner)),
-                _ => None,
-            });
-            mismatch.prepend_path(fields);
-        }
-        error
-    }
-
-    #[cold]
-    fn record_strict_error(&mut self, problem: &str, key: &str) {
-        if !self.record_strict || self.strict_errors.len() >= STRICT_ERRORS_MAX || self.strict_bytes >= LISTED_BYTES_MAX
-        {
-            return;
-        }
-        let mut path = String::new();
-        let name = |path: &mut String, name: &str| {
-            if !path.is_empty() {
-                path.push('.');
-            }
-            path.push_str(&abbreviate(name));
-        };
-        for step in &self.path {
-            match step {
-                PathSegment::Field(field, _) => name(&mut path, field.name()),
-                PathSegment::Key(key) => name(&mut path, key),
-                // Writing to a String cannot fail.
-                PathSegment::Index(index) => drop(write!(path, "[{index}]")),
-            }
-        }
-        name(&mut path, key);
-        let error = format!("{problem} field \"{path}\"");
-        self.strict_bytes += error.len();
-        if self.strict_errors.iter().all(|earlier| earlier.message != error) {
-            self.strict_errors.push(StrictError { message: error, is_typed: !self.lenient });
-        }
-    }
 }
 
 /// Returns a fatal error whose message needs no field path.
 fn plain_error(message: String) -> FatalError {
     FatalError::Type(TypeError::Plain(message))
-}
-
-/// Parses an untyped number as an integer if it fits, otherwise as a float. Custom resources (`custom`) do not preserve
-/// the original text, so they have neither integers beyond `i64` nor negative zero.
-pub(super) fn untyped_number(text: &str, custom: bool) -> Result<Number, NotJson> {
-    if let Ok(number) = text.parse::<i64>() {
-        return Ok(number.into());
-    }
-    if !custom && let Ok(number) = text.parse::<u64>() {
-        return Ok(number.into());
-    }
-    let float: f64 = text.parse().map_err(|_| NotJson)?;
-    Number::from_f64(if custom && float == 0.0 { 0.0 } else { float }).ok_or(NotJson)
 }
 
 /// Converts a whole float to an integer, because Go prints both the same way.

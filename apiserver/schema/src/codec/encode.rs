@@ -3,8 +3,9 @@
 use crate::{Map, Value};
 use smallvec::SmallVec;
 
+use super::fields_v1;
 use super::print::{print, print_string, print_verbatim};
-use super::unset::{is_kept_empty, is_unset};
+use crate::model::unset::{is_kept_empty, is_unset};
 use crate::model::{AnyKind, Field, Node, Object, Omit, ScalarKind, Schema};
 use crate::value::{Key, name};
 
@@ -96,7 +97,7 @@ impl Encoder<'_> {
                 None => print(value, self.out),
             },
             (Node::Scalar(_), Value::String(text)) => print_string(text, self.out),
-            (Node::Any(AnyKind::FieldsV1), Value::Object(fields)) => crate::fields::print_fields(fields, self.out),
+            (Node::Any(AnyKind::FieldsV1), Value::Object(fields)) => fields_v1::print_tree(fields, self.out),
             _ => print(value, self.out),
         }
     }

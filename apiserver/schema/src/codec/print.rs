@@ -86,7 +86,7 @@ pub(crate) fn print_string(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
     let bytes = text.as_bytes();
     let special = |byte: u8| byte < 0x20 || matches!(byte, b'"' | b'\\' | b'<' | b'>' | b'&' | 0xe2);
-    let plain = super::plain_prefix_len(bytes, special);
+    let plain = plain_prefix_len(bytes, special);
     let mut copied = 0;
     for (at, &byte) in bytes.iter().enumerate().skip(plain) {
         if !MAY_NEED_ESCAPE[usize::from(byte)] {
@@ -142,44 +142,67 @@ const MAY_NEED_ESCAPE: [bool; 256] = {
 
 /// Appends `json`, which is compact and valid, indented by two spaces as Go's `json.MarshalIndent` prints it.
 pub fn pretty(json: &[u8], out: &mut Vec<u8>) {
-    out.reserve(json.len() + json.len() / 2);
-    let mut depth = 0_usize;
-    let mut at = 0;
-    while let Some(&byte) = json.get(at) {
-        at += 1;
+    Indenter::default().write(json, out);
+}
+
+/// Indents JSON as [`pretty`] does, in pieces that may end anywhere.
+#[derive(Default)]
+pub struct Indenter {
+    depth: usize,
+    position: Position,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Position {
+    #[default]
+    BetweenTokens,
+    /// A line break follows, unless the list or map is empty.
+    AfterOpening,
+    InString,
+    AfterBackslash,
+}
+
+impl Indenter {
+    /// Appends the next piece of the document.
+    pub fn write(&mut self, mut json: &[u8], out: &mut Vec<u8>) {
+        while let Some(&byte) = json.first() {
+            let len = match self.position {
+                Position::BetweenTokens | Position::AfterOpening => {
+                    self.write_outside_string(byte, out);
+                    json = &json[1..];
+                    continue;
+                }
+                Position::AfterBackslash => {
+                    self.position = Position::InString;
+                    1
+                }
+                Position::InString => memchr::memchr2(b'"', b'\\', json).map_or(json.len(), |at| {
+                    self.position = if json[at] == b'"' { Position::BetweenTokens } else { Position::AfterBackslash };
+                    at + 1
+                }),
+            };
+            out.extend_from_slice(&json[..len]);
+            json = &json[len..];
+        }
+    }
+
+    fn write_outside_string(&mut self, byte: u8, out: &mut Vec<u8>) {
+        if byte.is_ascii_whitespace() {
+            return;
+        }
+        let (opened, closes) = (self.position == Position::AfterOpening, matches!(byte, b'}' | b']'));
+        self.depth = self.depth.saturating_sub(closes.into());
+        if opened != closes {
+            new_line(self.depth, out);
+        }
+        out.push(byte);
+        self.position = Position::BetweenTokens;
         match byte {
-            b'"' => {
-                let start = at - 1;
-                while let Some(&byte) = json.get(at) {
-                    at += if byte == b'\\' { 2 } else { 1 };
-                    if byte == b'"' {
-                        break;
-                    }
-                }
-                at = at.min(json.len());
-                out.extend_from_slice(&json[start..at]);
-            }
-            b'{' | b'[' => {
-                out.push(byte);
-                if matches!(json.get(at), Some(b'}' | b']')) {
-                    out.push(json[at]);
-                    at += 1;
-                } else {
-                    depth += 1;
-                    new_line(depth, out);
-                }
-            }
-            b'}' | b']' => {
-                depth = depth.saturating_sub(1);
-                new_line(depth, out);
-                out.push(byte);
-            }
-            b',' => {
-                out.push(byte);
-                new_line(depth, out);
-            }
-            b':' => out.extend_from_slice(b": "),
-            _ => out.push(byte),
+            b'"' => self.position = Position::InString,
+            b'{' | b'[' => (self.depth, self.position) = (self.depth + 1, Position::AfterOpening),
+            b',' => new_line(self.depth, out),
+            b':' => out.push(b' '),
+            _ => {}
         }
     }
 }
@@ -187,6 +210,14 @@ pub fn pretty(json: &[u8], out: &mut Vec<u8>) {
 fn new_line(depth: usize, out: &mut Vec<u8>) {
     out.push(b'\n');
     out.resize(out.len() + 2 * depth, b' ');
+}
+
+/// Returns the length of a prefix without `special` bytes, in whole blocks so that the check vectorizes.
+#[inline]
+fn plain_prefix_len(bytes: &[u8], special: impl Fn(u8) -> bool) -> usize {
+    const BLOCK: usize = 16;
+    let blocks = bytes.chunks_exact(BLOCK);
+    BLOCK * blocks.take_while(|block| !block.iter().fold(false, |any, &byte| any | special(byte))).count()
 }
 
 #[cfg(test)]
@@ -225,5 +256,17 @@ mod tests {
         let expected =
             "{\n  \"a\": {},\n  \"b\": [],\n  \"c\": [\n    1,\n    {\n      \"d\": \"x{,:\\\"}\"\n    }\n  ]\n}";
         assert_eq!(String::from_utf8(out).unwrap(), expected);
+    }
+
+    #[test]
+    fn indentation_does_not_depend_on_the_pieces() {
+        let (json, mut whole) = (br#"{"a":{},"b":[[],[{}]],"c":["\\","\"]",1.5,null]}"#, Vec::new());
+        pretty(json, &mut whole);
+        assert_eq!(whole, format!("{:#}", crate::codec::parse(json).unwrap()).as_bytes());
+        for len in 1..json.len() {
+            let (mut indenter, mut out) = (Indenter::default(), Vec::new());
+            json.chunks(len).for_each(|piece| indenter.write(piece, &mut out));
+            assert_eq!(out, whole, "pieces of {len}");
+        }
     }
 }

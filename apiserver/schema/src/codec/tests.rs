@@ -7,7 +7,8 @@ use crate::json;
 use proptest::prelude::*;
 
 use super::*;
-use crate::catalog;
+use crate::json_text::scan;
+use crate::{catalog, yaml};
 
 fn kind(group: &str, version: &str, kind: &str) -> Arc<Schema> {
     catalog().kind(group, version, kind).unwrap_or_else(|| panic!("{group}/{version}/{kind}"))
@@ -361,13 +362,13 @@ fn type_meta_matches_upstream() {
 #[test]
 fn yaml_follows_the_json_decoding_rules() {
     let schema = kind("", "v1", "ConfigMap");
-    let decoded = decode_yaml(b"metadata: {name: a1, bogus: 1}\ndata: {a: b, a: c}\nzzz: 1\n", &schema).unwrap();
+    let decoded = yaml::decode(b"metadata: {name: a1, bogus: 1}\ndata: {a: b, a: c}\nzzz: 1\n", &schema).unwrap();
     assert_eq!(decoded.value, json!({"metadata": {"name": "a1"}, "data": {"a": "c"}}));
     let expected =
         [r#"line 2: key "a" already set in map"#, r#"unknown field "metadata.bogus""#, r#"unknown field "zzz""#];
     assert_eq!(decoded.strict_errors, expected);
-    assert!(decode_yaml(b"a: [", &schema).is_err());
-    assert_eq!(decode_yaml(b"# only a comment\n", &schema).unwrap().value, json!({}));
+    assert!(yaml::decode(b"a: [", &schema).is_err());
+    assert_eq!(yaml::decode(b"# only a comment\n", &schema).unwrap().value, json!({}));
 }
 
 #[test]
@@ -496,9 +497,8 @@ fn fill_placeholders(value: &Value, schema: &Schema) -> Value {
 
 /// Go's own samples of every kind (k8s.io/api's `testdata`), byte by byte; see `generate/README.md`.
 #[test]
-#[ignore = "needs KUORUM_GO_SAMPLES, a directory that the repository does not hold"]
 fn upstream_samples_round_trip() {
-    let folder = std::env::var("KUORUM_GO_SAMPLES").unwrap();
+    let Some(folder) = kuorum_test_support::tools::upstream_fixtures() else { return };
     let (mut same, mut failures) = (0, Vec::new());
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
@@ -559,5 +559,18 @@ proptest! {
         let first = decode_value(&value, &schema).unwrap().value;
         let text = encoded(&first, &schema);
         prop_assert_eq!(decode(&schema, &text).value, first);
+    }
+}
+
+#[test]
+fn bytes_may_be_a_list_of_numbers() {
+    let schema = crate::catalog().kind("", "v1", "Secret").unwrap();
+    let decode = |list: &str| decode_json(format!(r#"{{"data":{{"k":{list}}}}}"#).as_bytes(), &schema);
+    for (list, base64) in [("[]", ""), ("[104, 105]", "aGk="), ("[ null,255 ]", "AP8=")] {
+        assert_eq!(decode(list).unwrap().value["data"]["k"], base64, "{list}");
+    }
+    for (list, found) in [("[256]", "number 256"), ("[-1]", "number -1"), ("[1.0]", "number 1.0"), ("[[1]]", "array")] {
+        let expected = format!("json: cannot unmarshal {found} into Go struct field Secret.data of type uint8");
+        assert_eq!(decode(list).unwrap_err().to_string(), expected);
     }
 }

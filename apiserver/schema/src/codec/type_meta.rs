@@ -1,16 +1,25 @@
 //! Reads the `apiVersion` and `kind` of a document before its schema is known.
 
-use super::reader::{NotJson, Reader};
-use super::{DecodeError, TypeMeta, scan};
+use super::{DecodeError, TypeMeta};
+use crate::json_text::reader::{NotJson, Reader};
+use crate::json_text::scan;
 
 /// The Go type into which upstream decodes `apiVersion` and `kind`, as error messages print it.
 const TYPE_META: &str =
     r#"struct { APIVersion string "json:\"apiVersion,omitempty\""; Kind string "json:\"kind,omitempty\"" }"#;
 
-/// Reads `apiVersion` and `kind`. Keys match case-insensitively, as in Go's `encoding/json`.
-pub(super) fn read(text: &str, original: &[u8]) -> Result<TypeMeta, DecodeError> {
+/// Which keys supply the values. Keys in any case must hold strings.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Keys {
+    /// As in Go's `encoding/json`.
+    AnyCase,
+    Exact,
+}
+
+/// Reads `apiVersion` and `kind`.
+pub(super) fn read(text: &str, original: &[u8], keys: Keys) -> Result<TypeMeta, DecodeError> {
     let mut meta = TypeMeta::default();
-    match read_members(&mut Reader::new(text), &mut meta) {
+    match read_members(&mut Reader::new(text), keys, &mut meta) {
         Ok(None) => Ok(meta),
         Ok(Some(message)) => {
             scan::check(original).map_err(DecodeError::Syntax)?;
@@ -23,7 +32,7 @@ pub(super) fn read(text: &str, original: &[u8]) -> Result<TypeMeta, DecodeError>
     }
 }
 
-fn read_members(reader: &mut Reader<'_>, meta: &mut TypeMeta) -> Result<Option<String>, NotJson> {
+fn read_members(reader: &mut Reader<'_>, keys: Keys, meta: &mut TypeMeta) -> Result<Option<String>, NotJson> {
     let mut error = None;
     match reader.peek() {
         b'{' => {
@@ -41,6 +50,7 @@ fn read_members(reader: &mut Reader<'_>, meta: &mut TypeMeta) -> Result<Option<S
                     continue;
                 };
                 match reader.peek() {
+                    b'"' if keys == Keys::Exact && key != name => reader.skip(1)?,
                     b'"' => *target = reader.string()?.into_owned(),
                     other => {
                         reader.skip(1)?;

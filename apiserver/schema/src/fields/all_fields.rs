@@ -9,10 +9,11 @@ use super::relation::{
     FieldPosition, Relation, TypeUse, always_printed, deduced, is_omitted_empty_list, item_key, item_type, member_type,
     zero_value,
 };
-use super::set::{SetNode, sort_by_element};
+use super::set::SetNode;
+use crate::codec::fields_v1::sort_by_element;
 use crate::codec::print_text;
-use crate::codec::stored::Source;
 use crate::model::Object;
+use crate::model::lazy::Source;
 use crate::value::{AsKey, Key};
 use crate::{Map, Value};
 

@@ -9,7 +9,8 @@ use thiserror::Error;
 
 use super::compare::{Comparison, compare};
 use super::managed::{Conflicts, ManagedFields, ManagedFieldsEntry, Operation};
-use super::merge::{merge, remove, with_named_fields};
+use super::merge::{clear_nulled, merge, remove, with_named_fields};
+use super::relation::TypeUse;
 use super::set::FieldSet;
 use super::to_set::{to_field_set, to_unfiltered_field_set};
 use super::tracker::{
@@ -278,7 +279,9 @@ impl Apply<'_> {
         removed.subtract(&with_named_fields(&schema, &to_unfiltered_field_set(&schema, &remaining)));
         let removed = removed.intersection(&last_set);
         let pruned = remove(&schema, in_last_version, &removed);
-        Ok(self.convert_to(&pruned, request_version).map_or(pruned, |(value, _)| value))
+        let mut pruned = self.convert_to(&pruned, request_version).map_or(pruned, |(value, _)| value);
+        clear_nulled(TypeUse::new(self.tracker.schema), config, &mut pruned);
+        Ok(pruned)
     }
 
     /// Ignores conflicts on fields that kubectl set with client-side apply. Upstream: `lastAppliedManager`.

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use crate::{Map, Value};
 
 use super::all_fields::{ItemOrder, all_fields};
-use super::element::field_key;
 use super::relation::{
     FieldPosition, Relation, TypeUse, deduced, is_omitted_empty_list, item_key, item_type, member_or_zero, member_type,
 };
 use super::set::{FieldSet, SetNode};
 use super::tracker::is_custom;
+use crate::codec::fields_v1::element::field_key;
 use crate::model::{Object, Schema};
 use crate::value::Key;
 

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, HashSet};
 use crate::{Map, Value};
 
 use super::set::{FieldSet, format_path};
+use crate::gofmt;
 use crate::messages;
-use crate::patch::gofmt;
 
 /// The kind of write through which a manager came to own its fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

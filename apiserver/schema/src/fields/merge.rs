@@ -5,9 +5,9 @@ use std::collections::{HashMap, HashSet};
 use crate::{Map, Value};
 
 use super::compare::is_empty;
-use super::element::field_key;
 use super::relation::{Relation, TypeUse, deduced, item_key, member_type};
 use super::set::{FieldSet, Tree, is_member, set_member};
+use crate::codec::fields_v1::element::field_key;
 use crate::model::{Node, Schema};
 use crate::value::Key;
 
@@ -136,11 +136,7 @@ fn remove_fields(typed: TypeUse<'_>, value: Value, set: &Tree) -> Value {
         (Relation::Struct(_) | Relation::Map(_) | Relation::Deduced, Value::Object(members)) => {
             let mut kept = Map::new();
             for (name, value) in members {
-                let typed = || match relation {
-                    Relation::Struct(object) => member_type(object, &name),
-                    Relation::Map(values) => TypeUse::new(values),
-                    _ => deduced(),
-                };
+                let typed = || child_type(relation, &name);
                 if let Some(value) = remove_from_child(typed, value, set.get(field_key(&name))) {
                     kept.insert(name, value);
                 }
@@ -169,6 +165,50 @@ fn remove_from_child<'s>(typed: impl FnOnce() -> TypeUse<'s>, value: Value, node
         Some(node) if is_member(node) => None,
         Some(Value::Object(children)) => Some(remove_fields(typed(), value, children)),
         _ => Some(value),
+    }
+}
+
+/// Replaces each emptied list or map in `pruned` with `null` where the configuration has `null`. An empty struct would
+/// lack its required fields. Upstream's `RemoveItems` does so for every emptied one, except in 1.36.0 to 1.36.2.
+pub(super) fn clear_nulled(typed: TypeUse<'_>, config: &Value, pruned: &mut Value) {
+    // Parts without a null stay shared with the live object.
+    if !contains_null(config) {
+        return;
+    }
+    match (typed.relation(), config, pruned) {
+        (_, Value::Null, pruned) if is_empty(pruned) => *pruned = Value::Null,
+        (relation, Value::Object(config), Value::Object(members)) => {
+            for (name, config) in config {
+                if let Some(member) = members.get_mut(name) {
+                    clear_nulled(child_type(relation, name), config, member);
+                }
+            }
+        }
+        (relation @ Relation::Keyed(list), _, Value::Array(items)) => {
+            let configured: HashMap<String, &Value> = keyed_items(relation, config).into_iter().collect();
+            for item in items.iter_mut() {
+                if let Some(config) = item_key(relation, item).ok().and_then(|key| configured.get(&key)) {
+                    clear_nulled(TypeUse::new(list.items()), config, item);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+fn contains_null(value: &Value) -> bool {
+    match value {
+        Value::Object(members) => members.iter().any(|(_, member)| contains_null(member)),
+        Value::Array(items) => items.iter().any(contains_null),
+        _ => value.is_null(),
+    }
+}
+
+fn child_type<'s>(relation: Relation<'s>, name: &Key) -> TypeUse<'s> {
+    match relation {
+        Relation::Struct(object) => member_type(object, name),
+        Relation::Map(values) => TypeUse::new(values),
+        _ => deduced(),
     }
 }
 

@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 
 use crate::{Map, Value};
 
-use super::element;
 use crate::codec;
+use crate::codec::fields_v1::element;
 use crate::model::{AnyKind, Field, List, ListType, MapType, Node, Object, ScalarKind, Schema};
 use crate::value::{AsKey, Str};
 

@@ -8,11 +8,9 @@ use std::borrow::Cow;
 
 use crate::{Map, Value};
 
-use super::element::PathElement;
+use crate::codec::fields_v1::element::{PathElement, field_key};
+use crate::codec::fields_v1::{SELF, child_nodes, print_tree, sorted_children};
 use crate::value::Key;
-
-/// The key that makes a node with children a member.
-const SELF: &str = ".";
 
 /// A set of paths to fields.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -87,7 +85,7 @@ impl FieldSet {
             let mut node = SetNode::leaf();
             for name in path.iter().rev() {
                 let mut parent = SetNode::default();
-                node.insert_into(&mut parent.children, || super::element::field_key(name));
+                node.insert_into(&mut parent.children, || field_key(name));
                 node = parent;
             }
             union_with(&mut set.0, &node.children);
@@ -114,12 +112,12 @@ impl FieldSet {
         let Some((last, parents)) = path.split_last() else { return false };
         let mut tree = &self.0;
         for name in parents {
-            match tree.get(super::element::field_key(name)) {
+            match tree.get(field_key(name)) {
                 Some(Value::Object(children)) => tree = children,
                 _ => return false,
             }
         }
-        tree.get(super::element::field_key(last)).is_some_and(is_member)
+        tree.get(field_key(last)).is_some_and(is_member)
     }
 
     /// Adds the members of `other`.
@@ -182,11 +180,6 @@ pub(super) fn format_path(path: &[&str]) -> String {
 /// Whether the node is itself a member.
 pub(super) fn is_member(node: &Value) -> bool {
     node.as_object().is_some_and(|tree| tree.is_empty() || tree.contains_key(SELF))
-}
-
-/// Iterates over the children of a node, skipping the `.` marker.
-pub(super) fn child_nodes(tree: &Tree) -> impl Iterator<Item = (&Key, &Value)> + Clone {
-    tree.iter().filter(|(key, _)| *key != SELF)
 }
 
 /// Sets whether a node is a member. The caller must remove a non-member without children.
@@ -337,70 +330,4 @@ fn visit_members<'s>(tree: &'s Tree, path: &mut Vec<&'s str>, visit: &mut impl F
             path.pop();
         }
     }
-}
-
-/// Returns the children of a node in path element order. Field names are already sorted.
-fn sorted_children(tree: &Tree) -> Vec<(&str, &Value)> {
-    let nodes = child_nodes(tree).map(|(key, node)| (key.as_str(), node));
-    if has_only_fields(tree) { nodes.collect() } else { sort_by_element(nodes) }
-}
-
-/// Sorts pairs by their serialized path elements.
-pub(super) fn sort_by_element<'t>(
-    nodes: impl Iterator<Item = (&'t str, &'t Value)> + Clone,
-) -> Vec<(&'t str, &'t Value)> {
-    if let Some(nodes) = sorted_by_name(nodes.clone()) {
-        return nodes;
-    }
-    // Upstream also drops keys that are not path elements.
-    let mut parsed: Vec<(PathElement<'_>, &str, &Value)> =
-        nodes.filter_map(|(key, node)| Some((PathElement::parse(key).ok()??, key, node))).collect();
-    parsed.sort_by(|(a, ..), (b, ..)| a.compare(b));
-    parsed.into_iter().map(|(_, key, node)| (key, node)).collect()
-}
-
-/// Sorts the items of a list that is keyed by name, the most common kind, without parsing their keys.
-fn sorted_by_name<'t>(nodes: impl Iterator<Item = (&'t str, &'t Value)>) -> Option<Vec<(&'t str, &'t Value)>> {
-    let name = |key: &'t str| {
-        let name = key.strip_prefix(r#"k:{"name":""#)?.strip_suffix(r#""}"#)?;
-        name.bytes().all(|byte| byte >= b' ' && byte != b'"' && byte != b'\\').then_some(name)
-    };
-    let mut named: Vec<_> = nodes.map(|node| Some((name(node.0)?, node))).collect::<Option<_>>()?;
-    named.sort_unstable_by_key(|(name, _)| *name);
-    Some(named.into_iter().map(|(_, node)| node).collect())
-}
-
-fn has_only_fields(tree: &Tree) -> bool {
-    tree.keys().all(|key| key.starts_with("f:") || key == SELF)
-}
-
-fn print_tree(tree: &Tree, out: &mut Vec<u8>) {
-    out.push(b'{');
-    let mut needs_comma = tree.contains_key(SELF);
-    if needs_comma {
-        out.extend_from_slice(b"\".\":{}");
-    }
-    let mut print = |key: &str, node: &Value| {
-        if std::mem::replace(&mut needs_comma, true) {
-            out.push(b',');
-        }
-        crate::codec::print_text(key, out);
-        out.push(b':');
-        match node {
-            _ if crate::codec::copy_stored(node, out) => {}
-            Value::Object(children) if !children.is_empty() => print_tree(children, out),
-            _ => out.extend_from_slice(b"{}"),
-        }
-    };
-    if has_only_fields(tree) {
-        child_nodes(tree).for_each(|(key, node)| print(key, node));
-    } else {
-        sorted_children(tree).into_iter().for_each(|(key, node)| print(key, node));
-    }
-    out.push(b'}');
-}
-
-/// Prints a `fieldsV1` value, which may be arbitrary client input.
-pub(crate) fn print_fields(fields: &Map, out: &mut Vec<u8>) {
-    print_tree(fields, out);
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use crate::Value;
 
-use super::element::field_key;
 use super::relation::{FieldPosition, Relation, TypeUse, deduced, item_key, item_type, member_type};
 use super::set::{FieldSet, SetNode};
+use crate::codec::fields_v1::element::field_key;
 use crate::model::Schema;
 
 /// Returns every leaf and list item in `value`, an object of type `schema`. Unlike a comparison, this includes only the

@@ -4,13 +4,13 @@ use std::collections::HashSet;
 
 use crate::Value;
 
-use super::element::PathElement;
 use super::relation::{Relation, TypeUse, deduced, item_key, member_type};
 use super::set::format_path;
+use crate::codec::fields_v1::element::PathElement;
 use crate::features::Release;
+use crate::gofmt;
 use crate::messages;
 use crate::model::{AnyKind, Node, ScalarKind, Schema};
-use crate::patch::gofmt;
 
 /// Validates an apply configuration for unknown fields, JSON types and duplicate items in keyed lists and sets.
 ///

@@ -1,7 +1,7 @@
-//! Descriptions of the built-in types and their fields, which the build script extracts from `k8s-openapi`.
+//! Descriptions of the built-in types and their fields, from `catalog/descriptions.json`.
 //!
-//! A build can use only one release of that crate, which is the oldest that kuorum serves. A type that became stable
-//! later is described as its beta version was, and a later field by its feature gate.
+//! That file is generated from the `k8s-openapi` crate, for the oldest release that kuorum serves. A type that became
+//! stable later is described as its beta version was, and a later field by its feature gate.
 
 use std::collections::HashMap;
 use std::io::Read;

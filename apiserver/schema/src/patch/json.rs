@@ -6,11 +6,11 @@
 
 use crate::{Map, Value};
 
-use super::document;
-use super::gofmt::json_kind;
 use super::numbers::NumberLiterals;
 use super::{PATCH_DEPTH_MAX, PatchError, TouchedPaths};
+use crate::codec::document;
 use crate::codec::{depth, too_deep};
+use crate::gofmt::json_kind;
 
 /// Maximum number of operations in a patch. Upstream: `maxJSONPatchOperations`.
 pub const OPERATIONS_MAX: usize = 10_000;

@@ -5,10 +5,10 @@
 
 use crate::{Map, Value};
 
-use super::document;
-use super::gofmt::json_kind;
 use super::numbers::NumberLiterals;
 use super::{PATCH_DEPTH_MAX, PatchError, TouchedPaths};
+use crate::codec::document;
+use crate::gofmt::json_kind;
 
 /// A decoded merge patch.
 #[derive(Clone, Debug, PartialEq)]

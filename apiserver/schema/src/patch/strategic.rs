@@ -13,9 +13,10 @@ use std::collections::HashSet;
 
 use crate::{Map, Value};
 
-use super::document;
-use super::gofmt::json_kind;
-use super::{PatchError, gofmt};
+use super::PatchError;
+use crate::codec::document;
+use crate::gofmt;
+use crate::gofmt::json_kind;
 use crate::model::Schema;
 use lookup::ListField;
 pub use restore::convert;

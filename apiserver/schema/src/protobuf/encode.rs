@@ -7,6 +7,7 @@ use crate::{Map as Fields, Value};
 use base64::Engine as _;
 use prost::encoding::{WireType, encode_varint, encoded_len_varint};
 
+use super::transcode::transcode;
 use super::{MAGIC, Reader, WireValue, is_wrapped_list};
 use crate::model::{Field, List, Map, Node, Object, ScalarKind, Schema, Union};
 use crate::time::Timestamp;
@@ -120,7 +121,7 @@ pub fn write_double(number: u32, value: f64, out: &mut Vec<u8>) {
 /// Writes the payload of a length-delimited field, or the root message.
 fn write_content(value: &Value, schema: &Schema, out: &mut Vec<u8>) {
     match (schema.node(), value) {
-        (Node::Object(_), _) if value.source().is_some_and(|source| source.write_message(schema, out)) => {}
+        (Node::Object(_), _) if value.source().is_some_and(|source| transcode(source, schema, out)) => {}
         (Node::Object(object), Value::Object(members)) => write_message(members, object, out),
         (Node::Object(object), _) => write_message(&Fields::new(), object, out),
         (Node::List(list), Value::Array(items)) => write_repeated(1, items, list, out),
@@ -148,7 +149,7 @@ fn write_message(members: &Fields, object: &Object, out: &mut Vec<u8>) {
 }
 
 /// Calls `write` with the number and the position of each field of a struct, in the order of its message.
-pub(crate) fn write_fields(object: &Object, out: &mut Vec<u8>, write: &impl Fn(u32, usize, &mut Vec<u8>)) {
+pub(super) fn write_fields(object: &Object, out: &mut Vec<u8>, write: &impl Fn(u32, usize, &mut Vec<u8>)) {
     write_group(object, object.by_proto(), 0, out, write);
 }
 
@@ -176,7 +177,7 @@ fn write_group(
     }
 }
 
-pub(crate) fn write_field(number: u32, field: &Field, value: Option<&Value>, out: &mut Vec<u8>) {
+pub(super) fn write_field(number: u32, field: &Field, value: Option<&Value>, out: &mut Vec<u8>) {
     let value = value.filter(|value| !value.is_null());
     if value.is_none() && field.pointer() {
         return;

@@ -58,9 +58,8 @@ fn decodes_numbers_ports_and_quantities() {
 /// Checks upstream's protobuf sample of every kind against its JSON sample. The samples are in Debian's
 /// golang-k8s-api-dev (see `generate/README.md`).
 #[test]
-#[ignore = "needs KUORUM_GO_SAMPLES, a directory of Go's samples"]
 fn upstream_samples_round_trip() {
-    let samples = std::path::PathBuf::from(std::env::var_os("KUORUM_GO_SAMPLES").expect("KUORUM_GO_SAMPLES"));
+    let Some(samples) = kuorum_test_support::tools::upstream_fixtures() else { return };
     let (mut differing, mut rewritten) = (Vec::new(), Vec::new());
     let mut count = 0;
     for entry in std::fs::read_dir(samples).unwrap() {
@@ -80,6 +79,10 @@ fn upstream_samples_round_trip() {
         if let Ok(object) = decode(envelope.raw, &schema) {
             let mut raw = Vec::new();
             encode(&object, &schema, &mut raw);
+            // Release 1.37 added a status to CSINode, which is written even if it is empty. Earlier clients ignore it.
+            if meta.kind == "CSINode" && object["status"].is_null() {
+                assert_eq!(raw.split_off(raw.len() - 2), nest(3, &[]));
+            }
             wrap_in_envelope(&meta.api_version, &meta.kind, &raw, &mut reencoded);
         }
         if reencoded != body {

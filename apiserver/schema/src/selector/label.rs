@@ -388,7 +388,7 @@ fn parse_int(text: &str) -> Option<i64> {
 
 /// A string as Go's `%q` prints it: printable characters stay, others are escaped.
 fn go_quote(text: &str) -> String {
-    crate::patch::gofmt::quote(text)
+    crate::gofmt::quote(text)
 }
 
 #[cfg(test)]

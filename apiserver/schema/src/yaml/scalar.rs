@@ -4,7 +4,7 @@ use crate::{Number, Value};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::patch::gofmt;
+use crate::gofmt;
 
 /// A resolved scalar.
 #[derive(Clone, Debug, PartialEq)]

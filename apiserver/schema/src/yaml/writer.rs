@@ -1,125 +1,164 @@
 //! Writes objects as YAML like `sigs.k8s.io/yaml`: keys in natural order, lists at the indentation of their key,
 //! strings unquoted where unambiguous, and multi-line strings as blocks.
 
-use std::cmp::Ordering;
+use std::sync::Arc;
 
-use crate::{Map, Value};
+use crate::Value;
+use crate::codec::shallow::{self, Shallow};
+use crate::value::Key;
 
 /// Returns `value` as a YAML document with a final newline.
 pub fn write(value: &Value) -> String {
-    let mut out = String::new();
-    match value {
-        Value::Object(map) if !map.is_empty() => write_mapping(&mut out, map, 0),
-        Value::Array(items) if !items.is_empty() => write_sequence(&mut out, items, 0),
-        other => {
-            write_scalar(&mut out, other, 0);
-            out.push('\n');
-        }
-    }
+    let (mut writer, mut out) = (Writer::new(value.to_string().into()), String::new());
+    while writer.write_next(&mut out) {}
     out
 }
 
-fn write_indent(out: &mut String, level: usize) {
-    out.extend(std::iter::repeat_n("  ", level));
+/// Converts a JSON document to YAML, a line at a time. It holds only the JSON and the keys of the open mappings.
+#[derive(Default)]
+pub struct Writer {
+    json: Arc<str>,
+    /// What remains of each open value, with its level of indentation. The innermost is last.
+    open: Vec<(Rest, usize)>,
+    /// The first key or item of a list item follows its dash.
+    is_after_dash: bool,
 }
 
-/// Recursion is bounded by the decoder's depth limit.
-fn write_mapping(out: &mut String, map: &Map, level: usize) {
-    let mut entries: Vec<_> = map.iter().collect();
-    entries.sort_by(|a, b| natural_order(a.0, b.0));
-    for (at, (key, value)) in entries.into_iter().enumerate() {
-        // The first key of a list item follows its dash.
-        if at > 0 || !out.ends_with("- ") {
-            write_indent(out, level);
-        }
-        write_string(out, key, level, true);
-        out.push(':');
-        write_mapping_value(out, value, level);
+/// The unwritten part of a value. Offsets refer to the JSON.
+enum Rest {
+    Document,
+    Mapping(std::vec::IntoIter<(Key, usize)>),
+    Sequence {
+        offset: usize,
+    },
+    /// The lines of a literal block from the byte `start` on.
+    Block {
+        text: String,
+        start: usize,
+    },
+}
+
+impl Writer {
+    /// Creates a writer for valid JSON.
+    pub fn new(json: Arc<str>) -> Self {
+        Writer { json, open: vec![(Rest::Document, 0)], is_after_dash: false }
     }
-}
 
-fn write_mapping_value(out: &mut String, value: &Value, level: usize) {
-    match value {
-        Value::Object(map) if !map.is_empty() => {
-            out.push('\n');
-            write_mapping(out, map, level + 1);
-        }
-        Value::Array(items) if !items.is_empty() => {
-            out.push('\n');
-            write_sequence(out, items, level);
-        }
-        other => {
-            out.push(' ');
-            write_scalar(out, other, level + 1);
-            out.push('\n');
-        }
-    }
-}
-
-fn write_sequence(out: &mut String, items: &[Value], level: usize) {
-    for (at, item) in items.iter().enumerate() {
-        if at > 0 || !out.ends_with("- ") {
-            write_indent(out, level);
-        }
-        out.push_str("- ");
-        match item {
-            Value::Object(map) if !map.is_empty() => write_mapping(out, map, level + 1),
-            Value::Array(items) if !items.is_empty() => write_sequence(out, items, level + 1),
-            other => {
-                write_scalar(out, other, level + 1);
-                out.push('\n');
+    /// Appends at most one line. Returns `false`, and appends nothing, if the document is complete.
+    pub fn write_next(&mut self, out: &mut String) -> bool {
+        let Some((rest, level)) = self.open.last_mut() else { return false };
+        let level = *level;
+        match rest {
+            Rest::Document => {
+                self.open.clear();
+                self.begin(shallow::value(&self.json, 0), 0, 0, out);
             }
+            Rest::Mapping(members) => match members.next() {
+                Some((key, offset)) => self.write_member(&key, offset, level, out),
+                None => drop(self.open.pop()),
+            },
+            Rest::Sequence { offset } => match shallow::next_item(&self.json, *offset) {
+                Some(item) => {
+                    *offset = item.end;
+                    self.write_item(item.start, level, out);
+                }
+                None => drop(self.open.pop()),
+            },
+            Rest::Block { text, start } => match text[*start..].split_inclusive('\n').next() {
+                Some(line) => {
+                    *start += line.len();
+                    write_indent(out, if line == "\n" { 0 } else { level });
+                    out.extend([line.trim_end_matches('\n'), "\n"]);
+                }
+                None => drop(self.open.pop()),
+            },
         }
+        true
+    }
+
+    fn write_member(&mut self, key: &str, offset: usize, level: usize, out: &mut String) {
+        self.begin_line(level, out);
+        write_inline_string(out, key);
+        let value = shallow::value(&self.json, offset);
+        out.push_str(if matches!(value, Shallow::Leaf(_)) { ": " } else { ":\n" });
+        let level = if matches!(value, Shallow::List) { level } else { level + 1 };
+        self.begin(value, offset, level, out);
+    }
+
+    fn write_item(&mut self, offset: usize, level: usize, out: &mut String) {
+        self.begin_line(level, out);
+        out.push_str("- ");
+        let value = shallow::value(&self.json, offset);
+        self.is_after_dash = !matches!(value, Shallow::Leaf(_));
+        self.begin(value, offset, level + 1, out);
+    }
+
+    fn begin_line(&mut self, level: usize, out: &mut String) {
+        if !std::mem::take(&mut self.is_after_dash) {
+            write_indent(out, level);
+        }
+    }
+
+    /// Writes a value that fits on the current line, and opens any other.
+    fn begin(&mut self, value: Shallow, offset: usize, level: usize, out: &mut String) {
+        let rest = match value {
+            Shallow::Map => {
+                let mut members = shallow::members(&self.json, offset);
+                members.sort_by(|(a, _), (b, _)| natural_order(a).cmp(natural_order(b)));
+                Rest::Mapping(members.into_iter())
+            }
+            Shallow::List => Rest::Sequence { offset },
+            Shallow::Leaf(Value::String(text)) if is_block(&text) => {
+                out.push_str(match text.len() - text.trim_end_matches('\n').len() {
+                    0 => "|-\n",
+                    1 => "|\n",
+                    _ => "|+\n",
+                });
+                Rest::Block { text: text.into_string(), start: 0 }
+            }
+            Shallow::Leaf(value) => return write_leaf(out, &value),
+        };
+        self.open.push((rest, level));
     }
 }
 
-fn write_scalar(out: &mut String, value: &Value, level: usize) {
+fn write_indent(out: &mut String, level: usize) {
+    const SPACES: &str = "                                                                ";
+    out.extend(std::iter::repeat_n(SPACES, 2 * level / SPACES.len()));
+    out.push_str(&SPACES[..2 * level % SPACES.len()]);
+}
+
+fn write_leaf(out: &mut String, value: &Value) {
     match value {
         Value::Null => out.push_str("null"),
         Value::Bool(b) => out.push_str(if *b { "true" } else { "false" }),
         Value::Number(n) => out.push_str(&n.to_string()),
-        Value::String(s) => write_string(out, s, level, false),
+        Value::String(s) => write_inline_string(out, s),
         Value::Array(_) => out.push_str("[]"),
         Value::Object(_) => out.push_str("{}"),
     }
+    out.push('\n');
 }
 
-fn write_string(out: &mut String, s: &str, level: usize, key: bool) {
-    if resolves_to_non_string(s) {
-        return write_double_quoted(out, s);
-    }
-    let printable = s
-        .chars()
-        .all(|c| c == '\n' || !c.is_control() && !matches!(c, '\u{feff}' | '\u{2028}' | '\u{2029}' | '\u{85}'));
-    if !printable {
-        return write_double_quoted(out, s);
-    }
-    if s.contains('\n') {
-        let block = !key && !s.starts_with([' ', '\n']) && !s.contains(" \n") && !s.ends_with(' ');
-        return if block { write_literal_block(out, s, level) } else { write_double_quoted(out, s) };
-    }
-    if is_plain_safe(s) {
+/// Returns whether the string has several lines that a literal block preserves.
+fn is_block(s: &str) -> bool {
+    let has_outer_space = s.starts_with([' ', '\n']) || s.contains(" \n") || s.ends_with(' ');
+    s.contains('\n') && !has_outer_space && s.chars().all(|c| c == '\n' || is_printable(c))
+}
+
+fn is_printable(c: char) -> bool {
+    !c.is_control() && !matches!(c, '\u{feff}' | '\u{2028}' | '\u{2029}')
+}
+
+fn write_inline_string(out: &mut String, s: &str) {
+    if resolves_to_non_string(s) || !s.chars().all(is_printable) {
+        write_double_quoted(out, s);
+    } else if is_plain_safe(s) {
         out.push_str(s);
     } else {
         out.push('\'');
         out.push_str(&s.replace('\'', "''"));
         out.push('\'');
-    }
-}
-
-fn write_literal_block(out: &mut String, s: &str, level: usize) {
-    let body = s.trim_end_matches('\n');
-    out.push_str(match s.len() - body.len() {
-        0 => "|-",
-        1 => "|",
-        _ => "|+",
-    });
-    for line in s.strip_suffix('\n').unwrap_or(s).split('\n') {
-        out.push('\n');
-        if !line.is_empty() {
-            write_indent(out, level);
-            out.push_str(line);
-        }
     }
 }
 
@@ -239,37 +278,24 @@ fn is_timestamp(s: &str) -> bool {
     day > 0 && (rest.is_empty() || rest.starts_with(['T', 't', ' ']) && rest[1..].contains(':'))
 }
 
-/// Orders keys like go-yaml, which compares runs of digits by their value.
-fn natural_order(a: &str, b: &str) -> Ordering {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    let mut digits = false;
-    for i in 0..a.len().min(b.len()) {
-        if a[i] == b[i] {
-            digits = a[i].is_ascii_digit();
-            continue;
-        }
-        let (al, bl) = (a[i].is_alphabetic(), b[i].is_alphabetic());
-        if al && bl {
-            return a[i].cmp(&b[i]);
-        }
-        if al || bl {
-            // Within digits a letter comes first, elsewhere last.
-            return if digits == al { Ordering::Less } else { Ordering::Greater };
-        }
-        let number = |chars: &[char]| {
-            let run: String = chars[i..].iter().take_while(|c| c.is_ascii_digit()).collect();
-            (run.len(), run.parse::<u64>().unwrap_or(0))
-        };
-        let ((alen, an), (blen, bn)) = (number(&a), number(&b));
-        if an != bn && alen > 0 && blen > 0 {
-            return an.cmp(&bn);
-        }
-        if alen != blen {
-            return alen.cmp(&blen);
-        }
-        return a[i].cmp(&b[i]);
-    }
-    a.len().cmp(&b.len())
+/// Returns the sort key of a mapping key. Like go-yaml, it compares runs of digits by their value. Unlike go-yaml's
+/// comparison, the order is total, without which sorting may panic.
+fn natural_order(mut key: &str) -> impl Iterator<Item = (u8, usize, &str, usize)> {
+    let mut is_after_digits = false;
+    std::iter::from_fn(move || {
+        let first = key.chars().next()?;
+        let digits = key.bytes().take_while(u8::is_ascii_digit).count();
+        let (token, rest) = key.split_at(digits.max(first.len_utf8()));
+        key = rest;
+        let value = token.trim_start_matches('0');
+        // After digits a letter comes first, elsewhere last.
+        Some(match (std::mem::replace(&mut is_after_digits, digits > 0), first.is_alphabetic()) {
+            _ if digits > 0 => (2, value.len(), value, digits),
+            (true, true) => (0, 0, token, 0),
+            (false, true) => (3, 0, token, 0),
+            (_, false) => (1, 0, token, 0),
+        })
+    })
 }
 
 #[cfg(test)]
@@ -346,5 +372,24 @@ mod tests {
             let read = crate::yaml::to_json(document.as_bytes()).unwrap().value;
             assert_eq!(read, json!({"k": text, "list": [text], "nested": [{"k": text}]}), "{text:?}:\n{document}");
         }
+    }
+
+    #[test]
+    fn nested_lists_and_blocks_are_indented() {
+        let object = json!({"a": [[1, [2, {"b": "x\n\ny\n\n", "c": [null]}]], [], {}], "d": {"e": ["- ", "p\nq"]}});
+        let want = concat!(
+            "a:\n- - 1\n  - - 2\n    - b: |+\n        x\n\n        y\n\n      c:\n      - null\n- []\n- {}\n",
+            "d:\n  e:\n  - '- '\n  - |-\n    p\n    q\n"
+        );
+        assert_eq!(write(&object), want);
+        assert_eq!(write(&json!("text")), "text\n");
+    }
+
+    #[test]
+    fn keys_are_in_natural_order() {
+        let keys =
+            ["a", "a-", "a1", "a1b", "a1-", "a01", "a2", "a12", "a20", "a100", "a99999999999999999999", "aB", "ab"];
+        let object = Value::Object(keys.iter().map(|key| (*key, Value::Null)).collect());
+        assert_eq!(write(&object), keys.map(|key| format!("{key}: null\n")).concat());
     }
 }

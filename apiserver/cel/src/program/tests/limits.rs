@@ -102,10 +102,10 @@ fn long_expressions_get_short_errors() {
 
 #[test]
 fn device_selector_patterns_are_size_limited() {
-    let scope = Scope { object: Some(("device", &[])), ..Scope::default() };
-    check(r"'a'.matches(r'^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\pL+$')", &scope).unwrap();
+    let check = |source: &str| crate::device_selector::check(source, false);
+    check(r"'a'.matches(r'^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\pL+$')").unwrap();
     for pattern in [r"\pL{100}".to_owned(), r"(?i)[a-\x{10FFFF}]".repeat(50)] {
-        let error = check(&format!("'a'.matches(r'{pattern}')"), &scope).unwrap_err();
+        let error = check(&format!("'a'.matches(r'{pattern}')")).unwrap_err();
         assert!(error.contains("invalid matches argument"), "{error}");
     }
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::codec::{self, decode_json, decode_modified, decode_update, encode_stored};
 use crate::protobuf::tests::ValueGenerator;
-use crate::{catalog, json, protobuf};
+use crate::{Map, catalog, json, protobuf};
 
 fn stored(value: &Value, schema: &Schema) -> String {
     let mut json = Vec::new();

@@ -8,10 +8,11 @@ use std::collections::{HashMap, HashSet};
 
 use crate::{Map, Value};
 
+use super::super::PatchError;
 use super::super::json::json_length;
-use super::super::{PatchError, gofmt};
 use super::lookup::ListField;
 use super::{PATCH, SET_ORDER, merge_map, unknown_directive};
+use crate::gofmt;
 
 /// Patch items that share a key are merged into the same item repeatedly, each time at the cost of its size. That work
 /// is limited to this multiple of the size of both lists.

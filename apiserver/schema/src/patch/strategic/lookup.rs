@@ -1,7 +1,7 @@
 //! Looks up a field's patch metadata, the Go tags `patchStrategy` and `patchMergeKey`. Upstream: `LookupPatchMeta`.
 
 use super::super::PatchError;
-use super::super::gofmt;
+use crate::gofmt;
 use crate::model::{AnyKind, Field, Node, ScalarKind, Schema};
 
 /// A field that is a list.

@@ -1,11 +1,15 @@
-//! The checker's internal types and their unification.
+//! Static types: those that the checker infers, and their unification.
+
+mod names;
+mod public;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use super::Type;
+pub(crate) use self::names::{TYPES, is_type, type_named};
+pub use self::public::Type;
 use crate::schema::{Kind, Schema};
 
 #[derive(Clone, Debug)]
@@ -68,6 +72,7 @@ impl Ty {
             Type::Null => Ty::Null,
             Type::Timestamp => Ty::Timestamp,
             Type::Duration => Ty::Duration,
+            Type::Quantity => Ty::Library("kubernetes.Quantity"),
             Type::Map => Ty::map(Ty::String, Ty::Error),
             Type::MapOf(value) => Ty::map(Ty::String, Ty::from_declared(value)),
             Type::Fields(fields) => Ty::Fields(fields.clone()),

@@ -1,6 +1,8 @@
-//! Formats values as Go's `fmt` does, for upstream's error messages that quote a patch.
+//! Formats values as Go's `fmt` does, for upstream's error messages that quote a value.
 
 use std::fmt::Write;
+
+pub use kuorum_go_syntax::quote;
 
 use crate::{Map, Number, Value};
 
@@ -46,33 +48,6 @@ pub fn format_float32(number: f32) -> String {
     text
 }
 
-/// Quotes a string as Go's `%q` does, escaping non-printable characters.
-pub fn quote(text: &str) -> String {
-    let mut quoted = String::with_capacity(text.len() + 2);
-    quoted.push('"');
-    for c in text.chars() {
-        match c {
-            '"' => quoted.push_str("\\\""),
-            '\\' => quoted.push_str("\\\\"),
-            '\u{7}' => quoted.push_str("\\a"),
-            '\u{8}' => quoted.push_str("\\b"),
-            '\u{c}' => quoted.push_str("\\f"),
-            '\n' => quoted.push_str("\\n"),
-            '\r' => quoted.push_str("\\r"),
-            '\t' => quoted.push_str("\\t"),
-            '\u{b}' => quoted.push_str("\\v"),
-            ' '..='~' => quoted.push(c),
-            _ if is_printable(c) => quoted.push(c),
-            // Writing to a string cannot fail.
-            '\0'..='\u{7f}' => _ = write!(quoted, "\\x{:02x}", u32::from(c)),
-            '\u{80}'..='\u{ffff}' => _ = write!(quoted, "\\u{:04x}", u32::from(c)),
-            _ => _ = write!(quoted, "\\U{:08x}", u32::from(c)),
-        }
-    }
-    quoted.push('"');
-    quoted
-}
-
 /// The Go type that a JSON value decodes to, as `%s` of its `reflect.Type`.
 pub fn type_name(json: &Value) -> &'static str {
     match json {
@@ -96,13 +71,6 @@ pub fn json_kind(value: &Value) -> &'static str {
         Value::Array(_) => "array",
         Value::Object(_) => "object",
     }
-}
-
-/// Uses Rust's `escape_debug` to detect printable characters. The leading letter keeps combining marks from being
-/// escaped.
-fn is_printable(c: char) -> bool {
-    let text: String = ['a', c].into_iter().collect();
-    text.escape_debug().nth(1) == Some(c)
 }
 
 fn write_value(text: &mut String, json: &Value) {
@@ -206,20 +174,6 @@ mod tests {
             (json!(9_007_199_254_740_993_i64), "9007199254740993"),
         ] {
             assert_eq!(format_value(&json), text);
-        }
-    }
-
-    #[test]
-    fn strings_quote_like_go() {
-        for (text, quoted) in [
-            ("a", r#""a""#),
-            ("a\"\\\n\0", r#""a\"\\\n\x00""#),
-            ("été e\u{301} 日本", "\"été e\u{301} 日本\""),
-            ("\u{a0}\u{2028}\u{feff}", r#""\u00a0\u2028\ufeff""#),
-            ("\u{10ffff}", r#""\U0010ffff""#),
-            ("\u{7f}", r#""\x7f""#),
-        ] {
-            assert_eq!(quote(text), quoted);
         }
     }
 }

@@ -1,12 +1,14 @@
-//! Extracts the descriptions of the built-in types from the `k8s-openapi` crate, for the OpenAPI documents.
+//! Generates `apiserver/schema/catalog/descriptions.json` from the `k8s-openapi` crate, so that the product need not
+//! compile that crate.
+//!
+//! The test fails when the file is stale. `make docs` rewrites the file by running it with `KUORUM_UPDATE_DOCS=1`.
 
 use std::collections::BTreeMap;
-use std::io::Read;
+use std::fs;
 
-use flate2::Compression;
-use flate2::bufread::GzEncoder;
 use k8s_openapi::schemars::SchemaGenerator;
 use k8s_openapi::schemars::generate::SchemaSettings;
+use kuorum_tests::paths;
 use serde_json::Value;
 
 /// Adds the schemas of the given types, and of all types that they reference.
@@ -19,12 +21,23 @@ macro_rules! describe {
     };
 }
 
-/// Returns the gzip of a JSON object `{definition: {"": text, field: text}}`.
-pub fn compressed() -> Vec<u8> {
+#[test]
+fn descriptions_are_current() {
+    let path = paths::repository().join("apiserver/schema/catalog/descriptions.json");
+    let json = serde_json::to_string_pretty(&descriptions()).unwrap() + "\n";
+    if std::env::var_os("KUORUM_UPDATE_DOCS").is_some_and(|value| value == "1") {
+        fs::write(&path, &json).unwrap();
+    }
+    let is_current = fs::read_to_string(&path).is_ok_and(|stored| stored == json);
+    assert!(is_current, "{} is stale; run `make docs`", path.display());
+}
+
+/// Returns `{definition: {"": text, field: text}}`.
+fn descriptions() -> BTreeMap<String, BTreeMap<String, Value>> {
     let mut generator = SchemaGenerator::new(SchemaSettings::default());
     // The served kinds of all versions. List kinds have no descriptions of their own.
     add_root_types(&mut generator);
-    let mut descriptions: BTreeMap<String, BTreeMap<String, Value>> = BTreeMap::new();
+    let mut descriptions = BTreeMap::new();
     for (definition, schema) in generator.take_definitions(true) {
         let mut texts = BTreeMap::new();
         if let Some(text) = schema.get("description") {
@@ -38,10 +51,7 @@ pub fn compressed() -> Vec<u8> {
         }
         descriptions.insert(definition, texts);
     }
-    let json = serde_json::to_vec(&descriptions).expect("maps of strings are JSON");
-    let mut compressed = Vec::new();
-    GzEncoder::new(json.as_slice(), Compression::best()).read_to_end(&mut compressed).expect("memory can be read");
-    compressed
+    descriptions
 }
 
 #[rustfmt::skip]

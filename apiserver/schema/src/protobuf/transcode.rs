@@ -7,26 +7,21 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use super::{Parser, Source};
-use crate::codec::DOCUMENT_DEPTH_MAX;
-use crate::codec::reader::NotJson;
-use crate::codec::unset::is_kept;
+use super::encode::{write_field, write_fields, write_nested, write_string};
+use crate::json_text::reader::NotJson;
+use crate::model::depth::DOCUMENT_DEPTH_MAX;
+use crate::model::lazy::{Parser, Source};
+use crate::model::unset::is_kept;
 use crate::model::{Field, Node, Object, ScalarKind, Schema};
-use crate::protobuf::encode::{write_field, write_fields, write_nested, write_string};
 
-impl Source {
-    /// Appends the protobuf message of a struct of type `schema`. Returns `false` and appends nothing if the text is
-    /// not such a struct.
-    pub fn write_message(&self, schema: &Schema, out: &mut Vec<u8>) -> bool {
-        let Some(object) = schema.as_object().filter(|_| self.has_type(schema) || self.is_untyped()) else {
-            return false;
-        };
-        let start = out.len();
-        self.parser()
-            .transcode_struct(object, self.depth.into(), out)
-            .inspect_err(|NotJson| out.truncate(start))
-            .is_ok()
-    }
+/// Appends the protobuf message of a struct of type `schema`. Returns `false` and appends nothing if `source` is not
+/// such a struct.
+pub(super) fn transcode(source: &Source, schema: &Schema, out: &mut Vec<u8>) -> bool {
+    let Some(object) = schema.as_object().filter(|_| source.has_type(schema) || source.is_untyped()) else {
+        return false;
+    };
+    let start = out.len();
+    source.parser().transcode_struct(object, source.depth(), out).inspect_err(|NotJson| out.truncate(start)).is_ok()
 }
 
 impl Parser<'_> {

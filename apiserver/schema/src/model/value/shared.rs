@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::codec::stored::Source;
+use crate::model::lazy::Source;
 
 /// The items of a list or the members of a map.
 pub(super) trait Contents: Clone + Default + PartialEq + 'static {

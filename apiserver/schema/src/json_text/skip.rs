@@ -5,7 +5,7 @@ use std::ops::Range;
 const ONES: u64 = 0x0101_0101_0101_0101;
 
 /// Returns the length of the list or map at the start of `json`, or `None` if it does not end.
-pub(super) fn container_len(json: &[u8]) -> Option<usize> {
+pub(crate) fn container_len(json: &[u8]) -> Option<usize> {
     let mut depth = 0_usize;
     let end = find_bracket(json, |_, opens| {
         depth = if opens { depth + 1 } else { depth.saturating_sub(1) };
@@ -15,7 +15,7 @@ pub(super) fn container_len(json: &[u8]) -> Option<usize> {
 }
 
 /// Returns how deeply the lists and maps of `json` are nested.
-pub(super) fn depth(json: &[u8]) -> usize {
+pub(crate) fn depth(json: &[u8]) -> usize {
     let (mut depth, mut deepest) = (0_usize, 0);
     find_bracket(json, |_, opens| {
         depth = if opens { depth + 1 } else { depth.saturating_sub(1) };

@@ -10,7 +10,7 @@ pub(super) const DEPTH_MAX: usize = 10_000;
 const UNEXPECTED_END: &str = "unexpected end of JSON input";
 
 /// Checks that `json` is one JSON value; the error is Go's text.
-pub(super) fn check(json: &[u8]) -> Result<(), String> {
+pub(crate) fn check(json: &[u8]) -> Result<(), String> {
     let mut scanner = Scanner { json, offset: 0 };
     scanner.document()
 }

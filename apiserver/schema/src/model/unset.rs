@@ -18,7 +18,7 @@ pub(crate) fn zero_value(schema: &Schema) -> Value {
 }
 
 /// Returns whether `value` is indistinguishable from an unset field in Go.
-pub(super) fn is_unset(field: &Field, value: &Value) -> bool {
+pub(crate) fn is_unset(field: &Field, value: &Value) -> bool {
     if field.pointer {
         return value.is_null() && !field.keeps_null;
     }
@@ -38,7 +38,7 @@ pub(super) fn is_unset(field: &Field, value: &Value) -> bool {
 
 /// Returns whether `value` is an explicit `[]` or `{}` in a field that Go prints as `null` when unset. Its writer owns
 /// the field.
-pub(super) fn is_kept_empty(field: &Field, value: &Value) -> bool {
+pub(crate) fn is_kept_empty(field: &Field, value: &Value) -> bool {
     field.omit == Omit::Never
         && match (value, &field.schema().node) {
             (Value::Array(items), Node::List(_)) => items.is_empty(),
@@ -48,7 +48,7 @@ pub(super) fn is_kept_empty(field: &Field, value: &Value) -> bool {
 }
 
 /// Returns whether decoding keeps `value` in the field.
-pub(super) fn is_kept(field: &Field, value: &Value) -> bool {
+pub(crate) fn is_kept(field: &Field, value: &Value) -> bool {
     !is_unset(field, value) || is_kept_empty(field, value) || field.is_omitted_empty_list(value)
 }
 

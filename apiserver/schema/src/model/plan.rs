@@ -6,23 +6,23 @@ use crate::value::Key;
 
 /// What a field needs in order to be written.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Condition {
+pub(crate) enum Condition {
     Gate(Gate),
     Releases(Releases),
 }
 
 /// A set of a plan's conditions, by their position. A test shows that no type has more than fit.
-pub(super) type Conditions = u64;
+pub(crate) type Conditions = u64;
 
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
-    pub(super) conditions: Vec<Condition>,
-    pub(super) root: Place,
+    pub(crate) conditions: Vec<Condition>,
+    pub(crate) root: Place,
 }
 
 /// A struct, list or map on the way to conditional fields.
 #[derive(Debug, Default)]
-pub(super) struct Place {
+pub(crate) struct Place {
     /// The conditions of all fields in it, at any depth.
     pub within: Conditions,
     /// The place of each item of a list, or each value of a map.
@@ -32,7 +32,7 @@ pub(super) struct Place {
 
 /// A field that is conditional, or leads to one.
 #[derive(Debug)]
-pub(super) struct Step {
+pub(crate) struct Step {
     pub key: Key,
     pub pointer: bool,
     pub own: Conditions,
@@ -41,7 +41,7 @@ pub(super) struct Step {
 
 impl Plan {
     /// Returns the plan of a built-in struct, which is made on first use, or `None` if no field is conditional.
-    pub(super) fn of(schema: &Schema) -> Option<&Plan> {
+    pub(crate) fn of(schema: &Schema) -> Option<&Plan> {
         let object = schema.as_object().filter(|object| !object.custom)?;
         let plan = object.plan.get_or_init(|| {
             let mut plan = Plan::default();
@@ -51,7 +51,7 @@ impl Plan {
         (!plan.conditions.is_empty()).then_some(&**plan)
     }
 
-    pub(super) fn select(&self, is_selected: &dyn Fn(Condition) -> bool) -> Conditions {
+    pub(crate) fn select(&self, is_selected: &dyn Fn(Condition) -> bool) -> Conditions {
         self.conditions.iter().rev().fold(0, |set, condition| (set << 1) | Conditions::from(is_selected(*condition)))
     }
 

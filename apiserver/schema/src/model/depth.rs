@@ -1,10 +1,9 @@
 //! Nesting limits. Upstream allows 10,000 levels because goroutine stacks grow. Our stacks are fixed, and most code
 //! that handles an object recurses once per level. Deeper values are accepted only where decoding drops them.
 
-use crate::Value;
-
-use super::skip;
-use crate::model::{Node, Schema};
+use super::value::Value;
+use super::{Node, Schema};
+use crate::json_text::skip;
 
 /// The deepest nesting of a built-in object. With its managed fields and within a list, such an object stays below the
 /// 128 levels at which `serde_json` stops.
@@ -18,7 +17,7 @@ pub const DOCUMENT_DEPTH_MAX: usize = CUSTOM_DEPTH_MAX + 16;
 
 /// Extra nesting of `metadata.managedFields` relative to the fields that it describes. These levels are not counted;
 /// otherwise the server could return an object that it would reject in an update.
-pub(super) const MANAGED_FIELDS_LEVELS: usize = 5;
+pub(crate) const MANAGED_FIELDS_LEVELS: usize = 5;
 
 /// The end of a CRD's definition name, in any API version.
 const CRD: &str = ".CustomResourceDefinition";

@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 use super::members::{IntoIter, Iter, IterMut, Members};
 use super::shared::Shared;
 use super::{AsKey, Key, Value};
-use crate::codec::stored::Source;
+use crate::model::lazy::Source;
 
 /// The members of a struct or map, sorted by key as Go prints them. It is used like a `BTreeMap`, but a clone shares
 /// the members.

@@ -7,15 +7,17 @@ use std::sync::{Arc, LazyLock};
 use memchr::memmem::Finder;
 use smallvec::SmallVec;
 
-use super::{Interned, LAZY_DEPTH_MAX, find_member};
-use crate::codec::skip;
+use super::reader::Reader;
+use super::{Interned, skip};
 
+/// Each unparsed level adds to the index, or scans its text once more, so deeper levels are parsed at once.
+pub(crate) const LAZY_DEPTH_MAX: usize = 7;
 /// The end of a smaller list or map is quickly found by scanning.
 const INDEXED_BYTES_MIN: usize = 256;
 /// A smaller field set takes less memory than its entry in the table of interned texts and a reference to it.
 const INTERNED_BYTES_MIN: usize = 384;
 /// Stands for an interned map, so that a document's own text is valid JSON.
-pub(super) const PLACEHOLDER: &str = "{}";
+pub(crate) const PLACEHOLDER: &str = "{}";
 
 /// In valid JSON, the brace at the end of this text begins a map.
 static FIELD_SET: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""fieldsV1":{"#));
@@ -79,31 +81,54 @@ impl Document {
         size_of::<Self>() + self.text().len() + size_of_val(&*self.containers) + size_of_val(&*self.interned)
     }
 
-    /// Like [`member`](super::member), but skips large lists and maps without scanning them.
+    /// Like [`member`], but skips large lists and maps without scanning them.
     pub fn member(&self, name: &str) -> Option<Text<'_>> {
         find_member(&self.own_text, name, |start, rest| self.container_len(start, rest)).map(|range| self.slice(range))
     }
 
     /// Returns the text of a range of [`Document::own_text`].
-    pub(super) fn slice(&self, range: Range<usize>) -> Text<'_> {
+    pub(crate) fn slice(&self, range: Range<usize>) -> Text<'_> {
         let count_before = |offset| self.interned.partition_point(|(at, _)| (*at as usize) < offset);
         let interned = &self.interned[count_before(range.start)..count_before(range.end)];
         Text { offset: range.start, own: &self.own_text[range], interned }
     }
 
     /// Returns the interned map whose placeholder is at `offset`.
-    pub(super) fn interned_at(&self, offset: usize) -> Option<&Arc<Document>> {
+    pub(crate) fn interned_at(&self, offset: usize) -> Option<&Arc<Document>> {
         let index = self.interned.binary_search_by_key(&offset, |(at, _)| *at as usize).ok()?;
         Some(self.interned[index].1.document())
     }
 
     /// Returns the length of the list or map at `start`, which is the beginning of `rest`.
-    pub(super) fn container_len(&self, start: usize, rest: &[u8]) -> Option<usize> {
+    pub(crate) fn container_len(&self, start: usize, rest: &[u8]) -> Option<usize> {
         match self.containers.binary_search_by_key(&start, |range| range.start as usize) {
             Ok(index) => Some(self.containers[index].len()).filter(|len| *len <= rest.len()),
             Err(_) => skip::container_len(rest),
         }
     }
+}
+
+/// Returns the text of a member of an object that this server encoded, without reading the members after it.
+pub fn member<'j>(json: &'j str, name: &str) -> Option<&'j str> {
+    json.get(find_member(json, name, |_, rest| skip::container_len(rest))?)
+}
+
+fn find_member(json: &str, name: &str, container_len: impl Fn(usize, &[u8]) -> Option<usize>) -> Option<Range<usize>> {
+    let mut reader = Reader::new(json);
+    reader.expect(b'{').ok()?;
+    let mut first = true;
+    while reader.next_element(b'}', std::mem::take(&mut first)).ok()? {
+        let key = reader.key().ok()?;
+        let (next, start) = (reader.peek(), reader.position());
+        match next {
+            b'{' | b'[' => reader.advance_by(container_len(start, reader.rest().as_bytes())?),
+            _ => reader.skip(0).ok()?,
+        }
+        if key == name {
+            return Some(start..reader.position());
+        }
+    }
+    None
 }
 
 fn find_large_field_set(json: &str) -> Option<Range<usize>> {

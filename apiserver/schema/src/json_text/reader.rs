@@ -8,22 +8,22 @@ use super::scan::DEPTH_MAX;
 
 /// The text is not JSON.
 #[derive(Debug)]
-pub(super) struct NotJson;
+pub(crate) struct NotJson;
 
 /// A cursor over JSON text.
-pub(super) struct Reader<'t> {
+pub(crate) struct Reader<'t> {
     text: &'t str,
     offset: usize,
 }
 
 impl<'t> Reader<'t> {
-    pub(super) fn new(text: &'t str) -> Self {
+    pub(crate) fn new(text: &'t str) -> Self {
         Reader { text, offset: 0 }
     }
 
     /// The next byte that is not white space; 0 at the end.
     #[inline]
-    pub(super) fn peek(&mut self) -> u8 {
+    pub(crate) fn peek(&mut self) -> u8 {
         let bytes = self.text.as_bytes();
         while let Some(&byte) = bytes.get(self.offset) {
             if !matches!(byte, b' ' | b'\n' | b'\t' | b'\r') {
@@ -36,37 +36,37 @@ impl<'t> Reader<'t> {
 
     /// Consumes the byte that [`Reader::peek`] returned.
     #[inline]
-    pub(super) fn advance(&mut self) {
+    pub(crate) fn advance(&mut self) {
         self.offset += 1;
     }
 
     #[inline]
-    pub(super) fn position(&self) -> usize {
+    pub(crate) fn position(&self) -> usize {
         self.offset
     }
 
     /// Returns the text that has not been read.
-    pub(super) fn rest(&self) -> &'t str {
+    pub(crate) fn rest(&self) -> &'t str {
         self.text.get(self.offset..).unwrap_or_default()
     }
 
-    pub(super) fn advance_by(&mut self, len: usize) {
+    pub(crate) fn advance_by(&mut self, len: usize) {
         self.offset += len;
     }
 
     /// Returns the text from `start` to the current position.
-    pub(super) fn since(&self, start: usize) -> &'t str {
+    pub(crate) fn since(&self, start: usize) -> &'t str {
         self.text.get(start..self.offset).unwrap_or_default()
     }
 
     /// Checks that only white space remains.
-    pub(super) fn end(&mut self) -> Result<(), NotJson> {
+    pub(crate) fn end(&mut self) -> Result<(), NotJson> {
         self.peek();
         if self.offset == self.text.len() { Ok(()) } else { Err(NotJson) }
     }
 
     #[inline]
-    pub(super) fn expect(&mut self, byte: u8) -> Result<(), NotJson> {
+    pub(crate) fn expect(&mut self, byte: u8) -> Result<(), NotJson> {
         if self.peek() != byte {
             return Err(NotJson);
         }
@@ -76,7 +76,7 @@ impl<'t> Reader<'t> {
 
     /// Reads an object key and the colon after it.
     #[inline]
-    pub(super) fn key(&mut self) -> Result<Cow<'t, str>, NotJson> {
+    pub(crate) fn key(&mut self) -> Result<Cow<'t, str>, NotJson> {
         if self.peek() != b'"' {
             return Err(NotJson);
         }
@@ -87,7 +87,7 @@ impl<'t> Reader<'t> {
 
     /// Advances to the next member or item. Returns false after consuming the closing byte.
     #[inline]
-    pub(super) fn next_element(&mut self, close: u8, first: bool) -> Result<bool, NotJson> {
+    pub(crate) fn next_element(&mut self, close: u8, first: bool) -> Result<bool, NotJson> {
         let byte = self.peek();
         if byte == close {
             self.offset += 1;
@@ -107,7 +107,7 @@ impl<'t> Reader<'t> {
 
     /// Reads the string at the current position.
     #[inline]
-    pub(super) fn string(&mut self) -> Result<Cow<'t, str>, NotJson> {
+    pub(crate) fn string(&mut self) -> Result<Cow<'t, str>, NotJson> {
         let start = self.offset + 1;
         let bytes = self.text.as_bytes();
         let mut at = start + super::skip::plain_string_len(bytes.get(start..).unwrap_or_default());
@@ -188,7 +188,7 @@ impl<'t> Reader<'t> {
 
     /// Reads the number at the current position and returns its text.
     #[inline]
-    pub(super) fn number(&mut self) -> Result<&'t str, NotJson> {
+    pub(crate) fn number(&mut self) -> Result<&'t str, NotJson> {
         let start = self.offset;
         let bytes = self.text.as_bytes();
         let digits = |mut at: usize| {
@@ -212,7 +212,7 @@ impl<'t> Reader<'t> {
 
     /// Consumes `true`, `false` or `null`.
     #[inline]
-    pub(super) fn literal(&mut self, word: &str) -> Result<(), NotJson> {
+    pub(crate) fn literal(&mut self, word: &str) -> Result<(), NotJson> {
         let actual = self.text.as_bytes().get(self.offset..self.offset + word.len());
         if actual != Some(word.as_bytes()) {
             return Err(NotJson);
@@ -222,7 +222,7 @@ impl<'t> Reader<'t> {
     }
 
     /// Skips a whole value without recursion. `depth` is the number of enclosing containers.
-    pub(super) fn skip(&mut self, depth: usize) -> Result<(), NotJson> {
+    pub(crate) fn skip(&mut self, depth: usize) -> Result<(), NotJson> {
         // The closing bytes of the containers that are open.
         let mut open: SmallVec<[u8; 16]> = SmallVec::new();
         loop {

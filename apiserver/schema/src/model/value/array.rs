@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 
 use super::Value;
 use super::shared::{Contents, Shared};
-use crate::codec::stored::Source;
+use crate::model::lazy::Source;
 
 /// The items of a list. It is used like a `Vec`, but a clone shares the items.
 #[derive(Clone, Default, PartialEq, Eq)]

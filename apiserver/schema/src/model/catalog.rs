@@ -15,7 +15,7 @@ use crate::model::{
 use crate::value::Key;
 
 /// The embedded type table. A test parses every line, so the parser may assume that it is well-formed.
-const TYPES: &str = include_str!("../catalog/types.tsv");
+const TYPES: &str = include_str!("../../catalog/types.tsv");
 
 /// Every built-in type of the Kubernetes releases that kuorum serves.
 pub struct Catalog {

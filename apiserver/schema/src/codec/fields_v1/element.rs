@@ -8,7 +8,7 @@ use std::fmt;
 use crate::{Map, Number, Value};
 
 use crate::codec;
-use crate::patch::gofmt;
+use crate::gofmt;
 use crate::value::Str;
 
 /// A path element, parsed from its serialized form.
@@ -102,21 +102,21 @@ impl fmt::Display for PathElement<'_> {
 }
 
 /// The key of a field or map entry in a set.
-pub(super) fn field_key(name: &str) -> Str {
+pub(crate) fn field_key(name: &str) -> Str {
     let mut key = Str::const_new("f:");
     key.push_str(name);
     key
 }
 
 /// The key of an item of a set.
-pub(super) fn value_key(value: &Value) -> String {
+pub(crate) fn value_key(value: &Value) -> String {
     let mut text = b"v:".to_vec();
     codec::print(value, &mut text);
     String::from_utf8(text).unwrap_or_default()
 }
 
 /// The key of an item of a keyed list, from its key fields in the order of their names.
-pub(super) fn item_key_from_fields<'a>(fields: impl Iterator<Item = (&'a str, &'a Value)>) -> String {
+pub(crate) fn item_key_from_fields<'a>(fields: impl Iterator<Item = (&'a str, &'a Value)>) -> String {
     let mut text = Vec::with_capacity(48);
     text.extend_from_slice(b"k:{");
     for (at, (name, value)) in fields.enumerate() {

@@ -1,16 +1,17 @@
-//! Parses the body of a patch with Go's error messages, records duplicate fields and limits the depth.
+//! Parses JSON without a schema, such as the body of a patch. It gives Go's error messages, records duplicate fields
+//! and limits the depth.
 
 use std::cell::RefCell;
 use std::fmt;
 
-use crate::value::{Key, Members, Number, Value};
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
-use crate::codec;
+use super::decode_any;
+use crate::value::{Key, Members, Number, Value};
 
 /// Maximum number of duplicate fields that are recorded, as in upstream's decoder.
 const DUPLICATES_MAX: usize = 100;
-/// Maximum length of a recorded path. Otherwise every error could repeat the patch's longest key.
+/// Maximum length of a recorded path. Otherwise every error could repeat the document's longest key.
 const PATH_BYTES_MAX: usize = 1024;
 
 /// A parsed JSON document.
@@ -22,7 +23,7 @@ pub(crate) struct Document {
 }
 
 /// Parses `json`. The error is the text Go's decoder gives.
-pub(super) fn parse(json: &[u8]) -> Result<Document, String> {
+pub(crate) fn parse(json: &[u8]) -> Result<Document, String> {
     parse_strictly(json).map_or_else(|| parse_leniently(json), Ok)
 }
 
@@ -39,11 +40,11 @@ pub(crate) fn parse_strictly(json: &[u8]) -> Option<Document> {
     parse(false).and_then(|document| if document.duplicates.is_empty() { Some(document) } else { parse(true) })
 }
 
-/// Falls back to the codec, which accepts the same input as Go (unpaired surrogates, invalid UTF-8, more than 128
-/// levels) and rejects the rest with Go's messages. It is only the fallback because it does not record duplicates in
-/// untyped values.
+/// Falls back to the typed decoder, which accepts the same input as Go (unpaired surrogates, invalid UTF-8, more than
+/// 128 levels) and rejects the rest with Go's messages. It is only the fallback because it does not record duplicates
+/// in untyped values.
 fn parse_leniently(json: &[u8]) -> Result<Document, String> {
-    let value = codec::decode_any(json).map_err(|error| error.to_string())?;
+    let value = decode_any(json).map_err(|error| error.to_string())?;
     Ok(Document { value, duplicates: Vec::new() })
 }
 

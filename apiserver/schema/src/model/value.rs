@@ -24,7 +24,8 @@ pub(crate) use members::Members;
 pub use serde_json::Number;
 pub use serialization::{from_value, to_value};
 
-use crate::codec::stored::{Source, Text};
+use super::lazy::Source;
+use crate::json_text::Text;
 
 /// A string value. Up to 24 bytes need no allocation.
 pub type Str = compact_str::CompactString;

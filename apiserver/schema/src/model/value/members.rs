@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, btree_map};
 
 use super::shared::Contents;
 use super::{AsKey, Key, Value};
-use crate::codec::stored::Source;
+use crate::model::lazy::Source;
 
 /// Inserting into a vector takes linear time, so larger maps, whose size clients choose, are trees.
 const FEW_MAX: usize = 32;

@@ -1,0 +1,73 @@
+//! The types that callers declare and expect.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+/// The static type of a variable or of an expression's result.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Type {
+    Bool,
+    Int,
+    Uint,
+    Double,
+    String,
+    Bytes,
+    Null,
+    Timestamp,
+    Duration,
+    Quantity,
+    Map,
+    /// A map from strings to values of one type.
+    MapOf(Box<Type>),
+    /// An object with a fixed set of fields.
+    Fields(Arc<BTreeMap<String, Type>>),
+    /// The `Object` type of a mutating policy's apply configuration.
+    Object,
+    /// The `JSONPatch` type of a mutating policy.
+    Patch,
+    List(Box<Type>),
+    /// CEL's `dyn`: the type is known only at runtime.
+    Dyn,
+    /// `google.protobuf.Any`: like `dyn`, but a comprehension needs an explicit `dyn()` conversion.
+    ProtobufAny,
+    /// Not type-checked: every operation is accepted.
+    Unchecked,
+}
+
+impl fmt::Display for Type {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Type::Bool => "bool",
+            Type::Int => "int",
+            Type::Uint => "uint",
+            Type::Double => "double",
+            Type::String => "string",
+            Type::Bytes => "bytes",
+            Type::Null => "null_type",
+            Type::Timestamp => "timestamp",
+            Type::Duration => "duration",
+            Type::Quantity => "kubernetes.Quantity",
+            Type::Map => "map",
+            Type::MapOf(value) => return write!(f, "map(string, {value})"),
+            Type::Fields(_) => "object",
+            Type::Object => "Object",
+            Type::Patch => "JSONPatch",
+            Type::List(item) => return write!(f, "list({item})"),
+            Type::Dyn | Type::Unchecked => "dyn",
+            Type::ProtobufAny => "any",
+        })
+    }
+}
+
+impl Type {
+    /// Returns whether this type satisfies `expected`. Unchecked types always do.
+    pub(crate) fn satisfies(&self, expected: &Type) -> bool {
+        match (self, expected) {
+            (Type::Unchecked, _) => true,
+            // The items of an empty list are of any type.
+            (Type::List(item), Type::List(expected)) => matches!(**item, Type::Dyn) || item.satisfies(expected),
+            _ => self == expected,
+        }
+    }
+}

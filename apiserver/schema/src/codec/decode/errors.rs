@@ -1,0 +1,109 @@
+//! Records the errors after which decoding continues, each with its path in the document.
+
+use std::fmt::Write;
+
+use super::{Decoder, PathSegment};
+use crate::codec::STRICT_ERRORS_MAX;
+use crate::codec::type_error::{Mismatch, TypeError};
+use crate::codec::type_meta::json_type_name;
+use crate::messages::{LISTED_BYTES_MAX, abbreviate};
+use crate::value::Value;
+
+/// An unknown or duplicate field.
+pub(super) struct StrictError {
+    pub message: String,
+    /// Whether the field's parent has a Go type. In a custom resource, only metadata does.
+    is_typed: bool,
+}
+
+impl StrictError {
+    /// Upstream reports duplicate fields first. The unknown ones follow: in the metadata, elsewhere, and in the metadata
+    /// of embedded resources.
+    pub fn rank_in_custom_resource(&self) -> (u8, String) {
+        match self.message.strip_prefix("unknown field ") {
+            None => (0, String::new()),
+            Some(path) if path.starts_with("\"metadata.") => (1, path.to_owned()),
+            Some(path) => (if self.is_typed { 3 } else { 2 }, path.to_owned()),
+        }
+    }
+}
+
+impl Decoder<'_, '_> {
+    /// Checks the type of a field that every resource has. Upstream: `objectmeta.Coerce`.
+    pub(super) fn check_resource_field(&mut self, name: &str, value: &Value) {
+        let detail = match name {
+            _ if self.malformed.is_some() => return,
+            "apiVersion" | "kind" if !value.is_string() => "must be a string".to_owned(),
+            "metadata" if !value.is_object() => {
+                let json_type = value.to_string().bytes().next().and_then(json_type_name).unwrap_or_default();
+                TypeError::Mismatch(Mismatch::new(json_type, "v1.ObjectMeta")).to_string()
+            }
+            _ => return,
+        };
+        self.malformed = Some(if self.path.is_empty() {
+            detail
+        } else {
+            format!("{}: Invalid value: {}: {detail}", self.path_to(name), abbreviate(&value.to_string()))
+        });
+    }
+
+    #[cold]
+    pub(super) fn record_mismatch(&mut self, json_type: &str, go_type: &str) {
+        if self.type_error.is_none() {
+            self.type_error = Some(self.mismatch(json_type, go_type));
+        }
+    }
+
+    /// Builds the mismatch error for the current value.
+    #[cold]
+    pub(super) fn mismatch(&self, json_type: &str, go_type: &str) -> TypeError {
+        self.with_current_path(TypeError::Mismatch(Mismatch::new(json_type, go_type)))
+    }
+
+    /// Prepends the current path to the path of `error`.
+    #[cold]
+    pub(super) fn with_current_path(&self, mut error: TypeError) -> TypeError {
+        if let TypeError::Mismatch(mismatch) = &mut error {
+            let fields = self.path.iter().filter_map(|step| match step {
+                PathSegment::Field(field, owner) => Some((*field, *owner)),
+                _ => None,
+            });
+            mismatch.prepend_path(fields);
+        }
+        error
+    }
+
+    #[cold]
+    pub(super) fn record_strict_error(&mut self, problem: &str, key: &str) {
+        if !self.record_strict || self.strict_errors.len() >= STRICT_ERRORS_MAX || self.strict_bytes >= LISTED_BYTES_MAX
+        {
+            return;
+        }
+        let error = format!("{problem} field \"{}\"", self.path_to(key));
+        self.strict_bytes += error.len();
+        if self.strict_errors.iter().all(|earlier| earlier.message != error) {
+            self.strict_errors.push(StrictError { message: error, is_typed: !self.lenient });
+        }
+    }
+
+    /// Returns the path of the current value's member `key`, for a message.
+    fn path_to(&self, key: &str) -> String {
+        let mut path = String::new();
+        let name = |path: &mut String, name: &str| {
+            if !path.is_empty() {
+                path.push('.');
+            }
+            path.push_str(&abbreviate(name));
+        };
+        for step in &self.path {
+            match step {
+                PathSegment::Field(field, _) => name(&mut path, field.name()),
+                PathSegment::Key(key) => name(&mut path, key),
+                // Writing to a String cannot fail.
+                PathSegment::Index(index) => drop(write!(path, "[{index}]")),
+            }
+        }
+        name(&mut path, key);
+        path
+    }
+}

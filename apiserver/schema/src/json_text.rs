@@ -1,0 +1,11 @@
+//! JSON as text: reading tokens, checking syntax, skipping lists and maps, and keeping the text of stored objects.
+//! Nothing here builds a value or knows a type.
+
+pub(crate) mod document;
+mod intern;
+pub(crate) mod reader;
+pub(crate) mod scan;
+pub(crate) mod skip;
+
+pub use document::{Document, Piece, Text, member};
+pub use intern::Interned;
