@@ -17,8 +17,6 @@ pub mod core_v1;
 pub mod discovery_v1;
 pub mod events_v1;
 pub mod flowcontrol_v1;
-#[cfg(test)]
-mod gate_tests;
 pub mod networking_v1;
 pub mod node_v1;
 pub mod policy_v1;
@@ -30,6 +28,8 @@ pub mod scheduling_v1;
 pub mod storage_v1;
 pub mod storagemigration_v1;
 pub mod storagemigration_v1beta1;
+#[cfg(test)]
+mod tests;
 
 use crate::descriptor::ResourceDescriptor;
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use kuorum_schema::Value;
+use kuorum_schema::api::Items;
 use kuorum_schema::api::meta_v1::Condition;
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
@@ -21,20 +21,20 @@ const REASON: &str = "a condition reason must start with alphabetic character, o
                       used for validation is '[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?')";
 
 /// Validates the conditions at `path`. Upstream: `ValidateConditions`.
-pub fn validate(conditions: &[Value], path: &Path, features: Features, errors: &mut Errors) {
+pub fn validate(conditions: Items<&Condition>, path: &Path, features: Features, errors: &mut Errors) {
     let reports_required = features.has(Change::REQUIRED_META_FIELDS);
     let mut seen: HashSet<&str> = HashSet::new();
-    for (i, condition) in conditions.iter().map(Condition::of).enumerate() {
+    for (i, condition) in conditions.iter().enumerate() {
         let path = path.index(i);
         let kind = condition.r#type();
         if !seen.insert(kind) {
-            let field = if reports_required { path.to_string() } else { path.child("type").to_string() };
+            let field = if reports_required { path.to_string() } else { path.child(Condition::TYPE).to_string() };
             errors.push(FieldError::duplicate(field, &kind.into()));
         }
         if reports_required && kind.is_empty() {
-            errors.push(FieldError::required(path.child("type"), "is required"));
+            errors.push(FieldError::required(path.child(Condition::TYPE), "is required"));
         } else {
-            validate_label_name(kind, &path.child("type"), errors);
+            validate_label_name(kind, &path.child(Condition::TYPE), errors);
         }
         if reports_required {
             required_one_of(condition, Condition::STATUS, &STATUSES, &path, errors);
@@ -44,14 +44,14 @@ pub fn validate(conditions: &[Value], path: &Path, features: Features, errors: &
         let generation = condition.observed_generation();
         if generation < 0 {
             let detail = "must be greater than or equal to zero";
-            errors.push(FieldError::invalid(path.child("observedGeneration"), &generation.into(), detail));
+            errors.push(FieldError::invalid(path.child(Condition::OBSERVED_GENERATION), &generation.into(), detail));
         }
         if condition.last_transition_time().is_empty() {
-            errors.push(FieldError::required(path.child("lastTransitionTime"), ""));
+            errors.push(FieldError::required(path.child(Condition::LAST_TRANSITION_TIME), ""));
         }
-        validate_reason(condition.reason(), &path.child("reason"), errors);
+        validate_reason(condition.reason(), &path.child(Condition::REASON), errors);
         if condition.message().len() > MESSAGE_MAX {
-            errors.push(FieldError::too_long(path.child("message"), MESSAGE_MAX));
+            errors.push(FieldError::too_long(path.child(Condition::MESSAGE), MESSAGE_MAX));
         }
     }
 }
@@ -97,11 +97,11 @@ mod tests {
                 condition[key] = value.clone();
             }
             let mut errors = Errors::new();
-            validate(&[condition], &Path::new("c"), Features::default(), &mut errors);
+            validate(Items::of(&json!([condition])), &Path::new("c"), Features::default(), &mut errors);
             assert_eq!(errors.iter().map(|e| e.field.as_str()).collect::<Vec<_>>(), fields, "{change}");
         }
         let mut errors = Errors::new();
-        validate(&[good.clone(), good], &Path::new("c"), Features::default(), &mut errors);
+        validate(Items::of(&json!([good, good])), &Path::new("c"), Features::default(), &mut errors);
         assert_eq!(
             errors.iter().map(FieldError::full_message).collect::<Vec<_>>(),
             ["c[1].type: Duplicate value: \"a.b/Ready\""]

@@ -4,16 +4,15 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use crate::builtin::GROUP_VERSIONS;
-use crate::hooks::Doc;
-use crate::{scale, table};
+use crate::scale;
+use crate::table::{self, Column, ColumnDefinition, Doc};
 
 /// The suffix that OpenAPI adds to an enum's description and tables omit.
 const ENUM_LIST: &str = "\n\nPossible enum values:";
 
 static TEXTS: LazyLock<HashMap<(&'static str, &'static str), String>> = LazyLock::new(|| {
     let printers = GROUP_VERSIONS.iter().flat_map(|gv| gv.kinds).filter_map(|descriptor| descriptor.hooks.table);
-    let columns =
-        printers.chain([table::DEFAULT, table::NAME_AND_AGE, scale::TABLE]).flat_map(|printer| printer.columns);
+    let columns = printers.chain([table::DEFAULT, scale::TABLE]).flat_map(|printer| printer.columns);
     let mut fields: Vec<(&str, &str)> = columns
         .filter_map(|column| match column.doc {
             Doc::Field(definition, field) => Some((definition, field)),
@@ -27,7 +26,16 @@ static TEXTS: LazyLock<HashMap<(&'static str, &'static str), String>> = LazyLock
     fields.into_iter().zip(texts).filter_map(|(field, text)| Some((field, plain(text?)))).collect()
 });
 
-/// Returns the description of a field that a column references, or an empty string.
-pub fn field_description(definition: &'static str, field: &'static str) -> &'static str {
-    TEXTS.get(&(definition, field)).map_or("", String::as_str)
+/// Returns the description of a column. It is empty if the column refers to a field that has none.
+pub fn of(column: &Column) -> &'static str {
+    match column.doc {
+        Doc::Text(text) => text,
+        Doc::Field(definition, field) => TEXTS.get(&(definition, field)).map_or("", String::as_str),
+    }
+}
+
+/// Returns a column's entry in a Table's `columnDefinitions`.
+pub fn definition(column: &Column) -> ColumnDefinition<'static> {
+    let Column { name, kind, format, priority, .. } = *column;
+    ColumnDefinition { name, kind, format, description: of(column).into(), priority }
 }

@@ -138,6 +138,8 @@ pub struct ResourceDescriptor {
     pub is_namespace: bool,
     /// Objects are webhook configurations, admission policies or their bindings.
     pub configures_admission: bool,
+    /// Objects are admission policies or their bindings.
+    pub configures_policies: bool,
     pub deletion: Deletion,
     pub default_delete: DefaultDelete,
     /// The warning for a DELETE that relies on `default_delete`.
@@ -149,6 +151,9 @@ pub struct ResourceDescriptor {
     /// Builds the error message for a field selector that uses none of `fields`.
     pub unknown_field_error: fn(field: &str) -> String,
     pub hooks: Hooks,
+    /// Replaces what depends on the release or its gates in a descriptor, such as a defaulting hook or a table. It runs
+    /// once, when the registry is built.
+    pub adapt: Option<fn(&mut ResourceDescriptor, Features)>,
 }
 
 /// Amends a descriptor for a later release.
@@ -192,6 +197,7 @@ impl ResourceDescriptor {
         allocates: false,
         is_namespace: false,
         configures_admission: false,
+        configures_policies: false,
         deletion: Deletion::Immediate,
         default_delete: DefaultDelete::Background,
         default_delete_warning: None,
@@ -199,6 +205,7 @@ impl ResourceDescriptor {
         deprecation: None,
         unknown_field_error: |field| format!("field label not supported: {field}"),
         hooks: Hooks::NONE,
+        adapt: None,
     };
 
     /// Like `NAMESPACED`, but cluster-scoped.
@@ -214,7 +221,7 @@ impl ResourceDescriptor {
         for (_, change) in self.changes.iter().filter(|(since, _)| *since <= features.release()) {
             change(&mut self);
         }
-        if let Some(adapt) = self.hooks.adapt {
+        if let Some(adapt) = self.adapt {
             adapt(&mut self, features);
         }
         self

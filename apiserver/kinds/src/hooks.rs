@@ -2,20 +2,21 @@
 //! clock, I/O or randomness, and receive request data through [`Context`].
 //!
 //! Request handlers call them through [`Kind`](crate::kind::Kind), which adds the behavior common to all kinds
-//! (metadata, status, generation). The order is that of kube-apiserver's registry: `default` (after decoding and on
-//! reads from storage), `prepare_*`, mutating admission, `validate_*`, validating admission, storage.
+//! (metadata, status, generation). The order is that of kube-apiserver's registry: `default*` (after decoding),
+//! `prepare_*`, mutating admission, `validate_*`, validating admission, storage.
 
-use std::borrow::Cow;
+pub(crate) mod cast;
+
 use std::collections::BTreeMap;
 
 use kuorum_schema::Value;
 use kuorum_schema::features::Features;
-use kuorum_schema::value::Name;
+use kuorum_schema::value::{Name, name};
 
-use crate::descriptions;
-use crate::descriptor::ResourceDescriptor;
 use crate::field::Errors;
-use crate::metadata::{Pass, object_meta};
+use crate::metadata::Pass;
+use crate::table::TablePrinter;
+pub(crate) use cast::untyped;
 
 /// The request data that hooks receive in addition to the objects.
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,95 +39,41 @@ pub struct Context<'a> {
     pub features: Features,
 }
 
-/// One column of a Table.
-#[derive(Clone, Copy, Debug)]
-pub struct Column {
-    pub name: &'static str,
-    /// One of `string`, `integer`, `number`, `boolean` or `date`.
-    pub kind: &'static str,
-    /// `name` for the name column, else usually empty.
-    pub format: &'static str,
-    pub doc: Doc,
-    /// 0 for the default view, 1 for `-o wide` only.
-    pub priority: i32,
-}
-
-/// The source of a column's description. Resolve it with [`Column::description`].
-#[derive(Clone, Copy, Debug)]
-pub enum Doc {
-    /// A literal description.
-    Text(&'static str),
-    /// The description of a field of a published type: `("io.k8s.api.core.v1.ServiceSpec", "type")`.
-    Field(&'static str, &'static str),
-}
-
-impl Column {
-    /// Returns the description for a Table's `columnDefinitions`.
-    pub fn description(&self) -> Cow<'static, str> {
-        Cow::Borrowed(match self.doc {
-            Doc::Text(text) => text,
-            Doc::Field(definition, field) => descriptions::field_description(definition, field),
-        })
-    }
-}
-
-/// Renders objects of a kind as a Table. Upstream: `pkg/printers/internalversion`.
-#[derive(Clone, Copy)]
-pub struct TablePrinter {
-    pub columns: &'static [Column],
-    /// Returns an object's cells in column order. Ages are relative to `now_unix`, in seconds.
-    pub cells: fn(object: &Value, now_unix: i64) -> Vec<Value>,
-    /// The `conditions` of a row (finished Pods have one).
-    pub conditions: Option<fn(object: &Value) -> Option<Value>>,
-    /// The primary sort key of a list's rows, before the name. `None` keeps the storage order, by name.
-    pub sort_key: Option<fn(object: &Value) -> i64>,
-    /// Whether every watch event carries the column definitions, not only the first.
-    pub repeats_columns: bool,
-}
-
-impl TablePrinter {
-    /// Creates a printer without row conditions or a sort key.
-    pub const fn new(columns: &'static [Column], cells: fn(&Value, i64) -> Vec<Value>) -> TablePrinter {
-        TablePrinter { columns, cells, conditions: None, sort_key: None, repeats_columns: false }
-    }
-
-    /// Returns the printer with `sort_key` as the primary order of its rows.
-    pub const fn sorted_by(self, sort_key: fn(&Value) -> i64) -> TablePrinter {
-        TablePrinter { sort_key: Some(sort_key), ..self }
-    }
-}
-
 /// Returns the `Warning` header texts for `(new, old)`.
-pub type WarningsHook = fn(&Value, Option<&Value>) -> Vec<String>;
+pub type WarningsHook<T> = fn(&T, Option<&T>) -> Vec<String>;
 
 /// Validates `(new, old)`. `old` is `None` on create.
-pub type ValidateHook = fn(&Value, Option<&Value>, &Context) -> Errors;
+pub type ValidateHook<T> = fn(&T, Option<&T>, &Context) -> Errors;
 
-/// The hooks of one kind. A `None` hook does nothing.
-#[derive(Clone, Copy)]
-pub struct Hooks {
-    /// Replaces what depends on the release or its gates in a descriptor, such as a defaulting hook or a table. It runs
-    /// once, when the registry is built.
-    pub adapt: Option<fn(&mut ResourceDescriptor, Features)>,
-    /// Applies defaults, idempotently, to requests and to objects read from storage.
-    pub default: Option<fn(&mut Value)>,
+/// The hooks of a kind whose generated type is `T`. A `None` hook does nothing.
+///
+/// A descriptor holds them as hooks of any [`Value`], to which `untyped!` converts them.
+pub struct Hooks<T = Value> {
+    /// Applies defaults on every write. Like the next two hooks, which run after it, it must be idempotent.
+    pub default: Option<fn(&mut T)>,
+    /// Defaults the spec, unless the write leaves it as it is stored.
+    pub default_spec: Option<fn(&mut T)>,
+    /// Defaults the status, unless the write leaves it as it is stored.
+    pub default_status: Option<fn(&mut T)>,
+    /// The field that `default_spec` changes.
+    pub spec_field: Name,
     /// Clears fields that a client may not set on create, and sets server-owned fields. Upstream: `PrepareForCreate`.
-    pub prepare_create: Option<fn(&mut Value, &Context)>,
+    pub prepare_create: Option<fn(&mut T, &Context)>,
     /// Restores from `old` the fields that this request may not change. Also runs for subresources
     /// (`Context::subresource`). Upstream: `PrepareForUpdate`.
-    pub prepare_update: Option<fn(&mut Value, &Value, &Context)>,
+    pub prepare_update: Option<fn(&mut T, &T, &Context)>,
     /// Whether a create request's status is kept (Node).
     pub keeps_status: bool,
     /// The `metadata.generation` of a new object. 0 leaves it unset until the first change.
     pub first_generation: i64,
     /// Returns whether `(new, old)` bumps `metadata.generation`. The default compares `spec`. Used only if the
     /// descriptor sets `generation`.
-    pub desired_state_changed: Option<fn(&Value, &Value) -> bool>,
+    pub desired_state_changed: Option<fn(&T, &T) -> bool>,
     /// Validation that runs before the kind's metadata validation.
-    pub validate_first: Option<ValidateHook>,
-    pub validate_create: Option<fn(&Value, &Context) -> Errors>,
+    pub validate_first: Option<ValidateHook<T>>,
+    pub validate_create: Option<fn(&T, &Context) -> Errors>,
     /// Validates `(new, old)`. Upstream: `ValidateUpdate`.
-    pub validate_update: Option<fn(&Value, &Value, &Context) -> Errors>,
+    pub validate_update: Option<fn(&T, &T, &Context) -> Errors>,
     /// Converts in place from the storage version (HPA v2 to v1, core Event to events.k8s.io).
     pub from_storage: Option<fn(&mut Value)>,
     /// Converts in place to the storage version. Validation runs earlier, on the request's version.
@@ -148,27 +95,30 @@ pub struct Hooks {
     /// Whether finalizers may be unqualified.
     pub allow_any_finalizer: bool,
     /// Upstream: `WarningsOnCreate`, `WarningsOnUpdate`.
-    pub warnings: Option<WarningsHook>,
+    pub warnings: Option<WarningsHook<T>>,
     /// Warnings about a new object that must be computed before `prepare_create` changes it.
-    pub early_warnings: Option<fn(&Value) -> Vec<String>>,
+    pub early_warnings: Option<fn(&T) -> Vec<String>>,
     /// Warnings for a status update.
-    pub status_warnings: Option<fn(&Value) -> Vec<String>>,
+    pub status_warnings: Option<fn(&T) -> Vec<String>>,
     /// Returns a number that changes with the pod template. Template warnings are repeated only when it changes.
-    pub template_revision: fn(&Value) -> i64,
+    /// The default is the generation.
+    pub template_revision: Option<fn(&T) -> i64>,
     /// Fills in an otherwise empty object, as in a bookmark, with the zero values that kube-apiserver's types always
     /// serialize.
-    pub fill_zero_values: Option<fn(&mut Value)>,
+    pub fill_zero_values: Option<fn(&mut T)>,
     /// Prints the storage version, so that all versions of a kind can share the printer.
-    pub table: Option<TablePrinter>,
+    pub table: Option<TablePrinter<T>>,
     /// Validates a name, or a `generateName` prefix if the flag is set. Upstream: `ValidateNameFunc`.
     pub validate_name: fn(&str, bool) -> Vec<String>,
 }
 
-impl Hooks {
+impl<T> Hooks<T> {
     /// No hooks. Names must be DNS subdomains.
-    pub const NONE: Hooks = Hooks {
-        adapt: None,
+    pub const NONE: Self = Hooks {
         default: None,
+        default_spec: None,
+        default_status: None,
+        spec_field: name::SPEC,
         prepare_create: None,
         prepare_update: None,
         keeps_status: false,
@@ -189,9 +139,68 @@ impl Hooks {
         warnings: None,
         early_warnings: None,
         status_warnings: None,
-        template_revision: |object| object_meta(object).generation(),
+        template_revision: None,
         fill_zero_values: None,
         table: None,
         validate_name: crate::field::name_is_dns_subdomain,
     };
+}
+
+impl Hooks {
+    /// Runs the defaulting hooks.
+    ///
+    /// A spec or status that is still the stored one is skipped: the release that wrote it has defaulted it, and it can
+    /// then be copied to the new revision without being parsed.
+    pub fn apply_defaults(&self, object: &mut Value) {
+        if let Some(default) = self.default {
+            default(object);
+        }
+        for (field, hook) in [(self.spec_field, self.default_spec), (name::STATUS, self.default_status)] {
+            if let Some(default) = hook
+                && !object[field].is_stored()
+            {
+                default(object);
+            }
+        }
+    }
+}
+
+impl<T> Clone for Hooks<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<T> Copy for Hooks<T> {}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema::api::apps_v1::Deployment;
+    use kuorum_schema::codec::{self, stored};
+    use kuorum_schema::{catalog, json};
+
+    use super::*;
+
+    /// A release that adds two defaults, which the stored object lacks.
+    const NEXT_RELEASE: Hooks<Deployment> = Hooks {
+        default: Some(|deployment| deployment.metadata_mut().or_insert().labels_mut().insert("new", "label")),
+        default_spec: Some(|deployment| deployment.spec_mut().or_insert().min_ready_seconds_mut().set_default(5)),
+        ..Hooks::NONE
+    };
+
+    #[test]
+    fn a_new_default_reaches_a_stored_spec_only_when_a_write_changes_it() {
+        let schema = catalog().kind("apps", "v1", "Deployment").unwrap();
+        let text = |name: &str, replicas: i64| {
+            json!({"metadata": {"annotations": {name: ""}}, "spec": {"replicas": replicas}}).to_string()
+        };
+        let old = stored::decode(&stored::Document::new(text("a", 1)), &schema).unwrap();
+        for (request, min_ready_seconds) in [(text("b", 1), 0), (text("a", 2), 5)] {
+            let mut new = codec::decode_update(request.as_bytes(), &schema, &old).unwrap().value;
+            untyped!(NEXT_RELEASE).apply_defaults(&mut new);
+            let new = Deployment::of(&new);
+            assert_eq!(new.spec().min_ready_seconds(), min_ready_seconds, "{request}");
+            assert_eq!(new.metadata().labels().get("new"), Some("label"), "{request}");
+        }
+    }
 }

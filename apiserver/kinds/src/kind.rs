@@ -1,5 +1,6 @@
 //! The runtime form of a kind, the same for built-ins and custom resources.
 
+pub(crate) mod crd_version;
 mod properties;
 
 use std::sync::Arc;
@@ -14,17 +15,19 @@ use kuorum_schema::value::name::{API_VERSION, KIND, METADATA, SPEC, STATUS};
 use kuorum_schema::{Schema, Verb, gated};
 use sha2::{Digest, Sha256};
 
+use self::crd_version::CrdVersion;
+use crate::crd::ObjectSchema;
 use crate::descriptor::{ResourceDescriptor, Scope};
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Column, Context, TablePrinter};
+use crate::hooks::Context;
 use crate::metadata::{self, Pass};
 use crate::path::Path;
 use crate::pod_template::{self, restart_rules};
-use crate::table::{self, ColumnDefinition};
-use crate::{custom, equality, quantities};
+use crate::table::{self, ColumnDefinition, TablePrinter};
+use crate::{descriptions, equality};
 
 /// A served kind, as request handlers use it. Built from a [`ResourceDescriptor`] and its schema, or by
-/// [`custom::build_kinds`].
+/// [`build_kinds`](crate::custom::build_kinds).
 pub struct Kind {
     pub descriptor: ResourceDescriptor,
     /// The `apiVersion`, such as `v1` or `apps/v1`.
@@ -32,17 +35,17 @@ pub struct Kind {
     /// `/registry/<group of the stored version, or core>/<plural>/`
     pub storage_prefix: String,
     /// The schema of objects in this version.
-    pub schema: custom::ObjectSchema,
+    pub schema: ObjectSchema,
     /// The CRD-specific data, or `None` for a built-in kind, which uses hooks instead.
-    pub custom: Option<Box<custom::CrdVersion>>,
+    pub custom: Option<Box<CrdVersion>>,
 }
 
 impl Kind {
     pub fn new(descriptor: ResourceDescriptor, schema: Arc<Schema>) -> Self {
-        Self::with_schema(descriptor, custom::ObjectSchema::BuiltIn(schema))
+        Self::with_schema(descriptor, ObjectSchema::BuiltIn(schema))
     }
 
-    pub(crate) fn with_schema(descriptor: ResourceDescriptor, schema: custom::ObjectSchema) -> Self {
+    pub(crate) fn with_schema(descriptor: ResourceDescriptor, schema: ObjectSchema) -> Self {
         let (group, ..) = descriptor.storage_kind();
         let group = if group.is_empty() { "core" } else { group };
         Kind {
@@ -106,14 +109,12 @@ impl Kind {
         }
     }
 
-    /// Applies defaults, idempotently, to a decoded request or an object read from storage.
+    /// Applies defaults, idempotently, to an object that is about to be written.
     pub fn default(&self, object: &mut Value) {
         if self.custom.is_some() {
             kuorum_schema::custom::apply_defaults(object, &self.schema);
         }
-        if let Some(default) = self.descriptor.hooks.default {
-            default(object);
-        }
+        self.descriptor.hooks.apply_defaults(object);
     }
 
     /// Prepares a decoded, defaulted object for creation: clears the status, sets the generation and runs the kind's
@@ -142,7 +143,7 @@ impl Kind {
     /// any omitted system metadata, and bumps the generation if the desired state changed. Upstream: `BeforeUpdate`.
     pub fn prepare_update(&self, new: &mut Value, old: &Value, context: &Context) {
         if self.custom.is_some() {
-            return custom::prepare_update(&self.descriptor, new, old, context);
+            return crd_version::prepare_update(&self.descriptor, new, old, context);
         }
         let old_generation = metadata::object_meta(old).generation();
         metadata::prepare_update(new, old);
@@ -156,14 +157,12 @@ impl Kind {
             prepare(new, old, context);
         }
         self.default(new);
-        // Binding a pod to a node does not change its desired state.
-        if self.descriptor.generation && context.subresource != "binding" {
-            let changed = |old: &Value| match self.descriptor.hooks.desired_state_changed {
+        // Neither binding a pod to a node, nor an annotation that is written with a status, changes the desired state.
+        if self.descriptor.generation && !matches!(context.subresource, "binding" | "status") {
+            let changed = match self.descriptor.hooks.desired_state_changed {
                 Some(changed) => changed(new, old),
-                None => !equality::deep_equal(&new[SPEC], &old[SPEC]),
+                None => !equality::equal_member(&self.schema, new, old, SPEC),
             };
-            let changed =
-                changed(old) && quantities::align_spelling(&self.schema, old, new).is_none_or(|old| changed(&old));
             set_generation(new, old_generation + i64::from(changed));
         }
     }
@@ -185,7 +184,7 @@ impl Kind {
         let namespaced = self.descriptor.scope == Scope::Namespaced;
         let mut errors = hooks.validate_first.map(|validate| validate(object, None, context)).unwrap_or_default();
         if hooks.validates_create_metadata {
-            metadata::validate(object, namespaced, hooks, context.features, &mut errors);
+            self.validate_metadata(object, context.features, &mut errors);
         }
         if let Some(validate) = hooks.validate_create {
             errors.append(&mut validate(object, context));
@@ -201,17 +200,6 @@ impl Kind {
         if let Some(version) = &self.custom {
             return version.validate_update(self, new, old, context);
         }
-        let errors = self.run_update_passes(new, old, context);
-        if errors.is_empty() {
-            return errors;
-        }
-        // Respelling `1073741824` as `1Gi` is not a change, so retry with aligned quantities.
-        let retried =
-            quantities::align_spelling(&self.schema, old, new).map(|old| self.run_update_passes(new, &old, context));
-        retried.filter(|retried| retried.len() < errors.len()).unwrap_or(errors)
-    }
-
-    fn run_update_passes(&self, new: &Value, old: &Value, context: &Context) -> Errors {
         let hooks = &self.descriptor.hooks;
         let mut errors = Errors::new();
         let namespaced = self.descriptor.scope == Scope::Namespaced;
@@ -229,8 +217,11 @@ impl Kind {
         let last: &[Pass] = if passes.contains(&Pass::ObjectUpdate) { &[] } else { &[Pass::ObjectUpdate] };
         for pass in passes.iter().chain(last) {
             match pass {
-                Pass::MetadataCreate => metadata::validate(new, namespaced, hooks, context.features, &mut errors),
-                Pass::MetadataUpdate => metadata::validate_kind_update(new, old, hooks, context.features, &mut errors),
+                Pass::MetadataCreate => self.validate_metadata(new, context.features, &mut errors),
+                Pass::MetadataUpdate => {
+                    metadata::validate_update(new, old, context.features, &mut errors);
+                    self.validate_finalizers(new, &mut errors);
+                }
                 Pass::ObjectCreate => {
                     errors.extend(hooks.validate_create.into_iter().flat_map(|check| check(new, context)))
                 }
@@ -240,6 +231,21 @@ impl Kind {
             }
         }
         errors
+    }
+
+    /// Validates metadata with the kind's rules for names and finalizers. Upstream: `ValidateObjectMeta`.
+    fn validate_metadata(&self, object: &Value, features: Features, errors: &mut Errors) {
+        let namespaced = self.descriptor.scope == Scope::Namespaced;
+        let name_rule = self.descriptor.hooks.validate_name;
+        metadata::validate_at(metadata::object_meta(object), &Path::METADATA, namespaced, name_rule, features, errors);
+        self.validate_finalizers(object, errors);
+    }
+
+    /// Rejects unknown unqualified finalizers, unless the kind allows them.
+    fn validate_finalizers(&self, object: &Value, errors: &mut Errors) {
+        if !self.descriptor.hooks.allow_any_finalizer {
+            metadata::validate_standard_finalizers(metadata::object_meta(object), errors);
+        }
     }
 
     /// Returns the warnings for a new object before it is prepared. They are sent even if the request is later
@@ -267,7 +273,8 @@ impl Kind {
         {
             warnings.extend(pod_template::warnings::for_name(new, usage));
         }
-        let revision = self.descriptor.hooks.template_revision;
+        let revision =
+            self.descriptor.hooks.template_revision.unwrap_or(|object| metadata::object_meta(object).generation());
         if let Some(template) = self.descriptor.hooks.pod_template
             && old.is_none_or(|old| revision(old) != revision(new))
         {
@@ -296,7 +303,7 @@ impl Kind {
     /// Converts in place from this version to the storage version.
     pub fn to_storage(&self, object: &mut Value) {
         if let Some(stored) = self.custom.as_ref().and_then(|version| version.stored.as_ref()) {
-            custom::convert(object, stored);
+            crd_version::convert(object, stored);
         }
         if let Some(convert) = self.descriptor.hooks.to_storage {
             convert(object);
@@ -311,7 +318,7 @@ impl Kind {
     pub fn column_definitions(&self) -> Vec<ColumnDefinition<'_>> {
         match &self.custom {
             Some(version) => version.column_definitions(),
-            None => self.printer().columns.iter().map(Column::definition).collect(),
+            None => self.printer().columns.iter().map(descriptions::definition).collect(),
         }
     }
 
@@ -362,6 +369,20 @@ mod tests {
 
     use crate::hooks::Context;
     use crate::registry::Registry;
+
+    #[test]
+    fn annotation_bumps_the_generation_of_a_deployment_unless_it_comes_with_the_status() {
+        let registry = Registry::builtin().unwrap();
+        let kind = registry.kind("apps", "v1", "Deployment").unwrap();
+        let mut old = json!({"metadata": {"generation": 1}});
+        kind.default(&mut old);
+        for (subresource, generation) in [("", 2), ("status", 1)] {
+            let mut new = old.clone();
+            new["metadata"]["annotations"] = json!({"deployment.kubernetes.io/revision": "1"});
+            kind.prepare_update(&mut new, &old, &Context { subresource, ..Context::default() });
+            assert_eq!(new["metadata"]["generation"].as_i64(), Some(generation), "{subresource:?}");
+        }
+    }
 
     #[test]
     fn metadata_errors_repeat_as_often_as_upstream() {

@@ -9,8 +9,7 @@ use crate::field::{Errors, FieldError};
 use crate::path::Path;
 
 /// The selector in query notation, requirements sorted by key: `app=web,tier in (a,b),!old`.
-pub fn to_string(selector: &Value) -> String {
-    let selector = LabelSelector::of(selector);
+pub fn to_string(selector: &LabelSelector) -> String {
     let mut parts: Vec<(&str, String)> =
         selector.match_labels().iter().map(|(key, value)| (key, format!("{key}={value}"))).collect();
     for expression in selector.match_expressions() {
@@ -34,8 +33,7 @@ pub fn to_string(selector: &Value) -> String {
 }
 
 /// Returns whether `labels` (an object or null) match the selector. An empty selector matches everything.
-pub fn matches(selector: &Value, labels: &Value) -> bool {
-    let selector = LabelSelector::of(selector);
+pub fn matches(selector: &LabelSelector, labels: &Value) -> bool {
     let label = |key: &str| labels.get(key).and_then(Value::as_str);
     selector.match_labels().iter().all(|(key, value)| label(key) == Some(value))
         && selector.match_expressions().iter().all(|expression| {
@@ -52,14 +50,12 @@ pub fn matches(selector: &Value, labels: &Value) -> bool {
 }
 
 /// Whether the selector has no requirement at all.
-pub fn is_empty(selector: &Value) -> bool {
-    let selector = LabelSelector::of(selector);
+pub fn is_empty(selector: &LabelSelector) -> bool {
     selector.match_labels().is_empty() && selector.match_expressions().is_empty()
 }
 
 /// Renders the selector as Go's JSON, in struct field order, or `null` if it is unset.
-pub fn render(selector: &Value) -> String {
-    let selector = LabelSelector::of(selector);
+pub fn render(selector: &LabelSelector) -> String {
     if !selector.is_object() {
         return "null".to_owned();
     }
@@ -83,31 +79,33 @@ pub fn render(selector: &Value) -> String {
 }
 
 /// Returns whether the selector's keys, values and operators are all valid.
-pub fn is_valid(selector: &Value) -> bool {
+pub fn is_valid(selector: &LabelSelector) -> bool {
     let mut errors = Errors::new();
     validate(selector, &Path::new(""), &mut errors);
     errors.is_empty()
 }
 
 /// Validates the selector at `field`. Upstream: `ValidateLabelSelector`.
-pub fn validate(selector: &Value, field: &Path, errors: &mut Errors) {
-    let selector = LabelSelector::of(selector);
-    crate::metadata::validate_labels(selector.match_labels().raw(), &field.child("matchLabels"), errors);
-    let list = field.child("matchExpressions");
+pub fn validate(selector: &LabelSelector, field: &Path, errors: &mut Errors) {
+    crate::metadata::validate_labels(selector.match_labels().raw(), &field.child(LabelSelector::MATCH_LABELS), errors);
+    let list = field.child(LabelSelector::MATCH_EXPRESSIONS);
     for (i, expression) in selector.match_expressions().iter().enumerate() {
         let field_path = list.index(i);
         if !validate_value_count(expression, &field_path, errors) {
             let rendered = &expression[LabelSelectorRequirement::OPERATOR];
-            errors.push(FieldError::invalid(field_path.child("operator"), rendered, "not a valid selector operator"));
+            errors.push(FieldError::invalid(
+                field_path.child(LabelSelectorRequirement::OPERATOR),
+                rendered,
+                "not a valid selector operator",
+            ));
         }
         validate_key_and_values(expression, &field_path, errors);
     }
 }
 
 /// Checks the number of values against the operator. Returns `false` if the operator is unknown.
-pub fn validate_value_count(requirement: &Value, path: &Path, errors: &mut Errors) -> bool {
-    let requirement = LabelSelectorRequirement::of(requirement);
-    let (field_path, any) = (path.child("values"), !requirement.values().is_empty());
+pub fn validate_value_count(requirement: &LabelSelectorRequirement, path: &Path, errors: &mut Errors) -> bool {
+    let (field_path, any) = (path.child(LabelSelectorRequirement::VALUES), !requirement.values().is_empty());
     match requirement.operator() {
         "In" | "NotIn" if !any => {
             errors.push(FieldError::required(field_path, "must be specified when `operator` is 'In' or 'NotIn'"));
@@ -123,10 +121,9 @@ pub fn validate_value_count(requirement: &Value, path: &Path, errors: &mut Error
 }
 
 /// Validates a requirement's label key and values.
-pub fn validate_key_and_values(requirement: &Value, path: &Path, errors: &mut Errors) {
-    let requirement = LabelSelectorRequirement::of(requirement);
-    crate::metadata::validate_label_name(requirement.key(), &path.child("key"), errors);
-    let list = path.child("values");
+pub fn validate_key_and_values(requirement: &LabelSelectorRequirement, path: &Path, errors: &mut Errors) {
+    crate::metadata::validate_label_name(requirement.key(), &path.child(LabelSelectorRequirement::KEY), errors);
+    let list = path.child(LabelSelectorRequirement::VALUES);
     for (i, value) in requirement.values().iter().enumerate() {
         for msg in kuorum_schema::names::validate_label_value(value) {
             errors.push(FieldError::invalid(list.index(i), &value.into(), &msg));
@@ -143,10 +140,10 @@ mod tests {
     fn formats_and_matches() {
         let selector = json!({"matchLabels": {"b": "2"}, "matchExpressions": [
             {"key": "a", "operator": "In", "values": ["y", "x"]}, {"key": "c", "operator": "DoesNotExist"}]});
-        assert_eq!(to_string(&selector), "a in (x,y),b=2,!c");
-        assert!(matches(&selector, &json!({"a": "x", "b": "2"})));
-        assert!(!matches(&selector, &json!({"a": "x", "b": "2", "c": ""})));
-        assert!(!matches(&selector, &json!({"b": "2"})));
-        assert!(matches(&json!({}), &Value::Null));
+        assert_eq!(to_string(LabelSelector::of(&selector)), "a in (x,y),b=2,!c");
+        assert!(matches(LabelSelector::of(&selector), &json!({"a": "x", "b": "2"})));
+        assert!(!matches(LabelSelector::of(&selector), &json!({"a": "x", "b": "2", "c": ""})));
+        assert!(!matches(LabelSelector::of(&selector), &json!({"b": "2"})));
+        assert!(matches(LabelSelector::of(&json!({})), &Value::Null));
     }
 }

@@ -3,25 +3,42 @@
 //!
 //! Routes, discovery, OpenAPI, storage keys, tables and the per-kind tests are all derived from the descriptors. A CRD
 //! is compiled to the same runtime [`Kind`](kind::Kind), so request handlers treat built-in and custom resources alike.
+//!
+//! A module uses only those of its own group and of the groups above it.
 
-pub mod builtin;
+// Validation errors, and the paths in them.
+pub mod field;
+pub mod path;
+
+// Rules and helpers for values that many kinds have.
 pub mod conditions;
-pub mod custom;
-mod descriptions;
-pub mod descriptor;
 mod diff;
 pub mod equality;
-pub mod field;
-pub mod hooks;
 mod internal;
-pub mod kind;
 pub mod label_selector;
 pub mod metadata;
-pub mod path;
-pub mod pod_template;
+mod node_labels;
 mod quantities;
-pub mod registry;
 pub mod resource_names;
-pub mod scale;
-pub mod table;
+mod signers;
 pub mod validators;
+
+// Rules for the large parts that kinds embed.
+mod crd_schema;
+pub mod pod_template;
+
+// What describes a kind.
+pub mod descriptor;
+pub mod hooks;
+pub mod table;
+
+// The built-in kinds.
+pub mod builtin;
+mod descriptions;
+pub mod scale;
+
+// Kinds at run time, whether built in or compiled from a CRD.
+mod crd;
+pub mod custom;
+pub mod kind;
+pub mod registry;

@@ -11,7 +11,6 @@ use kuorum_schema::features::Features;
 use kuorum_schema::value::ToValue;
 
 use crate::field::{Errors, FieldError};
-use crate::hooks::Hooks;
 use crate::path::Path;
 use crate::validators::one_of;
 
@@ -53,13 +52,14 @@ pub fn object_meta_mut(object: &mut Value) -> &mut ObjectMeta {
     PartialObjectMetadata::of_mut(object).metadata_mut().or_insert()
 }
 
-/// Validates a new object's metadata with its kind's name and finalizer rules. Upstream: `ValidateObjectMeta`.
-pub fn validate(object: &Value, namespaced: bool, hooks: &Hooks, features: Features, errors: &mut Errors) {
-    let meta = object_meta(object);
-    validate_at(meta, &Path::new("metadata"), namespaced, hooks.validate_name, features, errors);
-    if !hooks.allow_any_finalizer {
-        validate_standard_finalizers(meta, errors);
-    }
+/// Returns the key of an `apiVersion` or `kind`, in any case, that is not a string. kube-apiserver cannot decode an
+/// object that has one.
+pub fn mistyped_type_meta(object: &Value) -> Option<&str> {
+    let is_type_meta = |key: &str| ["apiVersion", "kind"].iter().any(|name| key.eq_ignore_ascii_case(name));
+    let mut members = object.as_object().into_iter().flatten();
+    let (key, _) =
+        members.find(|(key, value)| is_type_meta(key) && !matches!(value, Value::Null | Value::String(_)))?;
+    Some(key.as_str())
 }
 
 /// The generic metadata validation that applies to every stored object, whatever its kind.
@@ -71,63 +71,57 @@ pub fn validate_generic(object: &Value, namespaced: bool, features: Features, er
             kuorum_schema::names::validate_path_segment_name(name)
         }
     };
-    validate_at(object_meta(object), &Path::new("metadata"), namespaced, rule, features, errors);
+    validate_at(object_meta(object), &Path::METADATA, namespaced, rule, features, errors);
 }
 
-/// Like [`validate`], for metadata at any path. Upstream: `ValidateObjectMetaAccessor`.
+/// Validates the metadata at `field` as on create. Upstream: `ValidateObjectMetaAccessor`.
 pub fn validate_at(
-    meta: &Value,
+    meta: &ObjectMeta,
     field: &Path,
     namespaced: bool,
     name_rule: NameRule,
     features: Features,
     errors: &mut Errors,
 ) {
-    let meta = ObjectMeta::of(meta);
     let prefix = meta.generate_name();
     if !prefix.is_empty() {
         for msg in name_rule(prefix, true) {
-            errors.push(FieldError::invalid(field.child("generateName"), &prefix.into(), &msg));
+            errors.push(FieldError::invalid(field.child(ObjectMeta::GENERATE_NAME), &prefix.into(), &msg));
         }
     }
     let name = meta.name();
     if name.is_empty() {
-        errors.push(FieldError::required(field.child("name"), "name or generateName is required"));
+        errors.push(FieldError::required(field.child(ObjectMeta::NAME), "name or generateName is required"));
     } else {
         for msg in name_rule(name, false) {
-            errors.push(FieldError::invalid(field.child("name"), &name.into(), &msg));
+            errors.push(FieldError::invalid(field.child(ObjectMeta::NAME), &name.into(), &msg));
         }
     }
     let namespace = meta.namespace();
     if namespaced {
         if namespace.is_empty() {
-            errors.push(FieldError::required(field.child("namespace"), ""));
+            errors.push(FieldError::required(field.child(ObjectMeta::NAMESPACE), ""));
         } else {
             for msg in kuorum_schema::names::validate_dns1123_label(namespace) {
-                errors.push(FieldError::invalid(field.child("namespace"), &namespace.into(), &msg));
+                errors.push(FieldError::invalid(field.child(ObjectMeta::NAMESPACE), &namespace.into(), &msg));
             }
         }
     } else if !namespace.is_empty() {
-        errors.push(FieldError::forbidden(field.child("namespace"), "not allowed on this type"));
+        errors.push(FieldError::forbidden(field.child(ObjectMeta::NAMESPACE), "not allowed on this type"));
     }
     if meta.generation() < 0 {
         let rendered = &meta.generation().into();
-        errors.push(FieldError::invalid(field.child("generation"), rendered, "must be greater than or equal to 0"));
+        errors.push(FieldError::invalid(
+            field.child(ObjectMeta::GENERATION),
+            rendered,
+            "must be greater than or equal to 0",
+        ));
     }
-    validate_labels(meta.labels().raw(), &field.child("labels"), errors);
-    validate_annotations(meta.annotations().raw(), &field.child("annotations"), errors);
-    validate_owner_references(meta.owner_references(), &field.child("ownerReferences"), features, errors);
-    validate_finalizers(meta.finalizers(), &field.child("finalizers"), errors);
-    validate_managed_fields(meta.managed_fields(), &field.child("managedFields"), features, errors);
-}
-
-/// Like [`validate_update`], but also rejects unknown unqualified finalizers if the kind does. Upstream:
-/// `ValidateObjectMetaUpdate`.
-pub fn validate_kind_update(new: &Value, old: &Value, hooks: &Hooks, features: Features, errors: &mut Errors) {
-    validate_update(new, old, features, errors);
-    if !hooks.allow_any_finalizer {
-        validate_standard_finalizers(object_meta(new), errors);
-    }
+    validate_labels(meta.labels().raw(), &field.child(ObjectMeta::LABELS), errors);
+    validate_annotations(meta.annotations().raw(), &field.child(ObjectMeta::ANNOTATIONS), errors);
+    validate_owner_references(meta.owner_references(), &field.child(ObjectMeta::OWNER_REFERENCES), features, errors);
+    validate_finalizers(meta.finalizers(), &field.child(ObjectMeta::FINALIZERS), errors);
+    validate_managed_fields(meta.managed_fields(), &field.child(ObjectMeta::MANAGED_FIELDS), features, errors);
 }
 
 /// Validates the metadata of an object that replaces `old`. Upstream: `ValidateObjectMetaAccessorUpdate`.
@@ -242,7 +236,7 @@ fn validate_owner(owner: &OwnerReference, field: &Path, features: Features, erro
     } else if version.is_empty() {
         let detail =
             if reports_required { "must be <group>/<version> or <version>" } else { "version must not be empty" };
-        errors.push(FieldError::invalid(field.child("apiVersion"), &api_version.into(), detail));
+        errors.push(FieldError::invalid(field.child(OwnerReference::API_VERSION), &api_version.into(), detail));
     }
     for (key, value) in [("kind", owner.kind()), ("name", owner.name()), ("uid", owner.uid())] {
         if value.is_empty() {
@@ -300,7 +294,7 @@ pub fn finalizer_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 /// Requires an unqualified finalizer to be a standard one. Upstream: `validateKubeFinalizerName`.
-fn validate_standard_finalizers(meta: &ObjectMeta, errors: &mut Errors) {
+pub(crate) fn validate_standard_finalizers(meta: &ObjectMeta, errors: &mut Errors) {
     let field = Path::new("metadata.finalizers");
     for (i, name) in meta.finalizers().iter().enumerate() {
         if !name.contains('/') && !STANDARD_FINALIZERS.contains(&name) {
@@ -317,27 +311,33 @@ fn validate_managed_fields(entries: Items<&ManagedFieldsEntry>, field: &Path, fe
         let operation = entry.operation();
         if features.has(Change::REQUIRED_META_FIELDS) {
             match operation {
-                "" => errors.push(FieldError::required(field.child("operation"), "must not be empty")),
+                "" => {
+                    errors.push(FieldError::required(field.child(ManagedFieldsEntry::OPERATION), "must not be empty"))
+                }
                 _ => one_of(entry, ManagedFieldsEntry::OPERATION, &["Apply", "Update"], &field, errors),
             }
         } else if !matches!(operation, "Apply" | "Update") {
             let detail = "must be `Apply` or `Update`";
-            errors.push(FieldError::invalid(field.child("operation"), &operation.into(), detail));
+            errors.push(FieldError::invalid(field.child(ManagedFieldsEntry::OPERATION), &operation.into(), detail));
         }
         let kind = entry.fields_type();
         if !matches!(kind, "" | "FieldsV1") {
-            errors.push(FieldError::invalid(field.child("fieldsType"), &kind.into(), "must be `FieldsV1`"));
+            errors.push(FieldError::invalid(
+                field.child(ManagedFieldsEntry::FIELDS_TYPE),
+                &kind.into(),
+                "must be `FieldsV1`",
+            ));
         }
         let manager = entry.manager();
         if manager.len() > MANAGER_BYTES_MAX {
-            errors.push(FieldError::too_long(field.child("manager"), MANAGER_BYTES_MAX));
+            errors.push(FieldError::too_long(field.child(ManagedFieldsEntry::MANAGER), MANAGER_BYTES_MAX));
         }
         errors.extend(manager.char_indices().filter(|(_, c)| c.is_control()).map(|(offset, c)| {
             let detail = format!("invalid character U+{:04X} (at position {offset})", c as u32);
-            FieldError::invalid(field.child("manager"), &manager.into(), &detail)
+            FieldError::invalid(field.child(ManagedFieldsEntry::MANAGER), &manager.into(), &detail)
         }));
         if entry.subresource().len() > SUBRESOURCE_BYTES_MAX {
-            errors.push(FieldError::too_long(field.child("subresource"), SUBRESOURCE_BYTES_MAX));
+            errors.push(FieldError::too_long(field.child(ManagedFieldsEntry::SUBRESOURCE), SUBRESOURCE_BYTES_MAX));
         }
     }
 }

@@ -4,6 +4,7 @@
 use std::fmt;
 
 use kuorum_schema::messages::abbreviate;
+use kuorum_schema::value::{AsKey, Name};
 
 /// A path to a field: `spec.containers[0].resources.limits[cpu]`.
 #[derive(Clone, Copy)]
@@ -19,15 +20,44 @@ enum Segment<'a> {
     Key(&'a str),
 }
 
+/// A field in a path. It is a generated name, such as `PodSpec::CONTAINERS`, wherever one exists. Text is for dotted
+/// paths, for the fields of custom resources, and for names that upstream's messages spell differently.
+pub trait FieldName<'a> {
+    fn text(self) -> &'a str;
+}
+
+impl<'a> FieldName<'a> for Name {
+    fn text(self) -> &'a str {
+        Name::as_str(self)
+    }
+}
+
+impl<'a, T: AsKey + ?Sized> FieldName<'a> for &'a T {
+    fn text(self) -> &'a str {
+        T::text(self)
+    }
+}
+
+impl Path<'static> {
+    pub const METADATA: Self = Path::new("metadata");
+    pub const SPEC: Self = Path::new("spec");
+    pub const STATUS: Self = Path::new("status");
+
+    /// The path of a field at the object's root.
+    pub fn root(field: Name) -> Self {
+        Path::new(field.as_str())
+    }
+}
+
 impl<'a> Path<'a> {
     /// A path from the object's root; `field` may be dotted.
     pub const fn new(field: &'a str) -> Path<'a> {
         Path { parent: None, segment: Segment::Field(field) }
     }
 
-    /// Returns the path of a child field. `field` may be dotted.
-    pub const fn child<'b>(&'b self, field: &'b str) -> Path<'b> {
-        Path { parent: Some(self), segment: Segment::Field(field) }
+    /// Returns the path of a child field.
+    pub fn child<'b>(&'b self, field: impl FieldName<'b>) -> Path<'b> {
+        Path { parent: Some(self), segment: Segment::Field(field.text()) }
     }
 
     /// An item of a list.

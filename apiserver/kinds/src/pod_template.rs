@@ -1,5 +1,6 @@
 //! Defaulting, validation, warnings and resource arithmetic for pod specs, in Pods and in workload templates.
 
+pub mod claim_spec;
 pub mod defaults;
 pub mod image;
 pub mod resources;
@@ -11,9 +12,9 @@ pub mod warnings;
 use std::collections::HashMap;
 
 use kuorum_schema::api::Items;
-use kuorum_schema::api::core_v1::{Container, PodSpec, PodTemplateSpec};
+use kuorum_schema::api::core_v1::{AppArmorProfile, Container, PodSpec, PodTemplateSpec};
 use kuorum_schema::value::{Name, name};
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Value, object};
 
 /// Where most workloads have their template.
 pub const IN_SPEC: &[Name] = &[name::SPEC, name::TEMPLATE];
@@ -65,14 +66,14 @@ pub fn containers_by_name<'a>(spec: &'a PodSpec, lists: &[Name]) -> HashMap<&'a 
 /// `ApparmorFieldForAnnotation`.
 pub fn app_armor_profile(annotation: &str) -> Option<Value> {
     Some(match annotation {
-        "runtime/default" => json!({"type": "RuntimeDefault"}),
-        "unconfined" => json!({"type": "Unconfined"}),
+        "runtime/default" => object!(AppArmorProfile { TYPE: "RuntimeDefault" }),
+        "unconfined" => object!(AppArmorProfile { TYPE: "Unconfined" }),
         other => {
             let profile = other.strip_prefix("localhost/")?;
             let valid =
                 !profile.is_empty() && profile.trim() == profile && profile.len() <= APP_ARMOR_PROFILE_BYTES_MAX;
             valid.then_some(())?;
-            json!({"type": "Localhost", "localhostProfile": profile})
+            object!(AppArmorProfile { TYPE: "Localhost", LOCALHOST_PROFILE: profile })
         }
     })
 }

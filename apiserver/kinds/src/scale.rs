@@ -2,8 +2,7 @@
 
 use kuorum_schema::api::autoscaling_v1::Scale;
 
-use crate::hooks::{Column, TablePrinter};
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, Column, NAME, TablePrinter};
 
 const SPEC: &str = "io.k8s.api.autoscaling.v1.ScaleSpec";
 const STATUS: &str = "io.k8s.api.autoscaling.v1.ScaleStatus";

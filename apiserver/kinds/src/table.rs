@@ -1,16 +1,69 @@
-//! Helpers shared by all table printers: common columns, ages and label lists.
+//! Table printers, and the helpers that they share: common columns, ages and label lists.
 
 use std::borrow::Cow;
 
 use kuorum_schema::Value;
-use kuorum_schema::api::Entries;
-use kuorum_schema::api::apps_v1::ReplicaSet;
 use kuorum_schema::api::core_v1::{Container, PodTemplateSpec};
 use kuorum_schema::api::meta_v1::LabelSelector;
+use kuorum_schema::api::{Entries, Struct};
 use kuorum_schema::time::{Timestamp, human_duration};
 
-use crate::hooks::{Column, Doc, TablePrinter};
 use crate::metadata::object_meta;
+
+/// One column of a Table.
+#[derive(Clone, Copy, Debug)]
+pub struct Column {
+    pub name: &'static str,
+    /// One of `string`, `integer`, `number`, `boolean` or `date`.
+    pub kind: &'static str,
+    /// `name` for the name column, else usually empty.
+    pub format: &'static str,
+    pub doc: Doc,
+    /// 0 for the default view, 1 for `-o wide` only.
+    pub priority: i32,
+}
+
+/// The source of a column's description.
+#[derive(Clone, Copy, Debug)]
+pub enum Doc {
+    /// A literal description.
+    Text(&'static str),
+    /// The description of a field of a published type: `("io.k8s.api.core.v1.ServiceSpec", "type")`.
+    Field(&'static str, &'static str),
+}
+
+/// Renders objects of a kind as a Table. Upstream: `pkg/printers/internalversion`.
+pub struct TablePrinter<T = Value> {
+    pub columns: &'static [Column],
+    /// Returns an object's cells in column order. Ages are relative to `now_unix`, in seconds.
+    pub cells: fn(object: &T, now_unix: i64) -> Vec<Value>,
+    /// The `conditions` of a row (finished Pods have one).
+    pub conditions: Option<fn(object: &T) -> Option<Value>>,
+    /// The primary sort key of a list's rows, before the name. `None` keeps the storage order, by name.
+    pub sort_key: Option<fn(object: &T) -> i64>,
+    /// Whether every watch event carries the column definitions, not only the first.
+    pub repeats_columns: bool,
+}
+
+impl<T> TablePrinter<T> {
+    /// Creates a printer without row conditions or a sort key.
+    pub const fn new(columns: &'static [Column], cells: fn(&T, i64) -> Vec<Value>) -> Self {
+        TablePrinter { columns, cells, conditions: None, sort_key: None, repeats_columns: false }
+    }
+
+    /// Returns the printer with `sort_key` as the primary order of its rows.
+    pub const fn sorted_by(self, sort_key: fn(&T) -> i64) -> Self {
+        TablePrinter { sort_key: Some(sort_key), ..self }
+    }
+}
+
+impl<T> Clone for TablePrinter<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<T> Copy for TablePrinter<T> {}
 
 /// The OpenAPI definition that describes the common columns.
 const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
@@ -44,8 +97,9 @@ pub const DEFAULT: TablePrinter = TablePrinter::new(&[NAME, CREATED_AT], |object
 });
 
 /// For kinds whose only columns are their name and age.
-pub const NAME_AND_AGE: TablePrinter =
-    TablePrinter::new(&[NAME, AGE], |object, now| vec![name(object), age(object, now)]);
+pub const fn name_and_age<T: Struct>() -> TablePrinter<T> {
+    TablePrinter::new(&[NAME, AGE], |object, now| vec![name(object), age(object, now)])
+}
 
 /// A column that is described by a field of a published type.
 pub const fn field(name: &'static str, kind: &'static str, definition: &'static str, field: &'static str) -> Column {
@@ -58,16 +112,6 @@ pub const fn column(name: &'static str, kind: &'static str, description: &'stati
 }
 
 impl Column {
-    pub fn definition(&self) -> ColumnDefinition<'static> {
-        ColumnDefinition {
-            name: self.name,
-            kind: self.kind,
-            format: self.format,
-            description: self.description(),
-            priority: self.priority,
-        }
-    }
-
     /// Returns the column restricted to `-o wide`.
     pub const fn wide(self) -> Column {
         Column { priority: 1, ..self }
@@ -166,36 +210,5 @@ pub fn format_bool(value: &Value) -> Value {
 
 /// Formats a quantity in canonical form, or `0` if it is unset.
 pub fn quantity(value: &Value) -> String {
-    crate::pod_template::resources::quantity(value).map_or_else(|| "0".to_owned(), |q| q.to_string())
-}
-
-/// The columns of a ReplicaSet or a ReplicationController, given the OpenAPI definitions of its spec and status.
-pub const fn replica_columns(spec: &'static str, status: &'static str) -> [Column; 8] {
-    [
-        NAME,
-        field("Desired", "integer", spec, "replicas"),
-        field("Current", "integer", status, "replicas"),
-        field("Ready", "integer", status, "readyReplicas"),
-        AGE,
-        CONTAINERS,
-        IMAGES,
-        field("Selector", "string", spec, "selector").wide(),
-    ]
-}
-
-/// The cells for [`replica_columns`]. A ReplicationController has the same fields as a ReplicaSet, except for its
-/// selector.
-pub fn replica_cells(object: &Value, now: i64, selector: String) -> Vec<Value> {
-    let (spec, status) = (ReplicaSet::of(object).spec(), ReplicaSet::of(object).status());
-    let [names, images] = containers(spec.template());
-    vec![
-        name(object),
-        spec.replicas().unwrap_or(0).into(),
-        status.replicas().into(),
-        status.ready_replicas().into(),
-        age(object, now),
-        names,
-        images,
-        selector.into(),
-    ]
+    crate::quantities::quantity(value).map_or_else(|| "0".to_owned(), |q| q.to_string())
 }

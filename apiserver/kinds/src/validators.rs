@@ -93,9 +93,9 @@ pub fn required(object: &Value, key: impl AsKey, path: &Path, errors: &mut Error
     }
 }
 
-/// Rejects a changed value. Upstream: `ValidateImmutableField`.
+/// Rejects a changed scalar. Upstream: `ValidateImmutableField`.
 pub fn validate_immutable(new: &Value, old: &Value, path: Path, errors: &mut Errors) {
-    if !crate::equality::equal(new, old) {
+    if new != old {
         errors.push(FieldError::invalid(path, new, "field is immutable"));
     }
 }

@@ -11,6 +11,7 @@ pub mod webhook_client;
 use kuorum_schema::features::Release;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
+use crate::hooks::untyped;
 
 const CLUSTER: ResourceDescriptor = ResourceDescriptor {
     configures_admission: true,
@@ -18,6 +19,8 @@ const CLUSTER: ResourceDescriptor = ResourceDescriptor {
     version: "v1",
     ..ResourceDescriptor::CLUSTER
 };
+
+const POLICY: ResourceDescriptor = ResourceDescriptor { configures_policies: true, ..CLUSTER };
 
 pub(super) const MUTATING_POLICY: ResourceDescriptor = ResourceDescriptor {
     kind: "MutatingAdmissionPolicy",
@@ -28,8 +31,8 @@ pub(super) const MUTATING_POLICY: ResourceDescriptor = ResourceDescriptor {
     changes: &[(Release::new(37), |descriptor| descriptor.hash_version = None)],
     generation: true,
     unconditional_update: false,
-    hooks: policy::MUTATING,
-    ..CLUSTER
+    hooks: untyped!(policy::MUTATING),
+    ..POLICY
 };
 
 pub(super) const MUTATING_BINDING: ResourceDescriptor = ResourceDescriptor {
@@ -41,8 +44,8 @@ pub(super) const MUTATING_BINDING: ResourceDescriptor = ResourceDescriptor {
     changes: &[(Release::new(37), |descriptor| descriptor.hash_version = None)],
     generation: true,
     unconditional_update: false,
-    hooks: policy::BINDING,
-    ..CLUSTER
+    hooks: untyped!(policy::BINDING),
+    ..POLICY
 };
 
 pub const KINDS: &[ResourceDescriptor] = &[
@@ -55,7 +58,8 @@ pub const KINDS: &[ResourceDescriptor] = &[
         categories: &["api-extensions"],
         generation: true,
         unconditional_update: false,
-        hooks: webhook::MUTATING,
+        hooks: untyped!(webhook::MUTATING),
+        adapt: Some(webhook::adapt),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -66,8 +70,8 @@ pub const KINDS: &[ResourceDescriptor] = &[
         subresources: &[Subresource::STATUS],
         generation: true,
         unconditional_update: false,
-        hooks: policy::VALIDATING,
-        ..CLUSTER
+        hooks: untyped!(policy::VALIDATING),
+        ..POLICY
     },
     ResourceDescriptor {
         kind: "ValidatingAdmissionPolicyBinding",
@@ -76,8 +80,8 @@ pub const KINDS: &[ResourceDescriptor] = &[
         categories: &["api-extensions"],
         generation: true,
         unconditional_update: false,
-        hooks: policy::BINDING,
-        ..CLUSTER
+        hooks: untyped!(policy::BINDING),
+        ..POLICY
     },
     ResourceDescriptor {
         kind: "ValidatingWebhookConfiguration",
@@ -86,7 +90,8 @@ pub const KINDS: &[ResourceDescriptor] = &[
         categories: &["api-extensions"],
         generation: true,
         unconditional_update: false,
-        hooks: webhook::VALIDATING,
+        hooks: untyped!(webhook::VALIDATING),
+        adapt: Some(webhook::adapt),
         ..CLUSTER
     },
 ];

@@ -5,10 +5,10 @@ pub(crate) mod ca_bundle;
 mod cel_validation;
 mod crd;
 mod schema_validation;
-pub(crate) mod structural;
 mod validate;
 
 use crate::descriptor::{Deletion, ResourceDescriptor, Subresource};
+use crate::hooks::untyped;
 
 const CLUSTER: ResourceDescriptor =
     ResourceDescriptor { group: "apiextensions.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
@@ -24,6 +24,7 @@ pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     hash_version: Some("v1beta1"),
     generation: true,
     unconditional_update: false,
-    hooks: crd::HOOKS,
+    hooks: untyped!(crd::HOOKS),
+    adapt: Some(crd::adapt),
     ..CLUSTER
 }];

@@ -3,6 +3,7 @@
 mod api_service;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
+use crate::hooks::untyped;
 
 const CLUSTER: ResourceDescriptor =
     ResourceDescriptor { group: "apiregistration.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
@@ -14,6 +15,6 @@ pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     categories: &["api-extensions"],
     subresources: &[Subresource::STATUS],
     unconditional_update: false,
-    hooks: api_service::HOOKS,
+    hooks: untyped!(api_service::HOOKS),
     ..CLUSTER
 }];

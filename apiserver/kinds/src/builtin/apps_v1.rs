@@ -3,14 +3,12 @@
 mod controller_revision;
 mod daemon_set;
 mod deployment;
-mod replica_set;
+pub(super) mod replica_set;
 mod stateful_set;
 pub mod workload;
 
-use kuorum_schema::api::apps_v1::ReplicaSet;
-use kuorum_schema::{Value, json};
-
 use crate::descriptor::{ResourceDescriptor, Subresource};
+use crate::hooks::untyped;
 
 const NAMESPACED: ResourceDescriptor =
     ResourceDescriptor { group: "apps", version: "v1", ..ResourceDescriptor::NAMESPACED };
@@ -20,7 +18,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         kind: "ControllerRevision",
         plural: "controllerrevisions",
         singular: "controllerrevision",
-        hooks: controller_revision::HOOKS,
+        hooks: untyped!(controller_revision::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -31,7 +29,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         categories: &["all"],
         subresources: &[Subresource::STATUS],
         generation: true,
-        hooks: daemon_set::HOOKS,
+        hooks: untyped!(daemon_set::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -42,7 +40,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         categories: &["all"],
         subresources: &[Subresource::SCALE, Subresource::STATUS],
         generation: true,
-        hooks: deployment::HOOKS,
+        hooks: untyped!(deployment::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -53,7 +51,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         categories: &["all"],
         subresources: &[Subresource::SCALE, Subresource::STATUS],
         generation: true,
-        hooks: replica_set::HOOKS,
+        hooks: untyped!(replica_set::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -64,12 +62,8 @@ pub const KINDS: &[ResourceDescriptor] = &[
         categories: &["all"],
         subresources: &[Subresource::SCALE, Subresource::STATUS],
         generation: true,
-        hooks: stateful_set::HOOKS,
+        hooks: untyped!(stateful_set::HOOKS),
+        adapt: Some(stateful_set::adapt),
         ..NAMESPACED
     },
 ];
-
-/// Resets the status to `replicas: 0`, the only status field that Go always serializes.
-pub fn clear_replica_status(object: &mut Value) {
-    ReplicaSet::of_mut(object).status_mut().set(json!({"replicas": 0}));
-}

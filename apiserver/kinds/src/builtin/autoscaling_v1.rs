@@ -21,5 +21,6 @@ pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     subresources: &[Subresource::STATUS],
     storage: Some(("autoscaling", "v2", "HorizontalPodAutoscaler")),
     hooks: hpa::HOOKS,
+    adapt: Some(super::autoscaling_v2::hpa::adapt),
     ..NAMESPACED
 }];

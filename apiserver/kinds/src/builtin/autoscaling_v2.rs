@@ -4,6 +4,7 @@ pub mod hpa;
 pub mod validate;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
+use crate::hooks::untyped;
 
 const NAMESPACED: ResourceDescriptor =
     ResourceDescriptor { group: "autoscaling", version: "v2", ..ResourceDescriptor::NAMESPACED };
@@ -15,6 +16,7 @@ pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     short_names: &["hpa"],
     categories: &["all"],
     subresources: &[Subresource::STATUS],
-    hooks: hpa::HOOKS,
+    hooks: untyped!(hpa::HOOKS),
+    adapt: Some(hpa::adapt),
     ..NAMESPACED
 }];

@@ -10,6 +10,7 @@ mod schedule;
 mod validate;
 
 use crate::descriptor::{DefaultDelete, ResourceDescriptor, Subresource};
+use crate::hooks::untyped;
 
 const NAMESPACED: ResourceDescriptor =
     ResourceDescriptor { group: "batch", version: "v1", ..ResourceDescriptor::NAMESPACED };
@@ -23,7 +24,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         categories: &["all"],
         subresources: &[Subresource::STATUS],
         generation: true,
-        hooks: cron_job::HOOKS,
+        hooks: untyped!(cron_job::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -37,7 +38,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         fields: job::FIELDS,
         generation: true,
         default_delete: DefaultDelete::Orphan,
-        hooks: job::HOOKS,
+        hooks: untyped!(job::HOOKS),
         ..NAMESPACED
     },
 ];

@@ -2,13 +2,13 @@
 
 mod csr;
 pub(super) mod pod_request;
-pub mod signers;
 mod trust_bundle;
 mod validate;
 
 use kuorum_schema::features::{Gate, Release};
 
 use crate::descriptor::{GET_PATCH_UPDATE, ResourceDescriptor, Scope, Subresource, SubresourceRole};
+use crate::hooks::untyped;
 
 const CLUSTER: ResourceDescriptor =
     ResourceDescriptor { group: "certificates.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
@@ -23,7 +23,7 @@ const SIGNING_REQUEST: ResourceDescriptor = ResourceDescriptor {
         Subresource::STATUS,
     ],
     fields: csr::FIELDS,
-    hooks: csr::HOOKS,
+    hooks: untyped!(csr::HOOKS),
     ..CLUSTER
 };
 
@@ -36,7 +36,7 @@ pub(super) const TRUST_BUNDLE: ResourceDescriptor = ResourceDescriptor {
     hash_version: Some("v1beta1"),
     fields: trust_bundle::FIELDS,
     unconditional_update: false,
-    hooks: trust_bundle::HOOKS,
+    hooks: untyped!(trust_bundle::HOOKS),
     ..CLUSTER
 };
 
@@ -51,7 +51,7 @@ pub(super) const POD_REQUEST: ResourceDescriptor = ResourceDescriptor {
     hash_version: Some("v1beta1"),
     fields: pod_request::FIELDS,
     unconditional_update: false,
-    hooks: pod_request::HOOKS,
+    hooks: untyped!(pod_request::HOOKS),
     ..CLUSTER
 };
 

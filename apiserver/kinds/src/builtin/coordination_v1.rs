@@ -3,6 +3,7 @@
 mod lease;
 
 use crate::descriptor::ResourceDescriptor;
+use crate::hooks::untyped;
 
 const NAMESPACED: ResourceDescriptor =
     ResourceDescriptor { group: "coordination.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
@@ -13,6 +14,6 @@ pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     singular: "lease",
     create_on_update: true,
     unconditional_update: false,
-    hooks: lease::HOOKS,
+    hooks: untyped!(lease::HOOKS),
     ..NAMESPACED
 }];

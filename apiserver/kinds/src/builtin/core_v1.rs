@@ -1,5 +1,6 @@
 //! Resource descriptors for the core group, v1.
 
+pub mod binding;
 mod component_status;
 mod config_map;
 pub mod data;
@@ -10,7 +11,6 @@ mod limit_range;
 mod namespace;
 mod node;
 mod node_annotations;
-pub mod node_labels;
 pub mod persistent_volume;
 pub mod persistent_volume_claim;
 mod pod;
@@ -28,6 +28,7 @@ use crate::descriptor::{
     Backend, CREATE_GET, DefaultDelete, Deletion, GET_PATCH_UPDATE, PROXY_VERBS, ResourceDescriptor, Subresource,
     SubresourceRole,
 };
+use crate::hooks::untyped;
 
 const NAMESPACED: ResourceDescriptor =
     ResourceDescriptor { group: "", version: "v1", ..ResourceDescriptor::NAMESPACED };
@@ -50,7 +51,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         deprecation: Some("v1 ComponentStatus is deprecated in v1.19+"),
         short_names: &["cs"],
         verbs: &[Verb::Get, Verb::List],
-        hooks: component_status::HOOKS,
+        hooks: untyped!(component_status::HOOKS),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -58,7 +59,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         plural: "configmaps",
         singular: "configmap",
         short_names: &["cm"],
-        hooks: config_map::HOOKS,
+        hooks: untyped!(config_map::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -68,7 +69,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         deprecation: Some("v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"),
         short_names: &["ep"],
         create_on_update: true,
-        hooks: endpoints::HOOKS,
+        hooks: untyped!(endpoints::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -80,7 +81,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         fields: event::FIELDS,
         create_on_update: true,
         default_delete: DefaultDelete::Unsupported,
-        hooks: event::HOOKS,
+        hooks: untyped!(event::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -89,7 +90,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         singular: "limitrange",
         short_names: &["limits"],
         create_on_update: true,
-        hooks: limit_range::HOOKS,
+        hooks: untyped!(limit_range::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -105,7 +106,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
             Subresource::STATUS,
         ],
         fields: namespace::FIELDS,
-        hooks: namespace::HOOKS,
+        hooks: untyped!(namespace::HOOKS),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -123,7 +124,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
             Subresource::STATUS,
         ],
         fields: node::FIELDS,
-        hooks: node::HOOKS,
+        hooks: untyped!(node::HOOKS),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -133,7 +134,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         return_deleted_object: true,
         short_names: &["pvc"],
         subresources: &[Subresource::STATUS],
-        hooks: persistent_volume_claim::HOOKS,
+        hooks: untyped!(persistent_volume_claim::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -143,7 +144,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         return_deleted_object: true,
         short_names: &["pv"],
         subresources: &[Subresource::STATUS],
-        hooks: persistent_volume::HOOKS,
+        hooks: untyped!(persistent_volume::HOOKS),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -203,7 +204,8 @@ pub const KINDS: &[ResourceDescriptor] = &[
         ],
         fields: pod::FIELDS,
         generation: true,
-        hooks: pod::HOOKS,
+        hooks: untyped!(pod::HOOKS),
+        adapt: Some(pod::adapt),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -212,7 +214,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         singular: "podtemplate",
         return_deleted_object: true,
         generation: true,
-        hooks: pod_template::HOOKS,
+        hooks: untyped!(pod_template::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -225,7 +227,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         fields: replication_controller::FIELDS,
         generation: true,
         default_delete: DefaultDelete::Orphan,
-        hooks: replication_controller::HOOKS,
+        hooks: untyped!(replication_controller::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -235,7 +237,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         return_deleted_object: true,
         short_names: &["quota"],
         subresources: &[Subresource::STATUS],
-        hooks: resource_quota::HOOKS,
+        hooks: untyped!(resource_quota::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -243,7 +245,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         plural: "secrets",
         singular: "secret",
         fields: secret::FIELDS,
-        hooks: secret::HOOKS,
+        hooks: untyped!(secret::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -258,7 +260,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
             verbs: &[Verb::Create],
             role: SubresourceRole::Action,
         }],
-        hooks: service_account::HOOKS,
+        hooks: untyped!(service_account::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -280,7 +282,8 @@ pub const KINDS: &[ResourceDescriptor] = &[
         ],
         fields: service::FIELDS,
         create_on_update: true,
-        hooks: service::HOOKS,
+        hooks: untyped!(service::HOOKS),
+        adapt: Some(service::adapt),
         ..NAMESPACED
     },
 ];

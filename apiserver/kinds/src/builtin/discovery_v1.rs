@@ -3,6 +3,7 @@
 mod endpoint_slice;
 
 use crate::descriptor::ResourceDescriptor;
+use crate::hooks::untyped;
 
 const NAMESPACED: ResourceDescriptor =
     ResourceDescriptor { group: "discovery.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
@@ -12,6 +13,6 @@ pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     plural: "endpointslices",
     singular: "endpointslice",
     generation: true,
-    hooks: endpoint_slice::HOOKS,
+    hooks: untyped!(endpoint_slice::HOOKS),
     ..NAMESPACED
 }];

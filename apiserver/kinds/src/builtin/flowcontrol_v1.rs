@@ -6,6 +6,7 @@ mod mandatory;
 mod priority_level;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
+use crate::hooks::untyped;
 
 const CLUSTER: ResourceDescriptor =
     ResourceDescriptor { group: "flowcontrol.apiserver.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
@@ -17,7 +18,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         singular: "flowschema",
         subresources: &[Subresource::STATUS],
         generation: true,
-        hooks: flow_schema::HOOKS,
+        hooks: untyped!(flow_schema::HOOKS),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -26,7 +27,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         singular: "prioritylevelconfiguration",
         subresources: &[Subresource::STATUS],
         generation: true,
-        hooks: priority_level::HOOKS,
+        hooks: untyped!(priority_level::HOOKS),
         ..CLUSTER
     },
 ];

@@ -7,6 +7,7 @@ mod network_policy;
 mod service_cidr;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
+use crate::hooks::untyped;
 
 const NAMESPACED: ResourceDescriptor =
     ResourceDescriptor { group: "networking.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
@@ -19,7 +20,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         plural: "ingressclasses",
         singular: "ingressclass",
         generation: true,
-        hooks: ingress_class::HOOKS,
+        hooks: untyped!(ingress_class::HOOKS),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -29,7 +30,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         short_names: &["ing"],
         subresources: &[Subresource::STATUS],
         generation: true,
-        hooks: ingress::HOOKS,
+        hooks: untyped!(ingress::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -37,7 +38,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         plural: "ipaddresses",
         singular: "ipaddress",
         short_names: &["ip"],
-        hooks: ip_address::HOOKS,
+        hooks: untyped!(ip_address::HOOKS),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -46,7 +47,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         singular: "networkpolicy",
         short_names: &["netpol"],
         generation: true,
-        hooks: network_policy::HOOKS,
+        hooks: untyped!(network_policy::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -54,7 +55,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         plural: "servicecidrs",
         singular: "servicecidr",
         subresources: &[Subresource::STATUS],
-        hooks: service_cidr::HOOKS,
+        hooks: untyped!(service_cidr::HOOKS),
         ..CLUSTER
     },
 ];

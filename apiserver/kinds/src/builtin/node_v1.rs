@@ -3,6 +3,7 @@
 mod runtime_class;
 
 use crate::descriptor::ResourceDescriptor;
+use crate::hooks::untyped;
 
 const CLUSTER: ResourceDescriptor =
     ResourceDescriptor { group: "node.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
@@ -13,6 +14,6 @@ pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     singular: "runtimeclass",
     create_on_update: true,
     unconditional_update: false,
-    hooks: runtime_class::HOOKS,
+    hooks: untyped!(runtime_class::HOOKS),
     ..CLUSTER
 }];

@@ -3,6 +3,7 @@
 mod pdb;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
+use crate::hooks::untyped;
 
 const NAMESPACED: ResourceDescriptor =
     ResourceDescriptor { group: "policy", version: "v1", ..ResourceDescriptor::NAMESPACED };
@@ -15,6 +16,6 @@ pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     subresources: &[Subresource::STATUS],
     generation: true,
     unconditional_update: false,
-    hooks: pdb::HOOKS,
+    hooks: untyped!(pdb::HOOKS),
     ..NAMESPACED
 }];

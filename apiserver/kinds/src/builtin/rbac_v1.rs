@@ -5,6 +5,7 @@ mod role;
 mod validate;
 
 use crate::descriptor::ResourceDescriptor;
+use crate::hooks::untyped;
 
 const NAMESPACED: ResourceDescriptor =
     ResourceDescriptor { group: "rbac.authorization.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
@@ -17,7 +18,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         plural: "clusterrolebindings",
         singular: "clusterrolebinding",
         create_on_update: true,
-        hooks: binding::CLUSTER,
+        hooks: untyped!(binding::CLUSTER),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -25,7 +26,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         plural: "clusterroles",
         singular: "clusterrole",
         create_on_update: true,
-        hooks: role::CLUSTER,
+        hooks: untyped!(role::CLUSTER),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -33,7 +34,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         plural: "rolebindings",
         singular: "rolebinding",
         create_on_update: true,
-        hooks: binding::ROLE,
+        hooks: untyped!(binding::ROLE),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -41,7 +42,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         plural: "roles",
         singular: "role",
         create_on_update: true,
-        hooks: role::ROLE,
+        hooks: untyped!(role::ROLE),
         ..NAMESPACED
     },
 ];

@@ -13,6 +13,7 @@ mod validate;
 use kuorum_schema::features::Release;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
+use crate::hooks::untyped;
 
 const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
     group: "resource.k8s.io",
@@ -34,7 +35,7 @@ pub(super) const CLASS: ResourceDescriptor = ResourceDescriptor {
     plural: "deviceclasses",
     singular: "deviceclass",
     generation: true,
-    hooks: device_class::HOOKS,
+    hooks: untyped!(device_class::HOOKS),
     ..CLUSTER
 };
 
@@ -48,7 +49,7 @@ pub(super) const TAINT_RULE: ResourceDescriptor = ResourceDescriptor {
     changes: &[(Release::new(37), |rules| rules.hash_version = Some("v1beta2"))],
     generation: true,
     unconditional_update: false,
-    hooks: taint_rule::HOOKS,
+    hooks: untyped!(taint_rule::HOOKS),
     ..CLUSTER
 };
 
@@ -57,7 +58,7 @@ pub(super) const CLAIM: ResourceDescriptor = ResourceDescriptor {
     plural: "resourceclaims",
     singular: "resourceclaim",
     subresources: &[Subresource::STATUS],
-    hooks: claim::CLAIM,
+    hooks: untyped!(claim::CLAIM),
     ..NAMESPACED
 };
 
@@ -65,7 +66,7 @@ pub(super) const TEMPLATE: ResourceDescriptor = ResourceDescriptor {
     kind: "ResourceClaimTemplate",
     plural: "resourceclaimtemplates",
     singular: "resourceclaimtemplate",
-    hooks: claim::TEMPLATE,
+    hooks: untyped!(claim::TEMPLATE),
     ..NAMESPACED
 };
 
@@ -77,7 +78,7 @@ pub(super) const SLICE: ResourceDescriptor = ResourceDescriptor {
     fields: &[slice::NODE_NAME, slice::DRIVER],
     changes: &[(Release::new(37), |slices| slices.fields = &[slice::NODE_NAME, slice::DRIVER, slice::POOL_NAME])],
     generation: true,
-    hooks: slice::HOOKS,
+    hooks: untyped!(slice::HOOKS),
     ..CLUSTER
 };
 

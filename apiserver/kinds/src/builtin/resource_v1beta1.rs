@@ -71,7 +71,7 @@ pub fn to_v1(object: &mut Value) {
     for request in requests(object) {
         let mut exactly = split_off(request, &[NAME, FIRST_AVAILABLE]);
         // Go serializes an empty `deviceClassName` also for a request that has only `firstAvailable`.
-        exactly.retain(|_, value| value.is_set());
+        exactly.retain(|_, value| value.is_set() || value.is_object());
         if !exactly.is_empty() {
             request.insert(EXACTLY, exactly.into());
         }

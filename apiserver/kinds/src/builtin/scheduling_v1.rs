@@ -3,6 +3,7 @@
 mod priority_class;
 
 use crate::descriptor::ResourceDescriptor;
+use crate::hooks::untyped;
 
 const CLUSTER: ResourceDescriptor =
     ResourceDescriptor { group: "scheduling.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
@@ -13,6 +14,6 @@ pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     singular: "priorityclass",
     short_names: &["pc"],
     generation: true,
-    hooks: priority_class::HOOKS,
+    hooks: untyped!(priority_class::HOOKS),
     ..CLUSTER
 }];

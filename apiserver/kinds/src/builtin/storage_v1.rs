@@ -11,6 +11,7 @@ use kuorum_schema::api::Entries;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
 use crate::field::{Errors, FieldError};
+use crate::hooks::untyped;
 
 const NAMESPACED: ResourceDescriptor =
     ResourceDescriptor { group: "storage.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
@@ -25,7 +26,8 @@ pub const KINDS: &[ResourceDescriptor] = &[
         return_deleted_object: true,
         generation: true,
         unconditional_update: false,
-        hooks: csi_driver::HOOKS,
+        hooks: untyped!(csi_driver::HOOKS),
+        adapt: Some(csi_driver::adapt),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -34,7 +36,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         singular: "csinode",
         return_deleted_object: true,
         unconditional_update: false,
-        hooks: csi_node::HOOKS,
+        hooks: untyped!(csi_node::HOOKS),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -42,7 +44,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         plural: "csistoragecapacities",
         singular: "csistoragecapacity",
         unconditional_update: false,
-        hooks: csi_storage_capacity::HOOKS,
+        hooks: untyped!(csi_storage_capacity::HOOKS),
         ..NAMESPACED
     },
     ResourceDescriptor {
@@ -51,7 +53,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         singular: "storageclass",
         return_deleted_object: true,
         short_names: &["sc"],
-        hooks: storage_class::HOOKS,
+        hooks: untyped!(storage_class::HOOKS),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -61,7 +63,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         return_deleted_object: true,
         subresources: &[Subresource::STATUS],
         unconditional_update: false,
-        hooks: volume_attachment::HOOKS,
+        hooks: untyped!(volume_attachment::HOOKS),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -70,7 +72,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         singular: "volumeattributesclass",
         return_deleted_object: true,
         short_names: &["vac"],
-        hooks: volume_attributes_class::HOOKS,
+        hooks: untyped!(volume_attributes_class::HOOKS),
         ..CLUSTER
     },
 ];

@@ -6,6 +6,7 @@ pub mod migration;
 use kuorum_schema::features::{Gate, Release};
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
+use crate::hooks::untyped;
 
 pub const STORAGE_VERSION_MIGRATION: ResourceDescriptor = ResourceDescriptor {
     group: "storagemigration.k8s.io",
@@ -18,7 +19,7 @@ pub const STORAGE_VERSION_MIGRATION: ResourceDescriptor = ResourceDescriptor {
     subresources: &[Subresource::STATUS],
     hash_version: Some("v1beta1"),
     unconditional_update: false,
-    hooks: migration::HOOKS,
+    hooks: untyped!(migration::HOOKS),
     ..ResourceDescriptor::CLUSTER
 };
 

@@ -8,7 +8,7 @@ use kuorum_schema::api::apiextensions_v1::{
     CustomResourceDefinitionNames as Names, CustomResourceDefinitionStatus as Status,
 };
 use kuorum_schema::value::{Name, ToValue};
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Value, json, object};
 
 use crate::builtin::apiextensions_v1::approval::{self, Approval};
 use crate::builtin::apiextensions_v1::ca_bundle;
@@ -45,7 +45,15 @@ pub fn has_names_accepted_condition(crd: &Value) -> bool {
 /// Sets a condition, keeping `lastTransitionTime` if its status is unchanged. Upstream: `SetCRDCondition`.
 fn set_condition(status: &mut Value, kind: &str, is_true: bool, reason: &str, message: &str, now: &str) {
     let condition_status = if is_true { "True" } else { "False" };
-    let new = |since: &Value| json!({"type": kind, "status": condition_status, "lastTransitionTime": since, "reason": reason, "message": message});
+    let new = |since: &Value| {
+        object!(Condition {
+            TYPE: kind,
+            STATUS: condition_status,
+            LAST_TRANSITION_TIME: since,
+            REASON: reason,
+            MESSAGE: message,
+        })
+    };
     let status = Status::of_mut(status);
     let old = status.conditions_mut().items().find(|c| c.r#type() == kind);
     match old {
@@ -80,7 +88,7 @@ fn accept_names<'v>(crd: &Crd, group: impl Iterator<Item = &'v Value>, now: &str
     for (key, reason) in [(Names::PLURAL, "PluralConflict"), (Names::SINGULAR, "SingularConflict")] {
         accept_name(key, reason, &resources, requested, current, names, &mut conflict);
     }
-    if !equal(requested.short_names().raw(), current.short_names().raw()) {
+    if requested.short_names() != current.short_names() {
         let new = requested.short_names().iter().filter(|name| !current.short_names().contains(name));
         let messages: Vec<String> = new.filter(|name| resources.contains(name)).map(in_use).collect();
         match messages.as_slice() {

@@ -1,11 +1,10 @@
 //! Properties in which built-in and custom kinds differ.
 
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
-use kuorum_schema::codec;
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Value, codec, object};
 
 use super::Kind;
-use crate::custom;
+use crate::crd::fields::{ScalePaths, SelectableField};
 use crate::descriptor::Scope;
 
 impl Kind {
@@ -56,7 +55,9 @@ impl Kind {
 
     /// Returns whether converting a stored object to this version changes nothing but its `apiVersion`.
     pub fn differs_only_in_api_version(&self) -> bool {
-        !self.is_revised() && self.custom.as_ref().is_some_and(|version| version.has_one_schema())
+        self.custom
+            .as_ref()
+            .is_some_and(|version| version.conversion_webhook.is_none() && version.keeps_stored_fields())
     }
 
     /// Returns the prefix of an object's JSON that is replaced by `{` in a list.
@@ -69,7 +70,11 @@ impl Kind {
 
     /// Encodes an object that has only `metadata`, as in a bookmark.
     pub fn encode_blank(&self, metadata: Value) -> Vec<u8> {
-        let mut object = json!({ "apiVersion": self.api_version, "kind": self.descriptor.kind, "metadata": metadata });
+        let mut object = object!(PartialObjectMetadata {
+            API_VERSION: self.api_version,
+            KIND: self.descriptor.kind,
+            METADATA: metadata,
+        });
         if let Some(fill) = self.descriptor.hooks.fill_zero_values {
             fill(&mut object);
         }
@@ -95,7 +100,7 @@ impl Kind {
     }
 
     /// Returns a CRD's scale subresource paths, or `None` if the standard paths apply.
-    pub fn scale_paths(&self) -> Option<&custom::ScalePaths> {
+    pub fn scale_paths(&self) -> Option<&ScalePaths> {
         self.custom.as_ref()?.scale.as_ref()
     }
 
@@ -107,7 +112,7 @@ impl Kind {
     }
 
     /// Returns the selectable fields that a CRD declares.
-    pub fn crd_selectable_fields(&self) -> &[custom::SelectableField] {
+    pub fn crd_selectable_fields(&self) -> &[SelectableField] {
         self.custom.as_ref().map_or(&[], |version| version.fields())
     }
 

@@ -24,7 +24,8 @@ pub fn drop_init_container_annotations(meta: &mut ObjectMeta) {
     }
 }
 
-/// Defaults a pod template's `metadata` and `spec`.
+/// Defaults a pod template's `metadata` and `spec`. What is still as stored is skipped, so that scaling a workload does
+/// not parse its template.
 pub fn default_template(template: &mut PodTemplateSpec) {
     if template.is_stored() {
         return;

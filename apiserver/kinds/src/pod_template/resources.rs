@@ -10,20 +10,7 @@ use kuorum_schema::quantity::Quantity;
 use kuorum_schema::value::{AsKey, ToValue};
 
 use crate::pod_template::{all_containers, container_list_mut};
-
-/// Parses a quantity. Invalid ones, which the decoder rejects, yield `None`.
-pub fn quantity(value: &Value) -> Option<Quantity> {
-    match value {
-        Value::String(text) => Quantity::parse(text).ok(),
-        Value::Number(number) => Quantity::parse(&number.to_string()).ok(),
-        _ => None,
-    }
-}
-
-/// Like [`quantity`], for the text that a typed accessor returns.
-pub fn parse_quantity(text: &str) -> Option<Quantity> {
-    Quantity::parse(text).ok()
-}
+pub use crate::quantities::{parse_quantity, quantity};
 
 /// Rounds a resource list up to milli precision, the finest that Kubernetes stores. Upstream:
 /// `SetDefaults_ResourceList`.
@@ -135,8 +122,7 @@ pub fn is_pod_level(name: &str) -> bool {
 
 /// Sums `which` (requests or limits) over a pod: the larger of all concurrently running containers and the largest init
 /// container plus the sidecars started before it. Upstream: `AggregateContainerRequests`.
-pub fn aggregate(spec: &Value, which: impl AsKey) -> BTreeMap<String, Quantity> {
-    let spec = PodSpec::of(spec);
+pub fn aggregate(spec: &PodSpec, which: impl AsKey) -> BTreeMap<String, Quantity> {
     let mut total: BTreeMap<String, Quantity> = BTreeMap::new();
     for container in spec.containers() {
         add(&mut total, &container.resources()[&which]);
@@ -181,8 +167,8 @@ fn raise_to(total: &mut BTreeMap<String, Quantity>, floor: &BTreeMap<String, Qua
 }
 
 /// Returns a pod's QoS class: `Guaranteed`, `Burstable` or `BestEffort`. Upstream: `ComputePodQOS`.
-pub fn qos_class(pod: &Value, features: Features) -> &'static str {
-    let spec = Pod::of(pod).spec();
+pub fn qos_class(pod: &Pod, features: Features) -> &'static str {
+    let spec = pod.spec();
     let decides = |resources: &&ResourceRequirements| {
         let mut names = resources.requests().keys().chain(resources.limits().keys());
         features.enabled(Gate::PodLevelResources)
@@ -222,7 +208,7 @@ mod tests {
         let qos_for = |resources: Value| {
             let mut spec = json!({"containers": [{"resources": resources}]});
             default_requests_from_limits(PodSpec::of_mut(&mut spec));
-            qos_class(&json!({"spec": spec}), Features::default())
+            qos_class(Pod::of(&json!({"spec": spec})), Features::default())
         };
         let all = json!({"cpu": "1", "memory": "1Gi"});
         for (resources, class) in [
@@ -268,7 +254,7 @@ mod tests {
             (Gate::PodLevelResources, false, "Burstable"),
         ] {
             assert_eq!(
-                qos_class(&pod, Features::defaults(Release::LATEST).with(gate, enabled)),
+                qos_class(Pod::of(&pod), Features::defaults(Release::LATEST).with(gate, enabled)),
                 class,
                 "{gate} {enabled}"
             );

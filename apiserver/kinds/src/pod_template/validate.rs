@@ -21,7 +21,10 @@ pub use scheduling::validate_tolerations;
 use std::collections::{BTreeSet, HashMap};
 
 use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::{NodeSelector, Pod, PodResourceClaim, PodSpec, PodTemplateSpec, Volume};
+use kuorum_schema::api::core_v1::{
+    HostAlias, NodeSelector, Pod, PodDNSConfig, PodReadinessGate, PodResourceClaim, PodSpec, PodTemplateSpec, Volume,
+    VolumeProjection,
+};
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
@@ -68,8 +71,8 @@ pub fn validate_quantity(name: &str, value: &Value, path: &Path, errors: &mut Er
 }
 
 /// Upstream: `ValidateNodeSelector`.
-pub fn validate_node_selector(selector: &Value, path: &Path, errors: &mut Errors) {
-    scheduling::validate_node_selector(NodeSelector::of(selector), path, errors);
+pub fn validate_node_selector(selector: &NodeSelector, path: &Path, errors: &mut Errors) {
+    scheduling::validate_node_selector(selector, path, errors);
 }
 
 /// A pod spec under validation, with the lookups that its validators share.
@@ -88,7 +91,7 @@ pub(super) struct PodSpecContext<'a> {
 /// Validates a Pod's annotations and spec, on create and update. Upstream: `validatePodMetadataAndSpec`.
 pub fn validate_pod(pod: &Pod, options: &Options, errors: &mut Errors) {
     let (meta, spec) = (pod.metadata(), pod.spec());
-    let path = Path::new("spec");
+    let path = Path::SPEC;
     annotations::validate(meta, spec, options, &Path::new("metadata.annotations"), errors);
     validate_pod_spec(spec, meta, true, options, &path, errors);
     validate_token_volumes(spec, &path, errors);
@@ -100,14 +103,17 @@ fn validate_token_volumes(spec: &PodSpec, path: &Path, errors: &mut Errors) {
     if !spec.service_account_name().is_empty() {
         return;
     }
-    let volumes = path.child("volumes");
+    let volumes = path.child(PodSpec::VOLUMES);
     for (i, volume) in spec.volumes().iter().enumerate() {
         let volume_path = volumes.index(i);
         let sources = volume_path.child("projected.sources");
         for (j, source) in volume.projected().sources().iter().enumerate() {
             if source.service_account_token().is_object() {
                 let detail = "must not be specified when serviceAccountName is not set";
-                errors.push(FieldError::forbidden(sources.index(j).child("serviceAccountToken"), detail));
+                errors.push(FieldError::forbidden(
+                    sources.index(j).child(VolumeProjection::SERVICE_ACCOUNT_TOKEN),
+                    detail,
+                ));
             }
         }
     }
@@ -123,11 +129,11 @@ fn validate_pod_spec(
     errors: &mut Errors,
 ) {
     if spec.termination_grace_period_seconds().is_none() {
-        errors.push(FieldError::required(path.child("terminationGracePeriodSeconds"), ""));
+        errors.push(FieldError::required(path.child(PodSpec::TERMINATION_GRACE_PERIOD_SECONDS), ""));
     }
     let name = if is_pod { meta.name() } else { "" };
     let requires_image = is_pod || options.requires_image_reference();
-    let volumes = volumes::validate(spec.volumes(), name, requires_image, &path.child("volumes"), errors);
+    let volumes = volumes::validate(spec.volumes(), name, requires_image, &path.child(PodSpec::VOLUMES), errors);
     let pod = PodSpecContext {
         spec,
         volumes,
@@ -137,7 +143,12 @@ fn validate_pod_spec(
         options,
     };
     let is_static = is_pod && annotations::is_mirror(meta);
-    resource_lists::validate_pod_claims(spec.resource_claims(), is_static, &path.child("resourceClaims"), errors);
+    resource_lists::validate_pod_claims(
+        spec.resource_claims(),
+        is_static,
+        &path.child(PodSpec::RESOURCE_CLAIMS),
+        errors,
+    );
     containers::validate(&pod, path, errors);
     if options.features.enabled(Gate::PodLevelResources) {
         resource_lists::validate_pod_level(&pod, path, errors);
@@ -146,9 +157,9 @@ fn validate_pod_spec(
     required_one_of(spec, PodSpec::RESTART_POLICY, &["Always", "OnFailure", "Never"], path, errors);
     let dns_policies = ["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"];
     required_one_of(spec, PodSpec::DNS_POLICY, &dns_policies, path, errors);
-    metadata::validate_labels(spec.node_selector().raw(), &path.child("nodeSelector"), errors);
+    metadata::validate_labels(spec.node_selector().raw(), &path.child(PodSpec::NODE_SELECTOR), errors);
     security::validate_pod_context(&pod, path, errors);
-    scheduling::validate_affinity(spec.affinity(), &path.child("affinity"), errors);
+    scheduling::validate_affinity(spec.affinity(), &path.child(PodSpec::AFFINITY), errors);
     validate_dns_config(spec, options.features, path, errors);
     validate_readiness_gates(spec, path, errors);
     scheduling::validate_gates(spec, path, errors);
@@ -157,28 +168,23 @@ fn validate_pod_spec(
     security::validate_host_users(&pod, path, errors);
     validate_hostname_override(spec, path, errors);
     validate_names_and_deadline(spec, path, errors);
-    validate_tolerations(
-        spec.tolerations().as_slice(),
-        options.allows_comparisons(),
-        &path.child("tolerations"),
-        errors,
-    );
+    validate_tolerations(spec.tolerations(), options.allows_comparisons(), &path.child(PodSpec::TOLERATIONS), errors);
     validate_host_aliases(spec, options.features, path, errors);
     validate_optional_name(
-        path.child("priorityClassName"),
+        path.child(PodSpec::PRIORITY_CLASS_NAME),
         spec.priority_class_name(),
         names::validate_dns1123_subdomain,
         errors,
     );
     // A runtime class may be unset, but not empty.
     if let Some(name) = spec.runtime_class_name() {
-        invalid_each(path.child("runtimeClassName"), name, names::validate_dns1123_subdomain(name), errors);
+        invalid_each(path.child(PodSpec::RUNTIME_CLASS_NAME), name, names::validate_dns1123_subdomain(name), errors);
     }
     if spec.preemption_policy().is_some() {
         required_one_of(spec, PodSpec::PREEMPTION_POLICY, &["PreemptLowerPriority", "Never"], path, errors);
     }
     if !spec.overhead().is_empty() {
-        resource_lists::validate_overhead(spec.overhead().raw(), &path.child("overhead"), errors);
+        resource_lists::validate_overhead(spec.overhead().raw(), &path.child(PodSpec::OVERHEAD), errors);
     }
     security::validate_os(spec, path, errors);
     env::validate_file_key_volumes(spec, path, errors);
@@ -188,12 +194,12 @@ fn validate_pod_spec(
 pub fn validate_template(template: &PodTemplateSpec, options: &Options, path: &Path, errors: &mut Errors) {
     let meta = template.metadata();
     validate_template_metadata(template, options, path, errors);
-    let spec_path = path.child("spec");
+    let spec_path = path.child(PodTemplateSpec::SPEC);
     validate_pod_spec(template.spec(), meta, false, options, &spec_path, errors);
     annotations::validate_against_fields(meta, template.spec(), &spec_path, errors);
     if !template.spec().ephemeral_containers().is_empty() {
         let detail = "ephemeral containers not allowed in pod template";
-        errors.push(FieldError::forbidden(spec_path.child("ephemeralContainers"), detail));
+        errors.push(FieldError::forbidden(spec_path.child(PodSpec::EPHEMERAL_CONTAINERS), detail));
     }
 }
 
@@ -201,9 +207,9 @@ pub fn validate_template(template: &PodTemplateSpec, options: &Options, path: &P
 pub fn validate_template_metadata(template: &PodTemplateSpec, options: &Options, path: &Path, errors: &mut Errors) {
     let meta = template.metadata();
     // kube-apiserver leaves `metadata` out of these two paths.
-    metadata::validate_labels(meta.labels().raw(), &path.child("labels"), errors);
-    metadata::validate_annotations(meta.annotations().raw(), &path.child("annotations"), errors);
-    annotations::validate(meta, template.spec(), options, &path.child("annotations"), errors);
+    metadata::validate_labels(meta.labels().raw(), &path.child(ObjectMeta::LABELS), errors);
+    metadata::validate_annotations(meta.annotations().raw(), &path.child(ObjectMeta::ANNOTATIONS), errors);
+    annotations::validate(meta, template.spec(), options, &path.child(ObjectMeta::ANNOTATIONS), errors);
 }
 
 fn validate_names_and_deadline(spec: &PodSpec, path: &Path, errors: &mut Errors) {
@@ -214,7 +220,7 @@ fn validate_names_and_deadline(spec: &PodSpec, path: &Path, errors: &mut Errors)
         && !(1..=i64::from(i32::MAX)).contains(&seconds)
     {
         let detail = format!("must be between 1 and {}, inclusive", i32::MAX);
-        errors.push(FieldError::invalid(path.child("activeDeadlineSeconds"), &seconds.into(), &detail));
+        errors.push(FieldError::invalid(path.child(PodSpec::ACTIVE_DEADLINE_SECONDS), &seconds.into(), &detail));
     }
     for (key, name) in [("hostname", spec.hostname()), ("subdomain", spec.subdomain())] {
         validate_optional_name(path.child(key), name, names::validate_dns1123_label, errors);
@@ -240,7 +246,7 @@ fn validate_required_name(path: Path, name: &str, format: NameFormat, errors: &m
 /// Upstream: `validatePodHostName`.
 fn validate_hostname_override(spec: &PodSpec, path: &Path, errors: &mut Errors) {
     let Some(name) = spec.hostname_override() else { return };
-    let field = path.child("hostnameOverride");
+    let field = path.child(PodSpec::HOSTNAME_OVERRIDE);
     if spec.set_hostname_as_fqdn() == Some(true) {
         errors.push(FieldError::forbidden(field, "may not be specified when setHostnameAsFQDN is true"));
     }
@@ -256,46 +262,46 @@ fn validate_hostname_override(spec: &PodSpec, path: &Path, errors: &mut Errors) 
 /// Upstream: `validatePodDNSConfig`.
 fn validate_dns_config(spec: &PodSpec, features: Features, path: &Path, errors: &mut Errors) {
     let config = spec.dns_config();
-    let field = path.child("dnsConfig");
+    let field = path.child(PodSpec::DNS_CONFIG);
     if spec.dns_policy() == "None" && config.nameservers().is_empty() {
         let detail = "must provide at least one DNS nameserver when `dnsPolicy` is None";
         if config.is_null() {
             let detail = "must provide `dnsConfig` when `dnsPolicy` is None";
             errors.push(FieldError::required(field, detail));
         } else {
-            errors.push(FieldError::required(field.child("nameservers"), detail));
+            errors.push(FieldError::required(field.child(PodDNSConfig::NAMESERVERS), detail));
         }
         return;
     }
     let servers = config.nameservers();
     if servers.len() > DNS_NAMESERVERS_MAX {
         let detail = format!("must not have more than {DNS_NAMESERVERS_MAX} nameservers");
-        errors.push(FieldError::invalid(field.child("nameservers"), config.nameservers().raw(), &detail));
+        errors.push(FieldError::invalid(field.child(PodDNSConfig::NAMESERVERS), config.nameservers().raw(), &detail));
     }
     for (i, server) in servers.iter().enumerate() {
-        validate_legacy_ip(field.child("nameservers").index(i), server, features, errors);
+        validate_legacy_ip(field.child(PodDNSConfig::NAMESERVERS).index(i), server, features, errors);
     }
     let searches = config.searches();
     if searches.len() > DNS_SEARCHES_MAX {
         let detail = format!("must not have more than {DNS_SEARCHES_MAX} search paths");
-        errors.push(FieldError::invalid(field.child("searches"), config.searches().raw(), &detail));
+        errors.push(FieldError::invalid(field.child(PodDNSConfig::SEARCHES), config.searches().raw(), &detail));
     }
     let bytes: usize = searches.iter().map(|s| s.len() + 1).sum();
     if bytes > DNS_SEARCH_BYTES_MAX + 1 {
         let detail =
             format!("must not have more than {DNS_SEARCH_BYTES_MAX} characters (including spaces) in the search list");
-        errors.push(FieldError::invalid(field.child("searches"), config.searches().raw(), &detail));
+        errors.push(FieldError::invalid(field.child(PodDNSConfig::SEARCHES), config.searches().raw(), &detail));
     }
     for (i, search) in searches.iter().enumerate() {
         let name = search.strip_suffix('.').unwrap_or(search);
         if search != "." {
             let messages = names::validate_dns1123_subdomain_with_underscore(name);
-            invalid_each(field.child("searches").index(i), name, messages, errors);
+            invalid_each(field.child(PodDNSConfig::SEARCHES).index(i), name, messages, errors);
         }
     }
     for (i, option) in config.options().iter().enumerate() {
         if option.name().is_empty() {
-            errors.push(FieldError::required(field.child("options").index(i), "must not be empty"));
+            errors.push(FieldError::required(field.child(PodDNSConfig::OPTIONS).index(i), "must not be empty"));
         }
     }
 }
@@ -304,20 +310,25 @@ fn validate_dns_config(spec: &PodSpec, features: Features, path: &Path, errors: 
 fn validate_readiness_gates(spec: &PodSpec, path: &Path, errors: &mut Errors) {
     for (i, gate) in spec.readiness_gates().iter().enumerate() {
         let kind = gate.condition_type();
-        let field = path.child("readinessGates");
+        let field = path.child(PodSpec::READINESS_GATES);
         let field = field.index(i);
-        invalid_each(field.child("conditionType"), kind, names::validate_qualified_name(kind), errors);
+        invalid_each(field.child(PodReadinessGate::CONDITION_TYPE), kind, names::validate_qualified_name(kind), errors);
     }
 }
 
 /// Upstream: `ValidateHostAliases`.
 fn validate_host_aliases(spec: &PodSpec, features: Features, path: &Path, errors: &mut Errors) {
-    let field = path.child("hostAliases");
+    let field = path.child(PodSpec::HOST_ALIASES);
     for (i, alias) in spec.host_aliases().iter().enumerate() {
         let field = field.index(i);
-        validate_legacy_ip(field.child("ip"), alias.ip(), features, errors);
+        validate_legacy_ip(field.child(HostAlias::IP), alias.ip(), features, errors);
         for (j, name) in alias.hostnames().iter().enumerate() {
-            invalid_each(field.child("hostnames").index(j), name, names::validate_dns1123_subdomain(name), errors);
+            invalid_each(
+                field.child(HostAlias::HOSTNAMES).index(j),
+                name,
+                names::validate_dns1123_subdomain(name),
+                errors,
+            );
         }
     }
 }

@@ -1,6 +1,5 @@
 //! Defaults of volume sources, shared by pods and PersistentVolumes.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{DownwardAPIVolumeFile, PersistentVolumeClaimSpec, ProjectedVolumeSource, Volume};
 
 use super::image;
@@ -68,8 +67,8 @@ pub fn default_persistent_sources(volume: &mut Volume) {
 }
 
 /// Upstream: `SetDefaults_PersistentVolumeClaimSpec`.
-pub fn default_claim_spec(spec: &mut Value) {
-    PersistentVolumeClaimSpec::of_mut(spec).volume_mode_mut().set_default("Filesystem");
+pub fn default_claim_spec(spec: &mut PersistentVolumeClaimSpec) {
+    spec.volume_mode_mut().set_default("Filesystem");
 }
 
 fn default_projected(projected: &mut ProjectedVolumeSource) {

@@ -9,14 +9,14 @@ use std::fmt;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{
     Affinity, Container, ContainerPort, HostAlias, LocalObjectReference, Pod, PodAffinity, PodSpec, PodTemplateSpec,
-    ResourceRequirements,
+    PreferredSchedulingTerm, ResourceRequirements, TopologySpreadConstraint,
 };
 use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata};
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
 
 use super::resources::quantity;
-use crate::builtin::core_v1::node_labels;
+use crate::node_labels;
 use crate::path::Path;
 use crate::pod_template::{APP_ARMOR_ANNOTATION, SECCOMP_CONTAINER, SECCOMP_POD, all_containers};
 
@@ -41,18 +41,18 @@ struct PodPaths<'a> {
 }
 
 /// Upstream: `GetWarningsForPod`.
-pub fn for_pod(pod: &Value) -> Vec<String> {
-    let pod = Pod::of(pod);
-    let paths =
-        PodPaths { spec: Path::new("spec"), annotations: Path::new("metadata.annotations"), in_template: false };
+pub fn for_pod(pod: &Pod) -> Vec<String> {
+    let paths = PodPaths { spec: Path::SPEC, annotations: Path::new("metadata.annotations"), in_template: false };
     spec_and_metadata_warnings(pod.metadata(), pod.spec(), &paths)
 }
 
 /// Upstream: `GetWarningsForPodTemplate`.
-pub fn for_template(template: &Value, path: &Path) -> Vec<String> {
-    let template = PodTemplateSpec::of(template);
-    let paths =
-        PodPaths { spec: path.child("spec"), annotations: path.child("metadata.annotations"), in_template: true };
+pub fn for_template(template: &PodTemplateSpec, path: &Path) -> Vec<String> {
+    let paths = PodPaths {
+        spec: path.child(PodTemplateSpec::SPEC),
+        annotations: path.child("metadata.annotations"),
+        in_template: true,
+    };
     spec_and_metadata_warnings(template.metadata(), template.spec(), &paths)
 }
 
@@ -80,15 +80,20 @@ fn spec_and_metadata_warnings(meta: &ObjectMeta, spec: &PodSpec, paths: &PodPath
             warnings.push(format!("{}: {message}", paths.annotations.key(key)));
         }
     }
-    volumes::warnings(spec.volumes(), &path.child("volumes"), &mut warnings);
-    warn_duplicates(spec.host_aliases().iter().map(HostAlias::ip), "ip", &path.child("hostAliases"), &mut warnings);
-    let secrets = path.child("imagePullSecrets");
+    volumes::warnings(spec.volumes(), &path.child(PodSpec::VOLUMES), &mut warnings);
+    warn_duplicates(
+        spec.host_aliases().iter().map(HostAlias::ip),
+        "ip",
+        &path.child(PodSpec::HOST_ALIASES),
+        &mut warnings,
+    );
+    let secrets = path.child(PodSpec::IMAGE_PULL_SECRETS);
     warn_duplicates(spec.image_pull_secrets().iter().map(LocalObjectReference::name), "name", &secrets, &mut warnings);
     for (i, _) in spec.image_pull_secrets().iter().enumerate().filter(|(_, s)| s.name().is_empty()) {
         warnings.push(format!("{}.name: invalid empty name \"\"", secrets.index(i)));
     }
-    warn_fractional_bytes(spec.overhead().raw(), "memory", &path.child("overhead"), &mut warnings);
-    warn_fractional_bytes(spec.overhead().raw(), "ephemeral-storage", &path.child("overhead"), &mut warnings);
+    warn_fractional_bytes(spec.overhead().raw(), "memory", &path.child(PodSpec::OVERHEAD), &mut warnings);
+    warn_fractional_bytes(spec.overhead().raw(), "ephemeral-storage", &path.child(PodSpec::OVERHEAD), &mut warnings);
     let old_seccomp = |key: &str, warnings: &mut Vec<String>| {
         if annotations.contains_key(key) {
             let field_path = paths.annotations.key(key);
@@ -107,28 +112,28 @@ fn spec_and_metadata_warnings(meta: &ObjectMeta, spec: &PodSpec, paths: &PodPath
         if has_app_armor && paths.in_template {
             warn_app_armor(container, meta, spec, &paths.annotations, &mut warnings);
         }
-        warn_container(container, &path.child(list.as_str()).index(i), &mut warnings);
+        warn_container(container, &path.child(list).index(i), &mut warnings);
     }
     warn_ports(spec, path, &mut warnings);
     if spec.termination_grace_period_seconds().is_some_and(|seconds| seconds < 0) {
-        let field_path = path.child("terminationGracePeriodSeconds");
+        let field_path = path.child(PodSpec::TERMINATION_GRACE_PERIOD_SECONDS);
         warnings.push(format!("{field_path}: must be >= 0; negative values are invalid and will be treated as 1"));
     }
-    warn_affinity(spec.affinity(), &path.child("affinity"), &mut warnings);
+    warn_affinity(spec.affinity(), &path.child(PodSpec::AFFINITY), &mut warnings);
     for (i, server) in spec.dns_config().nameservers().iter().enumerate() {
         let servers = path.child("dnsConfig.nameservers");
         warnings.extend(ip_warning(server, &servers.index(i)));
     }
     for (i, alias) in spec.host_aliases().iter().enumerate() {
-        let aliases = path.child("hostAliases");
-        warnings.extend(ip_warning(alias.ip(), &aliases.index(i).child("ip")));
+        let aliases = path.child(PodSpec::HOST_ALIASES);
+        warnings.extend(ip_warning(alias.ip(), &aliases.index(i).child(HostAlias::IP)));
     }
     warnings
 }
 
 /// Warns about deprecated node labels in node selectors and affinity.
 fn warn_deprecated_labels(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
-    let selector = path.child("nodeSelector");
+    let selector = path.child(PodSpec::NODE_SELECTOR);
     for key in spec.node_selector().keys() {
         if let Some(message) = node_labels::deprecation_message(key) {
             warnings.push(format!("{}: {message}", selector.key(key)));
@@ -144,20 +149,25 @@ fn warn_deprecated_labels(spec: &PodSpec, path: &Path, warnings: &mut Vec<String
     let terms = spec.affinity().node_affinity().preferred_during_scheduling_ignored_during_execution();
     for (i, term) in terms.iter().enumerate() {
         let field_path = preferred.index(i);
-        node_labels::term_warnings(term.preference(), true, &field_path.child("preference"), warnings);
+        node_labels::term_warnings(
+            term.preference(),
+            true,
+            &field_path.child(PreferredSchedulingTerm::PREFERENCE),
+            warnings,
+        );
     }
 }
 
 fn warn_spread_constraints(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
-    let list = path.child("topologySpreadConstraints");
+    let list = path.child(PodSpec::TOPOLOGY_SPREAD_CONSTRAINTS);
     for (i, constraint) in spec.topology_spread_constraints().iter().enumerate() {
         let field_path = list.index(i);
         let key = constraint.topology_key();
         if let Some(message) = node_labels::deprecation_message(key) {
-            warnings.push(format!("{}: {key} is {message}", field_path.child("topologyKey")));
+            warnings.push(format!("{}: {key} is {message}", field_path.child(TopologySpreadConstraint::TOPOLOGY_KEY)));
         }
         if constraint.label_selector().is_null() {
-            warnings.push(format!("{}: {NO_SELECTOR}", field_path.child("labelSelector")));
+            warnings.push(format!("{}: {NO_SELECTOR}", field_path.child(TopologySpreadConstraint::LABEL_SELECTOR)));
         }
     }
 }
@@ -226,8 +236,8 @@ pub fn app_armor_annotation_warning(annotations: &Path, key: &str) -> String {
 fn warn_container(container: &Container, path: &Path, warnings: &mut Vec<String>) {
     for name in ["memory", "ephemeral-storage"] {
         for list in [ResourceRequirements::LIMITS, ResourceRequirements::REQUESTS] {
-            let field_path = path.child("resources");
-            warn_fractional_bytes(&container.resources()[list], name, &field_path.child(list.as_str()), warnings);
+            let field_path = path.child(Container::RESOURCES);
+            warn_fractional_bytes(&container.resources()[list], name, &field_path.child(list), warnings);
         }
     }
     let mut seen: HashSet<&str> = HashSet::new();
@@ -239,7 +249,7 @@ fn warn_container(container: &Container, path: &Path, warnings: &mut Vec<String>
             variable.value().contains(&reference) && variable.value() != reference && variable.value_from().is_null()
         };
         if !seen.insert(name) && !extends() {
-            let field_path = path.child("env");
+            let field_path = path.child(Container::ENV);
             warnings.push(format!(
                 "{}: hides previous definition of {name:?}, which may be dropped when using apply",
                 field_path.index(i)

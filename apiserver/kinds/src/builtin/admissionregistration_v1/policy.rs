@@ -8,14 +8,14 @@ use kuorum_schema::api::admissionregistration_v1::{
     ValidatingAdmissionPolicyBinding as Binding,
 };
 use kuorum_schema::api::meta_v1::LabelSelector;
-use kuorum_schema::{Value, json};
+use kuorum_schema::json;
 
 use super::{policy_validation, reserved_names};
-use crate::hooks::{Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::metadata::Pass;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 
-const POLICY: Hooks = Hooks {
+const POLICY: Hooks<Policy> = Hooks {
     default: Some(default_policy),
     prepare_update: Some(|new, old, context| {
         if context.subresource == "status" {
@@ -26,16 +26,16 @@ const POLICY: Hooks = Hooks {
         reserved_names::reject(new, context, policy_validation::validate_policy(new, context))
     }),
     validate_update: Some(|new, _, context| match context.subresource {
-        "status" => policy_validation::validate_status(Policy::of(new), context),
+        "status" => policy_validation::validate_status(new, context),
         _ => policy_validation::validate_policy(new, context),
     }),
     warnings: Some(|new, _| reserved_names::warnings(new)),
     update_passes: &[Pass::MetadataCreate],
     ..Hooks::NONE
 };
-pub const VALIDATING: Hooks = Hooks { table: Some(VALIDATING_TABLE), ..POLICY };
-pub const MUTATING: Hooks = Hooks { table: Some(MUTATING_TABLE), ..POLICY };
-pub const BINDING: Hooks = Hooks {
+pub const VALIDATING: Hooks<Policy> = Hooks { table: Some(VALIDATING_TABLE), ..POLICY };
+pub const MUTATING: Hooks<Policy> = Hooks { table: Some(MUTATING_TABLE), ..POLICY };
+pub const BINDING: Hooks<Binding> = Hooks {
     default: Some(default_binding),
     validate_create: Some(|new, context| {
         reserved_names::reject(new, context, policy_validation::validate_binding(new, context))
@@ -47,10 +47,10 @@ pub const BINDING: Hooks = Hooks {
     ..Hooks::NONE
 };
 
-const PARAM_KIND: crate::hooks::Column =
+const PARAM_KIND: crate::table::Column =
     table::column("ParamKind", "string", "ParamKind specifies the kind of resources used to parameterize this policy");
 
-const VALIDATING_TABLE: TablePrinter = TablePrinter::new(
+const VALIDATING_TABLE: TablePrinter<Policy> = TablePrinter::new(
     &[
         NAME,
         table::column(
@@ -62,12 +62,12 @@ const VALIDATING_TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |policy, now| {
-        let count = Policy::of(policy).spec().validations().len();
-        vec![table::name(policy), count.into(), format_param_kind(Policy::of(policy)).into(), table::age(policy, now)]
+        let count = policy.spec().validations().len();
+        vec![table::name(policy), count.into(), format_param_kind(policy).into(), table::age(policy, now)]
     },
 );
 
-const MUTATING_TABLE: TablePrinter = TablePrinter::new(
+const MUTATING_TABLE: TablePrinter<Policy> = TablePrinter::new(
     &[
         NAME,
         table::column(
@@ -80,11 +80,11 @@ const MUTATING_TABLE: TablePrinter = TablePrinter::new(
     ],
     |policy, now| {
         let count = MutatingAdmissionPolicy::of(policy).spec().mutations().len();
-        vec![table::name(policy), count.into(), format_param_kind(Policy::of(policy)).into(), table::age(policy, now)]
+        vec![table::name(policy), count.into(), format_param_kind(policy).into(), table::age(policy, now)]
     },
 );
 
-const BINDING_TABLE: TablePrinter = TablePrinter::new(
+const BINDING_TABLE: TablePrinter<Binding> = TablePrinter::new(
     &[
         NAME,
         table::column(
@@ -98,8 +98,8 @@ const BINDING_TABLE: TablePrinter = TablePrinter::new(
     |binding, now| {
         vec![
             table::name(binding),
-            Binding::of(binding).spec().policy_name().into(),
-            format_param_ref(Binding::of(binding)).into(),
+            binding.spec().policy_name().into(),
+            format_param_ref(binding).into(),
             table::age(binding, now),
         ]
     },
@@ -142,16 +142,16 @@ fn format_go_selector(selector: &LabelSelector) -> String {
 }
 
 /// Upstream: `SetDefaults_ValidatingAdmissionPolicySpec`.
-fn default_policy(policy: &mut Value) {
-    let spec = Policy::of_mut(policy).spec_mut().or_insert();
+fn default_policy(policy: &mut Policy) {
+    let spec = policy.spec_mut().or_insert();
     spec.failure_policy_mut().set_default("Fail");
     if let Some(constraints) = spec.match_constraints_mut().existing() {
         default_match_resources(constraints);
     }
 }
 
-fn default_binding(binding: &mut Value) {
-    let spec = Binding::of_mut(binding).spec_mut().or_insert();
+fn default_binding(binding: &mut Binding) {
+    let spec = binding.spec_mut().or_insert();
     if let Some(resources) = spec.match_resources_mut().existing() {
         default_match_resources(resources);
     }

@@ -3,12 +3,12 @@
 use std::collections::HashSet;
 
 use kuorum_cel::check::{Scope, Type, Variables};
-use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::admissionregistration_v1::{
-    ExpressionWarning, JSONPatch, MatchResources, MutatingAdmissionPolicySpec as MutatingSpec, Mutation, ParamKind,
-    ParamRef, RuleWithOperations, ValidatingAdmissionPolicy as Policy, ValidatingAdmissionPolicyBinding as Binding,
-    ValidatingAdmissionPolicySpec as PolicySpec, Validation, Variable,
+    AuditAnnotation, ExpressionWarning, JSONPatch, MatchResources, MutatingAdmissionPolicySpec as MutatingSpec,
+    Mutation, NamedRuleWithOperations, ParamKind, ParamRef, RuleWithOperations, ValidatingAdmissionPolicy as Policy,
+    ValidatingAdmissionPolicyBinding as Binding, ValidatingAdmissionPolicyBindingSpec,
+    ValidatingAdmissionPolicySpec as PolicySpec, ValidatingAdmissionPolicyStatus, Validation, Variable,
 };
 use kuorum_schema::messages::abbreviate;
 use kuorum_schema::names;
@@ -28,35 +28,44 @@ const ANNOTATIONS_MAX: usize = 20;
 const ANNOTATION_BYTES_MAX: usize = 5 * 1024;
 
 /// Upstream: `validateValidatingAdmissionPolicySpec`, `validateMutatingAdmissionPolicySpec`.
-pub fn validate_policy(policy: &Value, _: &Context) -> Errors {
-    let policy = Policy::of(policy);
+pub fn validate_policy(policy: &Policy, _: &Context) -> Errors {
     let mut errors = Errors::new();
     let mutating = policy.kind() == "MutatingAdmissionPolicy";
-    let (spec, path) = (policy.spec(), Path::new("spec"));
+    let (spec, path) = (policy.spec(), Path::SPEC);
     required_one_of(spec, PolicySpec::FAILURE_POLICY, &FAILURE_POLICIES, &path, &mut errors);
     let has_params = spec.param_kind().is_object();
     if has_params {
-        validate_param_kind(spec.param_kind(), &path.child("paramKind"), &mut errors);
+        validate_param_kind(spec.param_kind(), &path.child(PolicySpec::PARAM_KIND), &mut errors);
     }
     if spec.match_constraints().is_object() {
-        let (constraints, path) = (spec.match_constraints(), path.child("matchConstraints"));
+        let (constraints, path) = (spec.match_constraints(), path.child(PolicySpec::MATCH_CONSTRAINTS));
         validate_match_resources(constraints, &path, &mut errors);
         if constraints.resource_rules().is_empty() {
-            errors.push(FieldError::required(path.child("resourceRules"), ""));
+            errors.push(FieldError::required(path.child(MatchResources::RESOURCE_RULES), ""));
         }
         if mutating {
             rules::validate_mutating_operations(constraints, &path, &mut errors);
         }
     } else {
-        errors.push(FieldError::required(path.child("matchConstraints"), ""));
+        errors.push(FieldError::required(path.child(PolicySpec::MATCH_CONSTRAINTS), ""));
     }
-    rules::validate_match_conditions(spec.match_conditions(), has_params, &path.child("matchConditions"), &mut errors);
+    rules::validate_match_conditions(
+        spec.match_conditions(),
+        has_params,
+        &path.child(PolicySpec::MATCH_CONDITIONS),
+        &mut errors,
+    );
 
     let names = variables::untyped(has_params);
-    let declared = self::validate_variables(spec.variables(), names, &path.child("variables"), &mut errors);
+    let declared = self::validate_variables(spec.variables(), names, &path.child(PolicySpec::VARIABLES), &mut errors);
     let scope = Scope { names, typed: variables::typed(true), variables: Some(&declared), ..Scope::default() };
     if mutating {
-        validate_mutations(MutatingSpec::of(spec).mutations(), &scope, &path.child("mutations"), &mut errors);
+        validate_mutations(
+            MutatingSpec::of(spec).mutations(),
+            &scope,
+            &path.child(MutatingSpec::MUTATIONS),
+            &mut errors,
+        );
         required_one_of(spec, MutatingSpec::REINVOCATION_POLICY, &REINVOCATION_POLICIES, &path, &mut errors);
     } else {
         validate_validations_and_annotations(policy, &scope, &path, &mut errors);
@@ -67,7 +76,7 @@ pub fn validate_policy(policy: &Value, _: &Context) -> Errors {
 /// Upstream: `validateValidatingAdmissionPolicyStatus`.
 pub fn validate_status(policy: &Policy, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    let (status, path) = (policy.status(), Path::new("status"));
+    let (status, path) = (policy.status(), Path::STATUS);
     let list = path.child("typeChecking.expressionWarnings");
     for (i, warning) in status.type_checking().expression_warnings().iter().enumerate() {
         let path = list.index(i);
@@ -75,8 +84,8 @@ pub fn validate_status(policy: &Policy, context: &Context) -> Errors {
         required(warning, ExpressionWarning::FIELD_REF, &path, &mut errors);
     }
     crate::conditions::validate(
-        status.conditions().as_slice(),
-        &path.child("conditions"),
+        status.conditions(),
+        &path.child(ValidatingAdmissionPolicyStatus::CONDITIONS),
         context.features,
         &mut errors,
     );
@@ -85,7 +94,7 @@ pub fn validate_status(policy: &Policy, context: &Context) -> Errors {
 
 /// Upstream: `validateParamKind`.
 fn validate_param_kind(kind: &ParamKind, path: &Path, errors: &mut Errors) {
-    let (api_version, field_path) = (kind.api_version(), path.child("apiVersion"));
+    let (api_version, field_path) = (kind.api_version(), path.child(ParamKind::API_VERSION));
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     if api_version.is_empty() {
         errors.push(FieldError::required(field_path, ""));
@@ -102,7 +111,7 @@ fn validate_param_kind(kind: &ParamKind, path: &Path, errors: &mut Errors) {
             invalid_joined(field_path, version, names::validate_dns1035_label(version), errors);
         }
     }
-    let (name, field_path) = (kind.kind(), path.child("kind"));
+    let (name, field_path) = (kind.kind(), path.child(ParamKind::KIND));
     if name.is_empty() {
         errors.push(FieldError::required(field_path, ""));
         return;
@@ -132,7 +141,11 @@ fn validate_match_resources(resources: &MatchResources, path: &Path, errors: &mu
         let list = path.child(key);
         for (i, rule) in rules.iter().enumerate() {
             let path = list.index(i);
-            validate_resource_names(rule.resource_names(), &path.child("resourceNames"), errors);
+            validate_resource_names(
+                rule.resource_names(),
+                &path.child(NamedRuleWithOperations::RESOURCE_NAMES),
+                errors,
+            );
             rules::validate_rule_with_operations(RuleWithOperations::of(rule), &path, errors);
         }
     }
@@ -156,10 +169,10 @@ fn validate_variables(list: Items<&Variable>, names: &[&str], path: &Path, error
         let path = path.index(i);
         let name = variable.name();
         if name.trim().is_empty() {
-            errors.push(FieldError::required(path.child("name"), "name is not specified"));
+            errors.push(FieldError::required(path.child(Variable::NAME), "name is not specified"));
         } else if !is_cel_identifier(name) {
             let detail = "must be a valid CEL identifier";
-            errors.push(FieldError::invalid(path.child("name"), &name.into(), detail));
+            errors.push(FieldError::invalid(path.child(Variable::NAME), &name.into(), detail));
         }
         let scope = Scope { names, typed: variables::typed(true), variables: Some(&declared), ..Scope::default() };
         let cel_type = validate_expression_field(variable.expression(), &scope, &[], &path, errors);
@@ -214,15 +227,15 @@ fn validate_validations_and_annotations(policy: &Policy, scope: &Scope, path: &P
     let (validations, annotations) = (spec.validations(), spec.audit_annotations());
     if validations.is_empty() && annotations.is_empty() {
         let detail = "validations or auditAnnotations must contain at least one item";
-        errors.push(FieldError::required(path.child("validations"), detail));
-        errors.push(FieldError::required(path.child("auditAnnotations"), detail));
+        errors.push(FieldError::required(path.child(PolicySpec::VALIDATIONS), detail));
+        errors.push(FieldError::required(path.child(PolicySpec::AUDIT_ANNOTATIONS), detail));
         return;
     }
-    let list = path.child("validations");
+    let list = path.child(PolicySpec::VALIDATIONS);
     for (i, validation) in validations.iter().enumerate() {
         self::validate_validation(validation, scope, &list.index(i), errors);
     }
-    let list = path.child("auditAnnotations");
+    let list = path.child(PolicySpec::AUDIT_ANNOTATIONS);
     if annotations.len() > ANNOTATIONS_MAX {
         let rendered = internal::render_list("AuditAnnotation", spec.audit_annotations().raw());
         let detail = format!("must not have more than {ANNOTATIONS_MAX} auditAnnotations");
@@ -233,10 +246,20 @@ fn validate_validations_and_annotations(policy: &Policy, scope: &Scope, path: &P
         let path = list.index(i);
         let key = annotation.key();
         let qualified_key = format!("{}/{key}", abbreviate(policy.metadata().name()));
-        invalid_each(path.child("key"), &qualified_key, names::validate_qualified_name(&qualified_key), errors);
-        validate_value_expression(annotation.value_expression().trim(), scope, path.child("valueExpression"), errors);
+        invalid_each(
+            path.child(AuditAnnotation::KEY),
+            &qualified_key,
+            names::validate_qualified_name(&qualified_key),
+            errors,
+        );
+        validate_value_expression(
+            annotation.value_expression().trim(),
+            scope,
+            path.child(AuditAnnotation::VALUE_EXPRESSION),
+            errors,
+        );
         if !seen.insert(key) {
-            errors.push(FieldError::duplicate(path.child("key"), &key.into()));
+            errors.push(FieldError::duplicate(path.child(AuditAnnotation::KEY), &key.into()));
         }
     }
 }
@@ -258,10 +281,16 @@ fn validate_validation(validation: &Validation, scope: &Scope, path: &Path, erro
     let message = validation.message_expression();
     if !message.is_empty() && message.trim().is_empty() {
         let detail = "must be non-empty if specified";
-        errors.push(FieldError::invalid(path.child("messageExpression"), &message.into(), detail));
+        errors.push(FieldError::invalid(path.child(Validation::MESSAGE_EXPRESSION), &message.into(), detail));
     } else if !message.is_empty() {
         let scope = Scope { typed: variables::typed(false), ..*scope };
-        rules::validate_expression(message, &scope, &[Type::String], path.child("messageExpression"), errors);
+        rules::validate_expression(
+            message,
+            &scope,
+            &[Type::String],
+            path.child(Validation::MESSAGE_EXPRESSION),
+            errors,
+        );
     }
     let message = validation.message();
     let msg = match message.trim() {
@@ -270,7 +299,7 @@ fn validate_validation(validation: &Validation, scope: &Scope, path: &Path, erro
         _ => None,
     };
     if let Some(detail) = msg {
-        errors.push(FieldError::invalid(path.child("message"), &message.into(), detail));
+        errors.push(FieldError::invalid(path.child(Validation::MESSAGE), &message.into(), detail));
     }
     optional_one_of(validation, Validation::REASON, &REASONS, path, errors);
 }
@@ -291,14 +320,20 @@ fn validate_mutations(list: Items<&Mutation>, scope: &Scope, path: &Path, errors
             required_one_of(mutation, Mutation::PATCH_TYPE, &PATCH_TYPES.map(|(name, _)| name), &path, errors);
             continue;
         };
-        let (patch, field_path) = (JSONPatch::of(&mutation[field]), path.child(field.as_str()));
+        let (patch, field_path) = (JSONPatch::of(&mutation[field]), path.child(field));
         if patch.is_object() {
             let expected =
                 if *field == Mutation::JSON_PATCH { Type::List(Box::new(Type::Patch)) } else { Type::Object };
             match patch.expression().trim() {
-                "" => errors.push(FieldError::required(field_path.child("expression"), "")),
+                "" => errors.push(FieldError::required(field_path.child(JSONPatch::EXPRESSION), "")),
                 source => {
-                    rules::validate_expression(source, scope, &[expected], field_path.child("expression"), errors);
+                    rules::validate_expression(
+                        source,
+                        scope,
+                        &[expected],
+                        field_path.child(JSONPatch::EXPRESSION),
+                        errors,
+                    );
                 }
             }
         } else {
@@ -308,27 +343,32 @@ fn validate_mutations(list: Items<&Mutation>, scope: &Scope, path: &Path, errors
             if mutation[other].is_object() {
                 let rendered = format!("{{{other}}}");
                 let detail = format!("must not be specified when patchType is {patch_type}");
-                errors.push(FieldError::invalid(path.child(other.as_str()), &rendered.into(), &detail));
+                errors.push(FieldError::invalid(path.child(other), &rendered.into(), &detail));
             }
         }
     }
 }
 
 /// Upstream: `validateValidatingAdmissionPolicyBindingSpec`, `validateMutatingAdmissionPolicyBindingSpec`.
-pub fn validate_binding(binding: &Value, _: &Context) -> Errors {
-    let binding = Binding::of(binding);
+pub fn validate_binding(binding: &Binding, _: &Context) -> Errors {
     let mut errors = Errors::new();
-    let (spec, path) = (binding.spec(), Path::new("spec"));
+    let (spec, path) = (binding.spec(), Path::SPEC);
     let name = spec.policy_name();
     if name.is_empty() {
-        errors.push(FieldError::required(path.child("policyName"), ""));
+        errors.push(FieldError::required(path.child(ValidatingAdmissionPolicyBindingSpec::POLICY_NAME), ""));
     } else {
-        invalid_each(path.child("policyName"), name, names::validate_dns1123_subdomain(name), &mut errors);
+        invalid_each(
+            path.child(ValidatingAdmissionPolicyBindingSpec::POLICY_NAME),
+            name,
+            names::validate_dns1123_subdomain(name),
+            &mut errors,
+        );
     }
     if spec.param_ref().is_object() {
-        validate_param_ref(spec.param_ref(), &path.child("paramRef"), &mut errors);
+        validate_param_ref(spec.param_ref(), &path.child(ValidatingAdmissionPolicyBindingSpec::PARAM_REF), &mut errors);
     }
-    let (resources, field_path) = (spec.match_resources(), path.child("matchResources"));
+    let (resources, field_path) =
+        (spec.match_resources(), path.child(ValidatingAdmissionPolicyBindingSpec::MATCH_RESOURCES));
     let validating = binding.kind() == "ValidatingAdmissionPolicyBinding";
     if resources.is_object() {
         validate_match_resources(resources, &field_path, &mut errors);
@@ -337,7 +377,11 @@ pub fn validate_binding(binding: &Value, _: &Context) -> Errors {
         }
     }
     if validating {
-        validate_validation_actions(spec.validation_actions(), &path.child("validationActions"), &mut errors);
+        validate_validation_actions(
+            spec.validation_actions(),
+            &path.child(ValidatingAdmissionPolicyBindingSpec::VALIDATION_ACTIONS),
+            &mut errors,
+        );
     }
     errors
 }
@@ -347,12 +391,12 @@ fn validate_param_ref(reference: &ParamRef, path: &Path, errors: &mut Errors) {
     let (name, selector) = (reference.name(), reference.selector().is_object());
     let exclusive = |key: &str| FieldError::forbidden(path.child(key), "name and selector are mutually exclusive");
     if !name.is_empty() {
-        invalid_each(path.child("name"), name, names::validate_path_segment_name(name), errors);
+        invalid_each(path.child(ParamRef::NAME), name, names::validate_path_segment_name(name), errors);
         if selector {
             errors.push(exclusive("name"));
         }
     }
-    rules::validate_selector(reference.selector(), &path.child("selector"), errors);
+    rules::validate_selector(reference.selector(), &path.child(ParamRef::SELECTOR), errors);
     match (name.is_empty(), selector) {
         (false, true) => errors.push(exclusive("selector")),
         (true, false) => errors.push(FieldError::required(path, "one of name or selector must be specified")),

@@ -22,7 +22,7 @@ const MUTATING_OPERATIONS: [&str; 4] = ["*", "CONNECT", "CREATE", "UPDATE"];
 /// Upstream: `validateRuleWithOperations`.
 pub fn validate_rule_with_operations(rule: &RuleWithOperations, path: &Path, errors: &mut Errors) {
     let operations = rule.operations();
-    let field_path = path.child("operations");
+    let field_path = path.child(RuleWithOperations::OPERATIONS);
     if operations.is_empty() {
         errors.push(FieldError::required(field_path, ""));
     }
@@ -41,11 +41,11 @@ pub fn validate_rule_with_operations(rule: &RuleWithOperations, path: &Path, err
         }
         validate_wildcard_is_alone(list, noun, &field_path, errors);
     }
-    let versions = path.child("apiVersions");
+    let versions = path.child(RuleWithOperations::API_VERSIONS);
     for (i, _) in rule.api_versions().iter().enumerate().filter(|(_, version)| version.is_empty()) {
         errors.push(FieldError::required(versions.index(i), ""));
     }
-    validate_resources(rule.resources(), &path.child("resources"), errors);
+    validate_resources(rule.resources(), &path.child(RuleWithOperations::RESOURCES), errors);
     optional_one_of(rule, RuleWithOperations::SCOPE, &SCOPES, path, errors);
 }
 
@@ -134,18 +134,23 @@ pub fn validate_match_conditions(list: Items<&MatchCondition>, has_params: bool,
     for (i, condition) in list.iter().enumerate() {
         let path = path.index(i);
         match condition.expression().trim() {
-            "" => errors.push(FieldError::required(path.child("expression"), "")),
+            "" => errors.push(FieldError::required(path.child(MatchCondition::EXPRESSION), "")),
             source => {
-                validate_expression(source, &scope, &[Type::Bool], path.child("expression"), errors);
+                validate_expression(source, &scope, &[Type::Bool], path.child(MatchCondition::EXPRESSION), errors);
             }
         }
         let name = condition.name();
         if name.is_empty() {
-            errors.push(FieldError::required(path.child("name"), ""));
+            errors.push(FieldError::required(path.child(MatchCondition::NAME), ""));
         } else {
-            invalid_each(path.child("name"), name, kuorum_schema::names::validate_qualified_name(name), errors);
+            invalid_each(
+                path.child(MatchCondition::NAME),
+                name,
+                kuorum_schema::names::validate_qualified_name(name),
+                errors,
+            );
             if !seen.insert(name) {
-                errors.push(FieldError::duplicate(path.child("name"), &name.into()));
+                errors.push(FieldError::duplicate(path.child(MatchCondition::NAME), &name.into()));
             }
         }
     }

@@ -5,48 +5,46 @@ use std::collections::HashSet;
 
 use kuorum_schema::api::Items;
 use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration as Configuration};
-use kuorum_schema::features::Gate;
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::{Value, json};
 
 use super::{reserved_names, rules, webhook_client};
 use crate::builtin::{authentication_v1, authorization_v1};
-use crate::descriptor::Backend;
-use crate::equality::equal;
+use crate::descriptor::{Backend, ResourceDescriptor};
+use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::optional_one_of;
 
-pub const VALIDATING: Hooks = Hooks {
-    adapt: Some(|descriptor, features| {
-        if features.enabled(Gate::ExcludeAdmissionWebhookVirtualResources) {
-            descriptor.hooks.warnings = Some(|new, _| [reserved_names::warnings(new), review_warnings(new)].concat());
-        }
-    }),
+pub const VALIDATING: Hooks<Configuration> = Hooks {
     default: Some(default_validating),
-    desired_state_changed: Some(|new, old| {
-        !equal(Configuration::of(new).webhooks().raw(), Configuration::of(old).webhooks().raw())
-    }),
-    validate_create: Some(|new, context| {
-        reserved_names::reject(new, context, validate(Configuration::of(new), Items::of(&Value::Null)))
-    }),
-    validate_update: Some(|new, old, _| validate(Configuration::of(new), Configuration::of(old).webhooks())),
+    desired_state_changed: Some(|new, old| !equal_field(new, old, Configuration::WEBHOOKS)),
+    validate_create: Some(|new, context| reserved_names::reject(new, context, validate(new, Items::of(&Value::Null)))),
+    validate_update: Some(|new, old, _| validate(new, old.webhooks())),
     warnings: Some(|new, _| reserved_names::warnings(new)),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate],
     ..Hooks::NONE
 };
-pub const MUTATING: Hooks = Hooks { default: Some(default_mutating), ..VALIDATING };
+pub const MUTATING: Hooks<Configuration> = Hooks { default: Some(default_mutating), ..VALIDATING };
+
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if features.enabled(Gate::ExcludeAdmissionWebhookVirtualResources) {
+        descriptor.hooks.warnings =
+            Some(|new, _| [reserved_names::warnings(new), review_warnings(Configuration::of(new))].concat());
+    }
+}
 
 /// Warns about rules that name token or access reviews, which webhooks do not receive. Upstream:
 /// `warningsForExcludedRules`.
-fn review_warnings(configuration: &Value) -> Vec<String> {
+fn review_warnings(configuration: &Configuration) -> Vec<String> {
     let reviews = authentication_v1::KINDS.iter().chain(authorization_v1::KINDS);
     let reviews = reviews.filter(|kind| kind.backend == Backend::Review);
     let mut warnings = Vec::new();
-    for (i, webhook) in Configuration::of(configuration).webhooks().iter().enumerate() {
+    for (i, webhook) in configuration.webhooks().iter().enumerate() {
         for (j, rule) in webhook.rules().iter().enumerate() {
             let (groups, resources) = (rule.api_groups(), rule.resources());
             let named = reviews.clone().filter(|kind| groups.contains(kind.group) && resources.contains(kind.plural));
@@ -61,7 +59,7 @@ fn review_warnings(configuration: &Value) -> Vec<String> {
     warnings
 }
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<Configuration> = TablePrinter::new(
     &[
         NAME,
         table::column(
@@ -71,18 +69,18 @@ const TABLE: TablePrinter = TablePrinter::new(
         ),
         AGE,
     ],
-    |config, now| vec![table::name(config), Configuration::of(config).webhooks().len().into(), table::age(config, now)],
+    |config, now| vec![table::name(config), config.webhooks().len().into(), table::age(config, now)],
 );
 
-fn default_validating(config: &mut Value) {
-    for webhook in Configuration::of_mut(config).webhooks_mut().items() {
+fn default_validating(config: &mut Configuration) {
+    for webhook in config.webhooks_mut().items() {
         default_webhook(webhook);
     }
 }
 
 /// Upstream: `SetDefaults_MutatingWebhook`.
-fn default_mutating(config: &mut Value) {
-    for webhook in Configuration::of_mut(config).webhooks_mut().items() {
+fn default_mutating(config: &mut Configuration) {
+    for webhook in config.webhooks_mut().items() {
         default_webhook(webhook);
         webhook.reinvocation_policy_mut().set_default("Never");
     }
@@ -115,17 +113,21 @@ fn validate(config: &Configuration, old: Items<&MutatingWebhook>) -> Errors {
     let side_effects: &[&str] = if had_side_effects { &V1BETA1_SIDE_EFFECTS } else { &SIDE_EFFECTS };
     let had_unique_names = old.iter().map(MutatingWebhook::name).collect::<HashSet<_>>().len() == old.len();
     let mut errors = Errors::new();
-    let list = Path::new("webhooks");
+    let list = Path::root(Configuration::WEBHOOKS);
     let webhooks = config.webhooks();
     let mut seen = HashSet::new();
     for (i, webhook) in webhooks.iter().enumerate() {
         let path = list.index(i);
         validate_webhook(webhook, side_effects, &path, &mut errors);
         let versions = webhook.admission_review_versions();
-        webhook_client::validate_review_versions(versions, &path.child("admissionReviewVersions"), &mut errors);
+        webhook_client::validate_review_versions(
+            versions,
+            &path.child(MutatingWebhook::ADMISSION_REVIEW_VERSIONS),
+            &mut errors,
+        );
         let name = webhook.name();
         if had_unique_names && !name.is_empty() && !seen.insert(name) {
-            errors.push(FieldError::duplicate(path.child("name"), &name.into()));
+            errors.push(FieldError::duplicate(path.child(MutatingWebhook::NAME), &name.into()));
         }
     }
     errors
@@ -135,12 +137,12 @@ fn validate(config: &Configuration, old: Items<&MutatingWebhook>) -> Errors {
 fn validate_webhook(webhook: &MutatingWebhook, side_effects: &[&str], path: &Path, errors: &mut Errors) {
     let name = webhook.name();
     if name.is_empty() {
-        errors.push(FieldError::required(path.child("name"), ""));
+        errors.push(FieldError::required(path.child(MutatingWebhook::NAME), ""));
     } else {
         let messages = kuorum_schema::names::validate_fully_qualified_name(name);
-        crate::validators::invalid_each(path.child("name"), name, messages, errors);
+        crate::validators::invalid_each(path.child(MutatingWebhook::NAME), name, messages, errors);
     }
-    let rules_path = path.child("rules");
+    let rules_path = path.child(MutatingWebhook::RULES);
     for (i, rule) in webhook.rules().iter().enumerate() {
         rules::validate_rule_with_operations(rule, &rules_path.index(i), errors);
     }
@@ -148,19 +150,24 @@ fn validate_webhook(webhook: &MutatingWebhook, side_effects: &[&str], path: &Pat
     optional_one_of(webhook, MutatingWebhook::MATCH_POLICY, &["Equivalent", "Exact"], path, errors);
     if webhook.side_effects().is_none() {
         let detail = format!("must specify one of {}", side_effects.join(", "));
-        errors.push(FieldError::required(path.child("sideEffects"), &detail));
+        errors.push(FieldError::required(path.child(MutatingWebhook::SIDE_EFFECTS), &detail));
     } else {
         optional_one_of(webhook, MutatingWebhook::SIDE_EFFECTS, side_effects, path, errors);
     }
     if let Some(seconds) = webhook.timeout_seconds().filter(|seconds| !(1..=30).contains(seconds)) {
         let detail = "the timeout value must be between 1 and 30 seconds";
-        errors.push(FieldError::invalid(path.child("timeoutSeconds"), &seconds.into(), detail));
+        errors.push(FieldError::invalid(path.child(MutatingWebhook::TIMEOUT_SECONDS), &seconds.into(), detail));
     }
-    rules::validate_selector(webhook.namespace_selector(), &path.child("namespaceSelector"), errors);
-    rules::validate_selector(webhook.object_selector(), &path.child("objectSelector"), errors);
+    rules::validate_selector(webhook.namespace_selector(), &path.child(MutatingWebhook::NAMESPACE_SELECTOR), errors);
+    rules::validate_selector(webhook.object_selector(), &path.child(MutatingWebhook::OBJECT_SELECTOR), errors);
     optional_one_of(webhook, MutatingWebhook::REINVOCATION_POLICY, &["IfNeeded", "Never"], path, errors);
-    webhook_client::validate(webhook.client_config(), &path.child("clientConfig"), errors);
-    rules::validate_match_conditions(webhook.match_conditions(), false, &path.child("matchConditions"), errors);
+    webhook_client::validate(webhook.client_config(), &path.child(MutatingWebhook::CLIENT_CONFIG), errors);
+    rules::validate_match_conditions(
+        webhook.match_conditions(),
+        false,
+        &path.child(MutatingWebhook::MATCH_CONDITIONS),
+        errors,
+    );
 }
 
 #[cfg(test)]

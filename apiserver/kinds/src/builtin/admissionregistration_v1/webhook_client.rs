@@ -16,8 +16,8 @@ const FORMAT_HINT: &str = "; desired format: https://host[/path]";
 /// Validates the client configuration at `path`.
 pub fn validate(client: &WebhookClientConfig, path: &Path, errors: &mut Errors) {
     match (client.url(), client.service().present()) {
-        (Some(url), None) => validate_url(url, path.child("url"), errors),
-        (None, Some(service)) => validate_service(service, &path.child("service"), errors),
+        (Some(url), None) => validate_url(url, path.child(WebhookClientConfig::URL), errors),
+        (None, Some(service)) => validate_service(service, &path.child(WebhookClientConfig::SERVICE), errors),
         _ => errors.push(FieldError::required(path, "exactly one of url or service is required")),
     }
 }
@@ -70,9 +70,9 @@ fn validate_service(service: &ServiceReference, path: &Path, errors: &mut Errors
     let messages = names::validate_port_number(port);
     if !messages.is_empty() {
         let detail = format!("port is not valid: {}", messages.join(", "));
-        errors.push(FieldError::invalid(path.child("port"), &port.into(), &detail));
+        errors.push(FieldError::invalid(path.child(ServiceReference::PORT), &port.into(), &detail));
     }
-    validate_url_path(service.path().unwrap_or_default(), path.child("path"), errors);
+    validate_url_path(service.path().unwrap_or_default(), path.child(ServiceReference::PATH), errors);
 }
 
 fn validate_url_path(url: &str, path: Path, errors: &mut Errors) {

@@ -1,7 +1,6 @@
 //! The `api-approved.kubernetes.io` annotation, which CRDs in Kubernetes-owned groups must carry.
 
-use kuorum_schema::Value;
-use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::api::apiextensions_v1::CustomResourceDefinition as Crd;
 
 const ANNOTATION: &str = "api-approved.kubernetes.io";
 const SEE_ALSO: &str = "see https://github.com/kubernetes/enhancements/pull/1111";
@@ -30,12 +29,12 @@ pub fn field_path() -> String {
 }
 
 /// Returns the annotation's value, or an empty string if it is missing.
-pub fn annotation(crd: &Value) -> &str {
-    PartialObjectMetadata::of(crd).metadata().annotations().get(ANNOTATION).unwrap_or_default()
+pub fn annotation(crd: &Crd) -> &str {
+    crd.metadata().annotations().get(ANNOTATION).unwrap_or_default()
 }
 
 /// Upstream: `GetAPIApprovalState`.
-pub fn approval_state(crd: &Value) -> Approval {
+pub fn approval_state(crd: &Crd) -> Approval {
     let value = annotation(crd);
     let is_url = value.split_once("://").is_some_and(|(scheme, rest)| {
         !scheme.is_empty()
@@ -52,7 +51,7 @@ pub fn approval_state(crd: &Value) -> Approval {
 }
 
 /// Returns the message for the CRD's approval state, as used in errors and conditions.
-pub fn message(crd: &Value) -> String {
+pub fn message(crd: &Crd) -> String {
     let start = format!("protected groups must have approval annotation \"{ANNOTATION}\"");
     match approval_state(crd) {
         Approval::Missing => format!("{start}, {SEE_ALSO}"),

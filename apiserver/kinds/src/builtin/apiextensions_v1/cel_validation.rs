@@ -10,8 +10,7 @@ use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::value::Name;
 
-use super::schema_validation::RULES;
-use super::structural::subschema;
+use crate::crd_schema::structural::{RULES, subschema};
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 
@@ -26,29 +25,29 @@ const REPORTED_COST_MIN: u64 = SCHEMA_COST_MAX / 100;
 
 /// Validates the fields of one schema's rules without compiling them.
 pub fn validate_rule_fields(schema: &Props, path: &Path, errors: &mut Errors) {
-    let list = path.child(RULES.as_str());
+    let list = path.child(RULES);
     for (i, rule) in schema.x_kubernetes_validations().iter().enumerate() {
         let path = list.index(i);
         let (source, message) = (rule.rule().trim(), rule.message());
-        let invalid = |key: Name, detail: &str| FieldError::invalid(path.child(key.as_str()), &rule[key], detail);
+        let invalid = |key: Name, detail: &str| FieldError::invalid(path.child(key), &rule[key], detail);
         if source.is_empty() {
-            errors.push(FieldError::required(path.child("rule"), "rule is not specified"));
+            errors.push(FieldError::required(path.child(ValidationRule::RULE), "rule is not specified"));
         } else if !message.is_empty() && message.trim().is_empty() {
             errors.push(invalid(ValidationRule::MESSAGE, "must be non-empty if specified"));
         } else if message.trim().contains('\n') {
             errors.push(invalid(ValidationRule::MESSAGE, "must not contain line breaks"));
         } else if source.contains('\n') && message.is_empty() {
             let detail = "message must be specified if rule contains line breaks";
-            errors.push(FieldError::required(path.child("message"), detail));
+            errors.push(FieldError::required(path.child(ValidationRule::MESSAGE), detail));
         }
         let expression = rule.message_expression();
         if !expression.is_empty() && expression.trim().is_empty() {
             let detail = "messageExpression must be non-empty if specified";
-            errors.push(FieldError::required(path.child("messageExpression"), detail));
+            errors.push(FieldError::required(path.child(ValidationRule::MESSAGE_EXPRESSION), detail));
         }
         let reason = rule.reason().unwrap_or_default();
         if !reason.is_empty() && !REASONS.contains(&reason) {
-            errors.push(FieldError::not_supported(path.child("reason"), &reason.into(), &REASONS));
+            errors.push(FieldError::not_supported(path.child(ValidationRule::REASON), &reason.into(), &REASONS));
         }
         let field = rule.field_path();
         if !field.is_empty() && field.trim().is_empty() {
@@ -167,9 +166,9 @@ impl RuleChecker<'_> {
         let inner = types.as_ref().and_then(|types| types.inner().cloned());
         if let Some(additional) = subschema(schema.additional_properties()) {
             let context = child_context(schema.max_properties(), context.correlation.clone(), inner.clone());
-            self.check_schema(additional, &path.child("additionalProperties"), &context);
+            self.check_schema(additional, &path.child(Props::ADDITIONAL_PROPERTIES), &context);
         }
-        let properties = path.child("properties");
+        let properties = path.child(Props::PROPERTIES);
         for (name, property) in schema.properties().iter() {
             let types = types.as_ref().and_then(|types| types.field(name).cloned());
             let context = CelContext {
@@ -186,12 +185,12 @@ impl RuleChecker<'_> {
                 (Correlation::Correlatable, _) => Correlation::Uncorrelatable(path.to_string()),
                 (inherited, _) => inherited.clone(),
             };
-            self.check_schema(item, &path.child("items"), &child_context(schema.max_items(), correlation, inner));
+            self.check_schema(item, &path.child(Props::ITEMS), &child_context(schema.max_items(), correlation, inner));
         }
         if rules.is_empty() || self.has_errors_under(path) {
             return;
         }
-        let list = path.child(RULES.as_str());
+        let list = path.child(RULES);
         let Some(types) = types else {
             let cause = "internal error: failed to construct type information for x-kubernetes-validations rules: unable to \
                        convert structural schema to CEL declarations";
@@ -226,7 +225,7 @@ impl RuleChecker<'_> {
             Err(compile_error) => self.errors.push(invalid("rule", &compile_error)),
             Ok(Rule { returns: Type::Bool, cost, uses_old_self: uses }) => {
                 uses_old = uses;
-                self.record_cost("estimated rule cost", cost.saturating_mul(count), &path.child("rule"));
+                self.record_cost("estimated rule cost", cost.saturating_mul(count), &path.child(ValidationRule::RULE));
                 self.check_message_expression(rule.message_expression(), types, optional, path, &invalid);
             }
             Ok(_) => self.errors.push(invalid("rule", "cel expression must evaluate to a bool")),
@@ -235,11 +234,15 @@ impl RuleChecker<'_> {
             (true, Correlation::Uncorrelatable(list)) => {
                 let detail =
                     format!("oldSelf cannot be used on the uncorrelatable portion of the schema within {list}");
-                self.errors.push(FieldError::invalid(path.child("rule"), &source.into(), &detail));
+                self.errors.push(FieldError::invalid(path.child(ValidationRule::RULE), &source.into(), &detail));
             }
             (false, _) if rule.optional_old_self().is_some() => {
                 let detail = "may not be set if oldSelf is not used in rule";
-                self.errors.push(FieldError::invalid(path.child("optionalOldSelf"), &optional.into(), detail));
+                self.errors.push(FieldError::invalid(
+                    path.child(ValidationRule::OPTIONAL_OLD_SELF),
+                    &optional.into(),
+                    detail,
+                ));
             }
             _ => {}
         }

@@ -2,19 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use kuorum_schema::api::apiextensions_v1::{CustomResourceDefinition as Crd, JSONSchemaProps as Props};
+use kuorum_schema::api::apiextensions_v1::{
+    CustomResourceConversion, CustomResourceDefinition as Crd, CustomResourceDefinitionStatus, JSONSchemaProps as Props,
+};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
-use kuorum_schema::formats;
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Value, formats, object};
 
-use super::{structural, validate};
+use super::validate;
+use crate::crd_schema::structural;
 use crate::descriptor::ResourceDescriptor;
-use crate::hooks::{Context, Hooks, TablePrinter};
-use crate::table::{self, CREATED_AT, NAME};
+use crate::hooks::{Context, Hooks, untyped};
+use crate::table::{self, CREATED_AT, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
-    adapt: Some(adapt),
+pub const HOOKS: Hooks<Crd> = Hooks {
     default: Some(default),
     prepare_create: Some(prepare_create),
     prepare_update: Some(prepare_update),
@@ -25,7 +26,7 @@ pub const HOOKS: Hooks = Hooks {
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<Crd> = TablePrinter::new(
     &[
         NAME,
         table::column("Scope", "string", "Cluster/Namespaced"),
@@ -36,16 +37,22 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::column("ShortNames", "string", "Short names").wide(),
         table::column("Established", "boolean", "Established status").wide(),
     ],
-    |crd, _| cells(Crd::of(crd)),
+    |crd, _| cells(crd),
 );
 
-fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+/// The hooks that [`adapt`] installs for the releases that have them.
+const LATER_HOOKS: Hooks<Crd> = Hooks {
+    table: Some(TABLE),
+    warnings: Some(|new, old| [new_warnings(new, old, format_warning), new_warnings(new, old, set_warning)].concat()),
+    ..Hooks::NONE
+};
+
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
     if features.has(Change::CRD_COLUMNS) {
-        descriptor.hooks.table = Some(TABLE);
+        descriptor.hooks.table = untyped!(LATER_HOOKS).table;
     }
     if features.has(Change::NON_SCALAR_SET_WARNING) {
-        descriptor.hooks.warnings =
-            Some(|new, old| [new_warnings(new, old, format_warning), new_warnings(new, old, set_warning)].concat());
+        descriptor.hooks.warnings = untyped!(LATER_HOOKS).warnings;
     }
 }
 
@@ -70,8 +77,7 @@ fn cells(crd: &Crd) -> Vec<Value> {
 }
 
 /// Upstream: `SetDefaults_CustomResourceDefinition`.
-fn default(crd: &mut Value) {
-    let crd = Crd::of_mut(crd);
+fn default(crd: &mut Crd) {
     if crd.status().stored_versions().is_empty() {
         let stored = storage_versions(crd);
         if let (Some(status), false) = (crd.status_mut().existing(), stored.is_empty()) {
@@ -86,7 +92,7 @@ fn default(crd: &mut Value) {
         names.list_kind_mut().set_default(format!("{kind}List"));
     }
     // Only an absent `conversion` is defaulted. An empty one keeps its missing strategy.
-    spec.conversion_mut().set_default(json!({"strategy": "None"}));
+    spec.conversion_mut().set_default(object!(CustomResourceConversion { STRATEGY: "None" }));
     if let Some(service) = spec
         .conversion_mut()
         .existing()
@@ -98,9 +104,8 @@ fn default(crd: &mut Value) {
     }
 }
 
-fn prepare_create(crd: &mut Value, _: &Context) {
-    let crd = Crd::of_mut(crd);
-    let status = json!({"storedVersions": storage_versions(crd)});
+fn prepare_create(crd: &mut Crd, _: &Context) {
+    let status = object!(CustomResourceDefinitionStatus { STORED_VERSIONS: storage_versions(crd) });
     crd.status_mut().set(status);
 }
 
@@ -108,10 +113,10 @@ fn prepare_create(crd: &mut Value, _: &Context) {
 type SchemaCheck = fn(&Props) -> Option<String>;
 
 /// Returns the warnings of `check` that the old CRD did not get, sorted.
-fn new_warnings(new: &Value, old: Option<&Value>, check: SchemaCheck) -> Vec<String> {
-    let warnings = |crd: &Value| {
+fn new_warnings(new: &Crd, old: Option<&Crd>, check: SchemaCheck) -> Vec<String> {
+    let warnings = |crd: &Crd| {
         let mut found = BTreeSet::new();
-        for version in Crd::of(crd).spec().versions() {
+        for version in crd.spec().versions() {
             collect_warnings(version.schema().open_apiv3_schema(), check, &mut found);
         }
         found
@@ -143,8 +148,7 @@ fn set_warning(schema: &Props) -> Option<String> {
 }
 
 /// Adds the current storage version to `status.storedVersions`. Upstream: `PrepareForUpdate`.
-fn prepare_update(new: &mut Value, _: &Value, context: &Context) {
-    let new = Crd::of_mut(new);
+fn prepare_update(new: &mut Crd, _: &Crd, context: &Context) {
     // A status update may also change metadata, which is how the cleanup finalizer is removed.
     if context.subresource == "status" {
         return;
@@ -165,6 +169,8 @@ fn storage_versions(crd: &Crd) -> Vec<Value> {
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema::json;
+
     use super::*;
 
     #[test]
@@ -174,12 +180,12 @@ mod tests {
             let mut old = json!({"metadata": {"name": "things.example.com"}, "status": {"acceptedNames": names},
                 "spec": {"group": "example.com", "scope": "Cluster", "names": names, "preserveUnknownFields": true,
                     "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}]}});
-            default(&mut old);
-            let errors = validate::update(&old, &old, &Context::default());
+            default(Crd::of_mut(&mut old));
+            let errors = validate::update(Crd::of(&old), Crd::of(&old), &Context::default());
             assert!(errors.is_empty(), "{errors:?}");
             let mut pruning = old.clone();
             pruning["spec"]["preserveUnknownFields"] = false.into();
-            assert!(!validate::update(&pruning, &old, &Context::default()).is_empty(), "{schema}");
+            assert!(!validate::update(Crd::of(&pruning), Crd::of(&old), &Context::default()).is_empty(), "{schema}");
         }
     }
 
@@ -194,7 +200,7 @@ mod tests {
             ),
         ] {
             let mut crd = json!({"spec": {"conversion": conversion}});
-            default(&mut crd);
+            default(Crd::of_mut(&mut crd));
             assert_eq!(crd["spec"]["conversion"], expected);
         }
     }

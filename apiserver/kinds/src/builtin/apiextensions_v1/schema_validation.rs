@@ -9,22 +9,17 @@ use kuorum_schema::features::Features;
 use kuorum_schema::value::{Key, Name};
 
 use super::cel_validation;
-use super::structural::{self, subschema};
-use crate::custom::cel::CelValidator;
-use crate::custom::openapi::SchemaNode;
+use crate::crd_schema::cel::CelValidator;
+use crate::crd_schema::openapi::SchemaNode;
+use crate::crd_schema::structural::{
+    self, EMBEDDED, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, RULES, require_type, subschema,
+};
 use crate::field::{Errors, FieldError};
 use crate::internal;
 use crate::path::Path;
 use crate::validators::one_of;
 
 const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
-pub const LIST_TYPE: Name = Props::X_KUBERNETES_LIST_TYPE;
-pub const LIST_KEYS: Name = Props::X_KUBERNETES_LIST_MAP_KEYS;
-pub const MAP_TYPE: Name = Props::X_KUBERNETES_MAP_TYPE;
-pub const PRESERVE: Name = Props::X_KUBERNETES_PRESERVE_UNKNOWN_FIELDS;
-pub const EMBEDDED: Name = Props::X_KUBERNETES_EMBEDDED_RESOURCE;
-pub const INT_OR_STRING: Name = Props::X_KUBERNETES_INT_OR_STRING;
-pub const RULES: Name = Props::X_KUBERNETES_VALIDATIONS;
 /// OpenAPI keywords that CRDs do not support.
 const UNSUPPORTED: [Name; 6] = [
     Props::ID,
@@ -82,7 +77,7 @@ pub fn validate(
         validate_root_with_status(schema, path, errors);
     }
     if schema.nullable() {
-        errors.push(FieldError::forbidden(path.child("nullable"), "nullable cannot be true at the root"));
+        errors.push(FieldError::forbidden(path.child(Props::NULLABLE), "nullable cannot be true at the root"));
     }
     let conversion_error = structural::conversion_error(schema);
     let mut schema_errors = if conversion_error.is_none() { structural::validate(schema, path) } else { Errors::new() };
@@ -137,7 +132,7 @@ impl SchemaPosition {
 fn validate_defaults(schema: &Props, position: SchemaPosition, features: Features, path: &Path, errors: &mut Errors) {
     let default = schema.default();
     if !default.is_null() {
-        let field_path = path.child("default");
+        let field_path = path.child(Props::DEFAULT);
         if !position.in_meta && has_unknown_fields(default, schema) {
             errors.push(FieldError::invalid(field_path, default, "must not have unknown fields"));
         }
@@ -156,9 +151,15 @@ fn validate_defaults(schema: &Props, position: SchemaPosition, features: Feature
         errors.append(&mut default_errors);
     }
     if let Some(item) = subschema(schema.items()) {
-        validate_defaults(item, SchemaPosition { root: false, ..position }, features, &path.child("items"), errors);
+        validate_defaults(
+            item,
+            SchemaPosition { root: false, ..position },
+            features,
+            &path.child(Props::ITEMS),
+            errors,
+        );
     }
-    let properties = path.child("properties");
+    let properties = path.child(Props::PROPERTIES);
     for (name, inner) in schema.properties().iter() {
         validate_defaults(inner, position.property(schema, name), features, &properties.key(name), errors);
     }
@@ -188,7 +189,7 @@ fn validate_root_with_status(schema: &Props, path: &Path, errors: &mut Errors) {
     if !kind.is_empty() && kind != "object" {
         let detail =
             "only \"object\" is allowed as the type at the root of the schema if the status subresource is enabled";
-        errors.push(FieldError::invalid(path.child("type"), &kind.into(), detail));
+        errors.push(FieldError::invalid(path.child(Props::TYPE), &kind.into(), detail));
         return;
     }
     let allowed = |key: &Key| AT_ROOT_WITH_STATUS.iter().any(|(keyword, _)| key == keyword);
@@ -215,28 +216,28 @@ fn validate_openapi_schema(schema: &Props, position: SchemaPosition, path: &Path
         validate_openapi_schema(
             additional,
             SchemaPosition { no_default_reason, ..child },
-            &path.child("additionalProperties"),
+            &path.child(Props::ADDITIONAL_PROPERTIES),
             errors,
         );
     }
-    let properties = path.child("properties");
+    let properties = path.child(Props::PROPERTIES);
     for (name, inner) in schema.properties().iter() {
         validate_openapi_schema(inner, position.property(schema, name), &properties.key(name), errors);
     }
     if schema.not().is_object() {
-        validate_openapi_schema(schema.not(), child, &path.child("not"), errors);
+        validate_openapi_schema(schema.not(), child, &path.child(Props::NOT), errors);
     }
     for key in [Props::ALL_OF, Props::ONE_OF, Props::ANY_OF, Props::ITEMS] {
-        let list = path.child(key.as_str());
+        let list = path.child(key);
         for (i, inner) in Items::<&Props>::of(&schema[key]).iter().enumerate() {
             validate_openapi_schema(inner, child, &list.index(i), errors);
         }
     }
     if let Some(item) = subschema(schema.items()) {
-        validate_openapi_schema(item, child, &path.child("items"), errors);
+        validate_openapi_schema(item, child, &path.child(Props::ITEMS), errors);
     }
     if schema.x_kubernetes_preserve_unknown_fields() == Some(false) {
-        errors.push(FieldError::invalid(path.child(PRESERVE.as_str()), &false.into(), "must be true or undefined"));
+        errors.push(FieldError::invalid(path.child(PRESERVE), &false.into(), "must be true or undefined"));
     }
     if schema[MAP_TYPE].is_set() {
         require_type(schema, "object", "must be object if x-kubernetes-map-type is specified", path, errors);
@@ -250,51 +251,42 @@ fn validate_openapi_schema(schema: &Props, position: SchemaPosition, path: &Path
 fn validate_keywords(schema: &Props, position: SchemaPosition, path: &Path, errors: &mut Errors) {
     let kind = schema.r#type();
     if !kind.is_empty() && !TYPES.contains(&kind) {
-        errors.push(FieldError::not_supported(path.child("type"), &kind.into(), &TYPES));
+        errors.push(FieldError::not_supported(path.child(Props::TYPE), &kind.into(), &TYPES));
     }
     if !position.no_default_reason.is_empty() && !schema.default().is_null() {
         let detail = format!("must not be set {}", position.no_default_reason);
-        errors.push(FieldError::forbidden(path.child("default"), &detail));
+        errors.push(FieldError::forbidden(path.child(Props::DEFAULT), &detail));
     }
     for key in UNSUPPORTED {
         if !schema[key].is_null() && schema[key] != "" {
-            errors.push(FieldError::forbidden(path.child(key.as_str()), &format!("{key} is not supported")));
+            errors.push(FieldError::forbidden(path.child(key), &format!("{key} is not supported")));
         }
     }
     if kind == "null" {
         let detail = "type cannot be set to null, use nullable as an alternative";
-        errors.push(FieldError::forbidden(path.child("type"), detail));
+        errors.push(FieldError::forbidden(path.child(Props::TYPE), detail));
     }
     if schema.items().is_array() {
-        errors.push(FieldError::forbidden(path.child("items"), "items must be a schema object and not an array"));
+        errors.push(FieldError::forbidden(path.child(Props::ITEMS), "items must be a schema object and not an array"));
     }
     if position.in_meta && schema.x_kubernetes_embedded_resource() {
-        errors.push(FieldError::forbidden(path.child(EMBEDDED.as_str()), "must not be used inside of resource meta"));
+        errors.push(FieldError::forbidden(path.child(EMBEDDED), "must not be used inside of resource meta"));
     }
     if schema.unique_items() {
         let detail = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic";
-        errors.push(FieldError::forbidden(path.child("uniqueItems"), detail));
+        errors.push(FieldError::forbidden(path.child(Props::UNIQUE_ITEMS), detail));
     }
     let additional = schema.additional_properties();
     if !schema.properties().is_empty() && (additional.is_object() || *additional == Value::Bool(false)) {
         let detail = "additionalProperties and properties are mutual exclusive";
-        errors.push(FieldError::forbidden(path.child("additionalProperties"), detail));
-    }
-}
-
-/// Requires the schema's `type` to be `kind`.
-pub fn require_type(schema: &Props, kind: &str, detail: &str, path: &Path, errors: &mut Errors) {
-    match schema.r#type() {
-        "" => errors.push(FieldError::required(path.child("type"), detail)),
-        given if given != kind => errors.push(FieldError::invalid(path.child("type"), &given.into(), detail)),
-        _ => {}
+        errors.push(FieldError::forbidden(path.child(Props::ADDITIONAL_PROPERTIES), detail));
     }
 }
 
 /// Validates `x-kubernetes-list-type` and the constraints that it places on the items.
 fn validate_list_type(schema: &Props, path: &Path, errors: &mut Errors) {
     let (list_type, keys) = (schema.x_kubernetes_list_type().unwrap_or_default(), schema.x_kubernetes_list_map_keys());
-    let (item, items_path) = (Props::of(schema.items()), path.child("items"));
+    let (item, items_path) = (Props::of(schema.items()), path.child(Props::ITEMS));
     if !list_type.is_empty() {
         require_type(schema, "array", "must be array if x-kubernetes-list-type is specified", path, errors);
         if list_type == "set" && schema.r#type() == "array" {
@@ -303,8 +295,7 @@ fn validate_list_type(schema: &Props, path: &Path, errors: &mut Errors) {
         one_of(schema, LIST_TYPE, &["atomic", "set", "map"], path, errors);
     }
     if !keys.is_empty() && list_type != "map" {
-        let (field_path, detail) =
-            (path.child(LIST_TYPE.as_str()), "must be map if x-kubernetes-list-map-keys is non-empty");
+        let (field_path, detail) = (path.child(LIST_TYPE), "must be map if x-kubernetes-list-map-keys is non-empty");
         errors.push(match list_type {
             "" => FieldError::required(field_path, detail),
             list_type => FieldError::invalid(field_path, &list_type.into(), detail),
@@ -315,10 +306,10 @@ fn validate_list_type(schema: &Props, path: &Path, errors: &mut Errors) {
     }
     if matches!(list_type, "set" | "map") && item.nullable() {
         let detail = format!("cannot be nullable when x-kubernetes-list-type is {list_type}");
-        errors.push(FieldError::forbidden(items_path.child("nullable"), &detail));
+        errors.push(FieldError::forbidden(items_path.child(Props::NULLABLE), &detail));
     }
     if list_type == "map" {
-        validate_map_list_keys(item, keys, &items_path.child("properties"), errors);
+        validate_map_list_keys(item, keys, &items_path.child(Props::PROPERTIES), errors);
     }
 }
 
@@ -332,13 +323,13 @@ fn validate_set_items(item: &Props, path: &Path, errors: &mut Errors) {
     if topology != "atomic" {
         // kube-apiserver reports the list type even for maps.
         let detail = "must be atomic as item of a list with x-kubernetes-list-type=set";
-        errors.push(FieldError::invalid(path.child(extension.as_str()), &item[LIST_TYPE], detail));
+        errors.push(FieldError::invalid(path.child(extension), &item[LIST_TYPE], detail));
     }
 }
 
 /// Requires the items of a map list to be objects whose keys are scalar properties.
 fn validate_map_list_items(item: &Props, keys: Items<&str>, path: &Path, errors: &mut Errors) {
-    let (field_path, items_path) = (path.child(LIST_KEYS.as_str()), path.child("items"));
+    let (field_path, items_path) = (path.child(LIST_KEYS), path.child(Props::ITEMS));
     if keys.is_empty() {
         errors.push(FieldError::required(field_path, "must not be empty if x-kubernetes-list-type is map"));
     }
@@ -349,10 +340,10 @@ fn validate_map_list_items(item: &Props, keys: Items<&str>, path: &Path, errors:
     let kind = item.r#type();
     if kind != "object" {
         let detail = "must be object if parent array's x-kubernetes-list-type is map";
-        errors.push(FieldError::invalid(items_path.child("type"), &kind.into(), detail));
+        errors.push(FieldError::invalid(items_path.child(Props::TYPE), &kind.into(), detail));
         return;
     }
-    let properties_path = items_path.child("properties");
+    let properties_path = items_path.child(Props::PROPERTIES);
     let mut seen = HashSet::new();
     for key in keys {
         if errors.is_full() {
@@ -365,7 +356,7 @@ fn validate_map_list_items(item: &Props, keys: Items<&str>, path: &Path, errors:
             Some(property) if matches!(property.r#type(), "object" | "array") => {
                 // kube-apiserver reports the type of the items, not of the property.
                 let detail = "must be a scalar type if parent array's x-kubernetes-list-type is map";
-                errors.push(FieldError::invalid(properties_path.key(key).child("type"), &kind.into(), detail));
+                errors.push(FieldError::invalid(properties_path.key(key).child(Props::TYPE), &kind.into(), detail));
             }
             Some(_) => {}
         }
@@ -384,11 +375,11 @@ fn validate_map_list_keys(item: &Props, keys: Items<&str>, path: &Path, errors: 
         if property.default().is_null() && !required.contains(key) {
             let detail = "this property is in x-kubernetes-list-map-keys, so it must have a default or be a required \
                           property";
-            errors.push(FieldError::required(field_path.child("default"), detail));
+            errors.push(FieldError::required(field_path.child(Props::DEFAULT), detail));
         }
         if property.nullable() {
             let detail = "this property is in x-kubernetes-list-map-keys, so it cannot be nullable";
-            errors.push(FieldError::forbidden(field_path.child("nullable"), detail));
+            errors.push(FieldError::forbidden(field_path.child(Props::NULLABLE), detail));
         }
     }
 }

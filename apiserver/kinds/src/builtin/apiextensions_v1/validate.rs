@@ -6,9 +6,10 @@ use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::admissionregistration_v1;
 use kuorum_schema::api::apiextensions_v1::{
-    CustomResourceConversion, CustomResourceDefinition as Crd, CustomResourceDefinitionNames as Names,
-    CustomResourceDefinitionSpec as CrdSpec, CustomResourceDefinitionVersion as Version,
-    CustomResourceSubresourceScale as Scale,
+    CustomResourceColumnDefinition, CustomResourceConversion, CustomResourceDefinition as Crd,
+    CustomResourceDefinitionNames as Names, CustomResourceDefinitionSpec as CrdSpec, CustomResourceDefinitionStatus,
+    CustomResourceDefinitionVersion as Version, CustomResourceSubresourceScale as Scale, CustomResourceValidation,
+    SelectableField, WebhookConversion,
 };
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
@@ -18,7 +19,7 @@ use super::ca_bundle;
 use super::cel_validation;
 use super::schema_validation::{self, CelRules};
 use crate::builtin::admissionregistration_v1::webhook_client;
-use crate::equality::equal;
+use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::internal;
@@ -32,8 +33,7 @@ const COLUMN_FORMATS: [&str; 8] = ["byte", "date", "date-time", "double", "float
 const NAMES: [Name; 4] = [Names::PLURAL, Names::SINGULAR, Names::KIND, Names::LIST_KIND];
 
 /// Upstream: `ValidateCustomResourceDefinition`.
-pub fn create(crd: &Value, context: &Context) -> Errors {
-    let crd = Crd::of(crd);
+pub fn create(crd: &Crd, context: &Context) -> Errors {
     let mut errors = Errors::new();
     let name = crd.metadata().name();
     let expected = format!("{}.{}", crd.spec().names().plural(), crd.spec().group());
@@ -49,15 +49,14 @@ pub fn create(crd: &Value, context: &Context) -> Errors {
 }
 
 /// Upstream: `ValidateCustomResourceDefinitionUpdate`.
-pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let (new, old) = (Crd::of(new), Crd::of(old));
+pub fn update(new: &Crd, old: &Crd, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource == "status" {
         validate_status(new, &mut errors);
         return errors;
     }
     validate_spec(new, Some(old), context, &mut errors);
-    let (new_spec, old_spec, path) = (new.spec(), old.spec(), Path::new("spec"));
+    let (new_spec, old_spec, path) = (new.spec(), old.spec(), Path::SPEC);
     let spec_field = |key: Name| (&new_spec[key], &old_spec[key]);
     let name_field = |key: Name| (&new_spec.names()[key], &old_spec.names()[key]);
     let immutable = |(new, old), field, errors: &mut Errors| validate_immutable(new, old, path.child(field), errors);
@@ -77,16 +76,16 @@ pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
 
 /// Upstream: `validateCustomResourceDefinitionSpec`.
 fn validate_spec(crd: &Crd, old: Option<&Crd>, context: &Context, errors: &mut Errors) {
-    let (spec, path) = (crd.spec(), Path::new("spec"));
-    validate_group(spec.group(), path.child("group"), errors);
+    let (spec, path) = (crd.spec(), Path::SPEC);
+    validate_group(spec.group(), path.child(CrdSpec::GROUP), errors);
     required_one_of(spec, CrdSpec::SCOPE, &["Cluster", "Namespaced"], &path, errors);
 
     let list = spec.versions();
-    let shared = |key: Name| list.first().filter(|first| list.iter().all(|v| equal(&v[key], &first[key])));
+    let shared = |key: Name| list.first().filter(|first| list.iter().all(|v| equal_field(v, *first, key)));
     let schema = shared(Version::SCHEMA).filter(|version| version.schema().open_apiv3_schema().is_object());
     let (subresources, columns) = (shared(Version::SUBRESOURCES), shared(Version::ADDITIONAL_PRINTER_COLUMNS));
     let selectable = shared(Version::SELECTABLE_FIELDS);
-    let versions_path = path.child("versions");
+    let versions_path = path.child(CrdSpec::VERSIONS);
     // Reversed, so that the first of several versions with one name wins.
     let old_versions = old.into_iter().flat_map(|old| old.spec().versions()).rev();
     let previous: HashMap<_, _> = old_versions.map(|version| (version.name(), version)).collect();
@@ -102,7 +101,7 @@ fn validate_spec(crd: &Crd, old: Option<&Crd>, context: &Context, errors: &mut E
     }
     for (i, version) in list.iter().enumerate() {
         let (path, name) = (versions_path.index(i), version.name());
-        validate_dns_label(name, path.child("name"), errors);
+        validate_dns_label(name, path.child(Version::NAME), errors);
         validate_deprecation_warning(version, &path, errors);
         if schema.is_none() && !is_exempt(version) {
             self::validate_schema(
@@ -110,12 +109,12 @@ fn validate_spec(crd: &Crd, old: Option<&Crd>, context: &Context, errors: &mut E
                 has_status(version),
                 before(version),
                 context,
-                &path.child("schema"),
+                &path.child(Version::SCHEMA),
                 errors,
             );
         }
         if subresources.is_none() {
-            validate_scale(version.subresources().scale(), &path.child("subresources"), errors);
+            validate_scale(version.subresources().scale(), &path.child(Version::SUBRESOURCES), errors);
         }
         if columns.is_none() {
             self::validate_columns(version, &path, errors);
@@ -142,9 +141,9 @@ fn validate_spec(crd: &Crd, old: Option<&Crd>, context: &Context, errors: &mut E
         validate_dns_label(first.name(), path.child("version"), errors);
     }
 
-    let names_path = path.child("names");
+    let names_path = path.child(CrdSpec::NAMES);
     for key in NAMES.into_iter().filter(|key| !spec.names()[key].is_set()) {
-        errors.push(FieldError::required(names_path.child(key.as_str()), ""));
+        errors.push(FieldError::required(names_path.child(key), ""));
     }
     validate_names(spec.names(), &names_path, errors);
     if let Some(version) = schema.filter(|version| !is_exempt(version)) {
@@ -158,7 +157,7 @@ fn validate_spec(crd: &Crd, old: Option<&Crd>, context: &Context, errors: &mut E
         );
     }
     if let Some(version) = subresources {
-        validate_scale(version.subresources().scale(), &path.child("subresources"), errors);
+        validate_scale(version.subresources().scale(), &path.child(Version::SUBRESOURCES), errors);
     }
     if let Some(version) = columns {
         self::validate_columns(version, &path, errors);
@@ -167,7 +166,7 @@ fn validate_spec(crd: &Crd, old: Option<&Crd>, context: &Context, errors: &mut E
         let without = "may only be set when validations.schema is included";
         validate_selectable_fields(version, schema.is_none().then_some(without), &path, errors);
     }
-    validate_conversion(spec.conversion(), &path.child("conversion"), errors);
+    validate_conversion(spec.conversion(), &path.child(CrdSpec::CONVERSION), errors);
 }
 
 /// Formats the versions like Go's internal type, which hoists the fields that all versions share into the spec.
@@ -203,7 +202,7 @@ fn validate_group(group: &str, path: Path, errors: &mut Errors) {
 fn validate_deprecation_warning(version: &Version, path: &Path, errors: &mut Errors) {
     let Some(warning) = version.deprecation_warning() else { return };
     let mut add_error = |detail: &str| {
-        errors.push(FieldError::invalid(path.child("deprecationWarning"), &warning.into(), detail));
+        errors.push(FieldError::invalid(path.child(Version::DEPRECATION_WARNING), &warning.into(), detail));
     };
     if !version.deprecated() {
         return add_error("can only be set for deprecated versions");
@@ -241,7 +240,7 @@ fn validate_schema(
             with_status,
             rules,
             context.features,
-            &path.child("openAPIV3Schema"),
+            &path.child(CustomResourceValidation::OPEN_APIV3_SCHEMA),
             errors,
         );
     }
@@ -263,7 +262,7 @@ fn validate_scale(scale: &Scale, path: &Path, errors: &mut Errors) {
             "should be a json path under either .spec or .status",
         ),
     ] {
-        let (json_path, field_path) = (scale[key].as_str().unwrap_or_default(), path.child(key.as_str()));
+        let (json_path, field_path) = (scale[key].as_str().unwrap_or_default(), path.child(key));
         if json_path.is_empty() {
             if is_required {
                 errors.push(FieldError::required(field_path, ""));
@@ -282,24 +281,32 @@ fn validate_scale(scale: &Scale, path: &Path, errors: &mut Errors) {
 
 /// Upstream: `ValidateCustomResourceColumnDefinition`.
 fn validate_columns(version: &Version, path: &Path, errors: &mut Errors) {
-    let list = path.child("additionalPrinterColumns");
+    let list = path.child(Version::ADDITIONAL_PRINTER_COLUMNS);
     for (i, column) in version.additional_printer_columns().iter().enumerate() {
         let path = list.index(i);
         if column.name().is_empty() {
-            errors.push(FieldError::required(path.child("name"), ""));
+            errors.push(FieldError::required(path.child(CustomResourceColumnDefinition::NAME), ""));
         }
         let detail = format!("must be one of {}", COLUMN_TYPES.join(","));
         match column.r#type() {
-            "" => errors.push(FieldError::required(path.child("type"), &detail)),
+            "" => errors.push(FieldError::required(path.child(CustomResourceColumnDefinition::TYPE), &detail)),
             kind if !COLUMN_TYPES.contains(&kind) => {
-                errors.push(FieldError::invalid(path.child("type"), &kind.into(), &detail));
+                errors.push(FieldError::invalid(
+                    path.child(CustomResourceColumnDefinition::TYPE),
+                    &kind.into(),
+                    &detail,
+                ));
             }
             _ => {}
         }
         let format = column.format();
         if !format.is_empty() && !COLUMN_FORMATS.contains(&format) {
             let detail = format!("must be one of {}", COLUMN_FORMATS.join(","));
-            errors.push(FieldError::invalid(path.child("format"), &format.into(), &detail));
+            errors.push(FieldError::invalid(
+                path.child(CustomResourceColumnDefinition::FORMAT),
+                &format.into(),
+                &detail,
+            ));
         }
         let field_path = path.child("JSONPath");
         match column.json_path() {
@@ -322,7 +329,7 @@ const SELECTABLE_MAX: usize = 8;
 /// Fields are resolved in the schema at the same level, shared or per version. `forbidden_detail` is set if that level
 /// has no schema. Upstream: `ValidateCustomResourceSelectableFields`.
 fn validate_selectable_fields(version: &Version, forbidden_detail: Option<&str>, path: &Path, errors: &mut Errors) {
-    let list = path.child("selectableFields");
+    let list = path.child(Version::SELECTABLE_FIELDS);
     if let (Some(detail), true) = (forbidden_detail, !version.selectable_fields().is_empty()) {
         errors.push(FieldError::invalid(list, &"".into(), detail));
         return;
@@ -331,7 +338,7 @@ fn validate_selectable_fields(version: &Version, forbidden_detail: Option<&str>,
     let mut seen = HashSet::new();
     for (i, field) in version.selectable_fields().iter().enumerate() {
         let (json_path, item) = (field.json_path(), list.index(i));
-        let field_path = item.child("jsonPath");
+        let field_path = item.child(SelectableField::JSON_PATH);
         if json_path.is_empty() {
             errors.push(FieldError::required(field_path, ""));
             continue;
@@ -371,7 +378,8 @@ fn validate_conversion(conversion: &CustomResourceConversion, path: &Path, error
     }
     required_one_of(conversion, CustomResourceConversion::STRATEGY, &["None", "Webhook"], path, errors);
     let (client, versions) = (conversion.webhook().client_config(), conversion.webhook().conversion_review_versions());
-    let (client_path, versions_path) = (path.child("webhookClientConfig"), path.child("conversionReviewVersions"));
+    let (client_path, versions_path) =
+        (path.child("webhookClientConfig"), path.child(WebhookConversion::CONVERSION_REVIEW_VERSIONS));
     if conversion.strategy() != "Webhook" {
         let detail = "should not be set when strategy is not set to Webhook";
         if client.is_object() {
@@ -418,16 +426,16 @@ fn validate_names(given: &Names, path: &Path, errors: &mut Errors) {
         if !messages.is_empty() {
             let start = if mixed { "may have mixed case, but should otherwise match: " } else { "" };
             let detail = format!("{start}{}", messages.join(","));
-            errors.push(FieldError::invalid(path.child(key.as_str()), &name.into(), &detail));
+            errors.push(FieldError::invalid(path.child(key), &name.into(), &detail));
         }
     }
-    validate_dns_labels(given.short_names(), &path.child("shortNames"), errors);
+    validate_dns_labels(given.short_names(), &path.child(Names::SHORT_NAMES), errors);
     let kind = given.kind();
     if !kind.is_empty() && kind == given.list_kind() {
         let detail = "kind and listKind may not be the same";
-        errors.push(FieldError::invalid(path.child("listKind"), &kind.into(), detail));
+        errors.push(FieldError::invalid(path.child(Names::LIST_KIND), &kind.into(), detail));
     }
-    validate_dns_labels(given.categories(), &path.child("categories"), errors);
+    validate_dns_labels(given.categories(), &path.child(Names::CATEGORIES), errors);
 }
 
 fn validate_dns_labels(labels: Items<&str>, path: &Path, errors: &mut Errors) {
@@ -438,15 +446,15 @@ fn validate_dns_labels(labels: Items<&str>, path: &Path, errors: &mut Errors) {
 
 /// Upstream: `ValidateCustomResourceDefinitionStatus`.
 fn validate_status(crd: &Crd, errors: &mut Errors) {
-    let path = Path::new("status");
-    validate_names(crd.status().accepted_names(), &path.child("acceptedNames"), errors);
+    let path = Path::STATUS;
+    validate_names(crd.status().accepted_names(), &path.child(CustomResourceDefinitionStatus::ACCEPTED_NAMES), errors);
 }
 
 /// Upstream: `ValidateCustomResourceDefinitionStoredVersions`.
 fn validate_stored_versions(crd: &Crd, errors: &mut Errors) {
     let stored = crd.status().stored_versions();
-    let path = Path::new("status");
-    let path = path.child("storedVersions");
+    let path = Path::STATUS;
+    let path = path.child(CustomResourceDefinitionStatus::STORED_VERSIONS);
     if stored.is_empty() {
         errors.push(FieldError::invalid_rendered(path, "null", "must have at least one stored version"));
         return;

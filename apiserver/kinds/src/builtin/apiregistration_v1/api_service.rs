@@ -1,31 +1,31 @@
 //! Defaulting, validation, strategy hooks and table printer for APIService.
 
-use kuorum_schema::api::apiregistration_v1::{APIService, APIServiceCondition, APIServiceSpec, ServiceReference};
-use kuorum_schema::{Value, json};
+use kuorum_schema::api::apiregistration_v1::{
+    APIService, APIServiceCondition, APIServiceSpec, APIServiceStatus, ServiceReference,
+};
+use kuorum_schema::{json, object};
 
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{invalid_each, one_of, required};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<APIService> = Hooks {
     default: Some(default),
     prepare_create: Some(prepare_create),
-    prepare_update: Some(|new, old, context: &Context| {
+    prepare_update: Some(|new, old, context| {
         if context.subresource == "status" {
             crate::metadata::reset_for_status(new, old);
         }
     }),
-    validate_create: Some(|service, _| validate(APIService::of(service))),
-    validate_update: Some(|new, _, context| {
-        if context.subresource.is_empty() {
-            validate(APIService::of(new))
-        } else {
-            validate_status(APIService::of(new))
-        }
-    }),
+    validate_create: Some(|service, _| validate(service)),
+    validate_update: Some(
+        |new, _, context| {
+            if context.subresource.is_empty() { validate(new) } else { validate_status(new) }
+        },
+    ),
     table: Some(TABLE),
     validate_name: |name, _| kuorum_schema::names::validate_path_segment_name(name),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
@@ -33,7 +33,7 @@ pub const HOOKS: Hooks = Hooks {
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter {
+const TABLE: TablePrinter<APIService> = TablePrinter {
     repeats_columns: true,
     ..TablePrinter::new(
         &[
@@ -43,7 +43,6 @@ const TABLE: TablePrinter = TablePrinter {
             AGE,
         ],
         |service, now| {
-            let service = APIService::of(service);
             let backend = service.spec().service();
             let backend = if backend.is_object() {
                 format!("{}/{}", backend.namespace(), backend.name())
@@ -64,21 +63,25 @@ fn format_availability(service: &APIService) -> String {
     }
 }
 
-fn default(service: &mut Value) {
-    if let Some(backend) =
-        APIService::of_mut(service).spec_mut().existing().and_then(|spec| spec.service_mut().existing())
-    {
+fn default(service: &mut APIService) {
+    if let Some(backend) = service.spec_mut().existing().and_then(|spec| spec.service_mut().existing()) {
         backend.port_mut().set_default(443);
     }
 }
 
 /// Resets the status. A local APIService is available immediately. Upstream: `PrepareForCreate`.
-fn prepare_create(service: &mut Value, context: &Context) {
-    let service = APIService::of_mut(service);
+fn prepare_create(service: &mut APIService, context: &Context) {
     let mut status = json!({});
     if !service.spec().service().is_object() {
-        status = json!({"conditions": [{"type": "Available", "status": "True", "lastTransitionTime": context.now,
-            "reason": "Local", "message": "Local APIServices are always available"}]});
+        status = object!(APIServiceStatus {
+            CONDITIONS: [APIServiceCondition {
+                TYPE: "Available",
+                STATUS: "True",
+                LAST_TRANSITION_TIME: context.now,
+                REASON: "Local",
+                MESSAGE: "Local APIServices are always available",
+            }],
+        });
     }
     service.status_mut().set(status);
 }
@@ -91,7 +94,7 @@ const VERSION_PRIORITY_MAX: i64 = 1_000;
 fn validate(service: &APIService) -> Errors {
     let mut errors = Errors::new();
     let spec = service.spec();
-    let path = Path::new("spec");
+    let path = Path::SPEC;
     let (group, version) = (spec.group(), spec.version());
     let expected = format!("{version}.{group}");
     let name = service.metadata().name();
@@ -102,12 +105,22 @@ fn validate(service: &APIService) -> Errors {
     if group.is_empty() {
         if version != "v1" {
             let detail = "only v1 may have an empty group and it better be legacy kube";
-            errors.push(FieldError::required(path.child("group"), detail));
+            errors.push(FieldError::required(path.child(APIServiceSpec::GROUP), detail));
         }
     } else {
-        invalid_each(path.child("group"), group, kuorum_schema::names::validate_dns1123_subdomain(group), &mut errors);
+        invalid_each(
+            path.child(APIServiceSpec::GROUP),
+            group,
+            kuorum_schema::names::validate_dns1123_subdomain(group),
+            &mut errors,
+        );
     }
-    invalid_each(path.child("version"), version, kuorum_schema::names::validate_dns1035_label(version), &mut errors);
+    invalid_each(
+        path.child(APIServiceSpec::VERSION),
+        version,
+        kuorum_schema::names::validate_dns1035_label(version),
+        &mut errors,
+    );
     for (key, priority, max) in [
         ("groupPriorityMinimum", spec.group_priority_minimum(), GROUP_PRIORITY_MAX),
         ("versionPriority", spec.version_priority(), VERSION_PRIORITY_MAX),
@@ -134,13 +147,13 @@ fn validate_status(service: &APIService) -> Errors {
 fn validate_backend(spec: &APIServiceSpec, path: &Path, errors: &mut Errors) {
     let service = spec.service();
     let insecure = spec.insecure_skip_tls_verify();
-    let insecure_path = path.child("insecureSkipTLSVerify");
+    let insecure_path = path.child(APIServiceSpec::INSECURE_SKIP_TLS_VERIFY);
     if !service.is_object() {
         if !spec.ca_bundle().is_empty() {
             let bytes = crate::builtin::core_v1::data::decoded_len(spec.ca_bundle());
             let rendered = format!("{bytes} bytes").into();
             let detail = "local APIServices may not have a caBundle";
-            errors.push(FieldError::invalid(path.child("caBundle"), &rendered, detail));
+            errors.push(FieldError::invalid(path.child(APIServiceSpec::CA_BUNDLE), &rendered, detail));
         }
         if insecure {
             let detail = "local APIServices may not have insecureSkipTLSVerify";
@@ -148,14 +161,14 @@ fn validate_backend(spec: &APIServiceSpec, path: &Path, errors: &mut Errors) {
         }
         return;
     }
-    let path = path.child("service");
+    let path = path.child(APIServiceSpec::SERVICE);
     required(service, ServiceReference::NAMESPACE, &path, errors);
     required(service, ServiceReference::NAME, &path, errors);
     let port = service.port().unwrap_or(0);
     let messages = kuorum_schema::names::validate_port_number(port);
     if !messages.is_empty() {
         let detail = format!("port is not valid: {}", messages.join(", "));
-        errors.push(FieldError::invalid(path.child("port"), &port.into(), &detail));
+        errors.push(FieldError::invalid(path.child(ServiceReference::PORT), &port.into(), &detail));
     }
     if insecure && !spec.ca_bundle().is_empty() {
         errors.push(FieldError::invalid(insecure_path, &true.into(), "may not be true if caBundle is present"));

@@ -4,11 +4,12 @@ use kuorum_schema::Value;
 use kuorum_schema::api::apps_v1::ControllerRevision;
 
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
-use crate::table::{self, AGE, NAME};
+use crate::path::Path;
+use crate::table::{self, AGE, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<ControllerRevision> = Hooks {
     validate_create: Some(validate_create),
     validate_update: Some(validate_update),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
@@ -16,7 +17,7 @@ pub const HOOKS: Hooks = Hooks {
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<ControllerRevision> = TablePrinter::new(
     &[
         NAME,
         table::column("Controller", "string", "Controller of the object"),
@@ -24,7 +25,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |revision, now| {
-        let revision = ControllerRevision::of(revision);
         vec![
             table::name(revision),
             format_controller(revision).into(),
@@ -47,14 +47,15 @@ fn format_controller(object: &ControllerRevision) -> String {
 }
 
 /// Upstream: `ValidateControllerRevisionCreate`.
-fn validate_create(revision: &Value, _: &Context) -> Errors {
-    let revision = ControllerRevision::of(revision);
+fn validate_create(revision: &ControllerRevision, _: &Context) -> Errors {
     let mut errors = Errors::new();
     validate_revision(revision, &mut errors);
     match revision.data() {
-        Value::Null => errors.push(FieldError::required("data", "data is mandatory")),
+        Value::Null => errors.push(FieldError::required(Path::root(ControllerRevision::DATA), "data is mandatory")),
         Value::Object(_) => {}
-        _ => errors.push(FieldError::required("data", "data must be a valid JSON object")),
+        _ => {
+            errors.push(FieldError::required(Path::root(ControllerRevision::DATA), "data must be a valid JSON object"))
+        }
     }
     errors
 }
@@ -62,17 +63,16 @@ fn validate_create(revision: &Value, _: &Context) -> Errors {
 fn validate_revision(revision: &ControllerRevision, errors: &mut Errors) {
     if revision.revision() < 0 {
         let detail = "must be greater than or equal to 0";
-        errors.push(FieldError::invalid("revision", &revision.revision().into(), detail));
+        errors.push(FieldError::invalid(Path::root(ControllerRevision::REVISION), &revision.revision().into(), detail));
     }
 }
 
 /// Upstream: `ValidateControllerRevisionUpdate`.
-fn validate_update(new: &Value, old: &Value, _: &Context) -> Errors {
-    let new = ControllerRevision::of(new);
+fn validate_update(new: &ControllerRevision, old: &ControllerRevision, _: &Context) -> Errors {
     let mut errors = Errors::new();
     validate_revision(new, &mut errors);
-    if new.data() != ControllerRevision::of(old).data() {
-        errors.push(FieldError::invalid("data", new.data(), "field is immutable"));
+    if new.data() != old.data() {
+        errors.push(FieldError::invalid(Path::root(ControllerRevision::DATA), new.data(), "field is immutable"));
     }
     errors
 }

@@ -1,36 +1,39 @@
 //! Defaulting, validation, strategy hooks and table printer for DaemonSet.
 
-use kuorum_schema::Value;
-use kuorum_schema::api::apps_v1::{DaemonSet, DaemonSetSpec, DaemonSetStatus, DaemonSetUpdateStrategy};
+use kuorum_schema::api::apps_v1::{
+    DaemonSet, DaemonSetSpec, DaemonSetStatus, DaemonSetUpdateStrategy, RollingUpdateDaemonSet,
+};
 
-use super::workload::{self, SPEC_PATH};
-use crate::equality::deep_equal;
+use super::workload;
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
+use crate::path::Path;
 use crate::pod_template::defaults;
 use crate::pod_template::validate::Options;
-use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
+use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME, TablePrinter};
 use crate::validators::{int_or_percent_value, non_negative, validate_int_or_percent, validate_max_100_percent};
 
 /// Annotation that counts template changes. It carries the `templateGeneration` field of extensions/v1beta1.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
-pub const HOOKS: Hooks = Hooks {
-    default: Some(default),
+pub const HOOKS: Hooks<DaemonSet> = Hooks {
+    default: Some(default_template_generation),
+    default_spec: Some(default_spec),
     prepare_create: Some(prepare_create),
     prepare_update: Some(prepare_update),
     validate_create: Some(validate_create),
     validate_update: Some(validate_update),
-    fill_zero_values: Some(|set| set_template_generation(DaemonSet::of_mut(set), 0)),
+    fill_zero_values: Some(|set| set_template_generation(set, 0)),
     table: Some(TABLE),
     pod_template: Some(crate::pod_template::IN_SPEC),
-    template_revision: |set| template_generation(DaemonSet::of(set)),
+    template_revision: Some(template_generation),
     ..Hooks::NONE
 };
 
 const STATUS: &str = "io.k8s.api.apps.v1.DaemonSetStatus";
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<DaemonSet> = TablePrinter::new(
     &[
         NAME,
         table::field("Desired", "integer", STATUS, "desiredNumberScheduled"),
@@ -45,7 +48,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::field("Selector", "string", "io.k8s.api.apps.v1.DaemonSetSpec", "selector").wide(),
     ],
     |set, now| {
-        let set = DaemonSet::of(set);
         let status = set.status();
         let [names, images] = table::containers(set.spec().template());
         vec![
@@ -64,17 +66,16 @@ const TABLE: TablePrinter = TablePrinter::new(
     },
 );
 
-/// Upstream: `SetDefaults_DaemonSet`.
-fn default(daemon_set: &mut Value) {
-    let daemon_set = DaemonSet::of_mut(daemon_set);
-    // Upstream's conversion always writes the annotation, so a missing value means 0.
+/// Upstream's conversion always writes the annotation, so a missing value means 0.
+fn default_template_generation(daemon_set: &mut DaemonSet) {
     if !daemon_set.metadata().annotations().contains_key(TEMPLATE_GENERATION) {
         set_template_generation(daemon_set, 0);
     }
+}
+
+/// Upstream: `SetDefaults_DaemonSet`.
+fn default_spec(daemon_set: &mut DaemonSet) {
     let spec = daemon_set.spec_mut().or_insert();
-    if spec.is_stored() {
-        return;
-    }
     let strategy = spec.update_strategy_mut().or_insert();
     strategy.type_mut().set_default("RollingUpdate");
     if strategy.r#type() == "RollingUpdate" {
@@ -98,27 +99,24 @@ fn set_template_generation(daemon_set: &mut DaemonSet, generation: i64) {
     daemon_set.metadata_mut().or_insert().annotations_mut().insert(TEMPLATE_GENERATION, generation.to_string());
 }
 
-fn prepare_create(daemon_set: &mut Value, _: &Context) {
-    let daemon_set = DaemonSet::of_mut(daemon_set);
+fn prepare_create(daemon_set: &mut DaemonSet, _: &Context) {
     set_template_generation(daemon_set, template_generation(daemon_set).max(1));
 }
 
-fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
-    let (new, old) = (DaemonSet::of_mut(new), DaemonSet::of(old));
-    let changed = context.subresource.is_empty() && !deep_equal(new.spec().template(), old.spec().template());
+fn prepare_update(new: &mut DaemonSet, old: &DaemonSet, context: &Context) {
+    let changed = context.subresource.is_empty() && !equal(new.spec().template(), old.spec().template());
     set_template_generation(new, template_generation(old) + i64::from(changed));
 }
 
 /// Upstream: `ValidateDaemonSet`.
-fn validate_create(set: &Value, context: &Context) -> Errors {
+fn validate_create(set: &DaemonSet, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(DaemonSet::of(set), &Options::for_create(context.features), &mut errors);
+    validate_spec(set, &Options::for_create(context.features), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateDaemonSetUpdate`, `ValidateDaemonSetStatusUpdate`.
-fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let (new, old) = (DaemonSet::of(new), DaemonSet::of(old));
+fn validate_update(new: &DaemonSet, old: &DaemonSet, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource == "status" {
         let counters = [
@@ -150,21 +148,22 @@ fn validate_spec(set: &DaemonSet, options: &Options, errors: &mut Errors) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);
     }
     workload::validate_template(spec.template(), "DaemonSet", options, errors);
-    non_negative(spec, DaemonSetSpec::MIN_READY_SECONDS, &SPEC_PATH, errors);
+    non_negative(spec, DaemonSetSpec::MIN_READY_SECONDS, &Path::SPEC, errors);
     validate_update_strategy(spec.update_strategy(), errors);
-    non_negative(spec, DaemonSetSpec::REVISION_HISTORY_LIMIT, &SPEC_PATH, errors);
+    non_negative(spec, DaemonSetSpec::REVISION_HISTORY_LIMIT, &Path::SPEC, errors);
 }
 
 /// Upstream: `ValidateDaemonSetUpdateStrategy`.
 fn validate_update_strategy(strategy: &DaemonSetUpdateStrategy, errors: &mut Errors) {
-    let path = SPEC_PATH.child("updateStrategy");
+    let path = Path::SPEC.child(DaemonSetSpec::UPDATE_STRATEGY);
     match strategy.r#type() {
         "OnDelete" => {}
         "RollingUpdate" => {
             let rolling = strategy.rolling_update();
-            let path = path.child("rollingUpdate");
+            let path = path.child(DaemonSetUpdateStrategy::ROLLING_UPDATE);
             let (unavailable, surge) = (rolling.max_unavailable(), rolling.max_surge());
-            let (unavailable_path, surge_path) = (path.child("maxUnavailable"), path.child("maxSurge"));
+            let (unavailable_path, surge_path) =
+                (path.child(RollingUpdateDaemonSet::MAX_UNAVAILABLE), path.child(RollingUpdateDaemonSet::MAX_SURGE));
             validate_int_or_percent(unavailable, unavailable_path, errors);
             validate_int_or_percent(surge, surge_path, errors);
             validate_max_100_percent(unavailable, unavailable_path, errors);
@@ -201,8 +200,8 @@ mod tests {
                 "selector": {"matchExpressions": [{"key": "a", "operator": operator}]},
                 "template": {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}},
             }});
-            default(&mut set);
-            let errors = validate_create(&set, &Context::default());
+            crate::hooks::untyped!(HOOKS).apply_defaults(&mut set);
+            let errors = validate_create(DaemonSet::of(&set), &Context::default());
             assert_eq!(errors.iter().map(|error| &*error.field).collect::<Vec<_>>(), fields, "{errors:?}");
         }
     }

@@ -1,29 +1,31 @@
 //! Defaulting, validation, strategy hooks and table printer for Deployment.
 
-use kuorum_schema::Value;
-use kuorum_schema::api::apps_v1::{Deployment, DeploymentSpec, DeploymentStatus, DeploymentStrategy};
+use kuorum_schema::api::apps_v1::{
+    Deployment, DeploymentSpec, DeploymentStatus, DeploymentStrategy, RollingUpdateDeployment,
+};
 
-use super::workload::{self, SPEC_PATH};
-use crate::equality::{deep_equal, equal};
+use super::workload;
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
+use crate::path::Path;
 use crate::pod_template::defaults;
 use crate::pod_template::validate::Options;
-use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
+use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME, TablePrinter};
 use crate::validators::{int_or_percent_value, non_negative, validate_int_or_percent, validate_max_100_percent};
 
-pub const HOOKS: Hooks = Hooks {
-    default: Some(default),
-    prepare_update: Some(|new, old, context: &Context| {
+pub const HOOKS: Hooks<Deployment> = Hooks {
+    default_spec: Some(default_spec),
+    prepare_update: Some(|new, old, context| {
         // A status update cannot change a Deployment's labels.
         if context.subresource == "status" {
-            Deployment::of_mut(new).metadata_mut().or_insert().labels_mut().copy_from(Deployment::of(old).metadata());
+            new.metadata_mut().or_insert().labels_mut().copy_from(old.metadata());
         }
     }),
     desired_state_changed: Some(desired_state_changed),
     validate_create: Some(validate_create),
     validate_update: Some(validate_update),
-    fill_zero_values: Some(workload::zero_replicas),
+    fill_zero_values: Some(|deployment| deployment.spec_mut().or_insert().replicas_mut().set(0)),
     table: Some(TABLE),
     pod_template: Some(crate::pod_template::IN_SPEC),
     name_used_in: Some("Pod names and hostnames"),
@@ -32,7 +34,7 @@ pub const HOOKS: Hooks = Hooks {
 
 const STATUS: &str = "io.k8s.api.apps.v1.DeploymentStatus";
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<Deployment> = TablePrinter::new(
     &[
         NAME,
         table::column("Ready", "string", "Number of the pod with ready state"),
@@ -44,7 +46,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::field("Selector", "string", "io.k8s.api.apps.v1.DeploymentSpec", "selector").wide(),
     ],
     |deployment, now| {
-        let deployment = Deployment::of(deployment);
         let [names, images] = table::containers(deployment.spec().template());
         let ready = deployment.status().ready_replicas();
         let desired = deployment.spec().replicas().unwrap_or(0);
@@ -62,11 +63,8 @@ const TABLE: TablePrinter = TablePrinter::new(
 );
 
 /// Upstream: `SetDefaults_Deployment`.
-fn default(deployment: &mut Value) {
-    let spec = Deployment::of_mut(deployment).spec_mut().or_insert();
-    if spec.is_stored() {
-        return;
-    }
+fn default_spec(deployment: &mut Deployment) {
+    let spec = deployment.spec_mut().or_insert();
     spec.replicas_mut().set_default(1);
     let strategy = spec.strategy_mut().or_insert();
     strategy.type_mut().set_default("RollingUpdate");
@@ -81,22 +79,19 @@ fn default(deployment: &mut Value) {
 }
 
 /// Annotation changes also bump the generation, because the controller copies annotations to ReplicaSets.
-fn desired_state_changed(new: &Value, old: &Value) -> bool {
-    let (new, old) = (Deployment::of(new), Deployment::of(old));
-    !deep_equal(new.spec(), old.spec())
-        || !equal(new.metadata().annotations().raw(), old.metadata().annotations().raw())
+fn desired_state_changed(new: &Deployment, old: &Deployment) -> bool {
+    !equal(new.spec(), old.spec()) || new.metadata().annotations() != old.metadata().annotations()
 }
 
 /// Upstream: `ValidateDeployment`.
-fn validate_create(deployment: &Value, context: &Context) -> Errors {
+fn validate_create(deployment: &Deployment, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(Deployment::of(deployment), &Options::for_create(context.features), &mut errors);
+    validate_spec(deployment, &Options::for_create(context.features), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateDeploymentUpdate`, `ValidateDeploymentStatusUpdate`.
-fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let (new, old) = (Deployment::of(new), Deployment::of(old));
+fn validate_update(new: &Deployment, old: &Deployment, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource == "status" {
         let counters = [
@@ -116,12 +111,7 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
         ];
         let status = new.status();
         workload::validate_status_counters(status, &counters, &capped, &mut errors);
-        workload::validate_available_replicas(
-            status.available_replicas(),
-            status.ready_replicas(),
-            "cannot be greater than readyReplicas",
-            &mut errors,
-        );
+        workload::validate_available_replicas(status, "readyReplicas", &mut errors);
         workload::validate_collision_count(status.collision_count(), old.status().collision_count(), &mut errors);
         return errors;
     }
@@ -133,7 +123,7 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
 /// Upstream: `ValidateDeploymentSpec`.
 fn validate_spec(deployment: &Deployment, options: &Options, errors: &mut Errors) {
     let spec = deployment.spec();
-    non_negative(spec, DeploymentSpec::REPLICAS, &SPEC_PATH, errors);
+    non_negative(spec, DeploymentSpec::REPLICAS, &Path::SPEC, errors);
     workload::validate_selector(spec.selector(), "deployment", true, errors);
     if !workload::report_invalid_selector(spec.selector(), "invalid label selector", errors) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);
@@ -145,37 +135,45 @@ fn validate_spec(deployment: &Deployment, options: &Options, errors: &mut Errors
         DeploymentSpec::REVISION_HISTORY_LIMIT,
         DeploymentSpec::PROGRESS_DEADLINE_SECONDS,
     ] {
-        non_negative(spec, key, &SPEC_PATH, errors);
+        non_negative(spec, key, &Path::SPEC, errors);
     }
     if let Some(deadline) = spec.progress_deadline_seconds()
         && deadline <= spec.min_ready_seconds()
     {
         let detail = "must be greater than minReadySeconds";
-        errors.push(FieldError::invalid(SPEC_PATH.child("progressDeadlineSeconds"), &deadline.into(), detail));
+        errors.push(FieldError::invalid(
+            Path::SPEC.child(DeploymentSpec::PROGRESS_DEADLINE_SECONDS),
+            &deadline.into(),
+            detail,
+        ));
     }
 }
 
 /// Upstream: `ValidateDeploymentStrategy`.
 fn validate_strategy(strategy: &DeploymentStrategy, errors: &mut Errors) {
-    let path = SPEC_PATH.child("strategy");
+    let path = Path::SPEC.child(DeploymentSpec::STRATEGY);
     let rolling = strategy.rolling_update();
     match strategy.r#type() {
         "Recreate" => {
             if rolling.is_object() {
                 let detail = "may not be specified when strategy `type` is 'Recreate'";
-                errors.push(FieldError::forbidden(path.child("rollingUpdate"), detail));
+                errors.push(FieldError::forbidden(path.child(DeploymentStrategy::ROLLING_UPDATE), detail));
             }
         }
         "RollingUpdate" => {
-            let path = path.child("rollingUpdate");
+            let path = path.child(DeploymentStrategy::ROLLING_UPDATE);
             let (unavailable, surge) = (rolling.max_unavailable(), rolling.max_surge());
-            validate_int_or_percent(unavailable, path.child("maxUnavailable"), errors);
-            validate_int_or_percent(surge, path.child("maxSurge"), errors);
+            validate_int_or_percent(unavailable, path.child(RollingUpdateDeployment::MAX_UNAVAILABLE), errors);
+            validate_int_or_percent(surge, path.child(RollingUpdateDeployment::MAX_SURGE), errors);
             if int_or_percent_value(unavailable) == 0 && int_or_percent_value(surge) == 0 {
                 let detail = "may not be 0 when `maxSurge` is 0";
-                errors.push(FieldError::invalid(path.child("maxUnavailable"), unavailable, detail));
+                errors.push(FieldError::invalid(
+                    path.child(RollingUpdateDeployment::MAX_UNAVAILABLE),
+                    unavailable,
+                    detail,
+                ));
             }
-            validate_max_100_percent(unavailable, path.child("maxUnavailable"), errors);
+            validate_max_100_percent(unavailable, path.child(RollingUpdateDeployment::MAX_UNAVAILABLE), errors);
         }
         _ => {
             let rendered = crate::internal::render("DeploymentStrategy", strategy);

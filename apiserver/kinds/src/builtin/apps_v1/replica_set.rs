@@ -1,22 +1,25 @@
 //! Defaulting, validation, strategy hooks and table printer for ReplicaSet.
+//!
+//! A ReplicationController has the same fields, except for its selector, and uses the public functions too.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::apps_v1::{ReplicaSet, ReplicaSetSpec, ReplicaSetStatus};
+use kuorum_schema::{Value, object};
 
-use super::workload::{self, SPEC_PATH};
+use super::workload;
 use crate::field::Errors;
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
+use crate::path::Path;
 use crate::pod_template::defaults;
 use crate::pod_template::validate::Options;
-use crate::table;
+use crate::table::{self, AGE, CONTAINERS, Column, IMAGES, NAME, TablePrinter};
 use crate::validators::non_negative;
 
-pub const HOOKS: Hooks = Hooks {
-    default: Some(default),
+pub const HOOKS: Hooks<ReplicaSet> = Hooks {
+    default_spec: Some(default_spec),
     prepare_create: Some(prepare_create),
     validate_create: Some(validate_create),
     validate_update: Some(validate_update),
-    fill_zero_values: Some(workload::zero_replicas),
+    fill_zero_values: Some(|set| set.spec_mut().or_insert().replicas_mut().set(0)),
     table: Some(TABLE),
     pod_template: Some(crate::pod_template::IN_SPEC),
     name_used_in: Some("Pod names and hostnames"),
@@ -26,69 +29,93 @@ pub const HOOKS: Hooks = Hooks {
 const SPEC: &str = "io.k8s.api.apps.v1.ReplicaSetSpec";
 const STATUS: &str = "io.k8s.api.apps.v1.ReplicaSetStatus";
 
-const TABLE: TablePrinter = TablePrinter::new(&table::replica_columns(SPEC, STATUS), |set, now| {
-    table::replica_cells(set, now, table::label_selector(ReplicaSet::of(set).spec().selector()))
-});
+const TABLE: TablePrinter<ReplicaSet> =
+    TablePrinter::new(&columns(SPEC, STATUS), |set, now| cells(set, now, table::label_selector(set.spec().selector())));
+
+/// Returns the columns, given the OpenAPI definitions of the spec and the status.
+pub const fn columns(spec: &'static str, status: &'static str) -> [Column; 8] {
+    [
+        NAME,
+        table::field("Desired", "integer", spec, "replicas"),
+        table::field("Current", "integer", status, "replicas"),
+        table::field("Ready", "integer", status, "readyReplicas"),
+        AGE,
+        CONTAINERS,
+        IMAGES,
+        table::field("Selector", "string", spec, "selector").wide(),
+    ]
+}
+
+pub fn cells(set: &ReplicaSet, now: i64, selector: String) -> Vec<Value> {
+    let [names, images] = table::containers(set.spec().template());
+    vec![
+        table::name(set),
+        set.spec().replicas().unwrap_or(0).into(),
+        set.status().replicas().into(),
+        set.status().ready_replicas().into(),
+        table::age(set, now),
+        names,
+        images,
+        selector.into(),
+    ]
+}
 
 /// Upstream: `SetDefaults_ReplicaSet`.
-fn default(replica_set: &mut Value) {
-    let spec = ReplicaSet::of_mut(replica_set).spec_mut().or_insert();
-    if spec.is_stored() {
-        return;
-    }
+fn default_spec(replica_set: &mut ReplicaSet) {
+    let spec = replica_set.spec_mut().or_insert();
     spec.replicas_mut().set_default(1);
     defaults::default_template(spec.template_mut().or_insert());
 }
 
-fn prepare_create(replica_set: &mut Value, _: &Context) {
-    super::clear_replica_status(replica_set);
+/// Resets the status to `replicas: 0`, the only status field that Go always serializes.
+pub fn prepare_create(set: &mut ReplicaSet, _: &Context) {
+    set.status_mut().set(object!(ReplicaSetStatus { REPLICAS: 0 }));
 }
 
 /// Upstream: `ValidateReplicaSet`.
-fn validate_create(set: &Value, context: &Context) -> Errors {
+fn validate_create(set: &ReplicaSet, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(ReplicaSet::of(set), &Options::for_create(context.features), &mut errors);
+    validate_spec(set, &Options::for_create(context.features), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateReplicaSetUpdate`, `ValidateReplicaSetStatusUpdate`.
-fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let new = ReplicaSet::of(new);
-    let mut errors = Errors::new();
+fn validate_update(new: &ReplicaSet, old: &ReplicaSet, context: &Context) -> Errors {
     if context.subresource == "status" {
-        let counters = [
-            ReplicaSetStatus::REPLICAS,
-            ReplicaSetStatus::FULLY_LABELED_REPLICAS,
-            ReplicaSetStatus::READY_REPLICAS,
-            ReplicaSetStatus::AVAILABLE_REPLICAS,
-            ReplicaSetStatus::TERMINATING_REPLICAS,
-            ReplicaSetStatus::OBSERVED_GENERATION,
-        ];
-        let capped = [
-            ReplicaSetStatus::FULLY_LABELED_REPLICAS,
-            ReplicaSetStatus::READY_REPLICAS,
-            ReplicaSetStatus::AVAILABLE_REPLICAS,
-        ];
-        let status = new.status();
-        workload::validate_status_counters(status, &counters, &capped, &mut errors);
-        workload::validate_available_replicas(
-            status.available_replicas(),
-            status.ready_replicas(),
-            "cannot be greater than readyReplicas",
-            &mut errors,
-        );
-        return errors;
+        return validate_status(new.status());
     }
-    validate_spec(new, &Options::for_update(context.features, ReplicaSet::of(old).spec().template()), &mut errors);
-    workload::validate_selector_unchanged(new.spec().selector(), ReplicaSet::of(old).spec().selector(), &mut errors);
+    let mut errors = Errors::new();
+    validate_spec(new, &Options::for_update(context.features, old.spec().template()), &mut errors);
+    workload::validate_selector_unchanged(new.spec().selector(), old.spec().selector(), &mut errors);
+    errors
+}
+
+/// Upstream: `ValidateReplicaSetStatus`, `ValidateReplicationControllerStatus`.
+pub fn validate_status(status: &ReplicaSetStatus) -> Errors {
+    let counters = [
+        ReplicaSetStatus::REPLICAS,
+        ReplicaSetStatus::FULLY_LABELED_REPLICAS,
+        ReplicaSetStatus::READY_REPLICAS,
+        ReplicaSetStatus::AVAILABLE_REPLICAS,
+        ReplicaSetStatus::TERMINATING_REPLICAS,
+        ReplicaSetStatus::OBSERVED_GENERATION,
+    ];
+    let capped = [
+        ReplicaSetStatus::FULLY_LABELED_REPLICAS,
+        ReplicaSetStatus::READY_REPLICAS,
+        ReplicaSetStatus::AVAILABLE_REPLICAS,
+    ];
+    let mut errors = Errors::new();
+    workload::validate_status_counters(status, &counters, &capped, &mut errors);
+    workload::validate_available_replicas(status, "readyReplicas", &mut errors);
     errors
 }
 
 /// Upstream: `ValidateReplicaSetSpec`.
 fn validate_spec(set: &ReplicaSet, options: &Options, errors: &mut Errors) {
     let spec = set.spec();
-    non_negative(spec, ReplicaSetSpec::REPLICAS, &SPEC_PATH, errors);
-    non_negative(spec, ReplicaSetSpec::MIN_READY_SECONDS, &SPEC_PATH, errors);
+    non_negative(spec, ReplicaSetSpec::REPLICAS, &Path::SPEC, errors);
+    non_negative(spec, ReplicaSetSpec::MIN_READY_SECONDS, &Path::SPEC, errors);
     workload::validate_selector(spec.selector(), "deployment", true, errors);
     if !workload::report_invalid_selector(spec.selector(), "invalid label selector", errors) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);

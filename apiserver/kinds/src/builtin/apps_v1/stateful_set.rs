@@ -6,41 +6,39 @@ use kuorum_schema::api::apps_v1::{
     RollingUpdateStatefulSetStrategy, StatefulSet, StatefulSetOrdinals,
     StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec, StatefulSetStatus, StatefulSetUpdateStrategy,
 };
-use kuorum_schema::api::core_v1::{PodTemplateSpec, Volume};
+use kuorum_schema::api::core_v1::{PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, PodTemplateSpec, Volume};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::{Name, ToValue};
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Value, object};
 
-use super::workload::{self, SPEC_PATH};
+use super::workload;
 use crate::builtin::core_v1::persistent_volume_claim;
 use crate::descriptor::ResourceDescriptor;
-use crate::equality::deep_equal;
+use crate::equality::{equal, equal_field};
 use crate::field::{Errors, FieldError, name_is_dns_label};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::path::Path;
-use crate::pod_template::defaults;
 use crate::pod_template::validate::{self, Options};
-use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
+use crate::pod_template::{claim_spec, defaults};
+use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME, TablePrinter};
 use crate::validators::{int_or_percent_value, non_negative, validate_int_or_percent, validate_max_100_percent};
 
-pub const HOOKS: Hooks = Hooks {
-    adapt: Some(adapt),
-    default: Some(default),
+pub const HOOKS: Hooks<StatefulSet> = Hooks {
+    default_spec: Some(default_spec),
     validate_create: Some(validate_create),
     validate_update: Some(validate_update),
     warnings: Some(warnings),
-    fill_zero_values: Some(workload::zero_replicas),
+    fill_zero_values: Some(|set| set.spec_mut().or_insert().replicas_mut().set(0)),
     table: Some(TABLE),
     validate_name: name_is_dns_label,
     pod_template: Some(crate::pod_template::IN_SPEC),
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<StatefulSet> = TablePrinter::new(
     &[NAME, table::column("Ready", "string", "Number of the pod with ready state"), AGE, CONTAINERS, IMAGES],
     |set, now| {
-        let set = StatefulSet::of(set);
         let [names, images] = table::containers(set.spec().template());
         let ready = set.status().ready_replicas();
         let desired = set.spec().replicas().unwrap_or(0);
@@ -48,15 +46,14 @@ const TABLE: TablePrinter = TablePrinter::new(
     },
 );
 
-fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
     if !features.enabled(Gate::MaxUnavailableStatefulSet) {
         return;
     }
-    descriptor.hooks.default = Some(|set| {
-        default(set);
-        if !StatefulSet::of(set).spec().is_stored() {
-            default_max_unavailable(StatefulSet::of_mut(set).spec_mut().or_insert());
-        }
+    descriptor.hooks.default_spec = Some(|set| {
+        let set = StatefulSet::of_mut(set);
+        default_spec(set);
+        default_max_unavailable(set.spec_mut().or_insert());
     });
     // A set that was stored while the gate was off lacks the default, and gaining it is not a change.
     descriptor.hooks.desired_state_changed = Some(|new, old| {
@@ -66,7 +63,7 @@ fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
             default_max_unavailable(StatefulSetSpec::of_mut(&mut spec));
             spec
         };
-        !deep_equal(new, old) && !deep_equal(&defaulted(new), &defaulted(old))
+        !equal(new, old) && !equal(StatefulSetSpec::of(&defaulted(new)), StatefulSetSpec::of(&defaulted(old)))
     });
 }
 
@@ -80,11 +77,8 @@ fn default_max_unavailable(spec: &mut StatefulSetSpec) {
 }
 
 /// Upstream: `SetDefaults_StatefulSet`.
-fn default(stateful_set: &mut Value) {
-    let spec = StatefulSet::of_mut(stateful_set).spec_mut().or_insert();
-    if spec.is_stored() {
-        return;
-    }
+fn default_spec(stateful_set: &mut StatefulSet) {
+    let spec = stateful_set.spec_mut().or_insert();
     spec.pod_management_policy_mut().set_default("OrderedReady");
     let strategy = spec.update_strategy_mut().or_insert();
     // `rollingUpdate` is created only when the type is defaulted too.
@@ -112,15 +106,14 @@ fn default(stateful_set: &mut Value) {
 }
 
 /// Upstream: `WarningsOnCreate`, `WarningsOnUpdate`.
-fn warnings(set: &Value, old: Option<&Value>) -> Vec<String> {
-    let set = StatefulSet::of(set);
+fn warnings(set: &StatefulSet, old: Option<&StatefulSet>) -> Vec<String> {
     let mut warnings = Vec::new();
-    let list = SPEC_PATH.child("volumeClaimTemplates");
+    let list = Path::SPEC.child(StatefulSetSpec::VOLUME_CLAIM_TEMPLATES);
     for (i, claim) in set.spec().volume_claim_templates().iter().enumerate() {
         let path = list.index(i);
         // kube-apiserver uses a different field path on update.
         let path = if old.is_some() { path.child("Spec") } else { path };
-        persistent_volume_claim::spec_warnings(claim.spec(), &path, &mut warnings);
+        claim_spec::warnings(claim.spec(), &path, &mut warnings);
     }
     if set.spec().revision_history_limit().is_some_and(|limit| limit < 0) {
         warnings.push(
@@ -132,9 +125,9 @@ fn warnings(set: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 /// Upstream: `ValidateStatefulSet`.
-fn validate_create(set: &Value, context: &Context) -> Errors {
+fn validate_create(set: &StatefulSet, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(StatefulSet::of(set), None, context.features, &mut errors);
+    validate_spec(set, None, context.features, &mut errors);
     errors
 }
 
@@ -147,8 +140,7 @@ const IMMUTABLE: [Name; 4] = [
 ];
 
 /// Upstream: `ValidateStatefulSetUpdate`, `ValidateStatefulSetStatusUpdate`.
-fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let (new, old) = (StatefulSet::of(new), StatefulSet::of(old));
+fn validate_update(new: &StatefulSet, old: &StatefulSet, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource == "status" {
         let counters = [
@@ -168,12 +160,7 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
         ];
         let status = new.status();
         workload::validate_status_counters(status, &counters, &capped, &mut errors);
-        workload::validate_available_replicas(
-            status.available_replicas(),
-            status.ready_replicas(),
-            "cannot be greater than status.readyReplicas",
-            &mut errors,
-        );
+        workload::validate_available_replicas(status, "status.readyReplicas", &mut errors);
         workload::validate_collision_count(status.collision_count(), old.status().collision_count(), &mut errors);
         return errors;
     }
@@ -188,14 +175,12 @@ fn validate_immutable_fields(
     features: Features,
     errors: &mut Errors,
 ) {
-    let is_changed =
-        |key: &Name| (after[key].is_set() || before[key].is_set()) && !deep_equal(&after[key], &before[key]);
-    for key in IMMUTABLE.into_iter().filter(is_changed) {
+    for key in IMMUTABLE.into_iter().filter(|key| !equal_field(after, before, *key)) {
         if !features.has(Change::STATEFUL_SET_IMMUTABLE_FIELDS) {
             let detail = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden";
             return errors.push(FieldError::forbidden("spec", detail));
         }
-        errors.push(FieldError::invalid(SPEC_PATH.child(key.as_str()), &after[key], "field is immutable"));
+        errors.push(FieldError::invalid(Path::SPEC.child(key), &after[key], "field is immutable"));
     }
 }
 
@@ -204,34 +189,38 @@ fn validate_immutable_fields(
 fn validate_spec(set: &StatefulSet, old: Option<&StatefulSet>, features: Features, errors: &mut Errors) {
     let (spec, is_new) = (set.spec(), old.is_none());
     match spec.pod_management_policy() {
-        "" => errors.push(FieldError::required(SPEC_PATH.child("podManagementPolicy"), "")),
+        "" => errors.push(FieldError::required(Path::SPEC.child(StatefulSetSpec::POD_MANAGEMENT_POLICY), "")),
         "OrderedReady" | "Parallel" => {}
         other => {
             let detail = "must be 'OrderedReady' or 'Parallel'";
-            errors.push(FieldError::invalid(SPEC_PATH.child("podManagementPolicy"), &other.into(), detail));
+            errors.push(FieldError::invalid(
+                Path::SPEC.child(StatefulSetSpec::POD_MANAGEMENT_POLICY),
+                &other.into(),
+                detail,
+            ));
         }
     }
     let may_recreate = features.enabled(Gate::StatefulSetRecreateStrategy)
         || old.is_some_and(|old| old.spec().update_strategy().r#type() == "Recreate");
     validate_update_strategy(spec.update_strategy(), may_recreate, errors);
     validate_retention_policy(spec.persistent_volume_claim_retention_policy(), errors);
-    let list = SPEC_PATH.child("volumeClaimTemplates");
+    let list = Path::SPEC.child(StatefulSetSpec::VOLUME_CLAIM_TEMPLATES);
     for (i, claim) in spec.volume_claim_templates().iter().enumerate().filter(|_| is_new) {
         let path = list.index(i);
-        persistent_volume_claim::validate_spec(claim.spec(), &path.child("spec"), errors);
+        claim_spec::validate(claim.spec(), &path.child(PersistentVolumeClaim::SPEC), errors);
     }
-    non_negative(spec, StatefulSetSpec::REPLICAS, &SPEC_PATH, errors);
-    non_negative(spec, StatefulSetSpec::MIN_READY_SECONDS, &SPEC_PATH, errors);
-    non_negative(spec.ordinals(), StatefulSetOrdinals::START, &SPEC_PATH.child("ordinals"), errors);
+    non_negative(spec, StatefulSetSpec::REPLICAS, &Path::SPEC, errors);
+    non_negative(spec, StatefulSetSpec::MIN_READY_SECONDS, &Path::SPEC, errors);
+    non_negative(spec.ordinals(), StatefulSetOrdinals::START, &Path::SPEC.child(StatefulSetSpec::ORDINALS), errors);
     let service = spec.service_name();
     if is_new && !service.is_empty() {
         let messages = kuorum_schema::names::validate_dns1123_label(service);
-        crate::validators::invalid_each(SPEC_PATH.child("serviceName"), service, messages, errors);
+        crate::validators::invalid_each(Path::SPEC.child(StatefulSetSpec::SERVICE_NAME), service, messages, errors);
     }
     workload::validate_selector(spec.selector(), "statefulset", true, errors);
     if !workload::report_invalid_selector(spec.selector(), "", errors) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);
-        let (template, path) = (effective_pod_template(spec), SPEC_PATH.child("template"));
+        let (template, path) = (effective_pod_template(spec), Path::SPEC.child(StatefulSetSpec::TEMPLATE));
         let template = PodTemplateSpec::of(&template);
         let options =
             old.map_or(Options::for_create(features), |old| Options::for_update(features, old.spec().template()));
@@ -252,8 +241,14 @@ fn effective_pod_template(set: &StatefulSetSpec) -> Value {
     if !set.volume_claim_templates().is_empty() {
         let names = set.volume_claim_templates().iter().map(|claim| claim.metadata().name());
         let claimed: HashSet<&str> = names.clone().collect();
-        let mut volumes: Vec<Value> =
-            names.map(|name| json!({"name": name, "persistentVolumeClaim": {"claimName": name}})).collect();
+        let mut volumes: Vec<Value> = names
+            .map(|name| {
+                object!(Volume {
+                    NAME: name,
+                    PERSISTENT_VOLUME_CLAIM: PersistentVolumeClaimVolumeSource { CLAIM_NAME: name },
+                })
+            })
+            .collect();
         volumes.extend(spec.volumes().iter().filter(|volume| !claimed.contains(volume.name())).map(Volume::to_value));
         volumes.dedup_by(|a, b| Volume::of(a).name() == Volume::of(b).name());
         spec.volumes_mut().set(volumes);
@@ -262,7 +257,7 @@ fn effective_pod_template(set: &StatefulSetSpec) -> Value {
 }
 
 fn validate_update_strategy(strategy: &StatefulSetUpdateStrategy, may_recreate: bool, errors: &mut Errors) {
-    let path = SPEC_PATH.child("updateStrategy");
+    let path = Path::SPEC.child(StatefulSetSpec::UPDATE_STRATEGY);
     let rolling = strategy.rolling_update();
     match (strategy.r#type(), may_recreate) {
         ("", _) => errors.push(FieldError::required(path, "")),
@@ -270,7 +265,11 @@ fn validate_update_strategy(strategy: &StatefulSetUpdateStrategy, may_recreate: 
             if rolling.is_object() {
                 let detail = "only allowed for updateStrategy 'RollingUpdate'";
                 let rendered = crate::internal::render("RollingUpdateStatefulSetStrategy", rolling);
-                errors.push(FieldError::invalid_rendered(path.child("rollingUpdate"), &rendered, detail));
+                errors.push(FieldError::invalid_rendered(
+                    path.child(StatefulSetUpdateStrategy::ROLLING_UPDATE),
+                    &rendered,
+                    detail,
+                ));
             }
         }
         ("RollingUpdate", _) => validate_rolling_update(rolling, errors),
@@ -290,7 +289,8 @@ fn validate_update_strategy(strategy: &StatefulSetUpdateStrategy, may_recreate: 
 fn validate_rolling_update(rolling: &RollingUpdateStatefulSetStrategy, errors: &mut Errors) {
     let path = Path::new("spec.updateStrategy.rollingUpdate");
     non_negative(rolling, RollingUpdateStatefulSetStrategy::PARTITION, &path, errors);
-    let (unavailable, path) = (rolling.max_unavailable(), path.child("maxUnavailable"));
+    let (unavailable, path) =
+        (rolling.max_unavailable(), path.child(RollingUpdateStatefulSetStrategy::MAX_UNAVAILABLE));
     validate_int_or_percent(unavailable, path, errors);
     if !unavailable.is_null() && int_or_percent_value(unavailable) == 0 {
         errors.push(FieldError::invalid(path, unavailable, "cannot be 0"));
@@ -301,7 +301,7 @@ fn validate_rolling_update(rolling: &RollingUpdateStatefulSetStrategy, errors: &
 /// Upstream: `ValidatePersistentVolumeClaimRetentionPolicy`.
 fn validate_retention_policy(policy: &StatefulSetPersistentVolumeClaimRetentionPolicy, errors: &mut Errors) {
     if policy.is_object() {
-        let path = SPEC_PATH.child("persistentVolumeClaimRetentionPolicy");
+        let path = Path::SPEC.child(StatefulSetSpec::PERSISTENT_VOLUME_CLAIM_RETENTION_POLICY);
         for key in [
             StatefulSetPersistentVolumeClaimRetentionPolicy::WHEN_DELETED,
             StatefulSetPersistentVolumeClaimRetentionPolicy::WHEN_SCALED,
@@ -313,6 +313,8 @@ fn validate_retention_policy(policy: &StatefulSetPersistentVolumeClaimRetentionP
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema::json;
+
     use super::*;
 
     #[test]
@@ -325,7 +327,7 @@ mod tests {
             (json!({"type": "OnDelete"}), json!({"type": "OnDelete"})),
         ] {
             let mut set = json!({"spec": {"updateStrategy": given}});
-            default(&mut set);
+            default_spec(StatefulSet::of_mut(&mut set));
             assert_eq!(set["spec"]["updateStrategy"], filled_in);
         }
     }
@@ -340,14 +342,17 @@ mod tests {
                     "accessModes": [mode], "resources": {"requests": {"storage": "1Gi"}}}}],
                 "template": {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}},
             }});
-            default(&mut set);
+            default_spec(StatefulSet::of_mut(&mut set));
             set
         };
         let fields = |errors: Errors| errors.into_iter().map(|error| error.field).collect::<Vec<_>>();
         let (good, bad) = (set("a", "ReadWriteOnce"), set("A", "No"));
         let modes = "spec.volumeClaimTemplates[0].spec.accessModes";
-        assert_eq!(fields(validate_create(&good, &Context::default())), [""; 0]);
-        assert_eq!(fields(validate_create(&bad, &Context::default())), [modes, "spec.serviceName"]);
-        assert_eq!(fields(validate_update(&bad, &good, &Context::default())), ["spec"]);
+        assert_eq!(fields(validate_create(StatefulSet::of(&good), &Context::default())), [""; 0]);
+        assert_eq!(fields(validate_create(StatefulSet::of(&bad), &Context::default())), [modes, "spec.serviceName"]);
+        assert_eq!(
+            fields(validate_update(StatefulSet::of(&bad), StatefulSet::of(&good), &Context::default())),
+            ["spec"]
+        );
     }
 }

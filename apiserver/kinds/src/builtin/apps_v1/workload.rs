@@ -1,8 +1,8 @@
 //! Validation shared by Deployments, ReplicaSets, StatefulSets and DaemonSets.
 
 use kuorum_schema::Value;
-use kuorum_schema::api::apps_v1::{ReplicaSet, ReplicaSetStatus};
-use kuorum_schema::api::core_v1::PodTemplateSpec;
+use kuorum_schema::api::apps_v1::ReplicaSetStatus;
+use kuorum_schema::api::core_v1::{PodSpec, PodTemplateSpec};
 use kuorum_schema::api::meta_v1::LabelSelector;
 use kuorum_schema::value::Name;
 
@@ -12,13 +12,6 @@ use crate::path::Path;
 use crate::pod_template::validate::{self, Options};
 use crate::validators::{non_negative, render_labels};
 
-pub const SPEC_PATH: Path = Path::new("spec");
-
-/// The [`crate::hooks::Hooks::fill_zero_values`] hook of workloads that have `spec.replicas`.
-pub fn zero_replicas(object: &mut Value) {
-    ReplicaSet::of_mut(object).spec_mut().or_insert().replicas_mut().set(0);
-}
-
 /// Requires the selector to be well-formed, non-empty and, if `required`, present.
 pub fn validate_selector(selector: &LabelSelector, kind: &str, required: bool, errors: &mut Errors) {
     if !selector.is_object() {
@@ -27,7 +20,7 @@ pub fn validate_selector(selector: &LabelSelector, kind: &str, required: bool, e
         }
         return;
     }
-    let path = SPEC_PATH.child("selector");
+    let path = Path::SPEC.child("selector");
     label_selector::validate(selector, &path, errors);
     if label_selector::is_empty(selector) {
         let detail = format!("empty selector is invalid for {kind}");
@@ -59,20 +52,20 @@ pub fn validate_template_labels(selector: &LabelSelector, template: &PodTemplate
 
 /// Validates the pod template of a long-running workload. Upstream: `ValidatePodTemplateSpecForReplicaSet`.
 pub fn validate_template(template: &PodTemplateSpec, kind: &str, options: &Options, errors: &mut Errors) {
-    validate::validate_template(template, options, &SPEC_PATH.child("template"), errors);
+    validate::validate_template(template, options, &Path::SPEC.child("template"), errors);
     validate_long_running(template, kind, errors);
 }
 
 /// Requires `restartPolicy: Always` and forbids `activeDeadlineSeconds`.
 pub fn validate_long_running(template: &PodTemplateSpec, kind: &str, errors: &mut Errors) {
-    let (spec, path) = (template.spec(), SPEC_PATH.child("template.spec"));
+    let (spec, path) = (template.spec(), Path::SPEC.child("template.spec"));
     if spec.restart_policy() != "Always" {
         let policy = spec.restart_policy().into();
-        errors.push(FieldError::not_supported(path.child("restartPolicy"), &policy, &["Always"]));
+        errors.push(FieldError::not_supported(path.child(PodSpec::RESTART_POLICY), &policy, &["Always"]));
     }
     if spec.active_deadline_seconds().is_some() {
         let detail = format!("activeDeadlineSeconds in {kind} is not Supported");
-        errors.push(FieldError::forbidden(path.child("activeDeadlineSeconds"), &detail));
+        errors.push(FieldError::forbidden(path.child(PodSpec::ACTIVE_DEADLINE_SECONDS), &detail));
     }
 }
 
@@ -86,7 +79,7 @@ pub fn validate_selector_unchanged(new: &LabelSelector, old: &LabelSelector, err
 
 /// Requires `counters` to be non-negative and `capped` not to exceed `status.replicas`.
 pub fn validate_status_counters(status: &Value, counters: &[Name], capped: &[Name], errors: &mut Errors) {
-    let path = Path::new("status");
+    let path = Path::STATUS;
     for &counter in counters {
         non_negative(status, counter, &path, errors);
     }
@@ -94,15 +87,17 @@ pub fn validate_status_counters(status: &Value, counters: &[Name], capped: &[Nam
     for &counter in capped {
         if count(counter) > count(ReplicaSetStatus::REPLICAS) {
             let detail = "cannot be greater than status.replicas";
-            errors.push(FieldError::invalid(path.child(counter.as_str()), &count(counter).into(), detail));
+            errors.push(FieldError::invalid(path.child(counter), &count(counter).into(), detail));
         }
     }
 }
 
-/// Requires `availableReplicas` not to exceed `readyReplicas`.
-pub fn validate_available_replicas(available: i64, ready: i64, detail: &str, errors: &mut Errors) {
-    if available > ready {
-        errors.push(FieldError::invalid("status.availableReplicas", &available.into(), detail));
+/// Requires `availableReplicas` not to exceed `readyReplicas`, which the message calls `ready_name`.
+pub fn validate_available_replicas(status: &Value, ready_name: &str, errors: &mut Errors) {
+    let status = ReplicaSetStatus::of(status);
+    if status.available_replicas() > status.ready_replicas() {
+        let detail = format!("cannot be greater than {ready_name}");
+        errors.push(FieldError::invalid("status.availableReplicas", &status.available_replicas().into(), &detail));
     }
 }
 

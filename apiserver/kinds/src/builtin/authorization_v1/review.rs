@@ -1,7 +1,7 @@
 //! Validation of access reviews. The front-end's authorizers evaluate them.
 
-use kuorum_schema::api::authorization_v1::{LabelSelectorAttributes, SubjectAccessReview};
-use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::api::authorization_v1::{LabelSelectorAttributes, ResourceAttributes, SubjectAccessReview};
+use kuorum_schema::api::meta_v1::{LabelSelectorRequirement, ObjectMeta};
 use kuorum_schema::value::Key;
 use kuorum_schema::{Value, json};
 
@@ -33,15 +33,15 @@ pub fn validate(kind: &str, review: &Value, metadata: impl FnOnce() -> String) -
     }
     let path = Path::new("spec.resourceAttributes");
     let field_selector = LabelSelectorAttributes::of(resource.field_selector());
-    validate_selector(field_selector, false, &path.child("fieldSelector"), &mut errors);
-    validate_selector(resource.label_selector(), true, &path.child("labelSelector"), &mut errors);
+    validate_selector(field_selector, false, &path.child(ResourceAttributes::FIELD_SELECTOR), &mut errors);
+    validate_selector(resource.label_selector(), true, &path.child(ResourceAttributes::LABEL_SELECTOR), &mut errors);
 
     let local = kind == "LocalSubjectAccessReview";
     let meta = review.metadata();
     let allowed = |key: &Key| *key == ObjectMeta::MANAGED_FIELDS || (local && *key == ObjectMeta::NAMESPACE);
     if meta.as_object().into_iter().flatten().any(|(key, value)| !allowed(key) && value.is_set()) {
         let detail = if local { "must be empty except for namespace" } else { "must be empty" };
-        errors.push(FieldError::invalid_rendered("metadata", &metadata(), detail));
+        errors.push(FieldError::invalid_rendered(Path::root(SubjectAccessReview::METADATA), &metadata(), detail));
     }
     if local && !resource.is_null() && resource.namespace() != meta.namespace() {
         let field = "spec.resourceAttributes.namespace";
@@ -58,11 +58,15 @@ fn validate_selector(selector: &LabelSelectorAttributes, is_label_selector: bool
     if selector.is_null() {
         return;
     }
-    let list = path.child("requirements");
+    let list = path.child(LabelSelectorAttributes::REQUIREMENTS);
     match (!selector.raw_selector().is_empty(), !selector.requirements().is_empty()) {
         (true, true) => {
             let detail = "may not specified at the same time as requirements";
-            errors.push(FieldError::invalid(path.child("rawSelector"), &selector.raw_selector().into(), detail));
+            errors.push(FieldError::invalid(
+                path.child(LabelSelectorAttributes::RAW_SELECTOR),
+                &selector.raw_selector().into(),
+                detail,
+            ));
         }
         (false, false) => {
             let detail = format!("when {path} is specified, requirements or rawSelector is required");
@@ -73,7 +77,7 @@ fn validate_selector(selector: &LabelSelectorAttributes, is_label_selector: bool
     for (i, requirement) in selector.requirements().iter().enumerate() {
         let path = list.index(i);
         if !is_label_selector && requirement.key().is_empty() {
-            errors.push(FieldError::required(path.child("key"), "must be specified"));
+            errors.push(FieldError::required(path.child(LabelSelectorRequirement::KEY), "must be specified"));
         }
         // Unknown operators are allowed, because ignoring a requirement only broadens the access being checked.
         label_selector::validate_value_count(requirement, &path, errors);

@@ -46,103 +46,66 @@ const SELECTOR: GoType = GoType::Struct(&[
 const REFERENCE: GoType =
     GoType::Struct(&[always("kind", GoType::Text), always("name", GoType::Text), optional("apiVersion", GoType::Text)]);
 
+/// The type of a list of metrics. Specs and statuses differ in the names of three fields, and in whether the
+/// `$measured` ones are optional.
+macro_rules! metrics {
+    ($value:literal, $average:literal, $utilization:literal, $measured:ident) => {
+        GoType::List(&GoType::Struct(&[
+            always("type", GoType::Text),
+            optional(
+                "object",
+                GoType::Struct(&[
+                    always("target", REFERENCE),
+                    always("metricName", GoType::Text),
+                    always($value, GoType::Quantity),
+                    optional("selector", SELECTOR),
+                    optional("averageValue", GoType::Quantity),
+                ]),
+            ),
+            optional(
+                "pods",
+                GoType::Struct(&[
+                    always("metricName", GoType::Text),
+                    always($average, GoType::Quantity),
+                    optional("selector", SELECTOR),
+                ]),
+            ),
+            optional(
+                "resource",
+                GoType::Struct(&[
+                    always("name", GoType::Text),
+                    optional($utilization, GoType::Int32),
+                    $measured($average, GoType::Quantity),
+                ]),
+            ),
+            optional(
+                "containerResource",
+                GoType::Struct(&[
+                    always("name", GoType::Text),
+                    optional($utilization, GoType::Int32),
+                    $measured($average, GoType::Quantity),
+                    always("container", GoType::Text),
+                ]),
+            ),
+            optional(
+                "external",
+                GoType::Struct(&[
+                    always("metricName", GoType::Text),
+                    optional("metricSelector", SELECTOR),
+                    $measured($value, GoType::Quantity),
+                    optional($average, GoType::Quantity),
+                ]),
+            ),
+        ]))
+    };
+}
+
 /// `[]autoscaling/v1.MetricSpec`
-pub const METRIC_SPECS: GoType = GoType::List(&GoType::Struct(&[
-    always("type", GoType::Text),
-    optional(
-        "object",
-        GoType::Struct(&[
-            always("target", REFERENCE),
-            always("metricName", GoType::Text),
-            always("targetValue", GoType::Quantity),
-            optional("selector", SELECTOR),
-            optional("averageValue", GoType::Quantity),
-        ]),
-    ),
-    optional(
-        "pods",
-        GoType::Struct(&[
-            always("metricName", GoType::Text),
-            always("targetAverageValue", GoType::Quantity),
-            optional("selector", SELECTOR),
-        ]),
-    ),
-    optional(
-        "resource",
-        GoType::Struct(&[
-            always("name", GoType::Text),
-            optional("targetAverageUtilization", GoType::Int32),
-            optional("targetAverageValue", GoType::Quantity),
-        ]),
-    ),
-    optional(
-        "containerResource",
-        GoType::Struct(&[
-            always("name", GoType::Text),
-            optional("targetAverageUtilization", GoType::Int32),
-            optional("targetAverageValue", GoType::Quantity),
-            always("container", GoType::Text),
-        ]),
-    ),
-    optional(
-        "external",
-        GoType::Struct(&[
-            always("metricName", GoType::Text),
-            optional("metricSelector", SELECTOR),
-            optional("targetValue", GoType::Quantity),
-            optional("targetAverageValue", GoType::Quantity),
-        ]),
-    ),
-]));
+pub const METRIC_SPECS: GoType = metrics!("targetValue", "targetAverageValue", "targetAverageUtilization", optional);
 
 /// `[]autoscaling/v1.MetricStatus`
-pub const METRIC_STATUSES: GoType = GoType::List(&GoType::Struct(&[
-    always("type", GoType::Text),
-    optional(
-        "object",
-        GoType::Struct(&[
-            always("target", REFERENCE),
-            always("metricName", GoType::Text),
-            always("currentValue", GoType::Quantity),
-            optional("selector", SELECTOR),
-            optional("averageValue", GoType::Quantity),
-        ]),
-    ),
-    optional(
-        "pods",
-        GoType::Struct(&[
-            always("metricName", GoType::Text),
-            always("currentAverageValue", GoType::Quantity),
-            optional("selector", SELECTOR),
-        ]),
-    ),
-    optional(
-        "resource",
-        GoType::Struct(&[
-            always("name", GoType::Text),
-            optional("currentAverageUtilization", GoType::Int32),
-            always("currentAverageValue", GoType::Quantity),
-        ]),
-    ),
-    optional(
-        "containerResource",
-        GoType::Struct(&[
-            always("name", GoType::Text),
-            optional("currentAverageUtilization", GoType::Int32),
-            always("currentAverageValue", GoType::Quantity),
-            always("container", GoType::Text),
-        ]),
-    ),
-    optional(
-        "external",
-        GoType::Struct(&[
-            always("metricName", GoType::Text),
-            optional("metricSelector", SELECTOR),
-            always("currentValue", GoType::Quantity),
-            optional("currentAverageValue", GoType::Quantity),
-        ]),
-    ),
-]));
+pub const METRIC_STATUSES: GoType =
+    metrics!("currentValue", "currentAverageValue", "currentAverageUtilization", always);
 
 /// `[]autoscaling/v1.HorizontalPodAutoscalerCondition`
 pub const CONDITIONS: GoType = GoType::List(&GoType::Struct(&[

@@ -14,15 +14,14 @@ use kuorum_schema::{Value, catalog, gated, json};
 use super::annotations;
 use super::go_json::{self, GoType};
 use crate::builtin::autoscaling_v2::{hpa as v2, validate};
-use crate::equality::deep_equal;
-use crate::hooks::{Context, Hooks};
+use crate::equality::equal;
+use crate::hooks::{Context, Hooks, untyped};
 
 pub const HOOKS: Hooks = Hooks {
-    adapt: Some(v2::adapt),
     default: Some(default),
     prepare_create: Some(prepare_create),
     prepare_update: Some(prepare_update),
-    desired_state_changed: Some(|new, old| !deep_equal(&as_stored(new)[Hpa::SPEC], &as_stored(old)[Hpa::SPEC])),
+    desired_state_changed: Some(|new, old| !equal(Hpa::of(&as_stored(new)).spec(), Hpa::of(&as_stored(old)).spec())),
     from_storage: Some(from_v2),
     to_storage: Some(to_v2),
     validate_create: Some(|hpa, context| {
@@ -32,7 +31,7 @@ pub const HOOKS: Hooks = Hooks {
         "status" => validate::validate_status(Hpa::of(&as_stored(new))),
         _ => validate::validate_autoscaler(Hpa::of(&as_stored(new)), Some(Hpa::of(&as_stored(old))), context.features),
     }),
-    table: Some(v2::TABLE),
+    table: untyped!(v2::HOOKS).table,
     ..Hooks::NONE
 };
 
@@ -135,7 +134,7 @@ fn from_v2(hpa: &mut Value) {
 
 fn to_v2(hpa: &mut Value) {
     convert_to_v2(hpa);
-    v2::default(hpa);
+    v2::default(Hpa::of_mut(hpa));
 }
 
 /// Converts without defaulting. Upstream: `Convert_v1_HorizontalPodAutoscaler_To_autoscaling_HorizontalPodAutoscaler`.

@@ -1,23 +1,23 @@
 //! Defaulting and table printer for HorizontalPodAutoscaler in its storage version.
 
 use kuorum_schema::api::autoscaling_v2::{
-    HPAScalingRules, HorizontalPodAutoscaler as Hpa, MetricSpec, MetricStatus, MetricTarget,
+    HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscaler as Hpa, MetricSpec, MetricStatus, MetricTarget,
+    ResourceMetricSource,
 };
 use kuorum_schema::features::{Features, Gate};
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Value, json, object};
 
 use super::validate;
 use crate::descriptor::ResourceDescriptor;
-use crate::hooks::{Column, Hooks, TablePrinter};
-use crate::table::{self, AGE, NAME};
+use crate::hooks::Hooks;
+use crate::table::{self, AGE, Column, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
-    adapt: Some(adapt),
+pub const HOOKS: Hooks<Hpa> = Hooks {
     default: Some(default),
-    validate_create: Some(|hpa, context| validate::validate_autoscaler(Hpa::of(hpa), None, context.features)),
+    validate_create: Some(|hpa, context| validate::validate_autoscaler(hpa, None, context.features)),
     validate_update: Some(|new, old, context| match context.subresource {
-        "status" => validate::validate_status(Hpa::of(new)),
-        _ => validate::validate_autoscaler(Hpa::of(new), Some(Hpa::of(old)), context.features),
+        "status" => validate::validate_status(new),
+        _ => validate::validate_autoscaler(new, Some(old), context.features),
     }),
     table: Some(TABLE),
     ..Hooks::NONE
@@ -44,11 +44,10 @@ const COLUMNS: &[Column] = &[
     AGE,
 ];
 
-pub const TABLE: TablePrinter = TablePrinter::new(COLUMNS, cells);
+const TABLE: TablePrinter<Hpa> = TablePrinter::new(COLUMNS, cells);
 
 /// Upstream: `printHorizontalPodAutoscaler`.
-fn cells(hpa: &Value, now: i64) -> Vec<Value> {
-    let hpa = Hpa::of(hpa);
+fn cells(hpa: &Hpa, now: i64) -> Vec<Value> {
     let reference = format!("{}/{}", hpa.spec().scale_target_ref().kind(), hpa.spec().scale_target_ref().name());
     let min_replicas = hpa.spec().min_replicas().map_or_else(|| "<unset>".to_owned(), |n| n.to_string());
     vec![
@@ -122,8 +121,8 @@ const ROUND_TRIP_ANNOTATIONS: [&str; 6] = [
 ];
 
 /// Upstream: `DropRoundTripHorizontalPodAutoscalerAnnotations`.
-pub fn drop_round_trip_annotations(hpa: &mut Value) {
-    let Some(meta) = Hpa::of_mut(hpa).metadata_mut().existing() else { return };
+pub fn drop_round_trip_annotations(hpa: &mut Hpa) {
+    let Some(meta) = hpa.metadata_mut().existing() else { return };
     let mut dropped = false;
     for key in ROUND_TRIP_ANNOTATIONS {
         dropped |= meta.annotations_mut().remove_key(key).is_some();
@@ -134,19 +133,27 @@ pub fn drop_round_trip_annotations(hpa: &mut Value) {
 }
 
 /// Upstream: `SetDefaults_HorizontalPodAutoscaler`.
-pub fn default(hpa: &mut Value) {
+pub fn default(hpa: &mut Hpa) {
     drop_round_trip_annotations(hpa);
-    let spec = Hpa::of_mut(hpa).spec_mut().or_insert();
+    let spec = hpa.spec_mut().or_insert();
     spec.min_replicas_mut().set_default(1);
     if spec.metrics().is_empty() {
-        spec.metrics_mut().set(json!([{"type": "Resource", "resource": {
-            "name": "cpu", "target": {"type": "Utilization", "averageUtilization": CPU_PERCENT}}}]));
+        spec.metrics_mut().set(json!([object!(MetricSpec {
+            TYPE: "Resource",
+            RESOURCE: ResourceMetricSource {
+                NAME: "cpu",
+                TARGET: MetricTarget { TYPE: "Utilization", AVERAGE_UTILIZATION: CPU_PERCENT },
+            },
+        })]));
     }
     if let Some(behavior) = spec.behavior_mut().existing() {
-        let percent = json!({"type": "Percent", "value": 100, "periodSeconds": 15});
+        let percent = object!(HPAScalingPolicy { TYPE: "Percent", VALUE: 100, PERIOD_SECONDS: 15 });
         let up = behavior.scale_up_mut().or_insert();
         up.stabilization_window_seconds_mut().set_default(0);
-        default_scaling_rules(up, json!([{"type": "Pods", "value": 4, "periodSeconds": 15}, percent]));
+        default_scaling_rules(
+            up,
+            json!([object!(HPAScalingPolicy { TYPE: "Pods", VALUE: 4, PERIOD_SECONDS: 15 }), percent]),
+        );
         default_scaling_rules(behavior.scale_down_mut().or_insert(), json!([percent]));
     }
 }

@@ -34,7 +34,7 @@ const METRIC_SOURCES: [(&str, Name); 5] = [
 pub fn validate_autoscaler(hpa: &Hpa, old: Option<&Hpa>, features: Features) -> Errors {
     let mut errors = Errors::new();
     let spec = hpa.spec();
-    let path = Path::new("spec");
+    let path = Path::SPEC;
     let (min_replicas, max_replicas) = (spec.min_replicas(), spec.max_replicas());
     let may_be_zero =
         features.enabled(Gate::HPAScaleToZero) || old.is_some_and(|old| old.spec().min_replicas() == Some(0));
@@ -43,17 +43,28 @@ pub fn validate_autoscaler(hpa: &Hpa, old: Option<&Hpa>, features: Features) -> 
         && n < lowest
     {
         let detail = format!("must be greater than or equal to {lowest}");
-        errors.push(FieldError::invalid(path.child("minReplicas"), &n.into(), &detail));
+        errors.push(FieldError::invalid(path.child(HorizontalPodAutoscalerSpec::MIN_REPLICAS), &n.into(), &detail));
     }
     if max_replicas == 0 {
-        errors.push(FieldError::required(path.child("maxReplicas"), "must be set and greater than 0"));
+        errors.push(FieldError::required(
+            path.child(HorizontalPodAutoscalerSpec::MAX_REPLICAS),
+            "must be set and greater than 0",
+        ));
     } else if max_replicas < 0 {
         let detail = "must be greater than or equal to 1";
-        errors.push(FieldError::invalid(path.child("maxReplicas"), &max_replicas.into(), detail));
+        errors.push(FieldError::invalid(
+            path.child(HorizontalPodAutoscalerSpec::MAX_REPLICAS),
+            &max_replicas.into(),
+            detail,
+        ));
     }
     if min_replicas.is_some_and(|n| max_replicas < n) {
         let detail = "must be greater than or equal to `minReplicas`";
-        errors.push(FieldError::invalid(path.child("maxReplicas"), &max_replicas.into(), detail));
+        errors.push(FieldError::invalid(
+            path.child(HorizontalPodAutoscalerSpec::MAX_REPLICAS),
+            &max_replicas.into(),
+            detail,
+        ));
     }
     let target = spec.scale_target_ref();
     let target_unchanged = |old: &Hpa| {
@@ -66,17 +77,17 @@ pub fn validate_autoscaler(hpa: &Hpa, old: Option<&Hpa>, features: Features) -> 
         () if target.kind() == "ReplicationController" => ApiGroupRule::Optional,
         () => ApiGroupRule::Required,
     };
-    validate_reference(target, &path.child("scaleTargetRef"), group, &mut errors);
-    validate_metrics(spec, &path.child("metrics"), &mut errors);
-    validate_behavior(spec.behavior(), &path.child("behavior"), &mut errors);
+    validate_reference(target, &path.child(HorizontalPodAutoscalerSpec::SCALE_TARGET_REF), group, &mut errors);
+    validate_metrics(spec, &path.child(HorizontalPodAutoscalerSpec::METRICS), &mut errors);
+    validate_behavior(spec.behavior(), &path.child(HorizontalPodAutoscalerSpec::BEHAVIOR), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateHorizontalPodAutoscalerStatusUpdate`.
 pub fn validate_status(hpa: &Hpa) -> Errors {
     let mut errors = Errors::new();
-    let path = Path::new("status");
-    let conditions = path.child("conditions");
+    let path = Path::STATUS;
+    let conditions = path.child(HorizontalPodAutoscalerStatus::CONDITIONS);
     for (i, condition) in hpa.status().conditions().iter().enumerate() {
         non_negative(
             condition,
@@ -109,7 +120,7 @@ fn validate_reference(reference: &CrossVersionObjectReference, path: &Path, grou
         }
     }
     let version = reference.api_version();
-    let field_path = path.child("apiVersion");
+    let field_path = path.child(CrossVersionObjectReference::API_VERSION);
     let has_group = version.split_once('/').is_some_and(|(group, _)| !group.is_empty());
     if matches!(group, ApiGroupRule::Any) {
         return;
@@ -138,9 +149,9 @@ fn validate_metrics(spec: &HorizontalPodAutoscalerSpec, path: &Path, errors: &mu
 /// Upstream: `validateMetricSpec`.
 fn validate_metric_spec(metric: &MetricSpec, path: &Path, errors: &mut Errors) {
     let kind = metric.r#type();
-    let unknown = || FieldError::not_supported(path.child("type"), &kind.into(), &METRIC_TYPES);
+    let unknown = || FieldError::not_supported(path.child(MetricSpec::TYPE), &kind.into(), &METRIC_TYPES);
     if kind.is_empty() {
-        errors.push(FieldError::required(path.child("type"), "must specify a metric source type"));
+        errors.push(FieldError::required(path.child(MetricSpec::TYPE), "must specify a metric source type"));
     }
     if !METRIC_TYPES.contains(&kind) {
         errors.push(unknown());
@@ -148,13 +159,13 @@ fn validate_metric_spec(metric: &MetricSpec, path: &Path, errors: &mut Errors) {
     let present: Vec<Name> =
         METRIC_SOURCES.iter().map(|(_, field)| *field).filter(|field| metric[field].is_object()).collect();
     if let Some(first) = present.first() {
-        validate_source(&metric[first], *first, &path.child(first.as_str()), errors);
+        validate_source(&metric[first], *first, &path.child(first), errors);
     }
     let expected = METRIC_SOURCES.iter().find(|(name, _)| *name == kind).map(|(_, field)| *field);
     match expected {
         Some(field) if !present.contains(&field) => {
             let detail = "must populate information for the given metric source";
-            errors.push(FieldError::required(path.child(field.as_str()), detail));
+            errors.push(FieldError::required(path.child(field), detail));
         }
         Some(_) => {}
         // Upstream reports this twice: once for the type and once for the source.
@@ -162,8 +173,7 @@ fn validate_metric_spec(metric: &MetricSpec, path: &Path, errors: &mut Errors) {
     }
     if present.len() > 1 {
         for other in present.into_iter().filter(|field| Some(*field) != expected) {
-            errors
-                .push(FieldError::forbidden(path.child(other.as_str()), "must populate the given metric source only"));
+            errors.push(FieldError::forbidden(path.child(other), "must populate the given metric source only"));
         }
     }
 }
@@ -174,65 +184,76 @@ fn validate_source(source: &Value, field: Name, path: &Path, errors: &mut Errors
     // Each source has a subset of the fields of an object source or a container resource source.
     let (object, resource) = (ObjectMetricSource::of(source), ContainerResourceMetricSource::of(source));
     let target = object.target();
-    let target_path = path.child("target");
+    let target_path = path.child(ObjectMetricSource::TARGET);
     match field {
         MetricSpec::RESOURCE | MetricSpec::CONTAINER_RESOURCE => {
             let (name, container) = (resource.name(), resource.container());
             if name.is_empty() {
-                errors.push(FieldError::required(path.child("name"), "must specify a resource name"));
+                errors.push(FieldError::required(
+                    path.child(ContainerResourceMetricSource::NAME),
+                    "must specify a resource name",
+                ));
             }
             if field == MetricSpec::CONTAINER_RESOURCE {
                 if !name.is_empty() {
-                    validate_resource_name(name, true, &path.child("name"), errors);
+                    validate_resource_name(name, true, &path.child(ContainerResourceMetricSource::NAME), errors);
                 }
                 if container.is_empty() {
-                    errors.push(FieldError::required(path.child("container"), "must specify a container"));
+                    errors.push(FieldError::required(
+                        path.child(ContainerResourceMetricSource::CONTAINER),
+                        "must specify a container",
+                    ));
                 } else {
-                    invalid_each(path.child("container"), container, validate_dns1123_label(container), errors);
+                    invalid_each(
+                        path.child(ContainerResourceMetricSource::CONTAINER),
+                        container,
+                        validate_dns1123_label(container),
+                        errors,
+                    );
                 }
             }
             validate_metric_target(target, &target_path, errors);
             let (average, percent) = (target.average_value().is_some(), target.average_utilization().is_some());
             if average && percent {
                 let detail = "may not set both a target raw value and a target utilization";
-                errors.push(FieldError::forbidden(target_path.child("averageValue"), detail));
+                errors.push(FieldError::forbidden(target_path.child(MetricTarget::AVERAGE_VALUE), detail));
             } else if !average && !percent {
                 let detail = "must set either a target raw value or a target utilization";
-                errors.push(FieldError::required(target_path.child("averageUtilization"), detail));
+                errors.push(FieldError::required(target_path.child(MetricTarget::AVERAGE_UTILIZATION), detail));
             }
         }
         MetricSpec::PODS => {
-            validate_metric_identifier(object.metric(), &path.child("metric"), errors);
+            validate_metric_identifier(object.metric(), &path.child(ObjectMetricSource::METRIC), errors);
             validate_metric_target(target, &target_path, errors);
             if quantity(&target[MetricTarget::AVERAGE_VALUE]).is_none_or(|q| q.sign() <= 0) {
                 let detail = "must specify a positive target averageValue";
-                errors.push(FieldError::required(target_path.child("averageValue"), detail));
+                errors.push(FieldError::required(target_path.child(MetricTarget::AVERAGE_VALUE), detail));
             }
         }
         MetricSpec::OBJECT => {
             validate_reference(
                 object.described_object(),
-                &path.child("describedObject"),
+                &path.child(ObjectMetricSource::DESCRIBED_OBJECT),
                 ApiGroupRule::Optional,
                 errors,
             );
-            validate_metric_identifier(object.metric(), &path.child("metric"), errors);
+            validate_metric_identifier(object.metric(), &path.child(ObjectMetricSource::METRIC), errors);
             validate_metric_target(target, &target_path, errors);
             if target.value().is_none() && target.average_value().is_none() {
                 let detail = "must set either a target value or averageValue";
-                errors.push(FieldError::required(target_path.child("averageValue"), detail));
+                errors.push(FieldError::required(target_path.child(MetricTarget::AVERAGE_VALUE), detail));
             }
         }
         _ => {
-            validate_metric_identifier(object.metric(), &path.child("metric"), errors);
+            validate_metric_identifier(object.metric(), &path.child(ObjectMetricSource::METRIC), errors);
             validate_metric_target(target, &target_path, errors);
             let both = (target.value().is_some(), target.average_value().is_some());
             if both == (false, false) {
                 let detail = "must set either a target value for metric or a per-pod target";
-                errors.push(FieldError::required(target_path.child("averageValue"), detail));
+                errors.push(FieldError::required(target_path.child(MetricTarget::AVERAGE_VALUE), detail));
             } else if both == (true, true) {
                 let detail = "may not set both a target value for metric and a per-pod target";
-                errors.push(FieldError::forbidden(target_path.child("value"), detail));
+                errors.push(FieldError::forbidden(target_path.child(MetricTarget::VALUE), detail));
             }
         }
     }
@@ -242,24 +263,24 @@ fn validate_source(source: &Value, field: Name, path: &Path, errors: &mut Errors
 fn validate_metric_target(target: &MetricTarget, path: &Path, errors: &mut Errors) {
     let kind = target.r#type();
     if kind.is_empty() {
-        errors.push(FieldError::required(path.child("type"), "must specify a metric target type"));
+        errors.push(FieldError::required(path.child(MetricTarget::TYPE), "must specify a metric target type"));
     }
     if !matches!(kind, "Utilization" | "Value" | "AverageValue") {
         let detail = "must be either Utilization, Value, or AverageValue";
-        errors.push(FieldError::invalid(path.child("type"), &kind.into(), detail));
+        errors.push(FieldError::invalid(path.child(MetricTarget::TYPE), &kind.into(), detail));
     }
     for key in [MetricTarget::VALUE, MetricTarget::AVERAGE_VALUE] {
         if let Some(value) = quantity(&target[key])
             && value.sign() <= 0
         {
-            errors.push(FieldError::invalid(path.child(key.as_str()), &value.to_string().into(), "must be positive"));
+            errors.push(FieldError::invalid(path.child(key), &value.to_string().into(), "must be positive"));
         }
     }
     if let Some(percent) = target.average_utilization()
         && percent < 1
     {
         let detail = "must be greater than 0";
-        errors.push(FieldError::invalid(path.child("averageUtilization"), &percent.into(), detail));
+        errors.push(FieldError::invalid(path.child(MetricTarget::AVERAGE_UTILIZATION), &percent.into(), detail));
     }
 }
 
@@ -267,9 +288,9 @@ fn validate_metric_target(target: &MetricTarget, path: &Path, errors: &mut Error
 fn validate_metric_identifier(metric: &MetricIdentifier, path: &Path, errors: &mut Errors) {
     let name = metric.name();
     if name.is_empty() {
-        errors.push(FieldError::required(path.child("name"), "must specify a metric name"));
+        errors.push(FieldError::required(path.child(MetricIdentifier::NAME), "must specify a metric name"));
     } else {
-        invalid_each(path.child("name"), name, validate_path_segment_name(name), errors);
+        invalid_each(path.child(MetricIdentifier::NAME), name, validate_path_segment_name(name), errors);
     }
 }
 
@@ -285,7 +306,7 @@ fn validate_behavior(behavior: &HorizontalPodAutoscalerBehavior, path: &Path, er
 /// Upstream: `validateScalingRules`.
 fn validate_scaling_rules(rules: &HPAScalingRules, path: &Path, errors: &mut Errors) {
     if let Some(seconds) = rules.stabilization_window_seconds() {
-        let field_path = path.child("stabilizationWindowSeconds");
+        let field_path = path.child(HPAScalingRules::STABILIZATION_WINDOW_SECONDS);
         if seconds < 0 {
             errors.push(FieldError::invalid(field_path, &seconds.into(), "must be greater than or equal to zero"));
         } else if seconds > WINDOW_SECONDS_MAX {
@@ -294,7 +315,7 @@ fn validate_scaling_rules(rules: &HPAScalingRules, path: &Path, errors: &mut Err
         }
     }
     optional_one_of(rules, HPAScalingRules::SELECT_POLICY, &["Disabled", "Max", "Min"], path, errors);
-    let list = path.child("policies");
+    let list = path.child(HPAScalingRules::POLICIES);
     let policies = rules.policies();
     if policies.is_empty() {
         errors.push(FieldError::required(list, "must specify at least one Policy"));
@@ -315,7 +336,7 @@ fn validate_scaling_rules(rules: &HPAScalingRules, path: &Path, errors: &mut Err
         && tolerance.sign() < 0
     {
         let detail = "must be greater than or equal to 0";
-        errors.push(FieldError::invalid(path.child("tolerance"), &tolerance.to_string().into(), detail));
+        errors.push(FieldError::invalid(path.child(HPAScalingRules::TOLERANCE), &tolerance.to_string().into(), detail));
     }
 }
 

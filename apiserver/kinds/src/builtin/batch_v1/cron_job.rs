@@ -1,26 +1,25 @@
 //! Defaulting, validation, warnings and table printer for CronJob.
 
-use kuorum_schema::Value;
-use kuorum_schema::api::batch_v1::{CronJob, CronJobSpec, JobTemplateSpec};
+use kuorum_schema::api::batch_v1::{CronJob, CronJobSpec, JobSpec, JobTemplateSpec};
 use kuorum_schema::features::Features;
 use kuorum_schema::value::name;
 
 use super::{job, schedule, validate};
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::path::Path;
 use crate::pod_template::validate::Options;
-use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME};
+use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME, TablePrinter};
 use crate::validators::{non_negative, required_one_of};
 
-pub const HOOKS: Hooks = Hooks {
-    default: Some(default),
-    validate_create: Some(|cron, context| validate_cron(CronJob::of(cron), None, context.features)),
+pub const HOOKS: Hooks<CronJob> = Hooks {
+    default_spec: Some(default_spec),
+    validate_create: Some(|cron, context| validate_cron(cron, None, context.features)),
     // Upstream does not validate status updates.
     status_passes: &[],
     validate_update: Some(|new, old, context| match context.subresource {
         "status" => Errors::new(),
-        _ => validate_cron(CronJob::of(new), Some(CronJob::of(old)), context.features),
+        _ => validate_cron(new, Some(old), context.features),
     }),
     table: Some(TABLE),
     pod_template: Some(&[name::SPEC, name::JOB_TEMPLATE, name::SPEC, name::TEMPLATE]),
@@ -32,7 +31,7 @@ pub const HOOKS: Hooks = Hooks {
 const SPEC: &str = "io.k8s.api.batch.v1.CronJobSpec";
 const STATUS: &str = "io.k8s.api.batch.v1.CronJobStatus";
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<CronJob> = TablePrinter::new(
     &[
         NAME,
         table::field("Schedule", "string", SPEC, "schedule"),
@@ -46,7 +45,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::field("Selector", "string", "io.k8s.api.batch.v1.JobSpec", "selector").wide(),
     ],
     |cron, now| {
-        let cron = CronJob::of(cron);
         let job = cron.spec().job_template().spec();
         let [names, images] = table::containers(job.template());
         let last = cron.status().last_schedule_time().map_or("<none>".into(), |time| table::since(time, now).into());
@@ -66,11 +64,8 @@ const TABLE: TablePrinter = TablePrinter::new(
 );
 
 /// Upstream: `SetDefaults_CronJob`.
-fn default(cron: &mut Value) {
-    let spec = CronJob::of_mut(cron).spec_mut().or_insert();
-    if spec.is_stored() {
-        return;
-    }
+fn default_spec(cron: &mut CronJob) {
+    let spec = cron.spec_mut().or_insert();
     spec.concurrency_policy_mut().set_default("Allow");
     spec.suspend_mut().set_default(false);
     spec.successful_jobs_history_limit_mut().set_default(3);
@@ -85,7 +80,7 @@ const NAME_BYTES_MAX: usize = 52;
 fn validate_cron(cron: &CronJob, old: Option<&CronJob>, features: Features) -> Errors {
     let mut errors = Errors::new();
     let spec = cron.spec();
-    let path = Path::new("spec");
+    let path = Path::SPEC;
     validate_schedule(spec, old.is_some_and(|old| old.spec().schedule().contains("TZ")), &path, &mut errors);
     non_negative(spec, CronJobSpec::STARTING_DEADLINE_SECONDS, &path, &mut errors);
     if old.is_none_or(|old| old.spec().time_zone() != spec.time_zone()) {
@@ -94,7 +89,7 @@ fn validate_cron(cron: &CronJob, old: Option<&CronJob>, features: Features) -> E
     required_one_of(spec, CronJobSpec::CONCURRENCY_POLICY, &["Allow", "Forbid", "Replace"], &path, &mut errors);
     let old_template = old.map(|old| old.spec().job_template().spec().template());
     let options = old_template.map_or(Options::for_create(features), |old| Options::for_update(features, old));
-    validate_job_template(spec.job_template(), &options, &path.child("jobTemplate"), &mut errors);
+    validate_job_template(spec.job_template(), &options, &path.child(CronJobSpec::JOB_TEMPLATE), &mut errors);
     non_negative(spec, CronJobSpec::SUCCESSFUL_JOBS_HISTORY_LIMIT, &path, &mut errors);
     non_negative(spec, CronJobSpec::FAILED_JOBS_HISTORY_LIMIT, &path, &mut errors);
     let name = cron.metadata().name();
@@ -108,7 +103,7 @@ fn validate_cron(cron: &CronJob, old: Option<&CronJob>, features: Features) -> E
 /// `allow_tz` is set if the old schedule already had a `TZ` prefix, which predates `timeZone`. Upstream:
 /// `validateScheduleFormat`.
 fn validate_schedule(spec: &CronJobSpec, allow_tz: bool, path: &Path, errors: &mut Errors) {
-    let field_path = path.child("schedule");
+    let field_path = path.child(CronJobSpec::SCHEDULE);
     let schedule = spec.schedule();
     if schedule.is_empty() {
         return errors.push(FieldError::required(field_path, ""));
@@ -128,9 +123,8 @@ fn validate_schedule(spec: &CronJobSpec, allow_tz: bool, path: &Path, errors: &m
     }
 }
 
-fn warnings(cron: &Value, old: Option<&Value>) -> Vec<String> {
-    let cron = CronJob::of(cron);
-    let unchanged = |old| CronJob::of(old).metadata().generation() == cron.metadata().generation();
+fn warnings(cron: &CronJob, old: Option<&CronJob>) -> Vec<String> {
+    let unchanged = |old: &CronJob| old.metadata().generation() == cron.metadata().generation();
     let mut warnings = Vec::new();
     if !old.is_some_and(unchanged) {
         warnings.extend(job::spec_warnings(cron.spec().job_template().spec(), "spec.jobTemplate.spec"));
@@ -147,26 +141,27 @@ fn warnings(cron: &Value, old: Option<&Value>) -> Vec<String> {
 /// Upstream: `ValidateJobTemplateSpec`.
 fn validate_job_template(template: &JobTemplateSpec, options: &Options, path: &Path, errors: &mut Errors) {
     let spec = template.spec();
-    let path = path.child("spec");
+    let path = path.child(JobTemplateSpec::SPEC);
     validate::validate_job_spec(spec, options, &path, errors);
     if spec.selector().is_object() {
         let rendered = crate::label_selector::render(spec.selector());
         errors.push(FieldError::invalid_rendered(
-            path.child("selector"),
+            path.child(JobSpec::SELECTOR),
             &rendered,
             "`selector` will be auto-generated",
         ));
     }
     if spec.manual_selector() == Some(true) {
         let supported = ["nil", "false"];
-        errors.push(FieldError::not_supported(path.child("manualSelector"), &true.into(), &supported));
+        errors.push(FieldError::not_supported(path.child(JobSpec::MANUAL_SELECTOR), &true.into(), &supported));
     }
 }
 
 /// Requires the exact name of a zone in the IANA database. Upstream: `validateTimeZone`.
 fn validate_time_zone(spec: &CronJobSpec, path: &Path, errors: &mut Errors) {
     let Some(name) = spec.time_zone() else { return };
-    let mut invalid = |detail: &str| errors.push(FieldError::invalid(path.child("timeZone"), &name.into(), detail));
+    let mut invalid =
+        |detail: &str| errors.push(FieldError::invalid(path.child(CronJobSpec::TIME_ZONE), &name.into(), detail));
     if name.is_empty() {
         return invalid("timeZone must be nil or non-empty string");
     }

@@ -1,6 +1,5 @@
 //! Defaulting, strategy hooks and table printer for Job.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::batch_v1::{Job, JobSpec};
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::value::ToValue;
@@ -8,19 +7,20 @@ use kuorum_schema::value::ToValue;
 use super::{job_status, job_update, validate};
 use crate::descriptor::SelectableField;
 use crate::field::Errors;
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::defaults;
 use crate::pod_template::validate::Options;
-use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME, unix_seconds};
+use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME, TablePrinter, unix_seconds};
 
 /// The labels that tie pods to their Job: the legacy name, which clients still select on, and the prefixed one.
 const UID_LABELS: [&str; 2] = ["controller-uid", "batch.kubernetes.io/controller-uid"];
 const NAME_LABELS: [&str; 2] = ["job-name", "batch.kubernetes.io/job-name"];
 
-pub const HOOKS: Hooks = Hooks {
-    default: Some(default),
+pub const HOOKS: Hooks<Job> = Hooks {
+    default: Some(default_labels),
+    default_spec: Some(default_spec),
     prepare_create: Some(prepare_create),
     validate_create: Some(validate_create),
     validate_update: Some(validate_update),
@@ -35,7 +35,7 @@ pub const HOOKS: Hooks = Hooks {
 pub const FIELDS: &[SelectableField] =
     &[SelectableField { name: "status.successful", value: |job| Job::of(job).status().succeeded().to_string() }];
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<Job> = TablePrinter::new(
     &[
         NAME,
         table::column("Status", "string", "Status of the job."),
@@ -47,7 +47,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::field("Selector", "string", "io.k8s.api.batch.v1.JobSpec", "selector").wide(),
     ],
     |job, now| {
-        let job = Job::of(job);
         let [names, images] = table::containers(job.spec().template());
         vec![
             table::name(job),
@@ -90,19 +89,19 @@ fn format_duration(job: &Job, now: i64) -> String {
     kuorum_schema::time::human_duration(end - start)
 }
 
-/// Upstream: `SetDefaults_Job`.
-fn default(job: &mut Value) {
-    let job = Job::of_mut(job);
+/// Gives a Job without labels those of its template.
+fn default_labels(job: &mut Job) {
     if job.metadata().labels().is_empty() {
         let labels = job.spec().template().metadata().labels().to_value();
         if labels.is_set() {
             job.metadata_mut().or_insert().labels_mut().set(labels);
         }
     }
+}
+
+/// Upstream: `SetDefaults_Job`.
+fn default_spec(job: &mut Job) {
     let spec = job.spec_mut().or_insert();
-    if spec.is_stored() {
-        return;
-    }
     if spec.parallelism().is_none() {
         spec.completions_mut().set_default(1);
         spec.parallelism_mut().set(1);
@@ -128,8 +127,7 @@ pub fn default_template_spec(spec: &mut JobSpec) {
 }
 
 /// Generates the selector and labels from the Job's UID unless `manualSelector` is set. Upstream: `generateSelector`.
-fn prepare_create(job: &mut Value, context: &Context) {
-    let job = Job::of_mut(job);
+fn prepare_create(job: &mut Job, context: &Context) {
     if job.spec().manual_selector() == Some(true) {
         return;
     }
@@ -155,8 +153,8 @@ fn prepare_create(job: &mut Value, context: &Context) {
     }
 }
 
-fn validate_create(job: &Value, context: &Context) -> Errors {
-    validate_job(Job::of(job), true, &Options::for_create(context.features))
+fn validate_create(job: &Job, context: &Context) -> Errors {
+    validate_job(job, true, &Options::for_create(context.features))
 }
 
 /// `prefixed` requires the `batch.kubernetes.io/` labels on the template. Upstream: `ValidateJob`.
@@ -170,12 +168,11 @@ fn validate_job(job: &Job, prefixed: bool, options: &Options) -> Errors {
 
 /// Upstream: `ValidateJobSpec`.
 fn validate_spec_and_selector(job: &Job, options: &Options, errors: &mut Errors) {
-    validate::validate_job_spec(job.spec(), options, &Path::new("spec"), errors);
+    validate::validate_job_spec(job.spec(), options, &Path::SPEC, errors);
     validate::validate_selector(job, errors);
 }
 
-fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let (new, old) = (Job::of(new), Job::of(old));
+fn validate_update(new: &Job, old: &Job, context: &Context) -> Errors {
     if context.subresource == "status" {
         return job_status::validate(new, old);
     }
@@ -194,9 +191,8 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
 const COMPLETIONS_TRACKED: i64 = 100_000;
 const PARALLELISM_TRACKED: i64 = 10_000;
 
-fn warnings(job: &Value, old: Option<&Value>) -> Vec<String> {
-    let job = Job::of(job);
-    let unchanged = |old| Job::of(old).metadata().generation() == job.metadata().generation();
+fn warnings(job: &Job, old: Option<&Job>) -> Vec<String> {
+    let unchanged = |old: &Job| old.metadata().generation() == job.metadata().generation();
     if old.is_some_and(unchanged) {
         return Vec::new();
     }
@@ -229,8 +225,8 @@ mod tests {
             if let Some(labels) = labels {
                 job["metadata"]["labels"] = labels.clone();
             }
-            default(&mut job);
-            prepare_create(&mut job, &Context { had_labels: labels.is_some(), ..Context::default() });
+            crate::hooks::untyped!(HOOKS).apply_defaults(&mut job);
+            prepare_create(Job::of_mut(&mut job), &Context { had_labels: labels.is_some(), ..Context::default() });
             assert_eq!(job["metadata"]["labels"].as_object().map(|labels| labels.len()), Some(expected), "{job}");
             assert_eq!(job["spec"]["template"]["metadata"]["labels"].as_object().map(|labels| labels.len()), Some(5));
         }

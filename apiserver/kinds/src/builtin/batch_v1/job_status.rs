@@ -9,12 +9,10 @@ use kuorum_schema::api::batch_v1::{Job, JobStatus};
 use kuorum_schema::value::Name;
 
 use super::indexes;
-use crate::equality::equal;
+use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::validators::non_negative;
-
-const PATH: Path = Path::new("status");
 
 /// Upstream: `ValidateJobStatusUpdate`.
 pub fn validate(new: &Job, old: &Job) -> Errors {
@@ -23,7 +21,7 @@ pub fn validate(new: &Job, old: &Job) -> Errors {
     for counter in
         [JobStatus::ACTIVE, JobStatus::SUCCEEDED, JobStatus::FAILED, JobStatus::READY, JobStatus::TERMINATING]
     {
-        non_negative(status, counter, &PATH, &mut errors);
+        non_negative(status, counter, &Path::STATUS, &mut errors);
     }
     validate_uncounted_pods(status, &mut errors);
     let change = StatusUpdate { new, old };
@@ -53,7 +51,7 @@ fn validate_uncounted_pods(status: &JobStatus, errors: &mut Errors) {
     let mut seen: HashSet<&str> = HashSet::new();
     let uncounted = status.uncounted_terminated_pods();
     for (list, uids) in [("succeeded", uncounted.succeeded()), ("failed", uncounted.failed())] {
-        let path = PATH.child("uncountedTerminatedPods");
+        let path = Path::STATUS.child(JobStatus::UNCOUNTED_TERMINATED_PODS);
         let path = path.child(list);
         for (i, uid) in uids.iter().enumerate() {
             if uid.is_empty() {
@@ -72,7 +70,7 @@ struct StatusUpdate<'a> {
 
 impl StatusUpdate<'_> {
     fn changed(&self, key: Name) -> bool {
-        !equal(&self.new.status()[key], &self.old.status()[key])
+        !equal_field(self.new.status(), self.old.status(), key)
     }
 
     fn condition_changed(&self, condition: &str) -> bool {
@@ -163,7 +161,7 @@ impl StatusUpdate<'_> {
                 && let Err(cause) = indexes::count(text, completions)
             {
                 let detail = format!("error parsing {key}: {cause}");
-                errors.push(FieldError::invalid(PATH.child(key.as_str()), &text.into(), &detail));
+                errors.push(FieldError::invalid(Path::STATUS.child(key), &text.into(), &detail));
             }
         };
         parse(JobStatus::COMPLETED_INDEXES, completed);
@@ -244,7 +242,7 @@ impl StatusUpdate<'_> {
         ] {
             if after < before && !may_decrease {
                 let detail = format!("cannot decrease the {counter} counter");
-                errors.push(FieldError::invalid(PATH.child(counter), &after.into(), &detail));
+                errors.push(FieldError::invalid(Path::STATUS.child(counter), &after.into(), &detail));
             }
         }
         let end = self.new.status().completion_time();

@@ -7,7 +7,7 @@ use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::{Name, ToValue};
 
 use super::job_status::is_condition_true;
-use crate::equality::deep_equal;
+use crate::equality::{equal, equal_field};
 use crate::field::{Errors, FieldError};
 use crate::pod_template::{container_list, container_list_mut};
 use crate::validators::validate_immutable;
@@ -42,7 +42,7 @@ pub fn validate(new: &Job, old: &Job, features: Features, errors: &mut Errors) {
 
 fn validate_field_unchanged(spec: &JobSpec, before: &JobSpec, key: Name, errors: &mut Errors) {
     let value = &spec[key];
-    if deep_equal(value, &before[key]) {
+    if equal_field(spec, before, key) {
         return;
     }
     let rendered = match key {
@@ -73,11 +73,11 @@ fn validate_template_update(template: &PodTemplateSpec, old: &Job, features: Fea
     }
     if may_resize {
         restore_resources(rest.spec_mut().or_insert(), before.spec());
-        if !deep_equal(rest.spec(), old_rest.spec()) {
+        if !equal(rest.spec(), old_rest.spec()) {
             let rendered = crate::internal::render("PodSpec", template.spec());
             errors.push(FieldError::invalid_rendered("spec.template.spec", &rendered, "field is immutable"));
         }
-    } else if !deep_equal(rest, old_rest) {
+    } else if !equal(rest, old_rest) {
         let rendered = crate::internal::render("PodTemplateSpec", template);
         errors.push(FieldError::invalid_rendered("spec.template", &rendered, "field is immutable"));
     }

@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use kuorum_schema::Value;
 use kuorum_schema::api::batch_v1::{
     JobSpec, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyOnPodConditionsPattern, PodFailurePolicyRule,
-    SuccessPolicyRule,
+    SuccessPolicy, SuccessPolicyRule,
 };
 use kuorum_schema::api::core_v1::{Container, PodSpec};
 use kuorum_schema::names;
@@ -36,17 +36,22 @@ pub fn validate_pod_failure_policy(spec: &JobSpec, path: &Path, errors: &mut Err
         validate_enum(rule, PodFailurePolicyRule::ACTION, &["Count", "FailIndex", "FailJob", "Ignore"], &path, errors);
         if rule.action() == "FailIndex" && spec.backoff_limit_per_index().is_none() {
             let detail = "requires the backoffLimitPerIndex to be set";
-            errors.push(FieldError::invalid(path.child("action"), &"FailIndex".into(), detail));
+            errors.push(FieldError::invalid(path.child(PodFailurePolicyRule::ACTION), &"FailIndex".into(), detail));
         }
         if codes.is_object() {
-            validate_exit_codes(codes, &containers, &path.child("onExitCodes"), errors);
+            validate_exit_codes(codes, &containers, &path.child(PodFailurePolicyRule::ON_EXIT_CODES), errors);
         }
-        let list = path.child("onPodConditions");
+        let list = path.child(PodFailurePolicyRule::ON_POD_CONDITIONS);
         validate_max_items(CONDITIONS_MAX, conditions.len(), &list, errors);
         for (j, condition) in conditions.iter().enumerate() {
             let path = list.index(j);
             let kind = condition.r#type();
-            invalid_each(path.child("type"), kind, names::validate_qualified_name(kind), errors);
+            invalid_each(
+                path.child(PodFailurePolicyOnPodConditionsPattern::TYPE),
+                kind,
+                names::validate_qualified_name(kind),
+                errors,
+            );
             validate_enum(
                 condition,
                 PodFailurePolicyOnPodConditionsPattern::STATUS,
@@ -77,10 +82,14 @@ fn validate_exit_codes(
         && !containers.contains_key(name)
     {
         let detail = "must be one of the container or initContainer names in the pod template";
-        errors.push(FieldError::invalid(path.child("containerName"), &name.into(), detail));
+        errors.push(FieldError::invalid(
+            path.child(PodFailurePolicyOnExitCodesRequirement::CONTAINER_NAME),
+            &name.into(),
+            detail,
+        ));
     }
     let values = codes.values();
-    let path = path.child("values");
+    let path = path.child(PodFailurePolicyOnExitCodesRequirement::VALUES);
     if values.is_empty() {
         // The value is reported as the client sent it, `[]` or `null`.
         errors.push(FieldError::invalid(path, values.raw(), "at least one value is required"));
@@ -106,13 +115,13 @@ pub fn validate_success_policy(spec: &JobSpec, path: &Path, errors: &mut Errors)
     if !policy.is_object() {
         return;
     }
-    let path = path.child("successPolicy");
+    let path = path.child(JobSpec::SUCCESS_POLICY);
     if spec.completion_mode() != Some("Indexed") {
         let rendered = crate::internal::render("SuccessPolicy", policy);
         errors.push(FieldError::invalid_rendered(path, &rendered, "requires indexed completion mode"));
         return;
     }
-    let path = path.child("rules");
+    let path = path.child(SuccessPolicy::RULES);
     let rules = policy.rules();
     if rules.is_empty() {
         let detail = "at least one rules must be specified when the successPolicy is specified";
@@ -133,7 +142,7 @@ fn validate_success_rule(rule: &SuccessPolicyRule, completions: i64, path: &Path
     }
     let mut total = None;
     if let Some(text) = succeeded {
-        let field_path = path.child("succeededIndexes");
+        let field_path = path.child(SuccessPolicyRule::SUCCEEDED_INDEXES);
         if text.len() > SUCCEEDED_INDEXES_BYTES_MAX {
             errors.push(FieldError::too_long(field_path, SUCCEEDED_INDEXES_BYTES_MAX));
         }
@@ -148,7 +157,11 @@ fn validate_success_rule(rule: &SuccessPolicyRule, completions: i64, path: &Path
     let mut check_max = |max: i64, subject: &str| {
         if requested > max {
             let detail = format!("must be less than or equal to {max} (the number of {subject})");
-            errors.push(FieldError::invalid(path.child("succeededCount"), &requested.into(), &detail));
+            errors.push(FieldError::invalid(
+                path.child(SuccessPolicyRule::SUCCEEDED_COUNT),
+                &requested.into(),
+                &detail,
+            ));
         }
     };
     check_max(completions, "specified completions");
@@ -167,7 +180,7 @@ fn validate_max_items(max: usize, count: usize, path: &Path, errors: &mut Errors
 fn validate_enum(object: &Value, key: Name, allowed: &[&str], path: &Path, errors: &mut Errors) {
     if !object[key].is_set() {
         let listed: Vec<String> = allowed.iter().map(|value| format!("{value:?}")).collect();
-        errors.push(FieldError::required(path.child(key.as_str()), &format!("valid values: [{}]", listed.join(" "))));
+        errors.push(FieldError::required(path.child(key), &format!("valid values: [{}]", listed.join(" "))));
     } else {
         one_of(object, key, allowed, path, errors);
     }

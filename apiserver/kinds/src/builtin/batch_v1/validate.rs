@@ -34,12 +34,12 @@ pub fn validate_job_spec(spec: &JobSpec, options: &Options, path: &Path, errors:
     }
     if spec.max_failed_indexes().is_some() && spec.backoff_limit_per_index().is_none() {
         let detail = "when maxFailedIndexes is specified";
-        errors.push(FieldError::required(path.child("backoffLimitPerIndex"), detail));
+        errors.push(FieldError::required(path.child(JobSpec::BACKOFF_LIMIT_PER_INDEX), detail));
     }
     if let Some(owner) = spec.managed_by() {
-        validate_domain_prefixed_path(path.child("managedBy"), owner, errors);
+        validate_domain_prefixed_path(path.child(JobSpec::MANAGED_BY), owner, errors);
         if owner.len() > MANAGED_BY_BYTES_MAX {
-            errors.push(FieldError::too_long(path.child("managedBy"), MANAGED_BY_BYTES_MAX));
+            errors.push(FieldError::too_long(path.child(JobSpec::MANAGED_BY), MANAGED_BY_BYTES_MAX));
         }
     }
     optional_one_of(spec, JobSpec::COMPLETION_MODE, &["NonIndexed", "Indexed"], path, errors);
@@ -49,11 +49,7 @@ pub fn validate_job_spec(spec: &JobSpec, options: &Options, path: &Path, errors:
             for key in [JobSpec::BACKOFF_LIMIT_PER_INDEX, JobSpec::MAX_FAILED_INDEXES] {
                 let value = &spec[key];
                 if !value.is_null() {
-                    errors.push(FieldError::invalid(
-                        path.child(key.as_str()),
-                        value,
-                        "requires indexed completion mode",
-                    ));
+                    errors.push(FieldError::invalid(path.child(key), value, "requires indexed completion mode"));
                 }
             }
         }
@@ -64,7 +60,7 @@ pub fn validate_job_spec(spec: &JobSpec, options: &Options, path: &Path, errors:
     let replacements: &[&str] =
         if spec.pod_failure_policy().is_object() { &["Failed"] } else { &["Failed", "TerminatingOrFailed"] };
     optional_one_of(spec, JobSpec::POD_REPLACEMENT_POLICY, replacements, path, errors);
-    let template_path = path.child("template");
+    let template_path = path.child(JobSpec::TEMPLATE);
     validate::validate_template(spec.template(), options, &template_path, errors);
     validate_restart_policy(spec, &template_path, errors);
 }
@@ -73,20 +69,20 @@ fn validate_indexed(spec: &JobSpec, path: &Path, errors: &mut Errors) {
     let completions = spec.completions();
     let failed = spec.max_failed_indexes();
     if completions.is_none() {
-        errors.push(FieldError::required(path.child("completions"), "when completion mode is Indexed"));
+        errors.push(FieldError::required(path.child(JobSpec::COMPLETIONS), "when completion mode is Indexed"));
     }
     validate_max(spec, JobSpec::PARALLELISM, INDEXED_MAX, " when completion mode is Indexed", path, errors);
     if let (Some(failed), Some(completions)) = (failed, completions)
         && failed > completions
     {
         let detail = "must be less than or equal to completions";
-        errors.push(FieldError::invalid(path.child("maxFailedIndexes"), &failed.into(), detail));
+        errors.push(FieldError::invalid(path.child(JobSpec::MAX_FAILED_INDEXES), &failed.into(), detail));
     }
     validate_max(spec, JobSpec::MAX_FAILED_INDEXES, INDEXED_MAX, "", path, errors);
     if completions.is_some_and(|n| n > HIGH_COMPLETIONS) && spec.backoff_limit_per_index().is_some() {
         if failed.is_none() {
             let detail = format!("must be specified when completions is above {HIGH_COMPLETIONS}");
-            errors.push(FieldError::required(path.child("maxFailedIndexes"), &detail));
+            errors.push(FieldError::required(path.child(JobSpec::MAX_FAILED_INDEXES), &detail));
         }
         let when = format!(" when completions are above {HIGH_COMPLETIONS} and used with backoff limit per index");
         for key in [JobSpec::PARALLELISM, JobSpec::MAX_FAILED_INDEXES] {
@@ -98,7 +94,7 @@ fn validate_indexed(spec: &JobSpec, path: &Path, errors: &mut Errors) {
 fn validate_max(spec: &JobSpec, key: Name, max: i64, when: &str, path: &Path, errors: &mut Errors) {
     if spec[key].as_i64() > Some(max) {
         let detail = format!("must be less than or equal to {max}{when}");
-        errors.push(FieldError::invalid(path.child(key.as_str()), &spec[key], &detail));
+        errors.push(FieldError::invalid(path.child(key), &spec[key], &detail));
     }
 }
 

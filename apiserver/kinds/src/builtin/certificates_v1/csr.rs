@@ -9,11 +9,11 @@ use kuorum_schema::{Value, json};
 
 use super::validate;
 use crate::descriptor::SelectableField;
-use crate::hooks::{Column, Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, Column, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<Csr> = Hooks {
     prepare_create: Some(prepare_create),
     prepare_update: Some(prepare_update),
     validate_create: Some(validate::create),
@@ -34,7 +34,7 @@ const SIGNER_NAME: Column = table::column(
     "Requested signer for the request. It is a qualified name in the form: `scope-hostname.io/name`. If empty, it will be defaulted:\n 1. If it's a kubelet client certificate, it is assigned\n    \"kubernetes.io/kube-apiserver-client-kubelet\".\n 2. If it's a kubelet serving certificate, it is assigned\n    \"kubernetes.io/kubelet-serving\".\n 3. Otherwise, it is assigned \"kubernetes.io/legacy-unknown\".\nDistribution of trust for signers happens out of band. You can select on this field using `spec.signerName`.",
 );
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<Csr> = TablePrinter::new(
     &[
         NAME,
         AGE,
@@ -49,7 +49,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::column("Condition", "string", "Conditions applied to the request, such as approval or denial."),
     ],
     |csr, now| {
-        let csr = Csr::of(csr);
         let duration = csr.spec().expiration_seconds().map(kuorum_schema::time::human_duration);
         vec![
             table::name(csr),
@@ -81,8 +80,7 @@ fn format_condition(csr: &Csr) -> String {
 }
 
 /// Records the requesting user and clears the status. Upstream: `PrepareForCreate`.
-fn prepare_create(csr: &mut Value, context: &Context) {
-    let csr = Csr::of_mut(csr);
+fn prepare_create(csr: &mut Csr, context: &Context) {
     let spec = csr.spec_mut().or_insert();
     spec.username_mut().set(context.user);
     spec.uid_mut().set(Some(context.uid).filter(|uid| !uid.is_empty()));
@@ -91,8 +89,7 @@ fn prepare_create(csr: &mut Value, context: &Context) {
     csr.status_mut().set(json!({}));
 }
 
-fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
-    let (new, old) = (Csr::of_mut(new), Csr::of(old));
+fn prepare_update(new: &mut Csr, old: &Csr, context: &Context) {
     new.spec_mut().copy_from(old);
     match context.subresource {
         "approval" => {

@@ -4,23 +4,23 @@ pub mod legacy_key;
 mod spec;
 mod status;
 
-use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::PodCertificateRequest as Request;
 
-use super::signers::DAY;
 use crate::descriptor::SelectableField;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
-use crate::table::{self, NAME};
+use crate::hooks::{Context, Hooks};
+use crate::path::Path;
+use crate::signers::DAY;
+use crate::table::{self, NAME, TablePrinter};
 use crate::{equality, internal, metadata};
 
 const SPEC: &str = "io.k8s.api.certificates.v1.PodCertificateRequestSpec";
 /// The condition types. A request gets one of them, which is final.
 const OUTCOMES: [&str; 3] = ["Issued", "Denied", "Failed"];
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<Request> = Hooks {
     default: Some(|request| {
-        Request::of_mut(request).spec_mut().or_insert().max_expiration_seconds_mut().set_default(DAY);
+        request.spec_mut().or_insert().max_expiration_seconds_mut().set_default(DAY);
     }),
     prepare_update: Some(|new, old, context| {
         if context.subresource == "status" {
@@ -39,7 +39,7 @@ pub const FIELDS: &[SelectableField] = &[
     SelectableField { name: "spec.nodeName", value: |request| Request::of(request).spec().node_name().to_owned() },
 ];
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<Request> = TablePrinter::new(
     &[
         NAME,
         table::field("PodName", "string", SPEC, "podName"),
@@ -50,7 +50,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::field("UnverifiedUserAnnotations", "string", SPEC, "unverifiedUserAnnotations"),
     ],
     |request, _| {
-        let request = Request::of(request);
         let spec = request.spec();
         vec![
             table::name(request),
@@ -70,7 +69,7 @@ fn outcome(request: &Request) -> Option<&str> {
 }
 
 /// Upstream: `ValidatePodCertificateRequestUpdate`, `ValidatePodCertificateRequestStatusUpdate`.
-fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
+fn validate_update(new: &Request, old: &Request, context: &Context) -> Errors {
     let (new, old) = (legacy_key::resolved(new), legacy_key::resolved(old));
     let (new, old) = (Request::of(&new), Request::of(&old));
     let mut errors = Errors::new();
@@ -78,7 +77,7 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
         status::validate(new, old, context, &mut errors);
     } else if !equality::equal(new.spec(), old.spec()) {
         let rendered = internal::render("PodCertificateRequestSpec", new.spec());
-        errors.push(FieldError::invalid_rendered("spec", &rendered, "field is immutable"));
+        errors.push(FieldError::invalid_rendered(Path::root(Request::SPEC), &rendered, "field is immutable"));
     }
     errors
 }

@@ -3,27 +3,26 @@
 use std::collections::HashMap;
 
 use kuorum_certificates::pem::{self, Block};
-use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::ClusterTrustBundle;
 
-use super::signers;
 use crate::descriptor::SelectableField;
 use crate::field::{Errors, FieldError, name_is_dns_subdomain};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::path::Path;
-use crate::table::{self, NAME};
+use crate::signers;
+use crate::table::{self, NAME, TablePrinter};
 use crate::validators::invalid_each;
 
 const BUNDLE_BYTES_MAX: usize = 1024 * 1024;
 const BUNDLE: &str = "spec.trustBundle";
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<ClusterTrustBundle> = Hooks {
     // The rule for the name depends on the signer, so `validate_first` applies it.
     validate_name: |_, _| Vec::new(),
     validate_first: Some(validate_name),
-    validate_create: Some(|bundle, _| validate_spec(ClusterTrustBundle::of(bundle), None)),
-    validate_update: Some(|new, old, _| validate_spec(ClusterTrustBundle::of(new), Some(ClusterTrustBundle::of(old)))),
+    validate_create: Some(|bundle, _| validate_spec(bundle, None)),
+    validate_update: Some(|new, old, _| validate_spec(new, Some(old))),
     update_passes: &[Pass::MetadataCreate, Pass::ObjectUpdate, Pass::MetadataUpdate],
     table: Some(TABLE),
     ..Hooks::NONE
@@ -34,15 +33,14 @@ pub const FIELDS: &[SelectableField] = &[SelectableField {
     value: |bundle| ClusterTrustBundle::of(bundle).spec().signer_name().to_owned(),
 }];
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<ClusterTrustBundle> = TablePrinter::new(
     &[NAME, table::field("SignerName", "string", "io.k8s.api.certificates.v1.ClusterTrustBundleSpec", "signerName")],
-    |bundle, _| vec![table::name(bundle), table::or_none(ClusterTrustBundle::of(bundle).spec().signer_name())],
+    |bundle, _| vec![table::name(bundle), table::or_none(bundle.spec().signer_name())],
 );
 
 /// Requires the name to start with the signer's, so that nobody who cannot attest for a signer can take its names.
 /// Upstream: `ValidateClusterTrustBundleName`.
-fn validate_name(bundle: &Value, _: Option<&Value>, _: &Context) -> Errors {
-    let bundle = ClusterTrustBundle::of(bundle);
+fn validate_name(bundle: &ClusterTrustBundle, _: Option<&ClusterTrustBundle>, _: &Context) -> Errors {
     let (meta, signer) = (bundle.metadata(), bundle.spec().signer_name());
     let prefix = if signer.is_empty() { String::new() } else { signer.replace('/', ":") + ":" };
     let mut errors = Errors::new();

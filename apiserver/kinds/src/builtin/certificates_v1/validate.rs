@@ -4,14 +4,15 @@
 use std::collections::HashSet;
 
 use kuorum_certificates::pem;
-use kuorum_schema::Value;
 use kuorum_schema::api::Items;
-use kuorum_schema::api::certificates_v1::CertificateSigningRequest as Csr;
+use kuorum_schema::api::certificates_v1::{
+    CertificateSigningRequest as Csr, CertificateSigningRequestCondition, CertificateSigningRequestSpec,
+};
 
-use super::signers;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::path::Path;
+use crate::signers;
 
 const USAGES: [&str; 23] = [
     "any",
@@ -47,29 +48,41 @@ const SECONDS_MIN: i64 = 600;
 const DECISIONS: [&str; 3] = ["Approved", "Denied", "Failed"];
 
 /// Upstream: `ValidateCertificateSigningRequestCreate`.
-pub fn create(csr: &Value, _: &Context) -> Errors {
-    validate(Csr::of(csr), "")
+pub fn create(csr: &Csr, _: &Context) -> Errors {
+    validate(csr, "")
 }
 
 /// `stored_certificate` is not checked again, as with upstream's `allowArbitraryCertificate`.
 fn validate(csr: &Csr, stored_certificate: &str) -> Errors {
     let mut errors = Errors::new();
     let spec = csr.spec();
-    let path = Path::new("spec");
+    let path = Path::SPEC;
     if let Err(detail) = validate_request(spec.request()) {
-        errors.push(FieldError::invalid(path.child("request"), &spec.request().into(), &detail));
+        errors.push(FieldError::invalid(
+            path.child(CertificateSigningRequestSpec::REQUEST),
+            &spec.request().into(),
+            &detail,
+        ));
     }
-    validate_usages(spec.usages(), &path.child("usages"), &mut errors);
+    validate_usages(spec.usages(), &path.child(CertificateSigningRequestSpec::USAGES), &mut errors);
     let signer = spec.signer_name();
     if signer == LEGACY_SIGNER {
         let detail = "the legacy signerName is not allowed via this API version";
-        errors.push(FieldError::invalid(path.child("signerName"), &signer.into(), detail));
+        errors.push(FieldError::invalid(
+            path.child(CertificateSigningRequestSpec::SIGNER_NAME),
+            &signer.into(),
+            detail,
+        ));
     } else {
-        signers::validate_signer_name(signer, path.child("signerName"), &mut errors);
+        signers::validate_signer_name(signer, path.child(CertificateSigningRequestSpec::SIGNER_NAME), &mut errors);
     }
     if let Some(seconds) = spec.expiration_seconds().filter(|seconds| *seconds < SECONDS_MIN) {
         let detail = "may not specify a duration less than 600 seconds (10 minutes)";
-        errors.push(FieldError::invalid(path.child("expirationSeconds"), &seconds.into(), detail));
+        errors.push(FieldError::invalid(
+            path.child(CertificateSigningRequestSpec::EXPIRATION_SECONDS),
+            &seconds.into(),
+            detail,
+        ));
     }
     validate_conditions(csr, &mut errors);
     let issued = csr.status().certificate();
@@ -138,28 +151,31 @@ fn validate_conditions(csr: &Csr, errors: &mut Errors) {
         let path = list.index(i);
         let (kind, status) = (condition.r#type(), condition.status());
         if kind.is_empty() {
-            errors.push(FieldError::required(path.child("type"), ""));
+            errors.push(FieldError::required(path.child(CertificateSigningRequestCondition::TYPE), ""));
         }
         let allowed: &[&str] = if DECISIONS.contains(&kind) { &["True"] } else { &["False", "True", "Unknown"] };
         if status.is_empty() {
-            errors.push(FieldError::required(path.child("status"), ""));
+            errors.push(FieldError::required(path.child(CertificateSigningRequestCondition::STATUS), ""));
         } else if !allowed.contains(&status) {
-            errors.push(FieldError::not_supported(path.child("status"), &status.into(), allowed));
+            errors.push(FieldError::not_supported(
+                path.child(CertificateSigningRequestCondition::STATUS),
+                &status.into(),
+                allowed,
+            ));
         }
         if (kind == "Approved" && seen.contains("Denied")) || (kind == "Denied" && seen.contains("Approved")) {
             let detail = "Approved and Denied conditions are mutually exclusive";
             errors.push(FieldError::invalid(list, &kind.into(), detail));
         }
         if !seen.insert(kind) {
-            errors.push(FieldError::duplicate(path.child("type"), &kind.into()));
+            errors.push(FieldError::duplicate(path.child(CertificateSigningRequestCondition::TYPE), &kind.into()));
         }
     }
 }
 
 /// Upstream: `ValidateCertificateSigningRequestUpdate`, `ValidateCertificateSigningRequestStatusUpdate`,
 /// `ValidateCertificateSigningRequestApprovalUpdate`.
-pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let (new, old) = (Csr::of(new), Csr::of(old));
+pub fn update(new: &Csr, old: &Csr, context: &Context) -> Errors {
     let mut errors = validate(new, old.status().certificate());
     let count =
         |csr: &Csr, kind: &str| csr.status().conditions().iter().filter(|condition| condition.r#type() == kind).count();
@@ -191,7 +207,7 @@ pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kuorum_schema::json;
+    use kuorum_schema::{Value, json};
 
     /// Pairs of condition type and reason.
     type Conditions<'a> = &'a [(&'a str, &'a str)];
@@ -216,7 +232,7 @@ mod tests {
         ];
         for (subresource, before, after, rejected) in cases {
             let context = Context { subresource, ..Context::default() };
-            let actual: Vec<String> = update(&with(after), &with(before), &context)
+            let actual: Vec<String> = update(Csr::of(&with(after)), Csr::of(&with(before)), &context)
                 .iter()
                 .filter(|error| error.field == "status.conditions")
                 .map(|error| error.message.clone())

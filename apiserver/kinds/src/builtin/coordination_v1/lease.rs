@@ -1,25 +1,21 @@
 //! Validation and table printer for Lease.
 
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Hooks, TablePrinter};
-use crate::table::{self, AGE, NAME};
+use crate::hooks::Hooks;
+use crate::table::{self, AGE, NAME, TablePrinter};
 use kuorum_schema::api::coordination_v1::Lease;
 
-pub const HOOKS: Hooks = Hooks {
-    validate_create: Some(|lease, _| validate(Lease::of(lease))),
-    validate_update: Some(|new, _, _| validate(Lease::of(new))),
+pub const HOOKS: Hooks<Lease> = Hooks {
+    validate_create: Some(|lease, _| validate(lease)),
+    validate_update: Some(|new, _, _| validate(new)),
     table: Some(TABLE),
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<Lease> = TablePrinter::new(
     &[NAME, table::field("Holder", "string", "io.k8s.api.coordination.v1.LeaseSpec", "holderIdentity"), AGE],
     |lease, now| {
-        vec![
-            table::name(lease),
-            Lease::of(lease).spec().holder_identity().unwrap_or_default().into(),
-            table::age(lease, now),
-        ]
+        vec![table::name(lease), lease.spec().holder_identity().unwrap_or_default().into(), table::age(lease, now)]
     },
 );
 

@@ -3,12 +3,12 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::ComponentStatus;
 
-use crate::hooks::{Hooks, TablePrinter};
-use crate::table::{self, NAME};
+use crate::hooks::Hooks;
+use crate::table::{self, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks { warnings: Some(warnings), table: Some(TABLE), ..Hooks::NONE };
+pub const HOOKS: Hooks<ComponentStatus> = Hooks { warnings: Some(warnings), table: Some(TABLE), ..Hooks::NONE };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<ComponentStatus> = TablePrinter::new(
     &[
         NAME,
         table::column("Status", "string", "Status of the component conditions"),
@@ -17,7 +17,7 @@ const TABLE: TablePrinter = TablePrinter::new(
     ],
     |component, _| {
         let mut cells: Vec<Value> = vec![table::name(component), "Unknown".into(), "".into(), "".into()];
-        for condition in ComponentStatus::of(component).conditions().iter().filter(|c| c.r#type() == "Healthy") {
+        for condition in component.conditions().iter().filter(|c| c.r#type() == "Healthy") {
             cells[1] = if condition.status() == "True" { "Healthy".into() } else { "Unhealthy".into() };
             cells[2] = condition.message().into();
             cells[3] = condition.error().into();
@@ -26,6 +26,6 @@ const TABLE: TablePrinter = TablePrinter::new(
     },
 );
 
-fn warnings(_: &Value, _: Option<&Value>) -> Vec<String> {
+fn warnings(_: &ComponentStatus, _: Option<&ComponentStatus>) -> Vec<String> {
     vec!["v1 ComponentStatus is deprecated in v1.19+".to_owned()]
 }

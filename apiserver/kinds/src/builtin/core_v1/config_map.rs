@@ -1,15 +1,15 @@
 //! Validation and table printer for ConfigMap.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::ConfigMap;
 
 use super::data;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
-use crate::table::{self, AGE, NAME};
+use crate::path::Path;
+use crate::table::{self, AGE, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<ConfigMap> = Hooks {
     validate_create: Some(validate),
     validate_update: Some(validate_update),
     table: Some(TABLE),
@@ -17,18 +17,16 @@ pub const HOOKS: Hooks = Hooks {
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<ConfigMap> = TablePrinter::new(
     &[NAME, table::field("Data", "string", "io.k8s.api.core.v1.ConfigMap", "data"), AGE],
     |map, now| {
-        let map = ConfigMap::of(map);
         let count = map.data().len() + map.binary_data().len();
         vec![table::name(map), count.into(), table::age(map, now)]
     },
 );
 
 /// Upstream: `ValidateConfigMap`.
-fn validate(map: &Value, _: &Context) -> Errors {
-    let map = ConfigMap::of(map);
+fn validate(map: &ConfigMap, _: &Context) -> Errors {
     let mut errors = Errors::new();
     let mut bytes = 0;
     for (key, value) in map.data().iter() {
@@ -50,12 +48,14 @@ fn validate(map: &Value, _: &Context) -> Errors {
 }
 
 /// Upstream: `ValidateConfigMapUpdate`.
-fn validate_update(new: &Value, old: &Value, _: &Context) -> Errors {
-    let (new, old) = (ConfigMap::of(new), ConfigMap::of(old));
+fn validate_update(new: &ConfigMap, old: &ConfigMap, _: &Context) -> Errors {
     let mut errors = Errors::new();
     if old.immutable() == Some(true) {
         if new.immutable() != Some(true) {
-            errors.push(FieldError::forbidden("immutable", "field is immutable when `immutable` is set"));
+            errors.push(FieldError::forbidden(
+                Path::root(ConfigMap::IMMUTABLE),
+                "field is immutable when `immutable` is set",
+            ));
         }
         for (key, is_changed) in
             [("data", new.data() != old.data()), ("binaryData", new.binary_data() != old.binary_data())]

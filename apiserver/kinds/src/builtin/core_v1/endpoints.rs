@@ -1,23 +1,23 @@
 //! Defaulting, validation, warnings and table printer for Endpoints, the predecessor of EndpointSlice.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints};
 use kuorum_schema::features::Features;
 
 use super::service::validate::validate_endpoint_ip;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{invalid_each, required_one_of, validate_legacy_ip, validate_port};
 
-pub const HOOKS: Hooks = Hooks {
-    default: Some(default),
+pub const HOOKS: Hooks<Endpoints> = Hooks {
+    default_spec: Some(default_subsets),
+    spec_field: Endpoints::SUBSETS,
     warnings: Some(warnings),
-    validate_create: Some(|endpoints, context| validate(Endpoints::of(endpoints), context.features)),
-    validate_update: Some(|new, _, context| validate(Endpoints::of(new), context.features)),
+    validate_create: Some(|endpoints, context| validate(endpoints, context.features)),
+    validate_update: Some(|new, _, context| validate(new, context.features)),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
     ..Hooks::NONE
@@ -29,11 +29,9 @@ const TABLE_ADDRESSES_MAX: usize = 3;
 /// The label on objects written by the endpoints controller, whose addresses are canonical.
 const MANAGED_BY: (&str, &str) = ("endpoints.kubernetes.io/managed-by", "endpoint-controller");
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<Endpoints> = TablePrinter::new(
     &[NAME, table::field("Endpoints", "string", "io.k8s.api.core.v1.Endpoints", "subsets"), AGE],
-    |endpoints, now| {
-        vec![table::name(endpoints), format_endpoints(Endpoints::of(endpoints)).into(), table::age(endpoints, now)]
-    },
+    |endpoints, now| vec![table::name(endpoints), format_endpoints(endpoints).into(), table::age(endpoints, now)],
 );
 
 /// Upstream: `formatEndpoints`.
@@ -58,11 +56,7 @@ fn format_endpoints(endpoints: &Endpoints) -> String {
 }
 
 /// Upstream: `SetDefaults_Endpoints`.
-fn default(endpoints: &mut Value) {
-    let endpoints = Endpoints::of_mut(endpoints);
-    if endpoints.subsets().raw().is_stored() {
-        return;
-    }
+fn default_subsets(endpoints: &mut Endpoints) {
     for subset in endpoints.subsets_mut().items() {
         for port in subset.ports_mut().items() {
             port.protocol_mut().set_default("TCP");
@@ -74,8 +68,7 @@ fn address_lists(subset: &EndpointSubset) -> [(&'static str, Items<'_, &Endpoint
     [("addresses", subset.addresses()), ("notReadyAddresses", subset.not_ready_addresses())]
 }
 
-fn warnings(endpoints: &Value, _: Option<&Value>) -> Vec<String> {
-    let endpoints = Endpoints::of(endpoints);
+fn warnings(endpoints: &Endpoints, _: Option<&Endpoints>) -> Vec<String> {
     let mut warnings = vec!["v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice".to_owned()];
     if endpoints.metadata().labels().get(MANAGED_BY.0) == Some(MANAGED_BY.1) {
         return warnings;
@@ -94,7 +87,7 @@ fn warnings(endpoints: &Value, _: Option<&Value>) -> Vec<String> {
 /// Upstream: `validateEndpointSubsets`.
 fn validate(endpoints: &Endpoints, features: Features) -> Errors {
     let mut errors = Errors::new();
-    let list = Path::new("subsets");
+    let list = Path::root(Endpoints::SUBSETS);
     for (i, subset) in endpoints.subsets().iter().enumerate() {
         let path = list.index(i);
         if subset.addresses().is_empty() && subset.not_ready_addresses().is_empty() {
@@ -106,7 +99,7 @@ fn validate(endpoints: &Endpoints, features: Features) -> Errors {
                 validate_address(entry, &list.index(j), features, &mut errors);
             }
         }
-        let list = path.child("ports");
+        let list = path.child(EndpointSubset::PORTS);
         let ports = subset.ports();
         for (j, entry) in ports.iter().enumerate() {
             validate_endpoint_port(entry, ports.len() > 1, &list.index(j), &mut errors);
@@ -118,30 +111,40 @@ fn validate(endpoints: &Endpoints, features: Features) -> Errors {
 /// Upstream: `validateEndpointAddress`.
 fn validate_address(entry: &EndpointAddress, path: &Path, features: Features, errors: &mut Errors) {
     let ip = entry.ip();
-    validate_legacy_ip(path.child("ip"), ip, features, errors);
+    validate_legacy_ip(path.child(EndpointAddress::IP), ip, features, errors);
     let host = entry.hostname();
     if !host.is_empty() {
-        invalid_each(path.child("hostname"), host, kuorum_schema::names::validate_dns1123_label(host), errors);
+        invalid_each(
+            path.child(EndpointAddress::HOSTNAME),
+            host,
+            kuorum_schema::names::validate_dns1123_label(host),
+            errors,
+        );
     }
     if let Some(node) = entry.node_name() {
-        invalid_each(path.child("nodeName"), node, kuorum_schema::names::validate_dns1123_subdomain(node), errors);
+        invalid_each(
+            path.child(EndpointAddress::NODE_NAME),
+            node,
+            kuorum_schema::names::validate_dns1123_subdomain(node),
+            errors,
+        );
     }
-    validate_endpoint_ip(ip, path.child("ip"), errors);
+    validate_endpoint_ip(ip, path.child(EndpointAddress::IP), errors);
 }
 
 /// Upstream: `validateEndpointPort`.
 fn validate_endpoint_port(entry: &EndpointPort, require_name: bool, path: &Path, errors: &mut Errors) {
     let name = entry.name();
     if !name.is_empty() {
-        invalid_each(path.child("name"), name, kuorum_schema::names::validate_dns1123_label(name), errors);
+        invalid_each(path.child(EndpointPort::NAME), name, kuorum_schema::names::validate_dns1123_label(name), errors);
     } else if require_name {
-        errors.push(FieldError::required(path.child("name"), ""));
+        errors.push(FieldError::required(path.child(EndpointPort::NAME), ""));
     }
-    validate_port(&entry.port().into(), path.child("port"), errors);
+    validate_port(&entry.port().into(), path.child(EndpointPort::PORT), errors);
     required_one_of(entry, EndpointPort::PROTOCOL, &["SCTP", "TCP", "UDP"], path, errors);
     if let Some(protocol) = entry.app_protocol() {
         invalid_each(
-            path.child("appProtocol"),
+            path.child(EndpointPort::APP_PROTOCOL),
             protocol,
             kuorum_schema::names::validate_qualified_name(protocol),
             errors,

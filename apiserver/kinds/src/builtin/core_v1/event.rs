@@ -6,15 +6,16 @@ use kuorum_schema::api::events_v1;
 use kuorum_schema::value::Name;
 
 use crate::descriptor::SelectableField;
-use crate::equality::equal;
+use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Column, Doc, Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::internal;
-use crate::table::{self, NAME};
+use crate::path::Path;
+use crate::table::{self, Column, Doc, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
-    validate_create: Some(|event, _| validate(Event::of(event), "reportingComponent")),
-    validate_update: Some(|new, _, _| validate(Event::of(new), "reportingComponent")),
+pub const HOOKS: Hooks<Event> = Hooks {
+    validate_create: Some(|event, _| validate(event, "reportingComponent")),
+    validate_update: Some(|new, _, _| validate(new, "reportingComponent")),
     table: Some(TABLE),
     // The core API skips metadata validation for backward compatibility.
     validates_create_metadata: false,
@@ -38,11 +39,10 @@ const COLUMNS: &[Column] = &[
 ];
 const NAME_DOC: Doc = NAME.doc;
 
-pub const TABLE: TablePrinter = TablePrinter::new(COLUMNS, cells);
+const TABLE: TablePrinter<Event> = TablePrinter::new(COLUMNS, cells);
 
 /// Returns the table cells of a core Event. Upstream: `printEvent`.
-fn cells(event: &Value, now: i64) -> Vec<Value> {
-    let event = Event::of(event);
+fn cells(event: &Event, now: i64) -> Vec<Value> {
     let first = or(event.first_timestamp(), event.event_time());
     let first = table::since(first, now);
     let mut last =
@@ -184,14 +184,14 @@ pub fn validate_events_v1_create(event: &Event) -> Errors {
     let mut errors = Errors::new();
     validate_series(event, &mut errors);
     if event.event_time().is_empty() {
-        errors.push(FieldError::required("eventTime", ""));
+        errors.push(FieldError::required(Path::root(Event::EVENT_TIME), ""));
     }
     if !matches!(event.r#type(), "Normal" | "Warning") {
         let detail = format!("has invalid value: {}", event.r#type());
-        errors.push(FieldError::invalid("type", &"".into(), &detail));
+        errors.push(FieldError::invalid(Path::root(Event::TYPE), &"".into(), &detail));
     }
     for key in [Event::FIRST_TIMESTAMP, Event::LAST_TIMESTAMP, Event::COUNT, Event::SOURCE] {
-        if !equal(&event[key], &Value::Null) && event[key] != 0 {
+        if !equal_field(event, Event::of(&Value::Null), key) {
             errors.push(FieldError::invalid(key.as_str(), &"".into(), "needs to be unset"));
         }
     }
@@ -233,14 +233,14 @@ const IMMUTABLE_FIELDS: [Name; 14] = [
 /// The additional update validation of events.k8s.io, on the core form. Upstream: `ValidateEventUpdate`.
 pub fn validate_events_v1_update(new: &Event, old: &Event) -> Errors {
     let mut errors = Errors::new();
-    if !equal(new.series(), old.series()) {
+    if !equal_field(new, old, Event::SERIES) {
         validate_series(new, &mut errors);
     }
     for key in IMMUTABLE_FIELDS {
-        let (after, before) = (&new[key], &old[key]);
-        if equal(after, before) {
+        if equal_field(new, old, key) {
             continue;
         }
+        let after = &new[key];
         let reported_field = if key == Event::REPORTING_COMPONENT { "reportingController" } else { key.as_str() };
         errors.push(match key {
             Event::INVOLVED_OBJECT | Event::RELATED => {

@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 
-use kuorum_schema::Value;
 use kuorum_schema::api::Entries;
 use kuorum_schema::api::core_v1::{LimitRange, LimitRangeItem};
 use kuorum_schema::quantity::Quantity;
@@ -16,11 +15,11 @@ use crate::pod_template::resources::{quantity, round_up};
 use crate::pod_template::validate::{is_overcommitable, validate_resource_name};
 use crate::validators::invalid_each;
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<LimitRange> = Hooks {
     default: Some(default),
-    prepare_create: Some(|range, _| name_if_unnamed(LimitRange::of_mut(range))),
-    validate_create: Some(|range, _| validate(LimitRange::of(range))),
-    validate_update: Some(|new, _, _| validate(LimitRange::of(new))),
+    prepare_create: Some(|range, _| name_if_unnamed(range)),
+    validate_create: Some(|range, _| validate(range)),
+    validate_update: Some(|new, _, _| validate(new)),
     update_passes: &[Pass::MetadataCreate],
     ..Hooks::NONE
 };
@@ -35,8 +34,8 @@ const LISTS: [Name; 5] = [
 ];
 
 /// Upstream: `SetDefaults_LimitRangeItem`.
-fn default(range: &mut Value) {
-    let Some(spec) = LimitRange::of_mut(range).spec_mut().existing() else { return };
+fn default(range: &mut LimitRange) {
+    let Some(spec) = range.spec_mut().existing() else { return };
     for limit in spec.limits_mut().items() {
         for list in LISTS {
             round_up(limit.get_mut(list));
@@ -81,13 +80,13 @@ fn validate(range: &LimitRange) -> Errors {
         let kind = limit.r#type();
         let messages = kuorum_schema::names::validate_qualified_name(kind);
         let named = messages.is_empty();
-        invalid_each(path.child("type"), kind, messages, &mut errors);
+        invalid_each(path.child(LimitRangeItem::TYPE), kind, messages, &mut errors);
         if named && !kind.contains('/') && !TYPES.contains(&kind) {
             let detail = "must be a standard limit type or fully qualified";
-            errors.push(FieldError::invalid(path.child("type"), &kind.into(), detail));
+            errors.push(FieldError::invalid(path.child(LimitRangeItem::TYPE), &kind.into(), detail));
         }
         if !seen.insert(kind) {
-            errors.push(FieldError::duplicate(path.child("type"), &kind.into()));
+            errors.push(FieldError::duplicate(path.child(LimitRangeItem::TYPE), &kind.into()));
         }
         validate_item(limit, kind, &path, &mut errors);
     }
@@ -99,7 +98,7 @@ fn validate_item(limit: &LimitRangeItem, kind: &str, path: &Path, errors: &mut E
         |list| kind == "Pod" && matches!(list, LimitRangeItem::DEFAULT | LimitRangeItem::DEFAULT_REQUEST);
     let names_in = |list: Name| Entries::<&str>::of(&limit[list]).keys();
     for list in LISTS {
-        let field_path = path.child(list.as_str());
+        let field_path = path.child(list);
         if list == LimitRangeItem::MAX_LIMIT_REQUEST_RATIO
             && kind == "PersistentVolumeClaim"
             && !limit.min().contains_key("storage")
@@ -151,7 +150,7 @@ fn validate_bounds(limit: &LimitRangeItem, lists: &[Name], name: &str, path: &Pa
     order("default", default, max, ("default", "max"), true);
     if let Some(ratio) = ratio {
         let rendered = ratio.to_string();
-        let field_path = path.child("maxLimitRequestRatio");
+        let field_path = path.child(LimitRangeItem::MAX_LIMIT_REQUEST_RATIO);
         let mut add_error = |cause: &str| {
             errors.push(FieldError::invalid(
                 field_path.key(name),
@@ -175,7 +174,11 @@ fn validate_bounds(limit: &LimitRangeItem, lists: &[Name], name: &str, path: &Pa
     {
         let (default, request) = (default.to_string(), request.to_string());
         let detail = format!("default value {default} must equal to defaultRequest value {request} in {name}");
-        errors.push(FieldError::invalid(path.child("defaultRequest").key(name), &request.into(), &detail));
+        errors.push(FieldError::invalid(
+            path.child(LimitRangeItem::DEFAULT_REQUEST).key(name),
+            &request.into(),
+            &detail,
+        ));
     }
 }
 

@@ -1,26 +1,26 @@
 //! Defaulting, validation and strategy hooks for Namespace: its name label, finalizer and phase.
 
-use kuorum_schema::api::core_v1::Namespace;
-use kuorum_schema::{Value, json};
+use kuorum_schema::api::core_v1::{Namespace, NamespaceStatus};
+use kuorum_schema::{Value, object};
 
 use crate::descriptor::SelectableField;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::metadata::{Pass, STANDARD_FINALIZERS};
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 
 /// The label that carries a namespace's own name, for selectors.
 const NAME_LABEL: &str = "kubernetes.io/metadata.name";
 /// The finalizer that blocks deletion until the namespace is empty.
 const FINALIZER: &str = "kubernetes";
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<Namespace> = Hooks {
     default: Some(default),
     prepare_create: Some(prepare_create),
     prepare_update: Some(prepare_update),
     validate_update: Some(validate_update),
-    validate_create: Some(|namespace, _| validate_create(Namespace::of(namespace))),
+    validate_create: Some(|namespace, _| validate_create(namespace)),
     table: Some(TABLE),
     validate_name: crate::field::name_is_dns_label,
     update_passes: &[Pass::MetadataCreate, Pass::MetadataUpdate],
@@ -32,11 +32,9 @@ pub const FIELDS: &[SelectableField] = &[SelectableField {
     value: |namespace| Namespace::of(namespace).status().phase().to_owned(),
 }];
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<Namespace> = TablePrinter::new(
     &[NAME, table::column("Status", "string", "The status of the namespace"), AGE],
-    |namespace, now| {
-        vec![table::name(namespace), Namespace::of(namespace).status().phase().into(), table::age(namespace, now)]
-    },
+    |namespace, now| vec![table::name(namespace), namespace.status().phase().into(), table::age(namespace, now)],
 );
 
 fn set_name_label(namespace: &mut Namespace) {
@@ -48,26 +46,23 @@ fn set_name_label(namespace: &mut Namespace) {
 }
 
 /// Upstream: `SetDefaults_Namespace`, `SetDefaults_NamespaceStatus`.
-fn default(namespace: &mut Value) {
-    let namespace = Namespace::of_mut(namespace);
+fn default(namespace: &mut Namespace) {
     set_name_label(namespace);
     if namespace.status().phase().is_empty() {
         namespace.status_mut().or_insert().phase_mut().set("Active");
     }
 }
 
-fn prepare_create(namespace: &mut Value, _: &Context) {
-    let namespace = Namespace::of_mut(namespace);
+fn prepare_create(namespace: &mut Namespace, _: &Context) {
     // A generated name was not yet known during defaulting.
     set_name_label(namespace);
-    namespace.status_mut().set(json!({"phase": "Active"}));
+    namespace.status_mut().set(object!(NamespaceStatus { PHASE: "Active" }));
     if !namespace.spec().finalizers().contains(FINALIZER) {
         namespace.spec_mut().or_insert().finalizers_mut().push(FINALIZER);
     }
 }
 
-fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
-    let (new, old) = (Namespace::of_mut(new), Namespace::of(old));
+fn prepare_update(new: &mut Namespace, old: &Namespace, context: &Context) {
     match context.subresource {
         // Finalizers change through /finalize only.
         "" => new.spec_mut().or_insert().finalizers_mut().copy_from(old.spec()),
@@ -77,12 +72,11 @@ fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
 }
 
 /// Upstream: `ValidateNamespaceStatusUpdate`, `ValidateNamespaceFinalizeUpdate`.
-fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let new = Namespace::of(new);
+fn validate_update(new: &Namespace, old: &Namespace, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource == "status" {
         let phase = new.status().phase();
-        let deleted = Namespace::of(old).metadata().deletion_timestamp().is_some();
+        let deleted = old.metadata().deletion_timestamp().is_some();
         let (wrong, detail) = if deleted {
             (phase != "Terminating", "may only be 'Terminating' if `deletionTimestamp` is not empty")
         } else {

@@ -11,20 +11,21 @@ use kuorum_schema::names;
 use super::node_annotations;
 use crate::descriptor::SelectableField;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::internal;
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::resources;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{non_negative, required_one_of, validate_legacy_cidr};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<Node> = Hooks {
     default: Some(default),
+    default_status: Some(default_status),
     prepare_update: Some(prepare_update),
     keeps_status: true,
-    prepare_create: Some(|node, _| drop_config_source(Node::of_mut(node), None)),
-    validate_create: Some(|node, context| validate(Node::of(node), context.features)),
+    prepare_create: Some(|node, _| drop_config_source(node, None)),
+    validate_create: Some(|node, context| validate(node, context.features)),
     validate_update: Some(validate_update),
     warnings: Some(warnings),
     table: Some(TABLE),
@@ -38,7 +39,7 @@ pub const FIELDS: &[SelectableField] =
 const INFO: &str = "io.k8s.api.core.v1.NodeSystemInfo";
 const STATUS: &str = "io.k8s.api.core.v1.NodeStatus";
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<Node> = TablePrinter::new(
     &[
         NAME,
         table::column("Status", "string", "The status of the node"),
@@ -55,8 +56,7 @@ const TABLE: TablePrinter = TablePrinter::new(
 );
 
 /// Upstream: `printNode`.
-fn cells(node: &Value, now: i64) -> Vec<Value> {
-    let node = Node::of(node);
+fn cells(node: &Node, now: i64) -> Vec<Value> {
     let info = node.status().node_info();
     let or_unknown = |value: &str| if value.is_empty() { "<unknown>".to_owned() } else { value.to_owned() };
     let mut kernel = or_unknown(info.kernel_version());
@@ -115,8 +115,7 @@ fn format_address(node: &Node, kind: &str) -> Value {
     table::or_none(address.map_or("", |a| a.address()))
 }
 
-fn default(node: &mut Value) {
-    let node = Node::of_mut(node);
+fn default(node: &mut Node) {
     // `podCIDR` mirrors the first of `podCIDRs`. If they differ, `podCIDR` wins, because old clients set only that
     // field.
     match (node.spec().pod_cidr(), node.spec().pod_cidrs().first()) {
@@ -131,9 +130,10 @@ fn default(node: &mut Value) {
         }
         _ => {}
     }
-    if !node.status().is_stored()
-        && let Some(status) = node.status_mut().existing()
-    {
+}
+
+fn default_status(node: &mut Node) {
+    if let Some(status) = node.status_mut().existing() {
         resources::round_up(status.capacity_mut().raw());
         resources::round_up(status.allocatable_mut().raw());
         if status.allocatable().is_empty() && !status.capacity().is_empty() {
@@ -143,25 +143,24 @@ fn default(node: &mut Value) {
     }
 }
 
-fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
+fn prepare_update(new: &mut Node, old: &Node, context: &Context) {
     if matches!(context.subresource, "" | "status") {
-        drop_config_source(Node::of_mut(new), Some(Node::of(old)));
+        drop_config_source(new, Some(old));
     }
 }
 
 /// Dynamic kubelet configuration can only be removed, not set. Upstream: `dropDisabledFields`.
 fn drop_config_source(node: &mut Node, old: Option<&Node>) {
-    if !node.spec().config_source().is_null() && old.is_none_or(|old| !old.spec().config_source().is_set()) {
+    if !node.spec().config_source().is_null() && old.is_none_or(|old| old.spec().config_source().is_null()) {
         node.spec_mut().or_insert().config_source_mut().remove();
     }
-    if !node.status().config().is_null() && old.is_none_or(|old| !old.status().config().is_set()) {
+    if !node.status().config().is_null() && old.is_none_or(|old| old.status().config().is_null()) {
         node.status_mut().or_insert().config_mut().remove();
     }
 }
 
 /// Warns about removed fields and non-canonical CIDRs.
-fn warnings(node: &Value, _: Option<&Value>) -> Vec<String> {
-    let node = Node::of(node);
+fn warnings(node: &Node, _: Option<&Node>) -> Vec<String> {
     let mut warnings = Vec::new();
     if !node.spec().config_source().is_null() {
         warnings.push("spec.configSource: the feature is removed".to_owned());
@@ -219,8 +218,7 @@ fn validate_declared_features(node: &Node, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateNodeUpdate`.
-fn validate_update(new: &Value, old: &Value, _: &Context) -> Errors {
-    let (new, old) = (Node::of(new), Node::of(old));
+fn validate_update(new: &Node, old: &Node, _: &Context) -> Errors {
     let mut errors = Errors::new();
     node_annotations::validate(new, validate_taints, &mut errors);
     validate_resources(new, &mut errors);
@@ -275,11 +273,11 @@ fn validate_taints(taints: Items<&Taint>, list: &Path, errors: &mut Errors) {
     let mut seen: HashSet<(&str, &str)> = HashSet::new();
     for (i, taint) in taints.iter().enumerate() {
         let path = list.index(i);
-        crate::metadata::validate_label_name(taint.key(), &path.child("key"), errors);
+        crate::metadata::validate_label_name(taint.key(), &path.child(Taint::KEY), errors);
         let value = taint.value();
         let messages = names::validate_label_value(value);
         if !messages.is_empty() {
-            errors.push(FieldError::invalid(path.child("value"), &value.into(), &messages.join(";")));
+            errors.push(FieldError::invalid(path.child(Taint::VALUE), &value.into(), &messages.join(";")));
         }
         required_one_of(taint, Taint::EFFECT, &["NoSchedule", "PreferNoSchedule", "NoExecute"], &path, errors);
         if !seen.insert((taint.key(), taint.effect())) {
@@ -327,7 +325,7 @@ mod tests {
             (json!({"podCIDR": "c", "podCIDRs": ["a", "b"]}), "c", json!(["c"])),
         ] {
             let mut node = json!({"spec": spec});
-            default(&mut node);
+            crate::hooks::untyped!(HOOKS).apply_defaults(&mut node);
             assert_eq!(
                 (node["spec"]["podCIDR"].as_str().unwrap_or_default(), &node["spec"]["podCIDRs"]),
                 (single, &all),
@@ -339,7 +337,7 @@ mod tests {
     #[test]
     fn removed_fields_produce_warnings() {
         let node = json!({"spec": {"externalID": "x", "podCIDRs": ["10.0.0.0/24", "fd00:0::/64"]}});
-        let warnings = warnings(&node, None);
+        let warnings = warnings(Node::of(&node), None);
         assert_eq!(warnings[0], "spec.externalID: this field is deprecated, and is unused by Kubernetes");
         assert!(warnings[1].starts_with("spec.podCIDRs[1]: IPv6 CIDR value"), "{warnings:?}");
         assert_eq!(warnings.len(), 2);
@@ -348,9 +346,13 @@ mod tests {
     #[test]
     fn external_id_is_immutable() {
         let node = |id: &str| json!({"spec": {"externalID": id}});
-        let errors = validate_update(&node("a"), &node("b"), &Context { subresource: "status", ..Context::default() });
+        let errors = validate_update(
+            Node::of(&node("a")),
+            Node::of(&node("b")),
+            &Context { subresource: "status", ..Context::default() },
+        );
         assert_eq!(errors.iter().map(|error| error.field.as_str()).collect::<Vec<_>>(), ["spec.externalID"]);
-        assert!(validate_update(&node("a"), &node("a"), &Context::default()).is_empty());
+        assert!(validate_update(Node::of(&node("a")), Node::of(&node("a")), &Context::default()).is_empty());
     }
 
     #[test]

@@ -4,18 +4,19 @@ mod validate;
 
 pub use validate::validate_inline_spec;
 
-use kuorum_schema::api::core_v1::PersistentVolumeSpec as Spec;
 use kuorum_schema::api::core_v1::{PersistentVolume, Volume};
-use kuorum_schema::{Value, json};
+use kuorum_schema::api::core_v1::{PersistentVolumeSpec as Spec, PersistentVolumeStatus};
+use kuorum_schema::{Value, object};
 
-use super::{node_labels, storage};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use super::storage;
+use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
+use crate::node_labels;
 use crate::path::Path;
 use crate::pod_template::{resources, volumes};
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<PersistentVolume> = Hooks {
     default: Some(default),
     prepare_create: Some(prepare_create),
     prepare_update: Some(prepare_update),
@@ -30,7 +31,7 @@ pub const HOOKS: Hooks = Hooks {
 const SPEC: &str = "io.k8s.api.core.v1.PersistentVolumeSpec";
 const STATUS: &str = "io.k8s.api.core.v1.PersistentVolumeStatus";
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<PersistentVolume> = TablePrinter::new(
     &[
         NAME,
         table::field("Capacity", "string", SPEC, "capacity"),
@@ -48,8 +49,7 @@ const TABLE: TablePrinter = TablePrinter::new(
 );
 
 /// Upstream: `printPersistentVolume`.
-fn cells(volume: &Value, now: i64) -> Vec<Value> {
-    let volume = PersistentVolume::of(volume);
+fn cells(volume: &PersistentVolume, now: i64) -> Vec<Value> {
     let claim = volume.spec().claim_ref();
     let claim = if claim.is_object() { format!("{}/{}", claim.namespace(), claim.name()) } else { String::new() };
     let phase = if volume.metadata().deletion_timestamp().is_some() { "Terminating" } else { volume.status().phase() };
@@ -69,8 +69,7 @@ fn cells(volume: &Value, now: i64) -> Vec<Value> {
 }
 
 /// Upstream: `SetDefaults_PersistentVolume`.
-fn default(volume: &mut Value) {
-    let volume = PersistentVolume::of_mut(volume);
+fn default(volume: &mut PersistentVolume) {
     let spec = volume.spec_mut().or_insert();
     spec.persistent_volume_reclaim_policy_mut().set_default("Retain");
     spec.volume_mode_mut().set_default("Filesystem");
@@ -81,15 +80,14 @@ fn default(volume: &mut Value) {
     }
 }
 
-fn prepare_create(volume: &mut Value, context: &Context) {
-    PersistentVolume::of_mut(volume)
+fn prepare_create(volume: &mut PersistentVolume, context: &Context) {
+    volume
         .status_mut()
-        .set(json!({"phase": "Pending", "lastPhaseTransitionTime": context.now}));
+        .set(object!(PersistentVolumeStatus { PHASE: "Pending", LAST_PHASE_TRANSITION_TIME: context.now }));
 }
 
 /// Maintains `lastPhaseTransitionTime` unless the client sets a new value.
-fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
-    let (new, old) = (PersistentVolume::of_mut(new), PersistentVolume::of(old));
+fn prepare_update(new: &mut PersistentVolume, old: &PersistentVolume, context: &Context) {
     let (before, same_phase) = (old.status(), new.status().phase() == old.status().phase());
     let Some(status) = new.status_mut().existing().filter(|_| context.subresource == "status") else { return };
     let given = status.last_phase_transition_time();
@@ -101,8 +99,7 @@ fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
 }
 
 /// Warns about deprecated annotations, policies, labels and volume plugins. Upstream: `GetWarningsForPersistentVolume`.
-fn warnings(new: &Value, _: Option<&Value>) -> Vec<String> {
-    let new = PersistentVolume::of(new);
+fn warnings(new: &PersistentVolume, _: Option<&PersistentVolume>) -> Vec<String> {
     let mut warnings: Vec<String> = storage::class_annotation_warning(new).into_iter().collect();
     if new.metadata().annotations().contains_key(validate::MOUNT_OPTIONS_ANNOTATION) {
         let key = validate::MOUNT_OPTIONS_ANNOTATION;
@@ -134,6 +131,8 @@ fn warnings(new: &Value, _: Option<&Value>) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema::json;
+
     use super::*;
 
     #[test]
@@ -147,7 +146,7 @@ mod tests {
             (json!({"phase": "Bound", "lastPhaseTransitionTime": "once"}), "once"),
         ] {
             let mut new = json!({"status": status});
-            prepare_update(&mut new, &old, &context);
+            prepare_update(PersistentVolume::of_mut(&mut new), PersistentVolume::of(&old), &context);
             assert_eq!(new["status"]["lastPhaseTransitionTime"].as_str().unwrap_or_default(), time, "{status}");
         }
     }

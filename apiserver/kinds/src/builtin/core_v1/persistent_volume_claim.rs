@@ -2,21 +2,18 @@
 
 mod validate;
 
-pub use validate::validate_spec;
-
-use kuorum_schema::api::core_v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec};
+use kuorum_schema::api::core_v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeClaimStatus};
 use kuorum_schema::value::ToValue;
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Value, object};
 
 use super::storage;
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::path::Path;
-use crate::pod_template::warnings::warn_fractional_bytes;
-use crate::pod_template::{resources, volumes};
-use crate::table::{self, AGE, NAME};
+use crate::pod_template::{claim_spec, resources, volumes};
+use crate::table::{self, AGE, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<PersistentVolumeClaim> = Hooks {
     default: Some(default),
     prepare_create: Some(prepare_create),
     prepare_update: Some(prepare_update),
@@ -31,7 +28,7 @@ pub const HOOKS: Hooks = Hooks {
 const SPEC: &str = "io.k8s.api.core.v1.PersistentVolumeClaimSpec";
 const STATUS: &str = "io.k8s.api.core.v1.PersistentVolumeClaimStatus";
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<PersistentVolumeClaim> = TablePrinter::new(
     &[
         NAME,
         table::field("Status", "string", STATUS, "phase"),
@@ -47,8 +44,7 @@ const TABLE: TablePrinter = TablePrinter::new(
 );
 
 /// Upstream: `printPersistentVolumeClaim`.
-fn cells(claim: &Value, now: i64) -> Vec<Value> {
-    let claim = PersistentVolumeClaim::of(claim);
+fn cells(claim: &PersistentVolumeClaim, now: i64) -> Vec<Value> {
     let bound = !claim.spec().volume_name().is_empty();
     let phase = if claim.metadata().deletion_timestamp().is_some() { "Terminating" } else { claim.status().phase() };
     let capacity = &claim.status().capacity().raw()["storage"];
@@ -66,8 +62,7 @@ fn cells(claim: &Value, now: i64) -> Vec<Value> {
 }
 
 /// Defaults a claim or a StatefulSet's claim template. Upstream: `SetDefaults_PersistentVolumeClaim`.
-pub fn default(claim: &mut Value) {
-    let claim = PersistentVolumeClaim::of_mut(claim);
+pub fn default(claim: &mut PersistentVolumeClaim) {
     let spec = claim.spec_mut().or_insert();
     volumes::default_claim_spec(spec);
     if let Some(requirements) = spec.resources_mut().existing() {
@@ -83,19 +78,17 @@ pub fn default(claim: &mut Value) {
     }
 }
 
-fn prepare_create(claim: &mut Value, _: &Context) {
-    let claim = PersistentVolumeClaim::of_mut(claim);
-    claim.status_mut().set(json!({"phase": "Pending"}));
+fn prepare_create(claim: &mut PersistentVolumeClaim, _: &Context) {
+    claim.status_mut().set(object!(PersistentVolumeClaimStatus { PHASE: "Pending" }));
     let Some(spec) = claim.spec_mut().existing() else { return };
     drop_cross_namespace_source(spec);
     drop_unsupported_source(spec, PersistentVolumeClaimSpec::of(&Value::Null));
     normalize_data_sources(spec);
 }
 
-fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
-    let old = PersistentVolumeClaim::of(old);
+fn prepare_update(new: &mut PersistentVolumeClaim, old: &PersistentVolumeClaim, context: &Context) {
     if context.subresource.is_empty()
-        && let Some(spec) = PersistentVolumeClaim::of_mut(new).spec_mut().existing()
+        && let Some(spec) = new.spec_mut().existing()
     {
         if old.spec().data_source_ref().namespace().unwrap_or_default().is_empty() {
             drop_cross_namespace_source(spec);
@@ -140,24 +133,16 @@ pub fn normalize_data_sources(spec: &mut Value) {
     }
 }
 
-fn warnings(new: &Value, _: Option<&Value>) -> Vec<String> {
-    let new = PersistentVolumeClaim::of(new);
+fn warnings(new: &PersistentVolumeClaim, _: Option<&PersistentVolumeClaim>) -> Vec<String> {
     let mut warnings: Vec<String> = storage::class_annotation_warning(new).into_iter().collect();
-    spec_warnings(new.spec(), &Path::new("spec"), &mut warnings);
+    claim_spec::warnings(new.spec(), &Path::SPEC, &mut warnings);
     warnings
-}
-
-/// Upstream: `GetWarningsForPersistentVolumeClaimSpec`.
-pub fn spec_warnings(spec: &Value, path: &Path, warnings: &mut Vec<String>) {
-    let spec = PersistentVolumeClaimSpec::of(spec);
-    let resources = path.child("resources");
-    for (key, list) in [("requests", spec.resources().requests()), ("limits", spec.resources().limits())] {
-        warn_fractional_bytes(list.raw(), "storage", &resources.child(key), warnings);
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema::json;
+
     use super::*;
 
     #[test]

@@ -10,7 +10,7 @@ mod validate;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Pod, PodIP, PodStatus};
 use kuorum_schema::features::{Features, Gate};
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Value, json, object};
 
 use crate::descriptor::{ResourceDescriptor, SelectableField};
 use crate::hooks::Hooks;
@@ -18,9 +18,10 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::{defaults, resources, warnings};
 
-pub const HOOKS: Hooks = Hooks {
-    adapt: Some(adapt),
-    default: Some(default),
+pub const HOOKS: Hooks<Pod> = Hooks {
+    default: Some(default_metadata),
+    default_spec: Some(default_spec),
+    default_status: Some(default_status),
     prepare_create: Some(prepare::create),
     prepare_update: Some(prepare::update),
     validate_create: Some(validate::create),
@@ -56,18 +57,18 @@ pub const FIELDS: &[SelectableField] = &[
 ];
 
 /// Warns only on create, because pod updates are frequent and come from controllers.
-fn warnings(pod: &Value, old: Option<&Value>) -> Vec<String> {
+fn warnings(pod: &Pod, old: Option<&Pod>) -> Vec<String> {
     if old.is_some() { Vec::new() } else { warnings::for_pod(pod) }
 }
 
 /// Warns about non-canonical IP addresses.
-fn status_warnings(pod: &Value) -> Vec<String> {
+fn status_warnings(pod: &Pod) -> Vec<String> {
     let mut texts = Vec::new();
     for list in [PodStatus::POD_IPS, PodStatus::HOST_IPS] {
-        let status = Path::new("status");
-        let path = status.child(list.as_str());
-        for (i, entry) in Items::<&PodIP>::of(&Pod::of(pod).status()[list]).iter().enumerate() {
-            texts.extend(warnings::ip_warning(entry.ip(), &path.index(i).child("ip")));
+        let status = Path::STATUS;
+        let path = status.child(list);
+        for (i, entry) in Items::<&PodIP>::of(&pod.status()[list]).iter().enumerate() {
+            texts.extend(warnings::ip_warning(entry.ip(), &path.index(i).child(PodIP::IP)));
         }
     }
     texts
@@ -77,49 +78,43 @@ fn node_name(pod: &Value) -> String {
     Pod::of(pod).spec().node_name().to_owned()
 }
 
-fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
     // With the fix, `prepare::create` defaults the pod-level resources.
     if !features.enabled(Gate::PodLevelResources) || features.enabled(Gate::PodLevelResourcesFixDefaulting) {
-        descriptor.hooks.default = Some(default_except_pod_level);
+        descriptor.hooks.default_spec = Some(|pod| default_except_pod_level(Pod::of_mut(pod)));
+    }
+}
+
+fn default_metadata(pod: &mut Pod) {
+    if let Some(meta) = pod.metadata_mut().existing() {
+        defaults::drop_init_container_annotations(meta);
     }
 }
 
 /// Upstream: `SetDefaults_Pod`.
-fn default(pod: &mut Value) {
+fn default_spec(pod: &mut Pod) {
     default_except_pod_level(pod);
-    if !Pod::of(pod).spec().is_stored() {
-        resources::default_pod_level(Pod::of_mut(pod).spec_mut().or_insert());
-    }
+    resources::default_pod_level(pod.spec_mut().or_insert());
 }
 
-fn default_except_pod_level(pod: &mut Value) {
-    let pod = Pod::of_mut(pod);
-    if let Some(meta) = pod.metadata_mut().existing() {
-        defaults::drop_init_container_annotations(meta);
-    }
-    if !pod.spec().is_stored() {
-        let spec = pod.spec_mut().or_insert();
-        defaults::default_pod_spec(spec);
-        spec.enable_service_links_mut().set_default(true);
-        resources::default_requests_from_limits(spec);
-        defaults::default_host_ports(spec);
-    }
-    if let Some(status) = pod.status_mut().existing()
-        && !status.is_stored()
-    {
-        sync_pod_ips(status);
-    }
+fn default_except_pod_level(pod: &mut Pod) {
+    let spec = pod.spec_mut().or_insert();
+    defaults::default_pod_spec(spec);
+    spec.enable_service_links_mut().set_default(true);
+    resources::default_requests_from_limits(spec);
+    defaults::default_host_ports(spec);
 }
 
 /// Mirrors `status.podIP` and the first of `status.podIPs`. If they differ, `podIP` wins.
-fn sync_pod_ips(status: &mut PodStatus) {
+fn default_status(pod: &mut Pod) {
+    let Some(status) = pod.status_mut().existing() else { return };
     match (status.pod_ip(), status.pod_ips().first().map(PodIP::ip)) {
         ("", Some(first)) => {
             let first = Value::from(first);
             status.pod_ip_mut().set(first);
         }
         (ip, first) if !ip.is_empty() && first != Some(ip) => {
-            let ips = json!([{"ip": ip}]);
+            let ips = json!([object!(PodIP { IP: ip })]);
             status.pod_ips_mut().set(ips);
         }
         _ => {}

@@ -3,26 +3,26 @@
 use std::iter::repeat_n;
 
 use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::{ResourceQuota, ResourceQuotaSpec};
+use kuorum_schema::api::core_v1::{ResourceQuota, ResourceQuotaSpec, ScopedResourceSelectorRequirement};
 
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::internal;
 use crate::path::Path;
 use crate::pod_template::resources;
 use crate::pod_template::validate::{validate_quantity, validate_resource_name};
 use crate::resource_names::{CLAIM_RESOURCES, COMPUTE, is_quota_resource};
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<ResourceQuota> = Hooks {
     default: Some(default),
-    validate_create: Some(|quota, _| validate(ResourceQuota::of(quota))),
+    validate_create: Some(|quota, _| validate(quota)),
     validate_update: Some(validate_update),
     table: Some(TABLE),
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<ResourceQuota> = TablePrinter::new(
     &[
         NAME,
         table::column(
@@ -38,7 +38,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |quota, now| {
-        let quota = ResourceQuota::of(quota);
         let (mut requests, mut limits) = (Vec::new(), Vec::new());
         for (name, hard) in quota.status().hard().raw().as_object().into_iter().flatten() {
             let used = &quota.status().used().raw()[name];
@@ -49,8 +48,7 @@ const TABLE: TablePrinter = TablePrinter::new(
     },
 );
 
-fn default(quota: &mut Value) {
-    let quota = ResourceQuota::of_mut(quota);
+fn default(quota: &mut ResourceQuota) {
     if let Some(spec) = quota.spec_mut().existing() {
         resources::round_up(spec.hard_mut().raw());
     }
@@ -100,16 +98,15 @@ fn count_conflicts(scopes: &[&str]) -> usize {
 fn validate(quota: &ResourceQuota) -> Errors {
     let mut errors = Errors::new();
     let spec = quota.spec();
-    let path = Path::new("spec");
-    validate_resource_list(spec.hard().raw(), &path.child("hard"), &mut errors);
+    let path = Path::SPEC;
+    validate_resource_list(spec.hard().raw(), &path.child(ResourceQuotaSpec::HARD), &mut errors);
     validate_scopes(spec, &path, &mut errors);
     validate_scope_selector(spec, &path, &mut errors);
     errors
 }
 
 /// Upstream: `ValidateResourceQuotaUpdate`, `ValidateResourceQuotaStatusUpdate`.
-fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let new = ResourceQuota::of(new);
+fn validate_update(new: &ResourceQuota, old: &ResourceQuota, context: &Context) -> Errors {
     if context.subresource == "status" {
         let mut errors = Errors::new();
         validate_resource_list(new.status().hard().raw(), &Path::new("status.hard"), &mut errors);
@@ -123,7 +120,7 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
         scopes.dedup();
         scopes.join(",")
     };
-    if sorted(new) != sorted(ResourceQuota::of(old)) {
+    if sorted(new) != sorted(old) {
         errors.push(FieldError::invalid("spec.scopes", new.spec().scopes().raw(), "field is immutable"));
     }
     errors
@@ -147,7 +144,7 @@ fn validate_resource_list(list: &Value, path: &Path, errors: &mut Errors) {
 /// Upstream: `validateResourceQuotaScopes`.
 fn validate_scopes(spec: &ResourceQuotaSpec, path: &Path, errors: &mut Errors) {
     let list: Vec<&str> = spec.scopes().iter().collect();
-    let field_path = path.child("scopes");
+    let field_path = path.child(ResourceQuotaSpec::SCOPES);
     let invalid_count = invalid_resource_counts(spec);
     let details = list.iter().flat_map(|scope| {
         let unknown = (!SCOPES.contains(scope)).then_some("unsupported scope");
@@ -165,7 +162,11 @@ fn validate_scope_selector(spec: &ResourceQuotaSpec, path: &Path, errors: &mut E
         let (scope, operator) = (requirement.scope_name(), requirement.operator());
         let values = requirement.values();
         if !SCOPES.contains(&scope) {
-            errors.push(FieldError::invalid(field_path.child("scopeName"), &scope.into(), "unsupported scope"));
+            errors.push(FieldError::invalid(
+                field_path.child(ScopedResourceSelectorRequirement::SCOPE_NAME),
+                &scope.into(),
+                "unsupported scope",
+            ));
         }
         errors.extend((0..invalid_count(scope)).map(|_| {
             let rendered = internal::render("ScopeSelector", spec.scope_selector());
@@ -176,21 +177,33 @@ fn validate_scope_selector(spec: &ResourceQuotaSpec, path: &Path, errors: &mut E
             && operator != "Exists"
         {
             let detail = "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity";
-            errors.push(FieldError::invalid(field_path.child("operator"), &operator.into(), detail));
+            errors.push(FieldError::invalid(
+                field_path.child(ScopedResourceSelectorRequirement::OPERATOR),
+                &operator.into(),
+                detail,
+            ));
         }
         match operator {
             "In" | "NotIn" if values.is_empty() => {
                 let detail = "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector";
-                errors.push(FieldError::required(field_path.child("values"), detail));
+                errors.push(FieldError::required(field_path.child(ScopedResourceSelectorRequirement::VALUES), detail));
             }
             "Exists" | "DoesNotExist" if !values.is_empty() => {
                 let detail = "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector";
-                errors.push(FieldError::invalid(field_path.child("values"), requirement.values().raw(), detail));
+                errors.push(FieldError::invalid(
+                    field_path.child(ScopedResourceSelectorRequirement::VALUES),
+                    requirement.values().raw(),
+                    detail,
+                ));
             }
             "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
             other => {
                 let detail = "not a valid selector operator";
-                errors.push(FieldError::invalid(field_path.child("operator"), &other.into(), detail));
+                errors.push(FieldError::invalid(
+                    field_path.child(ScopedResourceSelectorRequirement::OPERATOR),
+                    &other.into(),
+                    detail,
+                ));
             }
         }
     }

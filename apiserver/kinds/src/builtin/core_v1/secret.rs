@@ -9,11 +9,12 @@ use kuorum_schema::{Map, Value};
 use super::{data, key_pair};
 use crate::descriptor::SelectableField;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
-use crate::table::{self, AGE, NAME};
+use crate::path::Path;
+use crate::table::{self, AGE, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<Secret> = Hooks {
     default: Some(default),
     prepare_update: Some(prepare_update),
     validate_create: Some(validate),
@@ -27,7 +28,7 @@ pub const HOOKS: Hooks = Hooks {
 pub const FIELDS: &[SelectableField] =
     &[SelectableField { name: "type", value: |secret| Secret::of(secret).r#type().to_owned() }];
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<Secret> = TablePrinter::new(
     &[
         NAME,
         table::field("Type", "string", "io.k8s.api.core.v1.Secret", "type"),
@@ -35,15 +36,13 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |secret, now| {
-        let secret = Secret::of(secret);
         let count = secret.data().len();
         vec![table::name(secret), secret.r#type().into(), count.into(), table::age(secret, now)]
     },
 );
 
 /// Defaults the type and merges `stringData` into `data`. Upstream: `SetDefaults_Secret`.
-fn default(secret: &mut Value) {
-    let secret = Secret::of_mut(secret);
+fn default(secret: &mut Secret) {
     secret.type_mut().set_default("Opaque");
     if let Some(Value::Object(strings)) = secret.string_data_mut().remove() {
         secret.data_mut().set_default(Map::new());
@@ -54,16 +53,14 @@ fn default(secret: &mut Value) {
 }
 
 /// An omitted type keeps its old value. Validation rejects a different type.
-fn prepare_update(new: &mut Value, old: &Value, _: &Context) {
-    let new = Secret::of_mut(new);
+fn prepare_update(new: &mut Secret, old: &Secret, _: &Context) {
     if new.r#type().is_empty() {
-        new.type_mut().copy_from(Secret::of(old));
+        new.type_mut().copy_from(old);
     }
 }
 
 /// Warns if a TLS Secret does not hold a valid key pair.
-fn warnings(secret: &Value, _: Option<&Value>) -> Vec<String> {
-    let secret = Secret::of(secret);
+fn warnings(secret: &Secret, _: Option<&Secret>) -> Vec<String> {
     if secret.r#type() != "kubernetes.io/tls" {
         return Vec::new();
     }
@@ -72,8 +69,7 @@ fn warnings(secret: &Value, _: Option<&Value>) -> Vec<String> {
 }
 
 /// Upstream: `ValidateSecret`.
-fn validate(secret: &Value, _: &Context) -> Errors {
-    let secret = Secret::of(secret);
+fn validate(secret: &Secret, _: &Context) -> Errors {
     let mut errors = Errors::new();
     let mut bytes = 0;
     for (key, value) in secret.data().iter() {
@@ -81,7 +77,7 @@ fn validate(secret: &Value, _: &Context) -> Errors {
         bytes += data::decoded_len(value);
     }
     if bytes > data::BYTES_MAX {
-        errors.push(FieldError::too_long("data", data::BYTES_MAX));
+        errors.push(FieldError::too_long(Path::root(Secret::DATA), data::BYTES_MAX));
     }
     validate_type(secret, &mut errors);
     errors
@@ -132,18 +128,20 @@ fn validate_type(secret: &Secret, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateSecretUpdate`.
-fn validate_update(new: &Value, old: &Value, _: &Context) -> Errors {
-    let (new, old) = (Secret::of(new), Secret::of(old));
+fn validate_update(new: &Secret, old: &Secret, _: &Context) -> Errors {
     let mut errors = Errors::new();
     if new.r#type() != old.r#type() {
-        errors.push(FieldError::invalid("type", &new[Secret::TYPE], "field is immutable"));
+        errors.push(FieldError::invalid(Path::root(Secret::TYPE), &new[Secret::TYPE], "field is immutable"));
     }
     if old.immutable() == Some(true) {
         if new.immutable() != Some(true) {
-            errors.push(FieldError::forbidden("immutable", "field is immutable when `immutable` is set"));
+            errors.push(FieldError::forbidden(
+                Path::root(Secret::IMMUTABLE),
+                "field is immutable when `immutable` is set",
+            ));
         }
         if new.data() != old.data() {
-            errors.push(FieldError::forbidden("data", "field is immutable when `immutable` is set"));
+            errors.push(FieldError::forbidden(Path::root(Secret::DATA), "field is immutable when `immutable` is set"));
         }
     }
     errors
@@ -158,7 +156,7 @@ mod tests {
     fn invalid_tls_key_pair_produces_a_warning() {
         let secret = |kind: &str| json!({"type": kind, "data": {"tls.crt": "eA==", "tls.key": "eA=="}});
         let msg = "tls: failed to find any PEM data in certificate input";
-        assert_eq!(warnings(&secret("kubernetes.io/tls"), None), [msg]);
-        assert!(warnings(&secret("Opaque"), None).is_empty());
+        assert_eq!(warnings(Secret::of(&secret("kubernetes.io/tls")), None), [msg]);
+        assert!(warnings(Secret::of(&secret("Opaque")), None).is_empty());
     }
 }

@@ -18,9 +18,9 @@ use kuorum_schema::value::Name;
 use crate::descriptor::{ResourceDescriptor, SelectableField};
 use crate::hooks::{Context, Hooks};
 
-pub const HOOKS: Hooks = Hooks {
-    adapt: Some(adapt),
-    default: Some(default),
+pub const HOOKS: Hooks<Service> = Hooks {
+    default: Some(default_ip_modes),
+    default_spec: Some(default_spec),
     prepare_create: Some(|service, _| drop_unused_traffic_policy(service)),
     prepare_update: Some(prepare_update),
     validate_create: Some(validate::create),
@@ -37,7 +37,7 @@ pub const FIELDS: &[SelectableField] = &[
     SelectableField { name: "spec.type", value: |service| Service::of(service).spec().r#type().to_owned() },
 ];
 
-fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
     if !features.enabled(Gate::RelaxedServiceNameValidation) {
         descriptor.hooks.validate_name = crate::field::name_is_dns1035_label;
     }
@@ -68,9 +68,8 @@ fn is_externally_accessible(service: &Service) -> bool {
         || (service.spec().r#type() == "ClusterIP" && !service.spec().external_ips().is_empty())
 }
 
-/// Upstream: `SetDefaults_Service`.
-fn default(service: &mut Value) {
-    let service = Service::of_mut(service);
+/// Defaults `ipMode` in the status. It depends on the spec's type, so it runs on every write.
+fn default_ip_modes(service: &mut Service) {
     if service.spec().r#type() == "LoadBalancer"
         && let Some(load_balancer) =
             service.status_mut().existing().and_then(|status| status.load_balancer_mut().existing())
@@ -81,9 +80,10 @@ fn default(service: &mut Value) {
             }
         }
     }
-    if service.spec().is_stored() {
-        return;
-    }
+}
+
+/// Upstream: `SetDefaults_Service`.
+fn default_spec(service: &mut Service) {
     let spec = service.spec_mut().or_insert();
     spec.session_affinity_mut().set_default("None");
     match spec.session_affinity() {
@@ -118,8 +118,7 @@ fn default(service: &mut Value) {
     }
 }
 
-fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
-    let new = Service::of_mut(new);
+fn prepare_update(new: &mut Service, old: &Service, context: &Context) {
     if context.subresource == "status" {
         return;
     }
@@ -130,7 +129,7 @@ fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
     {
         status.load_balancer_mut().remove();
     }
-    drop_type_dependent_fields(new, Service::of(old));
+    drop_type_dependent_fields(new, old);
     drop_unused_traffic_policy(new);
 }
 
@@ -189,8 +188,7 @@ fn drop_type_dependent_fields(new: &mut Service, old: &Service) {
 }
 
 /// Upstream: `GetWarningsForService`.
-fn warnings(service: &Value, _: Option<&Value>) -> Vec<String> {
-    let service = Service::of(service);
+fn warnings(service: &Service, _: Option<&Service>) -> Vec<String> {
     let mut warnings = Vec::new();
     let mut warn = |text: &str| warnings.push(text.to_owned());
     let spec = service.spec();

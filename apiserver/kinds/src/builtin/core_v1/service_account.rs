@@ -1,16 +1,15 @@
 //! Strategy hooks and warnings for ServiceAccount.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{ObjectReference, ServiceAccount};
 
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::table;
 
-pub const HOOKS: Hooks = Hooks {
-    prepare_create: Some(|account, _| clean_secret_references(ServiceAccount::of_mut(account))),
-    prepare_update: Some(|new, _, _| clean_secret_references(ServiceAccount::of_mut(new))),
-    table: Some(table::NAME_AND_AGE),
+pub const HOOKS: Hooks<ServiceAccount> = Hooks {
+    prepare_create: Some(|account, _| clean_secret_references(account)),
+    prepare_update: Some(|new, _, _| clean_secret_references(new)),
+    table: Some(table::name_and_age()),
     warnings: Some(warnings),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
     ..Hooks::NONE
@@ -29,10 +28,9 @@ fn clean_secret_references(account: &mut ServiceAccount) {
     }
 }
 
-fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
-    let new = ServiceAccount::of(new);
+fn warnings(new: &ServiceAccount, old: Option<&ServiceAccount>) -> Vec<String> {
     let has = |account: &ServiceAccount| account.metadata().annotations().contains_key(MOUNTABLE_SECRETS);
-    if !has(new) || old.map(ServiceAccount::of).is_some_and(has) {
+    if !has(new) || old.is_some_and(has) {
         return Vec::new();
     }
     vec![format!(

@@ -4,9 +4,6 @@ use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::PersistentVolumeClaim;
 
-use crate::field::{Errors, FieldError};
-use crate::path::Path;
-
 /// Formats the distinct access modes in a fixed order, such as `RWO,ROX`. Upstream: `GetAccessModesAsString`.
 pub fn format_access_modes(modes: Items<&str>) -> String {
     let short: Vec<&str> =
@@ -32,18 +29,4 @@ pub fn class_annotation_warning(object: &Value) -> Option<String> {
     crate::metadata::object_meta(object).annotations().contains_key(CLASS_ANNOTATION).then(|| {
 format!("metadata.annotations[{CLASS_ANNOTATION}]: deprecated since v1.8; use \"storageClassName\" attribute instead")
 })
-}
-
-const ACCESS_MODES: [&str; 4] = ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
-
-/// Requires supported access modes, and `ReadWriteOncePod` to be the only one if present.
-pub fn validate_access_modes(modes: Items<&str>, path: &Path, errors: &mut Errors) {
-    let is_supported = |mode: &&str| ACCESS_MODES.contains(mode);
-    for mode in modes.iter().filter(|mode| !is_supported(mode)) {
-        errors.push(FieldError::not_supported(path.child("accessModes"), &mode.into(), &ACCESS_MODES));
-    }
-    if modes.contains("ReadWriteOncePod") && modes.iter().filter(is_supported).any(|mode| mode != "ReadWriteOncePod") {
-        let detail = "may not use ReadWriteOncePod with other access modes";
-        errors.push(FieldError::forbidden(path.child("accessModes"), detail));
-    }
 }

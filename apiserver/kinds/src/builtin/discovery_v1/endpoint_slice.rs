@@ -2,35 +2,32 @@
 
 use std::collections::HashSet;
 
-use kuorum_schema::Value;
 use kuorum_schema::api::Items;
-use kuorum_schema::api::discovery_v1::{Endpoint, EndpointHints, EndpointPort, EndpointSlice};
+use kuorum_schema::api::discovery_v1::{Endpoint, EndpointHints, EndpointPort, EndpointSlice, ForZone};
 use kuorum_schema::features::Features;
 use kuorum_schema::names;
 
 use crate::builtin::core_v1::service::validate::validate_endpoint_ip;
-use crate::equality::deep_equal;
+use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::metadata::{Pass, labels_equal};
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{invalid_each, legacy_ip_messages, one_of, validate_immutable};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<EndpointSlice> = Hooks {
     default: Some(default),
-    prepare_create: Some(|slice, _| drop_topology(EndpointSlice::of_mut(slice))),
+    prepare_create: Some(|slice, _| drop_topology(slice)),
     prepare_update: Some(|new, old, _| {
-        if !deep_equal(EndpointSlice::of(new).endpoints().raw(), EndpointSlice::of(old).endpoints().raw()) {
-            drop_topology(EndpointSlice::of_mut(new));
+        if !equal_field(new, old, EndpointSlice::ENDPOINTS) {
+            drop_topology(new);
         }
     }),
     desired_state_changed: Some(desired_state_changed),
     warnings: Some(warnings),
-    validate_create: Some(|slice, context| validate(EndpointSlice::of(slice), None, context.features)),
-    validate_update: Some(|new, old, context| {
-        validate_update(EndpointSlice::of(new), EndpointSlice::of(old), context.features)
-    }),
+    validate_create: Some(|slice, context| validate(slice, None, context.features)),
+    validate_update: Some(|new, old, context| validate_update(new, old, context.features)),
     update_passes: &[Pass::MetadataCreate],
     table: Some(TABLE),
     ..Hooks::NONE
@@ -40,7 +37,7 @@ const SLICE: &str = "io.k8s.api.discovery.v1.EndpointSlice";
 /// Maximum number of ports or addresses in a table cell.
 const TABLE_ITEMS_MAX: usize = 3;
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<EndpointSlice> = TablePrinter::new(
     &[
         NAME,
         table::field("AddressType", "string", SLICE, "addressType"),
@@ -49,7 +46,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |slice, now| {
-        let slice = EndpointSlice::of(slice);
         let ports: Vec<String> = slice
             .ports()
             .iter()
@@ -70,8 +66,8 @@ const TABLE: TablePrinter = TablePrinter::new(
     },
 );
 
-fn default(slice: &mut Value) {
-    for port in EndpointSlice::of_mut(slice).ports_mut().items() {
+fn default(slice: &mut EndpointSlice) {
+    for port in slice.ports_mut().items() {
         port.name_mut().set_default("");
         port.protocol_mut().set_default("TCP");
     }
@@ -85,11 +81,10 @@ fn drop_topology(slice: &mut EndpointSlice) {
 }
 
 /// Any change bumps the generation, including labels, which identify the owning Service.
-fn desired_state_changed(new: &Value, old: &Value) -> bool {
-    let (new, old) = (EndpointSlice::of(new), EndpointSlice::of(old));
+fn desired_state_changed(new: &EndpointSlice, old: &EndpointSlice) -> bool {
     new.address_type() != old.address_type()
-        || !deep_equal(new.endpoints().raw(), old.endpoints().raw())
-        || !deep_equal(new.ports().raw(), old.ports().raw())
+        || !equal_field(new, old, EndpointSlice::ENDPOINTS)
+        || !equal_field(new, old, EndpointSlice::PORTS)
         || !labels_equal(new, old)
 }
 
@@ -97,8 +92,7 @@ fn desired_state_changed(new: &Value, old: &Value) -> bool {
 const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 const CONTROLLERS: [&str; 2] = ["endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"];
 
-fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
-    let new = EndpointSlice::of(new);
+fn warnings(new: &EndpointSlice, old: Option<&EndpointSlice>) -> Vec<String> {
     let mut warnings = Vec::new();
     if old.is_none() && new.address_type() == "FQDN" {
         warnings.push("spec.addressType: FQDN endpoints are deprecated".to_owned());
@@ -127,12 +121,16 @@ fn validate(slice: &EndpointSlice, old: Option<&EndpointSlice>, features: Featur
     let mut errors = Errors::new();
     let kind = slice.address_type();
     if kind.is_empty() {
-        errors.push(FieldError::required("addressType", ""));
+        errors.push(FieldError::required(Path::root(EndpointSlice::ADDRESS_TYPE), ""));
     } else if !matches!(kind, "FQDN" | "IPv4" | "IPv6") {
-        errors.push(FieldError::not_supported("addressType", &kind.into(), &["FQDN", "IPv4", "IPv6"]));
+        errors.push(FieldError::not_supported(
+            Path::root(EndpointSlice::ADDRESS_TYPE),
+            &kind.into(),
+            &["FQDN", "IPv4", "IPv6"],
+        ));
     }
     validate_ports(slice, &mut errors);
-    if !old.is_some_and(|old| deep_equal(slice.endpoints().raw(), old.endpoints().raw())) {
+    if !old.is_some_and(|old| equal_field(slice, old, EndpointSlice::ENDPOINTS)) {
         validate_endpoints(slice, kind, features, &mut errors);
     }
     errors
@@ -140,7 +138,7 @@ fn validate(slice: &EndpointSlice, old: Option<&EndpointSlice>, features: Featur
 
 /// Upstream: `validateEndpoints`.
 fn validate_endpoints(slice: &EndpointSlice, kind: &str, features: Features, errors: &mut Errors) {
-    let list = Path::new("endpoints");
+    let list = Path::root(EndpointSlice::ENDPOINTS);
     let endpoints = slice.endpoints();
     if endpoints.len() > ENDPOINTS_MAX {
         errors.push(FieldError::too_many(list, endpoints.len(), ENDPOINTS_MAX));
@@ -148,7 +146,7 @@ fn validate_endpoints(slice: &EndpointSlice, kind: &str, features: Features, err
     }
     for (i, endpoint) in endpoints.iter().enumerate() {
         let path = list.index(i);
-        let field_path = path.child("addresses");
+        let field_path = path.child(Endpoint::ADDRESSES);
         let addresses = endpoint.addresses();
         if addresses.is_empty() {
             errors.push(FieldError::required(field_path, "must contain at least 1 address"));
@@ -159,12 +157,12 @@ fn validate_endpoints(slice: &EndpointSlice, kind: &str, features: Features, err
             validate_address(address, kind, &field_path, j, features, errors);
         }
         if let Some(node) = endpoint.node_name() {
-            invalid_each(path.child("nodeName"), node, names::validate_dns1123_subdomain(node), errors);
+            invalid_each(path.child(Endpoint::NODE_NAME), node, names::validate_dns1123_subdomain(node), errors);
         }
         if let Some(host) = endpoint.hostname() {
-            invalid_each(path.child("hostname"), host, names::validate_dns1123_label(host), errors);
+            invalid_each(path.child(Endpoint::HOSTNAME), host, names::validate_dns1123_label(host), errors);
         }
-        validate_hints(endpoint.hints(), &path.child("hints"), errors);
+        validate_hints(endpoint.hints(), &path.child(Endpoint::HINTS), errors);
     }
 }
 
@@ -210,21 +208,21 @@ fn validate_hints(hints: &EndpointHints, path: &Path, errors: &mut Errors) {
             let path = list.index(i);
             let name = hint.name();
             if entries.iter().take(i).any(|earlier| earlier.name() == name) {
-                errors.push(FieldError::duplicate(path.child("name"), &name.into()));
+                errors.push(FieldError::duplicate(path.child(ForZone::NAME), &name.into()));
             }
             let messages = if key == "forNodes" {
                 names::validate_dns1123_subdomain(name)
             } else {
                 names::validate_label_value(name)
             };
-            invalid_each(path.child("name"), name, messages, errors);
+            invalid_each(path.child(ForZone::NAME), name, messages, errors);
         }
     }
 }
 
 /// Upstream: `validatePorts`.
 fn validate_ports(slice: &EndpointSlice, errors: &mut Errors) {
-    let list = Path::new("ports");
+    let list = Path::root(EndpointSlice::PORTS);
     let ports = slice.ports();
     if ports.len() > PORTS_MAX {
         errors.push(FieldError::too_many(list, ports.len(), PORTS_MAX));
@@ -235,14 +233,19 @@ fn validate_ports(slice: &EndpointSlice, errors: &mut Errors) {
         let path = list.index(i);
         let name = port.name().unwrap_or_default();
         if !name.is_empty() {
-            invalid_each(path.child("name"), name, names::validate_dns1123_label(name), errors);
+            invalid_each(path.child(EndpointPort::NAME), name, names::validate_dns1123_label(name), errors);
         }
         if !seen.insert(name) {
-            errors.push(FieldError::duplicate(path.child("name"), &name.into()));
+            errors.push(FieldError::duplicate(path.child(EndpointPort::NAME), &name.into()));
         }
         one_of(port, EndpointPort::PROTOCOL, &["SCTP", "TCP", "UDP"], &path, errors);
         if let Some(protocol) = port.app_protocol() {
-            invalid_each(path.child("appProtocol"), protocol, names::validate_qualified_name(protocol), errors);
+            invalid_each(
+                path.child(EndpointPort::APP_PROTOCOL),
+                protocol,
+                names::validate_qualified_name(protocol),
+                errors,
+            );
         }
     }
 }
@@ -253,7 +256,7 @@ fn validate_update(new: &EndpointSlice, old: &EndpointSlice, features: Features)
     validate_immutable(
         &new[EndpointSlice::ADDRESS_TYPE],
         &old[EndpointSlice::ADDRESS_TYPE],
-        Path::new("addressType"),
+        Path::root(EndpointSlice::ADDRESS_TYPE),
         &mut errors,
     );
     errors
@@ -292,8 +295,8 @@ mod tests {
         let warning =
             r#"endpoints[0].addresses[0]: IPv6 address "FD00::1" should be in RFC 5952 canonical format ("fd00::1")"#;
         let deprecated = "spec.addressType: FQDN endpoints are deprecated";
-        assert_eq!(warnings(&slice("me"), None), [deprecated, warning]);
-        assert_eq!(warnings(&slice("me"), Some(&slice("me"))), [warning]);
-        assert_eq!(warnings(&slice(CONTROLLERS[0]), None), [deprecated]);
+        assert_eq!(warnings(EndpointSlice::of(&slice("me")), None), [deprecated, warning]);
+        assert_eq!(warnings(EndpointSlice::of(&slice("me")), Some(EndpointSlice::of(&slice("me")))), [warning]);
+        assert_eq!(warnings(EndpointSlice::of(&slice(CONTROLLERS[0])), None), [deprecated]);
     }
 }

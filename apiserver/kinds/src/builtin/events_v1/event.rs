@@ -6,7 +6,7 @@ use kuorum_schema::api::events_v1::Event;
 use kuorum_schema::value::Name;
 
 use crate::builtin::core_v1::event;
-use crate::hooks::Hooks;
+use crate::hooks::{Hooks, untyped};
 
 pub const HOOKS: Hooks = Hooks {
     from_storage: Some(from_core),
@@ -16,7 +16,7 @@ pub const HOOKS: Hooks = Hooks {
     validate_update: Some(|new, old, _| {
         event::validate_events_v1_update(core_v1::Event::of(&as_core(new)), core_v1::Event::of(&as_core(old)))
     }),
-    table: Some(event::TABLE),
+    table: untyped!(event::HOOKS).table,
     ..Hooks::NONE
 };
 

@@ -1,28 +1,27 @@
 //! Defaulting, validation and table printer for FlowSchema.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::flowcontrol_v1::{
-    FlowDistinguisherMethod, FlowSchema, NonResourcePolicyRule, PolicyRulesWithSubjects, ResourcePolicyRule,
-    ServiceAccountSubject, Subject,
+    FlowDistinguisherMethod, FlowSchema, FlowSchemaSpec, NonResourcePolicyRule, PolicyRulesWithSubjects,
+    ResourcePolicyRule, ServiceAccountSubject, Subject,
 };
 use kuorum_schema::names;
 use kuorum_schema::value::{Name, name};
 
 use super::{conditions, mandatory};
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{invalid_each, one_of, required};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<FlowSchema> = Hooks {
     default: Some(default),
     prepare_update: Some(prepare_update),
-    validate_create: Some(|schema, _| validate(FlowSchema::of(schema))),
+    validate_create: Some(|schema, _| validate(schema)),
     validate_update: Some(|new, _, context| match context.subresource {
-        "" => validate(FlowSchema::of(new)),
+        "" => validate(new),
         _ => conditions::validate(new),
     }),
     table: Some(TABLE),
@@ -32,7 +31,7 @@ pub const HOOKS: Hooks = Hooks {
 
 const SPEC: &str = "io.k8s.api.flowcontrol.v1.FlowSchemaSpec";
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<FlowSchema> = TablePrinter::new(
     &[
         NAME,
         table::field(
@@ -46,8 +45,7 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
         table::column("MissingPL", "string", "references a broken or non-existent PriorityLevelConfiguration"),
     ],
-    |schema, now| {
-        let schema = FlowSchema::of(schema);
+    |schema: &FlowSchema, now| {
         let dangling = schema.status().conditions().iter().find(|c| c.r#type() == "Dangling");
         vec![
             table::name(schema),
@@ -59,14 +57,14 @@ const TABLE: TablePrinter = TablePrinter::new(
         ]
     },
 )
-.sorted_by(|schema| FlowSchema::of(schema).spec().matching_precedence());
+.sorted_by(|schema| schema.spec().matching_precedence());
 
 /// Upstream: `SetDefaults_FlowSchemaSpec`.
-fn default(schema: &mut Value) {
-    FlowSchema::of_mut(schema).spec_mut().or_insert().matching_precedence_mut().set_default(1000);
+fn default(schema: &mut FlowSchema) {
+    schema.spec_mut().or_insert().matching_precedence_mut().set_default(1000);
 }
 
-fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
+fn prepare_update(new: &mut FlowSchema, old: &FlowSchema, context: &Context) {
     if context.subresource == "status" {
         crate::metadata::reset_for_status(new, old);
     }
@@ -79,9 +77,9 @@ const VERBS: [&str; 9] = ["create", "delete", "deletecollection", "get", "list",
 fn validate(schema: &FlowSchema) -> Errors {
     let mut errors = Errors::new();
     let spec = schema.spec();
-    let path = Path::new("spec");
+    let path = Path::SPEC;
     let precedence = spec.matching_precedence();
-    let field_path = path.child("matchingPrecedence");
+    let field_path = path.child(FlowSchemaSpec::MATCHING_PRECEDENCE);
     if precedence <= 0 {
         errors.push(FieldError::invalid(field_path, &precedence.into(), "must be a positive value"));
     }
@@ -106,7 +104,7 @@ fn validate(schema: &FlowSchema) -> Errors {
     } else {
         invalid_each(field_path, level, names::validate_dns1123_subdomain(level), &mut errors);
     }
-    let list = path.child("rules");
+    let list = path.child(FlowSchemaSpec::RULES);
     for (i, rule) in spec.rules().iter().enumerate() {
         validate_policy_rule(rule, &list.index(i), &mut errors);
     }
@@ -117,7 +115,7 @@ fn validate(schema: &FlowSchema) -> Errors {
 /// Upstream: `ValidateFlowSchemaPolicyRulesWithSubjects`.
 fn validate_policy_rule(rule: &PolicyRulesWithSubjects, path: &Path, errors: &mut Errors) {
     let subjects = rule.subjects();
-    let list = path.child("subjects");
+    let list = path.child(PolicyRulesWithSubjects::SUBJECTS);
     if subjects.is_empty() {
         errors.push(FieldError::required(list, "subjects must contain at least one value"));
     }
@@ -129,11 +127,11 @@ fn validate_policy_rule(rule: &PolicyRulesWithSubjects, path: &Path, errors: &mu
         let detail = "at least one of resourceRules and nonResourceRules has to be non-empty";
         errors.push(FieldError::required(path, detail));
     }
-    let list = path.child("resourceRules");
+    let list = path.child(PolicyRulesWithSubjects::RESOURCE_RULES);
     for (i, resource_rule) in resources.iter().enumerate() {
         validate_resource_rule(resource_rule, &list.index(i), errors);
     }
-    let list = path.child("nonResourceRules");
+    let list = path.child(PolicyRulesWithSubjects::NON_RESOURCE_RULES);
     for (i, non_resource_rule) in others.iter().enumerate() {
         validate_non_resource_rule(non_resource_rule, &list.index(i), errors);
     }
@@ -151,7 +149,7 @@ fn validate_subject(subject: &Subject, path: &Path, errors: &mut Errors) {
         return;
     };
     let body = &subject[key];
-    let field_path = path.child(key.as_str());
+    let field_path = path.child(key);
     if body.is_object() {
         required(body, name::NAME, &field_path, errors);
         if kind == "ServiceAccount" {
@@ -163,7 +161,7 @@ fn validate_subject(subject: &Subject, path: &Path, errors: &mut Errors) {
     for (other, key) in SUBJECTS {
         if other != kind && subject[key].is_object() {
             let detail = format!("{key} is forbidden when subject kind is not '{other}'");
-            errors.push(FieldError::forbidden(path.child(key.as_str()), &detail));
+            errors.push(FieldError::forbidden(path.child(key), &detail));
         }
     }
 }
@@ -172,12 +170,20 @@ fn validate_subject(subject: &Subject, path: &Path, errors: &mut Errors) {
 fn validate_service_account(account: &ServiceAccountSubject, path: &Path, errors: &mut Errors) {
     let (name, namespace) = (account.name(), account.namespace());
     if !name.is_empty() && name != "*" {
-        invalid_each(path.child("name"), name, names::validate_dns1123_subdomain(name), errors);
+        invalid_each(path.child(ServiceAccountSubject::NAME), name, names::validate_dns1123_subdomain(name), errors);
     }
     if namespace.is_empty() {
-        errors.push(FieldError::required(path.child("namespace"), "must specify namespace for service account"));
+        errors.push(FieldError::required(
+            path.child(ServiceAccountSubject::NAMESPACE),
+            "must specify namespace for service account",
+        ));
     } else {
-        invalid_each(path.child("namespace"), namespace, names::validate_dns1123_label(namespace), errors);
+        invalid_each(
+            path.child(ServiceAccountSubject::NAMESPACE),
+            namespace,
+            names::validate_dns1123_label(namespace),
+            errors,
+        );
     }
 }
 
@@ -201,7 +207,7 @@ fn validate_verbs(verbs: Items<&str>, path: Path, errors: &mut Errors) {
 
 /// Upstream: `ValidateFlowSchemaResourcePolicyRule`.
 fn validate_resource_rule(rule: &ResourcePolicyRule, path: &Path, errors: &mut Errors) {
-    validate_verbs(rule.verbs(), path.child("verbs"), errors);
+    validate_verbs(rule.verbs(), path.child(ResourcePolicyRule::VERBS), errors);
     for (key, list, noun) in
         [("apiGroups", rule.api_groups(), "api group"), ("resources", rule.resources(), "resource")]
     {
@@ -212,7 +218,7 @@ fn validate_resource_rule(rule: &ResourcePolicyRule, path: &Path, errors: &mut E
         check_wildcard(list, &format!("{noun}s"), path.child(key), errors);
     }
     let namespaces = rule.namespaces();
-    let list = path.child("namespaces");
+    let list = path.child(ResourcePolicyRule::NAMESPACES);
     if namespaces.is_empty() && !rule.cluster_scope() {
         let detail = "resource rules that are not cluster scoped must supply at least one namespace";
         errors.push(FieldError::required(list, detail));
@@ -228,9 +234,9 @@ fn validate_resource_rule(rule: &ResourcePolicyRule, path: &Path, errors: &mut E
 
 /// Upstream: `ValidateFlowSchemaNonResourcePolicyRule`.
 fn validate_non_resource_rule(rule: &NonResourcePolicyRule, path: &Path, errors: &mut Errors) {
-    validate_verbs(rule.verbs(), path.child("verbs"), errors);
+    validate_verbs(rule.verbs(), path.child(NonResourcePolicyRule::VERBS), errors);
     let urls = rule.non_resource_urls();
-    let list = path.child("nonResourceURLs");
+    let list = path.child(NonResourcePolicyRule::NON_RESOURCE_URLS);
     if urls.is_empty() {
         errors.push(FieldError::required(list, "nonResourceURLs must contain at least one value"));
     } else if !check_wildcard(urls, "non-resource URLs", list, errors) {
@@ -258,7 +264,7 @@ fn url_path_error(path: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kuorum_schema::json;
+    use kuorum_schema::{Value, json};
 
     #[test]
     fn table_rows_are_sorted_by_matching_precedence() {

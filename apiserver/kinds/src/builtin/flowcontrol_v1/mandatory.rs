@@ -2,41 +2,57 @@
 
 use std::sync::LazyLock;
 
-use kuorum_schema::api::flowcontrol_v1::{FlowSchema, PriorityLevelConfiguration, PriorityLevelConfigurationSpec};
+use kuorum_schema::api::flowcontrol_v1::{
+    FlowDistinguisherMethod, FlowSchema, FlowSchemaSpec, GroupSubject, LimitResponse,
+    LimitedPriorityLevelConfiguration, NonResourcePolicyRule, PolicyRulesWithSubjects, PriorityLevelConfiguration,
+    PriorityLevelConfigurationReference, PriorityLevelConfigurationSpec, ResourcePolicyRule, Subject,
+};
 use kuorum_schema::value::ToValue;
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Value, json, object};
 
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
+use crate::path::Path;
 
 static SCHEMAS: LazyLock<[(&str, Value); 2]> = LazyLock::new(|| {
-    let group = |name: &str| json!({"kind": "Group", "group": {"name": name}});
+    let group = |name: &str| object!(Subject { KIND: "Group", GROUP: GroupSubject { NAME: name } });
     let everything = |subjects: Value| {
-        json!([{
-            "subjects": subjects,
-            "resourceRules": [{
-                "verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "clusterScope": true, "namespaces": ["*"],
+        json!([object!(PolicyRulesWithSubjects {
+            SUBJECTS: subjects,
+            RESOURCE_RULES: [ResourcePolicyRule {
+                VERBS: ["*"],
+                API_GROUPS: ["*"],
+                RESOURCES: ["*"],
+                CLUSTER_SCOPE: true,
+                NAMESPACES: ["*"],
             }],
-            "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}],
-        }])
+            NON_RESOURCE_RULES: [NonResourcePolicyRule { VERBS: ["*"], NON_RESOURCE_URLS: ["*"] }],
+        })])
     };
-    let exempt = json!({
-        "priorityLevelConfiguration": {"name": "exempt"}, "matchingPrecedence": 1,
-        "rules": everything(json!([group("system:masters")])),
+    let exempt = object!(FlowSchemaSpec {
+        PRIORITY_LEVEL_CONFIGURATION: PriorityLevelConfigurationReference { NAME: "exempt" },
+        MATCHING_PRECEDENCE: 1,
+        RULES: everything(json!([group("system:masters")])),
     });
-    let catch_all = json!({
-        "priorityLevelConfiguration": {"name": "catch-all"}, "matchingPrecedence": 10_000,
-        "distinguisherMethod": {"type": "ByUser"},
-        "rules": everything(json!([group("system:unauthenticated"), group("system:authenticated")])),
+    let catch_all = object!(FlowSchemaSpec {
+        PRIORITY_LEVEL_CONFIGURATION: PriorityLevelConfigurationReference { NAME: "catch-all" },
+        MATCHING_PRECEDENCE: 10_000,
+        DISTINGUISHER_METHOD: FlowDistinguisherMethod { TYPE: "ByUser" },
+        RULES: everything(json!([group("system:unauthenticated"), group("system:authenticated")])),
     });
     [("exempt", exempt), ("catch-all", catch_all)]
 });
 
 static LEVELS: LazyLock<[(&str, Value); 2]> = LazyLock::new(|| {
-    let catch_all = json!({"type": "Limited", "limited": {
-        "nominalConcurrencyShares": 5, "lendablePercent": 0, "limitResponse": {"type": "Reject"},
-    }});
-    [("exempt", json!({"type": "Exempt"})), ("catch-all", catch_all)]
+    let catch_all = object!(PriorityLevelConfigurationSpec {
+        TYPE: "Limited",
+        LIMITED: LimitedPriorityLevelConfiguration {
+            NOMINAL_CONCURRENCY_SHARES: 5,
+            LENDABLE_PERCENT: 0,
+            LIMIT_RESPONSE: LimitResponse { TYPE: "Reject" },
+        },
+    });
+    [("exempt", object!(PriorityLevelConfigurationSpec { TYPE: "Exempt" })), ("catch-all", catch_all)]
 });
 
 fn mandatory_spec<'a>(all: &'a [(&str, Value)], name: &str) -> Option<&'a Value> {
@@ -47,9 +63,13 @@ fn mandatory_spec<'a>(all: &'a [(&str, Value)], name: &str) -> Option<&'a Value>
 pub fn validate_flow_schema(schema: &FlowSchema, errors: &mut Errors) {
     let Some(fixed) = mandatory_spec(&*SCHEMAS, schema.metadata().name()) else { return };
     let spec = schema.spec();
-    if !equal(spec, fixed) {
+    if !equal(spec, FlowSchemaSpec::of(fixed)) {
         let detail = format!("spec of '{}' must equal the fixed value", schema.metadata().name());
-        errors.push(FieldError::invalid_rendered("spec", &crate::internal::render("FlowSchemaSpec", spec), &detail));
+        errors.push(FieldError::invalid_rendered(
+            Path::root(FlowSchema::SPEC),
+            &crate::internal::render("FlowSchemaSpec", spec),
+            &detail,
+        ));
     }
 }
 
@@ -65,10 +85,10 @@ pub fn validate_priority_level(level: &PriorityLevelConfiguration, errors: &mut 
         except = " except the 'spec.exempt' field";
         PriorityLevelConfigurationSpec::of_mut(&mut compared).exempt_mut().remove();
     }
-    if !equal(&compared, fixed) {
+    if !equal(PriorityLevelConfigurationSpec::of(&compared), PriorityLevelConfigurationSpec::of(fixed)) {
         let detail = format!("spec of '{name}'{except} must equal the fixed value");
         errors.push(FieldError::invalid_rendered(
-            "spec",
+            Path::root(PriorityLevelConfiguration::SPEC),
             &crate::internal::render("PriorityLevelConfigurationSpec", spec),
             &detail,
         ));

@@ -2,25 +2,25 @@
 
 use kuorum_schema::Value;
 use kuorum_schema::api::flowcontrol_v1::{
-    LimitResponse, LimitedPriorityLevelConfiguration, PriorityLevelConfiguration, PriorityLevelConfigurationSpec,
-    QueuingConfiguration,
+    FlowSchema, LimitResponse, LimitedPriorityLevelConfiguration, PriorityLevelConfiguration,
+    PriorityLevelConfigurationSpec, QueuingConfiguration,
 };
 
 use super::{conditions, mandatory};
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::one_of;
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<PriorityLevelConfiguration> = Hooks {
     default: Some(default),
     prepare_update: Some(prepare_update),
-    validate_create: Some(|level, _| validate(PriorityLevelConfiguration::of(level))),
+    validate_create: Some(|level, _| validate(level)),
     validate_update: Some(|new, _, context| match context.subresource {
-        "" => validate(PriorityLevelConfiguration::of(new)),
-        _ => conditions::validate(new),
+        "" => validate(new),
+        _ => conditions::validate(FlowSchema::of(new)),
     }),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate],
@@ -32,7 +32,7 @@ const BETA_ANNOTATION: &str = "flowcontrol.k8s.io/v1beta3-preserve-zero-concurre
 
 const QUEUING: &str = "io.k8s.api.flowcontrol.v1.QueuingConfiguration";
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<PriorityLevelConfiguration> = TablePrinter::new(
     &[
         NAME,
         table::field("Type", "string", "io.k8s.api.flowcontrol.v1.PriorityLevelConfigurationSpec", "type"),
@@ -49,7 +49,7 @@ const TABLE: TablePrinter = TablePrinter::new(
     ],
     |level, now| {
         let or_none = |value: &Value| if value.is_null() { "<none>".into() } else { value.clone() };
-        let spec = PriorityLevelConfiguration::of(level).spec();
+        let spec = level.spec();
         let queuing = spec.limited().limit_response().queuing();
         vec![
             table::name(level),
@@ -63,8 +63,8 @@ const TABLE: TablePrinter = TablePrinter::new(
     },
 );
 
-fn default(level: &mut Value) {
-    let spec = PriorityLevelConfiguration::of_mut(level).spec_mut().or_insert();
+fn default(level: &mut PriorityLevelConfiguration) {
+    let spec = level.spec_mut().or_insert();
     if let Some(exempt) = spec.exempt_mut().existing() {
         exempt.nominal_concurrency_shares_mut().set_default(0);
         exempt.lendable_percent_mut().set_default(0);
@@ -82,7 +82,7 @@ fn default(level: &mut Value) {
     }
 }
 
-fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
+fn prepare_update(new: &mut PriorityLevelConfiguration, old: &PriorityLevelConfiguration, context: &Context) {
     if context.subresource == "status" {
         crate::metadata::reset_for_status(new, old);
     }
@@ -96,32 +96,35 @@ fn validate(level: &PriorityLevelConfiguration) -> Errors {
         errors.push(FieldError::forbidden("metadata.annotations", &detail));
     }
     let spec = level.spec();
-    let path = Path::new("spec");
+    let path = Path::SPEC;
     let kind = spec.r#type();
     if (level.metadata().name() == "exempt") != (kind == "Exempt") {
         let detail = "must be 'Exempt' if and only if `name` is 'exempt'";
-        errors.push(FieldError::invalid(path.child("type"), &kind.into(), detail));
+        errors.push(FieldError::invalid(path.child(PriorityLevelConfigurationSpec::TYPE), &kind.into(), detail));
     }
     let limited = spec.limited();
     match kind {
         "Exempt" => {
             if limited.is_object() {
                 let detail = "must be nil if the type is not Limited";
-                errors.push(FieldError::forbidden(path.child("limited"), detail));
+                errors.push(FieldError::forbidden(path.child(PriorityLevelConfigurationSpec::LIMITED), detail));
             }
-            let (exempt, path) = (spec.exempt(), path.child("exempt"));
+            let (exempt, path) = (spec.exempt(), path.child(PriorityLevelConfigurationSpec::EXEMPT));
             validate_nominal_shares(exempt.nominal_concurrency_shares(), &path, &mut errors);
             validate_lendable_percent(exempt.lendable_percent(), &path, &mut errors);
         }
         "Limited" => {
             if spec.exempt().is_object() {
-                errors.push(FieldError::forbidden(path.child("exempt"), "must be nil if the type is Limited"));
+                errors.push(FieldError::forbidden(
+                    path.child(PriorityLevelConfigurationSpec::EXEMPT),
+                    "must be nil if the type is Limited",
+                ));
             }
             if limited.is_object() {
-                validate_limited(limited, &path.child("limited"), &mut errors);
+                validate_limited(limited, &path.child(PriorityLevelConfigurationSpec::LIMITED), &mut errors);
             } else {
                 let detail = "must not be empty when type is Limited";
-                errors.push(FieldError::required(path.child("limited"), detail));
+                errors.push(FieldError::required(path.child(PriorityLevelConfigurationSpec::LIMITED), detail));
             }
         }
         _ => one_of(spec, PriorityLevelConfigurationSpec::TYPE, &["Exempt", "Limited"], &path, &mut errors),
@@ -133,20 +136,32 @@ fn validate(level: &PriorityLevelConfiguration) -> Errors {
 /// Upstream: `ValidateLimitedPriorityLevelConfiguration`.
 fn validate_limited(limited: &LimitedPriorityLevelConfiguration, path: &Path, errors: &mut Errors) {
     validate_nominal_shares(limited.nominal_concurrency_shares(), path, errors);
-    validate_limit_response(limited.limit_response(), &path.child("limitResponse"), errors);
+    validate_limit_response(
+        limited.limit_response(),
+        &path.child(LimitedPriorityLevelConfiguration::LIMIT_RESPONSE),
+        errors,
+    );
     validate_lendable_percent(limited.lendable_percent(), path, errors);
     if let Some(percent) = limited.borrowing_limit_percent()
         && percent < 0
     {
         let detail = "if specified, must be a non-negative integer";
-        errors.push(FieldError::invalid(path.child("borrowingLimitPercent"), &percent.into(), detail));
+        errors.push(FieldError::invalid(
+            path.child(LimitedPriorityLevelConfiguration::BORROWING_LIMIT_PERCENT),
+            &percent.into(),
+            detail,
+        ));
     }
 }
 
 fn validate_nominal_shares(shares: Option<i64>, path: &Path, errors: &mut Errors) {
     if let Some(shares @ ..0) = shares {
         let detail = "must be a non-negative integer";
-        errors.push(FieldError::invalid(path.child("nominalConcurrencyShares"), &shares.into(), detail));
+        errors.push(FieldError::invalid(
+            path.child(LimitedPriorityLevelConfiguration::NOMINAL_CONCURRENCY_SHARES),
+            &shares.into(),
+            detail,
+        ));
     }
 }
 
@@ -155,7 +170,11 @@ fn validate_lendable_percent(percent: Option<i64>, path: &Path, errors: &mut Err
         && !(0..=100).contains(&percent)
     {
         let detail = "must be between 0 and 100, inclusive";
-        errors.push(FieldError::invalid(path.child("lendablePercent"), &percent.into(), detail));
+        errors.push(FieldError::invalid(
+            path.child(LimitedPriorityLevelConfiguration::LENDABLE_PERCENT),
+            &percent.into(),
+            detail,
+        ));
     }
 }
 
@@ -167,7 +186,7 @@ const HASH_BITS_MAX: i64 = 60;
 /// Upstream: `ValidateLimitResponse`.
 fn validate_limit_response(response: &LimitResponse, path: &Path, errors: &mut Errors) {
     let queuing = response.queuing();
-    let field_path = path.child("queuing");
+    let field_path = path.child(LimitResponse::QUEUING);
     match response.r#type() {
         "Reject" => {
             if queuing.is_object() {
@@ -193,19 +212,35 @@ fn validate_limit_response(response: &LimitResponse, path: &Path, errors: &mut E
             }
             if queues > QUEUES_MAX {
                 let detail = format!("must not be greater than {QUEUES_MAX}");
-                errors.push(FieldError::invalid(field_path.child("queues"), &queues.into(), &detail));
+                errors.push(FieldError::invalid(
+                    field_path.child(QueuingConfiguration::QUEUES),
+                    &queues.into(),
+                    &detail,
+                ));
             }
             let bits = ((queues as f64).log2() * hand as f64).ceil();
             if hand <= 0 {
-                errors.push(FieldError::invalid(field_path.child("handSize"), &hand.into(), "must be positive"));
+                errors.push(FieldError::invalid(
+                    field_path.child(QueuingConfiguration::HAND_SIZE),
+                    &hand.into(),
+                    "must be positive",
+                ));
             } else if hand > queues {
                 let detail = format!("should not be greater than queues ({queues})");
-                errors.push(FieldError::invalid(field_path.child("handSize"), &hand.into(), &detail));
+                errors.push(FieldError::invalid(
+                    field_path.child(QueuingConfiguration::HAND_SIZE),
+                    &hand.into(),
+                    &detail,
+                ));
             } else if bits > HASH_BITS_MAX as f64 {
                 let detail = format!(
                     "required entropy bits of deckSize {queues} and handSize {hand} should not be greater than {HASH_BITS_MAX}"
                 );
-                errors.push(FieldError::invalid(field_path.child("handSize"), &hand.into(), &detail));
+                errors.push(FieldError::invalid(
+                    field_path.child(QueuingConfiguration::HAND_SIZE),
+                    &hand.into(),
+                    &detail,
+                ));
             }
         }
         _ => one_of(response, LimitResponse::TYPE, &["Queue", "Reject"], path, errors),

@@ -2,26 +2,29 @@
 
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
-use kuorum_schema::api::core_v1::{LoadBalancerStatus, TypedLocalObjectReference};
-use kuorum_schema::api::networking_v1::{HTTPIngressPath, Ingress, IngressBackend, IngressRule, IngressServiceBackend};
+use kuorum_schema::api::core_v1::{LoadBalancerStatus, Service, TypedLocalObjectReference};
+use kuorum_schema::api::networking_v1::{
+    HTTPIngressPath, Ingress, IngressBackend, IngressRule, IngressServiceBackend, IngressSpec, IngressTLS,
+    ServiceBackendPort,
+};
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 
 use crate::builtin::core_v1::service::table::format_load_balancer;
 use crate::builtin::core_v1::service::validate::{load_balancer_warnings, validate_ingress_status};
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::invalid_each;
 
-pub const HOOKS: Hooks = Hooks {
-    validate_create: Some(|ingress, context| validate_create(Ingress::of(ingress), context.features)),
+pub const HOOKS: Hooks<Ingress> = Hooks {
+    validate_create: Some(|ingress, context| validate_create(ingress, context.features)),
     validate_update: Some(validate_update),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
     warnings: Some(warnings),
-    status_warnings: Some(load_balancer_warnings),
+    status_warnings: Some(|ingress| load_balancer_warnings(Service::of(ingress))),
     table: Some(TABLE),
     ..Hooks::NONE
 };
@@ -29,7 +32,7 @@ pub const HOOKS: Hooks = Hooks {
 /// Maximum number of hosts in a table cell.
 const TABLE_HOSTS_MAX: usize = 3;
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<Ingress> = TablePrinter::new(
     &[
         NAME,
         table::column(
@@ -43,7 +46,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |ingress, now| {
-        let ingress = Ingress::of(ingress);
         vec![
             table::name(ingress),
             table::or_none(ingress.spec().ingress_class_name().unwrap_or_default()),
@@ -73,13 +75,11 @@ fn format_hosts(rules: Items<&IngressRule>) -> String {
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
 /// Returns the Ingress's class. The legacy annotation takes precedence over the field.
-pub fn class(ingress: &Value) -> &str {
-    let ingress = Ingress::of(ingress);
+pub fn class(ingress: &Ingress) -> &str {
     ingress.metadata().annotations().get(CLASS_ANNOTATION).or(ingress.spec().ingress_class_name()).unwrap_or_default()
 }
 
-fn warnings(ingress: &Value, old: Option<&Value>) -> Vec<String> {
-    let ingress = Ingress::of(ingress);
+fn warnings(ingress: &Ingress, old: Option<&Ingress>) -> Vec<String> {
     let annotated = ingress.metadata().annotations().contains_key(CLASS_ANNOTATION);
     if old.is_none() && annotated && ingress.spec().ingress_class_name().is_none() {
         vec![format!("annotation {CLASS_ANNOTATION:?} is deprecated, please use 'spec.ingressClassName' instead")]
@@ -103,13 +103,13 @@ fn validate_create(ingress: &Ingress, features: Features) -> Errors {
 }
 
 /// Upstream: `ValidateIngressUpdate`, `ValidateIngressStatusUpdate`.
-fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
+fn validate_update(new: &Ingress, old: &Ingress, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource == "status" {
         validate_ingress_status(new, old, context.features, &mut errors);
         return errors;
     }
-    validate(Ingress::of(new), service_name_format(Ingress::of(old), context.features), &mut errors);
+    validate(new, service_name_format(old, context.features), &mut errors);
     errors
 }
 
@@ -129,25 +129,25 @@ fn service_name_format(old: &Ingress, features: Features) -> NameFormat {
 /// Upstream: `ValidateIngressSpec`.
 fn validate(ingress: &Ingress, service_name: NameFormat, errors: &mut Errors) {
     let spec = ingress.spec();
-    let path = Path::new("spec");
+    let path = Path::SPEC;
     let default = spec.default_backend();
     if spec.rules().is_empty() && !default.is_object() {
         let detail = "either `defaultBackend` or `rules` must be specified";
         errors.push(FieldError::invalid(path, spec.rules().raw(), detail));
     }
     if default.is_object() {
-        validate_backend(default, service_name, &path.child("defaultBackend"), errors);
+        validate_backend(default, service_name, &path.child(IngressSpec::DEFAULT_BACKEND), errors);
     }
-    let rules = path.child("rules");
+    let rules = path.child(IngressSpec::RULES);
     for (i, rule) in spec.rules().iter().enumerate() {
         let path = rules.index(i);
         let host = rule.host();
         if !host.is_empty() {
             if names::validate_ip(host).is_empty() {
                 let detail = "must be a DNS name, not an IP address";
-                errors.push(FieldError::invalid(path.child("host"), &host.into(), detail));
+                errors.push(FieldError::invalid(path.child(IngressRule::HOST), &host.into(), detail));
             }
-            validate_host(host, path.child("host"), errors);
+            validate_host(host, path.child(IngressRule::HOST), errors);
         }
         let paths = path.child("http.paths");
         let list = rule.http().paths();
@@ -158,20 +158,25 @@ fn validate(ingress: &Ingress, service_name: NameFormat, errors: &mut Errors) {
             validate_http_path(http_path, service_name, &paths.index(j), errors);
         }
     }
-    let list = path.child("tls");
+    let list = path.child(IngressSpec::TLS);
     for (i, tls) in spec.tls().iter().enumerate() {
         let path = list.index(i);
         for (j, host) in tls.hosts().iter().enumerate() {
-            validate_host(host, path.child("hosts").index(j), errors);
+            validate_host(host, path.child(IngressTLS::HOSTS).index(j), errors);
         }
         let secret = tls.secret_name();
         if !secret.is_empty() {
-            invalid_each(path.child("secretName"), secret, names::validate_dns1123_subdomain(secret), errors);
+            invalid_each(
+                path.child(IngressTLS::SECRET_NAME),
+                secret,
+                names::validate_dns1123_subdomain(secret),
+                errors,
+            );
         }
     }
     if let Some(class) = spec.ingress_class_name() {
         let messages = names::validate_dns1123_subdomain(class);
-        invalid_each(path.child("ingressClassName"), class, messages, errors);
+        invalid_each(path.child(IngressSpec::INGRESS_CLASS_NAME), class, messages, errors);
     }
 }
 
@@ -187,9 +192,9 @@ fn validate_host(host: &str, path: Path, errors: &mut Errors) {
 /// Upstream: `validateHTTPIngressPath`.
 fn validate_http_path(http_path: &HTTPIngressPath, service_name: NameFormat, path: &Path, errors: &mut Errors) {
     let value = http_path.path();
-    let field_path = path.child("path");
+    let field_path = path.child(HTTPIngressPath::PATH);
     if http_path.path_type().is_none() {
-        errors.push(FieldError::required(path.child("pathType"), "pathType must be specified"));
+        errors.push(FieldError::required(path.child(HTTPIngressPath::PATH_TYPE), "pathType must be specified"));
         return;
     }
     match http_path.path_type().unwrap_or_default() {
@@ -225,10 +230,10 @@ fn validate_http_path(http_path: &HTTPIngressPath, service_name: NameFormat, pat
         }
         other => {
             let supported = ["Exact", "ImplementationSpecific", "Prefix"];
-            errors.push(FieldError::not_supported(path.child("pathType"), &other.into(), &supported));
+            errors.push(FieldError::not_supported(path.child(HTTPIngressPath::PATH_TYPE), &other.into(), &supported));
         }
     }
-    validate_backend(http_path.backend(), service_name, &path.child("backend"), errors);
+    validate_backend(http_path.backend(), service_name, &path.child(HTTPIngressPath::BACKEND), errors);
 }
 
 /// Upstream: `validateIngressBackend`.
@@ -242,7 +247,7 @@ fn validate_backend(backend: &IngressBackend, service_name: NameFormat, path: &P
         (false, false) => {
             errors.push(FieldError::invalid(path, &"".into(), "resource or service backend is required"));
         }
-        (true, false) => validate_typed_reference(resource, &path.child("resource"), errors),
+        (true, false) => validate_typed_reference(resource, &path.child(IngressBackend::RESOURCE), errors),
         (false, true) => validate_service_backend(service, service_name, path, errors),
     }
 }
@@ -250,7 +255,12 @@ fn validate_backend(backend: &IngressBackend, service_name: NameFormat, path: &P
 /// Upstream: `validateIngressTypedLocalObjectReference`.
 pub fn validate_typed_reference(reference: &TypedLocalObjectReference, path: &Path, errors: &mut Errors) {
     if let Some(group) = reference.api_group() {
-        invalid_each(path.child("apiGroup"), group, names::validate_dns1123_subdomain(group), errors);
+        invalid_each(
+            path.child(TypedLocalObjectReference::API_GROUP),
+            group,
+            names::validate_dns1123_subdomain(group),
+            errors,
+        );
     }
     for (key, value) in [("kind", reference.kind()), ("name", reference.name())] {
         if value.is_empty() {
@@ -270,9 +280,9 @@ fn validate_service_backend(
     let field_path = path.child("service");
     let name = service.name();
     if name.is_empty() {
-        errors.push(FieldError::required(field_path.child("name"), ""));
+        errors.push(FieldError::required(field_path.child(IngressServiceBackend::NAME), ""));
     } else {
-        invalid_each(field_path.child("name"), name, service_name(name), errors);
+        invalid_each(field_path.child(ServiceBackendPort::NAME), name, service_name(name), errors);
     }
     let port_name = service.port().name();
     let number = service.port().number();
@@ -322,8 +332,8 @@ mod tests {
         let ingress = |class: Value| json!({"metadata": {"annotations": {CLASS_ANNOTATION: "a"}}, "spec": {"ingressClassName": class}});
         let text =
             "annotation \"kubernetes.io/ingress.class\" is deprecated, please use 'spec.ingressClassName' instead";
-        assert_eq!(warnings(&ingress(Value::Null), None), [text]);
-        assert_eq!(warnings(&ingress("a".into()), None), [""; 0]);
-        assert_eq!(warnings(&ingress(Value::Null), Some(&ingress(Value::Null))), [""; 0]);
+        assert_eq!(warnings(Ingress::of(&ingress(Value::Null)), None), [text]);
+        assert_eq!(warnings(Ingress::of(&ingress("a".into())), None), [""; 0]);
+        assert_eq!(warnings(Ingress::of(&ingress(Value::Null)), Some(Ingress::of(&ingress(Value::Null)))), [""; 0]);
     }
 }

@@ -1,26 +1,25 @@
 //! Defaulting, validation and table printer for IngressClass.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::TypedLocalObjectReference;
 use kuorum_schema::api::networking_v1::{IngressClass, IngressClassParametersReference, IngressClassSpec};
 
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{invalid_each, optional_one_of, validate_domain_prefixed_path};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<IngressClass> = Hooks {
     default: Some(default),
-    validate_create: Some(|class, _| validate(IngressClass::of(class))),
-    validate_update: Some(|new, old, _| validate_update(IngressClass::of(new), IngressClass::of(old))),
+    validate_create: Some(|class, _| validate(class)),
+    validate_update: Some(|new, old, _| validate_update(new, old)),
     update_passes: &[Pass::MetadataUpdate, Pass::ObjectUpdate, Pass::MetadataCreate, Pass::ObjectCreate],
     table: Some(TABLE),
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<IngressClass> = TablePrinter::new(
     &[
         NAME,
         table::column("Controller", "string", "Controller that is responsible for handling this class"),
@@ -28,7 +27,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |class, now| {
-        let class = IngressClass::of(class);
         vec![
             table::name(class),
             class.spec().controller().into(),
@@ -48,10 +46,8 @@ fn format_parameters(class: &IngressClass) -> String {
 }
 
 /// Upstream: `SetDefaults_IngressClass`.
-fn default(class: &mut Value) {
-    if let Some(reference) =
-        IngressClass::of_mut(class).spec_mut().existing().and_then(|spec| spec.parameters_mut().existing())
-    {
+fn default(class: &mut IngressClass) {
+    if let Some(reference) = class.spec_mut().existing().and_then(|spec| spec.parameters_mut().existing()) {
         reference.scope_mut().set_default("Cluster");
     }
 }
@@ -62,14 +58,14 @@ const CONTROLLER_BYTES_MAX: usize = 250;
 /// Upstream: `validateIngressClassSpec`.
 fn validate(class: &IngressClass) -> Errors {
     let mut errors = Errors::new();
-    let path = Path::new("spec");
+    let path = Path::SPEC;
     let controller = class.spec().controller();
-    let field_path = path.child("controller");
+    let field_path = path.child(IngressClassSpec::CONTROLLER);
     if controller.len() > CONTROLLER_BYTES_MAX {
         errors.push(FieldError::too_long(field_path, CONTROLLER_BYTES_MAX));
     }
     validate_domain_prefixed_path(field_path, controller, &mut errors);
-    validate_parameters(class.spec().parameters(), &path.child("parameters"), &mut errors);
+    validate_parameters(class.spec().parameters(), &path.child(IngressClassSpec::PARAMETERS), &mut errors);
     errors
 }
 
@@ -83,14 +79,19 @@ fn validate_parameters(reference: &IngressClassParametersReference, path: &Path,
     match (reference.scope(), reference.namespace()) {
         (Some("Namespace"), None) => {
             let detail = "`parameters.scope` is set to 'Namespace'";
-            errors.push(FieldError::required(path.child("namespace"), detail));
+            errors.push(FieldError::required(path.child(IngressClassParametersReference::NAMESPACE), detail));
         }
         (Some("Namespace"), Some(name)) => {
-            invalid_each(path.child("namespace"), name, kuorum_schema::names::validate_dns1123_label(name), errors);
+            invalid_each(
+                path.child(IngressClassParametersReference::NAMESPACE),
+                name,
+                kuorum_schema::names::validate_dns1123_label(name),
+                errors,
+            );
         }
         (Some("Cluster"), Some(_)) => {
             let detail = "`parameters.scope` is set to 'Cluster'";
-            errors.push(FieldError::forbidden(path.child("namespace"), detail));
+            errors.push(FieldError::forbidden(path.child(IngressClassParametersReference::NAMESPACE), detail));
         }
         _ => {}
     }

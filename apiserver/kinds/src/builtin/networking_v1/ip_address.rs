@@ -1,18 +1,18 @@
 //! Validation and table printer for IPAddress.
 
 use kuorum_schema::Value;
-use kuorum_schema::api::networking_v1::IPAddress;
+use kuorum_schema::api::networking_v1::{IPAddress, ParentReference};
 
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::path::Path;
-use crate::table::{self, NAME};
+use crate::table::{self, NAME, TablePrinter};
 use crate::validators::invalid_each;
 
-pub const HOOKS: Hooks = Hooks {
-    validate_create: Some(|address, _| validate(IPAddress::of(address))),
-    validate_update: Some(|new, old, _| validate_update(IPAddress::of(new), IPAddress::of(old))),
+pub const HOOKS: Hooks<IPAddress> = Hooks {
+    validate_create: Some(|address, _| validate(address)),
+    validate_update: Some(|new, old, _| validate_update(new, old)),
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
     table: Some(TABLE),
     // An IPAddress is named by the address.
@@ -21,9 +21,9 @@ pub const HOOKS: Hooks = Hooks {
 };
 
 /// kube-apiserver also declares two columns but returns three cells. Clients ignore the third.
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<IPAddress> = TablePrinter::new(
     &[NAME, table::field("ParentRef", "string", "io.k8s.api.networking.v1.IPAddressSpec", "parentRef")],
-    |address, now| vec![table::name(address), format_parent(IPAddress::of(address)).into(), table::age(address, now)],
+    |address, now| vec![table::name(address), format_parent(address).into(), table::age(address, now)],
 );
 
 fn format_parent(address: &IPAddress) -> String {
@@ -52,7 +52,12 @@ fn validate(address: &IPAddress) -> Errors {
     }
     let group = reference.group();
     if !group.is_empty() {
-        invalid_each(path.child("group"), group, kuorum_schema::names::validate_dns1123_subdomain(group), &mut errors);
+        invalid_each(
+            path.child(ParentReference::GROUP),
+            group,
+            kuorum_schema::names::validate_dns1123_subdomain(group),
+            &mut errors,
+        );
     }
     for (key, part) in
         [("resource", reference.resource()), ("name", reference.name()), ("namespace", reference.namespace())]
@@ -70,7 +75,7 @@ fn validate(address: &IPAddress) -> Errors {
 fn validate_update(new: &IPAddress, old: &IPAddress) -> Errors {
     let mut errors = Errors::new();
     let reference = new.spec().parent_ref();
-    if !crate::equality::equal(reference, old.spec().parent_ref()) {
+    if !crate::equality::equal(new.spec(), old.spec()) {
         let rendered = format!(
             "{{\"Group\":{},\"Resource\":{},\"Namespace\":{},\"Name\":{}}}",
             Value::from(reference.group()),

@@ -15,36 +15,32 @@ use kuorum_schema::value::Name;
 use kuorum_schema::{Value, json};
 
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::label_selector;
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{one_of, validate_legacy_cidr, validate_port, validate_port_or_name};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<NetworkPolicy> = Hooks {
     default: Some(default),
-    validate_create: Some(|policy, context| {
-        validate(NetworkPolicy::of(policy), NetworkPolicy::of(&Value::Null), context.features)
-    }),
-    validate_update: Some(|new, old, context| {
-        validate(NetworkPolicy::of(new), NetworkPolicy::of(old), context.features)
-    }),
-    warnings: Some(|policy, _| warnings(NetworkPolicy::of(policy))),
+    validate_create: Some(|policy, context| validate(policy, NetworkPolicy::of(&Value::Null), context.features)),
+    validate_update: Some(|new, old, context| validate(new, old, context.features)),
+    warnings: Some(|policy, _| warnings(policy)),
     table: Some(TABLE),
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<NetworkPolicy> = TablePrinter::new(
     &[NAME, table::field("Pod-Selector", "string", "io.k8s.api.networking.v1.NetworkPolicySpec", "podSelector"), AGE],
     |policy, now| {
-        let selector = table::label_selector(NetworkPolicy::of(policy).spec().pod_selector());
+        let selector = table::label_selector(policy.spec().pod_selector());
         vec![table::name(policy), selector.into(), table::age(policy, now)]
     },
 );
 
 /// Upstream: `SetDefaults_NetworkPolicy`.
-fn default(policy: &mut Value) {
-    let spec = NetworkPolicy::of_mut(policy).spec_mut().or_insert();
+fn default(policy: &mut NetworkPolicy) {
+    let spec = policy.spec_mut().or_insert();
     let default_port = |port: &mut NetworkPolicyPort| port.protocol_mut().set_default("TCP");
     spec.ingress_mut().items().flat_map(|rule| rule.ports_mut().items()).for_each(default_port);
     spec.egress_mut().items().flat_map(|rule| rule.ports_mut().items()).for_each(default_port);
@@ -87,7 +83,7 @@ fn warnings(policy: &NetworkPolicy) -> Vec<String> {
 /// The format of CIDRs that `old` already has is not revalidated. Upstream: `ValidateNetworkPolicySpec`.
 fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> Errors {
     let mut errors = Errors::new();
-    let path = Path::new("spec");
+    let path = Path::SPEC;
     let spec = policy.spec();
     let old_cidrs: HashSet<&str> = address_blocks(old).into_iter().map(|(_, cidr)| cidr).collect();
     let validate_cidr = |path: Path, cidr: &str, errors: &mut Errors| {
@@ -95,16 +91,16 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> 
             validate_legacy_cidr(path, cidr, features, errors);
         }
     };
-    label_selector::validate(spec.pod_selector(), &path.child("podSelector"), &mut errors);
+    label_selector::validate(spec.pod_selector(), &path.child(NetworkPolicySpec::POD_SELECTOR), &mut errors);
     for (direction, peers) in DIRECTIONS {
-        let list = path.child(direction.as_str());
+        let list = path.child(direction);
         for (i, rule) in Items::<&NetworkPolicyIngressRule>::of(&spec[direction]).iter().enumerate() {
             let path = list.index(i);
-            let ports = path.child("ports");
+            let ports = path.child(NetworkPolicyIngressRule::PORTS);
             for (j, entry) in rule.ports().iter().enumerate() {
                 validate_policy_port(entry, &ports.index(j), &mut errors);
             }
-            let list = path.child(peers.as_str());
+            let list = path.child(peers);
             for (j, entry) in Items::<&NetworkPolicyPeer>::of(&rule[peers]).iter().enumerate() {
                 validate_peer(entry, &validate_cidr, &list.index(j), &mut errors);
             }
@@ -113,12 +109,16 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> 
     let types = spec.policy_types();
     if types.len() > 2 {
         let detail = "may not specify more than two policyTypes";
-        errors.push(FieldError::invalid(path.child("policyTypes"), spec.policy_types().raw(), detail));
+        errors.push(FieldError::invalid(
+            path.child(NetworkPolicySpec::POLICY_TYPES),
+            spec.policy_types().raw(),
+            detail,
+        ));
         return errors;
     }
     for (i, kind) in types.iter().enumerate() {
         if kind != "Ingress" && kind != "Egress" {
-            let list = path.child("policyTypes");
+            let list = path.child(NetworkPolicySpec::POLICY_TYPES);
             errors.push(FieldError::not_supported(list.index(i), &kind.into(), &["Ingress", "Egress"]));
         }
     }
@@ -129,7 +129,7 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> 
 fn validate_policy_port(entry: &NetworkPolicyPort, path: &Path, errors: &mut Errors) {
     one_of(entry, NetworkPolicyPort::PROTOCOL, &["TCP", "UDP", "SCTP"], path, errors);
     let (first, last) = (entry.port(), &entry[NetworkPolicyPort::END_PORT]);
-    let field_path = path.child("endPort");
+    let field_path = path.child(NetworkPolicyPort::END_PORT);
     match first {
         Value::Null if !last.is_null() => {
             errors.push(FieldError::invalid(field_path, last, "may not be specified when `port` is not specified"));
@@ -139,10 +139,10 @@ fn validate_policy_port(entry: &NetworkPolicyPort, path: &Path, errors: &mut Err
             if !last.is_null() {
                 errors.push(FieldError::invalid(field_path, last, "may not be specified when `port` is non-numeric"));
             }
-            validate_port_or_name(first, path.child("port"), errors);
+            validate_port_or_name(first, path.child(NetworkPolicyPort::PORT), errors);
         }
         _ => {
-            validate_port(first, path.child("port"), errors);
+            validate_port(first, path.child(NetworkPolicyPort::PORT), errors);
             if last.is_null() {
                 return;
             }
@@ -168,7 +168,7 @@ fn validate_peer(peer: &NetworkPolicyPeer, validate_cidr: CidrRule, path: &Path,
     }
     let block = peer.ip_block();
     if block.is_object() {
-        validate_ip_block(block, validate_cidr, &path.child("ipBlock"), errors);
+        validate_ip_block(block, validate_cidr, &path.child(NetworkPolicyPeer::IP_BLOCK), errors);
     }
     if count == 0 && !block.is_object() {
         errors.push(FieldError::required(path, "must specify a peer"));
@@ -181,12 +181,12 @@ fn validate_peer(peer: &NetworkPolicyPeer, validate_cidr: CidrRule, path: &Path,
 fn validate_ip_block(block: &IPBlock, validate_cidr: CidrRule, path: &Path, errors: &mut Errors) {
     let cidr = block.cidr();
     if cidr.is_empty() {
-        errors.push(FieldError::required(path.child("cidr"), ""));
+        errors.push(FieldError::required(path.child(IPBlock::CIDR), ""));
         return;
     }
-    validate_cidr(path.child("cidr"), cidr, errors);
+    validate_cidr(path.child(IPBlock::CIDR), cidr, errors);
     let Some((network, length)) = parse_cidr_sloppy(cidr) else { return };
-    let list = path.child("except");
+    let list = path.child(IPBlock::EXCEPT);
     for (i, text) in block.except().iter().enumerate() {
         validate_cidr(list.index(i), text, errors);
         let inside = |(address, except_length): (IpAddr, u8)| {

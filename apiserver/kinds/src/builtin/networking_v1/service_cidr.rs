@@ -1,32 +1,31 @@
 //! Validation and table printer for ServiceCIDR.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::networking_v1::ServiceCIDR;
 use kuorum_schema::names;
 
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::invalid_each;
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<ServiceCIDR> = Hooks {
     prepare_update: Some(prepare_update),
-    validate_create: Some(|cidr, _| validate(ServiceCIDR::of(cidr))),
+    validate_create: Some(|cidr, _| validate(cidr)),
     validate_update: Some(validate_update),
     table: Some(TABLE),
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<ServiceCIDR> = TablePrinter::new(
     &[NAME, table::field("CIDRs", "string", "io.k8s.api.networking.v1.ServiceCIDRSpec", "cidrs"), AGE],
     |cidr, now| {
-        let list = table::join(ServiceCIDR::of(cidr).spec().cidrs().iter());
+        let list = table::join(cidr.spec().cidrs().iter());
         vec![table::name(cidr), list.into(), table::age(cidr, now)]
     },
 );
 
-fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
+fn prepare_update(new: &mut ServiceCIDR, old: &ServiceCIDR, context: &Context) {
     if context.subresource == "status" {
         crate::metadata::reset_for_status(new, old);
     }
@@ -60,8 +59,7 @@ fn validate(cidr: &ServiceCIDR) -> Errors {
 }
 
 /// A second family may be added, but existing CIDRs are immutable. Upstream: `ValidateServiceCIDRUpdate`.
-fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let (new, old) = (ServiceCIDR::of(new), ServiceCIDR::of(old));
+fn validate_update(new: &ServiceCIDR, old: &ServiceCIDR, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource == "status" {
         return errors;

@@ -2,35 +2,34 @@
 
 use std::collections::HashSet;
 
-use kuorum_schema::Value;
-use kuorum_schema::api::node_v1::RuntimeClass;
+use kuorum_schema::api::node_v1::{RuntimeClass, Scheduling};
 
-use crate::builtin::core_v1::node_labels;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::metadata::Pass;
+use crate::node_labels;
 use crate::path::Path;
 use crate::pod_template::resources;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<RuntimeClass> = Hooks {
     default: Some(default),
-    validate_create: Some(|class, _| validate(RuntimeClass::of(class))),
-    warnings: Some(|class, _| warnings(RuntimeClass::of(class))),
-    validate_update: Some(|new, old, _| validate_update(RuntimeClass::of(new), RuntimeClass::of(old))),
+    validate_create: Some(|class, _| validate(class)),
+    warnings: Some(|class, _| warnings(class)),
+    validate_update: Some(|new, old, _| validate_update(new, old)),
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
     table: Some(TABLE),
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<RuntimeClass> = TablePrinter::new(
     // kube-apiserver leaves this column's description empty.
     &[NAME, table::column("Handler", "string", ""), AGE],
-    |class, now| vec![table::name(class), RuntimeClass::of(class).handler().into(), table::age(class, now)],
+    |class, now| vec![table::name(class), class.handler().into(), table::age(class, now)],
 );
 
-fn default(class: &mut Value) {
-    if let Some(overhead) = RuntimeClass::of_mut(class).overhead_mut().existing() {
+fn default(class: &mut RuntimeClass) {
+    if let Some(overhead) = class.overhead_mut().existing() {
         resources::round_up(overhead.pod_fixed_mut().raw());
     }
 }
@@ -51,19 +50,19 @@ fn validate(class: &RuntimeClass) -> Errors {
     let mut errors = Errors::new();
     let handler = class.handler();
     if handler.is_empty() {
-        errors.push(FieldError::required("handler", ""));
+        errors.push(FieldError::required(Path::root(RuntimeClass::HANDLER), ""));
     } else {
         let messages = kuorum_schema::names::validate_dns1123_label(handler);
-        crate::validators::invalid_each(Path::new("handler"), handler, messages, &mut errors);
+        crate::validators::invalid_each(Path::root(RuntimeClass::HANDLER), handler, messages, &mut errors);
     }
     let overhead = class.overhead().pod_fixed().raw();
-    crate::pod_template::validate::validate_overhead(overhead, &Path::new("overhead"), &mut errors);
-    let scheduling = Path::new("scheduling");
+    crate::pod_template::validate::validate_overhead(overhead, &Path::root(RuntimeClass::OVERHEAD), &mut errors);
+    let scheduling = Path::root(RuntimeClass::SCHEDULING);
     let selector = class.scheduling().node_selector().raw();
-    crate::metadata::validate_labels(selector, &scheduling.child("nodeSelector"), &mut errors);
+    crate::metadata::validate_labels(selector, &scheduling.child(Scheduling::NODE_SELECTOR), &mut errors);
     let tolerations = class.scheduling().tolerations();
-    let list = scheduling.child("tolerations");
-    crate::pod_template::validate::validate_tolerations(tolerations.as_slice(), false, &list, &mut errors);
+    let list = scheduling.child(Scheduling::TOLERATIONS);
+    crate::pod_template::validate::validate_tolerations(tolerations, false, &list, &mut errors);
     let mut seen = HashSet::new();
     for (i, toleration) in tolerations.iter().enumerate() {
         if !seen.insert([toleration.key(), toleration.operator(), toleration.value(), toleration.effect()]) {
@@ -78,7 +77,11 @@ fn validate(class: &RuntimeClass) -> Errors {
 fn validate_update(new: &RuntimeClass, old: &RuntimeClass) -> Errors {
     let mut errors = Errors::new();
     if new.handler() != old.handler() {
-        errors.push(FieldError::invalid("handler", &new[RuntimeClass::HANDLER], "field is immutable"));
+        errors.push(FieldError::invalid(
+            Path::root(RuntimeClass::HANDLER),
+            &new[RuntimeClass::HANDLER],
+            "field is immutable",
+        ));
     }
     errors
 }

@@ -4,29 +4,26 @@ use kuorum_schema::Value;
 use kuorum_schema::api::policy_v1::{PodDisruptionBudget, PodDisruptionBudgetSpec, PodDisruptionBudgetStatus};
 
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{non_negative, optional_one_of, validate_int_or_percent, validate_max_100_percent};
 
-pub const HOOKS: Hooks = Hooks {
-    validate_create: Some(|budget, _| validate(PodDisruptionBudget::of(budget))),
-    validate_update: Some(|new, _, context: &Context| {
-        if context.subresource == "status" {
-            validate_status(PodDisruptionBudget::of(new), context)
-        } else {
-            validate(PodDisruptionBudget::of(new))
-        }
-    }),
-    table: Some(TABLE),
-    // Upstream's strategy validates only the spec.
-    validates_create_metadata: false,
-    update_passes: &[],
-    status_passes: &[],
-    ..Hooks::NONE
-};
+pub const HOOKS: Hooks<PodDisruptionBudget> =
+    Hooks {
+        validate_create: Some(|budget, _| validate(budget)),
+        validate_update: Some(|new, _, context| {
+            if context.subresource == "status" { validate_status(new, context) } else { validate(new) }
+        }),
+        table: Some(TABLE),
+        // Upstream's strategy validates only the spec.
+        validates_create_metadata: false,
+        update_passes: &[],
+        status_passes: &[],
+        ..Hooks::NONE
+    };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<PodDisruptionBudget> = TablePrinter::new(
     &[
         NAME,
         table::column("Min Available", "string", "The minimum number of pods that must be available."),
@@ -39,7 +36,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |budget, now| {
-        let budget = PodDisruptionBudget::of(budget);
         let bound = |value: &Value| match value {
             Value::Null => "N/A".to_owned(),
             value => table::scalar(value),
@@ -58,7 +54,7 @@ const TABLE: TablePrinter = TablePrinter::new(
 fn validate(budget: &PodDisruptionBudget) -> Errors {
     let mut errors = Errors::new();
     let spec = budget.spec();
-    let path = Path::new("spec");
+    let path = Path::SPEC;
     let both = [("minAvailable", spec.min_available()), ("maxUnavailable", spec.max_unavailable())];
     if both.iter().all(|(_, bound)| !bound.is_null()) {
         let rendered = format!(
@@ -76,7 +72,7 @@ fn validate(budget: &PodDisruptionBudget) -> Errors {
         validate_max_100_percent(bound, path.child(key), &mut errors);
     }
     if spec.selector().is_object() {
-        crate::label_selector::validate(spec.selector(), &path.child("selector"), &mut errors);
+        crate::label_selector::validate(spec.selector(), &path.child(PodDisruptionBudgetSpec::SELECTOR), &mut errors);
     }
     let policies = ["AlwaysAllow", "IfHealthyBudget"];
     optional_one_of(spec, PodDisruptionBudgetSpec::UNHEALTHY_POD_EVICTION_POLICY, &policies, &path, &mut errors);
@@ -86,10 +82,10 @@ fn validate(budget: &PodDisruptionBudget) -> Errors {
 /// Upstream: `ValidatePodDisruptionBudgetStatusUpdate`.
 fn validate_status(budget: &PodDisruptionBudget, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    let path = Path::new("status");
+    let path = Path::STATUS;
     crate::conditions::validate(
-        budget.status().conditions().as_slice(),
-        &path.child("conditions"),
+        budget.status().conditions(),
+        &path.child(PodDisruptionBudgetStatus::CONDITIONS),
         context.features,
         &mut errors,
     );

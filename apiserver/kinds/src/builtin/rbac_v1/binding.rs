@@ -5,28 +5,28 @@ use kuorum_schema::api::rbac_v1::RoleBinding;
 
 use super::validate;
 use crate::field::Errors;
-use crate::hooks::{Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::metadata::Pass;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-pub const ROLE: Hooks = Hooks {
-    validate_create: Some(|binding, _| validate_binding(RoleBinding::of(binding), &["Role", "ClusterRole"])),
+pub const ROLE: Hooks<RoleBinding> = Hooks {
+    validate_create: Some(|binding, _| validate_binding(binding, &["Role", "ClusterRole"])),
     table: Some(ROLE_TABLE),
     ..CLUSTER
 };
-pub const CLUSTER: Hooks = Hooks {
+pub const CLUSTER: Hooks<RoleBinding> = Hooks {
     default: Some(default),
-    validate_create: Some(|binding, _| validate_binding(RoleBinding::of(binding), &["ClusterRole"])),
-    validate_update: Some(|new, old, _| validate_update(RoleBinding::of(new), RoleBinding::of(old))),
+    validate_create: Some(|binding, _| validate_binding(binding, &["ClusterRole"])),
+    validate_update: Some(|new, old, _| validate_update(new, old)),
     table: Some(CLUSTER_TABLE),
     validate_name: super::role::validate_name,
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
     ..Hooks::NONE
 };
 
-const ROLE_TABLE: TablePrinter = TablePrinter::new(
+const ROLE_TABLE: TablePrinter<RoleBinding> = TablePrinter::new(
     &[
         NAME,
         table::column(
@@ -42,7 +42,7 @@ const ROLE_TABLE: TablePrinter = TablePrinter::new(
     cells,
 );
 
-const CLUSTER_TABLE: TablePrinter = TablePrinter::new(
+const CLUSTER_TABLE: TablePrinter<RoleBinding> = TablePrinter::new(
     &[
         NAME,
         table::column(
@@ -58,8 +58,7 @@ const CLUSTER_TABLE: TablePrinter = TablePrinter::new(
     cells,
 );
 
-fn cells(binding: &Value, now: i64) -> Vec<Value> {
-    let binding = RoleBinding::of(binding);
+fn cells(binding: &RoleBinding, now: i64) -> Vec<Value> {
     let of_kind = |kind: &str| -> String {
         let subjects = binding.subjects().iter().filter(|s| s.kind() == kind);
         let names: Vec<String> = subjects
@@ -81,8 +80,7 @@ fn cells(binding: &Value, now: i64) -> Vec<Value> {
 }
 
 /// Upstream: `SetDefaults_RoleBinding`, `SetDefaults_Subject`.
-fn default(binding: &mut Value) {
-    let binding = RoleBinding::of_mut(binding);
+fn default(binding: &mut RoleBinding) {
     binding.role_ref_mut().or_insert().api_group_mut().set_default(GROUP);
     for subject in binding.subjects_mut().items() {
         if matches!(subject.kind(), "User" | "Group") {

@@ -7,14 +7,14 @@ use crate::field::Errors;
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
 
-pub const ROLE: Hooks = Hooks {
-    validate_create: Some(|role, _| validate_role(ClusterRole::of(role))),
+pub const ROLE: Hooks<ClusterRole> = Hooks {
+    validate_create: Some(|role, _| validate_role(role)),
     validate_name,
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
     ..Hooks::NONE
 };
-pub const CLUSTER: Hooks = Hooks {
-    validate_create: Some(|role, _| validate_cluster_role(ClusterRole::of(role))),
+pub const CLUSTER: Hooks<ClusterRole> = Hooks {
+    validate_create: Some(|role, _| validate_cluster_role(role)),
     validate_name,
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
     ..Hooks::NONE

@@ -2,7 +2,7 @@
 //! `pkg/apis/rbac/validation`.
 
 use kuorum_schema::Value;
-use kuorum_schema::api::rbac_v1::{ClusterRole, RoleBinding, RoleRef, Subject};
+use kuorum_schema::api::rbac_v1::{ClusterRole, PolicyRule, RoleBinding, RoleRef, Subject};
 
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
@@ -14,14 +14,14 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 
 /// Upstream: `ValidatePolicyRule`.
 pub fn validate_rules(role: &ClusterRole, namespaced: bool, errors: &mut Errors) {
-    let list = Path::new("rules");
+    let list = Path::root(ClusterRole::RULES);
     for (i, rule) in role.rules().iter().enumerate() {
         let path = list.index(i);
         if rule.verbs().is_empty() {
-            errors.push(FieldError::required(path.child("verbs"), "verbs must contain at least one value"));
+            errors.push(FieldError::required(path.child(PolicyRule::VERBS), "verbs must contain at least one value"));
         }
         if !rule.non_resource_urls().is_empty() {
-            let field_path = path.child("nonResourceURLs");
+            let field_path = path.child(PolicyRule::NON_RESOURCE_URLS);
             let urls = rule.non_resource_urls().raw();
             if namespaced {
                 errors.push(FieldError::invalid(
@@ -38,11 +38,11 @@ pub fn validate_rules(role: &ClusterRole, namespaced: bool, errors: &mut Errors)
         }
         if rule.api_groups().is_empty() {
             let detail = "resource rules must supply at least one api group";
-            errors.push(FieldError::required(path.child("apiGroups"), detail));
+            errors.push(FieldError::required(path.child(PolicyRule::API_GROUPS), detail));
         }
         if rule.resources().is_empty() {
             let detail = "resource rules must supply at least one resource";
-            errors.push(FieldError::required(path.child("resources"), detail));
+            errors.push(FieldError::required(path.child(PolicyRule::RESOURCES), detail));
         }
     }
 }
@@ -71,16 +71,16 @@ pub fn validate_aggregation_rule(role: &ClusterRole, errors: &mut Errors) {
 /// Validates a binding's `roleRef` and subjects. Upstream: `ValidateRoleBinding`, `ValidateClusterRoleBinding`.
 pub fn validate_binding(binding: &RoleBinding, kinds: &[&str], errors: &mut Errors) {
     let reference = binding.role_ref();
-    let path = Path::new("roleRef");
+    let path = Path::root(RoleBinding::ROLE_REF);
     one_of(reference, RoleRef::API_GROUP, &[GROUP], &path, errors);
     one_of(reference, RoleRef::KIND, kinds, &path, errors);
     let name = reference.name();
     if name.is_empty() {
-        errors.push(FieldError::required(path.child("name"), ""));
+        errors.push(FieldError::required(path.child(RoleRef::NAME), ""));
     } else {
-        invalid_each(path.child("name"), name, kuorum_schema::names::validate_path_segment_name(name), errors);
+        invalid_each(path.child(RoleRef::NAME), name, kuorum_schema::names::validate_path_segment_name(name), errors);
     }
-    let list = Path::new("subjects");
+    let list = Path::root(RoleBinding::SUBJECTS);
     for (i, subject) in binding.subjects().iter().enumerate() {
         self::validate_subject(subject, kinds.len() == 2, &list.index(i), errors);
     }
@@ -90,24 +90,33 @@ pub fn validate_binding(binding: &RoleBinding, kinds: &[&str], errors: &mut Erro
 fn validate_subject(subject: &Subject, namespaced: bool, path: &Path, errors: &mut Errors) {
     let name = subject.name();
     if name.is_empty() {
-        errors.push(FieldError::required(path.child("name"), ""));
+        errors.push(FieldError::required(path.child(Subject::NAME), ""));
     }
     match subject.kind() {
         "ServiceAccount" => {
             if !name.is_empty() {
-                invalid_each(path.child("name"), name, kuorum_schema::names::validate_dns1123_subdomain(name), errors);
+                invalid_each(
+                    path.child(Subject::NAME),
+                    name,
+                    kuorum_schema::names::validate_dns1123_subdomain(name),
+                    errors,
+                );
             }
             if !subject.api_group().is_empty() {
-                errors.push(FieldError::not_supported(path.child("apiGroup"), &subject.api_group().into(), &[""]));
+                errors.push(FieldError::not_supported(
+                    path.child(Subject::API_GROUP),
+                    &subject.api_group().into(),
+                    &[""],
+                ));
             }
             if !namespaced && subject.namespace().is_empty() {
-                errors.push(FieldError::required(path.child("namespace"), ""));
+                errors.push(FieldError::required(path.child(Subject::NAMESPACE), ""));
             }
         }
         "User" | "Group" => one_of(subject, Subject::API_GROUP, &[GROUP], path, errors),
         other => {
             let supported = ["ServiceAccount", "User", "Group"];
-            errors.push(FieldError::not_supported(path.child("kind"), &other.into(), &supported));
+            errors.push(FieldError::not_supported(path.child(Subject::KIND), &other.into(), &supported));
         }
     }
 }
@@ -122,6 +131,10 @@ pub fn validate_role_ref_unchanged(new: &RoleBinding, old: &RoleBinding, errors:
             after[RoleRef::KIND],
             after[RoleRef::NAME]
         );
-        errors.push(FieldError::invalid_rendered("roleRef", &rendered, "cannot change roleRef"));
+        errors.push(FieldError::invalid_rendered(
+            Path::root(RoleBinding::ROLE_REF),
+            &rendered,
+            "cannot change roleRef",
+        ));
     }
 }

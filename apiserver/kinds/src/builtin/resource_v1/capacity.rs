@@ -16,7 +16,7 @@ const VALUES_MAX: usize = 10;
 /// Only a device that allows multiple allocations (`shared`) may have a request policy. Upstream:
 /// `validateMultiAllocatableDeviceCapacity`, `validateRequestPolicy`.
 pub fn validate(capacity: &DeviceCapacity, shared: bool, features: Features, path: &Path, errors: &mut Errors) {
-    let (policy, path) = (capacity.request_policy(), path.child("requestPolicy"));
+    let (policy, path) = (capacity.request_policy(), path.child(DeviceCapacity::REQUEST_POLICY));
     if !policy.is_object() {
         return;
     }
@@ -38,7 +38,10 @@ pub fn validate(capacity: &DeviceCapacity, shared: bool, features: Features, pat
         (true, true) => "validRange",
     };
     match default {
-        None => errors.push(FieldError::required(path.child("default"), &format!("required when {key} is defined"))),
+        None => errors.push(FieldError::required(
+            path.child(CapacityRequestPolicy::DEFAULT),
+            &format!("required when {key} is defined"),
+        )),
         Some(default) if key == "validValues" => self::validate_valid_values(
             values.as_slice(),
             &default,
@@ -108,36 +111,36 @@ fn validate_range(
 ) {
     let bound = |key: Name| quantity(&range[key]);
     let Some(min) = bound(Range::MIN) else {
-        errors.push(FieldError::required(path.child("min"), "required when validRange is defined"));
+        errors.push(FieldError::required(path.child(Range::MIN), "required when validRange is defined"));
         return;
     };
     let over = |bound_name: &str| format!("{bound_name} is larger than capacity value: {capacity_value}");
     if min > *capacity_value {
-        errors.push(invalid(path.child("min"), &min, &over("min")));
+        errors.push(invalid(path.child(Range::MIN), &min, &over("min")));
     }
     if *default < min {
         let detail = format!("default is less than min: {min}");
-        errors.push(invalid(path.child("default"), default, &detail));
+        errors.push(invalid(path.child(CapacityRequestPolicy::DEFAULT), default, &detail));
     }
     let max = bound(Range::MAX);
     if let Some(max) = &max {
         if min > *max {
             let detail = format!("min is larger than max: {max}");
-            errors.push(invalid(path.child("max"), &min, &detail));
+            errors.push(invalid(path.child(Range::MAX), &min, &detail));
         }
         if max > capacity_value {
-            errors.push(invalid(path.child("max"), max, &over("max")));
+            errors.push(invalid(path.child(Range::MAX), max, &over("max")));
         }
         if default > max {
             let detail = format!("default is more than max: {max}");
-            errors.push(invalid(path.child("default"), default, &detail));
+            errors.push(invalid(path.child(CapacityRequestPolicy::DEFAULT), default, &detail));
         }
     }
     let step = bound(Range::STEP);
     let named = [("default", Some(*default)), ("min", Some(min)), ("max", max), ("step", step)];
     let Some(scale) = step_scale(&named, features, path, errors) else { return };
     if let Some(step) = step {
-        validate_step(&step, &min, [Some(*default), max], scale, capacity_value, &path.child("step"), errors);
+        validate_step(&step, &min, [Some(*default), max], scale, capacity_value, &path.child(Range::STEP), errors);
     }
 }
 

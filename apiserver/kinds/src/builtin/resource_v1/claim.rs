@@ -1,34 +1,28 @@
 //! Defaulting, strategy hooks and table printer for ResourceClaim and ResourceClaimTemplate.
 
-use kuorum_schema::Value;
+use kuorum_schema::api::Struct;
 use kuorum_schema::api::resource_v1::{
     DeviceRequest, ExactDeviceRequest, ResourceClaim, ResourceClaimSpec, ResourceClaimTemplate,
 };
-use kuorum_schema::value::name;
 
 use super::{claim_status, validate};
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 
-pub const CLAIM: Hooks = Hooks {
+pub const CLAIM: Hooks<ResourceClaim> = Hooks {
     default: Some(default_claim),
     namespace_label: Some(ADMIN_ACCESS),
     validate_first: Some(|new, old, context| match old {
-        None => validate_admin_access(ResourceClaim::of(new).spec(), context),
-        Some(old) => claim_status::validate_admin_access(ResourceClaim::of(new), ResourceClaim::of(old), context),
+        None => validate_admin_access(new.spec(), context),
+        Some(old) => claim_status::validate_admin_access(new, old, context),
     }),
     validate_create: Some(|claim, context| {
         let mut errors = Errors::new();
-        validate::validate_claim_spec(
-            ResourceClaim::of(claim).spec(),
-            context.features,
-            &Path::new("spec"),
-            &mut errors,
-        );
+        validate::validate_claim_spec(claim.spec(), context.features, &Path::SPEC, &mut errors);
         errors
     }),
     prepare_update: Some(prepare_update),
@@ -37,19 +31,17 @@ pub const CLAIM: Hooks = Hooks {
     update_passes: &[Pass::MetadataCreate, Pass::MetadataUpdate],
     ..Hooks::NONE
 };
-pub const TEMPLATE: Hooks = Hooks {
+pub const TEMPLATE: Hooks<ResourceClaimTemplate> = Hooks {
     default: Some(default_template),
     namespace_label: Some(ADMIN_ACCESS),
     validate_first: Some(|new, old, context| match old {
-        None => validate_admin_access(ResourceClaimTemplate::of(new).spec().spec(), context),
+        None => validate_admin_access(new.spec().spec(), context),
         // A template's spec is immutable.
         Some(_) => Errors::new(),
     }),
-    validate_create: Some(|template, context| {
-        validate::validate_template(ResourceClaimTemplate::of(template), context.features)
-    }),
+    validate_create: Some(|template, context| validate::validate_template(template, context.features)),
     validate_update: Some(|new, old, _| validate_template_update(new, old)),
-    table: Some(table::NAME_AND_AGE),
+    table: Some(table::name_and_age()),
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
     ..Hooks::NONE
 };
@@ -71,13 +63,13 @@ pub fn admin_access_error(path: &Path, context: &Context) -> Option<FieldError> 
     (!context.namespace_permits).then(|| FieldError::forbidden(path.child("adminAccess"), &detail))
 }
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<ResourceClaim> = TablePrinter::new(
     &[
         NAME,
         table::column("State", "string", "A summary of the current state (allocated, pending, reserved, etc.)."),
         AGE,
     ],
-    |claim, now| vec![table::name(claim), format_state(ResourceClaim::of(claim)).into(), table::age(claim, now)],
+    |claim, now| vec![table::name(claim), format_state(claim).into(), table::age(claim, now)],
 );
 
 fn format_state(claim: &ResourceClaim) -> String {
@@ -97,16 +89,14 @@ fn format_state(claim: &ResourceClaim) -> String {
     states.join(",")
 }
 
-fn default_claim(claim: &mut Value) {
-    if let Some(spec) = ResourceClaim::of_mut(claim).spec_mut().existing() {
+fn default_claim(claim: &mut ResourceClaim) {
+    if let Some(spec) = claim.spec_mut().existing() {
         default_claim_spec(spec);
     }
 }
 
-fn default_template(template: &mut Value) {
-    if let Some(spec) =
-        ResourceClaimTemplate::of_mut(template).spec_mut().existing().and_then(|spec| spec.spec_mut().existing())
-    {
+fn default_template(template: &mut ResourceClaimTemplate) {
+    if let Some(spec) = template.spec_mut().existing().and_then(|spec| spec.spec_mut().existing()) {
         default_claim_spec(spec);
     }
 }
@@ -135,44 +125,48 @@ fn default_device_request(request: &mut ExactDeviceRequest) {
 }
 
 /// The spec is immutable, because pods may already use it. Upstream: `ValidateResourceClaimTemplateUpdate`.
-fn validate_template_update(new: &Value, old: &Value) -> Errors {
-    validate_spec_unchanged("ResourceClaimTemplateSpec", new, old)
+fn validate_template_update(new: &ResourceClaimTemplate, old: &ResourceClaimTemplate) -> Errors {
+    validate_spec_unchanged("ResourceClaimTemplateSpec", new.spec(), old.spec())
 }
 
 /// Upstream: `ValidateResourceClaimUpdate`.
-fn validate_claim_update(new: &Value, old: &Value, context: &Context) -> Errors {
+fn validate_claim_update(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> Errors {
     if context.subresource == "status" {
-        return claim_status::validate(ResourceClaim::of(new), ResourceClaim::of(old), context);
+        return claim_status::validate(new, old, context);
     }
-    validate_spec_unchanged("ResourceClaimSpec", new, old)
+    validate_spec_unchanged("ResourceClaimSpec", new.spec(), old.spec())
 }
 
-fn validate_spec_unchanged(kind: &'static str, new: &Value, old: &Value) -> Errors {
-    let spec = &new[name::SPEC];
-    if equal(spec, &old[name::SPEC]) {
+fn validate_spec_unchanged<T: Struct>(kind: &'static str, spec: &T, old: &T) -> Errors {
+    if equal(spec, old) {
         return Errors::new();
     }
     FieldError::invalid_rendered("spec", &crate::internal::render(kind, spec), "field is immutable").into()
 }
 
-fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
+fn prepare_update(new: &mut ResourceClaim, old: &ResourceClaim, context: &Context) {
     if context.subresource == "status" {
         crate::metadata::reset_for_status(new, old);
-        claim_status::drop_deallocated_devices(ResourceClaim::of_mut(new), ResourceClaim::of(old));
+        claim_status::drop_deallocated_devices(new, old);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kuorum_schema::json;
+    use crate::hooks::untyped;
+    use kuorum_schema::{Value, json};
 
     #[test]
     fn claim_spec_is_immutable() {
         let claim = |requests: Value| json!({"spec": {"devices": {"requests": requests}}});
         let old = claim(json!([{"name": "r", "exactly": {"deviceClassName": "c", "count": 1}}]));
-        assert_eq!(validate_claim_update(&old, &old, &Context::default()), Errors::new());
-        let actual = validate_claim_update(&claim(Value::Null), &old, &Context::default());
+        assert_eq!(
+            validate_claim_update(ResourceClaim::of(&old), ResourceClaim::of(&old), &Context::default()),
+            Errors::new()
+        );
+        let actual =
+            validate_claim_update(ResourceClaim::of(&claim(Value::Null)), ResourceClaim::of(&old), &Context::default());
         assert_eq!(
             actual.iter().map(FieldError::full_message).collect::<Vec<_>>(),
             [
@@ -181,7 +175,7 @@ mod tests {
         );
         let other = claim(json!([{"name": "r", "exactly": {"deviceClassName": "d",
             "selectors": [{"cel": {"expression": "true"}}]}}]));
-        let actual = validate_claim_update(&other, &old, &Context::default());
+        let actual = validate_claim_update(ResourceClaim::of(&other), ResourceClaim::of(&old), &Context::default());
         let expected = concat!(
             r#"{"Name":"r","Exactly":{"DeviceClassName":"d","Selectors":[{"CEL":{"Expression":"true"}}],"#,
             r#""AllocationMode":"","Count":0,"AdminAccess":null,"Tolerations":null,"Capacity":null},"FirstAvailable":null}"#
@@ -199,14 +193,15 @@ mod tests {
         };
         let (in_request, in_result) =
             (Some("spec.devices.requests[1].adminAccess"), Some("status.allocation.devices.results[0].adminAccess"));
+        let (claims, templates) = (untyped!(CLAIM), untyped!(TEMPLATE));
         for (hooks, new, old, subresource, rejected) in [
-            (CLAIM, json!({"spec": requests}), None, "", in_request),
-            (TEMPLATE, json!({"spec": {"spec": requests}}), None, "", in_request),
-            (TEMPLATE, json!({"spec": {"spec": requests}}), Some(json!({})), "", None),
-            (CLAIM, given(&[true]), Some(given(&[])), "", None),
-            (CLAIM, given(&[true]), Some(given(&[])), "status", in_result),
-            (CLAIM, given(&[true]), Some(given(&[false, true])), "status", None),
-            (CLAIM, given(&[false]), Some(given(&[])), "status", None),
+            (claims, json!({"spec": requests}), None, "", in_request),
+            (templates, json!({"spec": {"spec": requests}}), None, "", in_request),
+            (templates, json!({"spec": {"spec": requests}}), Some(json!({})), "", None),
+            (claims, given(&[true]), Some(given(&[])), "", None),
+            (claims, given(&[true]), Some(given(&[])), "status", in_result),
+            (claims, given(&[true]), Some(given(&[false, true])), "status", None),
+            (claims, given(&[false]), Some(given(&[])), "status", None),
         ] {
             for permitted in [false, true] {
                 let context = Context { subresource, namespace_permits: permitted, ..Context::default() };
@@ -233,7 +228,7 @@ mod tests {
         ] {
             let mut new = new;
             let context = Context { subresource: "status", ..Context::default() };
-            prepare_update(&mut new, &claim(&["a", "b"], &[]), &context);
+            prepare_update(ResourceClaim::of_mut(&mut new), ResourceClaim::of(&claim(&["a", "b"], &[])), &context);
             assert_eq!(new["status"]["devices"], remaining);
         }
     }

@@ -5,8 +5,9 @@ use std::collections::HashSet;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::resource_v1::{
-    AllocatedDeviceStatus, AllocationResult, Device, DeviceAllocationConfiguration, NetworkDeviceData, ResourceClaim,
-    ResourceClaimConsumerReference as Consumer,
+    AllocatedDeviceStatus, AllocationResult, Device, DeviceAllocationConfiguration, DeviceAllocationResult,
+    DeviceRequestAllocationResult, NetworkDeviceData, ResourceClaim, ResourceClaimConsumerReference as Consumer,
+    ResourceClaimStatus,
 };
 use kuorum_schema::names;
 
@@ -36,8 +37,8 @@ const ADDRESSES_MAX: usize = 16;
 /// Upstream: `validateResourceClaimStatusUpdate`.
 pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    let (status, path) = (new.status(), Path::new("status"));
-    let (reserved, field_path) = (status.reserved_for(), path.child("reservedFor"));
+    let (status, path) = (new.status(), Path::STATUS);
+    let (reserved, field_path) = (status.reserved_for(), path.child(ResourceClaimStatus::RESERVED_FOR));
     let by_uid: fn(&Value) -> Option<&str> = |consumer| consumer[Consumer::UID].as_str();
     validate_set(reserved, CONSUMERS_MAX, by_uid, &field_path, &mut errors, |consumer, path, errors| {
         for key in [Consumer::RESOURCE, Consumer::NAME, Consumer::UID] {
@@ -45,7 +46,13 @@ pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> 
         }
     });
     let allocation = status.allocation();
-    validate_device_statuses(status.devices(), allocation, context, &path.child("devices"), &mut errors);
+    validate_device_statuses(
+        status.devices(),
+        allocation,
+        context,
+        &path.child(ResourceClaimStatus::DEVICES),
+        &mut errors,
+    );
     if !reserved.is_empty() && !allocation.is_object() {
         errors.push(FieldError::forbidden(field_path, "may not be specified when `allocated` is not set"));
     } else if new.metadata().deletion_timestamp().is_some()
@@ -54,7 +61,7 @@ pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> 
         let detail = "new entries may not be added while `deallocationRequested` or `deletionTimestamp` are set";
         errors.push(FieldError::forbidden(field_path, detail));
     }
-    let (before, field_path) = (old.status().allocation(), path.child("allocation"));
+    let (before, field_path) = (old.status().allocation(), path.child(ResourceClaimStatus::ALLOCATION));
     if before.is_object() && allocation.is_object() {
         if !equal(allocation, before) {
             let rendered = crate::internal::render("AllocationResult", allocation);
@@ -106,17 +113,22 @@ fn validate_allocation(
     path: &Path,
     errors: &mut Errors,
 ) {
-    let (devices, field_path) = (allocation.devices(), path.child("devices"));
-    let (results, list) = (devices.results(), field_path.child("results"));
+    let (devices, field_path) = (allocation.devices(), path.child(AllocationResult::DEVICES));
+    let (results, list) = (devices.results(), field_path.child(DeviceAllocationResult::RESULTS));
     validate_list(results, RESULTS_MAX, &list, errors, |result, path, errors| {
-        validate_request_ref(result.request(), request_exists, &path.child("request"), errors);
+        validate_request_ref(
+            result.request(),
+            request_exists,
+            &path.child(DeviceRequestAllocationResult::REQUEST),
+            errors,
+        );
         let device = AllocatedDeviceStatus::of(result);
         validate_device_name(device, path, errors);
         validate_binding_conditions(Device::of(result), path, errors);
         validate_tolerations(result.tolerations(), path, errors);
         validate_share_id(device, path, errors);
     });
-    let (configurations, list) = (devices.config(), field_path.child("config"));
+    let (configurations, list) = (devices.config(), field_path.child(DeviceAllocationResult::CONFIG));
     validate_list(configurations, CONFIGURATIONS_MAX, &list, errors, |config, path, errors| {
         required_one_of(config, DeviceAllocationConfiguration::SOURCE, &["FromClaim", "FromClass"], path, errors);
         validate_request_refs(config.requests(), request_exists, path, errors);
@@ -124,16 +136,20 @@ fn validate_allocation(
     });
     let selector = allocation.node_selector();
     if selector.is_object() {
-        crate::pod_template::validate::validate_node_selector(selector, &path.child("nodeSelector"), errors);
+        crate::pod_template::validate::validate_node_selector(
+            selector,
+            &path.child(AllocationResult::NODE_SELECTOR),
+            errors,
+        );
     }
 }
 
 /// Validates the driver, pool and device names.
 fn validate_device_name(device: &AllocatedDeviceStatus, path: &Path, errors: &mut Errors) {
-    validate_driver_name(device.driver(), &path.child("driver"), errors);
-    validate_pool_name(device.pool(), &path.child("pool"), errors);
+    validate_driver_name(device.driver(), &path.child(AllocatedDeviceStatus::DRIVER), errors);
+    validate_pool_name(device.pool(), &path.child(AllocatedDeviceStatus::POOL), errors);
     let name = device.device();
-    invalid_each(path.child("device"), name, names::validate_dns1123_label(name), errors);
+    invalid_each(path.child(AllocatedDeviceStatus::DEVICE), name, names::validate_dns1123_label(name), errors);
 }
 
 /// Validates the `shareID` of a device with multiple allocations.
@@ -147,7 +163,7 @@ fn validate_share_id(device: &AllocatedDeviceStatus, path: &Path, errors: &mut E
         });
     if !normal {
         let detail = "uid must be in RFC 4122 normalized form, `xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx` with lowercase hexadecimal characters";
-        errors.push(FieldError::invalid(path.child("shareID"), &id.into(), detail));
+        errors.push(FieldError::invalid(path.child(AllocatedDeviceStatus::SHARE_ID), &id.into(), detail));
     }
 }
 
@@ -170,15 +186,15 @@ fn validate_device_statuses(
         if !allocated.contains(&device_id(device)) {
             errors.push(FieldError::invalid_rendered(path, rendered, "must be an allocated device in the claim"));
         }
-        let (conditions, field_path) = (device.conditions(), path.child("conditions"));
+        let (conditions, field_path) = (device.conditions(), path.child(AllocatedDeviceStatus::CONDITIONS));
         if conditions.len() > CONDITIONS_MAX {
             errors.push(FieldError::too_many(field_path, conditions.len(), CONDITIONS_MAX));
         }
-        crate::conditions::validate(conditions.as_slice(), &field_path, context.features, errors);
+        crate::conditions::validate(conditions, &field_path, context.features, errors);
         if !device.data().is_null() {
-            validate_raw_extension(device.data(), &path.child("data"), errors);
+            validate_raw_extension(device.data(), &path.child(AllocatedDeviceStatus::DATA), errors);
         }
-        validate_network_data(device.network_data(), &path.child("networkData"), errors);
+        validate_network_data(device.network_data(), &path.child(AllocatedDeviceStatus::NETWORK_DATA), errors);
     }
     let mut seen: HashSet<[&str; 4]> = HashSet::new();
     for (i, device) in devices.iter().enumerate() {
@@ -198,9 +214,16 @@ fn validate_network_data(data: &NetworkDeviceData, path: &Path, errors: &mut Err
             errors.push(FieldError::too_long(path.child(key), max));
         }
     }
-    validate_set(data.ips(), ADDRESSES_MAX, Value::as_str, &path.child("ips"), errors, |address, path, errors| {
-        invalid_each(*path, address, names::validate_interface_address(address), errors);
-    });
+    validate_set(
+        data.ips(),
+        ADDRESSES_MAX,
+        Value::as_str,
+        &path.child(NetworkDeviceData::IPS),
+        errors,
+        |address, path, errors| {
+            invalid_each(*path, address, names::validate_interface_address(address), errors);
+        },
+    );
 }
 
 /// Validates `bindingConditions` and `bindingFailureConditions`. Upstream: `validateDeviceBindingParameters`.

@@ -12,7 +12,7 @@ use kuorum_schema::value::Name;
 use super::claim_status::validate_binding_conditions;
 use super::validate::{EFFECTS, by_name, validate_list, validate_set};
 use super::{capacity, names};
-use crate::equality::equal;
+use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
 use crate::metadata::validate_label_name;
 use crate::path::Path;
@@ -55,33 +55,33 @@ fn validate_device(
     path: &Path,
     errors: &mut Errors,
 ) {
-    let is_changed = |key: Name| old.is_none_or(|old| !equal(&old[key], &device[key]));
+    let is_changed = |key: Name| old.is_none_or(|old| !equal_field(old, device, key));
     let name = device.name();
-    invalid_each(path.child("name"), name, validate_dns1123_label(name), errors);
+    invalid_each(path.child(Device::NAME), name, validate_dns1123_label(name), errors);
     let count = device.attributes().len() + device.capacity().len();
     if count > PROPERTIES_MAX {
         let detail = format!("the total number of attributes and capacities must not exceed {PROPERTIES_MAX}");
         errors.push(FieldError::invalid(path, &count.into(), &detail));
     }
-    let field_path = path.child("attributes");
+    let field_path = path.child(Device::ATTRIBUTES);
     for (key, value) in device.attributes().iter() {
         names::validate_qualified_name(key, &field_path, errors);
         validate_attribute(value, &field_path.key(key), errors);
     }
     if is_changed(Device::CAPACITY) || is_changed(Device::ALLOW_MULTIPLE_ALLOCATIONS) {
-        let (shared, field_path) = (device.allow_multiple_allocations() == Some(true), path.child("capacity"));
+        let (shared, field_path) = (device.allow_multiple_allocations() == Some(true), path.child(Device::CAPACITY));
         for (key, value) in device.capacity().iter() {
             names::validate_qualified_name(key, &field_path, errors);
             capacity::validate(value, shared, features, &field_path.key(key), errors);
         }
     }
     if is_changed(Device::TAINTS) {
-        validate_list(device.taints(), TAINTS_MAX, &path.child("taints"), errors, |taint, path, errors| {
+        validate_list(device.taints(), TAINTS_MAX, &path.child(Device::TAINTS), errors, |taint, path, errors| {
             validate_taint(taint, None, path, errors);
         });
     }
     let by_set: fn(&Value) -> Option<&str> = |item| item[DeviceCounterConsumption::COUNTER_SET].as_str();
-    let (consumed, list) = (device.consumes_counters(), path.child("consumesCounters"));
+    let (consumed, list) = (device.consumes_counters(), path.child(Device::CONSUMES_COUNTERS));
     validate_set(consumed, CONSUMED_SETS_MAX, by_set, &list, errors, |item, path, errors| {
         validate_counters(item.counter_set(), "counterSet", item.counters(), path, errors);
     });
@@ -92,15 +92,15 @@ fn validate_device(
 /// Upstream: `validateDeviceAttribute`.
 fn validate_attribute(attribute: &DeviceAttribute, path: &Path, errors: &mut Errors) {
     if attribute.string().unwrap_or_default().len() > VALUE_BYTES_MAX {
-        errors.push(FieldError::too_long(path.child("string"), VALUE_BYTES_MAX));
+        errors.push(FieldError::too_long(path.child(DeviceAttribute::STRING), VALUE_BYTES_MAX));
     }
     if let Some(version) = attribute.version() {
         if !is_semantic_version(version) {
             let detail = "must be a string compatible with semver.org spec 2.0.0";
-            errors.push(FieldError::invalid(path.child("version"), &version.into(), detail));
+            errors.push(FieldError::invalid(path.child(DeviceAttribute::VERSION), &version.into(), detail));
         }
         if version.len() > VALUE_BYTES_MAX {
-            errors.push(FieldError::too_long(path.child("version"), VALUE_BYTES_MAX));
+            errors.push(FieldError::too_long(path.child(DeviceAttribute::VERSION), VALUE_BYTES_MAX));
         }
     }
     let values = [DeviceAttribute::INT, DeviceAttribute::BOOL, DeviceAttribute::STRING, DeviceAttribute::VERSION];
@@ -134,9 +134,9 @@ fn is_semantic_version(text: &str) -> bool {
 
 /// An unchanged effect is accepted, since a later release may have written it. Upstream: `validateDeviceTaint`.
 pub fn validate_taint(taint: &DeviceTaint, old: Option<&DeviceTaint>, path: &Path, errors: &mut Errors) {
-    validate_label_name(taint.key(), &path.child("key"), errors);
+    validate_label_name(taint.key(), &path.child(DeviceTaint::KEY), errors);
     let value = taint.value();
-    invalid_each(path.child("value"), value, validate_label_value(value), errors);
+    invalid_each(path.child(DeviceTaint::VALUE), value, validate_label_value(value), errors);
     if old.is_none_or(|old| old.effect() != taint.effect()) {
         required_one_of(taint, DeviceTaint::EFFECT, &EFFECTS, path, errors);
     }
@@ -154,22 +154,22 @@ fn validate_node_selection(device: &Device, per_device_nodes: bool, path: &Path,
     }
     let mut set_fields = Vec::new();
     match node {
-        Some("") => errors.push(FieldError::invalid(path.child("nodeName"), &"".into(), "must not be empty")),
+        Some("") => errors.push(FieldError::invalid(path.child(Device::NODE_NAME), &"".into(), "must not be empty")),
         Some(name) => {
             set_fields.push("`nodeName`");
-            invalid_each(path.child("nodeName"), name, validate_dns1123_subdomain(name), errors);
+            invalid_each(path.child(Device::NODE_NAME), name, validate_dns1123_subdomain(name), errors);
         }
         None => {}
     }
     if selector.is_object() {
         set_fields.push("`nodeSelector`");
-        crate::pod_template::validate::validate_node_selector(selector, &path.child("nodeSelector"), errors);
+        crate::pod_template::validate::validate_node_selector(selector, &path.child(Device::NODE_SELECTOR), errors);
     }
     match all {
         Some(true) => set_fields.push("`allNodes`"),
         Some(false) => {
             let detail = "must be either unset or set to true";
-            errors.push(FieldError::invalid(path.child("allNodes"), &false.into(), detail));
+            errors.push(FieldError::invalid(path.child(Device::ALL_NODES), &false.into(), detail));
         }
         None => {}
     }

@@ -1,6 +1,5 @@
 //! Validation, strategy hooks and table printer for ResourceSlice.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::NodeSelector;
 use kuorum_schema::api::resource_v1::{ResourcePool, ResourceSlice, ResourceSliceSpec};
 use kuorum_schema::features::Features;
@@ -9,19 +8,17 @@ use kuorum_schema::names::validate_dns1123_subdomain;
 use super::{devices, names};
 use crate::descriptor::SelectableField;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{invalid_each, validate_immutable};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<ResourceSlice> = Hooks {
     prepare_create: Some(prepare),
     prepare_update: Some(|new, _, context| prepare(new, context)),
-    validate_create: Some(|slice, context| validate(ResourceSlice::of(slice), None, context.features)),
-    validate_update: Some(|new, old, context| {
-        validate(ResourceSlice::of(new), Some(ResourceSlice::of(old)), context.features)
-    }),
-    warnings: Some(|slice, _| warnings(ResourceSlice::of(slice))),
+    validate_create: Some(|slice, context| validate(slice, None, context.features)),
+    validate_update: Some(|new, old, context| validate(new, Some(old), context.features)),
+    warnings: Some(|slice, _| warnings(slice)),
     table: Some(TABLE),
     ..Hooks::NONE
 };
@@ -37,7 +34,7 @@ pub const POOL_NAME: SelectableField =
 
 const SPEC: &str = "io.k8s.api.resource.v1.ResourceSliceSpec";
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<ResourceSlice> = TablePrinter::new(
     &[
         NAME,
         table::field("Node", "string", SPEC, "nodeName"),
@@ -46,7 +43,7 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |slice, now| {
-        let spec = ResourceSlice::of(slice).spec();
+        let spec = slice.spec();
         vec![
             table::name(slice),
             spec.node_name().unwrap_or_default().into(),
@@ -66,8 +63,8 @@ fn warnings(slice: &ResourceSlice) -> Vec<String> {
 }
 
 /// Sets `timeAdded` on taints.
-fn prepare(slice: &mut Value, context: &Context) {
-    let Some(spec) = ResourceSlice::of_mut(slice).spec_mut().existing() else { return };
+fn prepare(slice: &mut ResourceSlice, context: &Context) {
+    let Some(spec) = slice.spec_mut().existing() else { return };
     for device in spec.devices_mut().items() {
         for taint in device.taints_mut().items() {
             taint.time_added_mut().set_default(context.now);
@@ -80,21 +77,21 @@ const ONE_OF: &str = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `pe
 /// Validates a new slice, or an update of `old`. Upstream: `validateResourceSliceSpec`.
 fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Features) -> Errors {
     let mut errors = Errors::new();
-    let (spec, path) = (slice.spec(), Path::new("spec"));
-    names::validate_driver_name(spec.driver(), &path.child("driver"), &mut errors);
-    let (pool, field_path) = (spec.pool(), path.child("pool"));
-    names::validate_pool_name(pool.name(), &field_path.child("name"), &mut errors);
+    let (spec, path) = (slice.spec(), Path::SPEC);
+    names::validate_driver_name(spec.driver(), &path.child(ResourceSliceSpec::DRIVER), &mut errors);
+    let (pool, field_path) = (spec.pool(), path.child(ResourceSliceSpec::POOL));
+    names::validate_pool_name(pool.name(), &field_path.child(ResourcePool::NAME), &mut errors);
     if pool.resource_slice_count() <= 0 {
         let rendered = pool.resource_slice_count().into();
         errors.push(FieldError::invalid(
-            field_path.child("resourceSliceCount"),
+            field_path.child(ResourcePool::RESOURCE_SLICE_COUNT),
             &rendered,
             "must be greater than zero",
         ));
     }
     if pool.generation() < 0 {
         let detail = "must be greater than or equal to zero";
-        errors.push(FieldError::invalid(field_path.child("generation"), &pool.generation().into(), detail));
+        errors.push(FieldError::invalid(field_path.child(ResourcePool::GENERATION), &pool.generation().into(), detail));
     }
     if let Some(old) = old {
         validate_immutable(
@@ -104,7 +101,7 @@ fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Featur
             &mut errors,
         );
         for key in [ResourceSliceSpec::DRIVER, ResourceSliceSpec::NODE_NAME] {
-            validate_immutable(&spec[key], &old.spec()[key], path.child(key.as_str()), &mut errors);
+            validate_immutable(&spec[key], &old.spec()[key], path.child(key), &mut errors);
         }
     }
     validate_node_selection(spec, &path, &mut errors);
@@ -113,8 +110,14 @@ fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Featur
         let detail = "only one of `sharedCounters` or `devices` is allowed";
         errors.push(FieldError::invalid(path, &"".into(), detail));
     }
-    devices::validate(spec, old.map(ResourceSlice::spec), features, &path.child("devices"), &mut errors);
-    devices::validate_shared_counters(counters, &path.child("sharedCounters"), &mut errors);
+    devices::validate(
+        spec,
+        old.map(ResourceSlice::spec),
+        features,
+        &path.child(ResourceSliceSpec::DEVICES),
+        &mut errors,
+    );
+    devices::validate_shared_counters(counters, &path.child(ResourceSliceSpec::SHARED_COUNTERS), &mut errors);
     errors
 }
 
@@ -124,15 +127,15 @@ fn validate_node_selection(spec: &ResourceSliceSpec, path: &Path, errors: &mut E
     if let Some(node) = spec.node_name() {
         if node.is_empty() {
             let detail = "must be either unset or set to a non-empty string";
-            errors.push(FieldError::invalid(path.child("nodeName"), &"".into(), detail));
+            errors.push(FieldError::invalid(path.child(ResourceSliceSpec::NODE_NAME), &"".into(), detail));
         } else {
             set_fields.push("`nodeName`");
-            invalid_each(path.child("nodeName"), node, validate_dns1123_subdomain(node), errors);
+            invalid_each(path.child(ResourceSliceSpec::NODE_NAME), node, validate_dns1123_subdomain(node), errors);
         }
     }
     if spec.node_selector().is_object() {
         set_fields.push("`nodeSelector`");
-        validate_single_term_selector(spec.node_selector(), &path.child("nodeSelector"), errors);
+        validate_single_term_selector(spec.node_selector(), &path.child(ResourceSliceSpec::NODE_SELECTOR), errors);
     }
     for (key, value, rendered) in [
         ("allNodes", spec.all_nodes(), "`allNodes`"),
@@ -163,7 +166,7 @@ fn validate_single_term_selector(selector: &NodeSelector, path: &Path, errors: &
     if selector.node_selector_terms().len() != 1 {
         let rendered = crate::internal::render_list("NodeSelectorTerm", selector.node_selector_terms().raw());
         let detail = "must have exactly one node selector term";
-        errors.push(FieldError::invalid_rendered(path.child("nodeSelectorTerms"), &rendered, detail));
+        errors.push(FieldError::invalid_rendered(path.child(NodeSelector::NODE_SELECTOR_TERMS), &rendered, detail));
     }
 }
 
@@ -171,7 +174,7 @@ fn validate_single_term_selector(selector: &NodeSelector, path: &Path, errors: &
 mod tests {
     use super::*;
     use kuorum_schema::features::Release;
-    use kuorum_schema::json;
+    use kuorum_schema::{Value, json};
 
     #[test]
     fn uppercase_driver_name_produces_a_warning() {

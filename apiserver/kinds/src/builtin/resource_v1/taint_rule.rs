@@ -1,26 +1,25 @@
 //! Strategy hooks, validation and table printer for DeviceTaintRule.
 
-use kuorum_schema::Value;
-use kuorum_schema::api::resource_v1::DeviceTaintRule;
+use kuorum_schema::api::resource_v1::{DeviceTaintRule, DeviceTaintSelector};
 use kuorum_schema::names::validate_dns1123_label;
 
 use super::devices::validate_taint;
 use super::names::{validate_driver_name, validate_pool_name};
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::invalid_each;
 
 const CONDITIONS_MAX: usize = 8;
 
-pub const HOOKS: Hooks = Hooks {
-    prepare_create: Some(|rule, context| set_time_added(DeviceTaintRule::of_mut(rule), None, context.now)),
+pub const HOOKS: Hooks<DeviceTaintRule> = Hooks {
+    prepare_create: Some(|rule, context| set_time_added(rule, None, context.now)),
     prepare_update: Some(prepare_update),
-    validate_create: Some(|rule, _| validate_spec(DeviceTaintRule::of(rule), None)),
+    validate_create: Some(|rule, _| validate_spec(rule, None)),
     validate_update: Some(|new, old, context| match context.subresource {
-        "status" => validate_status(DeviceTaintRule::of(new), context),
-        _ => validate_spec(DeviceTaintRule::of(new), Some(DeviceTaintRule::of(old))),
+        "status" => validate_status(new, context),
+        _ => validate_spec(new, Some(old)),
     }),
     table: Some(TABLE),
     ..Hooks::NONE
@@ -28,7 +27,7 @@ pub const HOOKS: Hooks = Hooks {
 
 const TAINT: &str = "io.k8s.api.resource.v1.DeviceTaint";
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<DeviceTaintRule> = TablePrinter::new(
     &[
         NAME,
         table::field("Key", "string", TAINT, "key"),
@@ -38,7 +37,7 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |rule, now| {
-        let taint = DeviceTaintRule::of(rule).spec().taint();
+        let taint = rule.spec().taint();
         vec![
             table::name(rule),
             taint.key().into(),
@@ -50,10 +49,10 @@ const TABLE: TablePrinter = TablePrinter::new(
     },
 );
 
-fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
+fn prepare_update(new: &mut DeviceTaintRule, old: &DeviceTaintRule, context: &Context) {
     match context.subresource {
         "status" => crate::metadata::reset_for_status(new, old),
-        _ => set_time_added(DeviceTaintRule::of_mut(new), Some(DeviceTaintRule::of(old)), context.now),
+        _ => set_time_added(new, Some(old), context.now),
     }
 }
 
@@ -71,13 +70,13 @@ fn validate_spec(rule: &DeviceTaintRule, old: Option<&DeviceTaintRule>) -> Error
     let mut errors = Errors::new();
     let (selector, path) = (rule.spec().device_selector(), Path::new("spec.deviceSelector"));
     if let Some(driver) = selector.driver() {
-        validate_driver_name(driver, &path.child("driver"), &mut errors);
+        validate_driver_name(driver, &path.child(DeviceTaintSelector::DRIVER), &mut errors);
     }
     if let Some(pool) = selector.pool() {
-        validate_pool_name(pool, &path.child("pool"), &mut errors);
+        validate_pool_name(pool, &path.child(DeviceTaintSelector::POOL), &mut errors);
     }
     if let Some(device) = selector.device() {
-        invalid_each(path.child("device"), device, validate_dns1123_label(device), &mut errors);
+        invalid_each(path.child(DeviceTaintSelector::DEVICE), device, validate_dns1123_label(device), &mut errors);
     }
     validate_taint(rule.spec().taint(), old.map(|old| old.spec().taint()), &Path::new("spec.taint"), &mut errors);
     errors
@@ -87,7 +86,7 @@ fn validate_spec(rule: &DeviceTaintRule, old: Option<&DeviceTaintRule>) -> Error
 fn validate_status(rule: &DeviceTaintRule, context: &Context) -> Errors {
     let mut errors = Errors::new();
     let (conditions, path) = (rule.status().conditions(), Path::new("status.conditions"));
-    crate::conditions::validate(conditions.as_slice(), &path, context.features, &mut errors);
+    crate::conditions::validate(conditions, &path, context.features, &mut errors);
     if conditions.len() > CONDITIONS_MAX {
         errors.push(FieldError::too_many(path, conditions.len(), CONDITIONS_MAX));
     }
@@ -114,7 +113,11 @@ mod tests {
             ("NoExecute", Some("chosen"), "chosen"),
         ] {
             let mut new = rule(effect, sent);
-            prepare_update(&mut new, &rule("None", Some("before")), &Context { now: "now", ..Context::default() });
+            prepare_update(
+                DeviceTaintRule::of_mut(&mut new),
+                DeviceTaintRule::of(&rule("None", Some("before"))),
+                &Context { now: "now", ..Context::default() },
+            );
             assert_eq!(new, rule(effect, Some(expected)), "{sent:?}");
         }
     }

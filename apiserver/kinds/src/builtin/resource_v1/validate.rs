@@ -1,11 +1,12 @@
 //! Validation of ResourceClaim, ResourceClaimTemplate and DeviceClass. Upstream: `pkg/apis/resource/validation`.
 
-use kuorum_cel::check::{self, Scope, Type};
+use kuorum_cel::device_selector;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::api::resource_v1::{
-    DeviceClass, DeviceRequest, DeviceSelector, DeviceToleration, ExactDeviceRequest, OpaqueDeviceConfiguration,
-    ResourceClaimSpec, ResourceClaimTemplate,
+    CELDeviceSelector, DeviceClaim, DeviceClass, DeviceClassSpec, DeviceConstraint, DeviceRequest, DeviceSelector,
+    DeviceSubRequest, DeviceToleration, ExactDeviceRequest, OpaqueDeviceConfiguration, ResourceClaimSpec,
+    ResourceClaimTemplate, ResourceClaimTemplateSpec,
 };
 use kuorum_schema::api::{FromValue, Items};
 use kuorum_schema::features::{Features, Gate};
@@ -13,7 +14,7 @@ use kuorum_schema::names;
 use kuorum_schema::value::name;
 
 use super::names::{validate_driver_name, validate_fully_qualified_name};
-use crate::equality::equal;
+use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
 use crate::metadata;
 use crate::path::Path;
@@ -23,6 +24,7 @@ use crate::validators::{invalid_each, one_of, required};
 const LIST_MAX: usize = 32;
 const SUBREQUESTS_MAX: usize = 8;
 const EXPRESSION_MAX: usize = 10 * 1024;
+const EXPRESSION_COST_MAX: u64 = 1_000_000;
 const RAW_BYTES_MAX: usize = 10 * 1024;
 const TOLERATIONS_MAX: usize = 16;
 const REFERENCE: &str =
@@ -74,27 +76,41 @@ pub fn by_name(item: &Value) -> Option<&str> {
 
 /// Upstream: `validateResourceClaimSpec`.
 pub fn validate_claim_spec(spec: &ResourceClaimSpec, features: Features, path: &Path, errors: &mut Errors) {
-    let (devices, path) = (spec.devices(), path.child("devices"));
+    let (devices, path) = (spec.devices(), path.child(ResourceClaimSpec::DEVICES));
     let request_exists = |name: &str| has_request(devices.requests(), name);
-    validate_set(devices.requests(), LIST_MAX, by_name, &path.child("requests"), errors, |request, path, errors| {
-        validate_request(request, features, path, errors);
-    });
-    validate_list(devices.constraints(), LIST_MAX, &path.child("constraints"), errors, |item, path, errors| {
-        validate_request_refs(item.requests(), &request_exists, path, errors);
-        let attributes = [("matchAttribute", item.match_attribute()), ("distinctAttribute", item.distinct_attribute())];
-        match attributes.into_iter().find_map(|(key, attribute)| Some((key, attribute?))) {
-            Some((key, attribute)) => validate_fully_qualified_name(attribute, &path.child(key), errors),
-            None if !features.enabled(Gate::DRAConsumableCapacity) => {
-                errors.push(FieldError::required(path.child("matchAttribute"), ""));
-            }
-            None => {
-                let detail = "exactly one of \"matchAttribute\" or \"distinctAttribute\" is required, but multiple \
+    validate_set(
+        devices.requests(),
+        LIST_MAX,
+        by_name,
+        &path.child(DeviceClaim::REQUESTS),
+        errors,
+        |request, path, errors| {
+            validate_request(request, features, path, errors);
+        },
+    );
+    validate_list(
+        devices.constraints(),
+        LIST_MAX,
+        &path.child(DeviceClaim::CONSTRAINTS),
+        errors,
+        |item, path, errors| {
+            validate_request_refs(item.requests(), &request_exists, path, errors);
+            let attributes =
+                [("matchAttribute", item.match_attribute()), ("distinctAttribute", item.distinct_attribute())];
+            match attributes.into_iter().find_map(|(key, attribute)| Some((key, attribute?))) {
+                Some((key, attribute)) => validate_fully_qualified_name(attribute, &path.child(key), errors),
+                None if !features.enabled(Gate::DRAConsumableCapacity) => {
+                    errors.push(FieldError::required(path.child(DeviceConstraint::MATCH_ATTRIBUTE), ""));
+                }
+                None => {
+                    let detail = "exactly one of \"matchAttribute\" or \"distinctAttribute\" is required, but multiple \
                               fields are set";
-                errors.push(FieldError::required(path, detail));
+                    errors.push(FieldError::required(path, detail));
+                }
             }
-        }
-    });
-    validate_list(devices.config(), LIST_MAX, &path.child("config"), errors, |item, path, errors| {
+        },
+    );
+    validate_list(devices.config(), LIST_MAX, &path.child(DeviceClaim::CONFIG), errors, |item, path, errors| {
         validate_request_refs(item.requests(), &request_exists, path, errors);
         validate_configuration(item.opaque(), path, errors);
     });
@@ -135,7 +151,7 @@ pub fn validate_request_ref(name: &str, request_exists: &dyn Fn(&str) -> bool, p
 /// Upstream: `validateDeviceRequest`.
 fn validate_request(request: &DeviceRequest, features: Features, path: &Path, errors: &mut Errors) {
     let name = request.name();
-    invalid_each(path.child("name"), name, names::validate_dns1123_label(name), errors);
+    invalid_each(path.child(DeviceRequest::NAME), name, names::validate_dns1123_label(name), errors);
     let alternatives = request.first_available();
     let exactly = request.exactly();
     let detail = "exactly one of `exactly` or `firstAvailable` is required";
@@ -145,12 +161,12 @@ fn validate_request(request: &DeviceRequest, features: Features, path: &Path, er
             let detail = format!("{detail}, but multiple fields are set");
             errors.push(FieldError::invalid(path, &Value::Null, &detail));
         }
-        (true, true) => validate_exact_request(exactly, features, &path.child("exactly"), errors),
+        (true, true) => validate_exact_request(exactly, features, &path.child(DeviceRequest::EXACTLY), errors),
         (false, false) => {
-            let list = path.child("firstAvailable");
+            let list = path.child(DeviceRequest::FIRST_AVAILABLE);
             validate_set(alternatives, SUBREQUESTS_MAX, by_name, &list, errors, |item, path, errors| {
                 let name = item.name();
-                invalid_each(path.child("name"), name, names::validate_dns1123_label(name), errors);
+                invalid_each(path.child(DeviceSubRequest::NAME), name, names::validate_dns1123_label(name), errors);
                 validate_exact_request(ExactDeviceRequest::of(item), features, path, errors);
             });
         }
@@ -162,7 +178,12 @@ fn validate_exact_request(request: &ExactDeviceRequest, features: Features, path
     required(request, ExactDeviceRequest::DEVICE_CLASS_NAME, path, errors);
     let class = request.device_class_name();
     if !class.is_empty() {
-        invalid_each(path.child("deviceClassName"), class, names::validate_dns1123_subdomain(class), errors);
+        invalid_each(
+            path.child(ExactDeviceRequest::DEVICE_CLASS_NAME),
+            class,
+            names::validate_dns1123_subdomain(class),
+            errors,
+        );
     }
     validate_selectors(request.selectors(), features, path, errors);
     let count = request.count();
@@ -172,7 +193,7 @@ fn validate_exact_request(request: &ExactDeviceRequest, features: Features, path
         _ => None,
     };
     if let Some(detail) = problem {
-        errors.push(FieldError::invalid(path.child("count"), &count.into(), detail));
+        errors.push(FieldError::invalid(path.child(ExactDeviceRequest::COUNT), &count.into(), detail));
     }
     one_of(request, ExactDeviceRequest::ALLOCATION_MODE, &["All", "ExactCount"], path, errors);
     validate_tolerations(request.tolerations(), path, errors);
@@ -185,16 +206,18 @@ pub fn validate_tolerations(tolerations: Items<&DeviceToleration>, path: &Path, 
     validate_list(tolerations, TOLERATIONS_MAX, &path.child("tolerations"), errors, |item, path, errors| {
         let (key, value) = (item.key(), item.value());
         if !key.is_empty() {
-            metadata::validate_label_name(key, &path.child("key"), errors);
+            metadata::validate_label_name(key, &path.child(DeviceToleration::KEY), errors);
         }
         match item.operator() {
             "Exists" if !value.is_empty() => {
                 let detail = "must be empty for operator `Exists`";
-                errors.push(FieldError::invalid(path.child("value"), &value.into(), detail));
+                errors.push(FieldError::invalid(path.child(DeviceToleration::VALUE), &value.into(), detail));
             }
             "Exists" => {}
-            "Equal" => invalid_each(path.child("value"), value, names::validate_label_value(value), errors),
-            "" => errors.push(FieldError::required(path.child("operator"), "")),
+            "Equal" => {
+                invalid_each(path.child(DeviceToleration::VALUE), value, names::validate_label_value(value), errors)
+            }
+            "" => errors.push(FieldError::required(path.child(DeviceToleration::OPERATOR), "")),
             _ => one_of(item, DeviceToleration::OPERATOR, &["Equal", "Exists"], path, errors),
         }
         if !item.effect().is_empty() {
@@ -206,32 +229,23 @@ pub fn validate_tolerations(tolerations: Items<&DeviceToleration>, path: &Path, 
 /// Upstream: `validateCELSelector`.
 fn validate_selectors(selectors: Items<&DeviceSelector>, features: Features, path: &Path, errors: &mut Errors) {
     validate_list(selectors, LIST_MAX, &path.child("selectors"), errors, |item, path, errors| {
-        let path = path.child("cel");
+        let path = path.child(DeviceSelector::CEL);
         let cel = item.cel();
         if !cel.is_object() {
             errors.push(FieldError::required(path, ""));
             return;
         }
         let source = cel.expression();
-        let field_path = path.child("expression");
+        let field_path = path.child(CELDeviceSelector::EXPRESSION);
         if source.len() > EXPRESSION_MAX {
             errors.push(FieldError::too_long(field_path, EXPRESSION_MAX));
             return;
         }
-        let fields = [
-            ("driver", Type::String),
-            ("attributes", Type::Map),
-            ("capacity", Type::Map),
-            ("allowMultipleAllocations", Type::Bool),
-        ];
-        let fields = if features.enabled(Gate::DRAConsumableCapacity) { &fields[..] } else { &fields[..3] };
-        let scope = Scope { object: Some(("device", fields)), ..Scope::default() };
-        let problem = match check::check(source, &scope) {
-            Ok(Type::Bool | Type::Unchecked) => return,
-            Ok(other) => format!("must evaluate to bool or the unknown type, not {other}"),
-            Err(problem) => problem,
-        };
-        errors.push(FieldError::invalid(field_path, &source.into(), &problem));
+        match device_selector::check(source, features.enabled(Gate::DRAConsumableCapacity)) {
+            Ok(..=EXPRESSION_COST_MAX) => {}
+            Ok(_) => errors.push(FieldError::forbidden(field_path, "too complex, exceeds cost limit")),
+            Err(problem) => errors.push(FieldError::invalid(field_path, &source.into(), &problem)),
+        }
     });
 }
 
@@ -242,8 +256,8 @@ pub fn validate_configuration(opaque: &OpaqueDeviceConfiguration, path: &Path, e
         errors.push(FieldError::required(path, ""));
         return;
     }
-    validate_driver_name(opaque.driver(), &path.child("driver"), errors);
-    validate_raw_extension(opaque.parameters(), &path.child("parameters"), errors);
+    validate_driver_name(opaque.driver(), &path.child(OpaqueDeviceConfiguration::DRIVER), errors);
+    validate_raw_extension(opaque.parameters(), &path.child(OpaqueDeviceConfiguration::PARAMETERS), errors);
 }
 
 /// Requires an opaque JSON object within the size limit. Upstream: `validateRawExtension`.
@@ -259,35 +273,39 @@ pub fn validate_raw_extension(value: &Value, path: &Path, errors: &mut Errors) {
 /// Upstream: `validateResourceClaimTemplateSpec`.
 pub fn validate_template(template: &ResourceClaimTemplate, features: Features) -> Errors {
     let mut errors = Errors::new();
-    let (spec, path) = (template.spec(), Path::new("spec"));
-    let (meta, field_path) = (spec.metadata(), path.child("metadata"));
-    metadata::validate_annotations(meta.annotations().raw(), &field_path.child("annotations"), &mut errors);
-    metadata::validate_labels(meta.labels().raw(), &field_path.child("labels"), &mut errors);
+    let (spec, path) = (template.spec(), Path::SPEC);
+    let (meta, field_path) = (spec.metadata(), path.child(ResourceClaimTemplateSpec::METADATA));
+    metadata::validate_annotations(meta.annotations().raw(), &field_path.child(ObjectMeta::ANNOTATIONS), &mut errors);
+    metadata::validate_labels(meta.labels().raw(), &field_path.child(ObjectMeta::LABELS), &mut errors);
     for (key, value) in meta.as_object().into_iter().flatten() {
         if *key != ObjectMeta::LABELS && *key != ObjectMeta::ANNOTATIONS && value.is_set() {
             errors.push(FieldError::forbidden(field_path.child(key), "cannot be set"));
         }
     }
-    validate_claim_spec(spec.spec(), features, &path.child("spec"), &mut errors);
+    validate_claim_spec(spec.spec(), features, &path.child(ResourceClaimTemplateSpec::SPEC), &mut errors);
     errors
 }
 
 /// Validates a new class, or an update of `old`. Upstream: `validateDeviceClassSpec`.
 pub fn validate_class(class: &DeviceClass, old: Option<&DeviceClass>, features: Features) -> Errors {
     let mut errors = Errors::new();
-    let (spec, path) = (class.spec(), Path::new("spec"));
-    // A stored expression may use a field whose gate has been turned off since.
-    if !old.is_some_and(|old| equal(old.spec().selectors().raw(), spec.selectors().raw())) {
+    let (spec, path) = (class.spec(), Path::SPEC);
+    // A stored expression may use a field whose gate has been turned off since, or predate the cost limit.
+    if !old.is_some_and(|old| equal_field(old.spec(), spec, name::SELECTORS)) {
         validate_selectors(spec.selectors(), features, &path, &mut errors);
     }
-    validate_list(spec.config(), LIST_MAX, &path.child("config"), &mut errors, |config, path, errors| {
-        validate_configuration(config.opaque(), path, errors)
-    });
+    validate_list(
+        spec.config(),
+        LIST_MAX,
+        &path.child(DeviceClassSpec::CONFIG),
+        &mut errors,
+        |config, path, errors| validate_configuration(config.opaque(), path, errors),
+    );
     if let Some(name) = spec.extended_resource_name()
         && !is_extended_resource(name)
     {
         let detail = "must be a valid extended resource name";
-        errors.push(FieldError::invalid(path.child("extendedResourceName"), &name.into(), detail));
+        errors.push(FieldError::invalid(path.child(DeviceClassSpec::EXTENDED_RESOURCE_NAME), &name.into(), detail));
     }
     errors
 }

@@ -1,13 +1,13 @@
 //! Defaulting, validation and table printer for PriorityClass.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::scheduling_v1::PriorityClass;
 
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
-use crate::table::{self, AGE, NAME};
+use crate::hooks::{Context, Hooks};
+use crate::path::Path;
+use crate::table::{self, AGE, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<PriorityClass> = Hooks {
     default: Some(default),
     // No controller reconciles a PriorityClass, so its generation never changes.
     desired_state_changed: Some(|_, _| false),
@@ -19,7 +19,7 @@ pub const HOOKS: Hooks = Hooks {
 
 const CLASS: &str = "io.k8s.api.scheduling.v1.PriorityClass";
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<PriorityClass> = TablePrinter::new(
     &[
         NAME,
         table::field("Value", "integer", CLASS, "value"),
@@ -28,7 +28,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         table::field("PreemptionPolicy", "string", CLASS, "preemptionPolicy"),
     ],
     |class, now| {
-        let class = PriorityClass::of(class);
         vec![
             table::name(class),
             class.value().into(),
@@ -40,8 +39,8 @@ const TABLE: TablePrinter = TablePrinter::new(
 );
 
 /// Upstream: `SetDefaults_PriorityClass`.
-fn default(class: &mut Value) {
-    PriorityClass::of_mut(class).preemption_policy_mut().set_default("PreemptLowerPriority");
+fn default(class: &mut PriorityClass) {
+    class.preemption_policy_mut().set_default("PreemptLowerPriority");
 }
 
 /// The built-in priority classes and their values.
@@ -50,8 +49,7 @@ const SYSTEM: [(&str, i64); 2] = [("system-node-critical", 2_000_001_000), ("sys
 const VALUE_MAX: i64 = 1_000_000_000;
 
 /// Upstream: `ValidatePriorityClass`.
-fn validate_create(class: &Value, _: &Context) -> Errors {
-    let class = PriorityClass::of(class);
+fn validate_create(class: &PriorityClass, _: &Context) -> Errors {
     let mut errors = Errors::new();
     let name = class.metadata().name();
     if name.starts_with("system-") {
@@ -70,7 +68,7 @@ fn validate_create(class: &Value, _: &Context) -> Errors {
         }
     } else if class.value() > VALUE_MAX {
         let detail = format!("maximum allowed value of a user defined priority is {VALUE_MAX}");
-        errors.push(FieldError::forbidden("value", &detail));
+        errors.push(FieldError::forbidden(Path::root(PriorityClass::VALUE), &detail));
     }
     validate_preemption_policy(class, &mut errors);
     errors
@@ -79,22 +77,25 @@ fn validate_create(class: &Value, _: &Context) -> Errors {
 fn validate_preemption_policy(class: &PriorityClass, errors: &mut Errors) {
     let supported = ["PreemptLowerPriority", "Never"];
     match class.preemption_policy().unwrap_or_default() {
-        "" => errors.push(FieldError::required("preemptionPolicy", "")),
+        "" => errors.push(FieldError::required(Path::root(PriorityClass::PREEMPTION_POLICY), "")),
         policy if supported.contains(&policy) => {}
-        policy => errors.push(FieldError::not_supported("preemptionPolicy", &policy.into(), &supported)),
+        policy => errors.push(FieldError::not_supported(
+            Path::root(PriorityClass::PREEMPTION_POLICY),
+            &policy.into(),
+            &supported,
+        )),
     }
 }
 
 /// Upstream: `ValidatePriorityClassUpdate`.
-fn validate_update(new: &Value, old: &Value, _: &Context) -> Errors {
-    let (new, old) = (PriorityClass::of(new), PriorityClass::of(old));
+fn validate_update(new: &PriorityClass, old: &PriorityClass, _: &Context) -> Errors {
     let mut errors = Errors::new();
     if new.value() != old.value() {
-        errors.push(FieldError::forbidden("value", "may not be changed in an update."));
+        errors.push(FieldError::forbidden(Path::root(PriorityClass::VALUE), "may not be changed in an update."));
     }
     if new.preemption_policy().unwrap_or_default() != old.preemption_policy().unwrap_or_default() {
         let rendered = &new.preemption_policy().into();
-        errors.push(FieldError::invalid("preemptionPolicy", rendered, "field is immutable"));
+        errors.push(FieldError::invalid(Path::root(PriorityClass::PREEMPTION_POLICY), rendered, "field is immutable"));
     }
     errors
 }

@@ -9,27 +9,26 @@ use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::ToValue;
 
 use crate::descriptor::ResourceDescriptor;
-use crate::equality::equal;
+use crate::equality::{equal, equal_field};
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
-    adapt: Some(adapt),
+pub const HOOKS: Hooks<CSIDriver> = Hooks {
     default: Some(default),
     first_generation: 0,
     desired_state_changed: Some(desired_state_changed),
     warnings: Some(warnings),
-    validate_create: Some(|driver, _| validate(CSIDriver::of(driver))),
-    validate_update: Some(|new, old, _| validate_update(CSIDriver::of(new), CSIDriver::of(old))),
+    validate_create: Some(|driver, _| validate(driver)),
+    validate_update: Some(|new, old, _| validate_update(new, old)),
     table: Some(TABLE),
     ..Hooks::NONE
 };
 
 const SPEC: &str = "io.k8s.api.storage.v1.CSIDriverSpec";
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<CSIDriver> = TablePrinter::new(
     &[
         NAME,
         table::field("AttachRequired", "boolean", SPEC, "attachRequired"),
@@ -41,7 +40,7 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |driver, now| {
-        let spec = CSIDriver::of(driver).spec();
+        let spec = driver.spec();
         let modes = table::join(spec.volume_lifecycle_modes().iter());
         let audiences = table::join(spec.token_requests().iter().map(|t| t.audience()));
         let audiences: Value = if spec.token_requests().is_empty() { "<unset>".into() } else { audiences.into() };
@@ -59,8 +58,8 @@ const TABLE: TablePrinter = TablePrinter::new(
 );
 
 /// Upstream: `SetDefaults_CSIDriver`.
-fn default(driver: &mut Value) {
-    let spec = CSIDriver::of_mut(driver).spec_mut().or_insert();
+fn default(driver: &mut CSIDriver) {
+    let spec = driver.spec_mut().or_insert();
     spec.attach_required_mut().set_default(true);
     spec.pod_info_on_mount_mut().set_default(false);
     spec.storage_capacity_mut().set_default(false);
@@ -70,30 +69,30 @@ fn default(driver: &mut Value) {
     spec.volume_lifecycle_modes_mut().set_default(vec!["Persistent"]);
 }
 
-fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
     if features.enabled(Gate::VolumeLimitScaling) {
         descriptor.hooks.default = Some(|driver| {
+            let driver = CSIDriver::of_mut(driver);
             default(driver);
-            CSIDriver::of_mut(driver).spec_mut().or_insert().prevent_pod_scheduling_if_missing_mut().set_default(false);
+            driver.spec_mut().or_insert().prevent_pod_scheduling_if_missing_mut().set_default(false);
         });
     }
 }
 
 /// A driver that was stored while `VolumeLimitScaling` was off lacks its default, and gaining it is not a change.
-fn desired_state_changed(new: &Value, old: &Value) -> bool {
+fn desired_state_changed(new: &CSIDriver, old: &CSIDriver) -> bool {
     let [new, old] = [new, old].map(|driver| {
-        let mut spec = CSIDriver::of(driver).spec().to_value();
+        let mut spec = driver.spec().to_value();
         CSIDriverSpec::of_mut(&mut spec).prevent_pod_scheduling_if_missing_mut().set_default(false);
         spec
     });
-    !equal(&new, &old)
+    !equal(CSIDriverSpec::of(&new), CSIDriverSpec::of(&old))
 }
 
-fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
-    let spec = CSIDriver::of(new).spec();
-    let requests = spec.token_requests().raw();
-    let other_requests =
-        requests.is_set() && old.is_none_or(|old| !equal(requests, CSIDriver::of(old).spec().token_requests().raw()));
+fn warnings(new: &CSIDriver, old: Option<&CSIDriver>) -> Vec<String> {
+    let spec = new.spec();
+    let other_requests = !spec.token_requests().is_empty()
+        && old.is_none_or(|old| !equal_field(spec, old.spec(), CSIDriverSpec::TOKEN_REQUESTS));
     if other_requests && spec.service_account_token_in_secrets().is_none() {
         vec![
             "spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to true to prevent possible logging of tokens in volume attributes".to_owned(),
@@ -113,27 +112,39 @@ const TOKEN_SECONDS_MAX: i64 = 1 << 32;
 fn validate(driver: &CSIDriver) -> Errors {
     let mut errors = Errors::new();
     let spec = driver.spec();
-    let path = Path::new("spec");
+    let path = Path::SPEC;
     let policies = ["File", "None", "ReadWriteOnceWithFSType"];
     crate::validators::optional_one_of(spec, CSIDriverSpec::FS_GROUP_POLICY, &policies, &path, &mut errors);
-    validate_token_requests(spec.token_requests(), &path.child("tokenRequests"), &mut errors);
+    validate_token_requests(spec.token_requests(), &path.child(CSIDriverSpec::TOKEN_REQUESTS), &mut errors);
     for mode in spec.volume_lifecycle_modes() {
         if mode != "Persistent" && mode != "Ephemeral" {
             let supported = ["Persistent", "Ephemeral"];
-            errors.push(FieldError::not_supported(path.child("volumeLifecycleModes"), &mode.into(), &supported));
+            errors.push(FieldError::not_supported(
+                path.child(CSIDriverSpec::VOLUME_LIFECYCLE_MODES),
+                &mode.into(),
+                &supported,
+            ));
         }
     }
     if let Some(seconds) = spec.node_allocatable_update_period_seconds()
         && seconds < UPDATE_SECONDS_MIN
     {
         let detail = format!("must be greater than or equal to {UPDATE_SECONDS_MIN} seconds");
-        errors.push(FieldError::invalid(path.child("nodeAllocatableUpdatePeriodSeconds"), &seconds.into(), &detail));
+        errors.push(FieldError::invalid(
+            path.child(CSIDriverSpec::NODE_ALLOCATABLE_UPDATE_PERIOD_SECONDS),
+            &seconds.into(),
+            &detail,
+        ));
     }
     if let Some(in_secrets) = spec.service_account_token_in_secrets()
         && spec.token_requests().is_empty()
     {
         let detail = "serviceAccountTokenInSecrets is set but no tokenRequests are specified";
-        errors.push(FieldError::invalid(path.child("serviceAccountTokenInSecrets"), &in_secrets.into(), detail));
+        errors.push(FieldError::invalid(
+            path.child(CSIDriverSpec::SERVICE_ACCOUNT_TOKEN_IN_SECRETS),
+            &in_secrets.into(),
+            detail,
+        ));
     }
     errors
 }
@@ -145,7 +156,7 @@ fn validate_token_requests(requests: Items<&TokenRequest>, list: &Path, errors: 
         let path = list.index(i);
         let audience = request.audience();
         if !seen.insert(audience) {
-            errors.push(FieldError::duplicate(path.child("audience"), &audience.into()));
+            errors.push(FieldError::duplicate(path.child(TokenRequest::AUDIENCE), &audience.into()));
             continue;
         }
         let Some(seconds) = request.expiration_seconds() else { continue };
@@ -154,7 +165,7 @@ fn validate_token_requests(requests: Items<&TokenRequest>, list: &Path, errors: 
             TOKEN_SECONDS_MIN..=TOKEN_SECONDS_MAX => continue,
             _ => "may not specify a duration larger than 2^32 seconds",
         };
-        errors.push(FieldError::invalid(path.child("expirationSeconds"), &seconds.into(), detail));
+        errors.push(FieldError::invalid(path.child(TokenRequest::EXPIRATION_SECONDS), &seconds.into(), detail));
     }
 }
 
@@ -184,21 +195,25 @@ mod tests {
         let driver = |audience: &str| json!({"spec": {"tokenRequests": [{"audience": audience}]}});
         let (a, b) = (driver("a"), driver("b"));
         for (new, old, count) in [(&a, None, 1), (&a, Some(&a), 0), (&a, Some(&b), 1), (&json!({}), Some(&b), 0)] {
-            assert_eq!(warnings(new, old).len(), count, "{new} {old:?}");
+            assert_eq!(warnings(CSIDriver::of(new), old.map(CSIDriver::of)).len(), count, "{new} {old:?}");
         }
     }
 
     #[test]
     fn volume_limit_scaling_adds_a_default_that_is_not_a_change() {
         let mut old = json!({});
-        default(&mut old);
+        default(CSIDriver::of_mut(&mut old));
         for (enabled, expected) in [(false, Value::Null), (true, false.into())] {
-            let mut descriptor = ResourceDescriptor { hooks: HOOKS, ..ResourceDescriptor::NAMESPACED };
+            let mut descriptor = ResourceDescriptor {
+                hooks: crate::hooks::untyped!(HOOKS),
+                adapt: Some(adapt),
+                ..ResourceDescriptor::NAMESPACED
+            };
             adapt(&mut descriptor, Features::default().with(Gate::VolumeLimitScaling, enabled));
             let mut driver = old.clone();
             descriptor.hooks.default.unwrap()(&mut driver);
             assert_eq!(driver["spec"]["preventPodSchedulingIfMissing"], expected);
-            assert!(!desired_state_changed(&driver, &old));
+            assert!(!desired_state_changed(CSIDriver::of(&driver), CSIDriver::of(&old)));
         }
     }
 }

@@ -2,22 +2,21 @@
 
 use std::collections::{HashMap, HashSet};
 
-use kuorum_schema::Value;
 use kuorum_schema::api::storage_v1::{CSINode, CSINodeDriver, VolumeNodeResources};
 use kuorum_schema::names;
 use kuorum_schema::value::ToValue;
 
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::internal;
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::validate::volumes::validate_csi_driver_name;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{invalid_each, non_negative};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<CSINode> = Hooks {
     validate_create: Some(validate),
     validate_update: Some(validate_update),
     table: Some(TABLE),
@@ -25,32 +24,37 @@ pub const HOOKS: Hooks = Hooks {
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<CSINode> = TablePrinter::new(
     &[
         NAME,
         table::column("Drivers", "integer", "Drivers indicates the number of CSI drivers registered on the node"),
         AGE,
     ],
-    |node, now| vec![table::name(node), CSINode::of(node).spec().drivers().len().into(), table::age(node, now)],
+    |node, now| vec![table::name(node), node.spec().drivers().len().into(), table::age(node, now)],
 );
 
 /// Maximum length of a driver's node ID, in bytes.
 const NODE_ID_BYTES_MAX: usize = 256;
 
 /// Upstream: `ValidateCSINode`.
-fn validate(node: &Value, _: &Context) -> Errors {
+fn validate(node: &CSINode, _: &Context) -> Errors {
     let mut errors = Errors::new();
     let list = Path::new("spec.drivers");
-    let drivers = CSINode::of(node).spec().drivers();
+    let drivers = node.spec().drivers();
     let mut seen = HashSet::new();
     for (i, driver) in drivers.iter().enumerate() {
         let path = list.index(i);
         let name = driver.name();
-        validate_csi_driver_name(name, path.child("name"), &mut errors);
-        validate_node_id(driver.node_id(), path.child("nodeID"), &mut errors);
-        non_negative(driver.allocatable(), VolumeNodeResources::COUNT, &path.child("allocatable"), &mut errors);
+        validate_csi_driver_name(name, path.child(CSINodeDriver::NAME), &mut errors);
+        validate_node_id(driver.node_id(), path.child(CSINodeDriver::NODE_ID), &mut errors);
+        non_negative(
+            driver.allocatable(),
+            VolumeNodeResources::COUNT,
+            &path.child(CSINodeDriver::ALLOCATABLE),
+            &mut errors,
+        );
         if !seen.insert(name) {
-            errors.push(FieldError::duplicate(path.child("name"), &name.into()));
+            errors.push(FieldError::duplicate(path.child(CSINodeDriver::NAME), &name.into()));
         }
         let mut keys = HashSet::new();
         for key in driver.topology_keys() {
@@ -77,7 +81,7 @@ fn validate_node_id(id: &str, path: Path, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateCSINodeUpdate`.
-fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
+fn validate_update(new: &CSINode, old: &CSINode, context: &Context) -> Errors {
     let mut errors = validate(new, context);
     let immutable_part = |driver: &CSINodeDriver| {
         let mut driver = driver.to_value();
@@ -85,11 +89,10 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
         driver
     };
     // Reversed, so that the first of several drivers with one name wins.
-    let drivers: HashMap<_, _> =
-        CSINode::of(new).spec().drivers().iter().rev().map(|driver| (driver.name(), driver)).collect();
-    for before in CSINode::of(old).spec().drivers() {
+    let drivers: HashMap<_, _> = new.spec().drivers().iter().rev().map(|driver| (driver.name(), driver)).collect();
+    for before in old.spec().drivers() {
         if let Some(after) = drivers.get(before.name()).copied().map(immutable_part)
-            && !equal(&after, &immutable_part(before))
+            && !equal(CSINodeDriver::of(&after), CSINodeDriver::of(&immutable_part(before)))
         {
             let rendered = internal::render("CSINodeDriver", &after);
             errors.push(FieldError::invalid_rendered("spec.drivers", &rendered, "field is immutable"));
@@ -101,13 +104,13 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kuorum_schema::json;
+    use kuorum_schema::{Value, json};
 
     #[test]
     fn only_the_allocatable_count_is_mutable() {
         let node = |id: &str, count: i64| json!({"spec": {"drivers": [{"name": "d.io", "nodeID": id, "allocatable": {"count": count}}]}});
         let error_messages = |new: &Value| {
-            let errors = validate_update(new, &node("a", 1), &Context::default());
+            let errors = validate_update(CSINode::of(new), CSINode::of(&node("a", 1)), &Context::default());
             errors.iter().map(FieldError::full_message).collect::<Vec<_>>()
         };
         assert!(error_messages(&node("a", 2)).is_empty());

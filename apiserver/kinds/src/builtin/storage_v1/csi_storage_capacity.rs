@@ -1,20 +1,20 @@
 //! Validation and warnings for CSIStorageCapacity. Only its quantities are mutable.
 
-use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::NodeSelectorTerm;
 use kuorum_schema::api::storage_v1::CSIStorageCapacity;
 use kuorum_schema::names;
 
-use crate::builtin::core_v1::node_labels;
-use crate::equality::equal;
+use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
+use crate::node_labels;
 use crate::path::Path;
 use crate::pod_template::resources::quantity;
 use crate::validators::{invalid_each, validate_immutable};
 use crate::{internal, label_selector};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<CSIStorageCapacity> = Hooks {
     validate_create: Some(validate),
     validate_update: Some(validate_update),
     warnings: Some(warnings),
@@ -23,10 +23,15 @@ pub const HOOKS: Hooks = Hooks {
 };
 
 /// Warns about deprecated node labels. Upstream: `GetWarningsForCSIStorageCapacity`.
-fn warnings(capacity: &Value, _: Option<&Value>) -> Vec<String> {
+fn warnings(capacity: &CSIStorageCapacity, _: Option<&CSIStorageCapacity>) -> Vec<String> {
     let mut warnings = Vec::new();
-    let topology = CSIStorageCapacity::of(capacity).node_topology();
-    node_labels::term_warnings(topology, false, &Path::new("nodeTopology"), &mut warnings);
+    let topology = capacity.node_topology();
+    node_labels::term_warnings(
+        NodeSelectorTerm::of(topology),
+        false,
+        &Path::root(CSIStorageCapacity::NODE_TOPOLOGY),
+        &mut warnings,
+    );
     for label in topology.match_labels().keys() {
         if let Some(message) = node_labels::deprecation_message(label) {
             warnings.push(format!("nodeTopology.matchLabels.{label}: {message}"));
@@ -36,34 +41,46 @@ fn warnings(capacity: &Value, _: Option<&Value>) -> Vec<String> {
 }
 
 /// Upstream: `ValidateCSIStorageCapacity`.
-fn validate(capacity: &Value, _: &Context) -> Errors {
-    let capacity = CSIStorageCapacity::of(capacity);
+fn validate(capacity: &CSIStorageCapacity, _: &Context) -> Errors {
     let mut errors = Errors::new();
     let topology = capacity.node_topology();
     if topology.is_object() {
-        label_selector::validate(topology, &Path::new("nodeTopology"), &mut errors);
+        label_selector::validate(topology, &Path::root(CSIStorageCapacity::NODE_TOPOLOGY), &mut errors);
     }
     let class = capacity.storage_class_name();
-    invalid_each(Path::new("storageClassName"), class, names::validate_dns1123_subdomain(class), &mut errors);
+    invalid_each(
+        Path::root(CSIStorageCapacity::STORAGE_CLASS_NAME),
+        class,
+        names::validate_dns1123_subdomain(class),
+        &mut errors,
+    );
     if let Some(size) = quantity(&capacity[CSIStorageCapacity::CAPACITY]).filter(|size| size.sign() < 0) {
         let rendered = size.to_string().into();
-        errors.push(FieldError::invalid("capacity", &rendered, "must be greater than or equal to 0"));
+        errors.push(FieldError::invalid(
+            Path::root(CSIStorageCapacity::CAPACITY),
+            &rendered,
+            "must be greater than or equal to 0",
+        ));
     }
     errors
 }
 
 /// Upstream: `ValidateCSIStorageCapacityUpdate`.
-fn validate_update(new: &Value, old: &Value, _: &Context) -> Errors {
+fn validate_update(new: &CSIStorageCapacity, old: &CSIStorageCapacity, _: &Context) -> Errors {
     let mut errors = Errors::new();
-    let topology = CSIStorageCapacity::of(new).node_topology();
-    if !equal(topology, CSIStorageCapacity::of(old).node_topology()) {
+    let topology = new.node_topology();
+    if !equal_field(new, old, CSIStorageCapacity::NODE_TOPOLOGY) {
         let rendered = internal::render("LabelSelector", topology);
-        errors.push(FieldError::invalid_rendered("nodeTopology", &rendered, "field is immutable"));
+        errors.push(FieldError::invalid_rendered(
+            Path::root(CSIStorageCapacity::NODE_TOPOLOGY),
+            &rendered,
+            "field is immutable",
+        ));
     }
     validate_immutable(
         &new[CSIStorageCapacity::STORAGE_CLASS_NAME],
         &old[CSIStorageCapacity::STORAGE_CLASS_NAME],
-        Path::new("storageClassName"),
+        Path::root(CSIStorageCapacity::STORAGE_CLASS_NAME),
         &mut errors,
     );
     errors
@@ -81,7 +98,7 @@ mod tests {
             "matchLabels": {"beta.kubernetes.io/arch": "arm64", "zone": "a"},
         }});
         assert_eq!(
-            warnings(&capacity, None),
+            warnings(CSIStorageCapacity::of(&capacity), None),
             [
                 "nodeTopology.matchExpressions[0].key: beta.kubernetes.io/os is deprecated since v1.14; use \"kubernetes.io/os\" instead",
                 "nodeTopology.matchLabels.beta.kubernetes.io/arch: deprecated since v1.14; use \"kubernetes.io/arch\" instead",

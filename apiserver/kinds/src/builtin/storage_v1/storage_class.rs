@@ -2,21 +2,21 @@
 
 use std::collections::{HashMap, HashSet};
 
-use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::TopologySelectorTerm;
+use kuorum_schema::api::core_v1::{TopologySelectorLabelRequirement, TopologySelectorTerm};
 use kuorum_schema::api::storage_v1::StorageClass;
 
-use crate::builtin::core_v1::node_labels;
+use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::metadata::Pass;
+use crate::node_labels;
 use crate::path::Path;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
+pub const HOOKS: Hooks<StorageClass> = Hooks {
     default: Some(default),
-    validate_create: Some(|class, _| validate(StorageClass::of(class))),
-    validate_update: Some(|new, old, _| validate_update(StorageClass::of(new), StorageClass::of(old))),
+    validate_create: Some(|class, _| validate(class)),
+    validate_update: Some(|new, old, _| validate_update(new, old)),
     warnings: Some(warnings),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
@@ -29,7 +29,7 @@ pub const DEFAULT_ANNOTATIONS: [&str; 2] =
 
 const CLASS: &str = "io.k8s.api.storage.v1.StorageClass";
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<StorageClass> = TablePrinter::new(
     &[
         NAME,
         table::field("Provisioner", "string", CLASS, "provisioner"),
@@ -39,7 +39,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |class, now| {
-        let class = StorageClass::of(class);
         let or = |value: Option<&str>, default: &str| value.filter(|value| !value.is_empty()).unwrap_or(default).into();
         let name = class.metadata().name();
         let name = if is_default(class) { format!("{name} (default)") } else { name.to_owned() };
@@ -55,22 +54,21 @@ const TABLE: TablePrinter = TablePrinter::new(
 );
 
 /// Returns whether this is the default class. Upstream: `IsDefaultAnnotation`.
-pub fn is_default(class: &Value) -> bool {
-    let annotations = StorageClass::of(class).metadata().annotations();
+pub fn is_default(class: &StorageClass) -> bool {
+    let annotations = class.metadata().annotations();
     DEFAULT_ANNOTATIONS.iter().any(|key| annotations.get(key) == Some("true"))
 }
 
 /// Upstream: `SetDefaults_StorageClass`.
-fn default(class: &mut Value) {
-    let class = StorageClass::of_mut(class);
+fn default(class: &mut StorageClass) {
     class.reclaim_policy_mut().set_default("Delete");
     class.volume_binding_mode_mut().set_default("Immediate");
 }
 
 /// Warns about deprecated node labels. Upstream: `GetWarningsForStorageClass`.
-fn warnings(class: &Value, _: Option<&Value>) -> Vec<String> {
+fn warnings(class: &StorageClass, _: Option<&StorageClass>) -> Vec<String> {
     let mut warnings = Vec::new();
-    for (i, term) in StorageClass::of(class).allowed_topologies().iter().enumerate() {
+    for (i, term) in class.allowed_topologies().iter().enumerate() {
         for (j, requirement) in term.match_label_expressions().iter().enumerate() {
             if let Some(message) = node_labels::deprecation_message(requirement.key()) {
                 warnings.push(format!("allowedTopologies[{i}].matchLabelExpressions[{j}].key: {message}"));
@@ -83,7 +81,7 @@ fn warnings(class: &Value, _: Option<&Value>) -> Vec<String> {
 /// Upstream: `ValidateStorageClass`.
 fn validate(class: &StorageClass) -> Errors {
     let mut errors = Errors::new();
-    let root = Path::new("provisioner");
+    let root = Path::root(StorageClass::PROVISIONER);
     if class.provisioner().is_empty() {
         errors.push(FieldError::required(root, ""));
     } else {
@@ -94,11 +92,15 @@ fn validate(class: &StorageClass) -> Errors {
     super::validate_parameters(class.parameters(), &mut errors);
     let policy = class.reclaim_policy().unwrap_or_default();
     if !policy.is_empty() && !["Delete", "Retain"].contains(&policy) {
-        errors.push(FieldError::not_supported("reclaimPolicy", &policy.into(), &["Delete", "Retain"]));
+        errors.push(FieldError::not_supported(
+            Path::root(StorageClass::RECLAIM_POLICY),
+            &policy.into(),
+            &["Delete", "Retain"],
+        ));
     }
     let (modes, mode) = (["Immediate", "WaitForFirstConsumer"], class.volume_binding_mode().unwrap_or_default());
     if !modes.contains(&mode) {
-        errors.push(FieldError::not_supported("volumeBindingMode", &mode.into(), &modes));
+        errors.push(FieldError::not_supported(Path::root(StorageClass::VOLUME_BINDING_MODE), &mode.into(), &modes));
     }
     validate_allowed_topologies(class, &mut errors);
     errors
@@ -106,7 +108,7 @@ fn validate(class: &StorageClass) -> Errors {
 
 /// Requires non-empty, distinct values per label and no duplicate terms. Upstream: `validateAllowedTopologies`.
 fn validate_allowed_topologies(class: &StorageClass, errors: &mut Errors) {
-    let list = Path::new("allowedTopologies");
+    let list = Path::root(StorageClass::ALLOWED_TOPOLOGIES);
     let terms = class.allowed_topologies();
     let normalize = |term: &TopologySelectorTerm| {
         let mut labels: Vec<(String, Vec<String>)> = term
@@ -126,13 +128,13 @@ fn validate_allowed_topologies(class: &StorageClass, errors: &mut Errors) {
     let mut counts: HashMap<_, usize> = HashMap::new();
     for (i, term) in terms.iter().enumerate() {
         let path = list.index(i);
-        let expressions_path = path.child("matchLabelExpressions");
+        let expressions_path = path.child(TopologySelectorTerm::MATCH_LABEL_EXPRESSIONS);
         let requirements = term.match_label_expressions();
         let mut keys = HashSet::new();
         for (j, requirement) in requirements.iter().enumerate() {
             let path = expressions_path.index(j);
             let values = requirement.values();
-            let values_path = path.child("values");
+            let values_path = path.child(TopologySelectorLabelRequirement::VALUES);
             if values.is_empty() {
                 errors.push(FieldError::required(values_path, ""));
             }
@@ -141,9 +143,9 @@ fn validate_allowed_topologies(class: &StorageClass, errors: &mut Errors) {
                 errors.push(FieldError::duplicate(values_path.index(k), &value.into()));
             }
             let key = requirement.key();
-            crate::metadata::validate_label_name(key, &path.child("key"), errors);
+            crate::metadata::validate_label_name(key, &path.child(TopologySelectorLabelRequirement::KEY), errors);
             if !keys.insert(key) {
-                errors.push(FieldError::duplicate(path.child("key"), &key.into()));
+                errors.push(FieldError::duplicate(path.child(TopologySelectorLabelRequirement::KEY), &key.into()));
             }
         }
         let earlier = counts.entry(normalize(term)).or_default();
@@ -161,7 +163,7 @@ fn validate_update(new: &StorageClass, old: &StorageClass) -> Errors {
         StorageClass::RECLAIM_POLICY,
         StorageClass::VOLUME_BINDING_MODE,
     ] {
-        if new[key] != old[key] && (new[key].is_set() || old[key].is_set()) {
+        if !equal_field(new, old, key) {
             errors.push(FieldError::invalid(key.as_str(), &new[key], "field is immutable"));
         }
     }
@@ -180,7 +182,7 @@ mod tests {
             {"key": "failure-domain.beta.kubernetes.io/zone", "values": ["a"]},
         ]}]});
         assert_eq!(
-            warnings(&class, None),
+            warnings(StorageClass::of(&class), None),
             [
                 "allowedTopologies[0].matchLabelExpressions[1].key: deprecated since v1.17; use \"topology.kubernetes.io/zone\" instead"
             ]

@@ -5,18 +5,19 @@ use kuorum_schema::api::storage_v1::{VolumeAttachment, VolumeAttachmentStatus};
 use crate::builtin::core_v1::persistent_volume;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Column, Context, Doc, Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::metadata::Pass;
-use crate::table::{self, AGE, NAME};
+use crate::path::Path;
+use crate::table::{self, AGE, Column, Doc, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
-    prepare_update: Some(|new, old, context: &Context| {
+pub const HOOKS: Hooks<VolumeAttachment> = Hooks {
+    prepare_update: Some(|new, old, context| {
         if context.subresource == "status" {
             crate::metadata::reset_for_status(new, old);
         }
     }),
-    validate_create: Some(|attachment, _| validate(VolumeAttachment::of(attachment))),
-    validate_update: Some(|new, old, _| validate_update(VolumeAttachment::of(new), VolumeAttachment::of(old))),
+    validate_create: Some(|attachment, _| validate(attachment)),
+    validate_update: Some(|new, old, _| validate_update(new, old)),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate],
     ..Hooks::NONE
@@ -24,7 +25,7 @@ pub const HOOKS: Hooks = Hooks {
 
 const SPEC: &str = "io.k8s.api.storage.v1.VolumeAttachmentSpec";
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<VolumeAttachment> = TablePrinter::new(
     &[
         NAME,
         Column { name: "Attacher", kind: "string", format: "name", doc: Doc::Field(SPEC, "attacher"), priority: 0 },
@@ -34,7 +35,6 @@ const TABLE: TablePrinter = TablePrinter::new(
         AGE,
     ],
     |attachment, now| {
-        let attachment = VolumeAttachment::of(attachment);
         let spec = attachment.spec();
         vec![
             table::name(attachment),
@@ -116,7 +116,7 @@ fn validate_update(new: &VolumeAttachment, old: &VolumeAttachment) -> Errors {
     let spec = new.spec();
     if !equal(spec, old.spec()) {
         let rendered = crate::internal::render("VolumeAttachmentSpec", spec);
-        errors.push(FieldError::invalid_rendered("spec", &rendered, "field is immutable"));
+        errors.push(FieldError::invalid_rendered(Path::root(VolumeAttachment::SPEC), &rendered, "field is immutable"));
     }
     errors
 }

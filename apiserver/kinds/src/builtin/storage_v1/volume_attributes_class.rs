@@ -3,21 +3,22 @@
 use kuorum_schema::api::storage_v1::VolumeAttributesClass as Class;
 
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Hooks, TablePrinter};
+use crate::hooks::Hooks;
 use crate::metadata::Pass;
-use crate::table::{self, AGE, NAME};
+use crate::path::Path;
+use crate::table::{self, AGE, NAME, TablePrinter};
 
-pub const HOOKS: Hooks = Hooks {
-    validate_create: Some(|class, _| validate(Class::of(class))),
-    validate_update: Some(|new, old, _| validate_update(Class::of(new), Class::of(old))),
+pub const HOOKS: Hooks<Class> = Hooks {
+    validate_create: Some(|class, _| validate(class)),
+    validate_update: Some(|new, old, _| validate_update(new, old)),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataUpdate, Pass::ObjectUpdate, Pass::MetadataCreate, Pass::ObjectCreate],
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<Class> = TablePrinter::new(
     &[NAME, table::field("DriverName", "string", "io.k8s.api.storage.v1.VolumeAttributesClass", "driverName"), AGE],
-    |class, now| vec![table::name(class), Class::of(class).driver_name().into(), table::age(class, now)],
+    |class, now| vec![table::name(class), class.driver_name().into(), table::age(class, now)],
 );
 
 /// Upstream: `ValidateVolumeAttributesClassUpdate`.
@@ -36,14 +37,14 @@ fn validate(class: &Class) -> Errors {
     let mut errors = Errors::new();
     let name = class.driver_name();
     if name.is_empty() {
-        errors.push(FieldError::required("driverName", ""));
+        errors.push(FieldError::required(Path::root(Class::DRIVER_NAME), ""));
     } else {
         let messages = kuorum_schema::names::validate_qualified_name(&name.to_lowercase());
-        crate::validators::invalid_each(crate::path::Path::new("driverName"), name, messages, &mut errors);
+        crate::validators::invalid_each(crate::path::Path::root(Class::DRIVER_NAME), name, messages, &mut errors);
     }
     super::validate_parameters(class.parameters(), &mut errors);
     if class.parameters().is_empty() {
-        errors.push(FieldError::required("parameters", "must contain at least one key/value pair"));
+        errors.push(FieldError::required(Path::root(Class::PARAMETERS), "must contain at least one key/value pair"));
     }
     errors
 }

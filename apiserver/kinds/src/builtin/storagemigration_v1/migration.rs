@@ -6,32 +6,32 @@ use kuorum_schema::{Value, names};
 
 use crate::conditions;
 use crate::field::{Errors, FieldError};
-use crate::hooks::{Context, Hooks, TablePrinter};
+use crate::hooks::{Context, Hooks};
 use crate::metadata::{Pass, reset_for_status};
 use crate::path::Path;
-use crate::table::{self, NAME};
+use crate::table::{self, NAME, TablePrinter};
 
 pub const RUNNING: &str = "Running";
 pub const SUCCEEDED: &str = "Succeeded";
 pub const FAILED: &str = "Failed";
 
-pub(super) const HOOKS: Hooks = Hooks {
+pub(super) const HOOKS: Hooks<Migration> = Hooks {
     prepare_update: Some(prepare_update),
-    validate_create: Some(|migration, _| validate(Migration::of(migration))),
+    validate_create: Some(|migration, _| validate(migration)),
     validate_update: Some(validate_update),
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
     table: Some(TABLE),
     ..Hooks::NONE
 };
 
-const TABLE: TablePrinter = TablePrinter::new(
+const TABLE: TablePrinter<Migration> = TablePrinter::new(
     &[
         NAME,
         table::column("Resource", "string", "GroupResource to migrate"),
         table::column("Status", "string", "Status of the migration"),
     ],
     |object, _| {
-        let migration = Migration::of(object);
+        let migration = object;
         let holding = migration.status().conditions().iter().filter(|condition| condition.status() == "True");
         let state = holding.map(Condition::r#type).rfind(|state| [RUNNING, SUCCEEDED, FAILED].contains(state));
         vec![table::name(object), qualified_resource(migration).into(), state.unwrap_or("Unknown").into()]
@@ -57,7 +57,7 @@ pub fn is_finished(migration: &Migration) -> bool {
     condition(migration, SUCCEEDED).or(condition(migration, FAILED)).is_some()
 }
 
-fn prepare_update(new: &mut Value, old: &Value, context: &Context) {
+fn prepare_update(new: &mut Migration, old: &Migration, context: &Context) {
     if context.subresource == "status" {
         reset_for_status(new, old);
     }
@@ -82,8 +82,7 @@ fn validate(migration: &Migration) -> Errors {
 }
 
 /// Upstream: `ValidateStorageVersionMigrationUpdate`.
-fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let (new, old) = (Migration::of(new), Migration::of(old));
+fn validate_update(new: &Migration, old: &Migration, context: &Context) -> Errors {
     if context.subresource == "status" {
         return validate_status_update(new, old, context);
     }
@@ -92,7 +91,7 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
     if (after.group(), after.resource()) != (before.group(), before.resource()) {
         let (group, resource) = (Value::from(after.group()), Value::from(after.resource()));
         let rendered = format!(r#"{{"Resource":{{"group":{group},"resource":{resource}}}}}"#);
-        errors.push(FieldError::invalid_rendered("spec", &rendered, "field is immutable"));
+        errors.push(FieldError::invalid_rendered(Path::root(Migration::SPEC), &rendered, "field is immutable"));
     }
     errors
 }
@@ -106,7 +105,7 @@ fn validate_status_update(new: &Migration, old: &Migration, context: &Context) -
         errors.push(invalid_version(&format!("resource version is not well formed: {version}")));
     }
     let (list, path) = (new.status().conditions(), Path::new("status.conditions"));
-    conditions::validate(list.as_slice(), &path, context.features, &mut errors);
+    conditions::validate(list, &path, context.features, &mut errors);
     if !old_version.is_empty() && version != old_version {
         errors.push(invalid_version("field is immutable"));
     }
@@ -163,7 +162,11 @@ mod tests {
         ] {
             assert_errors(&validate(Migration::of(&migration(group, resource))), expected);
         }
-        let errors = validate_update(&migration("", "pods"), &migration("", "secrets"), &Context::default());
+        let errors = validate_update(
+            Migration::of(&migration("", "pods")),
+            Migration::of(&migration("", "secrets")),
+            &Context::default(),
+        );
         assert_errors(
             &errors,
             &[r#"spec: Invalid value: {"Resource":{"group":"","resource":"pods"}}: field is immutable"#],
@@ -191,7 +194,7 @@ mod tests {
     #[test]
     fn the_table_shows_the_last_state() {
         for (states, expected) in [(&[][..], "Unknown"), (&[RUNNING, FAILED, "Other"], FAILED)] {
-            let cells: Value = (TABLE.cells)(&with_status("", states), 0).into();
+            let cells: Value = (TABLE.cells)(Migration::of(&with_status("", states)), 0).into();
             assert_eq!(cells, json!(["m", "deployments.apps", expected]));
         }
     }

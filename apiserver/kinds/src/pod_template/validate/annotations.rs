@@ -3,6 +3,7 @@
 use std::cell::LazyCell;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Container, Pod, PodSpec, SeccompProfile};
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::features::Gate;
@@ -36,7 +37,13 @@ pub fn validate(meta: &ObjectMeta, spec: &PodSpec, options: &Options, path: &Pat
     if let Some(list) = annotations.get(TOLERATIONS).filter(|list| !list.is_empty()) {
         match serde_json::from_str::<Vec<Value>>(list) {
             Ok(list) => {
-                scheduling::validate_tolerations(&list, options.allows_comparisons(), &path.child(TOLERATIONS), errors)
+                let list = Value::from(list);
+                scheduling::validate_tolerations(
+                    Items::of(&list),
+                    options.allows_comparisons(),
+                    &path.child(TOLERATIONS),
+                    errors,
+                )
             }
             Err(error) => errors.push(FieldError::invalid(path, &TOLERATIONS.into(), &error.to_string())),
         }
@@ -100,7 +107,7 @@ pub fn validate_against_fields(meta: &ObjectMeta, spec: &PodSpec, path: &Path, e
         if let Some(profile) = container.security_context().seccomp_profile().present()
             && let Some(given) = annotation(SECCOMP_CONTAINER, container)
         {
-            let list = path.child(list.as_str());
+            let list = path.child(list);
             let path = list.index(i);
             let path = path.child("securityContext.seccompProfile");
             validate_profile_match(given, profile, SECCOMP_DEFAULTS, "seccomp", &path, errors);
@@ -114,7 +121,7 @@ pub fn validate_against_fields(meta: &ObjectMeta, spec: &PodSpec, path: &Path, e
         if let Some(profile) = container.security_context().app_armor_profile().present().or(pod_profile)
             && let Some(given) = annotation(APP_ARMOR_ANNOTATION, container)
         {
-            let list = path.child(list.as_str());
+            let list = path.child(list);
             let path = list.index(i);
             let path = path.child("securityContext.appArmorProfile");
             validate_profile_match(given, SeccompProfile::of(profile), &["runtime/default"], "apparmor", &path, errors);
@@ -140,10 +147,10 @@ fn validate_profile_match(
     };
     if !same_kind {
         let detail = format!("{feature} type in annotation and field must match");
-        errors.push(FieldError::forbidden(path.child("type"), &detail));
+        errors.push(FieldError::forbidden(path.child(SeccompProfile::TYPE), &detail));
     } else if profile.r#type() == "Localhost" && file != profile.localhost_profile() {
         let detail = format!("{feature} profile in annotation and field must match");
-        errors.push(FieldError::forbidden(path.child("localhostProfile"), &detail));
+        errors.push(FieldError::forbidden(path.child(SeccompProfile::LOCALHOST_PROFILE), &detail));
     }
 }
 

@@ -4,8 +4,8 @@ use std::cell::LazyCell;
 use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::api::core_v1::{
-    Container, ContainerPort, ContainerRestartRule, ContainerRestartRuleOnExitCodes, EphemeralContainer,
-    LifecycleHandler, PodSpec,
+    Container, ContainerPort, ContainerResizePolicy, ContainerRestartRule, ContainerRestartRuleOnExitCodes,
+    EphemeralContainer, Lifecycle, LifecycleHandler, PodSpec,
 };
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
@@ -38,7 +38,7 @@ const FORBIDDEN_IN_EPHEMERAL: [Name; 9] = [
 /// Validates all three container lists. Names must be unique across them. Upstream: `validateContainers`.
 pub fn validate(pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
     let mut names: HashSet<&str> = HashSet::new();
-    let field = path.child("containers");
+    let field = path.child(PodSpec::CONTAINERS);
     let list = pod.spec.containers();
     if list.is_empty() {
         errors.push(FieldError::required(field, ""));
@@ -63,7 +63,7 @@ fn validate_init_and_ephemeral<'a>(
     path: &Path,
     errors: &mut Errors,
 ) {
-    let list = path.child("initContainers");
+    let list = path.child(PodSpec::INIT_CONTAINERS);
     for (i, item) in pod.spec.init_containers().iter().enumerate() {
         let field = list.index(i);
         validate_container(pod, item, &field, errors);
@@ -83,16 +83,16 @@ fn validate_init_and_ephemeral<'a>(
             {
                 if !item[key].is_null() {
                     let detail = "may not be set for init containers without restartPolicy=Always";
-                    errors.push(FieldError::forbidden(field.child(key.as_str()), detail));
+                    errors.push(FieldError::forbidden(field.child(key), detail));
                 }
             }
-            let policies = field.child("resizePolicy");
+            let policies = field.child(Container::RESIZE_POLICY);
             for (j, policy) in item.resize_policy().iter().enumerate() {
                 if policy.restart_policy() == "RestartContainer" {
                     let detail = "must not be set to 'RestartContainer' for non-sidecar initContainers";
                     let field_path = policies.index(j);
                     errors.push(FieldError::invalid(
-                        field_path.child("restartPolicy"),
+                        field_path.child(ContainerResizePolicy::RESTART_POLICY),
                         &"RestartContainer".into(),
                         detail,
                     ));
@@ -101,7 +101,7 @@ fn validate_init_and_ephemeral<'a>(
         }
     }
     names.extend(pod.spec.init_containers().iter().map(Container::name));
-    let field = path.child("ephemeralContainers");
+    let field = path.child(PodSpec::EPHEMERAL_CONTAINERS);
     let targets = LazyCell::new(|| containers_by_name(pod.spec, &[PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS]));
     for (i, item) in pod.spec.ephemeral_containers().iter().enumerate() {
         validate_ephemeral_container(pod, Container::of(item), names, &targets, &field.index(i), errors);
@@ -111,7 +111,7 @@ fn validate_init_and_ephemeral<'a>(
 fn validate_unique_name<'a>(item: &'a Container, names: &mut HashSet<&'a str>, field: &Path, errors: &mut Errors) {
     let name = item.name();
     if !names.insert(name) {
-        errors.push(FieldError::duplicate(field.child("name"), &name.into()));
+        errors.push(FieldError::duplicate(field.child(Container::NAME), &name.into()));
     }
 }
 
@@ -128,20 +128,20 @@ fn validate_ephemeral_container<'a>(
     validate_unique_name(item, names, field, errors);
     let target = EphemeralContainer::of(item).target_container_name();
     if !target.is_empty() && !targets.contains_key(target) {
-        errors.push(FieldError::not_found(field.child("targetContainerName"), &target.into()));
+        errors.push(FieldError::not_found(field.child(EphemeralContainer::TARGET_CONTAINER_NAME), &target.into()));
     }
     for key in FORBIDDEN_IN_EPHEMERAL {
         // `resources` is not a pointer upstream, so an empty value counts as unset.
         let given = if key == Container::RESOURCES { item[key].is_set() } else { !item[key].is_null() };
         if given {
-            errors.push(FieldError::forbidden(field.child(key.as_str()), "cannot be set for an Ephemeral Container"));
+            errors.push(FieldError::forbidden(field.child(key), "cannot be set for an Ephemeral Container"));
         }
     }
     for (i, mount) in item.volume_mounts().iter().enumerate() {
         for (key, value) in [("subPath", mount.sub_path()), ("subPathExpr", mount.sub_path_expr())] {
             if !value.is_empty() {
                 let detail = "cannot be set for an Ephemeral Container";
-                errors.push(FieldError::forbidden(field.child("volumeMounts").index(i).child(key), detail));
+                errors.push(FieldError::forbidden(field.child(Container::VOLUME_MOUNTS).index(i).child(key), detail));
             }
         }
     }
@@ -149,16 +149,16 @@ fn validate_ephemeral_container<'a>(
 
 /// Upstream: `validateContainerCommon`.
 fn validate_container(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
-    validate_required_name(field.child("name"), item.name(), names::validate_dns1123_label, errors);
+    validate_required_name(field.child(Container::NAME), item.name(), names::validate_dns1123_label, errors);
     required(item, Container::IMAGE, field, errors);
     let policies = ["File", "FallbackToLogsOnError"];
     required_one_of(item, Container::TERMINATION_MESSAGE_POLICY, &policies, field, errors);
-    validate_ports(item, &field.child("ports"), errors);
+    validate_ports(item, &field.child(Container::PORTS), errors);
     env::validate(item, pod.options, field, errors);
     mounts::validate_volume_mounts(pod, item, field, errors);
     mounts::validate_volume_devices(pod, item, field, errors);
     required_one_of(item, Container::IMAGE_PULL_POLICY, &["Always", "IfNotPresent", "Never"], field, errors);
-    resource_lists::validate_requirements(item.resources(), &pod.claims, &field.child("resources"), errors);
+    resource_lists::validate_requirements(item.resources(), &pod.claims, &field.child(Container::RESOURCES), errors);
     validate_resize_policy(pod, item, field, errors);
     security::validate_container_context(pod, item, field, errors);
 }
@@ -166,7 +166,7 @@ fn validate_container(pod: &PodSpecContext, item: &Container, field: &Path, erro
 /// Forbids whitespace around the images of a Pod's regular and init containers. Templates may have it.
 pub fn validate_images_trimmed(spec: &PodSpec, path: &Path, errors: &mut Errors) {
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
-        let field = path.child(list.as_str());
+        let field = path.child(list);
         for (i, item) in container_list(spec, list).iter().enumerate() {
             validate_image_trimmed(item, &field.index(i), errors);
         }
@@ -178,7 +178,7 @@ pub fn validate_image_trimmed(item: &Container, field: &Path, errors: &mut Error
     let image = item.image();
     if image.trim() != image {
         let detail = "must not have leading or trailing whitespace";
-        errors.push(FieldError::invalid(field.child("image"), &image.into(), detail));
+        errors.push(FieldError::invalid(field.child(Container::IMAGE), &image.into(), detail));
     }
 }
 
@@ -188,15 +188,15 @@ pub fn validate_host_network_ports(pod: &PodSpecContext, path: &Path, errors: &m
     if !pod.spec.host_network() {
         return;
     }
-    let field = path.child("containers");
+    let field = path.child(PodSpec::CONTAINERS);
     for (i, item) in pod.spec.containers().iter().enumerate() {
         let field = field.index(i);
-        let field = field.child("ports");
+        let field = field.child(Container::PORTS);
         for (j, port) in item.ports().iter().enumerate() {
             let host = port.host_port();
             if (pod.is_pod || host != 0) && host != port.container_port() {
                 let detail = "must match `containerPort` when `hostNetwork` is true";
-                errors.push(FieldError::invalid(field.index(j).child("hostPort"), &host.into(), detail));
+                errors.push(FieldError::invalid(field.index(j).child(ContainerPort::HOST_PORT), &host.into(), detail));
             }
         }
     }
@@ -211,17 +211,17 @@ fn validate_ports(item: &Container, field: &Path, errors: &mut Errors) {
         if !name.is_empty() {
             let messages = names::validate_port_name(name);
             if !messages.is_empty() {
-                invalid_each(field.child("name"), name, messages, errors);
+                invalid_each(field.child(ContainerPort::NAME), name, messages, errors);
             } else if !seen.insert(name) {
-                errors.push(FieldError::duplicate(field.child("name"), &name.into()));
+                errors.push(FieldError::duplicate(field.child(ContainerPort::NAME), &name.into()));
             }
         }
         match port.container_port() {
-            0 => errors.push(FieldError::required(field.child("containerPort"), "")),
-            number => validate_port(&number.into(), field.child("containerPort"), errors),
+            0 => errors.push(FieldError::required(field.child(ContainerPort::CONTAINER_PORT), "")),
+            number => validate_port(&number.into(), field.child(ContainerPort::CONTAINER_PORT), errors),
         }
         if port.host_port() != 0 {
-            validate_port(&port.host_port().into(), field.child("hostPort"), errors);
+            validate_port(&port.host_port().into(), field.child(ContainerPort::HOST_PORT), errors);
         }
         required_one_of(port, ContainerPort::PROTOCOL, &PROTOCOLS, &field, errors);
     }
@@ -240,8 +240,8 @@ fn check_host_port_conflicts<'a>(list: impl Iterator<Item = &'a Container>, fiel
             if !seen.insert(key) {
                 let rendered = format!("{}/{}/{number}", key.0, key.1);
                 let container = field.index(i);
-                let ports = container.child("ports");
-                errors.push(FieldError::duplicate(ports.index(j).child("hostPort"), &rendered.into()));
+                let ports = container.child(Container::PORTS);
+                errors.push(FieldError::duplicate(ports.index(j).child(ContainerPort::HOST_PORT), &rendered.into()));
             }
         }
     }
@@ -249,7 +249,7 @@ fn check_host_port_conflicts<'a>(list: impl Iterator<Item = &'a Container>, fiel
 
 /// Upstream: `validateResizePolicy`.
 fn validate_resize_policy(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
-    let field = field.child("resizePolicy");
+    let field = field.child(Container::RESIZE_POLICY);
     let never = pod.spec.restart_policy() == "Never";
     let mut seen: HashSet<&str> = HashSet::new();
     for (i, policy) in item.resize_policy().iter().enumerate() {
@@ -280,10 +280,12 @@ fn validate_resize_policy(pod: &PodSpecContext, item: &Container, field: &Path, 
 fn validate_init_restart_policy(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
     let has_rules = !item.restart_policy_rules().is_empty();
     match item.restart_policy() {
-        None if has_rules => errors.push(FieldError::required(field.child("restartPolicy"), RULES_WITHOUT_POLICY)),
+        None if has_rules => {
+            errors.push(FieldError::required(field.child(Container::RESTART_POLICY), RULES_WITHOUT_POLICY))
+        }
         Some("Always") if has_rules && !pod.options.allows_restarting_all() => {
             let detail = "restartPolicyRules are not allowed for init containers with restart policy Always";
-            errors.push(FieldError::forbidden(field.child("restartPolicyRules"), detail));
+            errors.push(FieldError::forbidden(field.child(Container::RESTART_POLICY_RULES), detail));
         }
         _ => validate_restart_policy(pod, item, field, errors),
     }
@@ -297,9 +299,9 @@ fn validate_restart_policy(pod: &PodSpecContext, item: &Container, field: &Path,
         return;
     }
     if item.restart_policy().is_none() {
-        errors.push(FieldError::required(field.child("restartPolicy"), RULES_WITHOUT_POLICY));
+        errors.push(FieldError::required(field.child(Container::RESTART_POLICY), RULES_WITHOUT_POLICY));
     }
-    let field = field.child("restartPolicyRules");
+    let field = field.child(Container::RESTART_POLICY_RULES);
     if rules.len() > RESTART_RULES_MAX {
         errors.push(FieldError::too_many(field, rules.len(), RESTART_RULES_MAX));
     }
@@ -309,21 +311,25 @@ fn validate_restart_policy(pod: &PodSpecContext, item: &Container, field: &Path,
         let field = field.index(i);
         one_of(rule, ContainerRestartRule::ACTION, actions, &field, errors);
         if rule.exit_codes().is_object() {
-            let field_path = field.child("exitCodes");
+            let field_path = field.child(ContainerRestartRule::EXIT_CODES);
             one_of(rule.exit_codes(), ContainerRestartRuleOnExitCodes::OPERATOR, &["In", "NotIn"], &field_path, errors);
             let codes = rule.exit_codes().values().len();
             if codes > EXIT_CODES_MAX {
-                errors.push(FieldError::too_many(field_path.child("values"), codes, EXIT_CODES_MAX));
+                errors.push(FieldError::too_many(
+                    field_path.child(ContainerRestartRuleOnExitCodes::VALUES),
+                    codes,
+                    EXIT_CODES_MAX,
+                ));
             }
         } else {
-            errors.push(FieldError::required(field.child("exitCodes"), "must be specified"));
+            errors.push(FieldError::required(field.child(ContainerRestartRule::EXIT_CODES), "must be specified"));
         }
     }
 }
 
 /// Upstream: `validateLifecycle`.
 fn validate_lifecycle(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
-    let field = field.child("lifecycle");
+    let field = field.child(Container::LIFECYCLE);
     for (hook, handler) in [("postStart", item.lifecycle().post_start()), ("preStop", item.lifecycle().pre_stop())] {
         if !handler.is_object() {
             continue;
@@ -334,10 +340,10 @@ fn validate_lifecycle(pod: &PodSpecContext, item: &Container, field: &Path, erro
         let grace = pod.grace_period_seconds;
         if chosen == Some(LifecycleHandler::SLEEP) && !(0..=grace).contains(&seconds) {
             let detail = format!("must be non-negative and less than terminationGracePeriodSeconds ({grace})");
-            errors.push(FieldError::invalid(field.child("sleep"), &seconds.into(), &detail));
+            errors.push(FieldError::invalid(field.child(LifecycleHandler::SLEEP), &seconds.into(), &detail));
         }
     }
     if let Some(signal) = item.lifecycle().stop_signal() {
-        stop_signal::validate(signal, pod.spec.os(), field.child("stopSignal"), errors);
+        stop_signal::validate(signal, pod.spec.os(), field.child(Lifecycle::STOP_SIGNAL), errors);
     }
 }

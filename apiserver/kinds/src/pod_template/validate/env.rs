@@ -31,15 +31,20 @@ const ENV_FIELDS: [&str; 9] = [
 
 /// Upstream: `ValidateEnv`, `ValidateEnvFrom`.
 pub fn validate(container: &Container, options: &Options, field: &Path, errors: &mut Errors) {
-    let field_path = field.child("env");
+    let field_path = field.child(Container::ENV);
     for (i, variable) in container.env().iter().enumerate() {
         let field_path = field_path.index(i);
-        validate_required_name(field_path.child("name"), variable.name(), names::validate_relaxed_env_var_name, errors);
+        validate_required_name(
+            field_path.child(EnvVar::NAME),
+            variable.name(),
+            names::validate_relaxed_env_var_name,
+            errors,
+        );
         if variable.value_from().is_object() {
-            validate_value_from(variable, options, &field_path.child("valueFrom"), errors);
+            validate_value_from(variable, options, &field_path.child(EnvVar::VALUE_FROM), errors);
         }
     }
-    let field_path = field.child("envFrom");
+    let field_path = field.child(Container::ENV_FROM);
     for (i, source) in container.env_from().iter().enumerate() {
         validate_env_from(source, &field_path, i, errors);
     }
@@ -60,7 +65,7 @@ fn validate_value_from(variable: &EnvVar, options: &Options, field: &Path, error
             continue;
         }
         count += 1;
-        let field = field.child(kind.as_str());
+        let field = field.child(kind);
         match kind {
             EnvVarSource::FIELD_REF => validate_field_ref(source.field_ref(), &ENV_FIELDS, &field, errors),
             EnvVarSource::RESOURCE_FIELD_REF => {
@@ -70,8 +75,18 @@ fn validate_value_from(variable: &EnvVar, options: &Options, field: &Path, error
             _ => {
                 let reference = SecretKeySelector::of(&source[kind]);
                 let name = reference.name();
-                invalid_each(field.child("name"), name, names::validate_dns1123_subdomain(name), errors);
-                validate_required_name(field.child("key"), reference.key(), names::validate_config_map_key, errors);
+                invalid_each(
+                    field.child(SecretKeySelector::NAME),
+                    name,
+                    names::validate_dns1123_subdomain(name),
+                    errors,
+                );
+                validate_required_name(
+                    field.child(SecretKeySelector::KEY),
+                    reference.key(),
+                    names::validate_config_map_key,
+                    errors,
+                );
             }
         }
     }
@@ -89,9 +104,19 @@ fn validate_value_from(variable: &EnvVar, options: &Options, field: &Path, error
 
 /// Validates a reference to a variable in a file on a pod volume. Upstream: `validateFileKeySelector`.
 fn validate_file_key_ref(reference: &FileKeySelector, field: &Path, errors: &mut Errors) {
-    validate_required_name(field.child("key"), reference.key(), names::validate_relaxed_env_var_name, errors);
-    validate_required_name(field.child("volumeName"), reference.volume_name(), names::validate_dns1123_label, errors);
-    validate_required_name(field.child("path"), reference.path(), no_backsteps, errors);
+    validate_required_name(
+        field.child(FileKeySelector::KEY),
+        reference.key(),
+        names::validate_relaxed_env_var_name,
+        errors,
+    );
+    validate_required_name(
+        field.child(FileKeySelector::VOLUME_NAME),
+        reference.volume_name(),
+        names::validate_dns1123_label,
+        errors,
+    );
+    validate_required_name(field.child(FileKeySelector::PATH), reference.path(), no_backsteps, errors);
 }
 
 fn no_backsteps(path: &str) -> Vec<String> {
@@ -123,14 +148,14 @@ pub fn validate_file_key_volumes(spec: &PodSpec, path: &Path, errors: &mut Error
 pub fn validate_field_ref(reference: &ObjectFieldSelector, allowed: &[&str], field: &Path, errors: &mut Errors) {
     let path = reference.field_path();
     if reference.api_version().is_empty() {
-        errors.push(FieldError::required(field.child("apiVersion"), ""));
+        errors.push(FieldError::required(field.child(ObjectFieldSelector::API_VERSION), ""));
         return;
     }
     if path.is_empty() {
-        errors.push(FieldError::required(field.child("fieldPath"), ""));
+        errors.push(FieldError::required(field.child(ObjectFieldSelector::FIELD_PATH), ""));
         return;
     }
-    let field_path = field.child("fieldPath");
+    let field_path = field.child(ObjectFieldSelector::FIELD_PATH);
     let convert = |detail: String| {
         FieldError::invalid(field_path, &path.into(), &format!("error converting fieldPath: {detail}"))
     };
@@ -182,11 +207,15 @@ pub fn validate_resource_field_ref(reference: &ResourceFieldSelector, volume: bo
     let name = resource.split_once('.').map_or("", |(_, name)| name);
     let huge = ["limits.hugepages-", "requests.hugepages-"].iter().any(|prefix| resource.starts_with(prefix));
     if volume && reference.container_name().is_empty() {
-        errors.push(FieldError::required(field.child("containerName"), ""));
+        errors.push(FieldError::required(field.child(ResourceFieldSelector::CONTAINER_NAME), ""));
     } else if resource.is_empty() {
-        errors.push(FieldError::required(field.child("resource"), ""));
+        errors.push(FieldError::required(field.child(ResourceFieldSelector::RESOURCE), ""));
     } else if !supported.contains(&resource) && !huge {
-        errors.push(FieldError::not_supported(field.child("resource"), &resource.into(), &supported));
+        errors.push(FieldError::not_supported(
+            field.child(ResourceFieldSelector::RESOURCE),
+            &resource.into(),
+            &supported,
+        ));
     }
     if !supported.contains(&resource) && !huge {
         return;
@@ -206,19 +235,29 @@ pub fn validate_resource_field_ref(reference: &ResourceFieldSelector, volume: bo
             }
             _ => format!("only divisor's values {UNITS} are supported with the hugepages resource"),
         };
-        errors.push(FieldError::invalid(field.child("divisor"), &resource.into(), &detail));
+        errors.push(FieldError::invalid(field.child(ResourceFieldSelector::DIVISOR), &resource.into(), &detail));
     }
 }
 
 fn validate_env_from(source: &EnvFromSource, list: &Path, index: usize, errors: &mut Errors) {
     let field = list.index(index);
-    validate_optional_name(field.child("prefix"), source.prefix(), names::validate_relaxed_env_var_name, errors);
+    validate_optional_name(
+        field.child(EnvFromSource::PREFIX),
+        source.prefix(),
+        names::validate_relaxed_env_var_name,
+        errors,
+    );
     let mut count = 0;
     for kind in [EnvFromSource::CONFIG_MAP_REF, EnvFromSource::SECRET_REF] {
         let Some(reference) = SecretEnvSource::of(&source[kind]).present() else { continue };
         count += 1;
-        let field = field.child(kind.as_str());
-        validate_required_name(field.child("name"), reference.name(), |name| name_is_dns_subdomain(name, true), errors);
+        let field = field.child(kind);
+        validate_required_name(
+            field.child(SecretEnvSource::NAME),
+            reference.name(),
+            |name| name_is_dns_subdomain(name, true),
+            errors,
+        );
     }
     let detail = match count {
         0 => "must specify one of: `configMapRef` or `secretRef`",

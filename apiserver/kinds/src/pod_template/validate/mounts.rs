@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use kuorum_schema::api::core_v1::{Container, VolumeMount};
+use kuorum_schema::api::core_v1::{Container, VolumeDevice, VolumeMount};
 
 use super::PodSpecContext;
 use crate::field::{Errors, FieldError};
@@ -11,7 +11,7 @@ use crate::validators::one_of;
 
 /// Upstream: `ValidateVolumeMounts`.
 pub fn validate_volume_mounts(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
-    let list = field.child("volumeMounts");
+    let list = field.child(Container::VOLUME_MOUNTS);
     let mut paths: HashSet<&str> = HashSet::new();
     let (device_names, device_paths): (HashSet<&str>, HashSet<&str>) =
         item.volume_devices().iter().map(|device| (device.name(), device.device_path())).unzip();
@@ -19,25 +19,25 @@ pub fn validate_volume_mounts(pod: &PodSpecContext, item: &Container, field: &Pa
         let field = list.index(i);
         let name = mount.name();
         if name.is_empty() {
-            errors.push(FieldError::required(field.child("name"), ""));
+            errors.push(FieldError::required(field.child(VolumeMount::NAME), ""));
         }
         if !pod.volumes.contains_key(name) {
-            errors.push(FieldError::not_found(field.child("name"), &name.into()));
+            errors.push(FieldError::not_found(field.child(VolumeMount::NAME), &name.into()));
         }
         let path = mount.mount_path();
         if path.is_empty() {
-            errors.push(FieldError::required(field.child("mountPath"), ""));
+            errors.push(FieldError::required(field.child(VolumeMount::MOUNT_PATH), ""));
         }
         if !paths.insert(path) {
-            errors.push(FieldError::invalid(field.child("mountPath"), &path.into(), "must be unique"));
+            errors.push(FieldError::invalid(field.child(VolumeMount::MOUNT_PATH), &path.into(), "must be unique"));
         }
         if device_names.contains(name) {
             let detail = "must not already exist in volumeDevices";
-            errors.push(FieldError::invalid(field.child("name"), &name.into(), detail));
+            errors.push(FieldError::invalid(field.child(VolumeMount::NAME), &name.into(), detail));
         }
         if device_paths.contains(path) {
             let detail = "must not already exist as a path in volumeDevices";
-            errors.push(FieldError::invalid(field.child("mountPath"), &path.into(), detail));
+            errors.push(FieldError::invalid(field.child(VolumeMount::MOUNT_PATH), &path.into(), detail));
         }
         for (key, value) in [("subPath", mount.sub_path()), ("subPathExpr", mount.sub_path_expr())] {
             if value.is_empty() {
@@ -59,11 +59,11 @@ fn validate_mount_options(item: &Container, mount: &VolumeMount, field: &Path, e
         one_of(mount, VolumeMount::MOUNT_PROPAGATION, &["Bidirectional", "HostToContainer", "None"], field, errors);
         if mode == "Bidirectional" && item.security_context().privileged() != Some(true) {
             let detail = "Bidirectional mount propagation is available only to privileged containers";
-            errors.push(FieldError::forbidden(field.child("mountPropagation"), detail));
+            errors.push(FieldError::forbidden(field.child(VolumeMount::MOUNT_PROPAGATION), detail));
         }
     }
     if let Some(mode) = mount.recursive_read_only() {
-        let field_path = field.child("recursiveReadOnly");
+        let field_path = field.child(VolumeMount::RECURSIVE_READ_ONLY);
         match mode {
             "Disabled" => {}
             "Enabled" | "IfPossible" => {
@@ -88,22 +88,22 @@ pub fn validate_volume_devices(pod: &PodSpecContext, item: &Container, field: &P
     if item.volume_devices().is_empty() {
         return;
     }
-    let field = field.child("volumeDevices");
+    let field = field.child(Container::VOLUME_DEVICES);
     let (mount_names, mount_paths): (HashSet<&str>, HashSet<&str>) =
         item.volume_mounts().iter().map(|mount| (mount.name(), mount.mount_path())).unzip();
     let (mut names, mut paths): (HashSet<&str>, HashSet<&str>) = Default::default();
     for (i, device) in item.volume_devices().iter().enumerate() {
         let field = field.index(i);
         let (name, path) = (device.name(), device.device_path());
-        let at_name = |detail: &str| FieldError::invalid(field.child("name"), &name.into(), detail);
-        let at_path = |detail: &str| FieldError::invalid(field.child("devicePath"), &path.into(), detail);
+        let at_name = |detail: &str| FieldError::invalid(field.child(VolumeDevice::NAME), &name.into(), detail);
+        let at_path = |detail: &str| FieldError::invalid(field.child(VolumeDevice::DEVICE_PATH), &path.into(), detail);
         if name.is_empty() {
-            errors.push(FieldError::required(field.child("name"), ""));
+            errors.push(FieldError::required(field.child(VolumeDevice::NAME), ""));
         } else if !names.insert(name) {
             errors.push(at_name("must be unique"));
         }
         match pod.volumes.get(name) {
-            None => errors.push(FieldError::not_found(field.child("name"), &name.into())),
+            None => errors.push(FieldError::not_found(field.child(VolumeDevice::NAME), &name.into())),
             Some(volume) if volume.persistent_volume_claim().is_null() && volume.ephemeral().is_null() => {
                 let detail = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
                 errors.push(at_name(detail));
@@ -111,7 +111,7 @@ pub fn validate_volume_devices(pod: &PodSpecContext, item: &Container, field: &P
             Some(_) => {}
         }
         if path.is_empty() {
-            errors.push(FieldError::required(field.child("devicePath"), ""));
+            errors.push(FieldError::required(field.child(VolumeDevice::DEVICE_PATH), ""));
         }
         if paths.contains(path) {
             errors.push(at_path("must be unique"));

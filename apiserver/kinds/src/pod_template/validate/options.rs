@@ -19,12 +19,12 @@ pub struct Options<'a> {
 
 impl<'a> Options<'a> {
     pub fn for_create(features: Features) -> Self {
-        Options::for_update(features, &Value::Null)
+        Options::for_update(features, PodTemplateSpec::of(&Value::Null))
     }
 
-    /// `old` is a Pod or a pod template.
-    pub fn for_update(features: Features, old: &'a Value) -> Self {
-        Options { features, old: PodTemplateSpec::of(old) }
+    /// A Pod can stand in for `old`, because it has the fields of a template.
+    pub fn for_update(features: Features, old: &'a PodTemplateSpec) -> Self {
+        Options { features, old }
     }
 
     fn allows(&self, gate: Gate, is_used: fn(&PodSpec) -> bool) -> bool {

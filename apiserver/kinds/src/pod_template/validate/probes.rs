@@ -13,7 +13,7 @@ use crate::validators::{invalid_each, non_negative, one_of, required, validate_p
 pub fn validate(container: &Container, field: &Path, errors: &mut Errors) {
     for name in [Container::LIVENESS_PROBE, Container::READINESS_PROBE, Container::STARTUP_PROBE] {
         if let Some(probe) = Probe::of(&container[name]).present() {
-            validate_probe(probe, name, &field.child(name.as_str()), errors);
+            validate_probe(probe, name, &field.child(name), errors);
         }
     }
 }
@@ -33,16 +33,20 @@ fn validate_probe(probe: &Probe, name: Name, field: &Path, errors: &mut Errors) 
     let grace = probe.termination_grace_period_seconds();
     if grace.is_some_and(|n| n <= 0) {
         let detail = "must be greater than 0";
-        errors.push(FieldError::invalid(field.child("terminationGracePeriodSeconds"), &grace.into(), detail));
+        errors.push(FieldError::invalid(field.child(Probe::TERMINATION_GRACE_PERIOD_SECONDS), &grace.into(), detail));
     }
     if name == Container::READINESS_PROBE {
         if grace.is_some() {
             let detail = "must not be set for readinessProbes";
-            errors.push(FieldError::invalid(field.child("terminationGracePeriodSeconds"), &grace.into(), detail));
+            errors.push(FieldError::invalid(
+                field.child(Probe::TERMINATION_GRACE_PERIOD_SECONDS),
+                &grace.into(),
+                detail,
+            ));
         }
     } else if probe.success_threshold() != 1 {
         let rendered = &probe.success_threshold().into();
-        errors.push(FieldError::invalid(field.child("successThreshold"), rendered, "must be 1"));
+        errors.push(FieldError::invalid(field.child(Probe::SUCCESS_THRESHOLD), rendered, "must be 1"));
     }
 }
 
@@ -55,7 +59,7 @@ pub fn validate_handler(handler: &Value, other: Name, field: &Path, errors: &mut
         if !action.is_object() {
             continue;
         }
-        let field = field.child(kind.as_str());
+        let field = field.child(kind);
         if first.is_some() {
             errors.push(FieldError::forbidden(field, "may not specify more than 1 handler type"));
             continue;
@@ -63,11 +67,13 @@ pub fn validate_handler(handler: &Value, other: Name, field: &Path, errors: &mut
         first = Some(kind);
         match kind {
             Probe::EXEC if ExecAction::of(action).command().is_empty() => {
-                errors.push(FieldError::required(field.child("command"), ""));
+                errors.push(FieldError::required(field.child(ExecAction::COMMAND), ""));
             }
             Probe::HTTP_GET => validate_http_get(HTTPGetAction::of(action), &field, errors),
-            Probe::TCP_SOCKET => validate_port_or_name(TCPSocketAction::of(action).port(), field.child("port"), errors),
-            Probe::GRPC => validate_port(&GRPCAction::of(action).port().into(), field.child("port"), errors),
+            Probe::TCP_SOCKET => {
+                validate_port_or_name(TCPSocketAction::of(action).port(), field.child(TCPSocketAction::PORT), errors)
+            }
+            Probe::GRPC => validate_port(&GRPCAction::of(action).port().into(), field.child(GRPCAction::PORT), errors),
             _ => {}
         }
     }
@@ -80,10 +86,10 @@ pub fn validate_handler(handler: &Value, other: Name, field: &Path, errors: &mut
 /// Upstream: `validateHTTPGetAction`.
 fn validate_http_get(action: &HTTPGetAction, field: &Path, errors: &mut Errors) {
     required(action, HTTPGetAction::PATH, field, errors);
-    validate_port_or_name(action.port(), field.child("port"), errors);
+    validate_port_or_name(action.port(), field.child(HTTPGetAction::PORT), errors);
     one_of(action, HTTPGetAction::SCHEME, &["HTTP", "HTTPS"], field, errors);
     for header in action.http_headers() {
         let name = header.name();
-        invalid_each(field.child("httpHeaders"), name, names::validate_http_header_name(name), errors);
+        invalid_each(field.child(HTTPGetAction::HTTP_HEADERS), name, names::validate_http_header_name(name), errors);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::{PodResourceClaim, ResourceClaim, ResourceRequirements};
+use kuorum_schema::api::core_v1::{PodResourceClaim, PodSpec, ResourceClaim, ResourceRequirements};
 use kuorum_schema::api::{Entries, Items};
 use kuorum_schema::names;
 use kuorum_schema::quantity::Quantity;
@@ -58,8 +58,8 @@ fn validate_requirements_with(
     if !resources.is_object() {
         return;
     }
-    let limits_path = path.child("limits");
-    let requests_path = path.child("requests");
+    let limits_path = path.child(ResourceRequirements::LIMITS);
+    let requests_path = path.child(ResourceRequirements::REQUESTS);
     let limits = resources.limits();
     let mut huge_pages = false;
     let mut cpu_or_memory = false;
@@ -99,7 +99,7 @@ fn validate_requirements_with(
     if huge_pages && !cpu_or_memory {
         errors.push(FieldError::forbidden(path, "HugePages require cpu or memory"));
     }
-    validate_container_claims(resources.claims(), claim_names, &path.child("claims"), errors);
+    validate_container_claims(resources.claims(), claim_names, &path.child(ResourceRequirements::CLAIMS), errors);
 }
 
 /// Upstream: `validateResourceName`.
@@ -187,7 +187,12 @@ fn validate_container_claims(
             errors.push(FieldError::duplicate(field_path, &name.into()));
         } else {
             if !request.is_empty() {
-                invalid_each(field_path.child("request"), request, names::validate_dns1123_label(request), errors);
+                invalid_each(
+                    field_path.child(ResourceClaim::REQUEST),
+                    request,
+                    names::validate_dns1123_label(request),
+                    errors,
+                );
             }
             if requests.contains(request) {
                 errors.push(FieldError::duplicate(field_path, &format!("{name}/{request}").into()));
@@ -216,11 +221,11 @@ pub fn validate_pod_claims(claims: Items<&PodResourceClaim>, is_static: bool, pa
         let field_path = path.index(i);
         let name = claim.name();
         if name.is_empty() {
-            errors.push(FieldError::required(field_path.child("name"), ""));
+            errors.push(FieldError::required(field_path.child(PodResourceClaim::NAME), ""));
         } else if !seen.insert(name) {
-            errors.push(FieldError::duplicate(field_path.child("name"), &name.into()));
+            errors.push(FieldError::duplicate(field_path.child(PodResourceClaim::NAME), &name.into()));
         } else {
-            invalid_each(field_path.child("name"), name, names::validate_dns1123_label(name), errors);
+            invalid_each(field_path.child(PodResourceClaim::NAME), name, names::validate_dns1123_label(name), errors);
         }
         let sources = [
             ("resourceClaimName", claim.resource_claim_name()),
@@ -249,14 +254,14 @@ pub fn validate_pod_level(pod: &PodSpecContext, path: &Path, errors: &mut Errors
     if !resources.is_object() {
         return;
     }
-    let path = path.child("resources");
+    let path = path.child(PodSpec::RESOURCES);
     if pod.spec.os().name() == "windows" {
         errors.push(FieldError::forbidden(path, "may not be set for a windows pod"));
         return;
     }
     if !resources.claims().raw().is_null() {
         let detail = "claims may not be set for Resources at pod-level";
-        errors.push(FieldError::forbidden(path.child("claims"), detail));
+        errors.push(FieldError::forbidden(path.child(ResourceRequirements::CLAIMS), detail));
     }
     validate_requirements_with(validate_pod_resource_name, resources, &pod.claims, &path, errors);
     for list in [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS] {
@@ -268,11 +273,7 @@ pub fn validate_pod_level(pod: &PodSpecContext, path: &Path, errors: &mut Errors
             {
                 let rendered = total.to_string();
                 let detail = format!("must be greater than or equal to aggregate container {list} of {rendered}");
-                errors.push(FieldError::invalid(
-                    path.child(list.as_str()).key(name),
-                    &bound.to_string().into(),
-                    &detail,
-                ));
+                errors.push(FieldError::invalid(path.child(list).key(name), &bound.to_string().into(), &detail));
             }
         }
     }
@@ -282,11 +283,11 @@ pub fn validate_pod_level(pod: &PodSpecContext, path: &Path, errors: &mut Errors
             if let (Some(limit), Some(bound)) = (parse_quantity(value), bound)
                 && limit > bound
             {
-                let containers = path.child("containers");
+                let containers = path.child(PodSpec::CONTAINERS);
                 let field_path = containers.index(i);
                 let detail = format!("must be less than or equal to pod limits of {bound}");
                 errors.push(FieldError::invalid(
-                    field_path.key(name).child("limits"),
+                    field_path.key(name).child(ResourceRequirements::LIMITS),
                     &limit.to_string().into(),
                     &detail,
                 ));

@@ -3,10 +3,10 @@
 use std::collections::{HashMap, HashSet};
 use std::num::IntErrorKind;
 
-use kuorum_schema::Value;
+use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{
     Affinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodAffinity, PodAffinityTerm, PodSpec,
-    Toleration, TopologySpreadConstraint,
+    PreferredSchedulingTerm, Toleration, TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
 use kuorum_schema::features::Gate;
 use kuorum_schema::messages::abbreviate;
@@ -26,7 +26,7 @@ const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 pub fn validate_affinity(affinity: &Affinity, path: &Path, errors: &mut Errors) {
     let node = affinity.node_affinity();
     if node.is_object() {
-        let path = path.child("nodeAffinity");
+        let path = path.child(Affinity::NODE_AFFINITY);
         if let Some(selector) = node.required_during_scheduling_ignored_during_execution().present() {
             validate_node_selector(selector, &path.child(REQUIRED), errors);
         }
@@ -35,12 +35,17 @@ pub fn validate_affinity(affinity: &Affinity, path: &Path, errors: &mut Errors) 
             let path = path.index(i);
             validate_weight(term.weight(), &path, errors);
             // An invalid label value is harmless in a preferred term.
-            validate_node_selector_term(term.preference(), true, &path.child("preference"), errors);
+            validate_node_selector_term(
+                term.preference(),
+                true,
+                &path.child(PreferredSchedulingTerm::PREFERENCE),
+                errors,
+            );
         }
     }
     for kind in [Affinity::POD_AFFINITY, Affinity::POD_ANTI_AFFINITY] {
         let rules = PodAffinity::of(&affinity[kind]);
-        let path = path.child(kind.as_str());
+        let path = path.child(kind);
         let required = path.child(REQUIRED);
         for (i, term) in rules.required_during_scheduling_ignored_during_execution().iter().enumerate() {
             validate_pod_affinity_term(term, &required.index(i), errors);
@@ -49,7 +54,11 @@ pub fn validate_affinity(affinity: &Affinity, path: &Path, errors: &mut Errors) 
         for (i, weighted) in rules.preferred_during_scheduling_ignored_during_execution().iter().enumerate() {
             let path = preferred.index(i);
             validate_weight(weighted.weight(), &path, errors);
-            validate_pod_affinity_term(weighted.pod_affinity_term(), &path.child("podAffinityTerm"), errors);
+            validate_pod_affinity_term(
+                weighted.pod_affinity_term(),
+                &path.child(WeightedPodAffinityTerm::POD_AFFINITY_TERM),
+                errors,
+            );
         }
     }
 }
@@ -63,7 +72,7 @@ fn validate_weight(weight: i64, path: &Path, errors: &mut Errors) {
 /// Requires at least one term. Upstream: `ValidateNodeSelector`.
 pub fn validate_node_selector(selector: &NodeSelector, path: &Path, errors: &mut Errors) {
     let terms = selector.node_selector_terms();
-    let path = path.child("nodeSelectorTerms");
+    let path = path.child(NodeSelector::NODE_SELECTOR_TERMS);
     if terms.is_empty() {
         errors.push(FieldError::required(path, "must have at least one node selector term"));
     }
@@ -75,11 +84,11 @@ pub fn validate_node_selector(selector: &NodeSelector, path: &Path, errors: &mut
 /// Upstream: `ValidateNodeSelectorTerm`.
 fn validate_node_selector_term(term: &NodeSelectorTerm, any_value: bool, path: &Path, errors: &mut Errors) {
     for (i, requirement) in term.match_expressions().iter().enumerate() {
-        let list = path.child("matchExpressions");
+        let list = path.child(NodeSelectorTerm::MATCH_EXPRESSIONS);
         validate_node_requirement(requirement, any_value, &list.index(i), errors);
     }
     for (i, requirement) in term.match_fields().iter().enumerate() {
-        let list = path.child("matchFields");
+        let list = path.child(NodeSelectorTerm::MATCH_FIELDS);
         validate_node_field_requirement(requirement, &list.index(i), errors);
     }
 }
@@ -87,7 +96,7 @@ fn validate_node_selector_term(term: &NodeSelectorTerm, any_value: bool, path: &
 /// Upstream: `ValidateNodeSelectorRequirement`.
 fn validate_node_requirement(requirement: &NodeSelectorRequirement, any_value: bool, path: &Path, errors: &mut Errors) {
     let values = requirement.values();
-    let field_path = path.child("values");
+    let field_path = path.child(NodeSelectorRequirement::VALUES);
     match requirement.operator() {
         "In" | "NotIn" if values.is_empty() => {
             errors.push(FieldError::required(field_path, "must be specified when `operator` is 'In' or 'NotIn'"));
@@ -105,11 +114,13 @@ fn validate_node_requirement(requirement: &NodeSelectorRequirement, any_value: b
             ));
         }
         "In" | "NotIn" | "Exists" | "DoesNotExist" | "Gt" | "Lt" => {}
-        other => {
-            errors.push(FieldError::invalid(path.child("operator"), &other.into(), "not a valid selector operator"))
-        }
+        other => errors.push(FieldError::invalid(
+            path.child(NodeSelectorRequirement::OPERATOR),
+            &other.into(),
+            "not a valid selector operator",
+        )),
     }
-    metadata::validate_label_name(requirement.key(), &path.child("key"), errors);
+    metadata::validate_label_name(requirement.key(), &path.child(NodeSelectorRequirement::KEY), errors);
     if any_value {
         return;
     }
@@ -125,20 +136,31 @@ fn validate_node_field_requirement(requirement: &NodeSelectorRequirement, path: 
         "In" | "NotIn" => {
             if values.len() != 1 {
                 let detail = "must be only one value when `operator` is 'In' or 'NotIn' for node field selector";
-                errors.push(FieldError::required(path.child("values"), detail));
+                errors.push(FieldError::required(path.child(NodeSelectorRequirement::VALUES), detail));
             }
         }
-        other => {
-            errors.push(FieldError::invalid(path.child("operator"), &other.into(), "not a valid selector operator"))
-        }
+        other => errors.push(FieldError::invalid(
+            path.child(NodeSelectorRequirement::OPERATOR),
+            &other.into(),
+            "not a valid selector operator",
+        )),
     }
     match requirement.key() {
         "metadata.name" => {
             for (i, name) in values.iter().enumerate() {
-                invalid_each(path.child("values").index(i), name, names::validate_dns1123_subdomain(name), errors);
+                invalid_each(
+                    path.child(NodeSelectorRequirement::VALUES).index(i),
+                    name,
+                    names::validate_dns1123_subdomain(name),
+                    errors,
+                );
             }
         }
-        other => errors.push(FieldError::invalid(path.child("key"), &other.into(), "not a valid field selector key")),
+        other => errors.push(FieldError::invalid(
+            path.child(NodeSelectorRequirement::KEY),
+            &other.into(),
+            "not a valid field selector key",
+        )),
     }
 }
 
@@ -156,9 +178,9 @@ fn validate_pod_affinity_term(term: &PodAffinityTerm, path: &Path, errors: &mut 
     validate_match_label_keys(term, path, errors);
     let key = term.topology_key();
     if key.is_empty() {
-        errors.push(FieldError::required(path.child("topologyKey"), "can not be empty"));
+        errors.push(FieldError::required(path.child(PodAffinityTerm::TOPOLOGY_KEY), "can not be empty"));
     }
-    metadata::validate_label_name(key, &path.child("topologyKey"), errors);
+    metadata::validate_label_name(key, &path.child(PodAffinityTerm::TOPOLOGY_KEY), errors);
 }
 
 /// Validates the pod label keys in an affinity term or spread constraint. Upstream:
@@ -185,7 +207,7 @@ fn validate_match_label_keys(term: &PodAffinityTerm, path: &Path, errors: &mut E
     let others: HashSet<&str> = term.mismatch_label_keys().iter().collect();
     for (i, key) in term.match_label_keys().iter().enumerate().filter(|(_, key)| others.contains(key)) {
         let detail = "exists in both matchLabelKeys and mismatchLabelKeys";
-        errors.push(FieldError::invalid(path.child("matchLabelKeys").index(i), &key.into(), detail));
+        errors.push(FieldError::invalid(path.child(PodAffinityTerm::MATCH_LABEL_KEYS).index(i), &key.into(), detail));
     }
 }
 
@@ -206,13 +228,13 @@ fn repeated_keys(term: &PodAffinityTerm) -> Vec<usize> {
 }
 
 /// `comparisons` allows the operators `Lt` and `Gt`. Upstream: `ValidateTolerations`.
-pub fn validate_tolerations(list: &[Value], comparisons: bool, path: &Path, errors: &mut Errors) {
-    for (i, toleration) in list.iter().map(Toleration::of).enumerate() {
+pub fn validate_tolerations(list: Items<&Toleration>, comparisons: bool, path: &Path, errors: &mut Errors) {
+    for (i, toleration) in list.iter().enumerate() {
         let path = path.index(i);
         let (key, value, operator) = (toleration.key(), toleration.value(), toleration.operator());
-        let field_path = path.child("operator");
+        let field_path = path.child(Toleration::OPERATOR);
         if !key.is_empty() {
-            metadata::validate_label_name(key, &path.child("key"), errors);
+            metadata::validate_label_name(key, &path.child(Toleration::KEY), errors);
         }
         if key.is_empty() && operator != "Exists" {
             let detail = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
@@ -220,7 +242,7 @@ pub fn validate_tolerations(list: &[Value], comparisons: bool, path: &Path, erro
         }
         if !toleration[Toleration::TOLERATION_SECONDS].is_null() && toleration.effect() != "NoExecute" {
             let detail = "effect must be 'NoExecute' when `tolerationSeconds` is set";
-            errors.push(FieldError::invalid(path.child("effect"), &toleration.effect().into(), detail));
+            errors.push(FieldError::invalid(path.child(Toleration::EFFECT), &toleration.effect().into(), detail));
         }
         match operator {
             "Equal" | "" => {
@@ -234,7 +256,7 @@ pub fn validate_tolerations(list: &[Value], comparisons: bool, path: &Path, erro
                 errors.push(FieldError::invalid(field_path, &value.into(), detail));
             }
             "Exists" => {}
-            "Lt" | "Gt" if comparisons => validate_compared_value(value, path.child("value"), errors),
+            "Lt" | "Gt" if comparisons => validate_compared_value(value, path.child(Toleration::VALUE), errors),
             // Upstream lists the operators that it rejects here as supported.
             "Lt" | "Gt" => {
                 let supported = ["Equal", "Exists", "Lt", "Gt"];
@@ -268,7 +290,7 @@ fn validate_compared_value(value: &str, path: Path, errors: &mut Errors) {
 
 /// Upstream: `validateSchedulingGates`.
 pub fn validate_gates(spec: &PodSpec, path: &Path, errors: &mut Errors) {
-    let path = path.child("schedulingGates");
+    let path = path.child(PodSpec::SCHEDULING_GATES);
     let mut seen: HashSet<&str> = HashSet::new();
     for (i, gate) in spec.scheduling_gates().iter().enumerate() {
         let path = path.index(i);
@@ -282,7 +304,7 @@ pub fn validate_gates(spec: &PodSpec, path: &Path, errors: &mut Errors) {
 
 /// Upstream: `validateTopologySpreadConstraints`.
 pub fn validate_spread_constraints(pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
-    let path = path.child("topologySpreadConstraints");
+    let path = path.child(PodSpec::TOPOLOGY_SPREAD_CONSTRAINTS);
     let constraints = pod.spec.topology_spread_constraints();
     if constraints.is_empty() {
         return;
@@ -294,10 +316,14 @@ pub fn validate_spread_constraints(pod: &PodSpecContext, path: &Path, errors: &m
         let path = path.index(i);
         let skew = constraint.max_skew();
         if skew <= 0 {
-            errors.push(FieldError::invalid(path.child("maxSkew"), &skew.into(), "must be greater than zero"));
+            errors.push(FieldError::invalid(
+                path.child(TopologySpreadConstraint::MAX_SKEW),
+                &skew.into(),
+                "must be greater than zero",
+            ));
         }
         if constraint.topology_key().is_empty() {
-            errors.push(FieldError::required(path.child("topologyKey"), "can not be empty"));
+            errors.push(FieldError::required(path.child(TopologySpreadConstraint::TOPOLOGY_KEY), "can not be empty"));
         }
         one_of(
             constraint,
@@ -312,7 +338,7 @@ pub fn validate_spread_constraints(pod: &PodSpecContext, path: &Path, errors: &m
             errors.push(FieldError::duplicate(path.child("{topologyKey, whenUnsatisfiable}"), &rendered.into()));
         }
         if let Some(domains) = constraint.min_domains() {
-            let field_path = path.child("minDomains");
+            let field_path = path.child(TopologySpreadConstraint::MIN_DOMAINS);
             let action = constraint.when_unsatisfiable();
             if domains <= 0 {
                 errors.push(FieldError::invalid(field_path, &domains.into(), "must be greater than zero"));
@@ -327,7 +353,11 @@ pub fn validate_spread_constraints(pod: &PodSpecContext, path: &Path, errors: &m
         }
         validate_keys(PodAffinityTerm::of(constraint), &path, errors);
         if constraint.label_selector().is_object() {
-            label_selector::validate(constraint.label_selector(), &path.child("labelSelector"), errors);
+            label_selector::validate(
+                constraint.label_selector(),
+                &path.child(TopologySpreadConstraint::LABEL_SELECTOR),
+                errors,
+            );
         }
     }
 }
@@ -353,7 +383,8 @@ fn spread_keys_rule(options: &Options) -> KeysRule {
 
 /// The selector may not use any of the keys. Upstream: `ValidateMatchLabelKeysInTopologySpread`.
 fn validate_unmerged_keys(term: &PodAffinityTerm, path: &Path, errors: &mut Errors) {
-    let (keys, selector, path) = (term.match_label_keys(), term.label_selector(), path.child("matchLabelKeys"));
+    let (keys, selector, path) =
+        (term.match_label_keys(), term.label_selector(), path.child(PodAffinityTerm::MATCH_LABEL_KEYS));
     if !keys.is_empty() && !selector.is_object() {
         errors.push(FieldError::forbidden(path, "must not be specified when labelSelector is not set"));
     }

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{
-    AppArmorProfile, Container, PodSecurityContext, PodSpec, SeccompProfile, SecurityContext,
+    AppArmorProfile, Container, PodSecurityContext, PodSpec, SeccompProfile, SecurityContext, Sysctl,
 };
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
@@ -22,7 +22,7 @@ fn validate_user_ids(context: &Value, keys: &[Name], path: &Path, errors: &mut E
     for key in keys {
         if let Some(id) = context[key].as_i64() {
             for msg in names::validate_unix_id(id) {
-                errors.push(FieldError::invalid(path.child(key.as_str()), &id.into(), &msg));
+                errors.push(FieldError::invalid(path.child(key), &id.into(), &msg));
             }
         }
     }
@@ -33,14 +33,17 @@ fn validate_seccomp(profile: &SeccompProfile, path: &Path, errors: &mut Errors) 
     if !profile.is_object() {
         return;
     }
-    let path = path.child("seccompProfile");
+    let path = path.child(SecurityContext::SECCOMP_PROFILE);
     if profile.r#type().is_empty() {
-        errors.push(FieldError::required(path.child("type"), "type is required when seccompProfile is set"));
+        errors.push(FieldError::required(
+            path.child(SeccompProfile::TYPE),
+            "type is required when seccompProfile is set",
+        ));
     } else {
         one_of(profile, SeccompProfile::TYPE, &PROFILES, &path, errors);
     }
     let local = profile.localhost_profile();
-    let field_path = path.child("localhostProfile");
+    let field_path = path.child(SeccompProfile::LOCALHOST_PROFILE);
     match profile.r#type() {
         "Localhost" => match local {
             None => errors.push(FieldError::required(field_path, "must be set when seccomp type is Localhost")),
@@ -63,8 +66,8 @@ fn validate_app_armor(profile: &AppArmorProfile, path: &Path, errors: &mut Error
     if !profile.is_object() {
         return;
     }
-    let path = path.child("appArmorProfile");
-    let field_path = path.child("localhostProfile");
+    let path = path.child(SecurityContext::APP_ARMOR_PROFILE);
+    let field_path = path.child(AppArmorProfile::LOCALHOST_PROFILE);
     let local = profile.localhost_profile();
     match profile.r#type() {
         "Localhost" => match local {
@@ -90,15 +93,18 @@ fn validate_app_armor(profile: &AppArmorProfile, path: &Path, errors: &mut Error
                 ));
             }
         }
-        "" => errors.push(FieldError::required(path.child("type"), "type is required when appArmorProfile is set")),
-        other => errors.push(FieldError::not_supported(path.child("type"), &other.into(), &PROFILES)),
+        "" => errors.push(FieldError::required(
+            path.child(AppArmorProfile::TYPE),
+            "type is required when appArmorProfile is set",
+        )),
+        other => errors.push(FieldError::not_supported(path.child(AppArmorProfile::TYPE), &other.into(), &PROFILES)),
     }
 }
 
 /// Upstream: `validatePodSpecSecurityContext`.
 pub fn validate_pod_context(pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
     let context = pod.spec.security_context();
-    let path = path.child("securityContext");
+    let path = path.child(PodSpec::SECURITY_CONTEXT);
     if !context.is_object() {
         return;
     }
@@ -110,12 +116,16 @@ pub fn validate_pod_context(pod: &PodSpecContext, path: &Path, errors: &mut Erro
     );
     for (i, group) in context.supplemental_groups().iter().enumerate() {
         for msg in names::validate_unix_id(group) {
-            errors.push(FieldError::invalid(path.child("supplementalGroups").index(i), &group.into(), &msg));
+            errors.push(FieldError::invalid(
+                path.child(PodSecurityContext::SUPPLEMENTAL_GROUPS).index(i),
+                &group.into(),
+                &msg,
+            ));
         }
     }
     if pod.spec.share_process_namespace() == Some(true) && pod.spec.host_pid() {
         let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
-        errors.push(FieldError::invalid(path.child("shareProcessNamespace"), &true.into(), detail));
+        errors.push(FieldError::invalid(path.child(PodSpec::SHARE_PROCESS_NAMESPACE), &true.into(), detail));
     }
     validate_sysctls(pod.spec, context, &path, errors);
     optional_one_of(context, PodSecurityContext::FS_GROUP_CHANGE_POLICY, &["Always", "OnRootMismatch"], &path, errors);
@@ -132,11 +142,11 @@ pub fn validate_pod_context(pod: &PodSpecContext, path: &Path, errors: &mut Erro
 
 /// Upstream: `validateSysctls`.
 fn validate_sysctls(spec: &PodSpec, context: &PodSecurityContext, path: &Path, errors: &mut Errors) {
-    let path = path.child("sysctls");
+    let path = path.child(PodSecurityContext::SYSCTLS);
     let mut seen = HashSet::new();
     for (i, sysctl) in context.sysctls().iter().enumerate() {
         let field_path = path.index(i);
-        let field_path = field_path.child("name");
+        let field_path = field_path.child(Sysctl::NAME);
         let name = sysctl.name();
         let is_valid_segment = |part: &str| {
             let edge = |b: Option<&u8>| b.is_some_and(u8::is_ascii_alphanumeric);
@@ -180,15 +190,15 @@ pub fn validate_container_context(pod: &PodSpecContext, container: &Container, f
     if !context.is_object() {
         return;
     }
-    let path = field.child("securityContext");
+    let path = field.child(Container::SECURITY_CONTEXT);
     validate_user_ids(context, &[SecurityContext::RUN_AS_USER, SecurityContext::RUN_AS_GROUP], &path, errors);
     if let Some(kind) = context.proc_mount() {
         if !matches!(kind, "Default" | "Unmasked") {
             let supported = ["Default", "Unmasked"];
-            errors.push(FieldError::not_supported(path.child("procMount"), &kind.into(), &supported));
+            errors.push(FieldError::not_supported(path.child(SecurityContext::PROC_MOUNT), &kind.into(), &supported));
         } else if kind == "Unmasked" && pod.spec.host_users() != Some(false) {
             let detail = "`hostUsers` must be false to use `Unmasked`";
-            errors.push(FieldError::invalid(path.child("procMount"), &kind.into(), detail));
+            errors.push(FieldError::invalid(path.child(SecurityContext::PROC_MOUNT), &kind.into(), detail));
         }
     }
     validate_seccomp(context.seccomp_profile(), &path, errors);
@@ -242,7 +252,7 @@ pub fn validate_os(spec: &PodSpec, path: &Path, errors: &mut Errors) {
         "" => errors.push(FieldError::required(path.child("os.name"), "")),
         "linux" => validate_linux(spec, path, errors),
         "windows" => windows::validate_windows(spec, path, errors),
-        other => errors.push(FieldError::not_supported(path.child("os"), &other.into(), &["linux", "windows"])),
+        other => errors.push(FieldError::not_supported(path.child(PodSpec::OS), &other.into(), &["linux", "windows"])),
     }
 }
 

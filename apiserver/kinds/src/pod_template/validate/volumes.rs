@@ -10,9 +10,10 @@ use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{
-    AzureFileVolumeSource, CephFSVolumeSource, CinderVolumeSource, ConfigMapVolumeSource, EphemeralVolumeSource,
-    GCEPersistentDiskVolumeSource, GitRepoVolumeSource, GlusterfsVolumeSource, HostPathVolumeSource, ImageVolumeSource,
-    LocalObjectReference, NFSVolumeSource, PersistentVolumeClaimVolumeSource, PhotonPersistentDiskVolumeSource,
+    AzureFileVolumeSource, CSIVolumeSource, CephFSVolumeSource, CinderVolumeSource, ConfigMapVolumeSource,
+    EmptyDirVolumeSource, EphemeralVolumeSource, GCEPersistentDiskVolumeSource, GitRepoVolumeSource,
+    GlusterfsVolumeSource, HostPathVolumeSource, ImageVolumeSource, LocalObjectReference, NFSVolumeSource,
+    PersistentVolumeClaimTemplate, PersistentVolumeClaimVolumeSource, PhotonPersistentDiskVolumeSource,
     RBDVolumeSource, ScaleIOVolumeSource, SecretVolumeSource, StorageOSVolumeSource, Volume,
     VsphereVirtualDiskVolumeSource,
 };
@@ -24,6 +25,7 @@ use super::{validate_optional_name, validate_required_name};
 use crate::field::{Errors, FieldError};
 use crate::metadata;
 use crate::path::Path;
+use crate::pod_template::claim_spec;
 use crate::pod_template::resources::parse_quantity;
 use crate::validators::{invalid_each, one_of, optional_one_of, required};
 
@@ -46,9 +48,9 @@ pub fn validate<'a>(
         let before = errors.len();
         let name = volume.name();
         validate_sources(volume, pod, requires_image, &path, errors);
-        validate_required_name(path.child("name"), name, names::validate_dns1123_label, errors);
+        validate_required_name(path.child(Volume::NAME), name, names::validate_dns1123_label, errors);
         if seen.contains_key(name) {
-            errors.push(FieldError::duplicate(path.child("name"), &name.into()));
+            errors.push(FieldError::duplicate(path.child(Volume::NAME), &name.into()));
         }
         if errors.len() == before {
             seen.insert(name, volume);
@@ -120,13 +122,13 @@ fn validate_sources(volume: &Volume, pod: &str, requires_image: bool, path: &Pat
         }
         match key {
             Volume::ISCSI if devices::initiator_too_long(volume.iscsi(), name) => {
-                errors.push(FieldError::invalid(path.child("name"), &name.into(), devices::INITIATOR_TOO_LONG));
+                errors.push(FieldError::invalid(path.child(Volume::NAME), &name.into(), devices::INITIATOR_TOO_LONG));
             }
             Volume::EPHEMERAL if count == 1 && !pod.is_empty() && !name.is_empty() => {
                 let claim = format!("{pod}-{name}");
                 for msg in names::validate_dns1123_subdomain(&claim) {
                     let detail = format!("PVC name {claim:?}: {msg}");
-                    errors.push(FieldError::invalid(path.child("name"), &name.into(), &detail));
+                    errors.push(FieldError::invalid(path.child(Volume::NAME), &name.into(), &detail));
                 }
             }
             _ => {}
@@ -141,18 +143,20 @@ fn validate_sources(volume: &Volume, pod: &str, requires_image: bool, path: &Pat
 pub fn validate_source(kind: Name, volume: &Volume, path: &Path, errors: &mut Errors) {
     for key in required_fields(kind) {
         if !volume[kind][key].is_set() {
-            errors.push(FieldError::required(path.child(key.as_str()), ""));
+            errors.push(FieldError::required(path.child(key), ""));
         }
     }
     match kind {
         Volume::EMPTY_DIR if volume.empty_dir().size_limit().and_then(parse_quantity).is_some_and(|q| q.sign() < 0) => {
             let detail = "SizeLimit field must be a valid resource quantity";
-            errors.push(FieldError::forbidden(path.child("sizeLimit"), detail));
+            errors.push(FieldError::forbidden(path.child(EmptyDirVolumeSource::SIZE_LIMIT), detail));
         }
         Volume::HOST_PATH => validate_host_path(volume.host_path(), path, errors),
-        Volume::GIT_REPO => {
-            validate_local_descending_path(volume.git_repo().directory(), path.child("directory"), errors)
-        }
+        Volume::GIT_REPO => validate_local_descending_path(
+            volume.git_repo().directory(),
+            path.child(GitRepoVolumeSource::DIRECTORY),
+            errors,
+        ),
         Volume::GCE_PERSISTENT_DISK => validate_partition(volume.gce_persistent_disk().partition(), path, errors),
         Volume::AWS_ELASTIC_BLOCK_STORE => {
             validate_partition(volume.aws_elastic_block_store().partition(), path, errors)
@@ -162,14 +166,16 @@ pub fn validate_source(kind: Name, volume: &Volume, path: &Path, errors: &mut Er
         }
         Volume::NFS if !volume.nfs().path().starts_with('/') => {
             errors.push(FieldError::invalid(
-                path.child("path"),
+                path.child(NFSVolumeSource::PATH),
                 &volume.nfs().path().into(),
                 "must be an absolute path",
             ));
         }
         Volume::ISCSI => devices::validate_iscsi(volume.iscsi(), path, errors),
         Volume::FLOCKER => devices::validate_flocker(volume.flocker(), path, errors),
-        Volume::CINDER => validate_secret_ref(volume.cinder().secret_ref(), &path.child("secretRef"), errors),
+        Volume::CINDER => {
+            validate_secret_ref(volume.cinder().secret_ref(), &path.child(CinderVolumeSource::SECRET_REF), errors)
+        }
         Volume::QUOBYTE => devices::validate_quobyte(volume.quobyte(), path, errors),
         Volume::DOWNWARD_API => files::validate_downward_api(volume.downward_api(), path, errors),
         Volume::FC => devices::validate_fibre_channel(volume.fc(), path, errors),
@@ -180,14 +186,19 @@ pub fn validate_source(kind: Name, volume: &Volume, path: &Path, errors: &mut Er
             for (key, name) in [("volumeName", source.volume_name()), ("volumeNamespace", source.volume_namespace())] {
                 validate_optional_name(path.child(key), name, names::validate_dns1123_label, errors);
             }
-            validate_secret_ref(source.secret_ref(), &path.child("secretRef"), errors);
+            validate_secret_ref(source.secret_ref(), &path.child(StorageOSVolumeSource::SECRET_REF), errors);
         }
         Volume::PROJECTED => files::validate_projected(volume.projected(), path, errors),
         Volume::CSI => {
-            validate_csi_driver_name(volume.csi().driver(), path.child("driver"), errors);
+            validate_csi_driver_name(volume.csi().driver(), path.child(CSIVolumeSource::DRIVER), errors);
             let secret = volume.csi().node_publish_secret_ref();
-            validate_secret_ref(secret, &path.child("nodePublishSecretRef"), errors);
-            validate_optional_name(path.child("name"), secret.name(), names::validate_dns1123_subdomain, errors);
+            validate_secret_ref(secret, &path.child(CSIVolumeSource::NODE_PUBLISH_SECRET_REF), errors);
+            validate_optional_name(
+                path.child(LocalObjectReference::NAME),
+                secret.name(),
+                names::validate_dns1123_subdomain,
+                errors,
+            );
         }
         Volume::EPHEMERAL => validate_ephemeral(volume.ephemeral(), path, errors),
         Volume::IMAGE => {
@@ -252,11 +263,15 @@ fn validate_secret_ref(reference: &LocalObjectReference, path: &Path, errors: &m
 fn validate_host_path(source: &HostPathVolumeSource, path: &Path, errors: &mut Errors) {
     let source_path = source.path();
     if source_path.is_empty() {
-        errors.push(FieldError::required(path.child("path"), ""));
+        errors.push(FieldError::required(path.child(HostPathVolumeSource::PATH), ""));
         return;
     }
     if source_path.split('/').any(|part| part == "..") {
-        errors.push(FieldError::invalid(path.child("path"), &source_path.into(), "must not contain '..'"));
+        errors.push(FieldError::invalid(
+            path.child(HostPathVolumeSource::PATH),
+            &source_path.into(),
+            "must not contain '..'",
+        ));
     }
     let supported =
         ["", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"];
@@ -284,19 +299,19 @@ const NOT_FOR_TEMPLATES: [(Name, &str); 13] = [
 /// Upstream: `validateEphemeralVolumeSource`.
 fn validate_ephemeral(source: &EphemeralVolumeSource, path: &Path, errors: &mut Errors) {
     let template = source.volume_claim_template();
-    let path = path.child("volumeClaimTemplate");
+    let path = path.child(EphemeralVolumeSource::VOLUME_CLAIM_TEMPLATE);
     if !template.is_object() {
         errors.push(FieldError::required(path, ""));
         return;
     }
     let meta = template.metadata();
-    let field_path = path.child("metadata");
-    metadata::validate_annotations(meta.annotations().raw(), &field_path.child("annotations"), errors);
-    metadata::validate_labels(meta.labels().raw(), &field_path.child("labels"), errors);
+    let field_path = path.child(PersistentVolumeClaimTemplate::METADATA);
+    metadata::validate_annotations(meta.annotations().raw(), &field_path.child(ObjectMeta::ANNOTATIONS), errors);
+    metadata::validate_labels(meta.labels().raw(), &field_path.child(ObjectMeta::LABELS), errors);
     for (key, path_name) in NOT_FOR_TEMPLATES {
         if meta[key].is_set() && meta[key] != 0 {
             errors.push(FieldError::forbidden(field_path.child(path_name), "cannot be set"));
         }
     }
-    crate::builtin::core_v1::persistent_volume_claim::validate_spec(template.spec(), &path.child("spec"), errors);
+    claim_spec::validate(template.spec(), &path.child(PersistentVolumeClaimTemplate::SPEC), errors);
 }

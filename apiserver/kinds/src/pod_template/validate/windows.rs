@@ -43,11 +43,16 @@ pub fn validate_windows_options(options: &WindowsSecurityContextOptions, path: &
     if !options.is_object() {
         return;
     }
-    let path = path.child("windowsOptions");
+    let path = path.child(SecurityContext::WINDOWS_OPTIONS);
     if let Some(name) = options.gmsa_credential_spec_name() {
-        invalid_each(path.child("gmsaCredentialSpecName"), name, names::validate_dns1123_subdomain(name), errors);
+        invalid_each(
+            path.child(WindowsSecurityContextOptions::GMSA_CREDENTIAL_SPEC_NAME),
+            name,
+            names::validate_dns1123_subdomain(name),
+            errors,
+        );
     }
-    let field_path = path.child("gmsaCredentialSpec");
+    let field_path = path.child(WindowsSecurityContextOptions::GMSA_CREDENTIAL_SPEC);
     match options.gmsa_credential_spec() {
         Some("") => {
             errors.push(FieldError::invalid(field_path, &"".into(), "gmsaCredentialSpec cannot be an empty string"));
@@ -59,7 +64,7 @@ pub fn validate_windows_options(options: &WindowsSecurityContextOptions, path: &
         _ => {}
     }
     if let Some(user) = options.run_as_user_name() {
-        validate_windows_user(user, path.child("runAsUserName"), errors);
+        validate_windows_user(user, path.child(WindowsSecurityContextOptions::RUN_AS_USER_NAME), errors);
     }
 }
 
@@ -139,7 +144,7 @@ pub fn validate_windows_host_process(spec: &PodSpec, path: &Path, errors: &mut E
     }
     if !spec.host_network() {
         let detail = "hostNetwork must be true if pod contains any hostProcess containers";
-        errors.push(FieldError::invalid(path.child("hostNetwork"), &false.into(), detail));
+        errors.push(FieldError::invalid(path.child(PodSpec::HOST_NETWORK), &false.into(), detail));
     }
 }
 
@@ -147,7 +152,7 @@ pub fn validate_windows_host_process(spec: &PodSpec, path: &Path, errors: &mut E
 pub fn validate_windows(spec: &PodSpec, path: &Path, errors: &mut Errors) {
     let detail = "cannot be set for a windows pod";
     let context = spec.security_context();
-    let field_path = path.child("securityContext");
+    let field_path = path.child(PodSpec::SECURITY_CONTEXT);
     for key in NOT_FOR_WINDOWS_PODS {
         // Host namespaces are spec fields in the API, but security context fields in upstream's internal type.
         let (value, field_path) = match key {
@@ -162,7 +167,7 @@ pub fn validate_windows(spec: &PodSpec, path: &Path, errors: &mut Errors) {
             other => !other.is_null(),
         };
         if set {
-            errors.push(FieldError::forbidden(field_path.child(key.as_str()), detail));
+            errors.push(FieldError::forbidden(field_path.child(key), detail));
         }
     }
     for (list, i, container) in all_containers(spec) {

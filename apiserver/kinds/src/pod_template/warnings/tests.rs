@@ -1,12 +1,13 @@
 //! Tests of pod spec warnings.
 
+use kuorum_schema::api::core_v1::{Pod, PodTemplateSpec};
 use kuorum_schema::{Value, json};
 
 use super::{for_name, for_pod, for_template};
 use crate::path::Path;
 
 fn warnings_of(spec: Value) -> Vec<String> {
-    for_pod(&json!({"metadata": {"name": "p"}, "spec": spec}))
+    for_pod(Pod::of(&json!({"metadata": {"name": "p"}, "spec": spec})))
 }
 
 #[test]
@@ -77,7 +78,7 @@ fn app_armor_annotation_with_a_field_has_no_warning() {
         let security = json!({"appArmorProfile": field});
         let spec = json!({"containers": [{"name": "c", "securityContext": security}]});
         let object = json!({"metadata": {"annotations": annotations}, "spec": spec});
-        for_template(&object, &Path::new("spec.template")).len()
+        for_template(PodTemplateSpec::of(&object), &Path::new("spec.template")).len()
     };
     assert_eq!((warnings_for(Value::Null), warnings_for(json!({"type": "Unconfined"}))), (1, 0));
 }

@@ -11,9 +11,10 @@ use kuorum_schema::value::Name;
 
 use super::WARNINGS_MAX;
 use crate::path::Path;
+use crate::pod_template::claim_spec;
 
 /// Deprecated sources, their names in warnings, and the warning texts.
-const DEPRECATED_SOURCES: [(Name, &str, &str); 10] = [
+const DEPRECATED_SOURCES: [(Name, &str, &str); 9] = [
     (Volume::PHOTON_PERSISTENT_DISK, "photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
     (Volume::GIT_REPO, "gitRepo", "deprecated in v1.11, and disabled by default in v1.33+"),
     (Volume::SCALE_IO, "scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
@@ -21,7 +22,6 @@ const DEPRECATED_SOURCES: [(Name, &str, &str); 10] = [
     (Volume::STORAGEOS, "storageOS", "deprecated in v1.22, non-functional in v1.25+"),
     (Volume::QUOBYTE, "quobyte", "deprecated in v1.22, non-functional in v1.25+"),
     (Volume::GLUSTERFS, "glusterfs", "deprecated in v1.25, non-functional in v1.26+"),
-    (Volume::EPHEMERAL, "", ""),
     (Volume::CEPHFS, "cephfs", "deprecated in v1.28, non-functional in v1.31+"),
     (Volume::RBD, "rbd", "deprecated in v1.28, non-functional in v1.31+"),
 ];
@@ -104,19 +104,13 @@ pub fn warnings(volumes: Items<&Volume>, path: &Path, warnings: &mut Vec<String>
     for (i, volume) in volumes.iter().enumerate() {
         let field_path = path.index(i);
         for (source, path_name, message) in DEPRECATED_SOURCES {
-            if volume[source].is_null() {
-                continue;
-            }
-            if source == Volume::EPHEMERAL {
-                let spec = field_path.child("ephemeral.volumeClaimTemplate.spec");
-                crate::builtin::core_v1::persistent_volume_claim::spec_warnings(
-                    volume.ephemeral().volume_claim_template().spec(),
-                    &spec,
-                    warnings,
-                );
-            } else {
+            if !volume[source].is_null() {
                 warnings.push(format!("{}: {message}", field_path.child(path_name)));
             }
+        }
+        if let Some(ephemeral) = volume.ephemeral().present() {
+            let spec = field_path.child("ephemeral.volumeClaimTemplate.spec");
+            claim_spec::warnings(ephemeral.volume_claim_template().spec(), &spec, warnings);
         }
     }
     for volume in volumes {

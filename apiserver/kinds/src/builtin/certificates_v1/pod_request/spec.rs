@@ -7,9 +7,9 @@ use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::PodCertificateRequestSpec as Spec;
 
 use super::legacy_key::{KEY, PROOF};
-use crate::builtin::certificates_v1::signers;
 use crate::field::{Errors, FieldError, name_is_dns_subdomain};
 use crate::path::Path;
+use crate::signers;
 use crate::validators::invalid_each;
 
 const UID_BYTES_MAX: usize = 128;
@@ -24,10 +24,10 @@ const UNKNOWN_TYPE: &str = "unknown public key type; supported types are Ed25519
 
 /// Upstream: `ValidatePodCertificateRequestCreate`.
 pub fn validate(spec: &Spec) -> Errors {
-    let (path, mut errors) = (Path::new("spec"), Errors::new());
-    signers::validate_signer_name(spec.signer_name(), path.child("signerName"), &mut errors);
+    let (path, mut errors) = (Path::SPEC, Errors::new());
+    signers::validate_signer_name(spec.signer_name(), path.child(Spec::SIGNER_NAME), &mut errors);
     let annotations = spec.unverified_user_annotations().raw();
-    signers::validate_user_annotations(annotations, &path.child("unverifiedUserAnnotations"), &mut errors);
+    signers::validate_user_annotations(annotations, &path.child(Spec::UNVERIFIED_USER_ANNOTATIONS), &mut errors);
     for (name_field, name, uid_field, uid) in [
         ("podName", spec.pod_name(), "podUID", spec.pod_uid()),
         ("serviceAccountName", spec.service_account_name(), "serviceAccountUID", spec.service_account_uid()),
@@ -44,7 +44,7 @@ pub fn validate(spec: &Spec) -> Errors {
     let max = signers::longest_expiration_seconds(spec.signer_name());
     if !(LIFETIME_MIN..=max).contains(&seconds) {
         let detail = format!("must be in the range [{LIFETIME_MIN}, {max}]");
-        errors.push(FieldError::invalid(path.child("maxExpirationSeconds"), &seconds.into(), &detail));
+        errors.push(FieldError::invalid(path.child(Spec::MAX_EXPIRATION_SECONDS), &seconds.into(), &detail));
     }
     errors.extend(validate_key(spec).err());
     errors

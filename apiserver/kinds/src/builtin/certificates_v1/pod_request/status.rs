@@ -46,7 +46,7 @@ pub fn validate(new: &Request, old: &Request, context: &Context, errors: &mut Er
         ),
     };
     if !is_valid {
-        errors.push(FieldError::invalid_without_value("status", detail));
+        errors.push(FieldError::invalid_without_value(Path::root(Request::STATUS), detail));
     }
 }
 
@@ -69,7 +69,7 @@ fn validate_conditions(status: &Status, context: &Context, errors: &mut Errors) 
             errors.push(FieldError::not_supported(path("status"), &condition.status().into(), &["True"]));
         }
     }
-    conditions::validate(status.conditions().as_slice(), &Path::new("status.conditions"), context.features, errors);
+    conditions::validate(status.conditions(), &Path::new("status.conditions"), context.features, errors);
 }
 
 /// Returns `notBefore`, `notAfter` and `beginRefreshAt`, in seconds since 1970.

@@ -1,22 +1,21 @@
 //! Validation of PersistentVolume, which has exactly one immutable volume source.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{
     AzureFilePersistentVolumeSource, CSIPersistentVolumeSource, CinderPersistentVolumeSource,
-    GlusterfsPersistentVolumeSource, NodeSelectorRequirement, PersistentVolume, PersistentVolumeSpec as Spec, Volume,
-    VolumeNodeAffinity,
+    GlusterfsPersistentVolumeSource, ISCSIVolumeSource, LocalVolumeSource, NodeSelectorRequirement, PersistentVolume,
+    PersistentVolumeSpec as Spec, SecretReference, Volume, VolumeNodeAffinity,
 };
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 use kuorum_schema::value::{Name, ToValue};
 
-use super::super::{node_labels, storage};
-use crate::equality::equal;
+use crate::equality::{equal, equal_field};
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
+use crate::node_labels;
 use crate::path::Path;
-use crate::pod_template::resources;
 use crate::pod_template::validate::volumes;
+use crate::pod_template::{claim_spec, resources};
 use crate::validators::{invalid_each, optional_one_of, validate_immutable};
 use crate::{diff, internal};
 
@@ -65,8 +64,7 @@ const MOUNT_OPTIONS: [Name; 13] = [
 pub const MOUNT_OPTIONS_ANNOTATION: &str = "volume.beta.kubernetes.io/mount-options";
 
 /// Upstream: `ValidatePersistentVolume`.
-pub fn create(volume: &Value, _: &Context) -> Errors {
-    let volume = PersistentVolume::of(volume);
+pub fn create(volume: &PersistentVolume, _: &Context) -> Errors {
     let mut errors = Errors::new();
     validate_spec(volume, &mut errors);
     validate_mount_options(volume, &mut errors);
@@ -74,25 +72,24 @@ pub fn create(volume: &Value, _: &Context) -> Errors {
 }
 
 /// Upstream: `ValidatePersistentVolumeUpdate`.
-pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let new = PersistentVolume::of(new);
+pub fn update(new: &PersistentVolume, old: &PersistentVolume, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource.is_empty() {
         // kube-apiserver validates the whole volume a second time on update.
         validate_spec(new, &mut errors);
-        validate_immutable_fields(new, PersistentVolume::of(old), context.features, &mut errors);
+        validate_immutable_fields(new, old, context.features, &mut errors);
     }
     errors
 }
 
 fn validate_spec(volume: &PersistentVolume, errors: &mut Errors) {
-    validate_spec_at(volume.spec(), volume.metadata().name(), &Path::new("spec"), errors);
+    validate_spec_at(volume.spec(), volume.metadata().name(), &Path::SPEC, errors);
 }
 
 /// Upstream: `ValidatePersistentVolumeSpec`.
 fn validate_spec_at(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
     validate_access_modes(spec, path, errors);
-    validate_capacity(spec, &path.child("capacity"), errors);
+    validate_capacity(spec, &path.child(Spec::CAPACITY), errors);
     optional_one_of(spec, Spec::PERSISTENT_VOLUME_RECLAIM_POLICY, &["Delete", "Recycle", "Retain"], path, errors);
     let affinity = spec.node_affinity();
     if affinity.is_object() {
@@ -106,37 +103,37 @@ fn validate_spec_at(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
     validate_sources(spec, name, path, errors);
     let class = spec.storage_class_name();
     if !class.is_empty() {
-        invalid_each(path.child("storageClassName"), class, names::validate_dns1123_subdomain(class), errors);
+        invalid_each(path.child(Spec::STORAGE_CLASS_NAME), class, names::validate_dns1123_subdomain(class), errors);
     }
     optional_one_of(spec, Spec::VOLUME_MODE, &["Block", "Filesystem"], path, errors);
     validate_attributes_class(spec, path, errors);
 }
 
 /// Validates a VolumeAttachment's `inlineVolumeSpec`, which may hold only the fields that a CSI driver needs.
-pub fn validate_inline_spec(spec: &Value, path: &Path, errors: &mut Errors) {
-    let spec = Spec::of(spec);
+pub fn validate_inline_spec(spec: &Spec, path: &Path, errors: &mut Errors) {
     let forbid = |key: Name, errors: &mut Errors| {
-        if spec[key].is_set() {
+        if spec[key].is_set() || spec[key].is_object() {
             let detail = "may not be specified in the context of inline volumes";
-            errors.push(FieldError::forbidden(path.child(key.as_str()), detail));
+            errors.push(FieldError::forbidden(path.child(key), detail));
         }
     };
     forbid(Spec::CLAIM_REF, errors);
     forbid(Spec::CAPACITY, errors);
     if !spec.csi().is_object() {
-        errors.push(FieldError::required(path.child("csi"), "has to be specified in the context of inline volumes"));
+        errors
+            .push(FieldError::required(path.child(Spec::CSI), "has to be specified in the context of inline volumes"));
     }
     validate_access_modes(spec, path, errors);
     if !matches!(spec.persistent_volume_reclaim_policy(), "" | "Retain") {
         let detail = "may only be Retain in the context of inline volumes";
-        errors.push(FieldError::forbidden(path.child("persistentVolumeReclaimPolicy"), detail));
+        errors.push(FieldError::forbidden(path.child(Spec::PERSISTENT_VOLUME_RECLAIM_POLICY), detail));
     }
     forbid(Spec::NODE_AFFINITY, errors);
     validate_sources(spec, "", path, errors);
     forbid(Spec::STORAGE_CLASS_NAME, errors);
     if !matches!(spec.volume_mode().unwrap_or_default(), "" | "Filesystem") {
         let detail = "may not specify volumeMode other than Filesystem in the context of inline volumes";
-        errors.push(FieldError::forbidden(path.child("volumeMode"), detail));
+        errors.push(FieldError::forbidden(path.child(Spec::VOLUME_MODE), detail));
     }
     validate_attributes_class(spec, path, errors);
 }
@@ -144,14 +141,14 @@ pub fn validate_inline_spec(spec: &Value, path: &Path, errors: &mut Errors) {
 fn validate_access_modes(spec: &Spec, path: &Path, errors: &mut Errors) {
     let modes = spec.access_modes();
     if modes.is_empty() {
-        errors.push(FieldError::required(path.child("accessModes"), ""));
+        errors.push(FieldError::required(path.child(Spec::ACCESS_MODES), ""));
     }
-    storage::validate_access_modes(modes, path, errors);
+    claim_spec::validate_access_modes(modes, path, errors);
 }
 
 fn validate_attributes_class(spec: &Spec, path: &Path, errors: &mut Errors) {
     let Some(class) = spec.volume_attributes_class_name() else { return };
-    let field_path = path.child("volumeAttributesClassName");
+    let field_path = path.child(Spec::VOLUME_ATTRIBUTES_CLASS_NAME);
     if class.is_empty() {
         errors.push(FieldError::required(field_path, "an empty string is disallowed"));
     } else {
@@ -159,7 +156,7 @@ fn validate_attributes_class(spec: &Spec, path: &Path, errors: &mut Errors) {
     }
     if !spec.csi().is_object() {
         let detail = "has to be specified when using volumeAttributesClassName";
-        errors.push(FieldError::required(path.child("csi"), detail));
+        errors.push(FieldError::required(path.child(Spec::CSI), detail));
     }
 }
 
@@ -226,13 +223,17 @@ fn validate_sources(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
             Spec::LOCAL => {
                 let local = spec.local().path();
                 if local.is_empty() {
-                    errors.push(FieldError::required(field_path.child("path"), ""));
+                    errors.push(FieldError::required(field_path.child(LocalVolumeSource::PATH), ""));
                 } else if local.split('/').any(|part| part == "..") {
-                    errors.push(FieldError::invalid(field_path.child("path"), &local.into(), "must not contain '..'"));
+                    errors.push(FieldError::invalid(
+                        field_path.child(LocalVolumeSource::PATH),
+                        &local.into(),
+                        "must not contain '..'",
+                    ));
                 }
                 if !spec.node_affinity().is_object() {
                     let detail = "Local volume requires node affinity";
-                    errors.push(FieldError::required(path.child("nodeAffinity"), detail));
+                    errors.push(FieldError::required(path.child(Spec::NODE_AFFINITY), detail));
                 }
             }
             other => {
@@ -245,7 +246,7 @@ fn validate_sources(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
     }
     if spec.persistent_volume_reclaim_policy() == "Recycle" && is_root(spec.host_path().path()) {
         let detail = "may not be 'recycle' for a hostPath mount of '/'";
-        errors.push(FieldError::forbidden(path.child("persistentVolumeReclaimPolicy"), detail));
+        errors.push(FieldError::forbidden(path.child(Spec::PERSISTENT_VOLUME_RECLAIM_POLICY), detail));
     }
 }
 
@@ -253,22 +254,22 @@ fn validate_sources(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
 fn validate_shared_source(kind: Name, spec: &Spec, volume: &str, path: &Path, errors: &mut Errors) {
     let source = &spec[kind];
     if kind == Spec::ISCSI {
-        volumes::validate_persistent_iscsi(source, volume, path, errors);
+        volumes::validate_persistent_iscsi(ISCSIVolumeSource::of(source), volume, path, errors);
         return;
     }
     volumes::validate_source(kind, Volume::of(spec), path, errors);
     // Cinder and StorageOS have the same `secretRef`.
     let secret = CinderPersistentVolumeSource::of(source).secret_ref();
-    let secret_path = path.child("secretRef");
+    let secret_path = path.child(CinderPersistentVolumeSource::SECRET_REF);
     match kind {
         Spec::CINDER | Spec::STORAGEOS if secret.is_object() && secret.namespace().is_empty() => {
-            errors.push(FieldError::required(secret_path.child("namespace"), ""));
+            errors.push(FieldError::required(secret_path.child(SecretReference::NAMESPACE), ""));
         }
         Spec::AZURE_FILE if AzureFilePersistentVolumeSource::of(source).secret_namespace() == Some("") => {
-            errors.push(FieldError::required(path.child("secretNamespace"), ""));
+            errors.push(FieldError::required(path.child(AzureFilePersistentVolumeSource::SECRET_NAMESPACE), ""));
         }
         Spec::GLUSTERFS => {
-            let field_path = path.child("endpointsNamespace");
+            let field_path = path.child(GlusterfsPersistentVolumeSource::ENDPOINTS_NAMESPACE);
             match GlusterfsPersistentVolumeSource::of(source).endpoints_namespace() {
                 Some("") => {
                     let detail = "if the endpointnamespace is set, it must be a valid namespace name";
@@ -287,9 +288,9 @@ fn validate_shared_source(kind: Name, spec: &Spec, volume: &str, path: &Path, er
 /// Upstream: `validateCSIPersistentVolumeSource`.
 fn validate_csi_source(source: &CSIPersistentVolumeSource, path: &Path, errors: &mut Errors) {
     let driver = source.driver();
-    volumes::validate_csi_driver_name(driver, path.child("driver"), errors);
+    volumes::validate_csi_driver_name(driver, path.child(CSIPersistentVolumeSource::DRIVER), errors);
     if source.volume_handle().is_empty() {
-        errors.push(FieldError::required(path.child("volumeHandle"), ""));
+        errors.push(FieldError::required(path.child(CSIPersistentVolumeSource::VOLUME_HANDLE), ""));
     }
     for (key, reference) in [
         ("controllerPublishSecretRef", source.controller_publish_secret_ref()),
@@ -326,7 +327,7 @@ fn validate_immutable_fields(new: &PersistentVolume, old: &PersistentVolume, fea
     {
         csi.controller_expand_secret_ref_mut().remove();
     }
-    if SOURCES.iter().any(|(source, _)| !equal(&after[source], &before[source])) {
+    if SOURCES.iter().any(|(source, _)| !equal_field(after, before, *source)) {
         let changes = diff::unified(
             &internal::render_indented("PersistentVolumeSource", before),
             &internal::render_indented("PersistentVolumeSource", after),
@@ -337,7 +338,7 @@ fn validate_immutable_fields(new: &PersistentVolume, old: &PersistentVolume, fea
     validate_immutable(&after.volume_mode().into(), &before.volume_mode().into(), Path::new("volumeMode"), errors);
     let (affinity, old_affinity) = (after.node_affinity(), before.node_affinity());
     let is_fixed = old_affinity.is_object() && !features.enabled(Gate::MutablePVNodeAffinity);
-    if is_fixed && !equal(affinity, old_affinity) && !only_renamed_labels(affinity, old_affinity) {
+    if is_fixed && !equal_field(after, before, Spec::NODE_AFFINITY) && !only_renamed_labels(affinity, old_affinity) {
         let rendered = internal::render("VolumeNodeAffinity", affinity);
         let detail = "field is immutable, except for updating from beta label to GA";
         errors.push(FieldError::invalid_rendered("nodeAffinity", &rendered, detail));
@@ -367,5 +368,5 @@ fn only_renamed_labels(after: &VolumeNodeAffinity, before: &VolumeNodeAffinity) 
         term.match_expressions_mut().items().zip(new_term.match_expressions()).for_each(rename);
         term.match_fields_mut().items().zip(new_term.match_fields()).for_each(rename);
     }
-    equal(after, &renamed)
+    after.is_object() && equal(after, VolumeNodeAffinity::of(&renamed))
 }

@@ -2,18 +2,18 @@
 //! may have its volume and storage class set later.
 
 use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, TypedObjectReference};
+use kuorum_schema::api::core_v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeClaimStatus};
 use kuorum_schema::names;
 use kuorum_schema::value::ToValue;
 
-use super::super::storage::{self, CLASS_ANNOTATION};
+use super::super::storage::CLASS_ANNOTATION;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::path::Path;
-use crate::pod_template::resources;
-use crate::validators::{invalid_each, optional_one_of, required, validate_immutable};
-use crate::{diff, internal, label_selector};
+use crate::pod_template::{claim_spec, resources};
+use crate::validators::{invalid_each, validate_immutable};
+use crate::{diff, internal};
 
 const RESIZE_STATES: [&str; 5] = [
     "ControllerResizeInProgress",
@@ -24,22 +24,21 @@ const RESIZE_STATES: [&str; 5] = [
 ];
 
 /// Upstream: `ValidatePersistentVolumeClaim`.
-pub fn create(claim: &Value, _: &Context) -> Errors {
+pub fn create(claim: &PersistentVolumeClaim, _: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(PersistentVolumeClaim::of(claim).spec(), &Path::new("spec"), &mut errors);
+    claim_spec::validate(claim.spec(), &Path::SPEC, &mut errors);
     errors
 }
 
 /// Upstream: `ValidatePersistentVolumeClaimUpdate`.
-pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let new = PersistentVolumeClaim::of(new);
+pub fn update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource == "status" {
         validate_status(new, &mut errors);
         return errors;
     }
-    validate_spec(new.spec(), &Path::new("spec"), &mut errors);
-    validate_spec_update(new, PersistentVolumeClaim::of(old), &mut errors);
+    claim_spec::validate(new.spec(), &Path::SPEC, &mut errors);
+    validate_spec_update(new, old, &mut errors);
     errors
 }
 
@@ -81,7 +80,7 @@ fn validate_spec_update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim
         let detail = format!(
             "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims\n{changes}"
         );
-        errors.push(FieldError::forbidden("spec", &detail));
+        errors.push(FieldError::forbidden(Path::root(PersistentVolumeClaim::SPEC), &detail));
     }
     let size = |list: &Value| list.get("storage").and_then(resources::quantity).unwrap_or(ZERO);
     let (size_now, size_before) = (size(after.resources().requests().raw()), size(before.resources().requests().raw()));
@@ -112,20 +111,20 @@ fn validate_status(claim: &PersistentVolumeClaim, errors: &mut Errors) {
     if claim.spec().access_modes().is_empty() {
         errors.push(FieldError::required("Spec.accessModes", ""));
     }
-    let path = Path::new("status");
+    let path = Path::STATUS;
     let status = claim.status();
-    let capacity = path.child("capacity");
+    let capacity = path.child(PersistentVolumeClaimStatus::CAPACITY);
     for (name, size) in status.capacity().iter() {
         validate_non_negative(size, capacity.key(name), errors);
     }
-    let states = path.child("allocatedResourceStatuses");
+    let states = path.child(PersistentVolumeClaimStatus::ALLOCATED_RESOURCE_STATUSES);
     for (name, state) in status.allocated_resource_statuses().iter() {
         validate_resource_key(name, states, errors);
         if !RESIZE_STATES.contains(&state) {
             errors.push(FieldError::not_supported(states, &name.into(), &RESIZE_STATES));
         }
     }
-    let allocated = path.child("allocatedResources");
+    let allocated = path.child(PersistentVolumeClaimStatus::ALLOCATED_RESOURCES);
     for (name, size) in status.allocated_resources().iter() {
         if validate_resource_key(name, allocated, errors) {
             validate_non_negative(size, allocated.key(name), errors);
@@ -150,68 +149,4 @@ fn validate_resource_key(name: &str, path: Path, errors: &mut Errors) -> bool {
     }
     invalid_each(path, name, messages, errors);
     valid
-}
-
-/// Validates the spec of a claim or claim template. Upstream: `ValidatePersistentVolumeClaimSpec`.
-pub fn validate_spec(spec: &Value, path: &Path, errors: &mut Errors) {
-    let spec = PersistentVolumeClaimSpec::of(spec);
-    let modes = spec.access_modes();
-    if modes.is_empty() {
-        errors.push(FieldError::required(path.child("accessModes"), "at least 1 access mode is required"));
-    }
-    if spec.selector().is_object() {
-        label_selector::validate(spec.selector(), &path.child("selector"), errors);
-    }
-    storage::validate_access_modes(modes, path, errors);
-    let field = path.child("resources");
-    match spec.resources().requests().raw().get("storage").and_then(resources::quantity) {
-        None => errors.push(FieldError::required(field.key("storage"), "")),
-        Some(size) if size.sign() <= 0 => {
-            let rendered = size.to_string().into();
-            errors.push(FieldError::invalid(field.key("storage"), &rendered, "must be greater than zero"));
-        }
-        Some(_) => {}
-    }
-    validate_class_name(spec.storage_class_name(), path.child("storageClassName"), errors);
-    optional_one_of(spec, PersistentVolumeClaimSpec::VOLUME_MODE, &["Block", "Filesystem"], path, errors);
-    let (source, reference) = (TypedObjectReference::of(spec.data_source()), spec.data_source_ref());
-    for (key, data_source) in [("dataSource", source), ("dataSourceRef", reference)] {
-        if data_source.is_object() {
-            validate_data_source(data_source, &path.child(key), errors);
-        }
-    }
-    if source.is_object() && reference.is_object() {
-        let msg = match reference.namespace().unwrap_or_default() {
-            "" if equal(source, reference) => None,
-            "" => Some("must match dataSourceRef"),
-            _ => Some("may not be specified when dataSourceRef.namespace is specified"),
-        };
-        errors.extend(msg.map(|detail| FieldError::invalid_rendered(path, "{}", detail)));
-    }
-    validate_class_name(spec.volume_attributes_class_name(), path.child("volumeAttributesClassName"), errors);
-}
-
-fn validate_class_name(class: Option<&str>, path: Path, errors: &mut Errors) {
-    if let Some(class) = class.filter(|class| !class.is_empty()) {
-        invalid_each(path, class, names::validate_dns1123_subdomain(class), errors);
-    }
-}
-
-/// Upstream: `validateDataSource`, `validateDataSourceRef`.
-fn validate_data_source(source: &TypedObjectReference, path: &Path, errors: &mut Errors) {
-    required(source, TypedObjectReference::NAME, path, errors);
-    required(source, TypedObjectReference::KIND, path, errors);
-    let (group, kind) = (source.api_group().unwrap_or_default(), source.kind());
-    if group.is_empty() {
-        if kind != "PersistentVolumeClaim" {
-            let detail = "must be 'PersistentVolumeClaim' when referencing the default apiGroup";
-            errors.push(FieldError::invalid(path, &kind.into(), detail));
-        }
-    } else {
-        invalid_each(path.child("apiGroup"), group, names::validate_dns1123_subdomain(group), errors);
-    }
-    let namespace = source.namespace().unwrap_or_default();
-    if !namespace.is_empty() {
-        invalid_each(path.child("namespace"), namespace, names::validate_dns1123_label(namespace), errors);
-    }
 }

@@ -19,9 +19,9 @@ struct AnnotatedContainer {
 }
 
 /// Returns the warnings for a pod before `prepare_create` runs.
-pub fn early_warnings(pod: &Value) -> Vec<String> {
+pub fn early_warnings(pod: &Pod) -> Vec<String> {
     let path = Path::new("metadata.annotations");
-    annotated_containers(Pod::of(pod))
+    annotated_containers(pod)
         .iter()
         .map(|container| warnings::app_armor_annotation_warning(&path, &container.annotation))
         .collect()
@@ -87,7 +87,11 @@ mod tests {
             ("unconfined", &none, &none, "windows", &none, false),
         ] {
             let mut pod = pod(annotation, pod_profile.clone(), container_profile.clone(), os);
-            assert_eq!(!early_warnings(&pod).is_empty(), warned, "{annotation} {pod_profile} {container_profile} {os}");
+            assert_eq!(
+                !early_warnings(Pod::of(&pod)).is_empty(),
+                warned,
+                "{annotation} {pod_profile} {container_profile} {os}"
+            );
             copy_annotations_to_fields(Pod::of_mut(&mut pod));
             let actual = &pod["spec"]["containers"][0]["securityContext"]["appArmorProfile"];
             assert_eq!(actual, field, "{annotation} {pod_profile} {container_profile} {os}");

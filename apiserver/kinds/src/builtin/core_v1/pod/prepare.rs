@@ -4,10 +4,13 @@
 use std::collections::HashMap;
 
 use kuorum_schema::api::Entries;
-use kuorum_schema::api::core_v1::{Affinity, Container, Pod, PodAffinity, PodAffinityTerm, PodSpec, PodStatus};
+use kuorum_schema::api::core_v1::{
+    Affinity, Container, Pod, PodAffinity, PodAffinityTerm, PodCondition, PodSpec, PodStatus,
+};
+use kuorum_schema::api::meta_v1::LabelSelectorRequirement;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::{Name, ToValue};
-use kuorum_schema::{Value, json};
+use kuorum_schema::{json, object};
 
 use super::app_armor;
 use crate::hooks::Context;
@@ -15,8 +18,8 @@ use crate::metadata;
 use crate::pod_template::{container_list, container_list_mut, resources, restart_rules};
 
 /// Upstream: `PrepareForCreate`.
-pub fn create(pod: &mut Value, context: &Context) {
-    let (pod, features) = (Pod::of_mut(pod), context.features);
+pub fn create(pod: &mut Pod, context: &Context) {
+    let features = context.features;
     if let Some(spec) = pod.spec_mut().existing() {
         restart_rules::drop_from_spec(spec, None, features);
         clamp_grace_period(spec);
@@ -24,16 +27,16 @@ pub fn create(pod: &mut Value, context: &Context) {
             resources::complete_pod_level(spec);
         }
     }
-    let mut status = json!({"phase": "Pending", "qosClass": resources::qos_class(pod, features)});
+    let mut status = object!(PodStatus { PHASE: "Pending", QOS_CLASS: resources::qos_class(pod, features) });
     if !pod.spec().scheduling_gates().is_empty() {
-        status[PodStatus::CONDITIONS] = json!([{
-            "type": "PodScheduled",
-            "status": "False",
-            "reason": "SchedulingGated",
-            "message": "Scheduling is blocked due to non-empty scheduling gates",
-            "lastProbeTime": null,
-            "lastTransitionTime": context.now,
-        }]);
+        status[PodStatus::CONDITIONS] = json!([object!(PodCondition {
+            TYPE: "PodScheduled",
+            STATUS: "False",
+            REASON: "SchedulingGated",
+            MESSAGE: "Scheduling is blocked due to non-empty scheduling gates",
+            LAST_PROBE_TIME: null,
+            LAST_TRANSITION_TIME: context.now,
+        })]);
     }
     pod.status_mut().set(status);
     merge_match_label_keys(pod, features);
@@ -48,8 +51,8 @@ fn clamp_grace_period(spec: &mut PodSpec) {
 }
 
 /// Upstream: `PrepareForUpdate` of the pod strategy and of its subresource strategies.
-pub fn update(new: &mut Value, old: &Value, context: &Context) {
-    let (new, old, features) = (Pod::of_mut(new), Pod::of(old), context.features);
+pub fn update(new: &mut Pod, old: &Pod, context: &Context) {
+    let features = context.features;
     match context.subresource {
         "" => {
             if let Some(spec) = new.spec_mut().existing() {
@@ -173,7 +176,7 @@ fn add_requirements(term: &mut PodAffinityTerm, labels: Entries<&str>) {
         added.extend(keys.iter().filter_map(|key| {
             // The label is not validated yet, so it may be arbitrarily long, and many keys may reference it.
             let value = kuorum_schema::messages::abbreviate(labels.get(key)?);
-            Some(json!({"key": key, "operator": operator, "values": [value]}))
+            Some(object!(LabelSelectorRequirement { KEY: key, OPERATOR: operator, VALUES: [value] }))
         }));
     }
     // A nil selector matches nothing, with or without these keys.

@@ -3,15 +3,15 @@
 use std::collections::HashSet;
 
 use kuorum_schema::api::core_v1::{Container, ContainerStateTerminated, ContainerStatus, Pod, PodCondition, PodIP};
-use kuorum_schema::{Value, json};
+use kuorum_schema::api::meta_v1::TableRowCondition;
+use kuorum_schema::{Value, json, object};
 
-use crate::hooks::TablePrinter;
-use crate::table::{self, AGE, NAME, or_none, unix_seconds};
+use crate::table::{self, AGE, NAME, TablePrinter, or_none, unix_seconds};
 
 const SPEC: &str = "io.k8s.api.core.v1.PodSpec";
 const STATUS: &str = "io.k8s.api.core.v1.PodStatus";
 
-pub const TABLE: TablePrinter = TablePrinter {
+pub const TABLE: TablePrinter<Pod> = TablePrinter {
     columns: &[
         NAME,
         table::column("Ready", "string", "The aggregate readiness state of this pod for accepting traffic."),
@@ -33,8 +33,7 @@ pub const TABLE: TablePrinter = TablePrinter {
     repeats_columns: false,
 };
 
-fn cells(pod: &Value, now: i64) -> Vec<Value> {
-    let pod = Pod::of(pod);
+fn cells(pod: &Pod, now: i64) -> Vec<Value> {
     let summary = PodSummary::new(pod);
     let restarts = match (summary.restarts, summary.last_restart) {
         (0, _) | (_, None) => summary.restarts.to_string(),
@@ -57,16 +56,20 @@ fn cells(pod: &Value, now: i64) -> Vec<Value> {
 }
 
 /// Marks finished pods so that kubectl can hide them.
-fn conditions(pod: &Value) -> Option<Value> {
-    let pod = Pod::of(pod);
+fn conditions(pod: &Pod) -> Option<Value> {
     match pod.status().phase() {
-        "Succeeded" => Some(json!([{
-            "type": "Completed", "status": "True", "reason": "Succeeded",
-            "message": "The pod has completed successfully.",
-        }])),
-        "Failed" => Some(json!([{
-            "type": "Completed", "status": "True", "reason": "Failed", "message": "The pod failed.",
-        }])),
+        "Succeeded" => Some(json!([object!(TableRowCondition {
+            TYPE: "Completed",
+            STATUS: "True",
+            REASON: "Succeeded",
+            MESSAGE: "The pod has completed successfully.",
+        })])),
+        "Failed" => Some(json!([object!(TableRowCondition {
+            TYPE: "Completed",
+            STATUS: "True",
+            REASON: "Failed",
+            MESSAGE: "The pod failed.",
+        })])),
         _ => None,
     }
 }
@@ -210,7 +213,7 @@ mod tests {
     use super::*;
 
     fn summary_cells(pod: Value) -> (String, String, String) {
-        let cells = cells(&pod, 1000);
+        let cells = cells(Pod::of(&pod), 1000);
         let text = |i: usize| cells[i].as_str().unwrap_or("").to_owned();
         (text(1), text(2), text(3))
     }

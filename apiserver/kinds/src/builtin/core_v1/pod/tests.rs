@@ -1,11 +1,14 @@
 //! Tests of writes to pod subresources.
 
+use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::codec::stored;
 use kuorum_schema::{Value, json};
 
-use super::{HOOKS, default, status_warnings};
+use super::{HOOKS, status_warnings};
 use crate::field::FieldError;
-use crate::hooks::Context;
+use crate::hooks::{Context, Hooks, untyped};
+
+const POD: Hooks = untyped!(HOOKS);
 
 /// Builds a running pod with the given container-level and pod-level resources.
 fn running(container_resources: Value, pod_resources: Value) -> Value {
@@ -17,7 +20,7 @@ fn running(container_resources: Value, pod_resources: Value) -> Value {
         spec["resources"] = pod_resources;
     }
     let mut pod = json!({"metadata": {"name": "p", "namespace": "n"}, "spec": spec, "status": {"phase": "Running"}});
-    default(&mut pod);
+    POD.apply_defaults(&mut pod);
     pod
 }
 
@@ -25,8 +28,8 @@ fn running(container_resources: Value, pod_resources: Value) -> Value {
 fn update_errors(new: &Value, old: &Value, subresource: &str) -> Vec<String> {
     let context = Context { subresource, ..Context::default() };
     let mut new = new.clone();
-    HOOKS.prepare_update.unwrap()(&mut new, old, &context);
-    HOOKS.validate_update.unwrap()(&new, old, &context).iter().map(FieldError::full_message).collect()
+    POD.prepare_update.unwrap()(&mut new, old, &context);
+    POD.validate_update.unwrap()(&new, old, &context).iter().map(FieldError::full_message).collect()
 }
 
 #[test]
@@ -71,7 +74,7 @@ fn container_user_and_resource_health_are_validated() {
 fn non_canonical_status_ips_produce_warnings() {
     let pod = json!({"status": {"podIPs": [{"ip": "10.0.0.1"}, {"ip": "FD00::1"}]}});
     assert_eq!(
-        status_warnings(&pod),
+        status_warnings(Pod::of(&pod)),
         [r#"status.podIPs[1].ip: IPv6 address "FD00::1" should be in RFC 5952 canonical format ("fd00::1")"#]
     );
 }
@@ -83,9 +86,9 @@ fn status_update_leaves_a_stored_spec_shared() {
     let mut new = old.clone();
     new["status"]["podIP"] = "10.0.0.1".into();
     let context = Context { subresource: "status", ..Context::default() };
-    HOOKS.prepare_update.unwrap()(&mut new, &old, &context);
-    default(&mut new);
-    assert!(HOOKS.validate_update.unwrap()(&new, &old, &context).is_empty());
+    POD.prepare_update.unwrap()(&mut new, &old, &context);
+    POD.apply_defaults(&mut new);
+    assert!(POD.validate_update.unwrap()(&new, &old, &context).is_empty());
     assert_eq!(new["status"]["podIPs"], json!([{"ip": "10.0.0.1"}]));
     assert!(new["spec"].is_stored() && new["spec"].is_shared_with(&old["spec"]));
 }

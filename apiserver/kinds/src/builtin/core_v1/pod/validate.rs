@@ -7,7 +7,7 @@ mod update;
 use std::collections::HashMap;
 
 use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::{EphemeralContainer, Pod};
+use kuorum_schema::api::core_v1::{EphemeralContainer, Pod, PodTemplateSpec};
 
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
@@ -17,8 +17,7 @@ use crate::pod_template::validate::{self as template, Options};
 use crate::{diff, internal};
 
 /// Upstream: `ValidatePodCreate`.
-pub fn create(pod: &Value, context: &Context) -> Errors {
-    let pod = Pod::of(pod);
+pub fn create(pod: &Pod, context: &Context) -> Errors {
     let mut errors = Errors::new();
     template::validate_pod(pod, &Options::for_create(context.features), &mut errors);
     let spec = pod.spec();
@@ -29,14 +28,13 @@ pub fn create(pod: &Value, context: &Context) -> Errors {
         errors
             .push(FieldError::forbidden("spec.nodeName", "cannot be set until all schedulingGates have been cleared"));
     }
-    template::annotations::validate_against_fields(pod.metadata(), spec, &Path::new("spec"), &mut errors);
+    template::annotations::validate_against_fields(pod.metadata(), spec, &Path::SPEC, &mut errors);
     errors
 }
 
-pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let (new, old) = (Pod::of(new), Pod::of(old));
+pub fn update(new: &Pod, old: &Pod, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    let options = Options::for_update(context.features, old);
+    let options = Options::for_update(context.features, PodTemplateSpec::of(old));
     match context.subresource {
         "" => update::validate_pod_update(new, old, &options, &mut errors),
         "status" => status::update(new, old, &options, &mut errors),
@@ -66,7 +64,7 @@ fn validate_ephemeral_update(new: &Pod, old: &Pod, options: &Options, errors: &m
         let name = container.name();
         let detail = match after.get(name) {
             None => format!("existing ephemeral containers {name:?} may not be removed\n"),
-            Some(updated) if !equal(updated, container) => {
+            Some(&updated) if !equal(updated, container) => {
                 let changes = format_diff("EphemeralContainer", container, updated);
                 format!("existing ephemeral containers {name:?} may not be changed\n{changes}")
             }

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use kuorum_schema::api::core_v1::{Service, ServicePort};
-use kuorum_schema::{Value, json};
+use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::api::networking_v1::{IPAddress, IPAddressSpec, ParentReference};
+use kuorum_schema::{Value, object};
 
 /// The labels of allocated IPAddresses, as in kube-apiserver.
 pub const MANAGED_BY: (&str, &str) = ("ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io");
@@ -21,24 +23,27 @@ pub fn cluster_ips(service: &Value) -> Vec<IpAddr> {
 /// Builds an IPAddress's `parentRef` for a Service.
 pub fn parent_ref(service: &Value) -> Value {
     let service = Service::of(service);
-    json!({
-        "resource": "services",
-        "namespace": service.metadata().namespace(),
-        "name": service.metadata().name(),
+    object!(ParentReference {
+        RESOURCE: "services",
+        NAMESPACE: service.metadata().namespace(),
+        NAME: service.metadata().name(),
     })
 }
 
 /// Builds the IPAddress object for an address of `parent`.
 pub fn ip_address_object(address: IpAddr, parent: Value) -> Value {
     let (managed_by, allocator) = MANAGED_BY;
-    json!({
-        "apiVersion": "networking.k8s.io/v1",
-        "kind": "IPAddress",
-        "metadata": {
-            "name": address.to_string(),
-            "labels": {FAMILY: if address.is_ipv6() { "IPv6" } else { "IPv4" }, managed_by: allocator},
+    object!(IPAddress {
+        API_VERSION: "networking.k8s.io/v1",
+        KIND: "IPAddress",
+        METADATA: ObjectMeta {
+            NAME: address.to_string(),
+            LABELS: {
+                FAMILY: if address.is_ipv6() { "IPv6" } else { "IPv4" },
+                managed_by: allocator,
+            },
         },
-        "spec": {"parentRef": parent},
+        SPEC: IPAddressSpec { PARENT_REF: parent },
     })
 }
 

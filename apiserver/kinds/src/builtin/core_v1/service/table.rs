@@ -3,12 +3,11 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{LoadBalancerStatus, Service};
 
-use crate::hooks::TablePrinter;
-use crate::table::{self, AGE, NAME};
+use crate::table::{self, AGE, NAME, TablePrinter};
 
 const SPEC: &str = "io.k8s.api.core.v1.ServiceSpec";
 
-pub const TABLE: TablePrinter = TablePrinter::new(
+pub const TABLE: TablePrinter<Service> = TablePrinter::new(
     &[
         NAME,
         table::field("Type", "string", SPEC, "type"),
@@ -19,7 +18,6 @@ pub const TABLE: TablePrinter = TablePrinter::new(
         table::field("Selector", "string", SPEC, "selector").wide(),
     ],
     |service, now| {
-        let service = Service::of(service);
         vec![
             table::name(service),
             service.spec().r#type().into(),

@@ -20,7 +20,6 @@ use crate::validators::{
     validate_legacy_ip, validate_port, validate_port_or_name,
 };
 
-const SPEC: Path = Path::new("spec");
 const TYPES: [&str; 4] = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
 const LOAD_BALANCER_ONLY: &str = "may only be used when `type` is 'LoadBalancer'";
 /// The legacy, comma-separated annotation form of `loadBalancerSourceRanges`.
@@ -32,15 +31,14 @@ pub const TOPOLOGY_HINTS: &str = "service.kubernetes.io/topology-aware-hints";
 const AFFINITY_SECONDS_MAX: i64 = 86400;
 
 /// Upstream: `ValidateServiceCreate`.
-pub fn create(service: &Value, context: &Context) -> Errors {
+pub fn create(service: &Service, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate(Service::of(service), None, context.features, &mut errors);
+    validate(service, None, context.features, &mut errors);
     errors
 }
 
 /// Upstream: `ValidateServiceUpdate`, `ValidateServiceStatusUpdate`.
-pub fn update(new: &Value, old: &Value, context: &Context) -> Errors {
-    let (new, old) = (Service::of(new), Service::of(old));
+pub fn update(new: &Service, old: &Service, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource == "status" {
         validate_load_balancer_status(new, old, context.features, &mut errors);
@@ -72,23 +70,26 @@ fn validate(service: &Service, old: Option<&Service>, features: Features, errors
     let kind = spec.r#type();
     validate_topology_annotations(service.metadata().annotations(), errors);
     if spec.ports().is_empty() && !is_headless(service) && kind != "ExternalName" {
-        errors.push(FieldError::required(SPEC.child("ports"), ""));
+        errors.push(FieldError::required(Path::SPEC.child(ServiceSpec::PORTS), ""));
     }
     validate_type_specific_fields(service, kind, errors);
     validate_ports(spec.ports(), errors);
-    metadata::validate_labels(spec.selector().raw(), &SPEC.child("selector"), errors);
+    metadata::validate_labels(spec.selector().raw(), &Path::SPEC.child(ServiceSpec::SELECTOR), errors);
     validate_session_affinity(spec, errors);
     addresses::validate_cluster_ips(spec, old, errors);
     let old_ips: HashSet<&str> = old.into_iter().flat_map(|old| old.spec().external_ips()).collect();
     for (i, ip) in spec.external_ips().iter().enumerate() {
-        let path = SPEC.child("externalIPs");
+        let path = Path::SPEC.child(ServiceSpec::EXTERNAL_IPS);
         validate_external_ip(ip, old_ips.contains(ip), path.index(i), features, errors);
     }
-    required_one_of(spec, ServiceSpec::TYPE, &TYPES, &SPEC, errors);
+    required_one_of(spec, ServiceSpec::TYPE, &TYPES, &Path::SPEC, errors);
     validate_port_conflicts(spec, kind, errors);
     validate_source_ranges(service, old, features, errors);
     if spec.allocate_load_balancer_node_ports().is_some() && kind != "LoadBalancer" {
-        errors.push(FieldError::forbidden(SPEC.child("allocateLoadBalancerNodePorts"), LOAD_BALANCER_ONLY));
+        errors.push(FieldError::forbidden(
+            Path::SPEC.child(ServiceSpec::ALLOCATE_LOAD_BALANCER_NODE_PORTS),
+            LOAD_BALANCER_ONLY,
+        ));
     }
     validate_load_balancer_class(spec, errors);
     validate_traffic_policies(service, errors);
@@ -110,54 +111,63 @@ fn validate_type_specific_fields(service: &Service, kind: &str, errors: &mut Err
     if kind == "ExternalName" {
         for key in [ServiceSpec::CLUSTER_IPS, ServiceSpec::IP_FAMILIES, ServiceSpec::IP_FAMILY_POLICY] {
             if spec[key].is_set() {
-                errors
-                    .push(FieldError::forbidden(SPEC.child(key.as_str()), "may not be set for ExternalName services"));
+                errors.push(FieldError::forbidden(Path::SPEC.child(key), "may not be set for ExternalName services"));
             }
         }
         let name = spec.external_name();
         let name = name.strip_suffix('.').unwrap_or(name);
         if name.is_empty() {
-            errors.push(FieldError::required(SPEC.child("externalName"), ""));
+            errors.push(FieldError::required(Path::SPEC.child(ServiceSpec::EXTERNAL_NAME), ""));
         } else {
-            invalid_each(SPEC.child("externalName"), name, names::validate_dns1123_subdomain(name), errors);
+            invalid_each(
+                Path::SPEC.child(ServiceSpec::EXTERNAL_NAME),
+                name,
+                names::validate_dns1123_subdomain(name),
+                errors,
+            );
         }
     }
     if matches!(kind, "LoadBalancer" | "NodePort") && is_headless(service) {
         let detail = format!("may not be set to 'None' for {kind} services");
-        errors.push(FieldError::invalid(SPEC.child("clusterIPs").index(0), &"None".into(), &detail));
+        errors.push(FieldError::invalid(Path::SPEC.child(ServiceSpec::CLUSTER_IPS).index(0), &"None".into(), &detail));
     }
 }
 
 /// Upstream: `validateServicePort`.
 fn validate_ports(list: Items<&ServicePort>, errors: &mut Errors) {
-    let path = SPEC.child("ports");
+    let path = Path::SPEC.child(ServiceSpec::PORTS);
     let mut seen: HashSet<&str> = HashSet::new();
     for (i, entry) in list.iter().enumerate() {
         let path = path.index(i);
         let name = entry.name();
         if name.is_empty() {
             if list.len() > 1 {
-                errors.push(FieldError::required(path.child("name"), ""));
+                errors.push(FieldError::required(path.child(ServicePort::NAME), ""));
             }
         } else {
-            invalid_each(path.child("name"), name, names::validate_dns1123_label(name), errors);
+            invalid_each(path.child(ServicePort::NAME), name, names::validate_dns1123_label(name), errors);
             if !seen.insert(name) {
-                errors.push(FieldError::duplicate(path.child("name"), &name.into()));
+                errors.push(FieldError::duplicate(path.child(ServicePort::NAME), &name.into()));
             }
         }
-        validate_port(&entry.port().into(), path.child("port"), errors);
+        validate_port(&entry.port().into(), path.child(ServicePort::PORT), errors);
         required_one_of(entry, ServicePort::PROTOCOL, &["SCTP", "TCP", "UDP"], &path, errors);
-        validate_port_or_name(entry.target_port(), path.child("targetPort"), errors);
+        validate_port_or_name(entry.target_port(), path.child(ServicePort::TARGET_PORT), errors);
         if let Some(protocol) = entry.app_protocol() {
-            invalid_each(path.child("appProtocol"), protocol, names::validate_qualified_name(protocol), errors);
+            invalid_each(
+                path.child(ServicePort::APP_PROTOCOL),
+                protocol,
+                names::validate_qualified_name(protocol),
+                errors,
+            );
         }
     }
 }
 
 fn validate_session_affinity(spec: &ServiceSpec, errors: &mut Errors) {
-    required_one_of(spec, ServiceSpec::SESSION_AFFINITY, &["ClientIP", "None"], &SPEC, errors);
+    required_one_of(spec, ServiceSpec::SESSION_AFFINITY, &["ClientIP", "None"], &Path::SPEC, errors);
     let config = spec.session_affinity_config();
-    let path = SPEC.child("sessionAffinityConfig");
+    let path = Path::SPEC.child(ServiceSpec::SESSION_AFFINITY_CONFIG);
     match spec.session_affinity() {
         "ClientIP" => {
             let seconds = config.client_ip().timeout_seconds().unwrap_or(0);
@@ -206,19 +216,19 @@ pub fn validate_endpoint_ip(text: &str, path: Path, errors: &mut Errors) {
 
 /// Rejects node ports on a ClusterIP Service, and duplicate ports or node ports.
 fn validate_port_conflicts(spec: &ServiceSpec, kind: &str, errors: &mut Errors) {
-    let path = SPEC.child("ports");
+    let path = Path::SPEC.child(ServiceSpec::PORTS);
     let list = spec.ports();
     for (i, entry) in list.iter().enumerate() {
         let path = path.index(i);
         if kind == "ClusterIP" && entry.node_port() != 0 {
             let detail = "may not be used when `type` is 'ClusterIP'";
-            errors.push(FieldError::forbidden(path.child("nodePort"), detail));
+            errors.push(FieldError::forbidden(path.child(ServicePort::NODE_PORT), detail));
         }
     }
     let mut seen: HashSet<(i64, &str)> = HashSet::new();
     for (i, entry) in list.iter().enumerate().filter(|(_, entry)| entry.node_port() != 0) {
         if !seen.insert((entry.node_port(), entry.protocol())) {
-            errors.push(FieldError::duplicate(path.index(i).child("nodePort"), &entry.node_port().into()));
+            errors.push(FieldError::duplicate(path.index(i).child(ServicePort::NODE_PORT), &entry.node_port().into()));
         }
     }
     seen.clear();
@@ -240,7 +250,7 @@ fn validate_source_ranges(service: &Service, old: Option<&Service>, features: Fe
     let is_load_balancer = service.spec().r#type() == "LoadBalancer";
     let ranges = service.spec().load_balancer_source_ranges();
     if !ranges.is_empty() {
-        let path = SPEC.child("LoadBalancerSourceRanges");
+        let path = Path::SPEC.child("LoadBalancerSourceRanges");
         if !is_load_balancer {
             errors.push(FieldError::forbidden(path, LOAD_BALANCER_ONLY));
         }
@@ -270,7 +280,7 @@ fn validate_source_ranges(service: &Service, old: Option<&Service>, features: Fe
 /// Upstream: `validateLoadBalancerClassField`.
 fn validate_load_balancer_class(spec: &ServiceSpec, errors: &mut Errors) {
     let Some(class) = spec.load_balancer_class() else { return };
-    let path = SPEC.child("loadBalancerClass");
+    let path = Path::SPEC.child(ServiceSpec::LOAD_BALANCER_CLASS);
     if spec.r#type() == "LoadBalancer" {
         invalid_each(path, class, names::validate_qualified_name(class), errors);
     } else {
@@ -283,12 +293,16 @@ fn validate_traffic_policies(service: &Service, errors: &mut Errors) {
     let spec = service.spec();
     let external = spec.external_traffic_policy();
     if is_externally_accessible(service) {
-        required_one_of(spec, ServiceSpec::EXTERNAL_TRAFFIC_POLICY, &["Cluster", "Local"], &SPEC, errors);
+        required_one_of(spec, ServiceSpec::EXTERNAL_TRAFFIC_POLICY, &["Cluster", "Local"], &Path::SPEC, errors);
     } else if !external.is_empty() {
         let detail = "may only be set for externally-accessible services";
-        errors.push(FieldError::invalid(SPEC.child("externalTrafficPolicy"), &external.into(), detail));
+        errors.push(FieldError::invalid(
+            Path::SPEC.child(ServiceSpec::EXTERNAL_TRAFFIC_POLICY),
+            &external.into(),
+            detail,
+        ));
     }
-    let path = SPEC.child("healthCheckNodePort");
+    let path = Path::SPEC.child(ServiceSpec::HEALTH_CHECK_NODE_PORT);
     match (needs_health_check_port(service), spec.health_check_node_port()) {
         (false, 0) => {}
         (false, check) => {
@@ -298,10 +312,10 @@ fn validate_traffic_policies(service: &Service, errors: &mut Errors) {
         (true, 0) => errors.push(FieldError::required(path, "")),
         (true, check) => validate_port(&check.into(), path, errors),
     }
-    optional_one_of(spec, ServiceSpec::INTERNAL_TRAFFIC_POLICY, &["Cluster", "Local"], &SPEC, errors);
+    optional_one_of(spec, ServiceSpec::INTERNAL_TRAFFIC_POLICY, &["Cluster", "Local"], &Path::SPEC, errors);
     let distributions = ["PreferClose", "PreferSameZone", "PreferSameNode"];
     if spec.traffic_distribution().is_some() {
-        one_of(spec, ServiceSpec::TRAFFIC_DISTRIBUTION, &distributions, &SPEC, errors);
+        one_of(spec, ServiceSpec::TRAFFIC_DISTRIBUTION, &distributions, &Path::SPEC, errors);
     }
 }
 
@@ -321,10 +335,16 @@ fn validate_load_balancer_status(service: &Service, old: &Service, features: Fea
         match (ip, ingress.ip_mode()) {
             ("", None) => {}
             ("", _) => {
-                errors.push(FieldError::forbidden(path.child("ipMode"), "may not be specified when `ip` is not set"));
+                errors.push(FieldError::forbidden(
+                    path.child(LoadBalancerIngress::IP_MODE),
+                    "may not be specified when `ip` is not set",
+                ));
             }
             (_, None) => {
-                errors.push(FieldError::required(path.child("ipMode"), "must be specified when `ip` is set"));
+                errors.push(FieldError::required(
+                    path.child(LoadBalancerIngress::IP_MODE),
+                    "must be specified when `ip` is set",
+                ));
             }
             _ => one_of(ingress, LoadBalancerIngress::IP_MODE, &["Proxy", "VIP"], &path, errors),
         }
@@ -345,15 +365,15 @@ pub fn validate_ingress_status(new: &Value, old: &Value, features: Features, err
 }
 
 /// Warns about non-canonical load balancer addresses in a Service or Ingress status.
-pub fn load_balancer_warnings(object: &Value) -> Vec<String> {
-    let ingresses = Service::of(object).status().load_balancer().ingress().iter().enumerate();
+pub fn load_balancer_warnings(object: &Service) -> Vec<String> {
+    let ingresses = object.status().load_balancer().ingress().iter().enumerate();
     let warning = ingresses.filter_map(|(i, ingress)| Some((i, names::ip_warning(ingress.ip())?)));
     warning.map(|(i, warning)| format!("status.loadBalancer.ingress[{i}]: {warning}")).collect()
 }
 
 fn validate_ingress_ip(ip: &str, old_ips: &HashSet<&str>, path: &Path, features: Features, errors: &mut Errors) {
     if !ip.is_empty() && !old_ips.contains(ip) {
-        validate_legacy_ip(path.child("ip"), ip, features, errors);
+        validate_legacy_ip(path.child(LoadBalancerIngress::IP), ip, features, errors);
     }
 }
 
@@ -361,10 +381,10 @@ fn validate_ingress_hostname(name: &str, path: &Path, errors: &mut Errors) {
     if name.is_empty() {
         return;
     }
-    invalid_each(path.child("hostname"), name, names::validate_dns1123_subdomain(name), errors);
+    invalid_each(path.child(LoadBalancerIngress::HOSTNAME), name, names::validate_dns1123_subdomain(name), errors);
     if names::ip::parse_ip_sloppy(name).is_some() {
         let detail = "must be a DNS name, not an IP address";
-        errors.push(FieldError::invalid(path.child("hostname"), &name.into(), detail));
+        errors.push(FieldError::invalid(path.child(LoadBalancerIngress::HOSTNAME), &name.into(), detail));
     }
 }
 
@@ -375,7 +395,7 @@ mod tests {
 
     fn error_messages(spec: Value) -> Vec<String> {
         let service = json!({"spec": spec});
-        create(&service, &Context::default()).iter().map(FieldError::full_message).collect()
+        create(Service::of(&service), &Context::default()).iter().map(FieldError::full_message).collect()
     }
 
     #[test]

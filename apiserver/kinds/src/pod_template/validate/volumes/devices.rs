@@ -1,6 +1,5 @@
 //! Validation of block device and legacy in-tree volume sources.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{
     AzureDiskVolumeSource, FCVolumeSource, FlexVolumeSource, FlockerVolumeSource, ISCSIVolumeSource,
     QuobyteVolumeSource,
@@ -29,8 +28,7 @@ pub fn validate_iscsi(source: &ISCSIVolumeSource, path: &Path, errors: &mut Erro
 }
 
 /// `volume` is the PersistentVolume's name. Upstream: `validateISCSIPersistentVolumeSource`.
-pub fn validate_persistent_iscsi(source: &Value, volume: &str, path: &Path, errors: &mut Errors) {
-    let source = ISCSIVolumeSource::of(source);
+pub fn validate_persistent_iscsi(source: &ISCSIVolumeSource, volume: &str, path: &Path, errors: &mut Errors) {
     const WRONG_KIND: &str = "must be valid format";
     required(source, ISCSIVolumeSource::TARGET_PORTAL, path, errors);
     if initiator_too_long(source, volume) {
@@ -50,16 +48,20 @@ pub fn validate_persistent_iscsi(source: &Value, volume: &str, path: &Path, erro
 fn validate_iscsi_target(source: &ISCSIVolumeSource, wrong_kind: &str, path: &Path, errors: &mut Errors) {
     let iqn = source.iqn();
     if iqn.is_empty() {
-        errors.push(FieldError::required(path.child("iqn"), ""));
+        errors.push(FieldError::required(path.child(ISCSIVolumeSource::IQN), ""));
     } else {
-        validate_iscsi_name(iqn, wrong_kind, path.child("iqn"), errors);
+        validate_iscsi_name(iqn, wrong_kind, path.child(ISCSIVolumeSource::IQN), errors);
     }
     let lun = source.lun();
     if !(0..=255).contains(&lun) {
-        errors.push(FieldError::invalid(path.child("lun"), &lun.into(), "must be between 0 and 255, inclusive"));
+        errors.push(FieldError::invalid(
+            path.child(ISCSIVolumeSource::LUN),
+            &lun.into(),
+            "must be between 0 and 255, inclusive",
+        ));
     }
     if (source.chap_auth_discovery() || source.chap_auth_session()) && !source.secret_ref().is_object() {
-        errors.push(FieldError::required(path.child("secretRef"), ""));
+        errors.push(FieldError::required(path.child(ISCSIVolumeSource::SECRET_REF), ""));
     }
 }
 
@@ -101,7 +103,11 @@ pub fn validate_flocker(source: &FlockerVolumeSource, path: &Path, errors: &mut 
         errors.push(FieldError::invalid(path, &"resource".into(), detail));
     }
     if name.contains('/') {
-        errors.push(FieldError::invalid(path.child("datasetName"), &name.into(), "must not contain '/'"));
+        errors.push(FieldError::invalid(
+            path.child(FlockerVolumeSource::DATASET_NAME),
+            &name.into(),
+            "must not contain '/'",
+        ));
     }
 }
 
@@ -110,14 +116,14 @@ pub fn validate_quobyte(source: &QuobyteVolumeSource, path: &Path, errors: &mut 
     let registry = source.registry();
     if registry.is_empty() {
         let detail = "must be a host:port pair or multiple pairs separated by commas";
-        errors.push(FieldError::required(path.child("registry"), detail));
+        errors.push(FieldError::required(path.child(QuobyteVolumeSource::REGISTRY), detail));
     } else if source.tenant().len() >= 65 {
         let detail = "must be a UUID and may not exceed a length of 64 characters";
-        errors.push(FieldError::required(path.child("tenant"), detail));
+        errors.push(FieldError::required(path.child(QuobyteVolumeSource::TENANT), detail));
     } else {
         for _ in registry.split(',').filter(|pair| !is_host_port(pair)) {
             let detail = "must be a host:port pair or multiple pairs separated by commas";
-            errors.push(FieldError::invalid(path.child("registry"), &registry.into(), detail));
+            errors.push(FieldError::invalid(path.child(QuobyteVolumeSource::REGISTRY), &registry.into(), detail));
         }
     }
     required(source, QuobyteVolumeSource::VOLUME, path, errors);
@@ -129,20 +135,27 @@ pub fn validate_fibre_channel(source: &FCVolumeSource, path: &Path, errors: &mut
     match (targets, ids) {
         (false, false) => {
             let detail = "must specify either targetWWNs or wwids, but not both";
-            errors.push(FieldError::required(path.child("targetWWNs"), detail));
+            errors.push(FieldError::required(path.child(FCVolumeSource::TARGET_WWNS), detail));
         }
         (true, true) => {
             let detail = "targetWWNs and wwids can not be specified simultaneously";
-            errors.push(FieldError::invalid(path.child("targetWWNs"), source.target_wwns().raw(), detail));
+            errors.push(FieldError::invalid(
+                path.child(FCVolumeSource::TARGET_WWNS),
+                source.target_wwns().raw(),
+                detail,
+            ));
         }
         _ => {}
     }
     if targets {
         match source.lun() {
-            None => errors.push(FieldError::required(path.child("lun"), "lun is required if targetWWNs is specified")),
+            None => errors.push(FieldError::required(
+                path.child(FCVolumeSource::LUN),
+                "lun is required if targetWWNs is specified",
+            )),
             Some(lun) if !(0..=255).contains(&lun) => {
                 errors.push(FieldError::invalid(
-                    path.child("lun"),
+                    path.child(FCVolumeSource::LUN),
                     &lun.into(),
                     "must be between 0 and 255, inclusive",
                 ));
@@ -160,7 +173,7 @@ pub fn validate_flex(source: &FlexVolumeSource, path: &Path, errors: &mut Errors
         let normalized = format!(".{}", namespace.to_lowercase());
         if normalized.ends_with(".kubernetes.io") || normalized.ends_with(".k8s.io") {
             let detail = "kubernetes.io and k8s.io namespaces are reserved";
-            errors.push(FieldError::invalid(path.child("options").key(key), &key.into(), detail));
+            errors.push(FieldError::invalid(path.child(FlexVolumeSource::OPTIONS).key(key), &key.into(), detail));
         }
     }
 }
@@ -176,11 +189,11 @@ pub fn validate_azure_disk(source: &AzureDiskVolumeSource, path: &Path, errors: 
     let managed = source.kind() == Some("Managed");
     if managed && !uri.starts_with("/subscriptions/") {
         let form = ["/subscriptions/{sub-id}/resourcegroups/{group-name}/providers/microsoft.compute/disks/{disk-id}"];
-        errors.push(FieldError::not_supported(path.child("diskURI"), &uri.into(), &form));
+        errors.push(FieldError::not_supported(path.child(AzureDiskVolumeSource::DISK_URI), &uri.into(), &form));
     }
     if !managed && !uri.starts_with("https://") {
         let form = ["https://{account-name}.blob.core.windows.net/{container-name}/{disk-name}.vhd"];
-        errors.push(FieldError::not_supported(path.child("diskURI"), &uri.into(), &form));
+        errors.push(FieldError::not_supported(path.child(AzureDiskVolumeSource::DISK_URI), &uri.into(), &form));
     }
 }
 

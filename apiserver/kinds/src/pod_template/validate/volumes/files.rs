@@ -8,9 +8,9 @@ use kuorum_schema::api::core_v1::{
 };
 
 use super::super::env;
-use crate::builtin::certificates_v1::signers;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
+use crate::signers;
 use crate::validators::{one_of, required};
 use crate::{internal, label_selector};
 
@@ -57,16 +57,16 @@ fn validate_key_to_path(item: &KeyToPath, path: &Path, errors: &mut Errors) {
     required(item, KeyToPath::KEY, path, errors);
     let file_path = item.path();
     if file_path.is_empty() {
-        errors.push(FieldError::required(path.child("path"), ""));
+        errors.push(FieldError::required(path.child(KeyToPath::PATH), ""));
     }
-    validate_local_file_path(file_path, path.child("path"), errors);
-    validate_file_mode(item.mode(), path.child("mode"), errors);
+    validate_local_file_path(file_path, path.child(KeyToPath::PATH), errors);
+    validate_file_mode(item.mode(), path.child(KeyToPath::MODE), errors);
 }
 
 /// Upstream: `validateSecretVolumeSource`, `validateConfigMapVolumeSource`.
 pub fn validate_keyed_source(source: &SecretVolumeSource, path: &Path, errors: &mut Errors) {
-    validate_file_mode(source.default_mode(), path.child("defaultMode"), errors);
-    let list = path.child("items");
+    validate_file_mode(source.default_mode(), path.child(SecretVolumeSource::DEFAULT_MODE), errors);
+    let list = path.child(SecretVolumeSource::ITEMS);
     for (i, item) in source.items().iter().enumerate() {
         validate_key_to_path(item, &list.index(i), errors);
     }
@@ -76,28 +76,33 @@ pub fn validate_keyed_source(source: &SecretVolumeSource, path: &Path, errors: &
 fn validate_downward_api_file(item: &DownwardAPIVolumeFile, path: &Path, errors: &mut Errors) {
     let file_path = item.path();
     if file_path.is_empty() {
-        errors.push(FieldError::required(path.child("path"), ""));
+        errors.push(FieldError::required(path.child(DownwardAPIVolumeFile::PATH), ""));
     }
-    validate_local_file_path(file_path, path.child("path"), errors);
+    validate_local_file_path(file_path, path.child(DownwardAPIVolumeFile::PATH), errors);
     let field = item.field_ref();
     let resource = item.resource_field_ref();
     if field.is_object() {
-        env::validate_field_ref(field, &DOWNWARD_FIELDS, &path.child("fieldRef"), errors);
+        env::validate_field_ref(field, &DOWNWARD_FIELDS, &path.child(DownwardAPIVolumeFile::FIELD_REF), errors);
         if resource.is_object() {
             let detail = "fieldRef and resourceFieldRef can not be specified simultaneously";
             errors.push(FieldError::invalid(path, &"resource".into(), detail));
         }
     } else if resource.is_object() {
-        env::validate_resource_field_ref(resource, true, &path.child("resourceFieldRef"), errors);
+        env::validate_resource_field_ref(
+            resource,
+            true,
+            &path.child(DownwardAPIVolumeFile::RESOURCE_FIELD_REF),
+            errors,
+        );
     } else {
         errors.push(FieldError::required(path, "one of fieldRef and resourceFieldRef is required"));
     }
-    validate_file_mode(item.mode(), path.child("mode"), errors);
+    validate_file_mode(item.mode(), path.child(DownwardAPIVolumeFile::MODE), errors);
 }
 
 /// Upstream: `validateDownwardAPIVolumeSource`.
 pub fn validate_downward_api(source: &DownwardAPIVolumeSource, path: &Path, errors: &mut Errors) {
-    validate_file_mode(source.default_mode(), path.child("defaultMode"), errors);
+    validate_file_mode(source.default_mode(), path.child(DownwardAPIVolumeSource::DEFAULT_MODE), errors);
     for item in source.items() {
         validate_downward_api_file(item, path, errors);
     }
@@ -106,9 +111,9 @@ pub fn validate_downward_api(source: &DownwardAPIVolumeSource, path: &Path, erro
 /// Requires one type per projection and distinct file paths. Upstream: `validateProjectedVolumeSource`,
 /// `validateProjectionSources`.
 pub fn validate_projected(source: &ProjectedVolumeSource, path: &Path, errors: &mut Errors) {
-    validate_file_mode(source.default_mode(), path.child("defaultMode"), errors);
+    validate_file_mode(source.default_mode(), path.child(ProjectedVolumeSource::DEFAULT_MODE), errors);
     let mut paths: HashSet<&str> = HashSet::new();
-    let list = path.child("sources");
+    let list = path.child(ProjectedVolumeSource::SOURCES);
     for (i, part) in source.sources().iter().enumerate() {
         let field_path = list.index(i);
         let mut count = 0;
@@ -124,12 +129,12 @@ pub fn validate_projected(source: &ProjectedVolumeSource, path: &Path, errors: &
                 continue;
             }
             count += 1;
-            let projection_path = field_path.child(kind.as_str());
+            let projection_path = field_path.child(kind);
             match kind {
                 VolumeProjection::SECRET | VolumeProjection::CONFIG_MAP => {
                     let projection = SecretProjection::of(&part[kind]);
                     required(projection, SecretProjection::NAME, &projection_path, errors);
-                    let list = projection_path.child("items");
+                    let list = projection_path.child(SecretProjection::ITEMS);
                     for (j, item) in projection.items().iter().enumerate() {
                         validate_key_to_path(item, &list.index(j), errors);
                         reserve_path(item.path(), projection.name(), &mut paths, path, errors);
@@ -185,25 +190,35 @@ fn validate_trust_bundle(source: &ClusterTrustBundleProjection, path: &Path, err
         }
         (Some(name), None) => {
             if name.is_empty() {
-                errors.push(FieldError::required(path.child("name"), "must be a valid object name"));
+                errors.push(FieldError::required(
+                    path.child(ClusterTrustBundleProjection::NAME),
+                    "must be a valid object name",
+                ));
             }
             for msg in signers::validate_trust_bundle_name(name) {
                 let detail = format!("not a valid clustertrustbundlename: {msg}");
-                errors.push(FieldError::invalid(path.child("name"), &name.into(), &detail));
+                errors.push(FieldError::invalid(path.child(ClusterTrustBundleProjection::NAME), &name.into(), &detail));
             }
             if selector.is_object() {
                 let rendered = internal::render("LabelSelector", selector);
                 let detail = "labelSelector must be unset if name is specified";
-                errors.push(FieldError::invalid_rendered(path.child("labelSelector"), &rendered, detail));
+                errors.push(FieldError::invalid_rendered(
+                    path.child(ClusterTrustBundleProjection::LABEL_SELECTOR),
+                    &rendered,
+                    detail,
+                ));
             }
         }
         (None, Some(signer)) => {
             if signer.is_empty() {
-                errors.push(FieldError::required(path.child("signerName"), "must be a valid signer name"));
+                errors.push(FieldError::required(
+                    path.child(ClusterTrustBundleProjection::SIGNER_NAME),
+                    "must be a valid signer name",
+                ));
             }
-            signers::validate_signer_name(signer, path.child("signerName"), errors);
+            signers::validate_signer_name(signer, path.child(ClusterTrustBundleProjection::SIGNER_NAME), errors);
             if selector.is_object() {
-                label_selector::validate(selector, &path.child("labelSelector"), errors);
+                label_selector::validate(selector, &path.child(ClusterTrustBundleProjection::LABEL_SELECTOR), errors);
             }
         }
         (None, None) => {
@@ -211,13 +226,17 @@ fn validate_trust_bundle(source: &ClusterTrustBundleProjection, path: &Path, err
         }
     }
     required(source, ClusterTrustBundleProjection::PATH, path, errors);
-    validate_local_file_path(source.path(), path.child("path"), errors);
+    validate_local_file_path(source.path(), path.child(ClusterTrustBundleProjection::PATH), errors);
 }
 
 /// Validates what a pod certificate projection asks of its signer.
 fn validate_certificate(source: &PodCertificateProjection, path: &Path, errors: &mut Errors) {
-    signers::validate_signer_name(source.signer_name(), path.child("signerName"), errors);
-    signers::validate_user_annotations(source.user_annotations().raw(), &path.child("userAnnotations"), errors);
+    signers::validate_signer_name(source.signer_name(), path.child(PodCertificateProjection::SIGNER_NAME), errors);
+    signers::validate_user_annotations(
+        source.user_annotations().raw(),
+        &path.child(PodCertificateProjection::USER_ANNOTATIONS),
+        errors,
+    );
     one_of(source, PodCertificateProjection::KEY_TYPE, &KEY_TYPES, path, errors);
     let longest = signers::longest_expiration_seconds(source.signer_name());
     let (seconds, bound) = match source.max_expiration_seconds() {
@@ -226,7 +245,11 @@ fn validate_certificate(source: &PodCertificateProjection, path: &Path, errors: 
         _ => return,
     };
     let detail = format!("if provided, maxExpirationSeconds must be {bound}");
-    errors.push(FieldError::invalid(path.child("maxExpirationSeconds"), &seconds.into(), &detail));
+    errors.push(FieldError::invalid(
+        path.child(PodCertificateProjection::MAX_EXPIRATION_SECONDS),
+        &seconds.into(),
+        &detail,
+    ));
 }
 
 /// Requires at least one file, and adds the files to the `paths` of the volume at `projected`.
@@ -254,7 +277,7 @@ fn validate_certificate_files<'a>(
 
 fn validate_token(source: &ServiceAccountTokenProjection, path: &Path, projected: &Path, errors: &mut Errors) {
     let seconds = source.expiration_seconds().unwrap_or(0);
-    let field_path = path.child("expirationSeconds");
+    let field_path = path.child(ServiceAccountTokenProjection::EXPIRATION_SECONDS);
     if seconds < TOKEN_SECONDS_MIN {
         errors.push(FieldError::invalid(
             field_path,
@@ -269,8 +292,8 @@ fn validate_token(source: &ServiceAccountTokenProjection, path: &Path, projected
         ));
     }
     if source.path().is_empty() {
-        errors.push(FieldError::required(projected.child("path"), ""));
+        errors.push(FieldError::required(projected.child(ServiceAccountTokenProjection::PATH), ""));
     } else {
-        validate_local_file_path(source.path(), projected.child("path"), errors);
+        validate_local_file_path(source.path(), projected.child(ServiceAccountTokenProjection::PATH), errors);
     }
 }

@@ -31,7 +31,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
         *errors = FieldError::forbidden("[]", "windows pods cannot be resized").into();
         return;
     }
-    let path = Path::new("spec");
+    let path = Path::SPEC;
     let class = match old.status().qos_class() {
         "" => qos_class(old, options.features),
         class => class,
@@ -62,29 +62,29 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
             || options.features.enabled(Gate::InPlacePodVerticalScalingInitContainers)
     };
     for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
-        let field_path = path.child(list.as_str());
+        let field_path = path.child(list);
         for (i, (container, old)) in container_list(after, list).iter().zip(container_list(before, list)).enumerate() {
             let field_path = field_path.index(i);
             for which in LISTS {
                 if is_resizable(list, old) && has_removed_resources(container.resources(), old.resources(), which) {
                     let detail = format!("resource {which} cannot be removed");
-                    errors.push(FieldError::forbidden(field_path.child("resources").child(which.as_str()), &detail));
+                    errors.push(FieldError::forbidden(field_path.child(Container::RESOURCES).child(which), &detail));
                 }
             }
         }
     }
     for (container, old) in after.containers().iter().zip(before.containers()) {
-        if !equal(&with_old_sizes(container, old), old) {
+        if changes_more_than_sizes(container, old) {
             errors.push(FieldError::forbidden(path, MUTABLE));
         }
     }
-    let field_path = path.child("initContainers");
+    let field_path = path.child(PodSpec::INIT_CONTAINERS);
     for (i, (container, old)) in after.init_containers().iter().zip(before.init_containers()).enumerate() {
         if !is_resizable(PodSpec::INIT_CONTAINERS, container) && !equal(container, old) {
             errors.push(FieldError::forbidden(path, "resources for non-sidecar init containers are immutable"));
             continue;
         }
-        if !equal(&with_old_sizes(container, old), old) {
+        if changes_more_than_sizes(container, old) {
             let detail = "only cpu and memory resources for init or sidecar containers are mutable";
             errors.push(FieldError::forbidden(field_path.index(i), detail));
         }
@@ -106,10 +106,10 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     }
 }
 
-/// Validates a pod-level resize, then resets CPU and memory in `spec` to their old values.
+/// Validates a pod-level resize, then resets the pod-level resources in `spec` to their old values.
 fn validate_pod_level_resize(spec: &mut PodSpec, before: &PodSpec, path: &Path, errors: &mut Errors) {
     let (new, old) = (spec.resources(), before.resources());
-    let field_path = path.child("resources");
+    let field_path = path.child(PodSpec::RESOURCES);
     if old.is_object() {
         if !new.is_object() {
             errors.push(FieldError::forbidden(field_path, "pod-level resources cannot be removed"));
@@ -118,15 +118,14 @@ fn validate_pod_level_resize(spec: &mut PodSpec, before: &PodSpec, path: &Path, 
         for list in LISTS {
             if has_removed_resources(new, old, list) {
                 let detail = format!("pod-level resource {list} cannot be removed");
-                errors.push(FieldError::forbidden(field_path.child(list.as_str()), &detail));
+                errors.push(FieldError::forbidden(field_path.child(list), &detail));
             }
         }
     }
-    let rest = restore_cpu_and_memory(new, old);
-    if !equal(&rest, old) {
+    if !equal(ResourceRequirements::of(&restore_cpu_and_memory(new, old)), old) {
         errors.push(FieldError::forbidden(path, &format!("{MUTABLE} at pod-level")));
     }
-    spec.resources_mut().set(rest);
+    spec.resources_mut().copy_from(before);
 }
 
 /// Requires the same containers in the same order, and returns whether that holds. Upstream:
@@ -134,7 +133,7 @@ fn validate_pod_level_resize(spec: &mut PodSpec, before: &PodSpec, path: &Path, 
 fn validate_container_order(after: &PodSpec, before: &PodSpec, path: &Path, errors: &mut Errors) -> bool {
     let error_count = errors.len();
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
-        let field_path = path.child(list.as_str());
+        let field_path = path.child(list);
         let (new, old) = (container_list(after, list), container_list(before, list));
         if new.len() != old.len() {
             errors.push(FieldError::forbidden(field_path, &format!("{list} may not be added or removed on resize")));
@@ -142,7 +141,7 @@ fn validate_container_order(after: &PodSpec, before: &PodSpec, path: &Path, erro
         }
         for (i, _) in new.iter().zip(old).enumerate().filter(|(_, (new, old))| new.name() != old.name()) {
             let detail = format!("{list} may not be renamed or reordered on resize");
-            errors.push(FieldError::forbidden(field_path.index(i).child("name"), &detail));
+            errors.push(FieldError::forbidden(field_path.index(i).child(Container::NAME), &detail));
         }
     }
     errors.len() == error_count
@@ -161,11 +160,11 @@ fn has_removed_resources(new: &ResourceRequirements, old: &ResourceRequirements,
     Entries::<&str>::of(&old[list]).keys().any(|name| new[list].get(name).is_none())
 }
 
-/// Returns the container with its old CPU and memory.
-fn with_old_sizes(container: &Container, old: &Container) -> Value {
+/// Whether the container differs from `old` in anything but CPU and memory.
+fn changes_more_than_sizes(container: &Container, old: &Container) -> bool {
     let mut rest = container.to_value();
     Container::of_mut(&mut rest).resources_mut().set(restore_cpu_and_memory(container.resources(), old.resources()));
-    rest
+    !equal(Container::of(&rest), old)
 }
 
 /// Returns `resources` with the CPU and memory of `old`.

@@ -6,9 +6,11 @@ use std::net::IpAddr;
 
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{
-    Container, ContainerRestartRule, ContainerStatus, HostIP, Pod, PodExtendedResourceClaimStatus, PodIP,
-    PodResourceClaim, PodSpec, PodStatus, ResourceClaim, ResourceHealth,
+    Container, ContainerExtendedResourceRequest, ContainerRestartRule, ContainerStatus, HostIP, LinuxContainerUser,
+    Pod, PodExtendedResourceClaimStatus, PodIP, PodResourceClaim, PodResourceClaimStatus, PodSpec, PodStatus,
+    ResourceClaim, ResourceHealth, ResourceStatus,
 };
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
@@ -19,8 +21,6 @@ use crate::internal;
 use crate::path::Path;
 use crate::pod_template::containers_by_name;
 use crate::validators::{invalid_each, one_of, validate_legacy_ip};
-
-const PATH: Path = Path::new("status");
 
 /// Maximum length of a resource health message.
 const HEALTH_MESSAGE_BYTES_MAX: usize = 1024;
@@ -51,15 +51,24 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     }
     let nominated = status.nominated_node_name();
     if nominated != before.nominated_node_name() && !nominated.is_empty() {
-        invalid_each(PATH.child("nominatedNodeName"), nominated, names::validate_dns1123_subdomain(nominated), errors);
+        invalid_each(
+            Path::STATUS.child(PodStatus::NOMINATED_NODE_NAME),
+            nominated,
+            names::validate_dns1123_subdomain(nominated),
+            errors,
+        );
         if options.features.enabled(Gate::ClearingNominatedNodeNameAfterBinding) && !old.spec().node_name().is_empty() {
             let detail = "may not be set on pods that are already bound to a node";
-            errors.push(FieldError::forbidden(PATH.child("nominatedNodeName"), detail));
+            errors.push(FieldError::forbidden(Path::STATUS.child(PodStatus::NOMINATED_NODE_NAME), detail));
         }
     }
-    validate_observed_generation(status.observed_generation(), &PATH, errors);
+    validate_observed_generation(status.observed_generation(), &Path::STATUS, errors);
     if status.qos_class() != before.qos_class() {
-        errors.push(FieldError::invalid(PATH.child("qosClass"), &status.qos_class().into(), "field is immutable"));
+        errors.push(FieldError::invalid(
+            Path::STATUS.child(PodStatus::QOS_CLASS),
+            &status.qos_class().into(),
+            "field is immutable",
+        ));
     }
     for (list, containers) in STATUSES {
         validate_state_transitions(status, before, list, containers, old.spec(), errors);
@@ -70,7 +79,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     validate_first_host_ip(status, errors);
     validate_ips(status, before, PodStatus::HOST_IPS, options.features, errors);
     for (list, _) in STATUSES {
-        validate_users(status, list, new.spec(), errors);
+        validate_users(status, list, new.spec(), options.features, errors);
     }
     for (list, containers) in STATUSES {
         validate_allocated_resources(status, list, containers, new.spec(), errors);
@@ -80,13 +89,13 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
 fn validate_observed_generation(generation: i64, path: &Path, errors: &mut Errors) {
     if generation < 0 {
         let detail = "must be a non-negative integer";
-        errors.push(FieldError::invalid(path.child("observedGeneration"), &generation.into(), detail));
+        errors.push(FieldError::invalid(path.child(PodStatus::OBSERVED_GENERATION), &generation.into(), detail));
     }
 }
 
 /// Upstream: `validatePodConditions`.
 fn validate_conditions(status: &PodStatus, errors: &mut Errors) {
-    let list = PATH.child("conditions");
+    let list = Path::STATUS.child(PodStatus::CONDITIONS);
     for (i, condition) in status.conditions().iter().enumerate() {
         let path = list.index(i);
         validate_observed_generation(condition.observed_generation(), &path, errors);
@@ -107,7 +116,7 @@ fn validate_state_transitions(
     errors: &mut Errors,
 ) {
     let ephemeral = containers == PodSpec::EPHEMERAL_CONTAINERS;
-    let path = PATH.child(list.as_str());
+    let path = Path::STATUS.child(list);
     let alive = LazyCell::new(|| {
         let alive = container_statuses(status, list).iter().filter(|new| new.state().terminated().is_null());
         alive.map(ContainerStatus::name).collect::<HashSet<_>>()
@@ -121,7 +130,7 @@ fn validate_state_transitions(
             && (ephemeral || !(*restarts_all || declared.get(old.name()).is_some_and(restarts)))
         {
             let detail = "may not be transitioned to non-terminated state";
-            errors.push(FieldError::forbidden(path.index(i).child("state"), detail));
+            errors.push(FieldError::forbidden(path.index(i).child(ContainerStatus::STATE), detail));
         }
     }
 }
@@ -163,8 +172,8 @@ fn validate_extended_claim_status(claim: &PodExtendedResourceClaimStatus, spec: 
     if !claim.is_object() {
         return;
     }
-    let path = PATH.child("extendedResourceClaimStatus");
-    let list = path.child("requestMappings");
+    let path = Path::STATUS.child(PodStatus::EXTENDED_RESOURCE_CLAIM_STATUS);
+    let list = path.child(PodExtendedResourceClaimStatus::REQUEST_MAPPINGS);
     let mappings = claim.request_mappings();
     if mappings.is_empty() {
         errors.push(FieldError::required(list, "at least one request mapping is required"));
@@ -177,16 +186,29 @@ fn validate_extended_claim_status(claim: &PodExtendedResourceClaimStatus, spec: 
         match containers.get(name) {
             None => {
                 let detail = "must match the name of an entry in spec.initContainers.name or spec.containers.name";
-                errors.push(FieldError::invalid(field_path.child("containerName"), &name.into(), detail));
+                errors.push(FieldError::invalid(
+                    field_path.child(ContainerExtendedResourceRequest::CONTAINER_NAME),
+                    &name.into(),
+                    detail,
+                ));
             }
             Some(container) if !container.resources().requests().contains_key(resource) => {
                 let detail = "must match the extended resource name of an entry in spec.initContainers.resources.requests or spec.containers.resources.requests";
-                errors.push(FieldError::invalid(field_path.child("resourceName"), &resource.into(), detail));
+                errors.push(FieldError::invalid(
+                    field_path.child(ContainerExtendedResourceRequest::RESOURCE_NAME),
+                    &resource.into(),
+                    detail,
+                ));
             }
             Some(_) => {}
         }
         let request = mapping.request_name();
-        invalid_each(path.child("requestName"), request, names::validate_dns1123_label(request), errors);
+        invalid_each(
+            path.child(ContainerExtendedResourceRequest::REQUEST_NAME),
+            request,
+            names::validate_dns1123_label(request),
+            errors,
+        );
         if !seen.insert([name, resource, request]) {
             for (key, value) in [("containerName", name), ("resourceName", resource), ("requestName", request)] {
                 errors.push(FieldError::duplicate(field_path.child(key), &value.into()));
@@ -195,20 +217,25 @@ fn validate_extended_claim_status(claim: &PodExtendedResourceClaimStatus, spec: 
     }
     let name = claim.resource_claim_name();
     if name.is_empty() {
-        errors.push(FieldError::required(path.child("resourceClaimName"), ""));
+        errors.push(FieldError::required(path.child(PodExtendedResourceClaimStatus::RESOURCE_CLAIM_NAME), ""));
     } else {
-        invalid_each(path.child("resourceClaimName"), name, names::validate_dns1123_subdomain(name), errors);
+        invalid_each(
+            path.child(PodExtendedResourceClaimStatus::RESOURCE_CLAIM_NAME),
+            name,
+            names::validate_dns1123_subdomain(name),
+            errors,
+        );
     }
 }
 
 /// Upstream: `validatePodResourceClaimStatuses`.
 fn validate_claim_statuses(status: &PodStatus, spec: &PodSpec, errors: &mut Errors) {
-    let path = PATH.child("resourceClaimStatuses");
+    let path = Path::STATUS.child(PodStatus::RESOURCE_CLAIM_STATUSES);
     let mut seen: HashSet<&str> = HashSet::new();
     let declared = LazyCell::new(|| spec.resource_claims().iter().map(PodResourceClaim::name).collect::<HashSet<_>>());
     for (i, claim) in status.resource_claim_statuses().iter().enumerate() {
         let entry = path.index(i);
-        let field_path = entry.child("name");
+        let field_path = entry.child(PodResourceClaimStatus::NAME);
         let name = claim.name();
         if !declared.contains(name) {
             let detail = "must match the name of an entry in `spec.resourceClaims`";
@@ -219,7 +246,7 @@ fn validate_claim_statuses(status: &PodStatus, spec: &PodSpec, errors: &mut Erro
         }
         if let Some(claim_name) = claim.resource_claim_name() {
             invalid_each(
-                entry.child("resourceClaimName"),
+                entry.child(PodResourceClaimStatus::RESOURCE_CLAIM_NAME),
                 claim_name,
                 names::validate_dns1123_subdomain(claim_name),
                 errors,
@@ -234,7 +261,7 @@ fn validate_ips(status: &PodStatus, before: &PodStatus, key: Name, features: Fea
     if status[key] == before[key] {
         return;
     }
-    let (list, path) = (Items::<&PodIP>::of(&status[key]), PATH.child(key.as_str()));
+    let (list, path) = (Items::<&PodIP>::of(&status[key]), Path::STATUS.child(key));
     for (i, ip) in list.iter().enumerate() {
         validate_legacy_ip(path.index(i), ip.ip(), features, errors);
     }
@@ -271,8 +298,10 @@ fn validate_dual_stack(list: Items<&PodIP>, path: &Path, errors: &mut Errors) {
 }
 
 /// Upstream: `validateContainerStatusUsers`.
-fn validate_users(status: &PodStatus, list: Name, spec: &PodSpec, errors: &mut Errors) {
-    let path = PATH.child(list.as_str());
+fn validate_users(status: &PodStatus, list: Name, spec: &PodSpec, features: Features, errors: &mut Errors) {
+    let path = Path::STATUS.child(list);
+    let gid_max = i64::from(i32::MAX);
+    let uid_max = if features.has(Change::UNSIGNED_STATUS_UID) { i64::from(u32::MAX) } else { gid_max };
     for (i, container) in container_statuses(status, list).iter().enumerate() {
         let linux = container.user().linux();
         let field_path = path.index(i);
@@ -284,14 +313,18 @@ fn validate_users(status: &PodStatus, list: Name, spec: &PodSpec, errors: &mut E
             errors.push(FieldError::forbidden(field_path, "cannot be set for a windows pod"));
             continue;
         }
-        for (key, id) in [("uid", linux.uid()), ("gid", linux.gid())] {
-            for msg in names::validate_unix_id(id) {
+        for (key, id, max) in [("uid", linux.uid(), uid_max), ("gid", linux.gid(), gid_max)] {
+            for msg in names::validate_in_range(id, 0, max) {
                 errors.push(FieldError::invalid(field_path.child(key), &id.into(), &msg));
             }
         }
         for (j, group) in linux.supplemental_groups().iter().enumerate() {
             for msg in names::validate_unix_id(group) {
-                errors.push(FieldError::invalid(field_path.child("supplementalGroups").index(j), &group.into(), &msg));
+                errors.push(FieldError::invalid(
+                    field_path.child(LinuxContainerUser::SUPPLEMENTAL_GROUPS).index(j),
+                    &group.into(),
+                    &msg,
+                ));
             }
         }
     }
@@ -300,13 +333,13 @@ fn validate_users(status: &PodStatus, list: Name, spec: &PodSpec, errors: &mut E
 /// Resource health may be reported only for requested resources. Upstream:
 /// `validateContainerStatusAllocatedResourcesStatus`.
 fn validate_allocated_resources(status: &PodStatus, list: Name, containers: Name, spec: &PodSpec, errors: &mut Errors) {
-    let path = PATH.child(list.as_str());
+    let path = Path::STATUS.child(list);
     let containers = LazyCell::new(|| containers_by_name(spec, &[containers]));
     let mut claims: HashMap<&str, HashSet<String>> = HashMap::new();
     for (i, container_status) in container_statuses(status, list).iter().enumerate() {
         let reports = container_status.allocated_resources_status();
         let field_path = path.index(i);
-        let field_path = field_path.child("allocatedResourcesStatus");
+        let field_path = field_path.child(ContainerStatus::ALLOCATED_RESOURCES_STATUS);
         if list == PodStatus::EPHEMERAL_CONTAINER_STATUSES {
             if !reports.is_empty() {
                 errors.push(FieldError::forbidden(field_path, "must not be specified in container status"));
@@ -318,25 +351,29 @@ fn validate_allocated_resources(status: &PodStatus, list: Name, containers: Name
             let name = report.name();
             if let Some(container) = containers.get(container_status.name()) {
                 let claims = claims.entry(container.name()).or_insert_with(|| claim_names(container));
-                validate_requested(name, container, claims, &field_path.child("name"), errors);
+                validate_requested(name, container, claims, &field_path.child(ResourceStatus::NAME), errors);
             }
             let mut seen: HashSet<&str> = HashSet::new();
             for (k, resource) in report.resources().iter().enumerate() {
-                let resources_path = field_path.child("resources");
+                let resources_path = field_path.child(ResourceStatus::RESOURCES);
                 let field_path = resources_path.index(k);
                 one_of(resource, ResourceHealth::HEALTH, &["Healthy", "Unhealthy", "Unknown"], &field_path, errors);
                 match resource.message() {
-                    Some("") => {
-                        errors.push(FieldError::required(field_path.child("message"), "must be non-empty if specified"))
-                    }
+                    Some("") => errors.push(FieldError::required(
+                        field_path.child(ResourceHealth::MESSAGE),
+                        "must be non-empty if specified",
+                    )),
                     Some(message) if message.len() > HEALTH_MESSAGE_BYTES_MAX => {
-                        errors.push(FieldError::too_long(field_path.child("message"), HEALTH_MESSAGE_BYTES_MAX));
+                        errors.push(FieldError::too_long(
+                            field_path.child(ResourceHealth::MESSAGE),
+                            HEALTH_MESSAGE_BYTES_MAX,
+                        ));
                     }
                     _ => {}
                 }
                 let id = resource.resource_id();
                 if !seen.insert(id) {
-                    errors.push(FieldError::duplicate(field_path.child("resourceID"), &id.into()));
+                    errors.push(FieldError::duplicate(field_path.child(ResourceHealth::RESOURCE_ID), &id.into()));
                 }
             }
         }

@@ -4,11 +4,13 @@
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::{NodeAffinity, NodeSelectorTerm, Pod, PodSchedulingGate, PodSpec, Toleration};
+use kuorum_schema::api::core_v1::{
+    Affinity, Container, NodeAffinity, NodeSelector, NodeSelectorTerm, Pod, PodSchedulingGate, PodSpec, Toleration,
+};
 use kuorum_schema::value::{Name, ToValue};
 
 use super::{Options, format_diff, template};
-use crate::equality::equal;
+use crate::equality::{equal, equal_field};
 use crate::field::{Errors, FieldError};
 use crate::internal;
 use crate::path::Path;
@@ -24,7 +26,7 @@ pub fn validate_pod_update(new: &Pod, old: &Pod, options: &Options, errors: &mut
     template::validate_pod(new, options, errors);
     template::annotations::validate_update(new, old, errors);
     template::annotations::validate(new.metadata(), new.spec(), options, &Path::new("metadata.annotations"), errors);
-    let path = Path::new("spec");
+    let path = Path::SPEC;
     let (after, before) = (new.spec(), old.spec());
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
         if !validate_container_updates(after, before, list, &path, errors) {
@@ -47,14 +49,14 @@ pub fn validate_pod_update(new: &Pod, old: &Pod, options: &Options, errors: &mut
     }
     if !equal(rest, before) {
         let detail = format!("{DETAIL}\n{}", format_diff("PodSpec", before, rest));
-        errors.push(FieldError::forbidden("spec", &detail));
+        errors.push(FieldError::forbidden(Path::root(Pod::SPEC), &detail));
     }
 }
 
 /// Requires the same number of containers, each with an image. Returns whether validation should continue. Upstream:
 /// `ValidateContainerUpdates`.
 fn validate_container_updates(after: &PodSpec, before: &PodSpec, list: Name, path: &Path, errors: &mut Errors) -> bool {
-    let path = path.child(list.as_str());
+    let path = path.child(list);
     if container_list(after, list).len() != container_list(before, list).len() {
         errors.push(FieldError::forbidden(path, "pod updates may not add or remove containers"));
         return false;
@@ -62,11 +64,11 @@ fn validate_container_updates(after: &PodSpec, before: &PodSpec, list: Name, pat
     for (i, container) in container_list(after, list).iter().enumerate() {
         let image = container.image();
         if image.is_empty() {
-            errors.push(FieldError::required(path.index(i).child("image"), ""));
+            errors.push(FieldError::required(path.index(i).child(Container::IMAGE), ""));
         }
         if image.trim() != image {
             let detail = "must not have leading or trailing whitespace";
-            errors.push(FieldError::invalid(path.index(i).child("image"), &image.into(), detail));
+            errors.push(FieldError::invalid(path.index(i).child(Container::IMAGE), &image.into(), detail));
         }
     }
     true
@@ -103,7 +105,7 @@ fn validate_only_added_tolerations<'a>(
     path: &Path,
     errors: &mut Errors,
 ) {
-    let path = path.child("tolerations");
+    let path = path.child(PodSpec::TOLERATIONS);
     let without_seconds = |t: &'a Toleration| [t.key(), t.operator(), t.value(), t.effect()];
     let list = after.tolerations();
     let kept: HashSet<[&str; 4]> = list.iter().map(without_seconds).collect();
@@ -112,18 +114,18 @@ fn validate_only_added_tolerations<'a>(
         errors.push(FieldError::forbidden(path, detail));
         return;
     }
-    validate_tolerations(list.as_slice(), options.allows_comparisons(), &path, errors);
+    validate_tolerations(list, options.allows_comparisons(), &path, errors);
 }
 
 /// Upstream: `validateOnlyDeletedSchedulingGates`.
 fn validate_only_deleted_gates(after: &PodSpec, before: &PodSpec, path: &Path, errors: &mut Errors) {
-    let path = path.child("schedulingGates");
+    let path = path.child(PodSpec::SCHEDULING_GATES);
     let old_gates: HashSet<&str> = before.scheduling_gates().iter().map(PodSchedulingGate::name).collect();
     for (i, gate) in after.scheduling_gates().iter().enumerate() {
         let name = gate.name();
         if !old_gates.contains(name) {
             let detail = format!("only deletion is allowed, but found new scheduling gate '{name}'");
-            errors.push(FieldError::forbidden(path.index(i).child("name"), &detail));
+            errors.push(FieldError::forbidden(path.index(i).child(PodSchedulingGate::NAME), &detail));
         }
     }
 }
@@ -152,13 +154,13 @@ fn validate_gated_update(spec: &mut PodSpec, before: &PodSpec, path: &Path, erro
     if !kept {
         let detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)";
         let rendered = crate::validators::render_labels(spec.node_selector().raw());
-        errors.push(FieldError::invalid_rendered(path.child("nodeSelector"), &rendered, detail));
+        errors.push(FieldError::invalid_rendered(path.child(PodSpec::NODE_SELECTOR), &rendered, detail));
     }
     spec.node_selector_mut().copy_from(before);
-    let (after, old) = (spec.affinity().node_affinity(), before.affinity().node_affinity());
-    if equal(after, old) {
+    if equal_field(spec.affinity(), before.affinity(), Affinity::NODE_AFFINITY) {
         return;
     }
+    let (after, old) = (spec.affinity().node_affinity(), before.affinity().node_affinity());
     validate_node_affinity_update(after, old, &path.child("affinity.nodeAffinity"), errors);
     let alone = spec.affinity().pod_affinity().is_null() && spec.affinity().pod_anti_affinity().is_null();
     if before.affinity().is_null() && alone {
@@ -173,7 +175,7 @@ fn validate_node_affinity_update(after: &NodeAffinity, before: &NodeAffinity, pa
     let [new, old] = [after, before]
         .map(|affinity| affinity.required_during_scheduling_ignored_during_execution().node_selector_terms());
     let required = path.child(REQUIRED);
-    let path = required.child("nodeSelectorTerms");
+    let path = required.child(NodeSelector::NODE_SELECTOR_TERMS);
     if !old.is_empty() && old.len() != new.len() {
         let detail = "no additions/deletions to non-empty NodeSelectorTerms list are allowed";
         let rendered = internal::render_list("NodeSelectorTerm", new.raw());

@@ -10,7 +10,6 @@ use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::validators::{invalid_each, optional_one_of};
 
-const SPEC: Path = Path::new("spec");
 const IMMUTABLE_DETAIL: &str = "may not change once set";
 
 /// Returns `IPv4` or `IPv6` from the syntax of `ip`.
@@ -30,7 +29,7 @@ pub fn validate_cluster_ips(spec: &ServiceSpec, old: Option<&Service>, errors: &
         return;
     }
     let ips = spec.cluster_ips();
-    let path = SPEC.child("clusterIPs");
+    let path = Path::SPEC.child(ServiceSpec::CLUSTER_IPS);
     let all = ips.raw();
     match (ips.first(), spec.cluster_ip()) {
         (None, "") => {}
@@ -45,7 +44,7 @@ pub fn validate_cluster_ips(spec: &ServiceSpec, old: Option<&Service>, errors: &
     }
     let mut seen: HashSet<&str> = HashSet::new();
     for (i, family) in spec.ip_families().iter().enumerate() {
-        let field_path = SPEC.child("ipFamilies");
+        let field_path = Path::SPEC.child(ServiceSpec::IP_FAMILIES);
         if family != "IPv4" && family != "IPv6" {
             errors.push(FieldError::not_supported(field_path.index(i), &family.into(), &["IPv4", "IPv6"]));
         }
@@ -54,7 +53,7 @@ pub fn validate_cluster_ips(spec: &ServiceSpec, old: Option<&Service>, errors: &
         }
     }
     let policies = ["PreferDualStack", "RequireDualStack", "SingleStack"];
-    optional_one_of(spec, ServiceSpec::IP_FAMILY_POLICY, &policies, &SPEC, errors);
+    optional_one_of(spec, ServiceSpec::IP_FAMILY_POLICY, &policies, &Path::SPEC, errors);
 
     let mut valid = true;
     for (i, ip) in ips.iter().enumerate() {
@@ -105,7 +104,11 @@ pub fn validate_upgrade_downgrade(new: &ServiceSpec, old: &ServiceSpec, errors: 
     let (new_list, old_list) = (new.cluster_ips(), old.cluster_ips());
     if new_list.len() == old_list.len() {
         for i in (0..new_list.len()).filter(|i| new_list.get(*i) != old_list.get(*i)) {
-            errors.push(FieldError::invalid(SPEC.child("clusterIPs").index(i), ips, IMMUTABLE_DETAIL));
+            errors.push(FieldError::invalid(
+                Path::SPEC.child(ServiceSpec::CLUSTER_IPS).index(i),
+                ips,
+                IMMUTABLE_DETAIL,
+            ));
         }
     } else {
         validate_primary_unchanged("clusterIPs", "clusterIP", new_list, old_list, ips, errors);
@@ -114,7 +117,7 @@ pub fn validate_upgrade_downgrade(new: &ServiceSpec, old: &ServiceSpec, errors: 
     if is_headless(new) || is_headless(old) {
         return;
     }
-    let families_path = SPEC.child("ipFamilies");
+    let families_path = Path::SPEC.child(ServiceSpec::IP_FAMILIES);
     let (new_list, old_list) = (new.ip_families(), old.ip_families());
     if new_list.len() == old_list.len() {
         for _ in new_list.iter().zip(old_list).filter(|(new_family, old_family)| new_family != old_family) {
@@ -135,7 +138,7 @@ fn validate_primary_unchanged(
     rendered: &Value,
     errors: &mut Errors,
 ) {
-    let list = SPEC.child(list);
+    let list = Path::SPEC.child(list);
     match (new_list.first(), old_list.first()) {
         (None, Some(_)) => {
             let detail = format!("primary {noun} can not be unset");
@@ -157,6 +160,10 @@ fn validate_secondary_release(
 ) {
     if new_list.len() == 1 && old_list.len() > 1 && spec.ip_family_policy() != Some("SingleStack") {
         let detail = format!("must be set to 'SingleStack' when releasing the secondary {noun}");
-        errors.push(FieldError::invalid(SPEC.child("ipFamilyPolicy"), &spec.ip_family_policy().into(), &detail));
+        errors.push(FieldError::invalid(
+            Path::SPEC.child(ServiceSpec::IP_FAMILY_POLICY),
+            &spec.ip_family_policy().into(),
+            &detail,
+        ));
     }
 }

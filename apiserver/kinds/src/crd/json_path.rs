@@ -10,6 +10,9 @@ use std::cmp::Ordering;
 
 use kuorum_schema::Value;
 
+/// A step with more matches fails. No object has this many values, but each union or `..` can multiply the matches.
+const MATCHES_MAX: usize = 1 << 20;
+
 /// A parsed path.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JsonPath(Vec<PathStep>);
@@ -93,42 +96,35 @@ fn evaluate<'v>(steps: &'v [PathStep], from: Vec<&'v Value>) -> Matches<'v> {
 impl PathStep {
     fn apply<'v>(&'v self, values: Vec<&'v Value>) -> Matches<'v> {
         let mut out = Vec::new();
+        let mut is_within_limit =
+            |append: &dyn Fn(&mut Vec<&'v Value>) -> Option<()>| append(&mut out).is_some() && out.len() <= MATCHES_MAX;
+        let succeeded = match self {
+            PathStep::Union(paths) => paths.iter().all(|path| {
+                is_within_limit(&|out| evaluate(path, values.clone()).ok().map(|matches| out.extend(matches)))
+            }),
+            PathStep::Unknown => false,
+            _ => values.iter().all(|value| is_within_limit(&|out| self.append_matches(value, out))),
+        };
+        if succeeded { Ok(out) } else { Err(values) }
+    }
+
+    /// Returns `None` if the step does not apply to `value`.
+    fn append_matches<'v>(&'v self, value: &'v Value, out: &mut Vec<&'v Value>) -> Option<()> {
         match self {
-            PathStep::Field(name) => out.extend(values.iter().filter_map(|value| value.as_object()?.get(name))),
-            PathStep::All => values.iter().for_each(|value| out.extend(children(value))),
-            PathStep::Descend => values.iter().for_each(|value| descend(value, &mut out)),
-            PathStep::Slice(slice) => {
-                for value in values.iter().filter(|value| !value.is_null()) {
-                    match value.as_array().and_then(|items| slice.select(items)) {
-                        Some(items) => out.extend(items),
-                        None => return Err(values),
-                    }
-                }
-            }
+            PathStep::Field(name) => out.extend(value.as_object().and_then(|members| members.get(name))),
+            PathStep::All => out.extend(children(value)),
+            PathStep::Descend => descend(value, out),
+            PathStep::Slice(_) if value.is_null() => {}
+            PathStep::Slice(slice) => out.extend(slice.select(value.as_array()?)?),
             PathStep::Filter(left, test) => {
-                for value in &values {
-                    let Some(items) = value.as_array() else { return Err(values) };
-                    for item in items {
-                        match test.is_satisfied_by(left, item) {
-                            Some(true) => out.push(item),
-                            Some(false) => {}
-                            None => return Err(values),
-                        }
-                    }
+                for item in value.as_array()? {
+                    out.extend(test.is_satisfied_by(left, item)?.then_some(item));
                 }
             }
-            PathStep::Union(paths) => {
-                for path in paths {
-                    match evaluate(path, values.clone()) {
-                        Ok(matches) => out.extend(matches),
-                        Err(_) => return Err(values),
-                    }
-                }
-            }
-            PathStep::Literal(literal) => out.extend(values.iter().map(|_| literal)),
-            PathStep::Unknown => return Err(values),
+            PathStep::Literal(literal) => out.push(literal),
+            PathStep::Union(_) | PathStep::Unknown => return None,
         }
-        Ok(out)
+        Some(())
     }
 }
 

@@ -3,6 +3,11 @@
 //! A cluster may have thousands of CRDs, few of them in use. Names are therefore read on every change, but a schema is
 //! compiled only when an object first needs it.
 
+pub mod columns;
+pub mod fields;
+pub mod interner;
+mod json_path;
+
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
@@ -14,11 +19,11 @@ use kuorum_schema::value::ToValue;
 use kuorum_schema::{Map, Schema, Value, codec, custom};
 use sha2::{Digest, Sha256};
 
-use super::cel::CelValidator;
-use super::columns::{self, PrinterColumn};
-use super::interner::intern;
-use super::openapi::SchemaNode;
-use crate::builtin::apiextensions_v1::structural;
+use self::columns::PrinterColumn;
+use self::interner::intern;
+use crate::crd_schema::cel::CelValidator;
+use crate::crd_schema::openapi::SchemaNode;
+use crate::crd_schema::structural;
 use crate::path::Path;
 
 /// A CRD, shared by the kinds of its versions.
@@ -42,7 +47,7 @@ struct VersionSchema {
 }
 
 /// The compiled form of a version's schema.
-pub(super) struct CompiledSchema {
+pub(crate) struct CompiledSchema {
     pub schema: Arc<Schema>,
     pub openapi: SchemaNode,
     pub cel: Option<CelValidator>,
@@ -51,8 +56,7 @@ pub(super) struct CompiledSchema {
 
 impl Crd {
     /// `crd` is the parsed form of `text`.
-    pub(super) fn new(crd: &Value, text: Bytes) -> Arc<Self> {
-        let crd = CustomResourceDefinition::of(crd);
+    pub(crate) fn new(crd: &CustomResourceDefinition, text: Bytes) -> Arc<Self> {
         let preserves_unknown_fields = crd.spec().preserve_unknown_fields();
         let version = |version: &Version| VersionSchema {
             name: intern(version.name()),
@@ -69,14 +73,14 @@ impl Crd {
     }
 
     /// Switches to the JSON of a later revision with the same schemas, so that the old buffer can be freed.
-    pub(super) fn replace_text(&self, text: Bytes) {
+    pub(crate) fn replace_text(&self, text: Bytes) {
         *self.text.lock().unwrap_or_else(PoisonError::into_inner) = text;
     }
 
     /// Returns the `openAPIV3Schema` of the version at `index` for the OpenAPI documents, or `null` if it has none that
     /// is structural.
     pub fn open_api(&self, index: usize) -> Value {
-        let mut published = schema_of(&self.version(index)).to_value();
+        let mut published = schema_of(Version::of(&self.version(index))).to_value();
         if self.preserves_unknown_fields {
             let schema = Props::of_mut(&mut published);
             // Clients reject the whole document if one schema is not structural.
@@ -95,24 +99,24 @@ impl Crd {
         self.versions.get(index).map_or(&[], |version| &version.digest)
     }
 
-    pub(super) fn has_one_schema(&self) -> bool {
+    pub(crate) fn has_one_schema(&self) -> bool {
         self.versions.windows(2).all(|pair| pair[0].digest == pair[1].digest)
     }
 
     /// Returns the schema of the named version, if that version exists.
-    pub(super) fn schema(&self, version: &str) -> Option<&Arc<Schema>> {
+    pub(crate) fn schema(&self, version: &str) -> Option<&Arc<Schema>> {
         let index = self.versions.iter().position(|candidate| candidate.name == version)?;
         Some(&self.compiled(index).schema)
     }
 
-    pub(super) fn is_compiled(&self, index: usize) -> bool {
+    pub(crate) fn is_compiled(&self, index: usize) -> bool {
         self.versions[index].compiled.get().is_some()
     }
 
-    pub(super) fn compiled(&self, index: usize) -> &CompiledSchema {
+    pub(crate) fn compiled(&self, index: usize) -> &CompiledSchema {
         self.versions[index].compiled.get_or_init(|| {
             let version = self.version(index);
-            let schema = schema_of(&version);
+            let schema = schema_of(Version::of(&version));
             let unpruned = self.preserves_unknown_fields.then(|| without_pruning(schema));
             let structure = unpruned.as_ref().unwrap_or(schema);
             CompiledSchema {
@@ -132,12 +136,12 @@ impl Crd {
     }
 }
 
-fn schema_of(version: &Value) -> &Props {
-    Version::of(version).schema().open_apiv3_schema()
+fn schema_of(version: &Version) -> &Props {
+    version.schema().open_apiv3_schema()
 }
 
 /// Returns a schema that keeps unknown fields and `null` at every level. `schema` may be absent or not structural.
-fn without_pruning(schema: &Value) -> Value {
+fn without_pruning(schema: &Props) -> Value {
     fn keep_everything(schema: &mut Value) {
         if !schema.is_object() {
             return;
@@ -187,7 +191,7 @@ mod tests {
         ] {
             let versions = json!([{"name": "v1", "schema": {"openAPIV3Schema": schema}}]);
             let crd = json!({"spec": {"preserveUnknownFields": true, "versions": versions}});
-            assert_eq!(Crd::new(&crd, crd.to_string().into()).open_api(0), published);
+            assert_eq!(Crd::new(CustomResourceDefinition::of(&crd), crd.to_string().into()).open_api(0), published);
         }
     }
 }

@@ -85,3 +85,13 @@ fn invalid_paths_are_rejected() {
         assert!(parsed.is_err(), "{path}: {parsed:?}");
     }
 }
+
+#[test]
+fn a_path_that_multiplies_its_matches_finds_nothing() {
+    let nested = (0..64).fold(kuorum_schema::json!(1), |inner, _| kuorum_schema::json!([inner]));
+    let object = kuorum_schema::json!({"a": nested});
+    for (unions, matches) in [(3, 8), (64, 0)] {
+        let path = JsonPath::parse(&format!(".a{}", "[0,0]".repeat(unions))).unwrap();
+        assert_eq!(path.find(&object).len(), matches);
+    }
+}

@@ -7,11 +7,16 @@ use kuorum_schema::api::{Entries, Items};
 use kuorum_schema::pattern;
 use kuorum_schema::value::Name;
 
-use super::schema_validation::{
-    EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, RULES, require_type,
-};
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
+
+pub const LIST_TYPE: Name = Props::X_KUBERNETES_LIST_TYPE;
+pub const LIST_KEYS: Name = Props::X_KUBERNETES_LIST_MAP_KEYS;
+pub const MAP_TYPE: Name = Props::X_KUBERNETES_MAP_TYPE;
+pub const PRESERVE: Name = Props::X_KUBERNETES_PRESERVE_UNKNOWN_FIELDS;
+pub const EMBEDDED: Name = Props::X_KUBERNETES_EMBEDDED_RESOURCE;
+pub const INT_OR_STRING: Name = Props::X_KUBERNETES_INT_OR_STRING;
+pub const RULES: Name = Props::X_KUBERNETES_VALIDATIONS;
 
 /// Keywords that a structural schema cannot represent, with their names in error messages.
 const UNSUPPORTED: [(Name, &str); 7] = [
@@ -57,6 +62,15 @@ pub fn conversion_error(schema: &Props) -> Option<String> {
     subschemas(schema).find_map(conversion_error)
 }
 
+/// Requires the schema's `type` to be `kind`.
+pub fn require_type(schema: &Props, kind: &str, detail: &str, path: &Path, errors: &mut Errors) {
+    match schema.r#type() {
+        "" => errors.push(FieldError::required(path.child(Props::TYPE), detail)),
+        given if given != kind => errors.push(FieldError::invalid(path.child(Props::TYPE), &given.into(), detail)),
+        _ => {}
+    }
+}
+
 /// Returns `value` if it is one schema. `items` may also be a list, and `additionalProperties` a boolean.
 pub fn subschema(value: &Value) -> Option<&Props> {
     value.is_object().then(|| Props::of(value))
@@ -78,25 +92,25 @@ fn combinators(schema: &Props) -> [(&'static str, Items<'_, &Props>); 3] {
 fn validate_invariants(schema: &Props, level: Level, path: &Path, errors: &mut Errors) {
     let (kind, item, additional) = (schema.r#type(), schema.items(), schema.additional_properties());
     if kind == "array" && item.is_null() {
-        errors.push(FieldError::required(path.child("items"), "must be specified"));
+        errors.push(FieldError::required(path.child(Props::ITEMS), "must be specified"));
     }
     if let Some(item) = subschema(item) {
-        self::validate_invariants(item, Level::Item, &path.child("items"), errors);
+        self::validate_invariants(item, Level::Item, &path.child(Props::ITEMS), errors);
     }
-    let properties = path.child("properties");
+    let properties = path.child(Props::PROPERTIES);
     for (name, inner) in schema.properties().iter() {
         self::validate_invariants(inner, Level::Field, &properties.key(name), errors);
     }
     if !additional.is_null() && level == Level::Root {
-        errors.push(FieldError::forbidden(path.child("additionalProperties"), "must not be used at the root"));
+        errors.push(FieldError::forbidden(path.child(Props::ADDITIONAL_PROPERTIES), "must not be used at the root"));
     }
     if let Some(additional) = subschema(additional) {
-        self::validate_invariants(additional, Level::Field, &path.child("additionalProperties"), errors);
+        self::validate_invariants(additional, Level::Field, &path.child(Props::ADDITIONAL_PROPERTIES), errors);
     }
     for extension in [PRESERVE, EMBEDDED] {
         if schema.x_kubernetes_int_or_string() && schema[extension] == true {
             let detail = "must be false if x-kubernetes-int-or-string is true";
-            errors.push(FieldError::invalid(path.child(extension.as_str()), &true.into(), detail));
+            errors.push(FieldError::invalid(path.child(extension), &true.into(), detail));
         }
     }
     let in_all_of = schema.all_of().first().is_some_and(|first| is_int_or_string(first.any_of()));
@@ -105,7 +119,7 @@ fn validate_invariants(schema: &Props, level: Level, path: &Path, errors: &mut E
     let embedded = schema.x_kubernetes_embedded_resource();
     if embedded && !additional.is_null() {
         let detail = "must not be used if x-kubernetes-embedded-resource is set";
-        errors.push(FieldError::forbidden(path.child("additionalProperties"), detail));
+        errors.push(FieldError::forbidden(path.child(Props::ADDITIONAL_PROPERTIES), detail));
     }
     if embedded && schema[PRESERVE] != true && schema.properties().is_empty() {
         let detail = "must not be empty if x-kubernetes-embedded-resource is true without \
@@ -132,10 +146,10 @@ fn validate_type(schema: &Props, level: Level, path: &Path, errors: &mut Errors)
             Level::Field => "for specified object fields",
             Level::Item => "for specified array items",
         };
-        errors.push(FieldError::required(path.child("type"), &format!("must not be empty {location}")));
+        errors.push(FieldError::required(path.child(Props::TYPE), &format!("must not be empty {location}")));
     }
     if level == Level::Root && !kind.is_empty() && kind != "object" {
-        errors.push(FieldError::invalid(path.child("type"), &kind.into(), "must be object at the root"));
+        errors.push(FieldError::invalid(path.child(Props::TYPE), &kind.into(), "must be object at the root"));
     }
 }
 
@@ -146,7 +160,7 @@ fn validate_meta_field_types(properties: Entries<&Props>, path: &Path, errors: &
             && given != kind
         {
             let detail = format!("must be {kind}");
-            errors.push(FieldError::invalid(path.key(name).child("type"), &given.into(), &detail));
+            errors.push(FieldError::invalid(path.key(name).child(Props::TYPE), &given.into(), &detail));
         }
     }
 }
@@ -183,12 +197,12 @@ fn validate_value_validation(schema: &Props, skipped: [bool; 2], path: &Path, er
         }
     }
     if schema.not().is_object() {
-        validate_nested_value_validation(schema.not(), false, &path.child("not"), errors);
+        validate_nested_value_validation(schema.not(), false, &path.child(Props::NOT), errors);
     }
     let source = schema.pattern();
     if let Err(cause) = pattern::check(source) {
         let detail = format!("must be a valid regular expression, but isn't: {cause}");
-        errors.push(FieldError::invalid(path.child("pattern"), &source.into(), &detail));
+        errors.push(FieldError::invalid(path.child(Props::PATTERN), &source.into(), &detail));
     }
 }
 
@@ -196,9 +210,9 @@ fn validate_value_validation(schema: &Props, skipped: [bool; 2], path: &Path, er
 fn validate_nested_value_validation(schema: &Props, skip_any: bool, path: &Path, errors: &mut Errors) {
     validate_value_validation(schema, [skip_any, false], path, errors);
     if let Some(item) = subschema(schema.items()) {
-        validate_nested_value_validation(item, false, &path.child("items"), errors);
+        validate_nested_value_validation(item, false, &path.child(Props::ITEMS), errors);
     }
-    let properties = path.child("properties");
+    let properties = path.child(Props::PROPERTIES);
     for (name, inner) in schema.properties().iter() {
         validate_nested_value_validation(inner, false, &properties.key(name), errors);
         if name == "metadata" {
@@ -212,7 +226,7 @@ fn validate_nested_value_validation(schema: &Props, skip_any: bool, path: &Path,
         ("must be false to be structural", &[Props::NULLABLE, EMBEDDED, INT_OR_STRING, PRESERVE]),
     ] {
         for key in keys.iter().filter(|key| schema[key].is_set() && schema[key] != false) {
-            errors.push(FieldError::forbidden(path.child(key.as_str()), detail));
+            errors.push(FieldError::forbidden(path.child(key), detail));
         }
     }
 }
@@ -222,7 +236,7 @@ fn validate_nested_value_validation(schema: &Props, skip_any: bool, path: &Path,
 fn validate_completeness(conditions: &Props, schema: &Props, paths: [&Path; 2], errors: &mut Errors) {
     let [schema_path, path] = paths;
     if conditions.not().is_object() {
-        validate_nested_completeness(conditions.not(), schema, [schema_path, &path.child("not")], errors);
+        validate_nested_completeness(conditions.not(), schema, [schema_path, &path.child(Props::NOT)], errors);
     }
     for (key, schemas) in combinators(conditions) {
         let list = path.child(key);
@@ -241,10 +255,11 @@ fn validate_nested_completeness(condition: &Props, schema: &Props, paths: [&Path
     }
     validate_completeness(condition, schema, paths, errors);
     if let Some(item) = subschema(condition.items()) {
-        let paths = [&schema_path.child("items"), &path.child("items")];
+        let paths = [&schema_path.child(Props::ITEMS), &path.child(Props::ITEMS)];
         validate_nested_completeness(item, Props::of(schema.items()), paths, errors);
     }
-    let (schema_properties, validation_properties) = (schema_path.child("properties"), path.child("properties"));
+    let (schema_properties, validation_properties) =
+        (schema_path.child(Props::PROPERTIES), path.child(Props::PROPERTIES));
     for (name, inner) in condition.properties().iter() {
         let property_schema = Props::of(&schema.properties().raw()[name]);
         validate_nested_completeness(

@@ -18,7 +18,7 @@ use kuorum_schema::{Map, Value};
 use kuorum_schema::{formats, pattern};
 use regex::Regex;
 
-use crate::builtin::apiextensions_v1::structural::subschema;
+use super::structural::subschema;
 use crate::field::Errors;
 use crate::path::Path;
 pub use check::{NIL_PATH, ValuePath};

@@ -18,9 +18,9 @@ pub struct SelectableField {
 impl SelectableField {
     /// Parses a path such as `.spec.color` against the version's `schema`. `revised` means that defaults may have been
     /// added since objects were stored. Returns `None` for an invalid path.
-    pub(super) fn parse(path: &str, schema: &Value, revised: bool) -> Option<Self> {
+    pub(crate) fn parse(path: &str, schema: &JSONSchemaProps, revised: bool) -> Option<Self> {
         let name = path.trim_start_matches('.').to_owned();
-        let mut current = JSONSchemaProps::of(schema);
+        let mut current = schema;
         let has_default = name.split('.').any(|part| {
             current = JSONSchemaProps::of(&current.properties().raw()[part]);
             !current.default().is_null()
@@ -50,8 +50,7 @@ pub struct ScalePaths {
 
 impl ScalePaths {
     /// Parses `subresources.scale`, if present.
-    pub(super) fn parse(scale: &Value) -> Option<Self> {
-        let scale = CustomResourceSubresourceScale::of(scale);
+    pub(crate) fn parse(scale: &CustomResourceSubresourceScale) -> Option<Self> {
         scale.is_object().then(|| ScalePaths {
             replicas: FieldPath::parse(scale.spec_replicas_path()),
             status_replicas: FieldPath::parse(scale.status_replicas_path()),

@@ -1,7 +1,6 @@
 //! Deprecated node labels, and warnings for selectors that still use them.
 
-use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::NodeSelectorTerm;
+use kuorum_schema::api::core_v1::{NodeSelectorRequirement, NodeSelectorTerm};
 
 use crate::path::Path;
 
@@ -33,17 +32,20 @@ pub fn deprecation_message(label: &str) -> Option<String> {
 
 /// Warns about deprecated keys in a node selector term and, if `check_values` is set, about invalid values. Upstream:
 /// `GetWarningsForNodeSelectorTerm`.
-pub fn term_warnings(term: &Value, check_values: bool, path: &Path, warnings: &mut Vec<String>) {
-    let list = path.child("matchExpressions");
-    for (i, expression) in NodeSelectorTerm::of(term).match_expressions().iter().enumerate() {
+pub fn term_warnings(term: &NodeSelectorTerm, check_values: bool, path: &Path, warnings: &mut Vec<String>) {
+    let list = path.child(NodeSelectorTerm::MATCH_EXPRESSIONS);
+    for (i, expression) in term.match_expressions().iter().enumerate() {
         let field_path = list.index(i);
         let key = expression.key();
         if let Some(message) = deprecation_message(key) {
-            warnings.push(format!("{}: {key} is {message}", field_path.child("key")));
+            warnings.push(format!("{}: {key} is {message}", field_path.child(NodeSelectorRequirement::KEY)));
         }
         for (j, value) in expression.values().iter().enumerate().filter(|_| check_values) {
             for msg in kuorum_schema::names::validate_label_value(value) {
-                warnings.push(format!("{}: {value} is invalid, {msg}", field_path.child("values").index(j)));
+                warnings.push(format!(
+                    "{}: {value} is invalid, {msg}",
+                    field_path.child(NodeSelectorRequirement::VALUES).index(j)
+                ));
             }
         }
     }

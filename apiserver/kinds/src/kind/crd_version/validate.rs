@@ -4,8 +4,9 @@ use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::value::name;
 
-use super::cel;
-use super::{CrdVersion, FieldPath};
+use super::CrdVersion;
+use crate::crd::fields::FieldPath;
+use crate::crd_schema::cel;
 use crate::descriptor::Scope;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
@@ -21,7 +22,7 @@ impl CrdVersion {
         }
         let namespaced = kind.descriptor.scope == Scope::Namespaced;
         let meta = PartialObjectMetadata::of(object).metadata();
-        let path = crate::path::Path::new("metadata");
+        let path = crate::path::Path::METADATA;
         metadata::validate_at(
             meta,
             &path,
@@ -140,6 +141,10 @@ fn accessor_error(path: &FieldPath, actual: &Value, expected: &str) -> String {
 
 /// Requires `kind` and `apiVersion` to match. A mismatch ends validation. Upstream: `ValidateTypeMeta`.
 fn validate_type_meta(kind: &Kind, object: &Value) -> Errors {
+    // An apply or a mutation can add such a key, which would then fail an export to etcd.
+    if let Some(key) = metadata::mistyped_type_meta(object) {
+        return FieldError::invalid(key, &object[key], "must be a string").into();
+    }
     let object = PartialObjectMetadata::of(object);
     for (key, given, expected) in
         [("kind", object.kind(), kind.descriptor.kind), ("apiVersion", object.api_version(), kind.api_version.as_str())]

@@ -1,13 +1,22 @@
 //! A CRD's `additionalPrinterColumns`. Upstream: `customresource/tableconvertor`.
 
+use std::cell::LazyCell;
+
 use kuorum_schema::api::apiextensions_v1::{CustomResourceColumnDefinition, CustomResourceDefinitionVersion};
-use kuorum_schema::codec;
 use kuorum_schema::patch::gofmt;
 use kuorum_schema::time::{Timestamp, human_duration};
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Value, codec, object};
 
 use super::json_path::JsonPath;
+use crate::descriptions;
 use crate::table::{self, ColumnDefinition};
+
+/// The text of a row may take this much, plus [`ROW_OBJECT_FACTOR`] times the JSON of its object. Without a limit, each of
+/// thousands of columns could repeat the whole object.
+const ROW_BYTES_MIN: usize = 16 << 10;
+const ROW_OBJECT_FACTOR: usize = 4;
+/// The cell of a text column that is beyond the limit.
+const TOO_LARGE: &str = "<too large>";
 
 /// A compiled printer column.
 pub struct PrinterColumn {
@@ -27,9 +36,32 @@ pub fn compile(version: &CustomResourceDefinitionVersion) -> Vec<PrinterColumn> 
         // An invalid JSONPath drops that column and all later ones.
         return declared.iter().map_while(PrinterColumn::compile).collect();
     }
-    let age = json!({"name": "Age", "type": "date", "description": table::AGE.description(),
-        "jsonPath": ".metadata.creationTimestamp"});
+    let age = object!(CustomResourceColumnDefinition {
+        NAME: "Age",
+        TYPE: "date",
+        DESCRIPTION: descriptions::of(&table::AGE),
+        JSON_PATH: ".metadata.creationTimestamp",
+    });
     PrinterColumn::compile(CustomResourceColumnDefinition::of(&age)).into_iter().collect()
+}
+
+/// Returns the cells of `object`. Ages are relative to `now_unix`, in seconds.
+pub fn cells(columns: &[PrinterColumn], object: &Value, now_unix: i64) -> impl Iterator<Item = Value> {
+    let object_bytes = LazyCell::new(move || {
+        let mut json = Vec::new();
+        codec::print_verbatim(object, &mut json);
+        json.len()
+    });
+    let fits = move |bytes| bytes <= ROW_BYTES_MIN || bytes <= ROW_BYTES_MIN + ROW_OBJECT_FACTOR * *object_bytes;
+    let mut bytes = 0;
+    columns.iter().map(move |column| {
+        if column.kind != "string" {
+            return column.cell(object, now_unix);
+        }
+        let cell = fits(bytes).then(|| column.cell(object, now_unix));
+        bytes += cell.as_ref().and_then(Value::as_str).map_or(0, str::len);
+        cell.filter(|_| fits(bytes)).unwrap_or_else(|| TOO_LARGE.into())
+    })
 }
 
 impl PrinterColumn {
@@ -60,8 +92,7 @@ impl PrinterColumn {
         }
     }
 
-    /// Returns the cell for `object`. Ages are relative to `now_unix`, in seconds.
-    pub fn cell(&self, object: &Value, now_unix: i64) -> Value {
+    fn cell(&self, object: &Value, now_unix: i64) -> Value {
         let Some(value) = self.path.first(object) else { return Value::Null };
         match (self.kind.as_str(), value) {
             ("string", value) => format_value(value).into(),
@@ -95,6 +126,8 @@ fn format_value(value: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema::json;
+
     use super::*;
 
     #[test]
@@ -143,5 +176,19 @@ mod tests {
         let head = columns[0].definition();
         assert_eq!((columns.len(), head.name, head.kind), (1, "Age", "date"));
         assert!(head.description.starts_with("CreationTimestamp is a timestamp"));
+    }
+
+    #[test]
+    fn a_row_is_limited_in_proportion_to_its_object() {
+        let mut declared = vec![json!({"name": "s", "type": "string", "jsonPath": ".s"}); 1000];
+        declared.push(json!({"name": "i", "type": "integer", "jsonPath": ".i"}));
+        let columns = compile(CustomResourceDefinitionVersion::of(&json!({"additionalPrinterColumns": declared})));
+        for (len, complete) in [(10, 1000), (100_000, ROW_OBJECT_FACTOR)] {
+            let object = json!({"s": "x".repeat(len), "i": 7});
+            let row: Vec<Value> = cells(&columns, &object, 0).collect();
+            assert!(row[..complete].iter().all(|cell| *cell == object["s"]));
+            assert!(row[complete..1000].iter().all(|cell| *cell == TOO_LARGE));
+            assert_eq!(row[1000], 7);
+        }
     }
 }

@@ -37,7 +37,7 @@ pub fn validate(node: &SchemaNode, value: &Value, field_path: ValuePath<'_>, fea
 /// Upstream: `validateEmbeddedResource`.
 fn validate_embedded_resource(members: &Map, field_path: &Path, features: Features, errors: &mut Errors) {
     for key in [name::API_VERSION, name::KIND] {
-        let path = field_path.child(key.as_str());
+        let path = field_path.child(key);
         let msg = match members.get(key) {
             None => {
                 errors.push(FieldError::required(path, ""));
@@ -59,7 +59,10 @@ fn validate_embedded_resource(members: &Map, field_path: &Path, features: Featur
         };
         errors.push(FieldError::invalid(path, &members[key], &msg));
     }
-    let Some(mut given) = members.get(name::METADATA).filter(|given| given.is_object()).cloned() else { return };
+    let Some(mut given) = members.get(name::METADATA).filter(|given| !given.is_null()).cloned() else { return };
+    if !given.is_object() {
+        return errors.push(FieldError::invalid(field_path.child("metadata"), &given, "must be an object"));
+    }
     let meta = ObjectMeta::of_mut(&mut given);
     // The name is optional, as in a template.
     if meta.get(ObjectMeta::NAME).is_none() {

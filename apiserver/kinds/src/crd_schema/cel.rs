@@ -9,7 +9,7 @@ use kuorum_schema::api::apiextensions_v1::{JSONSchemaProps, ValidationRule};
 use kuorum_schema::patch::gofmt::quote;
 
 use super::openapi::{NIL_PATH, SchemaNode, ValuePath};
-use crate::builtin::apiextensions_v1::structural::subschema;
+use super::structural::subschema;
 use crate::field::{ErrorKind, Errors, FieldError};
 use crate::path::Path;
 
