@@ -5,12 +5,14 @@ mod log;
 mod rotation;
 mod sink;
 mod truncate;
+mod union;
 mod webhook;
 
 pub use batch::{BatchConfig, Mode};
 pub use log::{Format, LogConfig};
 pub use sink::{Sink, SubmitResult};
 pub use truncate::TruncateConfig;
+pub(crate) use union::Union;
 pub use webhook::{SendError, Sender, WebhookConfig};
 
 #[cfg(test)]

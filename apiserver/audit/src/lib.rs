@@ -5,12 +5,19 @@
 //! - [`backend`]: a rotating log file, and a webhook with batching and backoff.
 //!
 //! The crate takes plain data and does not depend on the HTTP stack, kinds or the cache.
+//!
+//! Modules are listed in dependency order: none uses a module of a later group, and there are no cycles.
 
-mod auditor;
-pub mod backend;
+// What is audited, and the events.
 mod event;
 mod json;
 pub mod policy;
+
+// Where events go.
+pub mod backend;
+
+// What requests use.
+mod auditor;
 mod record;
 
 pub use auditor::Auditor;

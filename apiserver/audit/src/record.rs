@@ -1,15 +1,13 @@
 //! The audit record of one request, from its arrival to the end of its response.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use kuorum_request::Attributes;
 use parking_lot::Mutex;
 
-use crate::auditor::Auditor;
-use crate::backend::SubmitResult;
+use crate::backend::{SubmitResult, Union};
 use crate::event::{AuthenticationMetadata, Event, ObjectReference, ResponseStatus, UserInfo};
 use crate::json;
 use crate::policy::{AuditDecision, Level, Stage};
@@ -31,7 +29,7 @@ pub struct RequestDetails {
 
 /// The record of a request in progress. Dropping it before completion records that the client disconnected.
 pub struct Record {
-    auditor: Arc<Auditor>,
+    sinks: Union,
     decision: AuditDecision,
     event: Mutex<Event>,
     complete: AtomicBool,
@@ -39,7 +37,7 @@ pub struct Record {
 
 impl Record {
     pub(crate) fn new(
-        auditor: Arc<Auditor>,
+        sinks: Union,
         decision: AuditDecision,
         request: &Attributes<'_>,
         details: RequestDetails,
@@ -72,7 +70,7 @@ impl Record {
             stage_timestamp: details.received,
             annotations: BTreeMap::new(),
         };
-        Record { auditor, decision, event: Mutex::new(event), complete: AtomicBool::new(false) }
+        Record { sinks, decision, event: Mutex::new(event), complete: AtomicBool::new(false) }
     }
 
     pub fn level(&self) -> Level {
@@ -191,7 +189,7 @@ impl Record {
             Stage::RequestReceived => event.request_received_timestamp,
             _ => SystemTime::now(),
         };
-        self.auditor.submit(&event)
+        self.sinks.submit(&event)
     }
 
     async fn emit_and_wait(&self, stage: Stage) {

@@ -25,6 +25,8 @@ pub struct Authenticated {
     pub audiences: Vec<String>,
     /// Annotations for the audit log.
     pub annotations: Vec<(&'static str, String)>,
+    /// A warning for every response.
+    pub warning: Option<&'static str>,
     /// When the credentials expire, as a Unix time.
     pub expires: Option<i64>,
 }
@@ -32,7 +34,13 @@ pub struct Authenticated {
 impl Authenticated {
     /// Returns the result for credentials that have no audiences.
     pub fn new(user: User) -> Self {
-        Authenticated { user: Arc::new(user), audiences: Vec::new(), annotations: Vec::new(), expires: None }
+        Authenticated {
+            user: Arc::new(user),
+            audiences: Vec::new(),
+            annotations: Vec::new(),
+            warning: None,
+            expires: None,
+        }
     }
 }
 

@@ -135,13 +135,18 @@ pub fn check_times(
     if not_before.is_some_and(|at| now.saturating_add(LEEWAY_SECONDS) < at) {
         return Err(TimeError::NotValidYet);
     }
-    if expires.is_some_and(|at| now.saturating_sub(LEEWAY_SECONDS) > at) {
+    if expires.is_some_and(|at| has_passed(at, now.saturating_sub(LEEWAY_SECONDS))) {
         return Err(TimeError::Expired);
     }
     if issued.is_some_and(|at| now.saturating_add(LEEWAY_SECONDS) < at) {
         return Err(TimeError::IssuedInTheFuture);
     }
     Ok(())
+}
+
+/// Whether the Unix time `at` is in the past. `now` is rounded down to a second, whose start has thus passed.
+pub fn has_passed(at: i64, now: i64) -> bool {
+    at <= now
 }
 
 /// Encodes bytes as unpadded base64url.

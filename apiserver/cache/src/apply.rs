@@ -80,20 +80,20 @@ impl Resource {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
+    use crate::context::Context;
     use crate::watch::{ChunkLimits, JsonLines, Scope, WatchStart};
-    use crate::{ResourceSpec, Store, value};
+    use crate::{ResourceSpec, value};
 
     #[tokio::test]
     async fn bookmark_is_not_older_than_event_of_partially_applied_batch() {
-        let store = Store::memory();
-        let resource = store.register(ResourceSpec {
-            prefix: "/registry/core/things/".into(),
-            namespaced: false,
-            fields: Vec::new(),
-        });
-        store.start();
-        let (start, revision) = (WatchStart::After(store.revision()), store.revision() + 1);
+        let context = Arc::new(Context::default());
+        let spec = ResourceSpec { prefix: "/registry/core/things/".into(), namespaced: false, fields: Vec::new() };
+        let resource = Resource::new(spec, Arc::downgrade(&context), context.pins.open_account());
+        resource.replace(Vec::new(), 0);
+        let (start, revision) = (WatchStart::After(0), 1);
         let mut watcher = resource.watch(start, Scope::default(), None, tokio::time::Instant::now()).await.unwrap();
         let value = value::pack(br#"{"metadata":{"name":"a"}}"#, r#"{"metadata":{"#.len() as u32);
         let (kind, key) = (v1::event::Kind::Put.into(), "/registry/core/things/a".into());

@@ -1,4 +1,4 @@
-//! The state that all resources of a store share: revisions, the memory budget, encryption, and historical reads.
+//! The state that all resources of a store share: revisions, the memory budget, encryption, and past revisions.
 
 use std::sync::{Arc, OnceLock};
 
@@ -24,24 +24,26 @@ pub(crate) struct Context {
     /// Encrypts and decrypts values. If unset, values are stored in plaintext.
     pub transformer: OnceLock<Arc<dyn ValueTransformer>>,
     /// The backend. It is set once the store is constructed, because the backend refers to the store.
-    pub reader: OnceLock<Arc<dyn HistoryReader>>,
+    pub reader: OnceLock<Arc<dyn PastReader>>,
 }
 
-/// Reads old revisions from a backend. See [`Context::range_at`] and [`Context::history`].
-pub(crate) trait HistoryReader: Send + Sync {
-    fn range_at<'a>(&'a self, prefix: &'a str, revision: u64, deadline: Instant) -> HistoryRead<'a, v1::KeyValue>;
+/// Reads old revisions from a backend.
+pub trait PastReader: Send + Sync {
+    /// Returns all key-values under `prefix` at `revision`, in key order.
+    fn range_at<'a>(&'a self, prefix: &'a str, revision: u64, deadline: Instant) -> PastRead<'a, v1::KeyValue>;
 
-    fn history<'a>(&'a self, prefix: &'a str, after: u64, up_to: u64, deadline: Instant) -> HistoryRead<'a, v1::Event>;
+    /// Returns the events in `(after, up_to]` under `prefix`, with their previous values.
+    fn events<'a>(&'a self, prefix: &'a str, after: u64, up_to: u64, deadline: Instant) -> PastRead<'a, v1::Event>;
 }
 
-pub(crate) type HistoryRead<'a, T> = BoxFuture<'a, Result<Vec<T>, SnapshotError>>;
+pub type PastRead<'a, T> = BoxFuture<'a, Result<Vec<T>, SnapshotError>>;
 
 impl Context {
-    fn reader(&self) -> Result<&Arc<dyn HistoryReader>, StoreError> {
+    fn reader(&self) -> Result<&Arc<dyn PastReader>, StoreError> {
         self.reader.get().ok_or(StoreError::Deadline)
     }
 
-    /// Returns all key-values under `prefix` at `revision`, in key order.
+    /// Calls [`PastReader::range_at`], and prepares the decryption of the values.
     pub async fn range_at(
         &self,
         prefix: &str,
@@ -53,15 +55,15 @@ impl Context {
         Ok(kvs)
     }
 
-    /// Returns the events in `(after, up_to]` under `prefix`, with their previous values.
-    pub async fn history(
+    /// Calls [`PastReader::events`], and prepares the decryption of the values.
+    pub async fn events(
         &self,
         prefix: &str,
         after: u64,
         up_to: u64,
         deadline: Instant,
     ) -> Result<Vec<v1::Event>, SnapshotError> {
-        let events = self.reader()?.history(prefix, after, up_to, deadline).await?;
+        let events = self.reader()?.events(prefix, after, up_to, deadline).await?;
         self.prepare_events(&events).await;
         Ok(events)
     }

@@ -13,6 +13,9 @@ pub enum StoreError {
     /// space exceeded`).
     #[error("the store is out of space: {0}")]
     NoSpace(String),
+    /// The same for the quota of this cluster's prefix.
+    #[error("{0}")]
+    OverPrefixQuota(String),
     /// The transaction exceeds the store's size limit. 413.
     #[error("the transaction is too large: {0}")]
     TooLarge(String),

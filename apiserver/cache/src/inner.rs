@@ -18,8 +18,8 @@ use crate::txn::CommitOutcome;
 pub(crate) struct StoreInner {
     pub context: Arc<Context>,
     pub resources: RwLock<HashMap<String, Resource>>,
-    /// Factories for observers of every resource. Locked while a resource is added, so that it gets each observer once.
-    pub observer_factories: Mutex<Vec<ObserverFactory>>,
+    /// Factories for event handlers of every resource. Locked while a resource is added, so that it gets each once.
+    pub handler_factories: Mutex<Vec<HandlerFactory>>,
     /// Signaled when a resource needs to be loaded separately.
     pub registered: Arc<Notify>,
     /// See [`crate::Store::guard_loads`].
@@ -50,7 +50,7 @@ impl From<&v1::StatusResponse> for DataSize {
     }
 }
 
-type ObserverFactory = Box<dyn Fn(&Resource) -> Option<Arc<dyn Observer>> + Send + Sync>;
+type HandlerFactory = Box<dyn Fn(&Resource) -> Option<Arc<dyn Observer>> + Send + Sync>;
 
 impl StoreInner {
     pub fn resources(&self) -> Vec<Resource> {

@@ -11,17 +11,17 @@
 //!
 //! 1. Data: `error`, `key`, `value`, `resource_metrics`, `transform`, `prefetch`, `object`, `observer`, `txn`,
 //!    `object_tree`, `node_index`, `snapshot`, `pinned`, `negotiation`, `repoll`.
-//! 2. One resource: `context`, `watch`, `resource`, `history`, `stats`.
-//! 3. All resources: `inner`, `apply`.
-//! 4. The backends, `memory` and `remote`, and then `store`.
+//! 2. One resource: `context`, `watch`, `resource`, `watch_start`, `stats`.
+//! 3. All resources: `inner`, `apply`, `backend`.
+//! 4. The gRPC backend, `remote`, and then `store` and `kubernetes_version`.
 
 mod apply;
+pub mod backend;
 mod context;
 mod error;
-mod history;
 mod inner;
 mod key;
-mod memory;
+pub mod kubernetes_version;
 mod negotiation;
 mod node_index;
 mod object;
@@ -40,19 +40,19 @@ mod transform;
 mod txn;
 pub mod value;
 pub mod watch;
+mod watch_start;
 
+pub use backend::MemberState;
 pub use error::StoreError;
 pub use inner::{DataSize, LoadGuard};
 pub use kuorum_proto::Prefix;
 pub use kuorum_proto::prefix::VERSION_GUARD_KEY;
 pub use kuorum_proto::v1::UsageRow;
-pub use memory::MemoryBackend;
 pub use object::{Field, LabelSummary, Labels, Message, MessagePiece, Object, Variant};
 pub use observer::Observer;
 pub use pinned::{Eviction, Pinned, PinnedStats};
 pub use prefetch::prefetch;
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint};
-pub use remote::member_status::MemberState;
 pub use repoll::repolled;
 pub use resource::{Resource, ResourceSpec};
 pub use snapshot::{Snapshot, SnapshotCursor, SnapshotError};

@@ -3,7 +3,7 @@
 //! A snapshot shares its objects with the cache and costs nothing until they change. A version that is replaced is charged
 //! to the newest snapshot that contains it, and passes to the next older one when that is released, so every version is
 //! counted once (the dead lists of ZFS). Beyond the budget snapshots are evicted: first those that only wait for a
-//! continue token, which the store's history can serve as well, then those of responses that are still being sent.
+//! continue token, which the store can serve as well, then those of responses that are still being sent.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -20,7 +20,7 @@ use crate::snapshot::{ResourceState, Snapshot};
 const BUDGET_BYTES_MIN: usize = 32 << 20;
 /// Maximum snapshots retained for continue tokens, per resource.
 const RETAINED_MAX: usize = 16;
-/// Maximum age of a retained snapshot. Equals the store's default history retention.
+/// Maximum age of a retained snapshot. Equals the store's default retention of revisions.
 const RETAINED_AGE_MAX: Duration = Duration::from_secs(300);
 
 /// Statistics on pinned memory, for metrics.

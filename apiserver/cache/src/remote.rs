@@ -1,4 +1,4 @@
-//! The gRPC store backend: an event session, a transaction stream, and historical reads.
+//! The gRPC store backend: an event session, a transaction stream, and reads of past revisions.
 
 mod batching;
 pub mod connect;
@@ -7,7 +7,7 @@ mod fence;
 mod keyspace;
 mod leader_search;
 mod load_guard;
-pub mod member_status;
+mod member_status;
 mod members;
 mod position;
 mod read;
@@ -19,6 +19,8 @@ mod write;
 
 use std::sync::{Arc, Weak};
 
+use futures_util::future::BoxFuture;
+use kuorum_proto::v1;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -29,8 +31,10 @@ use self::keyspace::Keyspace;
 use self::members::Members;
 use self::position::Position;
 use self::write::TxnWriter;
+use crate::backend::{Backend, Caches, MemberState, PastRead, PastReader};
 use crate::error::StoreError;
 use crate::inner::StoreInner;
+use crate::resource::Resource;
 use crate::txn::{CommitOutcome, Txn};
 
 /// Maximum message size accepted from a member. A batch of events may carry many objects.
@@ -51,7 +55,7 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
-    pub fn new(config: Config, store: Weak<StoreInner>) -> Self {
+    pub fn new(config: Config, Caches(store): Caches) -> Self {
         let stop = CancellationToken::new();
         let contact = Arc::new(LeaderContact::new());
         let position = Arc::new(Position::default());
@@ -69,9 +73,10 @@ impl Remote {
             stop,
         }
     }
+}
 
-    /// Spawns the background tasks.
-    pub fn start(&self) {
+impl Backend for Remote {
+    fn start(&self) {
         let session = session::run(
             self.store.clone(),
             self.members.clone(),
@@ -86,26 +91,47 @@ impl Remote {
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(search));
     }
 
-    /// Ends the background tasks.
-    pub fn stop(&self) {
+    fn stop(&self) {
         self.stop.cancel();
     }
 
+    fn load(&self, _: &Resource) {
+        if let Some(store) = self.store.upgrade() {
+            store.registered.notify_one();
+        }
+    }
+
     /// Returns whether a fence has succeeded recently, which takes a leader, a quorum and a working session.
-    pub fn available(&self) -> bool {
+    fn available(&self) -> bool {
         !self.contact.is_lost()
     }
 
-    pub async fn member_statuses(&self) -> Vec<member_status::MemberState> {
-        member_status::query_all(&self.members).await
+    fn members(&self) -> BoxFuture<'_, Vec<MemberState>> {
+        Box::pin(member_status::query_all(&self.members))
     }
 
-    pub async fn fence(&self, deadline: Instant) -> Result<u64, StoreError> {
-        self.fences.wait(deadline).await
+    fn usage(&self) -> BoxFuture<'_, Result<v1::UsageReport, String>> {
+        Box::pin(self.recent_usage())
     }
 
-    pub async fn commit(&self, txn: Txn, deadline: Instant) -> Result<CommitOutcome, StoreError> {
-        let store = self.store.upgrade().ok_or(StoreError::Deadline)?;
-        self.writer.commit(txn, deadline, &store).await
+    fn fence(&self, deadline: Instant) -> BoxFuture<'_, Result<u64, StoreError>> {
+        Box::pin(self.fences.wait(deadline))
+    }
+
+    fn commit(&self, txn: Txn, deadline: Instant) -> BoxFuture<'_, Result<CommitOutcome, StoreError>> {
+        Box::pin(async move {
+            let store = self.store.upgrade().ok_or(StoreError::Deadline)?;
+            self.writer.commit(txn, deadline, &store).await
+        })
+    }
+}
+
+impl PastReader for Remote {
+    fn range_at<'a>(&'a self, prefix: &'a str, revision: u64, deadline: Instant) -> PastRead<'a, v1::KeyValue> {
+        Box::pin(self.past_range(prefix, revision, deadline))
+    }
+
+    fn events<'a>(&'a self, prefix: &'a str, after: u64, up_to: u64, deadline: Instant) -> PastRead<'a, v1::Event> {
+        Box::pin(self.past_events(prefix, after, up_to, deadline))
     }
 }

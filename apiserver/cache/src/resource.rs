@@ -52,14 +52,14 @@ pub(crate) struct ResourceInner {
     /// Changes together with `state`, inside its own write lock.
     nodes: RwLock<NodeIndex>,
     observers: Observers,
-    followers: Observers,
+    event_handlers: Observers,
     pins: Account,
     pub unreadable: UnreadableSet,
     /// Whether the initial load has finished.
     loaded: watch::Sender<bool>,
     /// Held while an old revision is read from the store: one such read at a time per resource.
     loading: tokio::sync::Mutex<()>,
-    /// Held while the store's history is read into the hub's index, so that watchers that resume together share a read.
+    /// Held while past events are read into the hub's index, so that watchers that resume together share a read.
     pub indexing: tokio::sync::Mutex<()>,
 }
 
@@ -76,7 +76,7 @@ impl Resource {
             state: ArcSwap::default(),
             index: RwLock::default(),
             observers: RwLock::default(),
-            followers: RwLock::default(),
+            event_handlers: RwLock::default(),
             pins,
             unreadable: UnreadableSet::default(),
             loaded: watch::Sender::new(false),
@@ -113,9 +113,10 @@ impl Resource {
         self.register(observer, &self.shared.observers);
     }
 
-    /// Like [`Resource::observe`], but notifies after readers see the change. For observers that read the resource.
-    pub fn follow(&self, follower: Arc<dyn Observer>) {
-        self.register(follower, &self.shared.followers);
+    /// Like [`Resource::observe`], but notifies after readers see the change, so the handler may read the resource.
+    /// Upstream: an informer's `AddEventHandler`.
+    pub fn add_event_handler(&self, handler: Arc<dyn Observer>) {
+        self.register(handler, &self.shared.event_handlers);
     }
 
     fn register(&self, observer: Arc<dyn Observer>, list: &Observers) {
@@ -293,7 +294,7 @@ impl Resource {
         }
     }
 
-    /// Replaces all objects, at the initial load or after a gap in the history. `objects` must be in strict key order.
+    /// Replaces all objects, at the initial load or after a gap in the events. `objects` must be in strict key order.
     #[expect(clippy::mutable_key_type, reason = "hash and order are those of the key, which does not change")]
     pub(crate) fn replace(&self, objects: Vec<Arc<Object>>, revision: u64) {
         let index: HashSet<ByKey> = objects.iter().cloned().map(ByKey).collect();
@@ -316,7 +317,7 @@ impl Resource {
                 self.shared.unreadable.replace();
                 self.shared.state.store(state.clone());
             }
-            notify(&self.shared.followers);
+            notify(&self.shared.event_handlers);
         });
         self.shared.pins.record(replaced.objects.iter(), state.objects.iter());
         self.shared.loaded.send_replace(true);
@@ -363,7 +364,7 @@ impl Resource {
         }
         let removed = changes.iter().filter_map(|change| change.before.as_ref());
         self.shared.pins.record(removed, changes.iter().filter_map(|change| change.after.as_ref()));
-        notify(&self.shared.followers);
+        notify(&self.shared.event_handlers);
     }
 }
 

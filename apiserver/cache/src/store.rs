@@ -1,21 +1,19 @@
 //! The store as the API server sees it: fences, transactions, and the resources that are held in memory.
 
-use std::future::ready;
-use std::sync::{Arc, Weak};
+use std::any::Any;
+use std::sync::Arc;
 
 use kuorum_proto::v1;
 use kuorum_proto::v1::op::Op;
 use tokio::time::Instant;
 
-use crate::context::{HistoryRead, HistoryReader};
+use crate::backend::{Backend, Caches, MemberState};
 use crate::error::StoreError;
 use crate::inner::{DataSize, LoadGuard, StoreInner};
-use crate::memory::MemoryBackend;
 use crate::observer::Observer;
 use crate::pinned::{Pinned, PinnedStats};
 use crate::remote::Remote;
 use crate::remote::connect::Config;
-use crate::remote::member_status::MemberState;
 use crate::resource::{Resource, ResourceSpec};
 use crate::transform::ValueTransformer;
 use crate::txn::{CommitOutcome, Expect, Txn};
@@ -24,28 +22,19 @@ use crate::txn::{CommitOutcome, Expect, Txn};
 #[derive(Clone)]
 pub struct Store {
     pub(crate) inner: Arc<StoreInner>,
-    backend: Arc<Backend>,
-}
-
-pub(crate) enum Backend {
-    Memory(MemoryBackend),
-    Remote(Remote),
+    backend: Arc<dyn Backend>,
 }
 
 impl Store {
-    /// Creates an in-process store for tests, with the same semantics but no durability.
-    pub fn memory() -> Self {
-        Self::with_backend(|inner| Backend::Memory(MemoryBackend::new(inner)))
-    }
-
     /// Creates a client of a store over gRPC. It does not connect until [`Store::start`].
     pub fn connect(config: Config) -> Self {
-        Self::with_backend(|inner| Backend::Remote(Remote::new(config, inner)))
+        Self::with_backend(|caches| Remote::new(config, caches))
     }
 
-    fn with_backend(backend: impl FnOnce(Weak<StoreInner>) -> Backend) -> Self {
+    /// Creates a store with any backend, which receives the caches that it must keep current.
+    pub fn with_backend<B: Backend>(backend: impl FnOnce(Caches) -> B) -> Self {
         let inner = Arc::new(StoreInner::default());
-        let backend = Arc::new(backend(Arc::downgrade(&inner)));
+        let backend = Arc::new(backend(Caches(Arc::downgrade(&inner))));
         inner.context.reader.get_or_init(|| backend.clone());
         Store { inner, backend }
     }
@@ -53,38 +42,31 @@ impl Store {
     /// Registers a resource, or returns the existing one with this prefix. A resource registered after [`Store::start`]
     /// is empty until it is loaded; see [`Resource::wait_loaded`].
     pub fn register(&self, spec: ResourceSpec) -> Resource {
-        let factories = self.inner.observer_factories.lock();
+        let factories = self.inner.handler_factories.lock();
         let existing = self.resource(&spec.prefix);
         let resource = existing.unwrap_or_else(|| {
             let resource =
                 Resource::new(spec, Arc::downgrade(&self.inner.context), self.inner.context.pins.open_account());
-            factories.iter().filter_map(|factory| factory(&resource)).for_each(|observer| resource.follow(observer));
+            let handlers = factories.iter().filter_map(|factory| factory(&resource));
+            handlers.for_each(|handler| resource.add_event_handler(handler));
             self.inner.resources.write().insert(resource.spec().prefix.clone(), resource.clone());
             resource
         });
         drop(factories);
-        self.load(&resource);
+        self.backend.load(&resource);
         resource
     }
 
-    /// Calls `observer` for every current and future resource, and attaches the returned observers with
-    /// [`Resource::follow`]. `observer` must not register resources.
-    pub fn follow_all(&self, observer: impl Fn(&Resource) -> Option<Arc<dyn Observer>> + Send + Sync + 'static) {
-        let mut factories = self.inner.observer_factories.lock();
+    /// Calls `factory` for every current and future resource, and adds the handlers that it returns with
+    /// [`Resource::add_event_handler`]. `factory` must not register resources.
+    pub fn add_event_handlers(&self, factory: impl Fn(&Resource) -> Option<Arc<dyn Observer>> + Send + Sync + 'static) {
+        let mut factories = self.inner.handler_factories.lock();
         for resource in self.inner.resources() {
-            if let Some(observer) = observer(&resource) {
-                resource.follow(observer);
+            if let Some(handler) = factory(&resource) {
+                resource.add_event_handler(handler);
             }
         }
-        factories.push(Box::new(observer));
-    }
-
-    /// Schedules a load of a resource that is unloaded or marked for reload.
-    pub(crate) fn load(&self, resource: &Resource) {
-        match &*self.backend {
-            Backend::Memory(memory) => memory.load(resource),
-            Backend::Remote(_) => self.inner.registered.notify_one(),
-        }
+        factories.push(Box::new(factory));
     }
 
     /// Drops a resource's cache and ends its watches. The prefix can then be registered with other settings. The stored
@@ -103,17 +85,12 @@ impl Store {
     /// Starts the background tasks that sync with the store. They run on the current runtime and end when the last
     /// clone is dropped.
     pub fn start(&self) {
-        match &*self.backend {
-            Backend::Memory(_) => self.inner.context.progress.set_ready(true),
-            Backend::Remote(remote) => remote.start(),
-        }
+        self.backend.start();
     }
 
     /// Stops the background tasks early, for a process that is about to shut down the store itself.
     pub fn stop(&self) {
-        if let Backend::Remote(remote) = &*self.backend {
-            remote.stop();
-        }
+        self.backend.stop();
     }
 
     /// Returns whether the initial load is complete. Stays true while the store is unreachable (see [`Store::fence`]),
@@ -124,10 +101,7 @@ impl Store {
 
     /// Returns whether a leader has responded in the last few seconds. Without a quorum, only cached reads work.
     pub fn available(&self) -> bool {
-        match &*self.backend {
-            Backend::Memory(memory) => memory.fence().is_ok(),
-            Backend::Remote(remote) => remote.available(),
-        }
+        self.backend.available()
     }
 
     /// Returns the highest feature level that both the store and this front-end support. A value format of a higher
@@ -138,18 +112,12 @@ impl Store {
 
     /// Queries every member's status. Needs no quorum.
     pub async fn members(&self) -> Vec<MemberState> {
-        match &*self.backend {
-            Backend::Memory(_) => Vec::new(),
-            Backend::Remote(remote) => remote.member_statuses().await,
-        }
+        self.backend.members().await
     }
 
     /// Returns the resources and namespaces that take most of the store, as of the last minute. Needs no quorum.
     pub async fn usage(&self) -> Result<v1::UsageReport, String> {
-        match &*self.backend {
-            Backend::Memory(_) => Err("the store has no members".to_owned()),
-            Backend::Remote(remote) => remote.usage().await,
-        }
+        self.backend.usage().await
     }
 
     /// Waits until [`Store::ready`].
@@ -179,10 +147,7 @@ impl Store {
     /// Waits until the caches contain every write that was acknowledged anywhere before the call, and returns that
     /// revision. Concurrent callers share one in-flight fence.
     pub async fn fence(&self, deadline: Instant) -> Result<u64, StoreError> {
-        match &*self.backend {
-            Backend::Memory(memory) => memory.fence(),
-            Backend::Remote(remote) => remote.fence(deadline).await,
-        }
+        self.backend.fence(deadline).await
     }
 
     /// Applies a transaction, at most once, retrying across changes of the leader until the deadline.
@@ -190,10 +155,7 @@ impl Store {
         self.inner.context.encrypt_puts(&mut txn)?;
         let absent = self.inner.context.absent_keys(&txn);
         let timer = RequestTimer::start(&txn, &self.inner);
-        let outcome = match &*self.backend {
-            Backend::Memory(memory) => memory.submit(txn).await,
-            Backend::Remote(remote) => remote.commit(txn, deadline).await,
-        };
+        let outcome = self.backend.commit(txn, deadline).await;
         timer.finish(&outcome);
         self.inner.context.unreadable_to_conflict(outcome, &absent)
     }
@@ -207,16 +169,11 @@ impl Store {
         self.inner.context.pins.stats()
     }
 
-    /// Returns the in-memory backend, if this store uses it.
-    pub fn memory_backend(&self) -> Option<&MemoryBackend> {
-        match &*self.backend {
-            Backend::Memory(memory) => Some(memory),
-            Backend::Remote(_) => None,
-        }
+    /// Returns the backend, if it has the type `B`.
+    pub fn backend<B: Backend>(&self) -> Option<&B> {
+        (&*self.backend as &dyn Any).downcast_ref()
     }
-}
 
-impl Store {
     /// Sets the transformer. Call before [`Store::start`]; later calls are ignored.
     pub fn set_transformer(&self, transformer: Arc<dyn ValueTransformer>) {
         let _ = self.inner.context.transformer.set(transformer);
@@ -244,24 +201,8 @@ impl Store {
     pub fn reload_unreadable(&self) {
         for resource in self.inner.resources() {
             if resource.mark_for_reload() {
-                self.load(&resource);
+                self.backend.load(&resource);
             }
-        }
-    }
-}
-
-impl HistoryReader for Backend {
-    fn range_at<'a>(&'a self, prefix: &'a str, revision: u64, deadline: Instant) -> HistoryRead<'a, v1::KeyValue> {
-        match self {
-            Backend::Memory(memory) => Box::pin(ready(memory.range_at(prefix, revision))),
-            Backend::Remote(remote) => Box::pin(remote.range_at(prefix, revision, deadline)),
-        }
-    }
-
-    fn history<'a>(&'a self, prefix: &'a str, after: u64, up_to: u64, deadline: Instant) -> HistoryRead<'a, v1::Event> {
-        match self {
-            Backend::Memory(memory) => Box::pin(ready(memory.history(prefix, after, up_to))),
-            Backend::Remote(remote) => Box::pin(remote.history(prefix, after, up_to, deadline)),
         }
     }
 }
@@ -288,45 +229,5 @@ impl RequestTimer {
         if let Some(resource) = &self.resource {
             resource.shared.metrics.record_request(self.operation, self.since, outcome.is_err());
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use parking_lot::Mutex;
-
-    use super::*;
-
-    #[derive(Default)]
-    struct RecordingObserver(Mutex<Vec<String>>);
-
-    impl Observer for RecordingObserver {
-        fn replaced(&self, _: &[Arc<crate::Object>]) {}
-
-        fn changed(&self, _: Option<&Arc<crate::Object>>, after: Option<&Arc<crate::Object>>) {
-            self.0.lock().extend(after.map(|object| object.key().to_owned()));
-        }
-    }
-
-    #[tokio::test]
-    async fn resources_are_observed_whenever_they_are_registered() {
-        let spec =
-            |name: &str| ResourceSpec { prefix: format!("/registry/g/{name}/"), namespaced: false, fields: vec![] };
-        let store = Store::memory();
-        store.register(spec("early"));
-        let seen = Arc::new(RecordingObserver::default());
-        let observer = seen.clone();
-        store.follow_all(move |resource| {
-            let wanted = !resource.spec().prefix.ends_with("/other/");
-            wanted.then(|| observer.clone() as Arc<dyn Observer>)
-        });
-        for name in ["late", "other", "early"] {
-            store.register(spec(name));
-        }
-        for key in ["/registry/g/early/a", "/registry/g/late/b", "/registry/g/other/c"] {
-            let value = crate::value::pack(br#"{"metadata":{"name":"x"}}"#, 13);
-            store.commit(Txn::create(key, value), Instant::now()).await.unwrap();
-        }
-        assert_eq!(*seen.0.lock(), ["a", "b"]);
     }
 }

@@ -19,10 +19,11 @@ pub enum Expect {
 }
 
 /// The wire value of [`Expect::Exists`].
-pub(crate) const MOD_REVISION_EXISTS: u64 = u64::MAX;
+const MOD_REVISION_EXISTS: u64 = u64::MAX;
 
 impl Expect {
-    pub(crate) fn to_wire(self) -> u64 {
+    /// Returns the `mod_revision` that stands for this precondition in a `Compare`.
+    pub fn to_wire(self) -> u64 {
         match self {
             Expect::Absent => 0,
             Expect::Exists => MOD_REVISION_EXISTS,
@@ -77,6 +78,11 @@ impl Txn {
         self.compares.extend(other.compares);
         self.ops.extend(other.ops);
         self
+    }
+
+    /// Returns the preconditions and the operations, as a store receives them.
+    pub fn into_parts(self) -> (Vec<v1::Compare>, Vec<v1::Op>) {
+        (self.compares, self.ops)
     }
 
     /// Returns a transaction that puts `key` if it is absent.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kuorum_schema::configuration;
 use kuorum_schema::text::decode_base64;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::cipher::Cipher;
 use crate::nonce::NonceKey;
@@ -44,7 +44,7 @@ pub struct Rule {
 }
 
 /// `secrets`, `deployments.apps`, `*.apps`, `*.` (all of the core group) or `*.*`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourcePattern {
     pub resource: String,
     pub group: String,
@@ -280,6 +280,15 @@ impl ResourcePattern {
             ("*", "*") => true,
             ("*", pattern_group) => pattern_group == group,
             (name, pattern_group) => name == resource && pattern_group == group,
+        }
+    }
+
+    /// Of the patterns that match, the one with the lowest rank wins: the resource, then its group, then everything.
+    pub(crate) fn rank(&self) -> u8 {
+        match (self.resource.as_str(), self.group.as_str()) {
+            ("*", "*") => 2,
+            ("*", _) => 1,
+            _ => 0,
         }
     }
 

@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use crate::config::{Config, ConfigError};
 use crate::key_tag::{KeyTag, KeyTags};
 use crate::transformers::{Decrypted, Provider, Transformers};
+use crate::write_keys::WriteKeys;
 
 /// How often the file is checked. Kubernetes checks once a minute, so operators wait at least that long.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
@@ -145,6 +146,10 @@ impl Encryption {
     /// Names the provider and key that encrypt a resource, or `None` if no rule covers it.
     pub fn provider(&self, prefix: &str) -> Option<String> {
         self.current.load().provider(prefix)
+    }
+
+    pub fn write_keys(&self) -> WriteKeys {
+        WriteKeys::of(&self.current.load())
     }
 
     /// If a KMS plugin encrypts a resource, adopts the plugin's current key without waiting for the next status poll.

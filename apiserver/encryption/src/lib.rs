@@ -8,21 +8,30 @@
 //! The crate works on store keys and bytes, not on kinds. An encrypted value is `k8s:enc:<algorithm>:v1:<key name>:`
 //! followed by the ciphertext. AES-GCM and KMS authenticate the store key, so a value that was moved to another key
 //! fails to decrypt.
+//!
+//! Modules are listed in dependency order: none uses a module of a later group, and there are no cycles.
 
+// Ciphers and keys.
 pub mod cipher;
-pub mod config;
-mod encryption;
 mod key_tag;
-pub mod kms;
 mod nonce;
-mod reencryptor;
 mod seed;
-mod transformers;
 #[cfg(test)]
 mod vectors;
+
+// Providers, as a configuration names them.
+pub mod config;
+pub mod kms;
+mod transformers;
+mod write_keys;
+
+// What front-ends and imports use.
+mod encryption;
+mod reencryptor;
 
 pub use config::ConfigError;
 pub use encryption::Encryption;
 pub use key_tag::KeyTag;
 pub use reencryptor::{ReencryptError, Reencryptor};
 pub use transformers::{Decrypted, ENCRYPTED_PREFIX, IDENTITY};
+pub use write_keys::{WriteKey, WriteKeys};

@@ -14,6 +14,7 @@ use tokio::runtime::Handle;
 use crate::config::{Config, ConfigError};
 use crate::kms::{DataKey, Envelope, Kms};
 use crate::transformers::{ENCRYPTED_PREFIX, Provider, Transformers};
+use crate::write_keys::WriteKeys;
 
 const KMS_V1_PREFIX: &[u8] = b"k8s:enc:kms:v1:";
 
@@ -60,6 +61,10 @@ impl Reencryptor {
     /// Names the provider and key that encrypt a resource, or `None` if no rule covers it.
     pub fn provider(&self, prefix: &str) -> Option<String> {
         self.configured.as_ref()?.0.provider(prefix)
+    }
+
+    pub fn write_keys(&self) -> WriteKeys {
+        self.configured.as_ref().map(|(transformers, _)| WriteKeys::of(transformers)).unwrap_or_default()
     }
 
     /// Makes [`Reencryptor::encrypt`] fail instead of generating a random DEK source.

@@ -21,7 +21,7 @@ const NO_PREFIX: &str = "no matching prefix found";
 
 /// All rules of a configuration.
 pub struct Transformers {
-    rules: Vec<(Vec<ResourcePattern>, Vec<Provider>)>,
+    pub rules: Vec<(Vec<ResourcePattern>, Vec<Provider>)>,
     /// Caches the providers by resource prefix. `None` means that no rule matches.
     resolved: RwLock<HashMap<String, Option<Arc<Vec<Provider>>>>>,
     pub(crate) kms: Vec<Arc<Kms>>,
@@ -84,14 +84,8 @@ impl Transformers {
 
     fn find(&self, prefix: &str) -> Option<Arc<Vec<Provider>>> {
         let (group, resource) = group_resource(prefix)?;
-        // The most specific pattern wins: the resource, then its group, then everything.
-        let specific = |p: &&ResourcePattern| p.matches(group, resource);
-        let rank = |p: &ResourcePattern| match (p.resource.as_str(), p.group.as_str()) {
-            ("*", "*") => 2,
-            ("*", _) => 1,
-            _ => 0,
-        };
-        let rank_of = |patterns: &[ResourcePattern]| patterns.iter().filter(specific).map(rank).min();
+        let matches = |p: &&ResourcePattern| p.matches(group, resource);
+        let rank_of = |patterns: &[ResourcePattern]| patterns.iter().filter(matches).map(ResourcePattern::rank).min();
         let best = self.rules.iter().filter_map(|(patterns, _)| rank_of(patterns)).min()?;
         // Several rules may name a resource. As in kube-apiserver, it has the providers of all of them.
         let rules = self.rules.iter().filter(|(patterns, _)| rank_of(patterns) == Some(best));
@@ -142,13 +136,7 @@ impl Transformers {
 
     /// Names the provider and key that encrypt a resource, such as `aesgcm:v1:key2`, or `None` if no rule covers it.
     pub fn provider(&self, prefix: &str) -> Option<String> {
-        let providers = self.providers(prefix)?;
-        let value_prefix = match providers.first()? {
-            Provider::Identity => return Some(IDENTITY.to_owned()),
-            Provider::Keys { keys, .. } => &keys.first()?.prefix,
-            Provider::Kms { prefix, .. } => prefix,
-        };
-        Some(value_prefix.get(ENCRYPTED_PREFIX.len()..)?.strip_suffix(':')?.to_owned())
+        self.providers(prefix)?.first()?.name()
     }
 
     /// Whether a value with this key tag would now be written with a different key.
@@ -183,6 +171,16 @@ impl Transformers {
 const IDENTITY_READ_ENCRYPTED: &str = "identity transformer tried to read encrypted data";
 
 impl Provider {
+    /// Names the provider and the key that it encrypts with.
+    pub(crate) fn name(&self) -> Option<String> {
+        let value_prefix = match self {
+            Provider::Identity => return Some(IDENTITY.to_owned()),
+            Provider::Keys { keys, .. } => &keys.first()?.prefix,
+            Provider::Kms { prefix, .. } => prefix,
+        };
+        Some(value_prefix.get(ENCRYPTED_PREFIX.len()..)?.strip_suffix(':')?.to_owned())
+    }
+
     /// Returns `None` if the value belongs to another provider.
     fn decrypt(&self, key: &[u8], stored: &Bytes, is_encrypted: bool) -> Option<Result<Decrypted, String>> {
         match self {
@@ -211,7 +209,7 @@ impl Provider {
 }
 
 /// Returns the group and plural of a store prefix, or `None` for internal keys (`/registry/kuorum/…`).
-fn group_resource(prefix: &str) -> Option<(&str, &str)> {
+pub(crate) fn group_resource(prefix: &str) -> Option<(&str, &str)> {
     let (group, resource) = prefix.strip_prefix("/registry/")?.strip_suffix('/')?.split_once('/')?;
     match group {
         "kuorum" => None,

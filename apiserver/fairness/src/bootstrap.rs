@@ -168,8 +168,8 @@ mod tests {
         assert_eq!(schemas.len(), 11);
         for schema in schemas {
             let schema = FlowSchema::from_json(&schema.object).unwrap();
-            let level = &schema.spec.priority_level_configuration.name;
-            assert!(levels.iter().any(|l| l.metadata.name == *level), "{level}");
+            let level = &schema.level;
+            assert!(levels.iter().any(|l| l.name == *level), "{level}");
         }
         let mandatory: Vec<&str> = schemas.iter().filter(|s| s.mandatory).map(|s| s.name).collect();
         assert_eq!(mandatory, [EXEMPT, CATCH_ALL]);

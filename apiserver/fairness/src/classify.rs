@@ -7,9 +7,11 @@
 use std::collections::HashMap;
 
 use kuorum_request::Attributes;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::flowcontrol_v1::{NonResourcePolicyRule, PolicyRulesWithSubjects, ResourcePolicyRule, Subject};
 use smallvec::SmallVec;
 
-use crate::spec::{FlowSchema, NonResourceRule, PolicyRules, ResourceRule, Subject};
+use crate::spec::FlowSchema;
 
 /// Finds the FlowSchema that matches a request. Upstream: `matchesFlowSchema`.
 #[derive(Debug, Default)]
@@ -70,38 +72,40 @@ impl Classifier {
     pub fn new<'a>(schemas: impl IntoIterator<Item = &'a FlowSchema>) -> Self {
         let mut classifier = Classifier::default();
         for (index, schema) in schemas.into_iter().enumerate() {
-            for rule in &schema.spec.rules {
+            for rule in schema.rules() {
                 classifier.add(index, rule);
             }
         }
         classifier
     }
 
-    fn add(&mut self, schema: usize, rule: &PolicyRules) {
+    fn add(&mut self, schema: usize, rule: &PolicyRulesWithSubjects) {
         let index = self.rules.len();
-        for Subject { user, group, service_account } in &rule.subjects {
-            if let Some(user) = user {
-                insert(self.entry(&user.name, |c| &mut c.users), index);
-            }
-            if let Some(group) = group {
-                insert(self.entry(&group.name, |c| &mut c.groups), index);
-            }
-            match service_account {
-                Some(account) if account.name == "*" => {
-                    insert(self.namespaces.entry(account.namespace.as_str().into()).or_default(), index);
-                }
-                Some(account) => {
-                    let user = [SERVICE_ACCOUNT_PREFIX, &account.namespace, ":", &account.name].concat();
-                    insert(self.users.entry(user.into()).or_default(), index);
-                }
-                None => {}
-            }
-        }
+        rule.subjects().iter().for_each(|subject| self.add_subject(subject, index));
         self.rules.push(Rule {
             schema,
-            resources: rule.resource_rules.iter().map(ResourceMatcher::new).collect(),
-            paths: rule.non_resource_rules.iter().map(NonResourceMatcher::new).collect(),
+            resources: rule.resource_rules().iter().map(ResourceMatcher::new).collect(),
+            paths: rule.non_resource_rules().iter().map(NonResourceMatcher::new).collect(),
         });
+    }
+
+    fn add_subject(&mut self, subject: &Subject, rule: usize) {
+        if let Some(user) = subject.user().present() {
+            insert(self.entry(user.name(), |c| &mut c.users), rule);
+        }
+        if let Some(group) = subject.group().present() {
+            insert(self.entry(group.name(), |c| &mut c.groups), rule);
+        }
+        match subject.service_account().present() {
+            Some(account) if account.name() == "*" => {
+                insert(self.namespaces.entry(account.namespace().into()).or_default(), rule);
+            }
+            Some(account) => {
+                let user = [SERVICE_ACCOUNT_PREFIX, account.namespace(), ":", account.name()].concat();
+                insert(self.users.entry(user.into()).or_default(), rule);
+            }
+            None => {}
+        }
     }
 
     fn entry(&mut self, name: &str, map: fn(&mut Self) -> &mut HashMap<Box<str>, RuleSet>) -> &mut RuleSet {
@@ -127,9 +131,7 @@ impl Classifier {
 
 /// Sorts schemas into matching order: by precedence, then by name.
 pub fn sort_by_precedence(schemas: &mut [FlowSchema]) {
-    schemas.sort_by(|a, b| {
-        (a.spec.matching_precedence, &a.metadata.name).cmp(&(b.spec.matching_precedence, &b.metadata.name))
-    });
+    schemas.sort_by(|a, b| (a.precedence, &a.name).cmp(&(b.precedence, &b.name)));
 }
 
 fn insert(set: &mut RuleSet, index: usize) {
@@ -173,13 +175,13 @@ impl Rule {
 }
 
 impl ResourceMatcher {
-    fn new(rule: &ResourceRule) -> Self {
+    fn new(rule: &ResourcePolicyRule) -> Self {
         ResourceMatcher {
-            verbs: NameMatcher::new(&rule.verbs),
-            groups: NameMatcher::new(&rule.api_groups),
-            resources: NameMatcher::new(&rule.resources),
-            namespaces: NameMatcher::new(&rule.namespaces),
-            cluster_scope: rule.cluster_scope,
+            verbs: NameMatcher::new(rule.verbs()),
+            groups: NameMatcher::new(rule.api_groups()),
+            resources: NameMatcher::new(rule.resources()),
+            namespaces: NameMatcher::new(rule.namespaces()),
+            cluster_scope: rule.cluster_scope(),
         }
     }
 
@@ -196,16 +198,16 @@ impl ResourceMatcher {
 }
 
 impl NonResourceMatcher {
-    fn new(rule: &NonResourceRule) -> Self {
-        let pattern = |text: &String| match text.strip_suffix('*') {
+    fn new(rule: &NonResourcePolicyRule) -> Self {
+        let pattern = |text: &str| match text.strip_suffix('*') {
             Some("") => PathPattern::Any,
             // The wildcard matches whole segments only: `/debug*` and `/debug/*` both match paths below /debug/.
             Some(prefix) => PathPattern::Prefix(format!("{}/", prefix.trim_end_matches('/')).into()),
-            None => PathPattern::Exact(text.as_str().into()),
+            None => PathPattern::Exact(text.into()),
         };
         NonResourceMatcher {
-            verbs: NameMatcher::new(&rule.verbs),
-            paths: rule.non_resource_urls.iter().map(pattern).collect(),
+            verbs: NameMatcher::new(rule.verbs()),
+            paths: rule.non_resource_urls().iter().map(pattern).collect(),
         }
     }
 
@@ -228,11 +230,11 @@ impl PathPattern {
 }
 
 impl NameMatcher {
-    fn new(names: &[String]) -> Self {
-        if names.iter().any(|name| name == "*") {
+    fn new(names: Items<'_, &str>) -> Self {
+        if names.contains("*") {
             return NameMatcher::Any;
         }
-        NameMatcher::OneOf(names.iter().map(|name| name.as_str().into()).collect())
+        NameMatcher::OneOf(names.iter().map(Box::from).collect())
     }
 
     fn contains(&self, name: &str) -> bool {

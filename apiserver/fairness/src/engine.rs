@@ -127,28 +127,27 @@ impl<D> Fairness<D> {
     /// filled in with their defaults.
     pub fn configure(&self, now: Nanos, mut levels: Vec<PriorityLevel>, mut schemas: Vec<FlowSchema>) {
         for mandatory in bootstrap::priority_levels().iter().filter(|level| level.mandatory) {
-            if !levels.iter().any(|level| level.metadata.name == mandatory.name) {
+            if !levels.iter().any(|level| level.name == mandatory.name) {
                 levels.extend(PriorityLevel::from_json(&mandatory.object).ok());
             }
         }
-        schemas
-            .retain(|schema| levels.iter().any(|l| l.metadata.name == schema.spec.priority_level_configuration.name));
+        schemas.retain(|schema| levels.iter().any(|l| l.name == schema.level));
         for mandatory in bootstrap::flow_schemas().iter().filter(|schema| schema.mandatory) {
-            if !schemas.iter().any(|schema| schema.metadata.name == mandatory.name) {
+            if !schemas.iter().any(|schema| schema.name == mandatory.name) {
                 schemas.extend(FlowSchema::from_json(&mandatory.object).ok());
             }
         }
         classify::sort_by_precedence(&mut schemas);
         let mut levels_by_name = self.levels.lock();
         let uids: HashMap<String, Bytes> =
-            levels.iter().map(|l| (l.metadata.name.clone(), Bytes::from(l.metadata.uid.clone()))).collect();
+            levels.iter().map(|l| (l.name.clone(), Bytes::from(l.uid.clone()))).collect();
         for level in levels_by_name.values().filter(|level| !uids.contains_key(&level.name)) {
             level.quiescing.store(true, Ordering::Relaxed);
         }
         for spec in levels {
-            match levels_by_name.get(&spec.metadata.name) {
+            match levels_by_name.get(&spec.name) {
                 Some(level) => level.update_spec(spec),
-                None => drop(levels_by_name.insert(spec.metadata.name.clone(), Arc::new(Level::new(now, spec)))),
+                None => drop(levels_by_name.insert(spec.name.clone(), Arc::new(Level::new(now, spec)))),
             }
         }
         levels_by_name.retain(|_, level| !level.quiescing.load(Ordering::Relaxed) || !level.set.lock().is_idle());
@@ -156,7 +155,7 @@ impl<D> Fairness<D> {
         self.adjust_levels(now, &levels_by_name);
         let previous = self.config.load_full();
         let flow = |schema: &FlowSchema| {
-            let level = levels_by_name.get(&schema.spec.priority_level_configuration.name)?;
+            let level = levels_by_name.get(&schema.level)?;
             let uid = uids.get(&level.name).cloned().unwrap_or_default();
             Some(Arc::new(Flow::new(schema, level.clone(), uid, &previous.flows)))
         };
@@ -228,15 +227,15 @@ pub const ADJUSTMENT_PERIOD: Nanos = 10 * crate::SECOND;
 impl<D> Flow<D> {
     /// Reuses the metrics of the flow in `previous` that has the same schema and level.
     fn new(schema: &FlowSchema, level: Arc<Level<D>>, level_uid: Bytes, previous: &[Arc<Flow<D>>]) -> Self {
-        let name = &schema.metadata.name;
+        let name = &schema.name;
         let existing = previous.iter().find(|flow| flow.schema == *name && flow.level.name == level.name);
         Flow {
             schema: name.clone(),
-            schema_uid: Bytes::from(schema.metadata.uid.clone()),
+            schema_uid: Bytes::from(schema.uid.clone()),
             level_uid,
             metrics: existing
                 .map_or_else(|| Arc::new(FlowMetrics::new(name, &level.name)), |flow| flow.metrics.clone()),
-            distinguisher: schema.spec.distinguisher_method.as_ref().map(|method| method.kind),
+            distinguisher: schema.distinguisher,
             seed: schema_seed(name),
             level,
         }
@@ -293,7 +292,7 @@ impl<D> Flow<D> {
 impl<D> Level<D> {
     fn new(now: Nanos, spec: PriorityLevel) -> Self {
         let level = Level {
-            name: spec.metadata.name.clone(),
+            name: spec.name.clone(),
             set: Mutex::new(QueueSet::new(now, spec.response, 0)),
             retry_after: RetryAfter::default(),
             exempt: AtomicBool::new(spec.response == LimitResponse::Exempt),

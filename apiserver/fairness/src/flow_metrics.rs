@@ -2,17 +2,15 @@
 //! `k8s.io/apiserver/pkg/util/flowcontrol/metrics`.
 //!
 //! Each flow has its own recorder for counters and histograms, because the exporter cannot remove single series, and
-//! these must disappear with their FlowSchema or priority level. Gauges are read from the levels at each scrape.
+//! these must disappear with their FlowSchema or priority level.
 
-use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use metrics::{Counter, Histogram, Label, counter, gauge, histogram, with_local_recorder};
-use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
+use metrics::{Counter, Histogram, Label, counter, histogram, with_local_recorder};
+use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusRecorder};
 
 use crate::Nanos;
-use crate::engine::Fairness;
 use crate::queue_set::Reason;
 use crate::seats::{Demand, Limits};
 
@@ -25,8 +23,8 @@ const WATCH_COUNT: &str = "apiserver_flowcontrol_watch_count_samples";
 
 /// The metrics of one FlowSchema in one priority level. Histograms and rejections are registered on first use.
 pub struct FlowMetrics {
-    recorder: PrometheusRecorder,
-    labels: [Label; 2],
+    pub(crate) recorder: PrometheusRecorder,
+    pub(crate) labels: [Label; 2],
     dispatched: Counter,
     /// Rejection counters, indexed like `REASONS`.
     rejected: [OnceLock<Counter>; 4],
@@ -136,82 +134,6 @@ pub(crate) struct LevelMetrics {
     pub limits: Limits,
     pub demand: Demand,
     pub target: f64,
-}
-
-/// Current counts of a FlowSchema's queued and executing requests.
-#[derive(Default)]
-struct FlowGauges {
-    requests_waiting: u64,
-    seats_waiting: u64,
-    requests_executing: u64,
-    seats_executing: u64,
-}
-
-/// Returns the recorders of the current flows. The caller renders them at each scrape and runs their upkeep in between.
-pub fn recorders<D>(fairness: &Fairness<D>) -> Vec<PrometheusHandle> {
-    fairness.flows().iter().map(|flow| flow.metrics.recorder.handle()).collect()
-}
-
-/// Sets all gauges in the current recorder.
-pub fn record_gauges<D>(fairness: &Fairness<D>) {
-    record_flow_gauges(fairness);
-    record_level_gauges(fairness);
-    gauge!("apiserver_flowcontrol_seat_fair_frac").set(fairness.fair_fraction());
-}
-
-fn record_flow_gauges<D>(fairness: &Fairness<D>) {
-    let mut flows: BTreeMap<[Label; 2], FlowGauges> = BTreeMap::new();
-    for flow in fairness.flows() {
-        flows.entry(flow.metrics.labels.clone()).or_default();
-    }
-    for level in fairness.levels() {
-        level.set.lock().for_each_request(|request| {
-            let gauges = flows.entry(request.detail.flow.metrics.labels.clone()).or_default();
-            let seats = u64::from(request.work.seats_max());
-            if request.started.is_some() {
-                gauges.requests_executing += 1;
-                gauges.seats_executing += seats;
-            } else {
-                gauges.requests_waiting += 1;
-                gauges.seats_waiting += seats;
-            }
-        });
-    }
-    for (labels, gauges) in &flows {
-        for (name, value) in [
-            ("apiserver_flowcontrol_current_inqueue_requests", gauges.requests_waiting),
-            ("apiserver_flowcontrol_current_inqueue_seats", gauges.seats_waiting),
-            ("apiserver_flowcontrol_current_executing_requests", gauges.requests_executing),
-            ("apiserver_flowcontrol_current_executing_seats", gauges.seats_executing),
-        ] {
-            gauge!(name, labels.iter()).set(value as f64);
-        }
-    }
-}
-
-fn record_level_gauges<D>(fairness: &Fairness<D>) {
-    for level in fairness.levels() {
-        let (current_limit, current_r) = {
-            let set = level.set.lock();
-            (set.seats_max(), set.progress().as_f64())
-        };
-        let LevelMetrics { limits, demand, target } = level.metrics();
-        for (name, value) in [
-            ("apiserver_flowcontrol_nominal_limit_seats", f64::from(limits.nominal)),
-            ("apiserver_flowcontrol_lower_limit_seats", limits.min.into()),
-            ("apiserver_flowcontrol_upper_limit_seats", limits.max.into()),
-            ("apiserver_flowcontrol_current_limit_seats", current_limit.into()),
-            ("apiserver_flowcontrol_demand_seats_high_watermark", demand.high_watermark),
-            ("apiserver_flowcontrol_demand_seats_average", demand.average),
-            ("apiserver_flowcontrol_demand_seats_stdev", demand.deviation),
-            ("apiserver_flowcontrol_demand_seats_smoothed", demand.smoothed),
-            ("apiserver_flowcontrol_target_seats", target),
-            ("apiserver_flowcontrol_current_r", current_r),
-            ("apiserver_flowcontrol_request_concurrency_limit", limits.nominal.into()),
-        ] {
-            gauge!(name, "priority_level" => level.name.clone()).set(value);
-        }
-    }
 }
 
 fn flow_labels(schema: &str, level: &str) -> [Label; 2] {

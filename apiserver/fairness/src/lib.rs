@@ -8,20 +8,30 @@
 //! This crate never reads a clock or blocks: callers pass the time in [`Nanos`], and a queued request registers a
 //! `Waker`. [`Fairness`] is the thread-safe entry point. Its type parameter `D` carries request details that only the
 //! debug dumps use. Upstream: `k8s.io/apiserver/pkg/util/flowcontrol`.
+//!
+//! Modules are listed in dependency order: none uses a module of a later group, and there are no cycles.
 
+// Arithmetic.
+mod demand;
+mod retry_after;
+pub mod seat_seconds;
+pub mod shuffle;
+pub mod work;
+
+// The configuration, and what follows from it.
 pub mod bootstrap;
 pub mod classify;
-mod demand;
-pub mod dump;
+pub mod seats;
+pub mod spec;
+
+// Queuing and dispatching.
 mod engine;
 pub mod flow_metrics;
 pub mod queue_set;
-mod retry_after;
-pub mod seat_seconds;
-pub mod seats;
-pub mod shuffle;
-pub mod spec;
-pub mod work;
+
+// Reports on the engine.
+pub mod dump;
+pub mod scrape;
 
 pub use engine::{ADJUSTMENT_PERIOD, Departure, Fairness, Flow, Level, Throttled, Ticket};
 pub use queue_set::Reason;

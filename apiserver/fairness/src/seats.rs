@@ -194,7 +194,7 @@ mod tests {
             ("global-default", 49, 24, 8),
             ("catch-all", 13, 13, 0),
         ] {
-            let index = levels.iter().position(|level| level.metadata.name == name).unwrap();
+            let index = levels.iter().position(|level| level.name == name).unwrap();
             assert_eq!(limits[index], Limits { nominal, min, max: nominal + 600, request_max }, "{name}");
         }
     }
@@ -202,7 +202,8 @@ mod tests {
     #[test]
     fn limits_in_edge_cases() {
         let level = |shares, lendable, borrowing| PriorityLevel {
-            metadata: Default::default(),
+            name: String::new(),
+            uid: String::new(),
             shares,
             lendable_percent: lendable,
             borrowing_limit_percent: borrowing,

@@ -1,7 +1,7 @@
-//! Parses FlowSchemas and PriorityLevelConfigurations from JSON into the defaulted, validated types of this crate.
+//! Reads FlowSchemas and PriorityLevelConfigurations into the defaulted, validated types of this crate.
 
 use kuorum_schema::Value;
-use serde::Deserialize;
+use kuorum_schema::api::{Items, flowcontrol_v1 as v1};
 
 use crate::shuffle::Dealer;
 
@@ -12,114 +12,36 @@ pub const CATCH_ALL: &str = "catch-all";
 
 /// Upper bound on a level's queues, which are allocated up front. More queues would not isolate flows any better.
 const QUEUES_MAX: u32 = 1 << 16;
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub struct Metadata {
-    pub name: String,
-    pub uid: String,
-}
+/// The default `nominalConcurrencyShares` of a limited level.
+const SHARES_DEFAULT: u32 = 30;
+/// The default `matchingPrecedence`.
+const PRECEDENCE_DEFAULT: i64 = 1000;
 
 /// A FlowSchema.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FlowSchema {
-    pub metadata: Metadata,
-    pub spec: FlowSchemaSpec,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct FlowSchemaSpec {
-    /// The matching schema with the lowest value wins. Ties are broken by name.
-    #[serde(default = "default_precedence")]
-    pub matching_precedence: i64,
-    pub priority_level_configuration: LevelReference,
-    #[serde(default)]
-    pub distinguisher_method: Option<DistinguisherMethod>,
-    #[serde(default)]
-    pub rules: Vec<PolicyRules>,
-}
-
-fn default_precedence() -> i64 {
-    1000
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct LevelReference {
     pub name: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct DistinguisherMethod {
-    #[serde(rename = "type")]
-    pub kind: Distinguisher,
+    pub uid: String,
+    /// The matching schema with the lowest value wins. Ties are broken by name.
+    pub precedence: i64,
+    /// The name of its priority level.
+    pub level: String,
+    pub distinguisher: Option<Distinguisher>,
+    rules: Value,
 }
 
 /// The request attribute that separates the flows of a schema.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Distinguisher {
     ByUser,
     ByNamespace,
 }
 
-/// Rules and the subjects that they apply to. `null` lists, which Go clients send, are read as empty.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct PolicyRules {
-    #[serde(deserialize_with = "null_as_empty")]
-    pub subjects: Vec<Subject>,
-    #[serde(deserialize_with = "null_as_empty")]
-    pub resource_rules: Vec<ResourceRule>,
-    #[serde(deserialize_with = "null_as_empty")]
-    pub non_resource_rules: Vec<NonResourceRule>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Subject {
-    pub user: Option<Named>,
-    pub group: Option<Named>,
-    pub service_account: Option<Named>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub struct Named {
-    pub namespace: String,
-    pub name: String,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct ResourceRule {
-    #[serde(deserialize_with = "null_as_empty")]
-    pub verbs: Vec<String>,
-    #[serde(deserialize_with = "null_as_empty")]
-    pub api_groups: Vec<String>,
-    #[serde(deserialize_with = "null_as_empty")]
-    pub resources: Vec<String>,
-    #[serde(deserialize_with = "null_as_empty")]
-    pub namespaces: Vec<String>,
-    pub cluster_scope: bool,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct NonResourceRule {
-    #[serde(deserialize_with = "null_as_empty")]
-    pub verbs: Vec<String>,
-    #[serde(rename = "nonResourceURLs", deserialize_with = "null_as_empty")]
-    pub non_resource_urls: Vec<String>,
-}
-
-fn null_as_empty<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
-    Option::<Vec<T>>::deserialize(from).map(Option::unwrap_or_default)
-}
-
 /// A PriorityLevelConfiguration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PriorityLevel {
-    pub metadata: Metadata,
+    pub name: String,
+    pub uid: String,
     pub shares: u32,
     /// The percentage of its seats that the level may lend, 0 to 100.
     pub lendable_percent: u32,
@@ -141,76 +63,58 @@ pub enum LimitResponse {
     },
 }
 
-#[derive(Deserialize)]
-struct RawLevel {
-    metadata: Metadata,
-    spec: RawSpec,
-}
+impl FlowSchema {
+    /// Reads a FlowSchema. It only fails for objects that API validation would reject.
+    pub fn from_json(object: &Value) -> Result<Self, String> {
+        let schema = v1::FlowSchema::of(object);
+        let spec = schema.spec();
+        let level = spec.priority_level_configuration().present().ok_or("priorityLevelConfiguration is missing")?;
+        let distinguisher = match spec.distinguisher_method().present().map(v1::FlowDistinguisherMethod::r#type) {
+            None => None,
+            Some("ByUser") => Some(Distinguisher::ByUser),
+            Some("ByNamespace") => Some(Distinguisher::ByNamespace),
+            Some(other) => return Err(format!("unknown distinguisherMethod type {other:?}")),
+        };
+        Ok(FlowSchema {
+            name: schema.metadata().name().to_owned(),
+            uid: schema.metadata().uid().to_owned(),
+            precedence: if spec.matching_precedence() == 0 { PRECEDENCE_DEFAULT } else { spec.matching_precedence() },
+            level: level.name().to_owned(),
+            distinguisher,
+            rules: spec.rules().raw().clone(),
+        })
+    }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct RawSpec {
-    #[serde(rename = "type")]
-    kind: String,
-    limited: Option<RawLimited>,
-    exempt: Option<RawExempt>,
+    pub fn rules(&self) -> Items<'_, &v1::PolicyRulesWithSubjects> {
+        Items::of(&self.rules)
+    }
 }
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct RawExempt {
-    nominal_concurrency_shares: Option<u32>,
-    lendable_percent: Option<u32>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct RawLimited {
-    nominal_concurrency_shares: Option<u32>,
-    lendable_percent: Option<u32>,
-    borrowing_limit_percent: Option<u32>,
-    limit_response: RawResponse,
-}
-
-#[derive(Deserialize)]
-struct RawResponse {
-    #[serde(rename = "type")]
-    kind: String,
-    queuing: Option<RawQueuing>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct RawQueuing {
-    queues: u32,
-    hand_size: u32,
-    queue_length_limit: usize,
-}
-
-/// The default `nominalConcurrencyShares` of a limited level.
-const SHARES_DEFAULT: u32 = 30;
 
 impl PriorityLevel {
-    /// Parses a PriorityLevelConfiguration. It only fails for objects that API validation would reject.
+    /// Reads a PriorityLevelConfiguration. It only fails for objects that API validation would reject.
     pub fn from_json(object: &Value) -> Result<Self, String> {
-        let RawLevel { metadata, spec } = RawLevel::deserialize(object).map_err(|e| e.to_string())?;
-        if (spec.kind == "Exempt") != (metadata.name == EXEMPT) {
+        let level = v1::PriorityLevelConfiguration::of(object);
+        let (name, spec) = (level.metadata().name().to_owned(), level.spec());
+        if (spec.r#type() == "Exempt") != (name == EXEMPT) {
             return Err(format!("type must be Exempt if and only if the name is {EXEMPT:?}"));
         }
-        match (spec.kind.as_str(), spec.limited, spec.exempt) {
-            ("Exempt", None, exempt) => Ok(PriorityLevel {
-                metadata,
-                shares: exempt.as_ref().and_then(|e| e.nominal_concurrency_shares).unwrap_or(0),
-                lendable_percent: exempt.and_then(|e| e.lendable_percent).unwrap_or(0).min(100),
+        let uid = level.metadata().uid().to_owned();
+        match (spec.r#type(), spec.limited().present(), spec.exempt().present()) {
+            ("Exempt", None, _) => Ok(PriorityLevel {
+                name,
+                uid,
+                shares: spec.exempt().nominal_concurrency_shares().map_or(Ok(0), unsigned)?,
+                lendable_percent: spec.exempt().lendable_percent().map_or(Ok(0), unsigned)?.min(100),
                 borrowing_limit_percent: None,
                 response: LimitResponse::Exempt,
             }),
             ("Limited", Some(limited), None) => Ok(PriorityLevel {
-                metadata,
-                shares: limited.nominal_concurrency_shares.unwrap_or(SHARES_DEFAULT),
-                lendable_percent: limited.lendable_percent.unwrap_or(0).min(100),
-                borrowing_limit_percent: limited.borrowing_limit_percent,
-                response: parse_limit_response(limited.limit_response)?,
+                name,
+                uid,
+                shares: limited.nominal_concurrency_shares().map_or(Ok(SHARES_DEFAULT), unsigned)?,
+                lendable_percent: limited.lendable_percent().map_or(Ok(0), unsigned)?.min(100),
+                borrowing_limit_percent: limited.borrowing_limit_percent().map(unsigned).transpose()?,
+                response: limit_response(limited.limit_response())?,
             }),
             _ => Err("exactly one of limited and exempt must be set, matching type".to_owned()),
         }
@@ -222,22 +126,21 @@ impl PriorityLevel {
     }
 }
 
-fn parse_limit_response(raw: RawResponse) -> Result<LimitResponse, String> {
-    match (raw.kind.as_str(), raw.queuing) {
+fn limit_response(response: &v1::LimitResponse) -> Result<LimitResponse, String> {
+    match (response.r#type(), response.queuing().present()) {
         ("Reject", None) => Ok(LimitResponse::Reject),
         ("Queue", Some(queuing)) => {
-            let dealer = Dealer::new(queuing.queues.min(QUEUES_MAX), queuing.hand_size)
-                .ok_or_else(|| format!("invalid handSize {} for {} queues", queuing.hand_size, queuing.queues))?;
-            Ok(LimitResponse::Queue { dealer, length_max: queuing.queue_length_limit.max(1) })
+            let (queues, hand_size) = (unsigned(queuing.queues())?, unsigned(queuing.hand_size())?);
+            let dealer = Dealer::new(queues.min(QUEUES_MAX), hand_size)
+                .ok_or_else(|| format!("invalid handSize {hand_size} for {queues} queues"))?;
+            Ok(LimitResponse::Queue { dealer, length_max: unsigned(queuing.queue_length_limit())?.max(1) as usize })
         }
         (kind, _) => Err(format!("queuing does not match limitResponse type {kind:?}")),
     }
 }
 
-impl FlowSchema {
-    pub fn from_json(object: &Value) -> Result<Self, String> {
-        FlowSchema::deserialize(object).map_err(|e| e.to_string())
-    }
+fn unsigned(number: i64) -> Result<u32, String> {
+    u32::try_from(number).map_err(|_| format!("{number} is out of range"))
 }
 
 #[cfg(test)]
@@ -279,8 +182,8 @@ mod tests {
             },
         });
         let schema = FlowSchema::from_json(&schema).unwrap();
-        assert_eq!((schema.spec.matching_precedence, schema.spec.distinguisher_method), (1000, None));
-        assert!(schema.spec.rules[0].resource_rules.is_empty());
+        assert_eq!((schema.precedence, schema.distinguisher), (1000, None));
+        assert!(schema.rules().first().unwrap().resource_rules().is_empty());
         assert!(FlowSchema::from_json(&json!({"metadata": {"name": "s"}})).is_err());
     }
 }

@@ -124,7 +124,7 @@ impl Output<'_> {
         match self.check(outcome) {
             Outcome::Converted(converted) => {
                 self.sink.put(&converted.record)?;
-                self.report.add_object(converted);
+                self.count(converted);
             }
             Outcome::Kept { key, record, reason } => {
                 self.sink.put(&record)?;
@@ -137,6 +137,19 @@ impl Output<'_> {
             Outcome::Failed { key, cause } => return Err(Error::at(&key, cause)),
         }
         Ok(())
+    }
+
+    fn count(&mut self, converted: Converted) {
+        let is_encrypted = converted.record.value.starts_with(ENCRYPTED_PREFIX);
+        let counts = self.report.resources.entry(converted.resource.name.clone()).or_default();
+        counts.objects += 1;
+        counts.crd_missing = converted.crd_missing;
+        counts.encrypted += u64::from(is_encrypted);
+        counts.decrypted += u64::from(converted.was_encrypted && !is_encrypted);
+        if let Some(version) = converted.source_version {
+            *counts.versions.entry(version).or_default() += 1;
+        }
+        converted.dropped_fields.into_iter().for_each(|field| counts.add_dropped_field(field));
     }
 
     /// Turns a record that the sink cannot hold into a failure.

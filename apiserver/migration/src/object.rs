@@ -135,7 +135,7 @@ impl Decoded {
 /// whatever its `--storage-media-type`, and takes the `resourceVersion` from the key's revision.
 pub fn to_etcd(value: &[u8]) -> Result<&[u8], DecodeError> {
     let (_, json) = value::unpack(value)?;
-    let type_meta = codec::type_meta(json)?;
+    let type_meta = codec::exact_type_meta(json)?;
     if type_meta.api_version.is_empty() || type_meta.kind.is_empty() {
         return Err(DecodeError::UnknownFormat);
     }

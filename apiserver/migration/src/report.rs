@@ -3,11 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kuorum_encryption::ENCRYPTED_PREFIX;
 use kuorum_proto::prefix::Prefix;
 use serde::{Serialize, Serializer};
 
-use crate::conversion::Converted;
 use crate::keys;
 
 /// Beyond this many groups of keys, further ones are counted under [`ELSEWHERE`].
@@ -141,25 +139,16 @@ impl Serialize for KeyGroups {
     }
 }
 
+impl ResourceCounts {
+    pub(crate) fn add_dropped_field(&mut self, field: String) {
+        let is_listed = self.dropped_fields.len() < GROUPS_MAX || self.dropped_fields.contains_key(&field);
+        *self.dropped_fields.entry(if is_listed { field } else { ELSEWHERE.to_owned() }).or_default() += 1;
+    }
+}
+
 impl Report {
     pub(crate) fn new(prefix: &Prefix, revision: u64) -> Self {
         Report { revision, prefix: prefix.to_string(), ..Report::default() }
-    }
-
-    pub(crate) fn add_object(&mut self, converted: Converted) {
-        let is_encrypted = converted.record.value.starts_with(ENCRYPTED_PREFIX);
-        let counts = self.resources.entry(converted.resource.name.clone()).or_default();
-        counts.objects += 1;
-        counts.crd_missing = converted.crd_missing;
-        counts.encrypted += u64::from(is_encrypted);
-        counts.decrypted += u64::from(converted.was_encrypted && !is_encrypted);
-        if let Some(version) = converted.source_version {
-            *counts.versions.entry(version).or_default() += 1;
-        }
-        for field in converted.dropped_fields {
-            let is_listed = counts.dropped_fields.len() < GROUPS_MAX || counts.dropped_fields.contains_key(&field);
-            *counts.dropped_fields.entry(if is_listed { field } else { ELSEWHERE.to_owned() }).or_default() += 1;
-        }
     }
 
     pub(crate) fn add_other_cluster(&mut self, prefix: Option<Prefix>) {

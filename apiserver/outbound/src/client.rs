@@ -18,17 +18,17 @@ use rustls_pki_types::ServerName;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::connector::Proxies;
 use super::exec::{self, Plugin};
 use super::kubeconfig::{Kubeconfig, Token};
 use super::tls::TrustError;
 use super::trust::TrustSource;
 use crate::backoff::Backoff;
+use crate::connector::Proxies;
 use crate::document;
-use crate::egress::Network;
 use crate::error::CallError;
 use crate::redirect::{self, Redirects, redirect_target};
-use crate::transport::{Body, Route, Transport};
+use crate::route::{Network, Route};
+use crate::transport::{Body, Transport};
 
 /// Larger responses are rejected. No review or key set exceeds this size.
 const RESPONSE_BYTES_MAX: usize = 3 * 1024 * 1024;

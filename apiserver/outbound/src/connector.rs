@@ -1,28 +1,23 @@
 //! Opens connections to a server, either directly or through the proxy from a kubeconfig or the environment.
 
-use std::io::{ErrorKind, IoSlice};
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::{HeaderValue, Uri};
-use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
-use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use kuorum_schema::names::ip::is_loopback_host;
 use rustls::ClientConfig;
 use tower::Service;
-use tower::util::BoxCloneSyncService;
 
 use crate::egress;
-use crate::transport::Route;
-
-pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+use crate::error::BoxError;
+use crate::route::Route;
+use crate::stream::Stream;
+use crate::tcp::{Tcp, tcp_connector};
 
 /// Selects the proxy, if any, for a destination.
 #[derive(Clone)]
@@ -134,101 +129,4 @@ fn with_port(url: Uri) -> Result<Uri, BoxError> {
     let host = parts.authority.as_ref().map_or("", |authority| authority.host());
     parts.authority = Some(format!("{host}:{port}").parse()?);
     Ok(Uri::from_parts(parts)?)
-}
-
-pub trait Io: Read + Write + Send + Unpin {}
-impl<T: Read + Write + Send + Unpin> Io for T {}
-
-/// An open connection.
-pub struct Stream {
-    io: Box<dyn Io>,
-    /// Whether the peer is a forwarding HTTP proxy, so that requests must use absolute URLs.
-    is_proxied: bool,
-    is_http2: bool,
-}
-
-impl Stream {
-    pub fn new(io: impl Io + 'static, is_proxied: bool) -> Self {
-        Stream { io: Box::new(io), is_proxied, is_http2: false }
-    }
-
-    /// Wraps a connection after its TLS handshake.
-    pub fn established(io: impl Io + Connection + 'static) -> Self {
-        let connected = io.connected();
-        Stream { is_http2: connected.is_negotiated_h2(), ..Stream::new(io, connected.is_proxied()) }
-    }
-}
-
-impl Connection for Stream {
-    fn connected(&self) -> Connected {
-        let connected = Connected::new().proxy(self.is_proxied);
-        if self.is_http2 { connected.negotiated_h2() } else { connected }
-    }
-}
-
-impl Read for Stream {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: ReadBufCursor<'_>) -> Poll<std::io::Result<()>> {
-        // Many servers close a connection without TLS's `close_notify`, which Go takes as the end of the stream. HTTP
-        // still detects a truncated body that has a length or chunks.
-        match Pin::new(&mut self.io).poll_read(cx, buf) {
-            Poll::Ready(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
-            other => other,
-        }
-    }
-}
-
-impl Write for Stream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<std::io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(cx, buf)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[IoSlice<'_>],
-    ) -> Poll<std::io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write_vectored(cx, bufs)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.io.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(cx)
-    }
-}
-
-/// The error text for a host name that resolves to an address that the route does not allow.
-pub const NOT_ALLOWED: &str = "address not allowed";
-
-/// The TCP keepalive time, which detects dead peers on idle connections.
-const KEEPALIVE: Duration = Duration::from_secs(30);
-
-type Tcp = HttpConnector<BoxCloneSyncService<Name, std::vec::IntoIter<SocketAddr>, std::io::Error>>;
-
-/// Builds a TCP connector that only dials resolved addresses that `route` allows.
-pub fn tcp_connector(route: Route) -> Tcp {
-    // The checked addresses are the ones that get dialed, which prevents DNS rebinding.
-    let resolve = tower::service_fn(move |name: Name| async move {
-        let addresses: Vec<_> = tokio::net::lookup_host((name.as_str(), 0))
-            .await
-            .map_err(|_| std::io::Error::other(format!("dial tcp: lookup {name}: no such host")))?
-            .collect();
-        if addresses.iter().all(|address| (route.allowed)(address.ip())) {
-            Ok(addresses.into_iter())
-        } else {
-            Err(std::io::Error::other(NOT_ALLOWED))
-        }
-    });
-    let mut tcp = HttpConnector::new_with_resolver(BoxCloneSyncService::new(resolve));
-    tcp.enforce_http(false);
-    tcp.set_nodelay(true);
-    tcp.set_connect_timeout(Some(route.connect_timeout));
-    tcp.set_keepalive(Some(KEEPALIVE));
-    tcp
 }

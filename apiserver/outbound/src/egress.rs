@@ -15,29 +15,13 @@ use tokio::net::UnixStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
-use crate::connector::{BoxError, Stream, tcp_connector};
+use crate::error::BoxError;
+pub use crate::route::Network;
+use crate::route::Route;
+use crate::stream::Stream;
+use crate::tcp::tcp_connector;
 use crate::tls::client_config;
-use crate::transport::Route;
 use crate::trust::{Pem, TrustReloader, TrustSource};
-
-/// The network that a destination belongs to. Upstream: `EgressType`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Network {
-    /// Webhooks with a URL or a kubeconfig.
-    ControlPlane,
-    /// Services, pods and kubelets.
-    Cluster,
-}
-
-impl Network {
-    pub fn from_name(name: &str) -> Option<Network> {
-        match name {
-            "controlplane" | "master" => Some(Network::ControlPlane),
-            "cluster" => Some(Network::Cluster),
-            _ => None,
-        }
-    }
-}
 
 /// A tunnel to a network.
 #[derive(Clone)]

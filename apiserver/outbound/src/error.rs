@@ -10,6 +10,8 @@ use http::{StatusCode, Uri};
 use kuorum_schema::Value;
 use rustls::CertificateError;
 
+pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
 /// The maximum length of server-supplied text in an error message.
 const QUOTED_BYTES_MAX: usize = 2048;
 

@@ -10,7 +10,7 @@ use tonic::Streaming;
 use self::wire::packet::Kind;
 use self::wire::proxy_service_client::ProxyServiceClient;
 use self::wire::{Close, Data, Dial, Packet};
-use crate::connector::BoxError;
+use crate::error::BoxError;
 
 pub(crate) mod wire {
     tonic::include_proto!("_");

@@ -199,11 +199,7 @@ fn impersonation_headers(user: &Value) -> Vec<(String, String)> {
 
 /// Percent-encodes `%` and the bytes that a header name cannot contain. Upstream: `headerKeyEscape`.
 fn escape_extra_key(key: &str) -> String {
-    let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"!#$&'*+-.^_`|~".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    key.bytes().map(escape).collect()
+    kuorum_go_syntax::percent_encode(key, b"!#$&'*+-.^_`|~")
 }
 
 /// Returns the PEM from `<key>-data` (Base64), or else the file named by `<key>`.

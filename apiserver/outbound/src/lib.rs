@@ -1,32 +1,45 @@
 //! All outbound connections of a front-end: to webhooks, OIDC issuers, extension API servers, kubelets and local
 //! plugins. This crate owns connection pools, TLS, credentials, proxies, egress tunnels, limits and retries.
+//!
+//! Modules are listed in dependency order: none uses a module of a later group, and there are no cycles.
 
+// Errors, retries and responses.
 mod backoff;
-mod client;
-mod connector;
 mod document;
-pub mod egress;
 mod error;
-mod exec;
-mod konnectivity;
-mod kubeconfig;
 mod redirect;
 mod response_cache;
+
+// Certificates and credentials.
+mod exec;
+mod kubeconfig;
 mod tls;
-mod transport;
 mod trust;
+
+// Sockets and tunnels.
+pub mod egress;
+mod konnectivity;
+mod route;
+mod stream;
+mod tcp;
 pub mod unix;
+
+// Proxies, pools and calls.
+mod client;
+mod connector;
+mod transport;
 
 #[cfg(test)]
 mod tests;
 
 pub use backoff::Backoff;
 pub use client::{Client, Endpoint};
-pub use connector::NOT_ALLOWED;
 pub use error::{CallError, status_text};
 pub use kubeconfig::{HostCredentials, Kubeconfig, KubeconfigError};
 pub use redirect::redirect_target;
 pub use response_cache::ResponseCache;
+pub use route::{Protocols, Route};
+pub use tcp::NOT_ALLOWED;
 pub use tls::TrustError;
-pub use transport::{Body, Protocols, Route};
+pub use transport::Body;
 pub use trust::Pem;

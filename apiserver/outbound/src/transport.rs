@@ -14,8 +14,10 @@ use kuorum_certificates::Identity;
 use rustls_pki_types::ServerName;
 use tower::Service;
 
-use crate::connector::{BoxError, Connector, Proxies, Stream};
-use crate::egress::Network;
+use crate::connector::{Connector, Proxies};
+use crate::error::BoxError;
+use crate::route::{Protocols, Route};
+use crate::stream::Stream;
 use crate::tls::{TrustError, client_config};
 use crate::trust::{Trust, TrustReloader, TrustSource};
 
@@ -37,32 +39,6 @@ const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 pub type Body = http_body_util::combinators::UnsyncBoxBody<Bytes, BoxError>;
 
 type Pool = hyper_util::client::legacy::Client<TimeoutConnector, Body>;
-
-/// How a server is reached.
-#[derive(Clone, Copy, Debug)]
-pub struct Route {
-    /// The egress network. `None` never uses a tunnel.
-    pub network: Option<Network>,
-    pub protocols: Protocols,
-    pub connect_timeout: Duration,
-    /// Returns whether a host name may resolve to this address.
-    pub allowed: fn(std::net::IpAddr) -> bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protocols {
-    /// One connection per in-flight call, which spreads calls over the pods behind a Service address.
-    Http1,
-    /// HTTP/2 where the server offers it.
-    Any,
-}
-
-impl Route {
-    pub const DIRECT: Route =
-        Route { network: None, protocols: Protocols::Any, connect_timeout: Duration::from_secs(10), allowed: |_| true };
-    pub const CONTROL_PLANE: Route = Route { network: Some(Network::ControlPlane), ..Route::DIRECT };
-    pub const CLUSTER: Route = Route { network: Some(Network::Cluster), ..Route::DIRECT };
-}
 
 /// The connection pools of one client, with the settings needed to rebuild them.
 pub struct Transport {

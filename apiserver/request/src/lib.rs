@@ -1,6 +1,7 @@
 //! The request attributes shared by authorization, audit, priority and fairness, and admission.
 
 mod attributes;
+pub mod identity_lease;
 pub mod selector;
 pub mod user;
 

@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use kuorum_files::{AtomicFile, MODE_SECRET};
 
 use crate::event::timestamp;
 
@@ -85,7 +86,7 @@ impl RotatingFile {
 }
 
 fn open(path: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).mode(0o600).open(path)
+    OpenOptions::new().create(true).append(true).mode(MODE_SECRET).open(path)
 }
 
 /// Returns the text before and after the timestamp in a backup's name: `audit-` and `.log`.
@@ -138,19 +139,14 @@ fn is_stamp(text: &str) -> bool {
         && text.bytes().all(|b| b.is_ascii_digit() || matches!(b, b'-' | b'T' | b'.'))
 }
 
-/// Compresses to a temporary name first, so that a crash never leaves a partial backup.
+/// Replaces a backup with its compressed form. A crash never leaves a partial one.
 fn compress(path: &Path) -> io::Result<()> {
-    let mut name = path.as_os_str().to_owned();
-    name.push(GZIP);
-    let target = PathBuf::from(name);
-    let partial = target.with_extension("gz.partial");
-    let mut out = GzEncoder::new(
-        OpenOptions::new().create(true).write(true).truncate(true).mode(0o600).open(&partial)?,
-        Compression::default(),
-    );
+    let mut target = path.to_path_buf();
+    target.as_mut_os_string().push(GZIP);
+    kuorum_files::remove_abandoned(&target);
+    let mut out = GzEncoder::new(AtomicFile::create(&target, MODE_SECRET)?, Compression::default());
     io::copy(&mut File::open(path)?, &mut out)?;
-    out.finish()?.sync_all()?;
-    fs::rename(&partial, &target)?;
+    out.finish()?.commit()?;
     fs::remove_file(path)
 }
 

@@ -167,7 +167,7 @@ async fn cancellations_panics_rejections_and_watches_are_recorded() {
     assert_eq!(lines(&path)[1]["responseStatus"]["message"], "APIServer panic'd: deliberate");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn batches_are_bounded_and_flushed_on_close() {
     let server = FakeWebhook::default();
     let dir = tempfile::tempdir().unwrap();
@@ -187,7 +187,7 @@ async fn batches_are_bounded_and_flushed_on_close() {
     begin(&auditor, "late").emit_completed(code(200)).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn webhook_is_retried_up_to_five_attempts() {
     let server = FakeWebhook::default();
     server.errors.lock().extend(["timeout", "400"]);

@@ -82,8 +82,8 @@ fn validate_secret(object: &Object, id: &str, presented: &str, now: i64) -> Opti
     let expires = match expiration.as_str() {
         "" => None,
         text => match kuorum_schema::time::Timestamp::parse(text) {
-            Ok(timestamp) if timestamp.seconds >= now => Some(timestamp.seconds),
-            Ok(_) => return reject("expired"),
+            Ok(timestamp) if crate::jwt::has_passed(timestamp.seconds, now) => return reject("expired"),
+            Ok(timestamp) => Some(timestamp.seconds),
             Err(_) => return reject("malformed expiration"),
         },
     };

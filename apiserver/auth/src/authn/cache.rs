@@ -2,14 +2,14 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::RwLock;
 use xxhash_rust::xxh3::Xxh3DefaultBuilder;
 
+use super::Authenticated;
 use super::objects::Objects;
 use super::service_account::ObjectDependencies;
-use super::{Authenticated, unix_now};
 
 /// How long a token is cached, as in kube-apiserver.
 const TTL: Duration = Duration::from_secs(10);
@@ -48,11 +48,7 @@ impl TokenCache {
 
     pub fn put(&self, token: &str, authenticated: Arc<Authenticated>, dependencies: ObjectDependencies) {
         let now = Instant::now();
-        let mut until = now + TTL;
-        if let Some(expires) = authenticated.expires {
-            let seconds_left = expires.saturating_sub(unix_now()).max(0);
-            until = until.min(now + Duration::from_secs(seconds_left.unsigned_abs().min(TTL.as_secs())));
-        }
+        let until = now + time_to_live(authenticated.expires, SystemTime::now());
         let mut entries = self.entries.write();
         if entries.len() >= TOKENS_MAX {
             entries.retain(|_, e| now < e.until);
@@ -61,5 +57,27 @@ impl TokenCache {
             }
         }
         entries.insert(token.into(), Entry { until, authenticated, dependencies });
+    }
+}
+
+/// Returns how long a token that `expires` at this Unix time may be cached.
+fn time_to_live(expires: Option<i64>, now: SystemTime) -> Duration {
+    let Some(expires) = expires else { return TTL };
+    let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    Duration::from_secs(expires.try_into().unwrap_or(0)).saturating_sub(now).min(TTL)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_not_cached_beyond_its_expiry() {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_millis(100_750);
+        for (expires, millis) in
+            [(None, 10_000), (Some(i64::MAX), 10_000), (Some(101), 250), (Some(100), 0), (Some(-1), 0)]
+        {
+            assert_eq!(time_to_live(expires, now).as_millis(), millis, "{expires:?}");
+        }
     }
 }

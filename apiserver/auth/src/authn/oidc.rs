@@ -18,7 +18,7 @@ use kuorum_schema::{Map, Value};
 use serde::Deserialize;
 
 use super::{Authenticated, AuthnError, AuthnResult};
-use crate::jwt::{Jwt, one_or_many};
+use crate::jwt::{Jwt, has_passed, one_or_many};
 use provider::Provider;
 
 pub use config::{AnonymousSpec, AuthenticationConfiguration, ConfigError, Flags, JwtSpec};
@@ -95,7 +95,7 @@ impl Oidc {
             return Err(format!("oidc: id token issued by a different provider, expected {expected:?} got {issuer:?}"));
         }
         let expires = time_claim(&claims, "exp")?.unwrap_or(0);
-        if expires < now {
+        if has_passed(expires, now) {
             let at = kuorum_schema::time::Timestamp { seconds: expires, nanos: 0 }.to_rfc3339();
             return Err(format!("oidc: token is expired (Token Expiry: {at})"));
         }

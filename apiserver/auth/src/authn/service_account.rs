@@ -108,7 +108,8 @@ impl Verifier {
             bound::validate(self, &claims, now, &mut dependencies, &mut annotations).await?
         };
         let user = Arc::new(user.authenticated());
-        let authenticated = Authenticated { user, audiences, annotations, expires: claims.expires };
+        let warning = legacy::warning(&annotations);
+        let authenticated = Authenticated { user, audiences, annotations, warning, expires: claims.expires };
         Ok(Some(Verified { authenticated, dependencies }))
     }
 

@@ -243,7 +243,7 @@ impl Authorizer for NodeAuthorizer {
         MaybeDecision::Ready(match node_identity(attributes.user) {
             NodeIdentity::NotANode => Decision::none(),
             NodeIdentity::Unknown => {
-                let user = super::message::quoted(&attributes.user.name);
+                let user = kuorum_go_syntax::quote(&attributes.user.name);
                 Decision::no_opinion(format!("unknown node for user {user}"))
             }
             NodeIdentity::Node(node) => match self.decide(node, attributes) {

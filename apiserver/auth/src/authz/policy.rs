@@ -4,7 +4,7 @@ mod condition;
 mod reconcile;
 
 pub use condition::Condition;
-pub use reconcile::{Action, reconcile};
+pub use reconcile::{Action, inherit, predecessor, reconcile};
 
 use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata};
 use kuorum_schema::api::rbac_v1::{self, ClusterRole, RoleBinding};

@@ -7,6 +7,7 @@ pub mod rule;
 use std::fmt;
 use std::sync::Arc;
 
+use kuorum_go_syntax::quote;
 use kuorum_request::Attributes;
 use kuorum_request::user::User;
 use kuorum_schema::Value;
@@ -14,7 +15,6 @@ use kuorum_schema::messages::aggregate;
 use parking_lot::RwLock;
 
 use super::decision::{Authorizer, Decision, MaybeDecision, Reason, RuleList};
-use super::message::quoted;
 use index::{Binding, Index};
 use rule::PolicyRule;
 
@@ -50,7 +50,7 @@ pub struct Rbac {
 
 /// A binding references a role that does not exist.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{kind}.{GROUP} {} not found", quoted(.name))]
+#[error("{kind}.{GROUP} {} not found", quote(.name))]
 pub struct RoleMissing {
     /// Either `role` or `clusterrole`.
     pub kind: &'static str,
@@ -158,12 +158,12 @@ impl fmt::Display for Grant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let b = &self.binding;
         let (kind, name) = if b.namespace.is_empty() {
-            ("ClusterRoleBinding", quoted(&b.name))
+            ("ClusterRoleBinding", quote(&b.name))
         } else {
-            ("RoleBinding", quoted(&format!("{}/{}", b.name, b.namespace)))
+            ("RoleBinding", quote(&format!("{}/{}", b.name, b.namespace)))
         };
         let role = if b.role_is_cluster { "ClusterRole" } else { "Role" };
-        write!(f, "RBAC: allowed by {kind} {name} of {role} {}", quoted(&b.role))?;
+        write!(f, "RBAC: allowed by {kind} {name} of {role} {}", quote(&b.role))?;
         match b.subjects.get(self.subject) {
             Some(subject) => write!(f, " to {subject}"),
             None => Ok(()),

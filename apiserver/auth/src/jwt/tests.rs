@@ -114,7 +114,7 @@ fn times_have_a_minute_of_leeway() {
     for (expires, not_before, issued, expected) in [
         (None, None, None, Ok(())),
         (Some(now - 59), Some(now + 59), Some(now + 59), Ok(())),
-        (Some(now - 61), None, None, Err(TimeError::Expired)),
+        (Some(now - 60), None, None, Err(TimeError::Expired)),
         (None, Some(now + 61), None, Err(TimeError::NotValidYet)),
         (None, None, Some(now + 61), Err(TimeError::IssuedInTheFuture)),
         (Some(i64::MAX), Some(i64::MIN), Some(i64::MIN), Ok(())),

@@ -71,7 +71,7 @@ mod tests {
         assert!(batcher.is_complete(1), "the others did not come");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn the_wait_ends_an_interval_after_the_last_message() {
         let (mut batcher, hour) = (Batcher::default(), Duration::from_secs(3600));
         assert!(poll_fn(|cx| batcher.poll_elapsed(cx, hour)).now_or_never().is_some(), "the first message");

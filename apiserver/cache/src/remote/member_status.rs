@@ -7,16 +7,9 @@ use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::{Member, MemberListRequest, StatusRequest, StatusResponse};
 
 use super::members::Members;
+use crate::backend::MemberState;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
-
-/// A member's status, or the error from querying it.
-pub struct MemberState {
-    /// The member's name, or its URL if no member responded.
-    pub name: String,
-    pub is_voter: bool,
-    pub status: Result<StatusResponse, String>,
-}
 
 /// Returns the status of each member listed by the most up-to-date known member. If none responds, reports the
 /// known URLs.

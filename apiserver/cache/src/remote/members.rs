@@ -33,7 +33,7 @@ pub(crate) struct Members {
     learned: Mutex<Vec<String>>,
     leader: watch::Sender<LeaderHint>,
     channels: Mutex<HashMap<String, Channel>>,
-    /// The channel of the current session, which is also used for historical reads.
+    /// The channel of the current session, which is also used for reads of past revisions.
     session: watch::Sender<Option<Channel>>,
 }
 

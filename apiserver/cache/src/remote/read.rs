@@ -1,4 +1,4 @@
-//! Historical reads from the store: a range at a revision, and the event history of a range.
+//! Reads past revisions from the store: a range at a revision, and the events of a range between two revisions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use tonic::transport::Channel;
 
 use super::{MESSAGE_BYTES_MAX, Remote};
 use crate::error::StoreError;
-use crate::history::HISTORY_BYTES_MAX;
 use crate::object::Object;
 use crate::resource::Resource;
 use crate::snapshot::SnapshotError;
+use crate::watch_start::REPLAY_BYTES_MAX;
 
-/// Maximum failed attempts for a historical read.
+/// Maximum failed attempts for one read.
 const ATTEMPTS_MAX: usize = 3;
 /// How long a failed read waits for the session to notice the same failure and move.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -28,7 +28,7 @@ pub(super) fn decode_object(resource: &Resource, kv: &v1::KeyValue) -> Option<Ar
 }
 
 impl Remote {
-    pub async fn range_at(
+    pub(super) async fn past_range(
         &self,
         prefix: &str,
         revision: u64,
@@ -41,7 +41,7 @@ impl Remote {
         Ok(kvs)
     }
 
-    pub async fn history(
+    pub(super) async fn past_events(
         &self,
         prefix: &str,
         after: u64,
@@ -59,7 +59,7 @@ impl Remote {
             up_to_revision: up_to,
             position: self.position.history_only(),
         };
-        let mut events = self.read(after, deadline, |client| Box::pin(history(client, request.clone()))).await?;
+        let mut events = self.read(after, deadline, |client| Box::pin(read_events(client, request.clone()))).await?;
         self.keyspace.map_events(&mut events);
         Ok(events)
     }
@@ -121,7 +121,7 @@ async fn range(
     Ok(kvs)
 }
 
-async fn history(
+async fn read_events(
     mut client: StoreClient<Channel>,
     request: v1::HistoryRequest,
 ) -> Result<Vec<v1::Event>, tonic::Status> {
@@ -130,7 +130,7 @@ async fn history(
     let mut bytes = 0;
     while let Some(batch) = batches.message().await? {
         bytes += batch.events.iter().map(|e| e.value.len() + e.prev_value.len()).sum::<usize>();
-        if bytes > HISTORY_BYTES_MAX {
+        if bytes > REPLAY_BYTES_MAX {
             return Err(tonic::Status::out_of_range("too much history"));
         }
         events.extend(batch.events);

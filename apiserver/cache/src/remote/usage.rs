@@ -17,7 +17,7 @@ const ROWS: u32 = 5;
 pub(super) type LastUsage = tokio::sync::Mutex<Option<(Instant, Box<UsageReport>)>>;
 
 impl Remote {
-    pub async fn usage(&self) -> Result<UsageReport, String> {
+    pub(super) async fn recent_usage(&self) -> Result<UsageReport, String> {
         let mut last = self.last_usage.lock().await;
         if let Some((_, report)) = last.as_ref().filter(|(at, _)| at.elapsed() < REPORT_LIFETIME) {
             return Ok(UsageReport::clone(report));
@@ -34,7 +34,7 @@ impl Remote {
     async fn fetch_usage(&self) -> Result<UsageReport, tonic::Status> {
         let unavailable = || tonic::Status::unavailable("no member is responding");
         let channel = self.members.session().borrow().clone().ok_or_else(unavailable)?;
-        let request = UsageRequest { prefix: self.keyspace.prefix.to_string(), limit: ROWS };
+        let request = UsageRequest { prefix: self.keyspace.prefix.to_string(), limit: ROWS, recursive: false };
         let mut responses = InspectClient::new(channel).usage(request).await?.into_inner();
         loop {
             if let Some(report) = responses.message().await?.ok_or_else(unavailable)?.report {

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use kuorum_proto::error::failure_reason;
+use kuorum_proto::prefix::QUOTA_EXCEEDED;
 use kuorum_proto::v1;
 use kuorum_proto::v1::store_client::StoreClient;
 use kuorum_proto::v1::txn_result::Outcome;
@@ -315,6 +316,7 @@ async fn to_commit_outcome(
             let code = rejected.code();
             let message = rejected.message;
             Err(match code {
+                RejectedCode::NoSpace if message.starts_with(QUOTA_EXCEEDED) => StoreError::OverPrefixQuota(message),
                 RejectedCode::NoSpace => StoreError::NoSpace(message),
                 RejectedCode::TooLarge => StoreError::TooLarge(message),
                 RejectedCode::Overloaded => StoreError::Overloaded(message),

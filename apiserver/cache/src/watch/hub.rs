@@ -16,7 +16,7 @@ use crate::object::Field;
 use crate::observer::Change;
 
 /// Maximum events in a resource's ring: enough for a client to reconnect, and for a slow watcher to catch up after a
-/// burst. Older events are read from the store's history.
+/// burst. Older events are read from the store.
 const RING_EVENTS_MAX: usize = 16_384;
 /// Maximum bytes held only by the ring (old object versions).
 const RING_BYTES_MAX: usize = 8 << 20;
@@ -100,7 +100,7 @@ impl Hub {
         woken.into_iter().for_each(Waker::wake);
     }
 
-    /// Restarts at `revision`, discarding the history. Every watcher expires.
+    /// Restarts at `revision`, discarding all events. Every watcher expires.
     pub fn reset(&self, revision: u64, publish: impl FnOnce()) {
         let mut woken = Vec::new();
         {

@@ -1,7 +1,7 @@
 //! An index of the events that are older than the ring: which revisions changed which objects and nodes.
 //!
 //! When thousands of kubelets resume their watches at once, each has missed few events or none. With this index, each
-//! reads only those from the store, instead of the history of the whole resource.
+//! reads only those from the store, instead of the events of the whole resource.
 
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hasher as _};
@@ -27,7 +27,7 @@ pub(crate) struct PastEvents {
     entries: VecDeque<Entry>,
     /// Every event with a greater revision is indexed, or still in the ring.
     horizon: u64,
-    /// The store has refused the history after this revision, so it would refuse that after earlier ones.
+    /// The store has refused the events after this revision, so it would refuse those after earlier ones.
     refused: Option<u64>,
 }
 

@@ -90,7 +90,7 @@ pub struct Chunk {
 /// Why a watch ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchEnd {
-    /// The watcher was too slow, or the store's history has a gap: the client must list again. 410 Expired.
+    /// The watcher was too slow, or the events have a gap: the client must list again. 410 Expired.
     #[error("the watcher fell behind")]
     Expired,
 }
@@ -104,7 +104,7 @@ pub struct Watcher {
     selection: Selection,
     initial: Option<SnapshotCursor>,
     backlog: VecDeque<Arc<Event>>,
-    /// Charges `initial`, or a `backlog` from the store's history, until it has been delivered.
+    /// Charges `initial`, or a `backlog` from the store, until it has been delivered.
     pinned: Option<Pinned>,
     /// Events of the ring that come after `backlog`. A watcher that stalls does not keep them alive.
     recent: VecDeque<Weak<Event>>,
@@ -169,13 +169,13 @@ impl Watcher {
         self.recent = events.iter().map(Arc::downgrade).collect();
     }
 
-    /// Starts with events read from the store's history, and charges them to the budget for pinned versions.
-    pub(crate) fn replay_history(&mut self, events: impl Iterator<Item = Arc<Event>>) {
+    /// Starts with events read from the store, and charges them to the budget for pinned versions.
+    pub(crate) fn replay_past(&mut self, events: impl Iterator<Item = Arc<Event>>) {
         self.backlog = events.filter(|event| self.subscription.key.matches(event)).collect();
         self.pinned = self.resource.pin_bytes(self.backlog.iter().map(|event| event.versions_bytes()).sum());
     }
 
-    /// Returns a handle that reports when the watch must end because its initial events or history pin too much memory.
+    /// Returns a handle that reports when the watch must end because its initial or past events pin too much memory.
     pub fn eviction(&self) -> Eviction {
         self.pinned.as_ref().map(Pinned::eviction).unwrap_or_default()
     }

@@ -11,6 +11,7 @@ use kuorum_cache::{
     CommitOutcome, Expect, KeyTag, Resource, ResourceSpec, SnapshotError, Store, StoreError, Txn, ValueTransformer,
     value,
 };
+use kuorum_cache_testing::InMemory;
 use tokio::time::Instant;
 
 const SECRETS: &str = "/registry/core/secrets/";

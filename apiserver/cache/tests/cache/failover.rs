@@ -10,6 +10,8 @@ use crate::fake::{Cluster, ReadFault};
 use bytes::Bytes;
 use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchStart, Watcher};
 use kuorum_cache::{CommitOutcome, Config, Resource, ResourceSpec, Store, StoreError, Txn, value};
+use kuorum_cache_testing::InMemory;
+use kuorum_test_support::wait;
 use tokio::time::Instant;
 
 fn deadline() -> Instant {
@@ -50,8 +52,8 @@ async fn read(watcher: &mut Watcher, count: usize) -> Vec<(String, String, u64)>
     seen
 }
 
-#[tokio::test]
-async fn loads_watches_and_reads_history() {
+#[tokio::test(start_paused = true)]
+async fn loads_watches_and_reads_past_revisions() {
     let cluster = Cluster::new();
     for i in 0..10 {
         cluster.put(&format!("/registry/core/things/a{i}"), packed(&format!("a{i}")));
@@ -120,7 +122,7 @@ async fn nothing_is_lost_or_doubled_under_broken_connections() {
     assert_eq!(seen, committed);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn requests_fail_without_quorum_and_recover() {
     let cluster = Cluster::new();
     let (store, resource) = front_end(&cluster);
@@ -141,7 +143,7 @@ async fn requests_fail_without_quorum_and_recover() {
     assert!(resource.get("", "c").is_some());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lost_response_is_retried_or_reported_unknown() {
     let cluster = Cluster::new();
     let (store, resource) = front_end(&cluster);
@@ -151,16 +153,14 @@ async fn lost_response_is_retried_or_reported_unknown() {
     let lost = store.commit(create("a"), Instant::now() + Duration::from_millis(300)).await;
     assert!(matches!(lost, Err(StoreError::OutcomeUnknown(_))), "{lost:?}");
     let (retried, _) = tokio::join!(store.commit(create("b"), deadline()), async {
-        while cluster.duplicate_count() == 0 {
-            tokio::task::yield_now().await;
-        }
+        wait::until_true("a retry", async || cluster.duplicate_count() > 0).await;
         cluster.drop_responses(false);
     });
     assert!(matches!(retried, Ok(CommitOutcome::Committed(_))), "{retried:?}");
 }
 
-#[tokio::test]
-async fn history_gap_causes_relist() {
+#[tokio::test(start_paused = true)]
+async fn compacted_events_cause_relist() {
     let cluster = Cluster::new();
     cluster.put("/registry/core/things/a", packed("a"));
     let (store, resource) = front_end(&cluster);
@@ -234,30 +234,24 @@ async fn a_resource_may_be_registered_late() {
     register_under_load(&memory).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_quorum_is_noticed_without_any_request() {
     let cluster = Cluster::new();
     let (store, _) = front_end(&cluster);
     store.wait_ready().await;
     assert!(store.available());
     cluster.set_down(&[0, 1, 2]);
-    let gone = async {
-        while store.available() {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    tokio::time::timeout(deadline() - Instant::now(), gone).await.unwrap();
+    wait::until_true("the loss of the quorum", async || !store.available()).await;
     // Requests now fail without waiting for their deadline.
     assert!(matches!(store.fence(deadline()).await, Err(StoreError::Unavailable(_))));
     let rejected = store.commit(Txn::create("/registry/core/things/a", packed("a")), deadline()).await;
     assert!(matches!(rejected, Err(StoreError::Unavailable(_))), "{rejected:?}");
     cluster.set_down(&[]);
-    let back = async { while store.fence(deadline()).await.is_err() {} };
-    tokio::time::timeout(deadline() - Instant::now(), back).await.unwrap();
+    wait::until_true("a fence", async || store.fence(deadline()).await.is_ok()).await;
     assert!(store.available());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reads_in_flight_move_on_from_a_member_that_fails_or_hangs() {
     for fault in [ReadFault::Fail, ReadFault::Hang] {
         let cluster = Cluster::new();
@@ -271,21 +265,20 @@ async fn reads_in_flight_move_on_from_a_member_that_fails_or_hangs() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn store_is_unavailable_while_only_writes_work() {
     let cluster = Cluster::new();
     let (store, _) = front_end(&cluster);
     store.wait_ready().await;
     (0..3).for_each(|member| cluster.break_reads(member, ReadFault::Hang));
-    let until = deadline();
-    while store.available() {
-        assert!(Instant::now() < until, "the store stays available");
+    wait::until_true("the store to be unavailable", async || {
         store.commit(Txn::new().put("/registry/core/things/a".to_owned(), packed("a")), deadline()).await.unwrap();
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        !store.available()
+    })
+    .await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn past_snapshot_is_not_reused_before_a_deletion() {
     let store = Store::memory();
     let resource =
@@ -301,14 +294,14 @@ async fn past_snapshot_is_not_reused_before_a_deletion() {
     assert_eq!(resource.snapshot_at(revisions[0], deadline()).await.unwrap().len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_session_that_began_at_a_follower_moves_to_the_leader() {
     let cluster = Cluster::new();
     cluster.set_leader(2);
     let (store, _) = front_end(&cluster);
-    let until = deadline();
-    while cluster.session_member() != 2 {
-        assert!(Instant::now() < until, "the session stays at member {}", cluster.session_member());
+    wait::until_true("a session with the leader", async || {
         store.commit(Txn::new().put("/registry/core/things/a".to_owned(), packed("a")), deadline()).await.unwrap();
-    }
+        cluster.session_member() == 2
+    })
+    .await;
 }

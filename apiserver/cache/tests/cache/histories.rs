@@ -40,7 +40,7 @@ async fn assert_expires(mut watcher: Watcher) {
     assert!(matches!(next, Ok(Err(WatchEnd::Expired))));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nothing_of_the_old_history_outlives_a_restore() {
     let (cluster, store, resource, watcher) = start().await;
     let first_page = resource.snapshot();
@@ -64,7 +64,7 @@ async fn nothing_of_the_old_history_outlives_a_restore() {
     assert!(matches!(next_page, Err(SnapshotError::Compacted { .. })));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn front_end_is_out_of_service_while_the_store_lacks_what_it_has_seen() {
     let (cluster, store, resource, watcher) = start().await;
     cluster.set_rolled_back(true);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchEnd, WatchStart, Watcher};
 use kuorum_cache::{Object, Pinned, Resource, ResourceSpec, Snapshot, Store, Txn, value};
+use kuorum_cache_testing::InMemory;
 use proptest::prelude::*;
 use tokio::time::Instant;
 
@@ -91,7 +92,7 @@ async fn compare_with_snapshots(steps: Vec<PinStep>) {
 }
 
 #[tokio::test]
-async fn an_evicted_snapshot_is_read_from_the_history() {
+async fn an_evicted_snapshot_is_read_from_the_store() {
     let cache = Fixture::with_budget(150 * KIB);
     let mut lists = Vec::new();
     for _ in 0..10 {
@@ -108,7 +109,7 @@ async fn an_evicted_snapshot_is_read_from_the_history() {
 }
 
 #[tokio::test]
-async fn snapshot_from_history_shares_unchanged_objects() {
+async fn past_snapshot_shares_unchanged_objects() {
     let cache = Fixture::with_budget(usize::MAX);
     cache.rewrite().await;
     let revision = cache.store.revision();
@@ -149,7 +150,7 @@ async fn initial_events_are_charged_until_they_are_delivered() {
 }
 
 #[tokio::test]
-async fn a_stalled_watcher_does_not_hold_the_ring_and_is_charged_for_history() {
+async fn a_stalled_watcher_does_not_hold_the_ring_and_is_charged_for_past_events() {
     let cache = Fixture::with_budget(usize::MAX);
     let start = cache.store.revision();
     cache.put(0, 1024 * KIB).await;

@@ -35,7 +35,7 @@ fn names(resource: &Resource) -> Vec<String> {
     resource.snapshot().iter().map(|object| object.key().to_owned()).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn keys_are_mapped_in_both_directions() {
     let cluster = Cluster::new();
     for key in ["/t/a/core/things/loaded", "/t/a/core/lates/late", "/t/ab/core/things/x", "/registry/core/things/y"] {
@@ -54,7 +54,7 @@ async fn keys_are_mapped_in_both_directions() {
     assert_eq!(names(&late), ["late"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn incomplete_cluster_is_not_served_and_watches_do_not_cross_its_restore() {
     let cluster = Cluster::new();
     let before = cluster.put("/t/a/core/things/old", object());

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use kuorum_cache::watch::{ChunkLimits, Filter, JsonLines, Scope, WatchStart, Watcher};
 use kuorum_cache::{CommitOutcome, Field, Object, Resource, ResourceSpec, Store, Txn, value};
+use kuorum_cache_testing::InMemory;
 use proptest::prelude::*;
 use tokio::time::Instant;
 
@@ -287,7 +288,7 @@ async fn slow_watcher_expires_without_delaying_others() {
     let mut cx = Context::from_waker(Waker::noop());
     let polled = slow.watcher.poll_chunk(&mut cx, &JsonLines, ChunkLimits::default());
     assert!(matches!(polled, Poll::Ready(Err(_))), "{polled:?}");
-    // A new watcher that starts before the ring reads everything from the store's history.
+    // A new watcher that starts before the ring reads everything from the store.
     fixture.watch(Selection::default(), Some(20_000)).await;
     let mut late = fixture.watchers.pop().unwrap();
     while late.read(1000) {}

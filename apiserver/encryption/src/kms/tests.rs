@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use kuorum_test_support::wait;
 use parking_lot::Mutex as Lock;
 use tokio::net::UnixListener;
 use tokio_stream::wrappers::UnixListenerStream;
@@ -155,6 +156,37 @@ async fn unhealthy_plugin_is_reported_by_health_and_reads() {
     recovered.recv().await.unwrap();
     other.prepare(&value).await;
     assert_eq!(other.decrypt(&value, b"key").unwrap().0, b"value");
+    task.abort();
+}
+
+#[tokio::test]
+async fn a_healthy_plugin_is_polled_every_minute() {
+    let Fixture { plugin, config, _dir } = start().await;
+    let kms = Arc::new(Kms::new(&config, Arc::default()));
+    kms.poll().await.unwrap();
+    let old_tag = kms.write_key_tag();
+    let watching = kms.clone();
+    let task = tokio::spawn(async move { watching.watch(|| ()).await });
+    // The clock runs during a call of the plugin, whose timeout a paused clock would skip to.
+    let skip_to_next_poll = async || {
+        tokio::task::yield_now().await;
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(60)).await;
+        tokio::time::resume();
+    };
+    let soon = async |what: &str, condition: &dyn Fn() -> bool| {
+        let polled = wait::until_true(what, async || condition());
+        tokio::time::timeout(POLL_HEALTHY / 2, polled).await.expect(what);
+    };
+
+    *plugin.key_id.lock() = "key-2".to_owned();
+    skip_to_next_poll().await;
+    soon("a seed with the new key", &|| kms.write_key_tag() != old_tag).await;
+    plugin.broken.store(true, Ordering::SeqCst);
+    skip_to_next_poll().await;
+    soon("a failing health check", &|| kms.health().is_err()).await;
+    plugin.broken.store(false, Ordering::SeqCst);
+    soon("health", &|| kms.health().is_ok()).await;
     task.abort();
 }
 

@@ -14,7 +14,7 @@ fn schema(name: &str, precedence: i64, rules: Value) -> FlowSchema {
 /// Returns the name of the schema that matches `request`.
 fn matched_schema<'a>(schemas: &'a mut [FlowSchema], request: &Attributes<'_>) -> Option<&'a str> {
     sort_by_precedence(schemas);
-    Classifier::new(schemas.iter()).find(request).map(|index| schemas[index].metadata.name.as_str())
+    Classifier::new(schemas.iter()).find(request).map(|index| schemas[index].name.as_str())
 }
 
 fn groups(names: &[&str]) -> Vec<String> {

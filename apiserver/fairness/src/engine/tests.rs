@@ -7,7 +7,7 @@ use kuorum_request::{Attributes, User};
 use kuorum_schema::json;
 
 use super::*;
-use crate::{SECOND, dump, flow_metrics};
+use crate::{SECOND, dump, scrape};
 
 impl dump::Describe for &'static str {
     fn describe(&self) -> dump::RequestDetails {
@@ -123,8 +123,8 @@ fn a_waiting_request_is_woken() {
 
 fn render_metrics<D>(fairness: &Fairness<D>) -> String {
     let gauges = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
-    metrics::with_local_recorder(&gauges, || flow_metrics::record_gauges(fairness));
-    flow_metrics::recorders(fairness).iter().chain([&gauges.handle()]).map(|handle| handle.render()).collect()
+    metrics::with_local_recorder(&gauges, || scrape::record_gauges(fairness));
+    scrape::recorders(fairness).iter().chain([&gauges.handle()]).map(|handle| handle.render()).collect()
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn deleted_level_drains_its_requests() {
     assert_eq!(classify_names(&fairness, "alice", &authenticated).1, "global-default");
     let flow = fairness.classify(&get_pods(&User::new("alice", &authenticated))).unwrap();
     let ticket = flow.arrive(0, Work::ONE, "alice", "alice").ok().unwrap();
-    let without: Vec<_> = bootstrap_levels().into_iter().filter(|l| l.metadata.name != "global-default").collect();
+    let without: Vec<_> = bootstrap_levels().into_iter().filter(|l| l.name != "global-default").collect();
     fairness.configure(SECOND, without.clone(), bootstrap_schemas());
     assert_eq!(
         classify_names(&fairness, "alice", &authenticated).1,

@@ -4,6 +4,8 @@ use kuorum_cel::identity::Program;
 use kuorum_request::user::User;
 use kuorum_schema::Value;
 
+use crate::authn::CREDENTIAL_ID;
+
 /// The source of a user attribute: a claim or a CEL expression.
 #[derive(Debug)]
 pub enum Mapping {
@@ -58,6 +60,9 @@ impl Mappings {
                 }
             }
         };
+        if let Some(id) = claims["jti"].as_str().filter(|id| !id.is_empty()) {
+            user.extra.insert(CREDENTIAL_ID.to_owned(), vec![format!("JTI={id}")]);
+        }
         for (key, program) in &self.extra {
             let context = "error evaluating extra claim expression";
             let values = result_strings(&evaluate(program, claims, context)?);

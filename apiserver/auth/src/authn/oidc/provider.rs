@@ -1,7 +1,7 @@
 //! Fetches and caches an OIDC issuer's discovery document and signing keys.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use kuorum_certificates::Roots;
@@ -9,6 +9,7 @@ use kuorum_outbound::egress::Network;
 use kuorum_outbound::{Client, Route, TrustError};
 use kuorum_schema::Value;
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use super::fetches::Fetches;
 use crate::jwt::{Jwt, PublicKey};
@@ -16,7 +17,7 @@ use crate::jwt::{Jwt, PublicKey};
 /// The timeout of a request to the issuer.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The minimum interval between key fetches, however many tokens have unknown keys.
-const FETCH_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const FETCH_INTERVAL: Duration = Duration::from_secs(2);
 
 pub struct Provider {
     issuer: String,

@@ -101,6 +101,23 @@ async fn claims_become_a_user() {
 }
 
 #[tokio::test]
+async fn the_jti_claim_identifies_the_credential() {
+    let issuer = MockIssuer::new(P256).await;
+    let rules = "  claimMappings: {username: {claim: sub, prefix: ''}}
+  userValidationRules:
+  - expression: \"!('JTI=revoked' in user.extra[?'authentication.kubernetes.io/credential-id'].orValue([]))\"
+    message: revoked";
+    for oidc in [from_flags(issuer.flags()).await, issuer.configured(rules).await] {
+        for (jti, id) in [(json!("1234"), json!(["JTI=1234"])), (json!(""), Value::Null), (json!(5), Value::Null)] {
+            let user = user(&oidc, &issuer.token(|claims| claims["jti"] = jti)).await.unwrap();
+            assert_eq!(json!(user.extra)[crate::authn::CREDENTIAL_ID], id);
+        }
+    }
+    let revoked = issuer.token(|claims| claims["jti"] = json!("revoked"));
+    assert!(user(&issuer.configured(rules).await, &revoked).await.unwrap_err().ends_with("failed: revoked"));
+}
+
+#[tokio::test]
 async fn invalid_tokens_are_rejected() {
     let issuer = MockIssuer::new(RSA).await;
     let required = vec![("team".to_owned(), "red".to_owned())];
@@ -113,6 +130,7 @@ async fn invalid_tokens_are_rejected() {
             r#"oidc: verify token: oidc: expected audience in ["kuorum"] got ["somebody-else"]"#,
         ),
         (json!({"exp": now - 10}), "oidc: verify token: oidc: token is expired"),
+        (json!({"exp": now}), "oidc: verify token: oidc: token is expired"),
         (json!({"exp": null}), "oidc: verify token: oidc: token is expired"),
         (json!({"nbf": now + 1000}), "oidc: verify token: oidc: current time is before the nbf (not before) time"),
         (json!({"nbf": (now + 1000).to_string()}), "oidc: verify token: oidc: current time is before the nbf"),
@@ -175,12 +193,11 @@ async fn new_keys_are_fetched_when_a_token_names_them() {
     let new = SigningKey::from_pem(P256).unwrap();
     issuer.publish(&[&issuer.key, &new]);
     let token = new.sign(&issuer.claims()).unwrap();
-    // Key fetches are rate-limited, so poll until one is allowed.
-    let limit = tokio::time::Instant::now() + Duration::from_secs(20);
-    while user(&oidc, &token).await.is_err() {
-        assert!(tokio::time::Instant::now() < limit, "the new key was never fetched");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    // Fetches are rate-limited. The clock runs during a fetch, whose timeout a paused clock would skip to.
+    tokio::time::pause();
+    tokio::time::advance(provider::FETCH_INTERVAL).await;
+    tokio::time::resume();
+    user(&oidc, &token).await.unwrap();
     assert!(user(&oidc, &issuer.token(|_| {})).await.is_ok());
 }
 

@@ -8,7 +8,7 @@ use super::names::{group_names, user_name};
 use super::{ObjectDependencies, Verifier};
 use crate::authn::objects::{Kind, ObjectInfo, object_info};
 use crate::authn::{AuthnError, CREDENTIAL_ID};
-use crate::jwt::{LEEWAY_SECONDS, TimeError, check_times};
+use crate::jwt::{LEEWAY_SECONDS, TimeError, check_times, has_passed};
 
 const POD_NAME: &str = "authentication.kubernetes.io/pod-name";
 const POD_UID: &str = "authentication.kubernetes.io/pod-uid";
@@ -87,7 +87,7 @@ pub async fn validate(
 /// Whether an object's deletion timestamp is older than the leeway. A pod's containers still use its token while they
 /// are stopping.
 fn is_deleted(object: &ObjectInfo, now: i64) -> bool {
-    object.deleted_at.is_some_and(|at| at < now.saturating_sub(LEEWAY_SECONDS))
+    object.deleted_at.is_some_and(|at| has_passed(at, now.saturating_sub(LEEWAY_SECONDS)))
 }
 
 async fn find(

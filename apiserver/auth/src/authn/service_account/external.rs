@@ -72,17 +72,24 @@ fn invalid_response<T>(reason: impl Into<String>) -> Result<T, SignerError> {
 pub struct ExternalSigner {
     client: ExternalJwtSignerClient<Channel>,
     keys: Arc<Keys>,
-    /// When the keys were last fetched, and when the next refresh is due.
-    fetched: Mutex<(Instant, Instant)>,
+    fetched: Mutex<LastFetch>,
     /// Set once the signer has been reached.
     expiration_seconds_max: OnceCell<i64>,
+}
+
+/// The latest attempt to fetch the keys.
+struct LastFetch {
+    started: Instant,
+    succeeded: bool,
+    next_refresh: Instant,
 }
 
 impl ExternalSigner {
     /// Creates a client that stores the public keys in `keys`. The signer need not be running yet.
     pub fn new(channel: Channel, keys: Arc<Keys>) -> Self {
         let (client, now) = (ExternalJwtSignerClient::new(channel), Instant::now());
-        ExternalSigner { client, keys, fetched: Mutex::new((now, now)), expiration_seconds_max: OnceCell::new() }
+        let fetched = Mutex::new(LastFetch { started: now, succeeded: false, next_refresh: now });
+        ExternalSigner { client, keys, fetched, expiration_seconds_max: OnceCell::new() }
     }
 
     /// Waits for the signer to start and fetches its keys. Returns the maximum token lifetime in seconds.
@@ -125,51 +132,69 @@ impl ExternalSigner {
         let result = tokio::time::timeout(TIMEOUT, self.client.clone().sign(request)).await;
         let response = result.map_err(|_| SignerError::Timeout(TIMEOUT))??.into_inner();
         let id = key_id(&response.header)?;
-        if response.signature.is_empty() {
-            return invalid_response("empty signature returned");
+        if !self.is_known(&id) {
+            self.fetch_unless_started_after(Instant::now()).await?;
         }
-        self.ensure_key(&id).await;
         if self.keys.all().iter().any(|key| key.key.id() == id && !key.is_published) {
             return invalid_response(format!(
-                "key used for signing JWT (kid: {id}) is excluded from OIDC discovery docs"
+                "while validating header: key used for signing JWT (kid: {id}) is excluded from OIDC discovery docs"
             ));
+        }
+        if response.signature.is_empty() {
+            return invalid_response("empty signature returned");
         }
         Ok(format!("{}.{payload}.{}", response.header, response.signature))
     }
 
-    /// Refetches the keys if `id` is unknown. Rate-limited, so that forged key IDs cannot flood the signer.
+    /// Refetches the keys if the key ID of a client's token is unknown. Such fetches are shared and spaced out, so that
+    /// forged key IDs cannot flood the signer.
     pub async fn ensure_key(&self, id: &str) {
-        let is_known = || self.keys.all().iter().any(|key| key.key.id() == id);
-        if is_known() {
+        if self.is_known(id) {
             return;
         }
+        let asked = Instant::now();
+        let last = self.fetched.lock().await.started;
+        if last < asked {
+            tokio::time::sleep_until(last + UNKNOWN_KEY_INTERVAL).await;
+        }
+        if let Err(error) = self.fetch_unless_started_after(asked).await {
+            tracing::debug!(%error, "token with an unknown key is rejected");
+        }
+    }
+
+    fn is_known(&self, id: &str) -> bool {
+        self.keys.all().iter().any(|key| key.key.id() == id)
+    }
+
+    /// Makes the keys at least as recent as `time`. Concurrent callers share one fetch.
+    async fn fetch_unless_started_after(&self, time: Instant) -> Result<(), SignerError> {
         let mut fetched = self.fetched.lock().await;
-        if is_known() || fetched.0.elapsed() < UNKNOWN_KEY_INTERVAL {
-            return;
+        if fetched.started <= time {
+            return self.fetch(&mut fetched).await.inspect_err(|error| {
+                tracing::error!(%error, "external signer did not return its keys; tokens with unknown keys are rejected");
+            });
         }
-        if let Err(error) = self.fetch(&mut fetched).await {
-            tracing::error!(%error, "external signer did not return its keys; tokens with unknown keys are rejected");
-        }
+        if fetched.succeeded { Ok(()) } else { invalid_response("the signer did not return its keys") }
     }
 
     /// Refreshes the keys periodically. Never returns.
     pub async fn run_key_refresh(&self) {
         loop {
-            let next = self.fetched.lock().await.1;
+            let next = self.fetched.lock().await.next_refresh;
             tokio::time::sleep_until(next).await;
             let mut fetched = self.fetched.lock().await;
-            if Instant::now() < fetched.1 {
+            if Instant::now() < fetched.next_refresh {
                 continue;
             }
             if let Err(error) = self.fetch(&mut fetched).await {
                 tracing::error!(%error, "external signer did not return its keys; keeping the old ones");
-                fetched.1 = Instant::now() + RETRY_INTERVAL;
+                fetched.next_refresh = Instant::now() + RETRY_INTERVAL;
             }
         }
     }
 
-    async fn fetch(&self, fetched: &mut (Instant, Instant)) -> Result<(), SignerError> {
-        fetched.0 = Instant::now();
+    async fn fetch(&self, fetched: &mut LastFetch) -> Result<(), SignerError> {
+        (fetched.started, fetched.succeeded) = (Instant::now(), false);
         let result = tokio::time::timeout(TIMEOUT, self.client.clone().fetch_keys(proto::FetchKeysRequest {})).await;
         let response = result.map_err(|_| SignerError::Timeout(TIMEOUT))??.into_inner();
         let Some(refresh) = u64::try_from(response.refresh_hint_seconds).ok().filter(|seconds| *seconds > 0) else {
@@ -179,7 +204,8 @@ impl ExternalSigner {
             return invalid_response("found no keys");
         }
         self.keys.replace(response.keys.into_iter().map(parse_key).collect::<Result<_, _>>()?);
-        fetched.1 = fetched.0 + Duration::from_secs(refresh.min(REFRESH_SECONDS_MAX));
+        fetched.next_refresh = fetched.started + Duration::from_secs(refresh.min(REFRESH_SECONDS_MAX));
+        fetched.succeeded = true;
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kuorum_cache::{ResourceSpec, Store, Txn, value};
+use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 
 use super::*;

@@ -8,7 +8,8 @@ use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::api::rbac_v1::{AggregationRule, ClusterRole, RoleBinding};
 use kuorum_schema::value::Name;
 
-use super::AUTOUPDATE;
+use super::{AUTOUPDATE, PolicyObject};
+use crate::authz::rbac::Kind;
 use crate::authz::rbac::escalation::uncovered;
 use crate::authz::rbac::rule::PolicyRule;
 
@@ -51,6 +52,34 @@ pub fn reconcile(existing: Option<&Value>, desired: &Value) -> Action {
         add_items(&mut updated, ClusterRole::RULES, &missing.iter().map(PolicyRule::to_json).collect::<Vec<_>>());
     }
     if updated == *existing { Action::Nothing } else { Action::Update(updated) }
+}
+
+/// Returns the name of the older object of the same kind from which a default object was split off.
+pub fn predecessor(object: &PolicyObject) -> Option<&str> {
+    match object.kind {
+        Kind::ClusterRole => object.name().strip_prefix("system:aggregate-to-"),
+        Kind::ClusterRoleBinding if object.name() == "system:public-info-viewer" => Some("system:discovery"),
+        _ => None,
+    }
+}
+
+/// Returns what to create for a missing object whose [`predecessor`] exists, so that the changes that an administrator
+/// made there hold for both. Upstream: `primeAggregatedClusterRoles` and `primeSplitClusterRoleBindings`.
+pub fn inherit(predecessor: &Value, desired: &Value) -> Value {
+    if ClusterRole::of(predecessor).aggregation_rule().present().is_some() {
+        return desired.clone();
+    }
+    let mut object = desired.clone();
+    let grants =
+        if RoleBinding::of(desired).role_ref().is_object() { RoleBinding::SUBJECTS } else { ClusterRole::RULES };
+    object[grants] = predecessor[grants].clone();
+    for field in [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS] {
+        object[ClusterRole::METADATA][field] = predecessor[ClusterRole::METADATA][field].clone();
+    }
+    match reconcile(Some(&object), desired) {
+        Action::Update(completed) => completed,
+        _ => object,
+    }
 }
 
 /// Adds the missing entries to the map in `field`, leaving existing ones unchanged.

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kuorum_go_syntax::{quote, quote_list};
 use kuorum_request::user::User;
 
 use super::aggregate;
 use super::rule::{Budget, PolicyRule};
-use crate::authz::message::{quoted, quoted_list};
 
 /// Limits on the number and total size of the parts into which one role's rules are split. Beyond them, a rule must be
 /// covered by a single rule.
@@ -62,7 +62,7 @@ pub fn confirm_no_escalation(
         return Ok(());
     }
     if budget.is_spent() {
-        let name = quoted(&user.name);
+        let name = quote(&user.name);
         return Err(format!(
             "checking that user {name} holds these permissions exceeds the limit of {COMPARISONS_MAX} comparisons"
         ));
@@ -71,8 +71,8 @@ pub fn confirm_no_escalation(
     let formatted: Vec<String> = formatted.into_iter().collect();
     let mut text = format!(
         "user {} (groups={}) is attempting to grant RBAC permissions not currently held:\n{}",
-        quoted(&user.name),
-        quoted_list(&user.groups),
+        quote(&user.name),
+        quote_list(&user.groups),
         formatted.join("\n")
     );
     if !errors.is_empty() {

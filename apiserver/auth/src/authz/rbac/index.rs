@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
+use kuorum_go_syntax::quote;
 use kuorum_request::user::User;
 use kuorum_schema::Value;
 use kuorum_schema::api::rbac_v1::{self, RoleBinding};
 
 use super::RoleMissing;
 use super::rule::PolicyRule;
-use crate::authz::message::quoted;
 
 /// A RoleBinding or, if the namespace is empty, a ClusterRoleBinding.
 pub(super) struct Binding {
@@ -37,10 +37,10 @@ pub(super) enum Subject {
 impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Subject::User(name) => write!(f, "User {}", quoted(name)),
-            Subject::Group(name) => write!(f, "Group {}", quoted(name)),
+            Subject::User(name) => write!(f, "User {}", quote(name)),
+            Subject::Group(name) => write!(f, "Group {}", quote(name)),
             Subject::ServiceAccount { namespace, name } => {
-                write!(f, "ServiceAccount {}", quoted(&format!("{name}/{namespace}")))
+                write!(f, "ServiceAccount {}", quote(&format!("{name}/{namespace}")))
             }
             Subject::Nobody => f.write_str("nobody"),
         }

@@ -2,12 +2,11 @@
 
 use std::cell::Cell;
 
+use kuorum_go_syntax::quote_list;
 use kuorum_request::Attributes;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::rbac_v1::{self, Role};
-
-use crate::authz::message::quoted_list;
 
 /// A rule of a Role or ClusterRole.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -110,7 +109,7 @@ impl PolicyRule {
         ]
         .into_iter()
         .filter(|(_, list)| !list.is_empty())
-        .map(|(name, list)| format!("{name}:{}", quoted_list(list)))
+        .map(|(name, list)| format!("{name}:{}", quote_list(list)))
         .collect();
         format!("{{{}}}", parts.join(", "))
     }

@@ -313,9 +313,8 @@ fn signing_requests_get_a_signer() {
 
 /// Checks the layouts against Go: its samples set every field, and must decode alike from protobuf and from JSON.
 #[test]
-#[ignore = "needs KUORUM_GO_SAMPLES, a directory under testdata of k8s.io/api"]
 fn gos_samples_decode_without_loss() {
-    let directory = std::path::PathBuf::from(std::env::var_os("KUORUM_GO_SAMPLES").unwrap());
+    let Some(directory) = kuorum_test_support::tools::upstream_fixtures() else { return };
     let mut count = 0;
     for version in OLD_VERSIONS {
         for (kind, _) in version.kinds {

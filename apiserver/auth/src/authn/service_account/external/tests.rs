@@ -104,21 +104,27 @@ async fn externally_signed_tokens_verify_locally() {
     let token = external.sign(&json!({"sub": "a"})).await.unwrap();
     assert!(verifies(&token));
 
-    // A new signing key is fetched, but unknown key IDs do not each cause a fetch.
-    let expire_rate_limit = async || external.fetched.lock().await.0 -= UNKNOWN_KEY_INTERVAL;
-    expire_rate_limit().await;
+    // A new signing key is fetched, however recent the last fetch is.
     signer.rotate("two", false);
     assert!(verifies(&external.sign(&json!({"sub": "b"})).await.unwrap()) && verifies(&token));
-    let fetches = signer.0.fetches.load(Ordering::Relaxed);
-    for id in ["made", "up"] {
-        external.ensure_key(id).await;
-    }
-    assert_eq!(signer.0.fetches.load(Ordering::Relaxed), fetches);
 
     // A key that is excluded from discovery must not be used for signing.
-    expire_rate_limit().await;
     signer.rotate("three", true);
     let error = external.sign(&json!({})).await.unwrap_err().to_string();
-    assert!(error.contains("(kid: three) is excluded from OIDC discovery docs"), "{error}");
+    let reason = "while validating header: key used for signing JWT (kid: three) is excluded from OIDC discovery docs";
+    assert_eq!(error, reason);
     assert_eq!(keys.published().len(), 2);
+
+    // Tokens with unknown key IDs share a fetch, which finds the key that another front-end has signed with.
+    signer.rotate("four", false);
+    let fetches = signer.0.fetches.load(Ordering::Relaxed);
+    tokio::join!(external.ensure_key("made"), external.ensure_key("up"), external.ensure_key("four"));
+    assert!(external.is_known("four"));
+    assert!(signer.0.fetches.load(Ordering::Relaxed) < fetches + 3);
+
+    // No token is issued with a key that cannot be checked.
+    signer.rotate("five", true);
+    signer.0.keys.lock()[0].0.key.clear();
+    let error = external.sign(&json!({})).await.unwrap_err().to_string();
+    assert!(error.contains("while parsing external public keys"), "{error}");
 }

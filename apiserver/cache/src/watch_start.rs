@@ -1,4 +1,4 @@
-//! Starts watches from the current state, from the ring, or from the store's history if the ring is too short.
+//! Starts watches from the current state, from the ring, or from the store's past events if the ring is too short.
 
 use std::sync::Arc;
 
@@ -13,8 +13,9 @@ use crate::watch::{
     BucketKey, Event, Filter, Hub, Lookup, Scope, WatchError, WatchSource, WatchStart, Watcher, watch_selection,
 };
 
-/// Maximum history that a new watch may load into memory. Beyond this the watch expires and the client relists.
-pub(crate) const HISTORY_BYTES_MAX: usize = 32 << 20;
+/// Maximum size of the past events that a new watch may load into memory. Beyond this the watch expires and the
+/// client relists.
+pub(crate) const REPLAY_BYTES_MAX: usize = 32 << 20;
 /// A watcher that has missed more revisions than this reads the whole range, instead of each of them.
 const SINGLE_READS_MAX: usize = 64;
 
@@ -53,8 +54,8 @@ impl Resource {
         if let WatchStart::After(revision) = start
             && revision < horizon
         {
-            let history = self.missed_events(&bucket, revision, horizon, deadline).await?;
-            watcher.replay_history(history.into_iter().chain(recent));
+            let missed = self.missed_events(&bucket, revision, horizon, deadline).await?;
+            watcher.replay_past(missed.into_iter().chain(recent));
         } else {
             watcher.replay_ring(&recent);
         }
@@ -88,7 +89,7 @@ impl Resource {
             let indexing = tokio::time::timeout_at(deadline, self.shared.indexing.lock());
             let _indexing = indexing.await.map_err(|_| StoreError::Deadline)?;
             if let Lookup::UnknownUpTo(unknown) = lookup() {
-                let events = self.index_history(after, unknown, deadline).await?;
+                let events = self.index_past_events(after, unknown, deadline).await?;
                 if unknown == up_to {
                     return Ok(events);
                 }
@@ -103,20 +104,25 @@ impl Resource {
             Lookup::Revisions(revisions) if revisions.len() <= SINGLE_READS_MAX => {
                 let mut events = Vec::new();
                 for revision in revisions {
-                    events.extend(self.history(revision - 1, revision, deadline).await?);
-                    if events.iter().map(|event| event.versions_bytes()).sum::<usize>() > HISTORY_BYTES_MAX {
+                    events.extend(self.past_events(revision - 1, revision, deadline).await?);
+                    if events.iter().map(|event| event.versions_bytes()).sum::<usize>() > REPLAY_BYTES_MAX {
                         return Err(WatchError::Expired { requested: after, oldest });
                     }
                 }
                 Ok(events)
             }
-            _ => self.history(after, up_to, deadline).await,
+            _ => self.past_events(after, up_to, deadline).await,
         }
     }
 
-    /// Like [`Resource::history`], and tells the hub's index the outcome.
-    async fn index_history(&self, after: u64, up_to: u64, deadline: Instant) -> Result<Vec<Arc<Event>>, WatchError> {
-        let events = self.history(after, up_to, deadline).await;
+    /// Like [`Resource::past_events`], and tells the hub's index the outcome.
+    async fn index_past_events(
+        &self,
+        after: u64,
+        up_to: u64,
+        deadline: Instant,
+    ) -> Result<Vec<Arc<Event>>, WatchError> {
+        let events = self.past_events(after, up_to, deadline).await;
         self.shared.hub.past(|past| match &events {
             Ok(events) => past.prepend(after, up_to, events),
             Err(WatchError::Expired { .. }) => past.refuse(after, up_to),
@@ -126,12 +132,12 @@ impl Resource {
     }
 
     /// Reads the events in `(after, up_to]` from the store.
-    async fn history(&self, after: u64, up_to: u64, deadline: Instant) -> Result<Vec<Arc<Event>>, WatchError> {
+    async fn past_events(&self, after: u64, up_to: u64, deadline: Instant) -> Result<Vec<Arc<Event>>, WatchError> {
         let expired = |oldest| WatchError::Expired { requested: after, oldest };
         let Some(store) = self.shared.store.upgrade() else {
             return Err(expired(up_to));
         };
-        let events = match store.history(&self.spec().prefix, after, up_to, deadline).await {
+        let events = match store.events(&self.spec().prefix, after, up_to, deadline).await {
             Ok(events) => events,
             Err(SnapshotError::Store(error)) => return Err(WatchError::Store(error)),
             Err(SnapshotError::Compacted { oldest, .. }) => return Err(expired(oldest)),

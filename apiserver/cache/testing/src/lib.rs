@@ -1,27 +1,44 @@
-//! An in-process store with the same transactions, revisions, history and errors as the real one, but no disk or
+//! An in-process store with the same transactions, revisions and errors as the real one, but no disk or
 //! network.
 //!
 //! API server tests run on it, and it is the reference model for the remote store.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::future::ready;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use kuorum_cache::backend::{Backend, Caches, MemberState, PastRead, PastReader};
+use kuorum_cache::{CommitOutcome, Expect, Resource, SnapshotError, Store, StoreError, Txn};
 use kuorum_proto::v1;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
-use crate::error::StoreError;
-use crate::inner::StoreInner;
-use crate::key::prefix_end;
-use crate::resource::Resource;
-use crate::snapshot::SnapshotError;
-use crate::txn::{CommitOutcome, MOD_REVISION_EXISTS, Txn};
+const STORE_IS_ALIVE: &str = "the backend is reached through its store";
+
+/// Gives [`Store`] a backend in memory.
+pub trait InMemory {
+    /// Creates an empty store.
+    fn memory() -> Self;
+
+    /// Returns the in-memory backend, if this store uses it.
+    fn memory_backend(&self) -> Option<&MemoryBackend>;
+}
+
+impl InMemory for Store {
+    fn memory() -> Self {
+        Store::with_backend(|caches| MemoryBackend { caches, data: Mutex::default() })
+    }
+
+    fn memory_backend(&self) -> Option<&MemoryBackend> {
+        self.backend()
+    }
+}
 
 /// The in-process store, with the controls that tests need.
-#[derive(Clone)]
 pub struct MemoryBackend {
-    store: Weak<StoreInner>,
-    data: Arc<Mutex<MemoryData>>,
+    caches: Caches,
+    data: Mutex<MemoryData>,
 }
 
 #[derive(Default)]
@@ -30,30 +47,22 @@ struct MemoryData {
     compacted: u64,
     current: BTreeMap<Bytes, v1::KeyValue>,
     /// All events, with their previous values.
-    history: Vec<v1::Event>,
+    events: Vec<v1::Event>,
     transactions: u64,
     interleaves: bool,
 }
 
 impl MemoryBackend {
-    pub(crate) fn new(store: Weak<StoreInner>) -> Self {
-        MemoryBackend { store, data: Arc::default() }
-    }
-
-    /// Compacts the history before `revision`.
+    /// Compacts the revisions before `revision`.
     pub fn compact(&self, revision: u64) {
         let mut data = self.data.lock();
         data.compacted = data.compacted.max(revision.min(data.revision));
-        if let Some(store) = self.store.upgrade() {
-            store.context.progress.compact(data.compacted);
-        }
+        self.caches.compact(data.compacted).expect(STORE_IS_ALIVE);
     }
 
     /// Replaces the budget for pinned versions, so that a test need not write megabytes to exceed it.
     pub fn set_pinned_budget(&self, bytes: usize) {
-        if let Some(store) = self.store.upgrade() {
-            store.context.pins.set_fixed(bytes);
-        }
+        self.caches.set_pinned_budget(bytes).expect(STORE_IS_ALIVE);
     }
 
     /// Lets other tasks run before each transaction is applied, as a network would: concurrent writers then race.
@@ -66,52 +75,25 @@ impl MemoryBackend {
         self.data.lock().transactions
     }
 
-    /// Loads a newly registered resource.
-    pub(crate) fn load(&self, resource: &Resource) {
-        // Holding the lock keeps transactions out during the load.
-        let data = self.data.lock();
-        if !resource.take_needs_load() {
-            return;
-        }
-        let prefix = resource.spec().prefix.as_bytes();
-        let range = data.current.range(Bytes::copy_from_slice(prefix)..prefix_end(prefix));
-        let decode =
-            |kv: &v1::KeyValue| resource.decode_for_load(&kv.key, &kv.value, kv.create_revision, kv.mod_revision);
-        resource.replace(range.filter_map(|(_, kv)| decode(kv)).collect(), data.revision);
-    }
-
-    pub(crate) fn fence(&self) -> Result<u64, StoreError> {
-        let data = self.data.lock();
-        Ok(data.revision)
-    }
-
-    pub(crate) async fn submit(&self, txn: Txn) -> Result<CommitOutcome, StoreError> {
-        let interleaves = self.data.lock().interleaves;
-        if interleaves {
-            tokio::task::yield_now().await;
-        }
-        self.commit(txn)
-    }
-
-    fn commit(&self, txn: Txn) -> Result<CommitOutcome, StoreError> {
+    fn apply(&self, txn: Txn) -> Result<CommitOutcome, StoreError> {
         // The lock is held while the caches are updated, so that events reach them in revision order.
         let mut data = self.data.lock();
         data.transactions += 1;
-        let store = self.store.upgrade().ok_or(StoreError::Deadline)?;
-        for (index, compare) in txn.compares.iter().enumerate() {
+        let (compares, ops) = txn.into_parts();
+        for (index, compare) in compares.iter().enumerate() {
             let current = data.current.get(&compare.key);
             let holds = match compare.mod_revision {
                 0 => current.is_none(),
-                MOD_REVISION_EXISTS => current.is_some(),
+                exists if exists == Expect::Exists.to_wire() => current.is_some(),
                 expected => current.is_some_and(|kv| kv.mod_revision == expected),
             };
             if !holds {
-                return store.conflict_outcome(index, current.cloned(), data.revision);
+                return self.caches.conflict(index, current.cloned(), data.revision);
             }
         }
         let revision = data.revision + 1;
-        let mut events = Vec::with_capacity(txn.ops.len());
-        for op in txn.ops.into_iter().filter_map(|op| op.op) {
+        let mut events = Vec::with_capacity(ops.len());
+        for op in ops.into_iter().filter_map(|op| op.op) {
             match op {
                 v1::op::Op::Put(put) => events.push(data.put(put, revision)),
                 v1::op::Op::Delete(key) => events.extend(data.delete(key, revision)),
@@ -121,16 +103,16 @@ impl MemoryBackend {
             return Ok(CommitOutcome::Committed(data.revision));
         }
         data.revision = revision;
-        data.history.extend(events.iter().cloned());
-        store.apply(&events);
+        data.events.extend(events.iter().cloned());
+        self.caches.apply(&events)?;
         Ok(CommitOutcome::Committed(revision))
     }
 
-    pub(crate) fn range_at(&self, prefix: &str, revision: u64) -> Result<Vec<v1::KeyValue>, SnapshotError> {
+    fn past_range(&self, prefix: &str, revision: u64) -> Result<Vec<v1::KeyValue>, SnapshotError> {
         let data = self.data.lock();
         data.check_not_compacted(revision)?;
         let mut kvs = BTreeMap::new();
-        for event in data.history.iter().take_while(|event| event.revision <= revision) {
+        for event in data.events.iter().take_while(|event| event.revision <= revision) {
             if !event.key.starts_with(prefix.as_bytes()) {
                 continue;
             }
@@ -143,31 +125,85 @@ impl MemoryBackend {
     }
 
     /// Returns the events in `(after, up_to]` under `prefix`, with their previous values.
-    pub(crate) fn history(&self, prefix: &str, after: u64, up_to: u64) -> Result<Vec<v1::Event>, SnapshotError> {
+    fn past_events(&self, prefix: &str, after: u64, up_to: u64) -> Result<Vec<v1::Event>, SnapshotError> {
         let data = self.data.lock();
         data.check_not_compacted(after)?;
         let in_range = |event: &&v1::Event| {
             event.key.starts_with(prefix.as_bytes()) && event.revision > after && event.revision <= up_to
         };
-        Ok(data.history.iter().filter(in_range).cloned().collect())
+        Ok(data.events.iter().filter(in_range).cloned().collect())
     }
 
     /// Every value that was ever stored under a prefix, as it was stored.
     pub fn values(&self, prefix: &str) -> Vec<Bytes> {
         let data = self.data.lock();
-        let events = data.history.iter().filter(|event| event.key.starts_with(prefix.as_bytes()));
+        let events = data.events.iter().filter(|event| event.key.starts_with(prefix.as_bytes()));
         events.map(|event| event.value.clone()).collect()
     }
 
     /// Returns the current keys under `prefix`.
     pub fn keys(&self, prefix: &str) -> Vec<String> {
         let data = self.data.lock();
-        let range = Bytes::copy_from_slice(prefix.as_bytes())..prefix_end(prefix.as_bytes());
-        data.current.range(range).map(|(key, _)| String::from_utf8_lossy(key).into_owned()).collect()
+        data.under(prefix).map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
+    }
+}
+
+impl Backend for MemoryBackend {
+    fn start(&self) {
+        self.caches.set_ready().expect(STORE_IS_ALIVE);
+    }
+
+    fn stop(&self) {}
+
+    fn load(&self, resource: &Resource) {
+        // Holding the lock keeps transactions out during the load.
+        let data = self.data.lock();
+        Caches::load(resource, data.under(&resource.spec().prefix), data.revision);
+    }
+
+    fn available(&self) -> bool {
+        true
+    }
+
+    fn members(&self) -> BoxFuture<'_, Vec<MemberState>> {
+        Box::pin(ready(Vec::new()))
+    }
+
+    fn usage(&self) -> BoxFuture<'_, Result<v1::UsageReport, String>> {
+        Box::pin(ready(Err("the store has no members".to_owned())))
+    }
+
+    fn fence(&self, _: Instant) -> BoxFuture<'_, Result<u64, StoreError>> {
+        Box::pin(ready(Ok(self.data.lock().revision)))
+    }
+
+    fn commit(&self, txn: Txn, _: Instant) -> BoxFuture<'_, Result<CommitOutcome, StoreError>> {
+        let interleaves = self.data.lock().interleaves;
+        Box::pin(async move {
+            if interleaves {
+                tokio::task::yield_now().await;
+            }
+            self.apply(txn)
+        })
+    }
+}
+
+impl PastReader for MemoryBackend {
+    fn range_at<'a>(&'a self, prefix: &'a str, revision: u64, _: Instant) -> PastRead<'a, v1::KeyValue> {
+        Box::pin(ready(self.past_range(prefix, revision)))
+    }
+
+    fn events<'a>(&'a self, prefix: &'a str, after: u64, up_to: u64, _: Instant) -> PastRead<'a, v1::Event> {
+        Box::pin(ready(self.past_events(prefix, after, up_to)))
     }
 }
 
 impl MemoryData {
+    fn under<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a v1::KeyValue> {
+        let from = self.current.range(Bytes::copy_from_slice(prefix.as_bytes())..);
+        from.map(|(_, kv)| kv).take_while(|kv| kv.key.starts_with(prefix.as_bytes()))
+    }
+
     fn check_not_compacted(&self, revision: u64) -> Result<(), SnapshotError> {
         if revision < self.compacted {
             return Err(SnapshotError::Compacted { requested: revision, oldest: self.compacted });

@@ -1,0 +1,92 @@
+//! The boundary between the caches and the store behind them. The product's backend is the gRPC client. Tests have one
+//! in memory, in the crate `kuorum-cache-testing`.
+
+use std::any::Any;
+use std::sync::{Arc, Weak};
+
+use futures_util::future::BoxFuture;
+use kuorum_proto::v1::{self, StatusResponse};
+use tokio::time::Instant;
+
+pub use crate::context::{PastRead, PastReader};
+use crate::error::StoreError;
+use crate::inner::StoreInner;
+use crate::resource::Resource;
+use crate::txn::{CommitOutcome, Txn};
+
+/// A store that keeps the caches current. Methods without a comment do what those of [`Store`](crate::Store) promise.
+pub trait Backend: PastReader + Any {
+    fn start(&self);
+
+    fn stop(&self);
+
+    /// Loads a resource that is new or marked for reload, now or in the background.
+    fn load(&self, resource: &Resource);
+
+    fn available(&self) -> bool;
+
+    fn members(&self) -> BoxFuture<'_, Vec<MemberState>>;
+
+    fn usage(&self) -> BoxFuture<'_, Result<v1::UsageReport, String>>;
+
+    fn fence(&self, deadline: Instant) -> BoxFuture<'_, Result<u64, StoreError>>;
+
+    /// Applies a transaction whose values are already encrypted.
+    fn commit(&self, txn: Txn, deadline: Instant) -> BoxFuture<'_, Result<CommitOutcome, StoreError>>;
+}
+
+/// A member's status, or the error from querying it.
+pub struct MemberState {
+    /// The member's name, or its URL if no member responded.
+    pub name: String,
+    pub is_voter: bool,
+    pub status: Result<StatusResponse, String>,
+}
+
+/// The caches that a backend updates. Methods fail once the [`Store`](crate::Store) has been dropped.
+pub struct Caches(pub(crate) Weak<StoreInner>);
+
+impl Caches {
+    /// Announces that the initial load is complete.
+    pub fn set_ready(&self) -> Result<(), StoreError> {
+        self.upgrade().map(|store| store.context.progress.set_ready(true))
+    }
+
+    /// Announces that the revisions before `revision` can no longer be read.
+    pub fn compact(&self, revision: u64) -> Result<(), StoreError> {
+        self.upgrade().map(|store| store.context.progress.compact(revision))
+    }
+
+    /// Replaces the budget for pinned versions, which otherwise follows the size of the caches.
+    pub fn set_pinned_budget(&self, bytes: usize) -> Result<(), StoreError> {
+        self.upgrade().map(|store| store.context.pins.set_fixed(bytes))
+    }
+
+    /// Fills a resource that needs a load with `kvs`, which are its values at `revision` in key order.
+    pub fn load<'a>(resource: &Resource, kvs: impl Iterator<Item = &'a v1::KeyValue>, revision: u64) {
+        if resource.take_needs_load() {
+            let decode =
+                |kv: &v1::KeyValue| resource.decode_for_load(&kv.key, &kv.value, kv.create_revision, kv.mod_revision);
+            resource.replace(kvs.filter_map(decode).collect(), revision);
+        }
+    }
+
+    /// Applies whole transactions in revision order. Only one caller at a time may do so.
+    pub fn apply(&self, events: &[v1::Event]) -> Result<(), StoreError> {
+        self.upgrade().map(|store| store.apply(events))
+    }
+
+    /// Builds the outcome of a transaction whose precondition `index` has failed on the value `current`.
+    pub fn conflict(
+        &self,
+        index: usize,
+        current: Option<v1::KeyValue>,
+        revision: u64,
+    ) -> Result<CommitOutcome, StoreError> {
+        self.upgrade()?.conflict_outcome(index, current, revision)
+    }
+
+    fn upgrade(&self) -> Result<Arc<StoreInner>, StoreError> {
+        self.0.upgrade().ok_or(StoreError::Deadline)
+    }
+}

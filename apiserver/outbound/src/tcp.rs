@@ -1,0 +1,40 @@
+//! Resolves host names and opens TCP connections.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
+use tower::util::BoxCloneSyncService;
+
+use crate::route::Route;
+
+/// The error text for a host name that resolves to an address that the route does not allow.
+pub const NOT_ALLOWED: &str = "address not allowed";
+
+/// The TCP keepalive time, which detects dead peers on idle connections.
+const KEEPALIVE: Duration = Duration::from_secs(30);
+
+pub type Tcp = HttpConnector<BoxCloneSyncService<Name, std::vec::IntoIter<SocketAddr>, std::io::Error>>;
+
+/// Builds a TCP connector that only dials resolved addresses that `route` allows.
+pub fn tcp_connector(route: Route) -> Tcp {
+    // The checked addresses are the ones that get dialed, which prevents DNS rebinding.
+    let resolve = tower::service_fn(move |name: Name| async move {
+        let addresses: Vec<_> = tokio::net::lookup_host((name.as_str(), 0))
+            .await
+            .map_err(|_| std::io::Error::other(format!("dial tcp: lookup {name}: no such host")))?
+            .collect();
+        if addresses.iter().all(|address| (route.allowed)(address.ip())) {
+            Ok(addresses.into_iter())
+        } else {
+            Err(std::io::Error::other(NOT_ALLOWED))
+        }
+    });
+    let mut tcp = HttpConnector::new_with_resolver(BoxCloneSyncService::new(resolve));
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(route.connect_timeout));
+    tcp.set_keepalive(Some(KEEPALIVE));
+    tcp
+}
