@@ -3,16 +3,17 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use http::{Method, StatusCode};
-use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::Status;
+use kuorum_schema::{Value, json};
 
 use crate::error::Result;
 use crate::metadata::api_version;
-use crate::resources::ObjectId;
+use crate::object_id::ObjectId;
 
 pub(crate) const FIELD_MANAGER: &str = "kuorum-recover";
 /// Requests in flight.
 const CONCURRENCY: usize = 16;
+const PAGE_SIZE: usize = 250;
 
 pub trait Api: Sync {
     /// Sends a request. The body of a PATCH is a JSON merge patch.
@@ -20,6 +21,12 @@ pub trait Api: Sync {
     /// # Errors
     /// [`Error::Api`](crate::Error::Api) if no further request can succeed either.
     fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response>;
+
+    /// Posts a review to a webhook, without the user's credentials. `ca_bundle` is in Base64, or empty for the system's.
+    ///
+    /// # Errors
+    /// Why the call has failed.
+    fn call_webhook(&self, url: &str, ca_bundle: &str, review: &Value) -> Result<Value, String>;
 
     /// Is called whenever one more object has been looked up or written.
     fn advance(&self) {}
@@ -75,15 +82,29 @@ impl Location {
         let name = if method == Method::POST { String::new() } else { format!("/{}", self.name) };
         api.call(method, &format!("{}{name}?fieldManager={FIELD_MANAGER}", self.collection), Some(body))
     }
+
+    pub fn patch_status(&self, api: &dyn Api, status: &Value) -> Result<Response> {
+        let path = format!("{}/{}/status?fieldManager={FIELD_MANAGER}", self.collection, self.name);
+        api.call(Method::PATCH, &path, Some(&json!({"status": status})))
+    }
+}
+
+/// Visits the objects of a resource in version `v1`, in all namespaces, as far as the API lists them.
+pub(crate) fn list(api: &dyn Api, resource: &str, mut visit: impl FnMut(&Value)) -> Result<()> {
+    let (collection, mut token) = (Location::new(&ObjectId::new(resource, "", ""), "v1").collection, String::new());
+    loop {
+        let page = api.call(Method::GET, &format!("{collection}?limit={PAGE_SIZE}&continue={token}"), None)?;
+        page.body["items"].as_array().into_iter().flatten().for_each(&mut visit);
+        match page.body["metadata"]["continue"].as_str() {
+            Some(next) if page.code.is_success() && !next.is_empty() => token = escape(next),
+            _ => return Ok(()),
+        }
+    }
 }
 
 /// Percent-encodes a path segment. The name of a role may hold almost any character.
 fn escape(segment: &str) -> String {
-    let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._:".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    segment.bytes().map(escape).collect()
+    kuorum_go_syntax::percent_encode(segment, b"-._:")
 }
 
 /// Maps `items` on several threads, and keeps their order.

@@ -1,24 +1,32 @@
 //! Takes the steps of a plan, wave by wave. It keeps no state of its own: after an interruption, a new plan finds the
 //! objects that exist, and their UIDs.
 
+mod finish;
+
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use http::{Method, StatusCode};
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
-use kuorum_schema::api::core_v1::{PersistentVolume, PersistentVolumeClaim, Service};
-use kuorum_schema::{Value, json};
+use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{PersistentVolume, Service};
 
 use crate::api::{Api, Location, Response, concurrently};
 use crate::error::Result;
 use crate::manifest::{self, Uids};
 use crate::metadata::{is_terminating, uid};
+use crate::object_id::ObjectId;
+use crate::options::Options;
 use crate::plan::{Action, Plan, Step};
-use crate::resources::ObjectId;
+use crate::rules::volumes::{self, VOLUMES};
+use crate::rules::{self, RECREATED, SERVICES};
 
-/// How long a wave waits for the CRDs of earlier waves to be served, and for the ServiceAccount `default` to appear.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a wave waits for controllers: to serve a CRD, to create the ServiceAccount `default`, or to count a quota.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 const SETTLE_POLL: Duration = Duration::from_millis(200);
+/// A controller that sees a workload before its pods creates others from the newest template. It watches the two
+/// separately, and nothing shows how far it has got, so the pods and revisions get a head start.
+const ADOPTION_DELAY: Duration = Duration::from_secs(2);
 
 /// What became of one step.
 #[derive(Debug)]
@@ -27,12 +35,19 @@ pub struct Outcome {
     pub action: Action,
     /// What the object has lost, or still needs.
     pub warnings: Vec<String>,
+    /// The object exists, but a warning names a part of the plan that has failed.
+    pub is_partial: bool,
     uid: Option<String>,
 }
 
 impl Outcome {
     fn failed(reason: impl ToString) -> Self {
-        Self { action: Action::Blocked(reason.to_string()), warnings: Vec::new(), uid: None }
+        Self { action: Action::Blocked(reason.to_string()), warnings: Vec::new(), is_partial: false, uid: None }
+    }
+
+    fn fall_short(&mut self, warning: String) {
+        self.warnings.push(warning);
+        self.is_partial = true;
     }
 }
 
@@ -40,16 +55,19 @@ impl Plan {
     /// Writes the objects, and returns the outcome of each step. A failure stops only the steps that depend on it.
     pub fn apply(&self, api: &dyn Api) -> Vec<Outcome> {
         let (mut outcomes, mut uids, mut failed) = (Vec::new(), Uids::new(), HashSet::new());
-        // An owner that exists counts from the start, even where a cycle puts it in a later wave.
-        uids.extend(self.steps.iter().filter_map(|step| Some((uid(&step.object).to_owned(), step.live_uid.clone()?))));
-        for steps in self.steps.chunk_by(|a, b| a.wave == b.wave) {
-            let wave = Wave { api, uids: &uids, failed: &failed, settled: Instant::now() + SETTLE_TIMEOUT };
+        let existing = self.steps.iter().filter_map(|step| Some((uid(&step.object), uid(step.live.as_ref()?))));
+        uids.extend(existing.map(|(old, new)| (old.to_owned(), new.to_owned())));
+        for steps in self.steps.chunk_by(|a, b| a.place.wave == b.place.wave) {
+            let wave = Wave::new(api, self.options, &uids, &failed);
             let mut results = concurrently(steps, |step| wave.take(step, false));
             // Only now may a Service get a new address, which could otherwise be the former one of the next Service.
             for (step, result) in steps.iter().zip(&mut results) {
-                if step.id.resource == "services" && matches!(result.action, Action::Blocked(_)) {
+                if step.id.resource == SERVICES && matches!(result.action, Action::Blocked(_)) {
                     *result = wave.take(step, true);
                 }
+            }
+            if steps.iter().any(|step| step.is_adopted && step.action == Action::Create) {
+                std::thread::sleep(ADOPTION_DELAY);
             }
             for (step, outcome) in steps.iter().zip(results) {
                 uids.extend(outcome.uid.clone().map(|new| (uid(&step.object).to_owned(), new)));
@@ -57,21 +75,41 @@ impl Plan {
                 outcomes.push(outcome);
             }
         }
+
+        let wave = Wave::new(api, self.options, &uids, &failed);
+        let pending = self.steps.iter().zip(&mut outcomes).filter(|(step, outcome)| {
+            let was_written = matches!(outcome.action, Action::Create | Action::Overwrite | Action::Patch);
+            step.finishes_last() && outcome.uid.is_some() && (was_written || step.is_unfinished)
+        });
+        let (steps, pending): (Vec<&Step>, Vec<&mut Outcome>) = pending.unzip();
+        for (outcome, failure) in pending.into_iter().zip(concurrently(&steps, |step| wave.finish_last(step))) {
+            failure
+                .unwrap_or_else(|error| Some(error.to_string()))
+                .into_iter()
+                .for_each(|text| outcome.fall_short(text));
+        }
         outcomes
     }
 }
 
 struct Wave<'a> {
     api: &'a dyn Api,
+    options: Options,
     uids: &'a Uids,
     failed: &'a HashSet<&'a ObjectId>,
     settled: Instant,
 }
 
-impl Wave<'_> {
+impl<'a> Wave<'a> {
+    fn new(api: &'a dyn Api, options: Options, uids: &'a Uids, failed: &'a HashSet<&'a ObjectId>) -> Self {
+        Self { api, options, uids, failed, settled: Instant::now() + SETTLE_TIMEOUT }
+    }
+
     fn take(&self, step: &Step, may_change_addresses: bool) -> Outcome {
-        let outcome = match step.needs.iter().find(|need| self.failed.contains(need)) {
-            Some(need) if step.action.is_write() => Outcome::failed(format!("it needs {need}")),
+        let outcome = match step.place.needs().find(|need| self.failed.contains(need)) {
+            Some(need) if step.action.is_write() || step.action == Action::Patch => {
+                Outcome::failed(format!("it needs {need}"))
+            }
             _ => self.try_take(step, may_change_addresses).unwrap_or_else(Outcome::failed),
         };
         self.api.advance();
@@ -79,21 +117,40 @@ impl Wave<'_> {
     }
 
     fn try_take(&self, step: &Step, may_change_addresses: bool) -> Result<Outcome> {
-        let mut outcome = Outcome { action: step.action.clone(), warnings: Vec::new(), uid: step.live_uid.clone() };
+        let uid_now = step.live.as_ref().map(|live| uid(live).to_owned());
+        let mut outcome =
+            Outcome { action: step.action.clone(), warnings: Vec::new(), is_partial: false, uid: uid_now };
+        // An owner that the plan keeps has a new UID if the garbage collector has deleted it since.
+        if matches!(step.action, Action::Keep { .. })
+            && step.live.as_ref().is_some_and(|live| step.new_owners(live, self.uids).is_some())
+        {
+            outcome.action = Action::Patch;
+        }
         let location = Location::of(&step.id, &step.object);
-        let mut response = match step.action {
+        let mut response = match outcome.action {
             Action::Create => self.create(step, may_change_addresses, &mut outcome.warnings)?,
-            Action::Overwrite => location.get(self.api)?,
+            Action::Overwrite | Action::Patch => location.get(self.api)?,
             Action::Keep { .. } if step.is_unfinished => location.get(self.api)?,
             _ => return Ok(outcome),
         };
+        if outcome.action == Action::Patch && response.code == StatusCode::NOT_FOUND {
+            if let Some(reason) = step.creation.withheld.or(step.is_left_out.then_some(RECREATED)) {
+                return Ok(Outcome { action: Action::Skip(reason), uid: None, ..outcome });
+            }
+            (outcome.action, outcome.warnings) = (Action::Create, step.creation.notes.clone());
+            response = self.create(step, may_change_addresses, &mut outcome.warnings)?;
+        }
         if response.failure().is_some_and(|status| status.reason() == "AlreadyExists") {
             // Somebody has created it since the plan was made.
             response = location.get(self.api)?;
             outcome.warnings.clear();
-            outcome.action = match manifest::differs(&step.id, &step.object, &response.body) {
+            outcome.action = match manifest::differs(&step.id, &step.manifest(), &response.body) {
                 true if step.is_placeholder(&response.body) => Action::Overwrite,
-                differs => Action::Keep { differs },
+                true => {
+                    outcome.fall_short("another object has taken its name since the plan was made".to_owned());
+                    Action::Keep { differs: true }
+                }
+                false => Action::Keep { differs: false },
             };
         }
         if is_terminating(&response.body) {
@@ -105,33 +162,31 @@ impl Wave<'_> {
         if !response.code.is_success() {
             return Ok(Outcome::failed(response.message()));
         }
-        let live = response.body;
-        if let Some(patch) = manifest::former_managers(&step.object, &live, self.uids) {
-            let patched = location.write(self.api, Method::PATCH, &patch)?;
-            if !patched.code.is_success() {
-                outcome.warnings.push(format!("its managed fields are not restored: {}", patched.message()));
-            }
-        }
-        if step.id.resource == "persistentvolumeclaims" {
-            outcome.warnings.extend(self.check_volume(PersistentVolumeClaim::of(&live))?);
-        }
-        Ok(Outcome { uid: Some(uid(&live).to_owned()), ..outcome })
+        outcome.uid = Some(uid(&response.body).to_owned());
+        self.finish(step, response.body, &mut outcome)?;
+        Ok(outcome)
     }
 
     fn create(&self, step: &Step, may_change_addresses: bool, warnings: &mut Vec<String>) -> Result<Response> {
-        let mut object = manifest::for_create(&step.id, &step.object);
-        warnings.extend(manifest::rewrite_owners(&mut object, self.uids));
+        let mut object = step.manifest();
+        let lost_owners = manifest::rewrite_owners(&mut object, self.uids);
+        warnings.extend(lost_owners.into_iter().filter(|_| step.place.late_owners.is_empty()));
+        if step.id.resource == VOLUMES {
+            volumes::bind_to_lost_claim(PersistentVolume::of_mut(&mut object), self.api)?;
+        }
         loop {
             let response = Location::of(&step.id, &step.object).write(self.api, Method::POST, &object)?;
             let Some(status) = response.failure() else { return Ok(response) };
-            let is_early =
-                response.code == StatusCode::NOT_FOUND || status.message().contains("error looking up service account");
+            let is_early = response.code == StatusCode::NOT_FOUND
+                || ["error looking up service account", "status unknown for quota"]
+                    .iter()
+                    .any(|text| status.message().contains(text));
             if is_early && Instant::now() < self.settled {
                 std::thread::sleep(SETTLE_POLL);
             } else if may_change_addresses
                 && let Some(address) = manifest::release_address(Service::of_mut(&mut object), status)
             {
-                warnings.push(format!("its {address} is not available any more, so it has a new one"));
+                warnings.push(manifest::address_warning(&address));
             } else {
                 return Ok(response);
             }
@@ -143,35 +198,13 @@ impl Wave<'_> {
             true => manifest::for_update(&step.object),
             false => manifest::for_create(&step.id, &step.object),
         };
-        warnings.extend(manifest::rewrite_owners(&mut object, self.uids));
+        let lost_owners = manifest::rewrite_owners(&mut object, self.uids);
+        warnings.extend(lost_owners.into_iter().filter(|_| step.place.late_owners.is_empty()));
+        warnings.extend(rules::respect_live(&step.id, &mut object, live, step.role, self.options));
         object_meta_mut(&mut object).resource_version_mut().copy_from(object_meta(live));
-        if step.id.resource == "services" {
+        if step.id.resource == SERVICES {
             warnings.extend(manifest::keep_cluster_ips(Service::of_mut(&mut object), Service::of(live)));
         }
         Location::of(&step.id, &step.object).write(self.api, Method::PUT, &object)
-    }
-
-    /// Returns why a recovered claim will not be bound to its former volume.
-    fn check_volume(&self, claim: &PersistentVolumeClaim) -> Result<Option<String>> {
-        let name = claim.spec().volume_name();
-        if name.is_empty() {
-            return Ok(None);
-        }
-        let volume = Location::new(&ObjectId::new("persistentvolumes", "", name), "v1").get(self.api)?;
-        let holder = PersistentVolume::of(&volume.body).spec().claim_ref();
-        let is_former_claim =
-            (holder.namespace(), holder.name()) == (claim.metadata().namespace(), claim.metadata().name());
-        Ok(if volume.code == StatusCode::NOT_FOUND {
-            Some(format!("its volume {name} has been deleted, so it stays Pending"))
-        } else if !volume.code.is_success() {
-            Some(format!("its volume {name} was not checked: {}", volume.message()))
-        } else if holder.uid().is_empty() || holder.uid() == uid(claim) {
-            None
-        } else if is_former_claim {
-            let patch = json!({"spec": {"claimRef": {"uid": uid(claim)}}});
-            Some(format!("its volume is released. Bind it with: kubectl patch pv {name} -p '{patch}'"))
-        } else {
-            Some(format!("its volume {name} belongs to another claim now"))
-        })
     }
 }

@@ -2,6 +2,8 @@
 
 mod manager;
 
+use std::time::Duration;
+
 use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::api::Entries;
 use kuorum_schema::api::core_v1::Secret;
@@ -11,6 +13,9 @@ use similar::TextDiff;
 pub use self::manager::field_manager;
 use crate::metadata::is_terminating;
 use crate::reader::Version;
+
+/// After this time, the search for the shortest diff of two large objects settles for a longer one.
+const DIFF_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What the output shows of an object.
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,7 +52,7 @@ impl View {
             })
         };
         let (old, new) = (text(old, new, " (before)"), text(new, old, " (after)"));
-        TextDiff::from_lines(&old, &new).unified_diff().to_string()
+        TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(&old, &new).unified_diff().to_string()
     }
 
     /// As in `kubectl diff`, a masked value that `other` has differently gets a label, so that the change is visible.

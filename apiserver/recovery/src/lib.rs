@@ -10,24 +10,32 @@
 
 mod api;
 mod apply;
+mod cluster;
+mod conversion;
 mod error;
 pub mod history;
 mod manifest;
 mod metadata;
+mod object_id;
+mod options;
 mod plan;
 mod reader;
 mod resources;
 mod rules;
 mod select;
+mod selection;
 mod source;
 #[cfg(test)]
 mod tests;
 
 pub use api::{Api, Response};
 pub use apply::Outcome;
+pub use cluster::check_cluster;
 pub use error::{Error, Result};
+pub use object_id::ObjectId;
+pub use options::Options;
 pub use plan::{Action, Plan, Step};
 pub use reader::{Reader, Version};
-pub use resources::ObjectId;
-pub use select::{Selection, select};
+pub use select::select;
+pub use selection::Selection;
 pub use source::{Change, Keys, Source, Visit};

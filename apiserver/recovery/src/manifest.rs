@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use kuorum_kinds::equality::equal;
+use kuorum_kinds::equality::equal_objects;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::batch_v1::Job;
 use kuorum_schema::api::core_v1::{Pod, Secret, Service};
@@ -12,7 +12,8 @@ use kuorum_schema::{Value, json};
 
 use crate::api::FIELD_MANAGER;
 use crate::metadata::{is_terminating, owner_uids, uid};
-use crate::resources::ObjectId;
+use crate::object_id::ObjectId;
+use crate::rules::{jobs, volumes};
 
 /// The UID that each recovered or existing object has now, by the UID that it had.
 pub(crate) type Uids = HashMap<String, String>;
@@ -26,15 +27,6 @@ const SET_BY_THE_SERVER: [Name; 7] = [
     ObjectMeta::DELETION_GRACE_PERIOD_SECONDS,
     ObjectMeta::MANAGED_FIELDS,
 ];
-
-/// Removes a claim's references to StatefulSets, so that it is created before them. Their controller would otherwise
-/// create an empty claim in its place. It adds the reference again.
-pub(crate) fn detach_claim(id: &ObjectId, object: &mut Value) {
-    if id.resource == "persistentvolumeclaims" {
-        let owners = object_meta_mut(object).owner_references_mut();
-        owners.retain(|owner| (owner.api_version(), owner.kind()) != ("apps/v1", "StatefulSet"));
-    }
-}
 
 /// Returns the object without what the server sets. The server ignores `status` where that is a subresource.
 pub(crate) fn for_update(stored: &Value) -> Value {
@@ -55,28 +47,29 @@ pub(crate) fn for_create(id: &ObjectId, stored: &Value) -> Value {
     match id.resource.as_str() {
         "pods" => {
             let spec = Pod::of_mut(&mut object).spec_mut().or_insert();
-            spec.node_name_mut().remove();
+            if !jobs::is_pinned(Pod::of(stored)) {
+                spec.node_name_mut().remove();
+            }
             spec.priority_mut().remove();
             spec.ephemeral_containers_mut().remove();
         }
         "jobs.batch" if Job::of(stored).spec().manual_selector() != Some(true) => {
             let job = Job::of_mut(&mut object);
             job.spec_mut().or_insert().selector_mut().remove();
+            // A Job without labels gets those of its template, and so its new UID among them.
+            if object_meta(stored).labels().raw() == object_meta(Job::of(stored).spec().template()).labels().raw() {
+                job.metadata_mut().or_insert().labels_mut().remove();
+            }
             for label in ["controller-uid", "batch.kubernetes.io/controller-uid"] {
                 job.metadata_mut().or_insert().labels_mut().remove_key(label);
                 object_meta_mut(job.spec_mut().or_insert().template_mut().or_insert()).labels_mut().remove_key(label);
-            }
-        }
-        "persistentvolumeclaims" => {
-            for annotation in ["pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller"] {
-                object_meta_mut(&mut object).annotations_mut().remove_key(annotation);
             }
         }
         "secrets" if Secret::of(stored).r#type() == "kubernetes.io/service-account-token" => {
             object_meta_mut(&mut object).annotations_mut().remove_key("kubernetes.io/service-account.uid");
             Secret::of_mut(&mut object).data_mut().remove_key("token");
         }
-        _ => {}
+        _ => volumes::unbind(id, &mut object),
     }
     object
 }
@@ -89,14 +82,15 @@ pub(crate) fn differs(id: &ObjectId, a: &Value, b: &Value) -> bool {
         object_meta_mut(&mut object).owner_references_mut().remove();
         object
     });
-    !equal(&a, &b)
+    !equal_objects(&a, &b)
 }
 
 /// Gives the owner references their owners' new UIDs. Removes and describes those whose owner is gone, for which the
 /// garbage collector would delete the object again.
 pub(crate) fn rewrite_owners(object: &mut Value, uids: &Uids) -> Vec<String> {
     let lost = object_meta(object).owner_references().iter().filter(|owner| !uids.contains_key(owner.uid()));
-    let warnings = lost.map(|owner| format!("it has lost its owner {}/{}", owner.kind(), owner.name())).collect();
+    let warnings =
+        lost.map(|owner| format!("it returns without its owner {}/{}", owner.kind(), owner.name())).collect();
     object_meta_mut(object).owner_references_mut().retain(|owner| uids.contains_key(owner.uid()));
     for owner in object_meta_mut(object).owner_references_mut().items() {
         let new = uids[owner.uid()].as_str();
@@ -119,6 +113,10 @@ pub(crate) fn release_address(service: &mut Service, status: &Status) -> Option<
     }
     let index = cause.field().strip_prefix("spec.ports[")?.strip_suffix("].nodePort")?.parse().ok()?;
     Some(format!("node port {}", spec.ports_mut().items().nth(index)?.node_port_mut().remove()?))
+}
+
+pub(crate) fn address_warning(address: &str) -> String {
+    format!("its {address} is not available any more, so it gets a new one")
 }
 
 /// Gives a Service the cluster IPs of the `live` one, since they cannot change. Returns a warning if they differed.
@@ -145,7 +143,7 @@ pub(crate) fn former_managers(stored: &Value, live: &Value, uids: &Uids) -> Opti
     }
     let is_former = |entry: &ManagedFieldsEntry| former.iter().any(|other| identity(other) == identity(entry));
     let others = current.filter(|entry| !is_ours(entry) && !is_former(entry)).map(ToValue::to_value);
-    let managers: Value = former.iter().map(|entry| with_new_owners(entry, stored, uids)).chain(others).collect();
+    let managers: Value = former.iter().map(|entry| with_new_owners(entry, stored, live, uids)).chain(others).collect();
     Some(json!({"metadata": {"uid": uid(live), "managedFields": managers}}))
 }
 
@@ -154,12 +152,14 @@ pub(crate) fn identity(entry: &ManagedFieldsEntry) -> [&str; 3] {
 }
 
 /// Managed fields identify an owner reference by its UID.
-fn with_new_owners(entry: &ManagedFieldsEntry, stored: &Value, uids: &Uids) -> Value {
+fn with_new_owners(entry: &ManagedFieldsEntry, stored: &Value, live: &Value, uids: &Uids) -> Value {
     let mut entry = entry.to_value();
     if let Some(owners) = entry.pointer_mut("/fieldsV1/f:metadata/f:ownerReferences").and_then(Value::as_object_mut) {
         let key = |uid: &str| format!("k:{}", json!({"uid": uid}));
         for old in owner_uids(stored) {
-            if let Some((fields, new)) = owners.remove(key(old).as_str()).zip(uids.get(old)) {
+            let new = uids.get(old).map_or(old, String::as_str);
+            if let Some(fields) = owners.remove(key(old).as_str()).filter(|_| owner_uids(live).any(|kept| kept == new))
+            {
                 owners.insert(key(new), fields);
             }
         }

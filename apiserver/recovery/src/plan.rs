@@ -1,35 +1,64 @@
-//! Orders the selected objects, and decides what to do with each by comparing it with the running cluster.
+//! Decides what to do with each selected object by comparing it with the running cluster, and says how the result will
+//! differ from what was there.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+mod order;
+mod relations;
+mod surroundings;
+
+use std::collections::HashSet;
+use std::time::Duration;
 
 use http::StatusCode;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::PersistentVolumeClaim;
+use kuorum_schema::api::meta_v1::OwnerReference;
+use kuorum_schema::value::name;
 
+use self::order::Place;
 use crate::api::{Api, Location, concurrently};
-use crate::error::Result;
+use crate::conversion::{Conversion, Converter};
+use crate::error::{Error, Result};
 use crate::manifest::{self, Uids};
-use crate::metadata::{is_terminating, owner_uids, uid};
-use crate::resources::{CRDS, ObjectId};
-use crate::rules;
-use crate::select::{Item, Role, Selection};
+use crate::metadata::{controller, identity_of, is_terminating, owner_uids, uid};
+use crate::object_id::ObjectId;
+use crate::options::Options;
+use crate::rules::jobs::FINISHED;
+use crate::rules::volumes::{self, Binding, CLAIMS, VOLUMES};
+use crate::rules::{self, Creation, NOT_REPEATED, PODS, RECREATED, RENEWED, Rules, permissions};
+use crate::selection::{Item, Role, Selection};
+
+const DELETION_POLL: Duration = Duration::from_secs(1);
 
 pub struct Plan {
     /// In the order in which they are taken.
     pub steps: Vec<Step>,
     pub warnings: Vec<String>,
+    pub(crate) options: Options,
 }
 
 pub struct Step {
     pub id: ObjectId,
     pub action: Action,
+    /// For whose sake the object is created, if it was not asked for.
+    pub needed_by: Option<ObjectId>,
+    /// How the object will differ from what it was.
+    pub notes: Vec<String>,
     pub(crate) object: Value,
-    /// The steps of one wave are independent of each other.
-    pub(crate) wave: usize,
-    /// The namespace, the CRD and the owners, as far as they are selected.
-    pub(crate) needs: Vec<ObjectId>,
-    /// The UID of the object that has the name now.
-    pub(crate) live_uid: Option<String>,
-    /// An interrupted recovery has written the object, but not its managed fields.
+    pub(crate) role: Role,
+    pub(crate) place: Place,
+    pub(crate) creation: Creation,
+    /// The UID and the owners of the object that has the name now, unless it is terminating.
+    pub(crate) live: Option<Value>,
+    /// `object` is only a summary.
+    pub(crate) is_left_out: bool,
+    /// See [`Item::is_adopted`].
+    pub(crate) is_adopted: bool,
+    /// The object that has the name now is being deleted.
+    is_terminating: bool,
+    /// The object that has the name now is the one that a recovery has created, as far as that can be told.
+    pub(crate) is_recovered: bool,
+    /// An interrupted recovery has written the object, but not its managed fields, which come last.
     pub(crate) is_unfinished: bool,
 }
 
@@ -37,6 +66,8 @@ pub struct Step {
 pub enum Action {
     Create,
     Overwrite,
+    /// The object exists, and is tied to a recovered one again: a dependent to its owner, or a claim to its volume.
+    Patch,
     /// The object exists, and is left as it is.
     Keep {
         differs: bool,
@@ -49,117 +80,265 @@ pub enum Action {
 
 impl Plan {
     /// Makes a plan. It only reads from `api`.
-    pub fn new(selection: Selection, api: &dyn Api, overwrite: bool) -> Result<Self> {
-        let Selection { items, mut warnings, cluster_uid, .. } = selection;
-        let live = Location::new(&ObjectId::of_namespace("kube-system"), "v1").get(api)?;
-        if live.code.is_success() && cluster_uid.is_some_and(|source| source != uid(&live.body)) {
-            warnings.push("the history is of another cluster than the one in the kubeconfig".to_owned());
-        }
-        let needs = prerequisites(&items);
-        let (waves, needed) = (waves(&needs), HashSet::<&ObjectId>::from_iter(needs.values().flatten()));
-        let steps = concurrently(&Vec::from_iter(&items), |&(id, item)| {
-            let (wave, needs, object) = (waves[id], needs[id].clone(), item.object.clone());
-            let action = item.left_out.map_or(Action::Create, Action::Skip);
-            let mut step = Step { id: id.clone(), action, object, wave, needs, live_uid: None, is_unfinished: false };
-            if item.left_out.is_none() || needed.contains(id) {
-                step.look_up(api, item.role, overwrite)?;
+    pub fn new(selection: &Selection, api: &dyn Api, options: Options) -> Result<Self> {
+        let (items, rules) = (&selection.items, Rules::new(selection, options));
+        let places = Vec::from_iter(order::places(items));
+        let needed: HashSet<&ObjectId> = places.iter().flat_map(|(_, place)| &place.prerequisites).collect();
+        let converter = Converter::new(items, options.overwrite, api)?;
+        let steps = concurrently(&places, |(id, place)| {
+            let item = &items[*id];
+            let mut step = Step::new(id, item, place.clone(), &rules, options);
+            // A left-out dependent that the garbage collector has not reached may have to be patched.
+            let may_survive = !item.later.was_deleted && owner_uids(&item.object).next().is_some();
+            if item.left_out.is_none() {
+                step.convert_and_look_up(&converter, api, options)?;
+            } else if needed.contains(*id) || may_survive || item.unreadable.is_some() {
+                converter.relabel(id, &mut step.object);
+                step.look_up(api, options)?;
+            }
+            if let Some(cause) = &item.unreadable {
+                step.action = match step.live.is_some() && (!options.overwrite || item.role.is_prerequisite()) {
+                    true => Action::Keep { differs: false },
+                    false => Action::Blocked(format!("it cannot be read: {cause}")),
+                };
             }
             api.advance();
             Ok(step)
         });
         let mut steps = steps.into_iter().collect::<Result<Vec<Step>>>()?;
-        steps.sort_by_key(|step| step.wave);
-        propagate(&mut steps, &items);
-        Ok(Self { steps, warnings })
+        steps.sort_by_key(|step| step.place.wave);
+        withhold(&mut steps, selection, options);
+        relations::resolve(&mut steps);
+        for step in &mut steps {
+            match step.action {
+                Action::Create => step.notes.append(&mut step.creation.notes),
+                Action::Skip(_) | Action::Blocked(_) => step.notes.clear(),
+                _ => {}
+            }
+        }
+        check_claims(&mut steps, api)?;
+        surroundings::note_taken_addresses(&mut steps, api)?;
+        let mut warnings = selection.warnings.clone();
+        warnings.extend(surroundings::unserved_webhooks(&steps, api)?);
+        warnings.extend(surroundings::lost_statuses(&steps, selection));
+        warnings.extend(surroundings::deleted_outside(selection, api)?);
+        Ok(Self { steps, warnings, options })
     }
 
     /// Returns whether [`Plan::apply`] would write anything.
     pub fn has_writes(&self) -> bool {
-        self.steps.iter().any(|step| step.action.is_write() || step.is_unfinished)
+        self.steps.iter().any(|step| match step.action {
+            Action::Create | Action::Overwrite | Action::Patch => true,
+            Action::Keep { .. } => step.is_unfinished,
+            Action::Skip(_) | Action::Blocked(_) => false,
+        })
+    }
+
+    /// Returns the steps that are blocked because their object is still being deleted.
+    pub fn terminating(&self) -> impl Iterator<Item = &Step> {
+        self.steps.iter().filter(|step| step.is_terminating && matches!(step.action, Action::Blocked(_)))
+    }
+
+    /// Waits until the objects of [`Plan::terminating`] are gone. A new plan is needed then.
+    pub fn wait_for_deletions(&self, api: &dyn Api) -> Result<()> {
+        for step in self.terminating() {
+            loop {
+                let response = Location::of(&step.id, &step.object).get(api)?;
+                if is_terminating(&response.body) {
+                    std::thread::sleep(DELETION_POLL);
+                } else if response.code.is_success() || response.code == StatusCode::NOT_FOUND {
+                    break;
+                } else {
+                    return Err(Error::Api(response.message()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the objects that are written or blocked, in order, for `kubectl create`. They have no owner references,
+    /// since the garbage collector would delete an object that names a former UID.
+    pub fn manifests(&self) -> Vec<Value> {
+        let is_wanted = |step: &&Step| step.action.is_write() || matches!(step.action, Action::Blocked(_));
+        let steps = self.steps.iter().filter(|step| !step.is_left_out && step.creation.withheld.is_none());
+        let manifests = steps.filter(is_wanted).map(|step| {
+            let mut object = step.manifest();
+            object_meta_mut(&mut object).owner_references_mut().remove();
+            object.set_member(name::STATUS, Value::Null);
+            object
+        });
+        manifests.collect()
     }
 }
 
 impl Action {
+    /// Returns whether the whole object is written.
     pub fn is_write(&self) -> bool {
         matches!(self, Action::Create | Action::Overwrite)
+    }
+
+    /// Returns whether every recovery has objects that are treated like this, so that they need no attention.
+    pub fn is_routine(&self) -> bool {
+        matches!(self, Action::Keep { differs: false } | Action::Skip(RECREATED | RENEWED | NOT_REPEATED | FINISHED))
     }
 }
 
 impl Step {
-    /// Adapts the action to the object that has the name now.
-    fn look_up(&mut self, api: &dyn Api, role: Role, overwrite: bool) -> Result<()> {
-        let response = Location::of(&self.id, &self.object).get(api)?;
-        let live = &response.body;
-        let exists = response.code.is_success() && !is_terminating(live);
-        self.live_uid = exists.then(|| uid(live).to_owned());
-        if self.action != Action::Create || response.code == StatusCode::NOT_FOUND {
-            return Ok(());
+    fn new(id: &ObjectId, item: &Item, place: Place, rules: &Rules, options: Options) -> Self {
+        let mut object = item.object.clone();
+        let notes =
+            item.later.intact.as_ref().map(|later| rules::respect_later(id, &mut object, later, item.role, options));
+        Self {
+            id: id.clone(),
+            action: item.left_out.map_or(Action::Create, Action::Skip),
+            needed_by: None,
+            notes: notes.unwrap_or_default(),
+            object,
+            role: item.role,
+            place,
+            creation: rules.creation(id, item),
+            live: None,
+            is_left_out: item.left_out.is_some(),
+            is_adopted: item.is_adopted,
+            is_terminating: false,
+            is_recovered: false,
+            is_unfinished: false,
         }
-        let differs = exists && role != Role::Prerequisite && manifest::differs(&self.id, &self.object, live);
-        self.is_unfinished = exists && manifest::former_managers(&self.object, live, &Uids::new()).is_some();
-        self.action = if !response.code.is_success() {
-            Action::Blocked(response.message())
-        } else if !exists {
-            Action::Blocked("it is still being deleted: wait until it is gone, and run this again".to_owned())
-        } else if differs && (overwrite || self.is_placeholder(live)) {
-            Action::Overwrite
-        } else {
-            Action::Keep { differs }
-        };
+    }
+
+    /// An object that cannot be converted is an obstacle only if it has to be written.
+    fn convert_and_look_up(&mut self, converter: &Converter, api: &dyn Api, options: Options) -> Result<()> {
+        let Conversion { obstacle, warnings } = converter.convert(&self.id, &mut self.object, api)?;
+        let converted = self.object.clone();
+        converter.relabel(&self.id, &mut self.object);
+        self.look_up(api, options)?;
+        if self.action.is_write() {
+            self.notes.extend(warnings);
+            if let Some(obstacle) = obstacle {
+                (self.action, self.object) = (Action::Blocked(obstacle), converted);
+            }
+        }
         Ok(())
     }
 
-    /// Returns whether `live` is only the blank ServiceAccount that a controller has put in the place of the deleted one.
+    /// Adapts the action to the object that has the name now.
+    fn look_up(&mut self, api: &dyn Api, options: Options) -> Result<()> {
+        let response = Location::of(&self.id, &self.object).get(api)?;
+        let live = &response.body;
+        self.is_terminating = response.code.is_success() && is_terminating(live);
+        self.live = (response.code.is_success() && !self.is_terminating).then(|| identity_of(live));
+        if self.is_left_out {
+            // The pods of a Job carry its former UID in a label, so the recovered Job would not count them.
+            let is_of_job = self.id.resource == PODS && controller(live).is_some_and(|owner| owner.kind() == "Job");
+            if self.live.is_some() && uid(live) == uid(&self.object) && !is_of_job {
+                self.action = Action::Keep { differs: false };
+            }
+        } else if self.is_terminating {
+            self.action = Action::Blocked("it is still being deleted; see --wait".to_owned());
+        } else if self.live.is_some() {
+            self.compare(live, options);
+        } else if response.code != StatusCode::NOT_FOUND {
+            self.action = Action::Blocked(response.message());
+        }
+        Ok(())
+    }
+
+    fn compare(&mut self, live: &Value, options: Options) {
+        let mut wanted = self.object.clone();
+        let notes = rules::respect_live(&self.id, &mut wanted, live, self.role, options);
+        let is_same = !manifest::differs(&self.id, &wanted, live);
+        let may_overwrite = matches!(self.role, Role::Target | Role::Content) && !self.is_adopted;
+        self.is_unfinished = manifest::former_managers(&self.object, live, &Uids::new()).is_some();
+        self.is_recovered = uid(live) != uid(&self.object) && (is_same || self.is_unfinished);
+        self.action = match may_overwrite && !is_same {
+            true if options.overwrite || self.is_placeholder(live) => Action::Overwrite,
+            differs => Action::Keep { differs },
+        };
+        self.notes.retain(|note| !notes.contains(note));
+        self.notes.extend(notes);
+        if !(options.overwrite && may_overwrite) {
+            self.notes.clear();
+        }
+    }
+
+    /// Returns whether `live` is only the blank ServiceAccount that a controller has put in the place of this one.
     pub(crate) fn is_placeholder(&self, live: &Value) -> bool {
         rules::is_blank_default_account(&self.id, live) && uid(live) != uid(&self.object)
     }
-}
 
-fn prerequisites(items: &BTreeMap<ObjectId, Item>) -> BTreeMap<&ObjectId, Vec<ObjectId>> {
-    let by_uid: HashMap<&str, &ObjectId> = items.iter().map(|(id, item)| (uid(&item.object), id)).collect();
-    let needs = |id: &ObjectId, item: &Item| {
-        let owners = owner_uids(&item.object).filter_map(|owner| by_uid.get(owner).copied().cloned());
-        let containers = [ObjectId::of_namespace(&id.namespace), ObjectId::new(CRDS, "", &id.resource)];
-        containers.into_iter().filter(|container| items.contains_key(container)).chain(owners).collect()
-    };
-    items.iter().map(|(id, item)| (id, needs(id, item))).collect()
-}
-
-/// Puts each object in a later wave than its prerequisites. A cycle of owners is cut at one of its references.
-fn waves<'a>(needs: &'a BTreeMap<&'a ObjectId, Vec<ObjectId>>) -> HashMap<&'a ObjectId, usize> {
-    let (mut waves, mut entered) = (HashMap::<&ObjectId, usize>::new(), HashSet::new());
-    // A depth-first search with its own stack, since a chain of owners may have any length.
-    let mut stack: Vec<(&ObjectId, bool)> = needs.keys().map(|id| (*id, false)).collect();
-    while let Some((id, is_expanded)) = stack.pop() {
-        if is_expanded {
-            let after = needs[id].iter().filter_map(|need| waves.get(need)).map(|wave| wave + 1);
-            let wave = after.fold(rules::earliest_wave(&id.resource), usize::max);
-            waves.insert(id, wave);
-        } else if entered.insert(id) {
-            stack.push((id, true));
-            stack.extend(needs[id].iter().map(|need| (need, false)));
+    /// Returns the object as it is created, but with the former UIDs of its owners.
+    pub(crate) fn manifest(&self) -> Value {
+        let mut object = manifest::for_create(&self.id, &self.object);
+        for (field, value) in &self.creation.spec {
+            object["spec"][*field] = value.clone();
         }
+        object
     }
-    waves
+
+    /// Returns the owner references that `live` should have, if it has others. A dependent that has survived only gets
+    /// new UIDs. A recovered one also gets the owners that did not exist when it was created.
+    pub(crate) fn new_owners(&self, live: &Value, uids: &Uids) -> Option<Value> {
+        let renewed = |reference: &OwnerReference| {
+            let mut renewed = Value::clone(reference);
+            OwnerReference::of_mut(&mut renewed).uid_mut().set(uids.get(reference.uid())?.as_str());
+            Some(renewed)
+        };
+        let current = object_meta(live).owner_references();
+        let mut owners =
+            Vec::from_iter(current.iter().map(|owner| renewed(owner).unwrap_or_else(|| Value::clone(owner))));
+        if (self.action.is_write() || self.is_recovered) && !self.place.late_owners.is_empty() {
+            let former = object_meta(&self.object).owner_references().iter();
+            let allowed = former.filter(|owner| owner.controller() != Some(true) || controller(live).is_none());
+            let missing =
+                allowed.filter_map(renewed).filter(|owner| !owners.iter().any(|other| other["uid"] == owner["uid"]));
+            owners.extend(Vec::from_iter(missing));
+        }
+        (owners != current.as_slice()).then(|| owners.into())
+    }
 }
 
-/// Blocks what needs a blocked object, and leaves out what only objects that are left out own. `steps` are in order.
-fn propagate(steps: &mut [Step], items: &BTreeMap<ObjectId, Item>) {
-    let (mut blocked, mut gone) = (HashSet::new(), HashSet::new());
-    for step in steps {
-        let owners = Vec::from_iter(owner_uids(&step.object));
-        let is_orphan = !owners.is_empty() && owners.iter().all(|owner| gone.contains(*owner));
-        if step.action == Action::Create && is_orphan && items[&step.id].role != Role::Target {
-            step.action = Action::Skip("its owner is left out");
-        } else if step.action.is_write()
-            && let Some(need) = step.needs.iter().find(|need| blocked.contains(*need))
+/// Skips the missing objects that the rules withhold.
+fn withhold(steps: &mut [Step], selection: &Selection, options: Options) {
+    let is_original = |step: &Step| step.live.as_ref().is_some_and(|live| uid(live) == uid(&step.object));
+    let has_target = steps.iter().any(|step| step.role == Role::Target && is_original(step));
+    for step in steps.iter_mut().filter(|step| step.action == Action::Create || step.is_terminating) {
+        // The history ends before the object's deletion, but the target's cannot have been the cause.
+        if has_target
+            && !selection.items[&step.id].later.was_deleted
+            && permissions::grants_access(&step.id, &step.object)
+            && !rules::may_grant(&step.id, step.role, options)
         {
-            step.action = Action::Blocked(format!("it needs {need}"));
+            step.creation.withheld.get_or_insert(permissions::WITHDRAWN);
         }
-        match step.action {
-            Action::Blocked(_) => drop(blocked.insert(step.id.clone())),
-            Action::Skip(_) if step.live_uid.is_none() => drop(gone.insert(uid(&step.object).to_owned())),
-            _ => {}
+        if let Some(reason) = step.creation.withheld.filter(|_| !step.is_left_out) {
+            step.action = Action::Skip(reason);
         }
     }
+}
+
+/// Says for each recovered claim whether it gets its volume back.
+fn check_claims(steps: &mut [Step], api: &dyn Api) -> Result<()> {
+    let volumes = steps.iter().filter(|step| step.id.resource == VOLUMES && step.action == Action::Create);
+    let returning: HashSet<String> = volumes.map(|step| step.id.name.clone()).collect();
+    let bindings = concurrently(steps, |step| {
+        let claim = PersistentVolumeClaim::of(&step.object);
+        let is_recovered = step.action == Action::Create || step.is_recovered;
+        if step.id.resource != CLAIMS || !is_recovered || returning.contains(claim.spec().volume_name()) {
+            return Ok(Binding::Fine);
+        }
+        volumes::binding(&step.id, claim, step.live.as_ref().map(uid), api)
+    });
+    for (step, binding) in steps.iter_mut().zip(bindings) {
+        match binding? {
+            Binding::Fine => {}
+            Binding::Released { note, .. } => {
+                step.notes.push(note);
+                if matches!(step.action, Action::Keep { .. }) {
+                    step.action = Action::Patch;
+                }
+            }
+            Binding::Broken(note) => step.notes.push(note),
+        }
+    }
+    Ok(())
 }

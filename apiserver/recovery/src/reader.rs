@@ -1,17 +1,19 @@
 //! Reads the objects of one cluster from a source: maps keys, decrypts, decodes, and bridges the gaps between ranges.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use kuorum_encryption::Reencryptor;
+use kuorum_encryption::{ENCRYPTED_PREFIX, Reencryptor};
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_proto::Prefix;
 use kuorum_proto::prefix::REGISTRY;
-use kuorum_schema::Value;
+use kuorum_schema::{Value, codec};
 
 use crate::error::{Error, Result};
-use crate::resources::{CRDS, ObjectId, Resources, directory};
+use crate::metadata::api_version;
+use crate::object_id::{CRDS, ObjectId, directory};
+use crate::resources::Resources;
 use crate::source::{Change, Keys, Source, Visit};
 
 /// How often a replay starts again because compaction has overtaken it.
@@ -27,12 +29,21 @@ pub struct Reader<'a> {
 #[derive(Clone, Debug)]
 pub struct Version {
     pub id: ObjectId,
-    /// `None` after a delete.
+    /// `None` after a delete, and null if the version is unreadable.
     pub object: Option<Value>,
+    /// Why the version cannot be decrypted or decoded.
+    pub unreadable: Option<String>,
     pub revision: u64,
     pub is_create: bool,
     /// Unix time on the leader, or 0 if it is unknown.
     pub time_ms: u64,
+}
+
+impl Version {
+    /// Returns the object, unless it is deleted or unreadable.
+    pub fn readable(&self) -> Option<&Value> {
+        self.object.as_ref().filter(|_| self.unreadable.is_none())
+    }
 }
 
 impl Reader<'_> {
@@ -41,17 +52,23 @@ impl Reader<'_> {
         let parts = object.split_once('/').filter(|(kind, name)| !kind.is_empty() && !name.is_empty());
         let parts = parts.filter(|(_, name)| !name.contains('/'));
         let (kind, name) = parts.ok_or_else(|| Error::NotAnObject(object.to_owned()))?;
-        let mut resources = Resources::built_in();
+        let (mut resources, mut unreadable) = (Resources::built_in(), BTreeMap::new());
         if resources.find(kind).is_err() {
             self.replay(&self.directories([(CRDS, "")]), &mut |version| {
-                version.object.iter().for_each(|crd| resources.add_crd(crd));
+                version.readable().into_iter().for_each(|crd| resources.add_crd(crd));
+                unreadable.extend(version.unreadable.map(|cause| (version.id, cause)));
                 Ok(())
             })?;
         }
-        Ok(resources.find(kind)?.id(namespace, name))
+        match (resources.find(kind), unreadable.into_iter().find(|(crd, _)| !resources.is_custom(&crd.name))) {
+            (Err(Error::UnknownResource(_)), Some((crd, cause))) => {
+                Err(Error::Unreadable { id: crd, cause: format!("{cause}. No other CRD is called {kind:?}") })
+            }
+            (found, _) => Ok(found?.id(namespace, name)),
+        }
     }
 
-    /// Visits the known versions of an object, oldest first.
+    /// Visits the known versions of an object, oldest first, including those that cannot be read.
     pub fn versions(&self, id: &ObjectId, visit: &mut dyn FnMut(Version) -> Result<()>) -> Result<()> {
         let mut is_known = false;
         self.replay(&self.keys([id]), &mut |version| {
@@ -101,10 +118,37 @@ impl Reader<'_> {
         self.source.state(revision, keys, &mut |change| match self.id(&change.key).zip(change.value) {
             Some((id, value)) => {
                 let object = self.decode(&id, &value, change.revision);
-                visit(id, object)
+                visit(id.clone(), object.map_err(|cause| self.read_error(id, &value, cause)))
             }
             None => Ok(()),
         })
+    }
+
+    /// Returns the Unix time of a revision, if the source has it.
+    pub(crate) fn time_of(&self, revision: u64) -> Result<Option<u64>> {
+        let mut time_ms = 0;
+        if self.source.ranges()?.iter().any(|range| *range.start() < revision && revision <= *range.end()) {
+            self.source.changes(&(revision - 1..=revision), &Keys::all(), &mut |change| {
+                time_ms = change.time_ms;
+                Ok(())
+            })?;
+        }
+        Ok(Some(time_ms).filter(|time_ms| *time_ms != 0))
+    }
+
+    /// Returns the latest readable version of an object in each cluster of a shared store. It reads all keys.
+    pub(crate) fn in_all_clusters(&self, id: &ObjectId) -> Result<Vec<(Prefix, Value)>> {
+        let (mut found, suffix) = (Vec::new(), id.key());
+        let latest = *self.source.ranges()?.last().ok_or(Error::Compacted)?.end();
+        self.source.state(latest, &Keys::all(), &mut |Change { key, value, revision, .. }| {
+            if key.ends_with(suffix.as_bytes()) {
+                found.extend(
+                    Prefix::identified_by(&key).zip(value.and_then(|value| self.decode(id, &value, revision).ok())),
+                );
+            }
+            Ok(())
+        })?;
+        Ok(found)
     }
 
     /// Returns the objects that existed at a revision, were deleted later, and pass `filter`.
@@ -117,15 +161,28 @@ impl Reader<'_> {
 
     /// Visits all known versions of `keys`. Those of one object come in order.
     pub(crate) fn replay(&self, keys: &Keys, visit: &mut dyn FnMut(Version) -> Result<()>) -> Result<()> {
+        self.replay_since(0, keys, visit)
+    }
+
+    /// Like [`Reader::replay`], but begins with the versions that are current at the revision `since`.
+    pub(crate) fn replay_since(
+        &self,
+        since: u64,
+        keys: &Keys,
+        visit: &mut dyn FnMut(Version) -> Result<()>,
+    ) -> Result<()> {
         let mut decode = |change: Change| {
             let Some(id) = self.id(&change.key) else { return Ok(()) };
             let Change { value, revision, create_revision, time_ms, .. } = change;
-            let object = value.map(|value| self.decode(&id, &value, revision)).transpose()?;
-            visit(Version { id, object, revision, is_create: create_revision == revision, time_ms })
+            let decoded = value.map(|value| self.decode(&id, &value, revision));
+            let unreadable = decoded.as_ref().and_then(|decoded| decoded.as_ref().err()).cloned();
+            let object = decoded.map(Result::unwrap_or_default);
+            visit(Version { id, object, unreadable, revision, is_create: create_revision == revision, time_ms })
         };
         let (mut seen, mut retries) = (Seen::default(), 0);
         loop {
-            let mut ranges = self.source.ranges()?.into_iter();
+            let ranges = self.source.ranges()?.into_iter().filter(|range| *range.end() >= since);
+            let mut ranges = ranges.map(|range| since.max(*range.start())..=*range.end());
             match ranges.try_for_each(|range| self.replay_range(&range, keys, &mut seen, &mut decode)) {
                 Err(Error::Compacted) if retries < REPLAY_RETRIES => retries += 1,
                 result => return result,
@@ -168,16 +225,25 @@ impl Reader<'_> {
         ObjectId::from_key(std::str::from_utf8(key.strip_prefix(self.prefix.as_bytes())?).ok()?)
     }
 
-    fn decode(&self, id: &ObjectId, stored: &Bytes, revision: u64) -> Result<Value> {
-        let unreadable = |cause: String| Error::Unreadable { id: id.clone(), cause };
+    fn read_error(&self, id: ObjectId, stored: &Bytes, cause: String) -> Error {
+        let has_keys = self.encryption.provider(&(REGISTRY.to_owned() + &directory(&id.resource))).is_some();
+        match stored.starts_with(ENCRYPTED_PREFIX) && !has_keys {
+            true => Error::NoKeys { id, cause },
+            false => Error::Unreadable { id, cause },
+        }
+    }
+
+    fn decode(&self, id: &ObjectId, stored: &Bytes, revision: u64) -> Result<Value, String> {
         // Front-ends authenticate the key with the default prefix, whatever their --etcd-prefix.
         let (resource, key) = (REGISTRY.to_owned() + &directory(&id.resource), REGISTRY.to_owned() + &id.key());
-        let plaintext = self.encryption.decrypt(&resource, key.as_bytes(), stored);
-        let plaintext = plaintext.map_err(|error| unreadable(error.to_string()))?;
-        let (_, json) = kuorum_cache::value::unpack(&plaintext).map_err(|error| unreadable(error.to_string()))?;
-        let mut object: Value = serde_json::from_slice(json).map_err(|error| unreadable(error.to_string()))?;
-        if !object.is_object() {
-            return Err(unreadable("it is not an object".to_owned()));
+        let plaintext =
+            self.encryption.decrypt(&resource, key.as_bytes(), stored).map_err(|error| error.to_string())?;
+        let (_, json) = kuorum_cache::value::unpack(&plaintext).map_err(|error| error.to_string())?;
+        // The parser would replace damaged characters, as it does in a request.
+        str::from_utf8(json).map_err(|_| "it is not UTF-8")?;
+        let mut object = codec::parse(json).map_err(|error| format!("it is not JSON: {error}"))?;
+        if api_version(&object).is_empty() || !object["metadata"].is_object() {
+            return Err("it is not a Kubernetes object".to_owned());
         }
         object_meta_mut(&mut object).resource_version_mut().set(revision.to_string());
         Ok(object)

@@ -1,72 +1,15 @@
-//! The identity of an object, and the names by which kubectl knows its resource.
+//! The resources of a cluster, and the names by which kubectl knows them.
 
-use std::collections::BTreeMap;
-use std::fmt;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::registry::Registry;
-use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::CustomResourceDefinition;
 use kuorum_schema::api::meta_v1::OwnerReference;
+use kuorum_schema::{Value, json};
 
 use crate::error::{Error, Result};
-
-pub(crate) const NAMESPACES: &str = "namespaces";
-pub(crate) const CRDS: &str = "customresourcedefinitions.apiextensions.k8s.io";
-
-/// Identifies an object by its name. Objects that had the name at different times share it.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ObjectId {
-    /// Such as `pods` or `deployments.apps`. For a custom resource, this is the name of its CRD.
-    pub resource: String,
-    /// Empty for a cluster-scoped object.
-    pub namespace: String,
-    pub name: String,
-}
-
-impl ObjectId {
-    pub(crate) fn new(resource: &str, namespace: &str, name: &str) -> Self {
-        Self { resource: resource.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() }
-    }
-
-    /// Returns the ID of a Namespace.
-    pub fn of_namespace(name: &str) -> Self {
-        Self::new(NAMESPACES, "", name)
-    }
-
-    /// Parses a key without the cluster's prefix: `GROUP/RESOURCE/[NAMESPACE/]NAME`.
-    pub(crate) fn from_key(key: &str) -> Option<Self> {
-        let (group, plural, namespace, name) = match key.split('/').collect::<Vec<_>>()[..] {
-            [group, plural, name] => (group, plural, "", name),
-            [group, plural, namespace, name] => (group, plural, namespace, name),
-            _ => return None,
-        };
-        Some(Self::new(&qualified(plural, if group == "core" { "" } else { group }), namespace, name))
-    }
-
-    /// Returns the key without the cluster's prefix. With an empty name, it is the directory of the objects.
-    pub(crate) fn key(&self) -> String {
-        let slash = if self.namespace.is_empty() { "" } else { "/" };
-        format!("{}{}{slash}{}", directory(&self.resource), self.namespace, self.name)
-    }
-}
-
-impl fmt::Display for ObjectId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.resource, self.name.escape_debug())?;
-        if self.namespace.is_empty() { Ok(()) } else { write!(f, " in {}", self.namespace.escape_debug()) }
-    }
-}
-
-/// Returns the directory of a resource's keys, such as `core/pods/`.
-pub(crate) fn directory(resource: &str) -> String {
-    let (plural, group) = resource.split_once('.').unwrap_or((resource, "core"));
-    format!("{group}/{plural}/")
-}
-
-fn qualified(plural: &str, group: &str) -> String {
-    if group.is_empty() { plural.to_owned() } else { format!("{plural}.{group}") }
-}
+use crate::object_id::ObjectId;
 
 pub(crate) struct Resource {
     /// The name under which the objects are stored, as in [`ObjectId::resource`].
@@ -74,9 +17,9 @@ pub(crate) struct Resource {
     pub is_namespaced: bool,
     group: String,
     kind: String,
-    versions: Vec<String>,
+    versions: BTreeSet<String>,
     /// The plural, the singular, the kind and the short names, in lower case.
-    names: Vec<String>,
+    names: BTreeSet<String>,
 }
 
 impl Resource {
@@ -87,10 +30,10 @@ impl Resource {
     /// Matches `NAME`, `NAME.GROUP` and `NAME.VERSION.GROUP`. Unless `exactly`, the start of the group is enough.
     fn is_called(&self, text: &str, exactly: bool) -> bool {
         let (name, qualifier) = text.split_once('.').unwrap_or((text, ""));
-        let versioned = qualifier.split_once('.').filter(|(version, _)| self.versions.iter().any(|v| v == version));
+        let versioned = qualifier.split_once('.').filter(|(version, _)| self.versions.contains(*version));
         let group = versioned.map_or(qualifier, |(_, group)| group);
         let is_group = if exactly { self.group == group } else { self.group.starts_with(group) };
-        is_group && self.names.iter().any(|known| known == name)
+        is_group && self.names.contains(name)
     }
 }
 
@@ -111,19 +54,23 @@ impl Resources {
                 is_namespaced: matches!(descriptor.scope, Scope::Namespaced),
                 group: descriptor.group.to_owned(),
                 kind: descriptor.kind.to_owned(),
-                versions: vec![descriptor.version.to_owned()],
+                versions: [descriptor.version.to_owned()].into(),
                 names: names.iter().chain(descriptor.short_names).map(|name| name.to_lowercase()).collect(),
             }
         });
         Self { built_in: built_in.collect(), custom: BTreeMap::new() }
     }
 
-    /// Adds the resource of a CRD, in place of an earlier version of it.
+    /// Adds the resource of a CRD, in place of an earlier version of it, whose names and versions stay known. As in the
+    /// API, a CRD with the name of a built-in resource has no effect.
     pub fn add_crd(&mut self, crd: &Value) {
         let crd = CustomResourceDefinition::of(crd);
+        if self.built_in.iter().any(|resource| resource.stored_as == crd.metadata().name()) {
+            return;
+        }
         let (spec, names) = (crd.spec(), crd.spec().names());
         let all_names = [names.plural(), names.singular(), names.kind()].into_iter().chain(names.short_names());
-        let resource = Resource {
+        let mut resource = Resource {
             stored_as: crd.metadata().name().to_owned(),
             is_namespaced: spec.scope() == "Namespaced",
             group: spec.group().to_owned(),
@@ -131,7 +78,16 @@ impl Resources {
             versions: spec.versions().iter().map(|version| version.name().to_owned()).collect(),
             names: all_names.map(str::to_lowercase).collect(),
         };
+        if let Some(earlier) = self.custom.remove(&resource.stored_as) {
+            resource.versions.extend(earlier.versions);
+            resource.names.extend(earlier.names);
+        }
         self.custom.insert(resource.stored_as.clone(), resource);
+    }
+
+    /// Adds the resource of a CRD of which only the name is known. Its objects are looked for in namespaces.
+    pub fn add_unreadable_crd(&mut self, name: &str) {
+        self.add_crd(&json!({"metadata": {"name": name}, "spec": {"scope": "Namespaced"}}));
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Resource> {

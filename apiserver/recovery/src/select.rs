@@ -1,66 +1,71 @@
 //! Chooses the moment of a recovery, and reads the objects that belong to it: the target, what it contained, what was
 //! deleted with it, and what all of those need.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+mod dependents;
+mod later;
+mod unreadable;
+
+use std::collections::BTreeSet;
 
 use kuorum_kinds::metadata::object_meta;
-use kuorum_schema::{Value, json};
+use kuorum_schema::Value;
 
 use crate::error::{Error, Result};
-use crate::metadata::{api_version, is_terminating, owner_uids, uid};
+use crate::metadata::{identity_of, is_terminating, uid};
+use crate::object_id::{CRDS, NAMESPACES, ObjectId};
 use crate::reader::Reader;
-use crate::resources::{CRDS, NAMESPACES, ObjectId, Resources};
+use crate::resources::Resources;
+use crate::rules::{self, workloads};
+use crate::selection::{Item, Later, Role, Selection};
 use crate::source::Keys;
-use crate::{manifest, rules};
-
-/// The objects to recover, as they were at one revision.
-pub struct Selection {
-    pub revision: u64,
-    /// When the deletion began, if the revision is the one before it and the time is known.
-    pub deleted_at_ms: Option<u64>,
-    pub warnings: Vec<String>,
-    pub(crate) items: BTreeMap<ObjectId, Item>,
-    /// The UID of the Namespace `kube-system`, which identifies a cluster.
-    pub(crate) cluster_uid: Option<String>,
-}
-
-pub(crate) struct Item {
-    pub role: Role,
-    /// Only the UID and the owners, if the object is left out.
-    pub object: Value,
-    pub left_out: Option<&'static str>,
-}
-
-/// Why an object is selected.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
-    Target,
-    /// An object in the target namespace or of the target CRD, or a dependent that was deleted.
-    Content,
-    /// A namespace, CRD or owner of another object. It is never overwritten.
-    Prerequisite,
-}
 
 /// Selects what recovering `target` involves. Without a `revision`, the moment is just before its last deletion began.
 pub fn select(reader: &Reader, target: &ObjectId, revision: Option<u64>, skip_unreadable: bool) -> Result<Selection> {
     let mut selection = choose_moment(reader, target, revision)?;
+    if revision.is_none() {
+        selection = before_namespace_deletion(reader, target, selection.revision)?.unwrap_or(selection);
+    }
     let mut resources = Resources::built_in();
     // Each read of a backup is a pass over its base, so sets of keys are read together where they can be.
     let keys = reader.directories([(CRDS, "")]).with(reader.keys([&ObjectId::of_namespace("kube-system")]));
-    reader.state(selection.revision, &keys, &mut |id, object| {
-        match id.resource.as_str() {
-            CRDS => resources.add_crd(&object?),
-            _ => selection.cluster_uid = object.ok().map(|namespace| uid(&namespace).to_owned()),
-        }
-        Ok(())
+    unreadable::state_or_nearest(reader, selection.revision, &keys, &mut |id, object| match (&*id.resource, object) {
+        (CRDS, Some(crd)) => resources.add_crd(&crd),
+        (CRDS, None) => resources.add_unreadable_crd(&id.name),
+        (_, namespace) => selection.cluster_uid = namespace.map(|namespace| uid(&namespace).to_owned()),
     })?;
 
     let mut loader = Loader { reader, target, resources, selection, skip_unreadable };
     loader.load(&loader.contents().with(reader.keys([target])), Role::Content)?;
-    loader.load_dependents()?;
+    let deleted =
+        reader.deletions(loader.selection.revision, |id| target.may_own(id) && rules::is_state(&id.resource))?;
+    loader.load_dependents(&deleted)?;
+    loader.load_claims(&deleted)?;
     loader.load_prerequisites()?;
-    loader.rewind_terminating()?;
-    Ok(loader.selection)
+    loader.follow(&deleted)?;
+    loader.load_irreplaceable()?;
+
+    let mut selection = loader.selection;
+    selection.items.iter_mut().for_each(|(id, item)| item.later.was_deleted = deleted.contains(id));
+    if selection.deleted_at_ms.is_none() {
+        selection.time_ms = reader.time_of(selection.revision)?;
+    }
+    let lifetime = selection.deleted_at_ms.or(selection.time_ms).zip(reader.source.retention());
+    selection.expires_at_ms = lifetime.map(|(since_ms, retention)| since_ms + retention.as_millis() as u64);
+    Ok(selection)
+}
+
+/// A namespace is emptied in no particular order, so an object's dependents may be gone before the object is.
+fn before_namespace_deletion(reader: &Reader, target: &ObjectId, revision: u64) -> Result<Option<Selection>> {
+    let namespace = ObjectId::of_namespace(&target.namespace);
+    if target.namespace.is_empty()
+        || !reader.get(&namespace, revision).is_ok_and(|found| found.as_ref().is_some_and(is_terminating))
+    {
+        return Ok(None);
+    }
+    let earlier = choose_moment(reader, &namespace, Some(revision))?;
+    let existed =
+        reader.get(target, earlier.revision).is_ok_and(|found| found.is_some_and(|object| !is_terminating(&object)));
+    Ok((existed && !earlier.is_partial).then_some(earlier))
 }
 
 /// That a namespace or a CRD is unchanged at a later revision says nothing about its contents.
@@ -74,11 +79,14 @@ fn locate_with_contents(reader: &Reader, target: &ObjectId, revision: u64) -> Re
 }
 
 fn choose_moment(reader: &Reader, target: &ObjectId, revision: Option<u64>) -> Result<Selection> {
-    let (items, warnings) = Default::default();
-    let mut selection = Selection { revision: 0, deleted_at_ms: None, warnings, items, cluster_uid: None };
+    let mut selection = Selection::default();
     let revision = revision.map(|revision| locate_with_contents(reader, target, revision)).transpose()?;
     if let Some(revision) = revision {
-        let object = reader.get(target, revision)?.ok_or_else(|| Error::Absent { id: target.clone(), revision })?;
+        let object = match reader.get(target, revision) {
+            // Loading the target deals with this.
+            Err(Error::Unreadable { .. } | Error::NoKeys { .. }) => Value::Null,
+            found => found?.ok_or_else(|| Error::Absent { id: target.clone(), revision })?,
+        };
         if !is_terminating(&object) {
             return Ok(Selection { revision, ..selection });
         }
@@ -86,13 +94,14 @@ fn choose_moment(reader: &Reader, target: &ObjectId, revision: Option<u64>) -> R
             .warnings
             .push(format!("{target} was being deleted at revision {revision}, so an earlier one is used"));
     }
-    let (mut began, mut was_deleted) = (None, false);
+    let (mut began, mut was_deleted, mut was_unreadable) = (None, false, false);
     reader.versions(target, &mut |version| {
         let is_deleted = version.object.as_ref().is_none_or(is_terminating);
         if is_deleted && !was_deleted && revision.is_none_or(|revision| version.revision <= revision) {
-            began = Some((version.revision, version.time_ms));
+            // A terminating version is better than an unreadable one before it.
+            began = Some((version.revision + u64::from(was_unreadable && version.object.is_some()), version.time_ms));
         }
-        was_deleted = is_deleted;
+        (was_deleted, was_unreadable) = (is_deleted, version.unreadable.is_some());
         Ok(())
     })?;
     let (began, time_ms) = began.ok_or_else(|| Error::NotDeleted(target.clone()))?;
@@ -102,15 +111,20 @@ fn choose_moment(reader: &Reader, target: &ObjectId, revision: Option<u64>) -> R
         Some(range) if *range.end() < began - 1 => {
             let warning = "the deletion began in a gap of the backup, so later changes and dependents may be missing";
             selection.warnings.push(warning.to_owned());
+            selection.is_partial = !reader.source.is_restored_after(*range.end());
             *range.end()
         }
         Some(_) => began - 1,
         None => {
-            let warning =
-                "the deletion began before the history does, so objects may be missing. A backup may have them";
+            let warning = "the deletion began before the history does, so objects may be missing. An earlier \
+                           snapshot or backup may have them";
             selection.warnings.push(warning.to_owned());
             let oldest = *ranges.first().ok_or(Error::Compacted)?.start();
-            reader.get(target, oldest)?.map(|_| oldest).ok_or(Error::Compacted)?
+            let object = reader.get(target, oldest)?.ok_or(Error::Compacted)?;
+            // Otherwise nothing else is deleted until the target is gone.
+            selection.is_partial = matches!(target.resource.as_str(), NAMESPACES | CRDS)
+                || object_meta(&object).finalizers().contains("foregroundDeletion");
+            oldest
         }
     };
     Ok(selection)
@@ -132,21 +146,16 @@ struct Loader<'a> {
 
 impl Loader<'_> {
     fn load(&mut self, keys: &Keys, role: Role) -> Result<()> {
-        let Selection { revision, items, warnings, .. } = &mut self.selection;
+        let (Selection { revision, items, .. }, mut errors) = (&mut self.selection, Vec::new());
+        let role_of = |id: &ObjectId| if id == self.target { Role::Target } else { role };
         self.reader.state(*revision, keys, &mut |id, object| {
             match object {
-                Ok(object) => {
-                    let item = Item::new(&id, object, if id == *self.target { Role::Target } else { role });
-                    items.entry(id).or_insert(item);
-                }
-                Err(error) if self.skip_unreadable => warnings.push(error.to_string()),
-                Err(Error::Unreadable { id, cause }) => {
-                    return Err(Error::Unreadable { id, cause: cause + ". --skip-unreadable recovers the rest" });
-                }
-                Err(error) => return Err(error),
+                Ok(object) => drop(items.entry(id.clone()).or_insert(Item::new(&id, object, role_of(&id)))),
+                Err(error) => errors.push((role_of(&id), id, error)),
             }
             Ok(())
-        })
+        })?;
+        self.load_unreadable(errors)
     }
 
     /// Returns the keys that are deleted with a namespace or a CRD.
@@ -163,81 +172,46 @@ impl Loader<'_> {
         }
     }
 
-    /// Adds what the garbage collector has deleted after the selected objects.
-    fn load_dependents(&mut self) -> Result<()> {
-        let target = self.target;
-        let Selection { revision, items, warnings, .. } = &mut self.selection;
-        let known: BTreeSet<&str> = self.resources.iter().map(|resource| resource.stored_as.as_str()).collect();
-        let candidates = self.reader.deletions(*revision, |id| {
-            let is_in_reach = target.namespace.is_empty() || id.namespace == target.namespace;
-            is_in_reach
-                && known.contains(id.resource.as_str())
-                && rules::is_state(&id.resource)
-                && !items.contains_key(id)
-        })?;
-        let (mut by_owner, mut unreadable) = (HashMap::<String, Vec<(ObjectId, String)>>::new(), Vec::new());
-        self.reader.state(*revision, &self.reader.keys(&candidates), &mut |id, object| {
-            match object {
-                Ok(object) => owner_uids(&object).for_each(|owner| {
-                    by_owner.entry(owner.to_owned()).or_default().push((id.clone(), uid(&object).to_owned()));
-                }),
-                Err(error) => unreadable.push(error),
-            }
-            Ok(())
-        })?;
-        if let Some(error) = unreadable.first() {
-            warnings.push(format!("{} deleted objects may have been dependents, but {error}", unreadable.len()));
-        }
-        let (mut owners, mut dependents) =
-            (Vec::from_iter(items.values().map(|item| uid(&item.object).to_owned())), vec![]);
-        while let Some(owner) = owners.pop() {
-            for (id, uid) in by_owner.remove(&owner).unwrap_or_default() {
-                dependents.push(id);
-                owners.push(uid);
-            }
-        }
-        self.load(&self.reader.keys(&dependents), Role::Content)
-    }
-
     /// Adds namespaces, CRDs and owners, and theirs in turn.
     fn load_prerequisites(&mut self) -> Result<()> {
         let mut requested = BTreeSet::new();
         loop {
-            let selected = &self.selection.items;
-            let wanted = selected.iter().filter(|(_, item)| item.left_out.is_none() || item.role != Role::Content);
-            let needed = wanted.flat_map(|(id, item)| {
-                let namespace = (!id.namespace.is_empty()).then(|| ObjectId::of_namespace(&id.namespace));
-                let crd = self.resources.is_custom(&id.resource).then(|| ObjectId::new(CRDS, "", &id.resource));
-                let references = object_meta(&item.object).owner_references().iter();
-                references
-                    .filter_map(|reference| self.resources.owner(reference, &id.namespace))
-                    .chain(namespace)
-                    .chain(crd)
-            });
+            let (mut containers, mut owners) = (BTreeSet::new(), BTreeSet::new());
+            let selected = self.selection.items.iter();
+            for (id, item) in
+                selected.filter(|(_, item)| item.left_out.is_none() || matches!(item.role, Role::Target | Role::Owner))
+            {
+                containers.extend((!id.namespace.is_empty()).then(|| ObjectId::of_namespace(&id.namespace)));
+                containers
+                    .extend(self.resources.is_custom(&id.resource).then(|| ObjectId::new(CRDS, "", &id.resource)));
+                owners.extend(object_meta(&item.object).owner_references().iter().filter_map(|reference| {
+                    Some((self.resources.owner(reference, &id.namespace)?, Some(reference.uid().to_owned())))
+                }));
+            }
+            let needed = containers.iter().map(|id| (id.clone(), None)).chain(owners.iter().cloned());
             let missing =
-                Vec::from_iter(needed.filter(|id| !selected.contains_key(id) && requested.insert(id.clone())));
+                needed.filter(|need| !self.selection.items.contains_key(&need.0) && requested.insert(need.clone()));
+            let missing = BTreeSet::from_iter(missing.map(|(id, _)| id));
+            self.load(&self.reader.keys(&missing), Role::Owner)?;
+            self.selection.items.retain(|id, item| {
+                if item.role == Role::Owner && containers.contains(id) {
+                    item.role = Role::Container;
+                }
+                // As for the garbage collector, an object with another UID is not the owner.
+                item.role != Role::Owner || owners.contains(&(id.clone(), Some(uid(&item.object).to_owned())))
+            });
             if missing.is_empty() {
                 return Ok(());
             }
-            self.load(&self.reader.keys(&missing), Role::Prerequisite)?;
         }
     }
 
-    /// Replaces each terminating object with its version from before the deletion began, if the source has that. It
-    /// has the finalizers that were removed since.
-    fn rewind_terminating(&mut self) -> Result<()> {
+    /// Reads in full the revisions and pods that the controllers of the selected workloads would not recreate.
+    fn load_irreplaceable(&mut self) -> Result<()> {
         let Selection { revision, items, .. } = &mut self.selection;
-        let keys = self.reader.keys(items.iter().filter(|(_, item)| is_terminating(&item.object)).map(|(id, _)| id));
-        if keys.single.is_empty() {
-            return Ok(());
-        }
-        self.reader.replay(&keys, &mut |version| {
-            if let (Some(item), Some(object)) = (items.get_mut(&version.id), version.object)
-                && version.revision <= *revision
-                && !is_terminating(&object)
-                && uid(&object) == uid(&item.object)
-            {
-                *item = Item::new(&version.id, object, item.role);
+        self.reader.state(*revision, &self.reader.keys(&workloads::irreplaceable(items)), &mut |id, object| {
+            if let Some(item) = items.get_mut(&id) {
+                (item.object, item.left_out, item.is_adopted) = (object?, None, true);
             }
             Ok(())
         })
@@ -247,11 +221,11 @@ impl Loader<'_> {
 impl Item {
     fn new(id: &ObjectId, mut object: Value, role: Role) -> Self {
         let left_out = rules::reason_to_leave_out(id, &object, role == Role::Target);
-        manifest::detach_claim(id, &mut object);
         if left_out.is_some() {
-            let kept = json!({"uid": uid(&object), "ownerReferences": object_meta(&object).owner_references()});
-            object = json!({"apiVersion": api_version(&object), "metadata": kept});
+            let mut summary = identity_of(&object);
+            workloads::summarize(id, &object, &mut summary);
+            object = summary;
         }
-        Self { role, object, left_out }
+        Self { role, object, left_out, unreadable: None, is_adopted: false, later: Later::default() }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::{Bound, RangeInclusive};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -32,6 +33,16 @@ pub trait Source {
     /// Visits the changes of `keys` after the start of `range`, up to its end, in order.
     fn changes(&self, range: &RangeInclusive<u64>, keys: &Keys, visit: Visit<'_>) -> Result<()>;
 
+    /// Returns whether the gap after the range that ends at `revision` is a restore of the cluster, which lacks nothing.
+    fn is_restored_after(&self, _revision: u64) -> bool {
+        false
+    }
+
+    /// Returns for how long the source keeps a revision that has been superseded, if that is limited and known.
+    fn retention(&self) -> Option<Duration> {
+        None
+    }
+
     /// Visits the keys under `prefix` that existed at `revision` and were deleted later.
     fn deletions(&self, revision: u64, prefix: Bytes, visit: &mut dyn FnMut(Bytes)) -> Result<()> {
         let keys = Keys { directories: [prefix].into(), ..Keys::default() };
@@ -57,6 +68,11 @@ pub struct Keys {
 }
 
 impl Keys {
+    /// Returns the keys of all clusters in the store.
+    pub(crate) fn all() -> Self {
+        Self { directories: [Bytes::from("/")].into(), ..Self::default() }
+    }
+
     pub(crate) fn with(mut self, other: Self) -> Self {
         self.directories.extend(other.directories);
         self.single.extend(other.single);

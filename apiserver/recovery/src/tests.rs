@@ -1,13 +1,20 @@
 //! Recovers objects from a mock history into a mock API.
 
+mod history;
+mod jobs;
 mod mocks;
+mod owners;
+mod permissions;
+mod surroundings;
+mod volumes;
+mod workloads;
 
 use kuorum_schema::{Value, json};
 
 use self::mocks::{History, MockApi, id, object, owned};
 use crate::history::operation;
 use crate::metadata::owner_uids;
-use crate::{Action, Error, Outcome, Plan, select};
+use crate::{Action, Error, Options, Outcome, Plan, select};
 
 const NAMESPACE: &str = "core/namespaces/shop";
 const CRD: &str = "apiextensions.k8s.io/customresourcedefinitions/databases.example.com";
@@ -26,8 +33,9 @@ fn crd(group: &str) -> Value {
 fn shop() -> History {
     let mut history = History::default();
     let database = object(DATABASE, "Database", json!({}));
-    let deployment = object(DEPLOYMENT, "Deployment", json!({}));
-    let replica_set = owned(object("apps/replicasets/shop/web-1", "ReplicaSet", json!({})), &deployment);
+    let workload = json!({"spec": {"template": {"metadata": {"labels": {"app": "web"}}}}});
+    let deployment = object(DEPLOYMENT, "Deployment", workload.clone());
+    let replica_set = owned(object("apps/replicasets/shop/web-1", "ReplicaSet", workload), &deployment);
     let pod = owned(object("core/pods/shop/web-1-a", "Pod", json!({})), &replica_set);
     history.put([
         crd("example.com"),
@@ -51,7 +59,17 @@ fn shop() -> History {
 }
 
 fn plan(history: &History, api: &MockApi, target: &str, revision: Option<u64>, overwrite: bool) -> Plan {
-    Plan::new(select(&history.reader(), &id(target), revision, false).unwrap(), api, overwrite).unwrap()
+    plan_with(history, api, target, revision, Options { overwrite, ..Options::default() })
+}
+
+fn plan_with(history: &History, api: &MockApi, target: &str, revision: Option<u64>, options: Options) -> Plan {
+    Plan::new(&select(&history.reader(), &id(target), revision, false).unwrap(), api, options).unwrap()
+}
+
+/// Returns what the plan says about the objects with a name.
+fn notes(plan: &Plan, name: &str) -> String {
+    let steps = plan.steps.iter().filter(|step| step.id.name == name);
+    Vec::from_iter(steps.flat_map(|step| step.notes.clone())).join("; ")
 }
 
 fn recover(history: &History, api: &MockApi, target: &str) -> Vec<Outcome> {
@@ -176,11 +194,12 @@ fn terminating_object_returns_as_it_was_before_its_deletion() {
     history.delete(DEPLOYMENT);
     let selection = select(&history.reader(), &id(NAMESPACE), Some(history.revision()), false).unwrap();
     assert_eq!((selection.revision, selection.warnings.len()), (before, 1));
-    Plan::new(selection, &api, false).unwrap().apply(&api);
+    Plan::new(&selection, &api, Options::default()).unwrap().apply(&api);
     assert_eq!(api.get(SETTINGS)["metadata"]["finalizers"], json!(["example.com/a"]));
 
     // Without the earlier version, the traces of the deletion are removed.
     history.ranges = vec![history.revision()..=history.revision()];
+    assert!(select(&history.reader(), &id(NAMESPACE), None, false).unwrap().is_partial);
     let api = MockApi::default();
     recover(&history, &api, NAMESPACE);
     assert_eq!(api.get(SETTINGS)["metadata"]["finalizers"], json!([]));
@@ -192,7 +211,14 @@ fn namespace_that_is_still_terminating_blocks_its_contents() {
     let (mut history, api) = (shop(), MockApi::default());
     history.terminate(NAMESPACE);
     api.insert(NAMESPACE, json!({"metadata": {"uid": "u", "deletionTimestamp": "now"}}));
-    assert_eq!(names(&plan(&history, &api, NAMESPACE, None, true), Action::is_write), ["databases.example.com"]);
+    api.insert(SETTINGS, history.get(SETTINGS));
+    let plan = plan(&history, &api, NAMESPACE, None, true);
+    assert!(!plan.has_writes());
+    assert_eq!(Vec::from_iter(plan.terminating().map(|step| &step.id)), [&id(NAMESPACE)]);
+    let manifests = plan.manifests();
+    let saved = Vec::from_iter(manifests.iter().map(|object| object["metadata"]["name"].as_str().unwrap()));
+    assert_eq!(saved, ["shop", "settings", "orders", "web", "password"], "what still exists is about to go");
+    assert_eq!(manifests[4]["metadata"], json!({"name": "password"}));
 }
 
 #[test]
@@ -213,28 +239,27 @@ fn objects_lose_what_ties_them_to_their_former_uid() {
         set,
     ]);
     history.delete_all("/shop");
-    let holder = json!({"name": "db-0", "uid": claim});
-    api.insert("core/persistentvolumes/disk", json!({"spec": {"claimRef": holder}}));
     let plan = plan(&history, &api, NAMESPACE, None, false);
     assert_eq!(
         names(&plan, Action::is_write).into_iter().filter(|name| name.starts_with("db")).collect::<Vec<_>>(),
         ["db-0", "db"]
     );
-    let warnings = Vec::from_iter(plan.apply(&api).into_iter().flat_map(|outcome| outcome.warnings));
-    assert!(matches!(&warnings[..], [warning] if warning.contains("kubectl patch pv disk")), "{warnings:?}");
+    plan.apply(&api);
+    assert_eq!(Vec::from_iter(owner_uids(&api.get(claim))), ["new statefulsets/db"]);
     assert_eq!(api.get(job)["spec"], json!({"template": {"metadata": {"labels": {"app": "report"}}}}));
     assert_eq!(api.get(token)["data"], json!({}));
 }
 
 #[test]
-fn cycle_of_owners_loses_one_reference() {
+fn cycle_of_owners_is_closed_again() {
     let (mut history, api) = (shop(), MockApi::default());
     let [a, b] = ["a", "b"].map(|name| object(&format!("core/configmaps/shop/{name}"), "ConfigMap", json!({})));
     history.put([owned(a.clone(), &b), owned(b, &a)]);
     history.delete_all("/shop");
     let warnings = Vec::from_iter(recover(&history, &api, NAMESPACE).into_iter().flat_map(|outcome| outcome.warnings));
-    assert_eq!(warnings, ["it has lost its owner ConfigMap/b"]);
-    assert_eq!(owner_uids(&api.get("core/configmaps/shop/b")).count(), 1);
+    assert_eq!(warnings, [""; 0]);
+    assert_eq!(Vec::from_iter(owner_uids(&api.get("core/configmaps/shop/a"))), ["new configmaps/b"]);
+    assert_eq!(Vec::from_iter(owner_uids(&api.get("core/configmaps/shop/b"))), ["new configmaps/a"]);
 }
 
 #[test]
@@ -253,7 +278,7 @@ fn deletion_in_a_gap_of_the_backup_recovers_the_last_known_version() {
     history.reader().versions(&id(SETTINGS), &mut visit).unwrap();
     assert_eq!(operations, ["create", "delete"]);
     let selection = select(&history.reader(), &id(SETTINGS), None, false).unwrap();
-    assert!(selection.revision == known && selection.warnings[0].contains("gap"));
+    assert!(selection.revision == known && selection.is_partial && selection.warnings[0].contains("gap"));
     let in_gap = select(&history.reader(), &id(NAMESPACE), Some(known + 1), false);
     assert!(matches!(in_gap, Err(Error::UnknownRevision { .. })), "the namespace's contents have changed");
     assert!(matches!(history.reader().object_at(&id(SETTINGS), known + 1), Err(Error::UnknownRevision { .. })));
@@ -271,5 +296,6 @@ fn errors_tell_a_missing_object_from_one_that_was_not_deleted_or_is_encrypted() 
     history.write(PASSWORD, Some("k8s:enc:aescbc:v1:key:...".into()));
     history.delete(NAMESPACE);
     assert!(error(&history, NAMESPACE, None).to_string().contains("--encryption-provider-config"));
-    assert_eq!(select(&history.reader(), &id(NAMESPACE), None, true).unwrap().warnings.len(), 1);
+    let selection = select(&history.reader(), &id(NAMESPACE), None, true).unwrap();
+    assert_eq!((selection.warnings.len(), selection.is_partial), (1, true));
 }

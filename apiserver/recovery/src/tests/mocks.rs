@@ -77,6 +77,16 @@ impl History {
         }
     }
 
+    pub fn get(&self, key: &str) -> Value {
+        self.current[key].clone()
+    }
+
+    pub fn edit(&mut self, key: &str, patch: &Value) {
+        let mut object = self.get(key);
+        merge(&mut object, patch);
+        self.put([object]);
+    }
+
     pub fn terminate(&mut self, key: &str) {
         let mut object = self.current[key].clone();
         object["metadata"]["deletionTimestamp"] = "now".into();
@@ -94,6 +104,17 @@ impl History {
         let mut keys = Vec::from_iter(self.current.keys().filter(|key| key.contains(part)).cloned());
         keys.sort_by_key(String::len);
         keys.iter().for_each(|key| self.delete(key));
+    }
+}
+
+/// Applies a JSON merge patch.
+fn merge(object: &mut Value, patch: &Value) {
+    match patch.as_object() {
+        Some(members) => members.iter().for_each(|(name, value)| match object.as_object_mut() {
+            Some(object) if value.is_null() => drop(object.remove(name)),
+            _ => merge(&mut object[name], value),
+        }),
+        None => *object = patch.clone(),
     }
 }
 
@@ -124,6 +145,8 @@ pub struct MockApi(Mutex<Cluster>);
 struct Cluster {
     /// By the last two segments of the path.
     objects: BTreeMap<String, Value>,
+    /// The names of the created objects, in order.
+    created: Vec<String>,
     writes: usize,
     writes_max: Option<usize>,
 }
@@ -145,6 +168,14 @@ impl MockApi {
         self.0.lock().unwrap().objects.insert(slot(key), object);
     }
 
+    pub fn remove(&self, key: &str) {
+        self.0.lock().unwrap().objects.remove(&slot(key));
+    }
+
+    pub fn created(&self) -> Vec<String> {
+        self.0.lock().unwrap().created.clone()
+    }
+
     pub fn writes(&self) -> usize {
         self.0.lock().unwrap().writes
     }
@@ -155,15 +186,26 @@ impl MockApi {
 }
 
 impl Api for MockApi {
+    fn call_webhook(&self, url: &str, _: &str, _: &Value) -> Result<Value, String> {
+        Err(format!("nothing listens at {url}"))
+    }
+
     fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response> {
         let mut cluster = self.0.lock().unwrap();
-        let mut segments = Vec::from_iter(path.split('?').next().unwrap().split('/'));
+        let (path, query) = path.split_once('?').unwrap_or((path, ""));
+        let mut segments = Vec::from_iter(path.trim_end_matches("/status").split('/'));
+        if query.starts_with("limit=") {
+            let listed = cluster.objects.iter().filter(|(slot, _)| slot.split('/').next() == segments.last().copied());
+            let items: Value = listed.map(|(_, object)| object.clone()).collect();
+            return Ok(Response { code: StatusCode::OK, body: json!({"items": items}) });
+        }
         segments.extend(body.filter(|_| method == Method::POST).map(|body| object_meta(body).name()));
         let slot = segments[segments.len() - 2..].join("/");
         let respond = |code, body| Ok(Response { code, body });
         let (existing, mut object) = match (cluster.objects.get(&slot).cloned(), body) {
             (Some(existing), None) => return respond(StatusCode::OK, existing),
-            (None, None) => return respond(StatusCode::NOT_FOUND, json!({})),
+            (None, _) if method != Method::POST => return respond(StatusCode::NOT_FOUND, json!({})),
+            (None, None) => unreachable!("a POST has a body"),
             (Some(_), _) if method == Method::POST => {
                 return respond(StatusCode::CONFLICT, json!({"reason": "AlreadyExists"}));
             }
@@ -177,10 +219,19 @@ impl Api for MockApi {
         let mut managers = json!([{"manager": crate::api::FIELD_MANAGER}]);
         match existing {
             Some(existing) if method == Method::PATCH => {
-                (managers, object) = (object["metadata"]["managedFields"].clone(), existing)
+                let patch = std::mem::replace(&mut object, existing);
+                merge(&mut object, &patch);
+                managers = patch["metadata"].get("managedFields").cloned().unwrap_or(managers);
             }
             Some(existing) => object["metadata"]["uid"] = existing["metadata"]["uid"].clone(),
-            None => object["metadata"]["uid"] = format!("new {slot}").into(),
+            None => {
+                object["metadata"]["uid"] = format!("new {slot}").into();
+                cluster.created.push(object_meta(&object).name().to_owned());
+                // As if the quota controller had written its status at once.
+                if !slot.starts_with("resourcequotas/") {
+                    object.as_object_mut().unwrap().remove("status");
+                }
+            }
         }
         object["metadata"]["managedFields"] = managers;
         cluster.objects.insert(slot, object.clone());

@@ -1,0 +1,103 @@
+//! Foresees what the rest of the cluster means for a recovery: taken addresses, webhooks without their server, and
+//! cluster-scoped objects that are gone too. What the operator may not read is not foreseen, and shows in the outcome.
+
+use std::collections::{BTreeSet, HashSet};
+
+use http::StatusCode;
+use kuorum_kinds::metadata::object_meta;
+use kuorum_schema::Value;
+use kuorum_schema::api::admissionregistration_v1::ValidatingWebhookConfiguration;
+use kuorum_schema::api::core_v1::Service;
+
+use super::{Action, Step};
+use crate::api::{Api, Location, concurrently, list};
+use crate::error::Result;
+use crate::manifest::address_warning;
+use crate::object_id::{CRDS, ObjectId};
+use crate::rules::{SERVICES, WEBHOOKS};
+use crate::selection::Selection;
+
+/// How many deleted cluster-scoped objects a plan names.
+const NAMED_MAX: usize = 100;
+
+fn is_new_service(step: &Step) -> bool {
+    step.id.resource == SERVICES && step.action == Action::Create
+}
+
+/// Returns what a Service has allocated, each with the words for it.
+fn addresses(service: &Value) -> Vec<(String, &'static str)> {
+    let spec = Service::of(service).spec();
+    let ips = spec.cluster_ips().iter().filter(|ip| *ip != "None").map(|ip| (ip.to_owned(), "cluster IP"));
+    let ports = spec.ports().iter().map(|port| (port.node_port(), "node port"));
+    let ports = ports.chain([(spec.health_check_node_port(), "health check node port")]);
+    ips.chain(ports.filter(|(port, _)| *port != 0).map(|(port, name)| (port.to_string(), name))).collect()
+}
+
+pub(super) fn note_taken_addresses(steps: &mut [Step], api: &dyn Api) -> Result<()> {
+    let mut taken = HashSet::new();
+    if steps.iter().any(is_new_service) {
+        list(api, SERVICES, |service| taken.extend(addresses(service).into_iter().map(|(address, _)| address)))?;
+    }
+    for step in steps.iter_mut().filter(|step| is_new_service(step)) {
+        let lost = addresses(&step.object).into_iter().filter(|(address, _)| taken.contains(address));
+        step.notes.extend(lost.map(|(address, name)| address_warning(&format!("{name} {address}"))));
+    }
+    Ok(())
+}
+
+/// Warns of each webhook that fails closed, and whose Service has yet to be recovered.
+pub(super) fn unserved_webhooks(steps: &[Step], api: &dyn Api) -> Result<Vec<String>> {
+    let missing: HashSet<&ObjectId> = steps.iter().filter(|step| is_new_service(step)).map(|step| &step.id).collect();
+    let mut warnings = Vec::new();
+    for resource in WEBHOOKS.into_iter().filter(|_| !missing.is_empty()) {
+        list(api, resource, |configuration| {
+            // Both kinds have these fields.
+            let configuration = ValidatingWebhookConfiguration::of(configuration);
+            let mut closed =
+                configuration.webhooks().iter().filter(|webhook| webhook.failure_policy() != Some("Ignore"));
+            let unserved = closed.find_map(|webhook| {
+                let service = webhook.client_config().service();
+                missing.get(&ObjectId::new(SERVICES, service.namespace(), service.name()))
+            });
+            let id = ObjectId::new(resource, "", configuration.metadata().name());
+            warnings.extend(unserved.map(|service| {
+                format!(
+                    "{id} rejects what it matches until {service} has pods again. If that blocks this recovery, delete \
+                     the configuration, run this again, and then recover the configuration"
+                )
+            }));
+        })?;
+    }
+    Ok(warnings)
+}
+
+/// Names the cluster-scoped objects that were deleted since the moment, are still missing, and are not recovered.
+pub(super) fn deleted_outside(selection: &Selection, api: &dyn Api) -> Result<Vec<String>> {
+    let others = Vec::from_iter(selection.deleted_outside.iter().filter(|(id, _)| !selection.items.contains_key(id)));
+    let mut warnings = Vec::new();
+    for (response, (id, _)) in
+        concurrently(&others, |(id, version)| Location::new(id, version).get(api)).into_iter().zip(others)
+    {
+        if response?.code != StatusCode::OK {
+            warnings.push(format!(
+                "{id} was deleted too, and is not in the namespace. If it should return, recover it by name"
+            ));
+        }
+    }
+    if warnings.len() > NAMED_MAX {
+        let rest = warnings.split_off(NAMED_MAX).len();
+        warnings.push(format!("further cluster-scoped objects were deleted ({rest})"));
+    }
+    Ok(warnings)
+}
+
+/// Warns that operators find their custom resources without the status in which they had recorded their work.
+pub(super) fn lost_statuses(steps: &[Step], selection: &Selection) -> Option<String> {
+    let is_custom = |step: &&Step| selection.items.contains_key(&ObjectId::new(CRDS, "", &step.id.resource));
+    let has_status =
+        |step: &&Step| object_meta(&step.object).managed_fields().iter().any(|entry| entry.subresource() == "status");
+    let created = steps.iter().filter(|step| step.action == Action::Create).filter(is_custom).filter(has_status);
+    let resources = Vec::from_iter(BTreeSet::from_iter(created.map(|step| step.id.resource.as_str())));
+    (!resources.is_empty())
+        .then(|| format!("{} return without their status, so their operator may repeat its work", resources.join(", ")))
+}

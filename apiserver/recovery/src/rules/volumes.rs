@@ -1,0 +1,236 @@
+//! Volumes, claims and CSI snapshots. A volume names its claim by UID, and the volume controller takes any other UID
+//! for a deleted claim: it releases the volume, and under the reclaim policy `Delete` it deletes the disk. The snapshot
+//! controller treats a VolumeSnapshotContent in the same way.
+
+use http::{Method, StatusCode};
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
+use kuorum_schema::api::core_v1::{PersistentVolume, PersistentVolumeClaim};
+use kuorum_schema::{Value, json};
+
+use super::Creation;
+use crate::api::{Api, Location};
+use crate::error::Result;
+use crate::metadata::{is_terminating, uid};
+use crate::object_id::ObjectId;
+use crate::selection::Item;
+
+pub(crate) const VOLUMES: &str = "persistentvolumes";
+pub(crate) const CLAIMS: &str = "persistentvolumeclaims";
+const SNAPSHOTS: &str = "volumesnapshots.snapshot.storage.k8s.io";
+const CONTENTS: &str = "volumesnapshotcontents.snapshot.storage.k8s.io";
+const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
+
+/// A resource whose objects stand for stored data, and are bound to the object that has requested it.
+struct Storage {
+    resource: &'static str,
+    /// The field of the spec that names the requesting object.
+    reference: &'static str,
+    /// The field of the spec that is `Delete` if the data is deleted with the requesting object.
+    policy: &'static str,
+}
+
+const STORAGE: [Storage; 3] = [
+    Storage { resource: VOLUMES, reference: "claimRef", policy: "persistentVolumeReclaimPolicy" },
+    Storage { resource: CONTENTS, reference: "volumeSnapshotRef", policy: "deletionPolicy" },
+    Storage {
+        resource: "volumegroupsnapshotcontents.groupsnapshot.storage.k8s.io",
+        reference: "volumeGroupSnapshotRef",
+        policy: "deletionPolicy",
+    },
+];
+
+/// Controllers record the state of a binding in these annotations. The last two tell a driver to delete the data.
+const BINDING_ANNOTATIONS: [&str; 5] = [
+    BIND_COMPLETED,
+    "pv.kubernetes.io/bound-by-controller",
+    "snapshot.storage.kubernetes.io/volumesnapshot-being-created",
+    "snapshot.storage.kubernetes.io/volumesnapshot-being-deleted",
+    "groupsnapshot.storage.kubernetes.io/volumegroupsnapshot-being-deleted",
+];
+
+fn storage(id: &ObjectId) -> Option<&'static Storage> {
+    STORAGE.iter().find(|storage| storage.resource == id.resource)
+}
+
+/// Turns a binding into a reservation by name, which the controllers complete again.
+pub(crate) fn unbind(id: &ObjectId, object: &mut Value) {
+    let storage = storage(id);
+    if storage.is_some() || id.resource == CLAIMS {
+        for annotation in BINDING_ANNOTATIONS {
+            object_meta_mut(object).annotations_mut().remove_key(annotation);
+        }
+    }
+    let reference = storage.and_then(|storage| object.get_mut("spec")?.get_mut(storage.reference)?.as_object_mut());
+    if let Some(reference) = reference {
+        reference.retain(|field, _| !matches!(field.as_str(), "uid" | "resourceVersion"));
+    }
+    // With its former source, a snapshot would be taken again, of the data as it is now.
+    let (status_field, source_field) = match id.resource.as_str() {
+        SNAPSHOTS => ("boundVolumeSnapshotContentName", "volumeSnapshotContentName"),
+        CONTENTS => ("snapshotHandle", "snapshotHandle"),
+        _ => return,
+    };
+    if let Some(taken) = object["status"].get(status_field).cloned() {
+        object["spec"]["source"] = json!({});
+        object["spec"]["source"][source_field] = taken;
+    }
+}
+
+/// Keeps an overwrite from changing whom the `live` object is bound to.
+pub(super) fn keep_binding(id: &ObjectId, object: &mut Value, live: &Value) {
+    let Some(Storage { reference, .. }) = storage(id) else { return };
+    match live["spec"].get(*reference) {
+        Some(bound) => object["spec"][*reference] = bound.clone(),
+        None => drop(object["spec"].as_object_mut().and_then(|spec| spec.remove(*reference))),
+    }
+    for annotation in BINDING_ANNOTATIONS {
+        let annotations = object_meta_mut(object).annotations_mut();
+        match object_meta(live).annotations().get(annotation) {
+            Some(value) => annotations.insert(annotation, value),
+            None => drop(annotations.remove_key(annotation)),
+        }
+    }
+}
+
+/// Gives a volume the UID of a claim that has outlived it. Such a claim is `Lost`, and accepts no reservation by name.
+pub(crate) fn bind_to_lost_claim(volume: &mut PersistentVolume, api: &dyn Api) -> Result<()> {
+    let reference = volume.spec().claim_ref();
+    if reference.name().is_empty() {
+        return Ok(());
+    }
+    let response = Location::new(&ObjectId::new(CLAIMS, reference.namespace(), reference.name()), "v1").get(api)?;
+    let claim = PersistentVolumeClaim::of(&response.body);
+    if response.code.is_success()
+        && !is_terminating(claim)
+        && claim.spec().volume_name() == volume.metadata().name()
+        && claim.metadata().annotations().contains_key(BIND_COMPLETED)
+    {
+        volume.spec_mut().or_insert().claim_ref_mut().or_insert().uid_mut().set(uid(claim));
+    }
+    Ok(())
+}
+
+/// Carries over from a `later` version what protects data: the policy `Retain`, and the volume of a claim.
+pub(super) fn keep_data(id: &ObjectId, object: &mut Value, later: &Value) -> Option<String> {
+    if let Some(Storage { policy, .. }) = storage(id) {
+        return (later["spec"][*policy] == "Retain" && object["spec"][*policy] != "Retain").then(|| {
+            object["spec"][*policy] = "Retain".into();
+            format!("it keeps the {policy} Retain, which was set since")
+        });
+    }
+    let [former, bound] =
+        [&*object, later].map(|claim| PersistentVolumeClaim::of(claim).spec().volume_name().to_owned());
+    (id.resource == CLAIMS && former.is_empty() && !bound.is_empty()).then(|| {
+        PersistentVolumeClaim::of_mut(object).spec_mut().or_insert().volume_name_mut().set(bound.as_str());
+        format!("it keeps the volume {bound}, which it has got since")
+    })
+}
+
+pub(super) fn prepare(id: &ObjectId, item: &Item, creation: &mut Creation) {
+    let last = item.later.last.as_ref().unwrap_or(&item.object);
+    let is_deleting = storage(id).is_some_and(|storage| last["spec"][storage.policy] == "Delete");
+    let is_released = matches!(PersistentVolume::of(last).status().phase(), "Released" | "Failed");
+    match id.resource.as_str() {
+        VOLUMES if is_released && is_deleting => {
+            creation.note("it was released with the reclaim policy Delete, so its disk has probably been deleted");
+        }
+        VOLUMES if is_released => {
+            creation.note("it was Released, and becomes available to a claim with the former name")
+        }
+        CONTENTS if is_deleting => {
+            creation.note("its deletion policy is Delete, so its snapshot has probably been deleted")
+        }
+        SNAPSHOTS => {
+            if let Some(content) = item.object["status"]["boundVolumeSnapshotContentName"].as_str() {
+                creation.note(format!(
+                    "it is not ready until the VolumeSnapshotContent {content} is recovered. If that still exists, set \
+                     its deletionPolicy to Retain and delete it first"
+                ));
+            }
+        }
+        _ => {}
+    }
+}
+
+/// The state of the volume that a recovered claim names.
+pub(crate) enum Binding {
+    /// There is nothing to do or to say.
+    Fine,
+    /// The volume names the claim's former UID at this resource version.
+    Released { note: String, resource_version: String },
+    /// The claim will not be bound, for this reason.
+    Broken(String),
+}
+
+/// Looks at the volume of a `former` claim. `new_uid` is that of the recovered claim, if it exists.
+pub(crate) fn binding(
+    id: &ObjectId,
+    former: &PersistentVolumeClaim,
+    new_uid: Option<&str>,
+    api: &dyn Api,
+) -> Result<Binding> {
+    let name = former.spec().volume_name();
+    if name.is_empty() {
+        return Ok(Binding::Fine);
+    }
+    let response = Location::new(&ObjectId::new(VOLUMES, "", name), "v1").get(api)?;
+    let volume = PersistentVolume::of(&response.body);
+    let holder = volume.spec().claim_ref();
+    let recover = format!("If the disk still exists, `kuorum ctl recover pv/{name}` brings the volume back");
+    Ok(if response.code == StatusCode::NOT_FOUND {
+        Binding::Broken(format!("its volume {name} has been deleted, so it stays Pending. {recover}"))
+    } else if !response.code.is_success() {
+        Binding::Broken(format!("its volume {name} was not checked: {}", response.message()))
+    } else if !holder.name().is_empty()
+        && (holder.namespace(), holder.name()) != (id.namespace.as_str(), id.name.as_str())
+    {
+        Binding::Broken(format!("its volume {name} belongs to another claim now, so it stays Pending"))
+    } else if Some(holder.uid()) == new_uid {
+        Binding::Fine
+    } else if is_terminating(volume) {
+        Binding::Broken(format!("its volume {name} is being deleted, so it stays Pending. {recover}"))
+    } else if holder.uid().is_empty() {
+        Binding::Fine
+    } else if holder.uid() == uid(former) {
+        let is_reclaimed = volume.spec().persistent_volume_reclaim_policy() != "Retain";
+        let risk = if is_reclaimed { ", but its data may already be in the course of deletion" } else { "" };
+        let resource_version = volume.metadata().resource_version().to_owned();
+        Binding::Released { note: format!("its released volume {name} is bound to it again{risk}"), resource_version }
+    } else {
+        Binding::Broken(format!("a later claim of its name has released its volume. {}", manual_binding(name)))
+    })
+}
+
+fn manual_binding(volume: &str) -> String {
+    format!(r#"Bind it with: kubectl patch pv {volume} -p '{{"spec":{{"claimRef":{{"uid":null}}}}}}'"#)
+}
+
+/// Binds a volume that names `former_uid` to the recovered `claim`. Returns why the claim will not be bound.
+pub(crate) fn rebind(
+    id: &ObjectId,
+    former_uid: &str,
+    claim: &PersistentVolumeClaim,
+    api: &dyn Api,
+) -> Result<Option<String>> {
+    const ATTEMPTS: usize = 5;
+    let (name, mut former) = (claim.spec().volume_name(), Value::clone(claim));
+    object_meta_mut(&mut former).uid_mut().set(former_uid);
+    let mut failure = None;
+    for _ in 0..ATTEMPTS {
+        let resource_version = match binding(id, PersistentVolumeClaim::of(&former), Some(uid(claim)), api)? {
+            Binding::Fine => return Ok(None),
+            Binding::Broken(reason) => return Ok(Some(reason)),
+            Binding::Released { resource_version, .. } => resource_version,
+        };
+        let reference = json!({"uid": uid(claim), "resourceVersion": null});
+        let patch = json!({"metadata": {"resourceVersion": resource_version}, "spec": {"claimRef": reference}});
+        let response = Location::new(&ObjectId::new(VOLUMES, "", name), "v1").write(api, Method::PATCH, &patch)?;
+        failure = response
+            .failure()
+            .map(|_| format!("its volume is released: {}. {}", response.message(), manual_binding(name)));
+        if response.code != StatusCode::CONFLICT {
+            break;
+        }
+    }
+    Ok(failure)
+}

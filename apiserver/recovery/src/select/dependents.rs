@@ -1,0 +1,85 @@
+//! Finds the dependents of the selected objects, whether or not the garbage collector has deleted them yet.
+
+use std::collections::{BTreeSet, HashMap};
+
+use kuorum_schema::api::apps_v1::StatefulSet;
+
+use super::Loader;
+use crate::error::Result;
+use crate::metadata::{api_version, owner_uids, uid};
+use crate::object_id::{NAMESPACES, ObjectId};
+use crate::rules;
+use crate::rules::volumes::CLAIMS;
+use crate::rules::workloads::{STATEFUL_SETS, is_claim_of};
+use crate::selection::Role;
+use crate::source::Keys;
+
+impl Loader<'_> {
+    /// Adds the dependents. For a namespace, it also notes the other cluster-scoped objects among `deleted`.
+    pub(super) fn load_dependents(&mut self, deleted: &BTreeSet<ObjectId>) -> Result<()> {
+        let (mut by_owner, mut unreadable) = (HashMap::<String, Vec<(ObjectId, String)>>::new(), Vec::new());
+        let mut deleted_outside = Vec::new();
+        self.reader.state(self.selection.revision, &self.candidates(deleted), &mut |id, object| {
+            match object {
+                _ if self.selection.items.contains_key(&id) => {}
+                Ok(object) => {
+                    for owner in owner_uids(&object) {
+                        by_owner.entry(owner.to_owned()).or_default().push((id.clone(), uid(&object).to_owned()));
+                    }
+                    if self.target.resource == NAMESPACES && deleted.contains(&id) && rules::is_installed(&id) {
+                        deleted_outside.push((id, api_version(&object).to_owned()));
+                    }
+                }
+                Err(error) => unreadable.push(error),
+            }
+            Ok(())
+        })?;
+        self.selection.deleted_outside = deleted_outside;
+        if let Some(error) = unreadable.first() {
+            let count = unreadable.len();
+            self.selection.warnings.push(format!("dependents may be among the unreadable objects ({count}): {error}"));
+        }
+
+        let selected = self.selection.items.iter();
+        let mut owners = Vec::from_iter(selected.map(|(id, item)| (id.clone(), uid(&item.object).to_owned())));
+        let mut dependents = Vec::new();
+        while let Some((owner, owner_uid)) = owners.pop() {
+            for (id, uid) in by_owner.remove(&owner_uid).into_iter().flatten().filter(|(id, _)| owner.may_own(id)) {
+                dependents.push(id.clone());
+                owners.push((id, uid));
+            }
+        }
+        self.load(&self.reader.keys(&dependents), Role::Content)?;
+        for id in dependents.iter().filter(|id| !deleted.contains(id)) {
+            self.selection.items.entry(id.clone()).and_modify(|item| item.role = Role::Survivor);
+        }
+        Ok(())
+    }
+
+    /// Adds the deleted claims of deleted StatefulSets, which would otherwise start on empty volumes.
+    pub(super) fn load_claims(&mut self, deleted: &BTreeSet<ObjectId>) -> Result<()> {
+        let items = &self.selection.items;
+        let sets = Vec::from_iter(items.iter().filter(|(id, _)| id.resource == STATEFUL_SETS && deleted.contains(*id)));
+        let claims = deleted.iter().filter(|claim| claim.resource == CLAIMS && !items.contains_key(*claim));
+        let claims = claims.filter(|claim| {
+            sets.iter().any(|(id, set)| id.may_own(claim) && is_claim_of(StatefulSet::of(&set.object), &claim.name))
+        });
+        let keys = self.reader.keys(claims);
+        self.load(&keys, Role::Content)
+    }
+
+    /// Returns the keys at which a dependent may be. Recovering a namespace does not read all of the others.
+    fn candidates(&self, deleted: &BTreeSet<ObjectId>) -> Keys {
+        let target = self.target;
+        let is_namespace = target.resource == NAMESPACES;
+        let resources = self.resources.iter().filter(|resource| rules::is_state(&resource.stored_as));
+        let (namespaced, cluster_scoped): (Vec<_>, Vec<_>) = resources.partition(|resource| resource.is_namespaced);
+        let known = BTreeSet::from_iter(namespaced.iter().map(|resource| resource.stored_as.as_str()));
+        let elsewhere =
+            deleted.iter().filter(|id| is_namespace && id.namespace != target.name && known.contains(&*id.resource));
+        let scanned = (namespaced.iter().filter(|_| !is_namespace))
+            .chain(cluster_scoped.iter().filter(|_| target.namespace.is_empty()))
+            .map(|resource| (resource.stored_as.as_str(), target.namespace.as_str()));
+        self.reader.directories(scanned).with(self.reader.keys(elsewhere))
+    }
+}

@@ -1,0 +1,79 @@
+//! Follows the selected objects from the moment to the end of the history. What somebody has done to an object since,
+//! such as revoking it, is not part of the accident that a recovery undoes.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ops::Range;
+
+use kuorum_kinds::metadata::object_meta;
+
+use super::Loader;
+use crate::error::Result;
+use crate::metadata::{is_terminating, uid};
+use crate::object_id::{CRDS, NAMESPACES, ObjectId};
+use crate::selection::{Item, Role};
+
+impl Loader<'_> {
+    /// Fills in [`Item::later`]. It also replaces each terminating object with its version from before the deletion
+    /// began, if the source has that. That version has the finalizers that were removed since.
+    pub(super) fn follow(&mut self, deleted: &BTreeSet<ObjectId>) -> Result<()> {
+        let (target, revision, items) = (self.target, self.selection.revision, &mut self.selection.items);
+        let followed = Vec::from_iter(items.iter().filter(|(id, item)| item.left_out.is_none() || *id == target));
+        let keys = self.reader.keys(followed.iter().map(|(id, _)| *id));
+        let since = if followed.iter().any(|(_, item)| is_terminating(&item.object)) { 0 } else { revision };
+
+        // An accident is a time at which one of `causes` was terminating or gone.
+        let causes = [target.clone(), ObjectId::of_namespace(&target.namespace)];
+        let (mut accidents, mut deletions) = (Vec::<(ObjectId, Range<u64>)>::new(), HashMap::<ObjectId, u64>::new());
+        if items.get(target).is_some_and(|item| is_terminating(&item.object)) {
+            deletions.insert(target.clone(), 0);
+        }
+        self.reader.replay_since(since, &keys, &mut |version| {
+            let Some(item) = items.get_mut(&version.id) else { return Ok(()) };
+            let intact = version.object.as_ref().filter(|object| !is_terminating(object));
+            if intact.is_none() {
+                deletions.entry(version.id.clone()).or_insert(version.revision);
+            } else if let Some(began) = deletions.remove(&version.id).filter(|_| causes.contains(&version.id)) {
+                accidents.push((version.id.clone(), began..version.revision));
+            }
+            if version.revision > revision {
+                if intact.is_some() && !causes.iter().any(|cause| deletions.contains_key(cause)) {
+                    item.later.intact = intact.cloned();
+                }
+                item.later.last = version.object.filter(|_| version.unreadable.is_none()).or(item.later.last.take());
+            } else if let Some(object) = intact.filter(|object| since == 0 && uid(object) == uid(&item.object)) {
+                *item = Item::new(&version.id, object.clone(), item.role);
+            }
+            Ok(())
+        })?;
+
+        accidents.extend(causes.iter().filter_map(|cause| Some((cause.clone(), *deletions.get(cause)?..u64::MAX))));
+        self.selection.shows_accident = !accidents.is_empty();
+        let gone = items.iter().filter(|(id, _)| deleted.contains(*id) || deletions.contains_key(*id));
+        let gone: HashSet<String> = gone.map(|(_, item)| uid(&item.object).to_owned()).collect();
+        for (id, began) in deletions {
+            let Some(item) = items.get_mut(&id) else { continue };
+            let is_victim =
+                |cause: &ObjectId| item.role != Role::Content || contains(cause, &id) || is_garbage(item, &gone);
+            if !accidents.iter().any(|(cause, time)| time.contains(&began) && is_victim(cause)) {
+                item.later.removed_at = Some(began);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn contains(container: &ObjectId, id: &ObjectId) -> bool {
+    match container.resource.as_str() {
+        NAMESPACES => container.name == id.namespace,
+        CRDS => container.name == id.resource,
+        _ => false,
+    }
+}
+
+/// Returns whether an object named one of the `gone` owners to the end, unlike one that was orphaned.
+fn is_garbage(item: &Item, gone: &HashSet<String>) -> bool {
+    let last = object_meta(item.later.last.as_ref().unwrap_or(&item.object)).owner_references();
+    // After an earlier recovery, the owner has had another UID.
+    let mut owners = object_meta(&item.object).owner_references().iter().filter(|owner| gone.contains(owner.uid()));
+    owners.any(|owner| last.iter().any(|kept| (kept.kind(), kept.name()) == (owner.kind(), owner.name())))
+}

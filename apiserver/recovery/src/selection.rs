@@ -1,0 +1,75 @@
+//! The objects of a recovery, and what the history says about each.
+
+use std::collections::BTreeMap;
+
+use kuorum_schema::Value;
+
+use crate::object_id::ObjectId;
+
+/// The objects to recover, as they were at one revision.
+#[derive(Default)]
+pub struct Selection {
+    pub revision: u64,
+    /// The time of the revision, if it was chosen by the user and is known.
+    pub time_ms: Option<u64>,
+    /// When the deletion began, if the revision is the one before it and the time is known.
+    pub deleted_at_ms: Option<u64>,
+    /// When the source may begin to compact the revision, if it does and that is known.
+    pub expires_at_ms: Option<u64>,
+    pub warnings: Vec<String>,
+    /// A warning says that objects are missing.
+    pub is_partial: bool,
+    /// The history reaches as far as the beginning of the target's deletion.
+    pub(crate) shows_accident: bool,
+    /// The cluster-scoped objects that were deleted after the target namespace's moment, with their API versions.
+    pub(crate) deleted_outside: Vec<(ObjectId, String)>,
+    pub(crate) items: BTreeMap<ObjectId, Item>,
+    /// The UID of the Namespace `kube-system`, which identifies a cluster.
+    pub(crate) cluster_uid: Option<String>,
+}
+
+pub(crate) struct Item {
+    pub role: Role,
+    /// Only a summary, if the object is left out.
+    pub object: Value,
+    pub left_out: Option<&'static str>,
+    /// Why the object cannot be decrypted or decoded. It is left out then.
+    pub unreadable: Option<String>,
+    /// The object is a revision or pod of a workload, and is created before it.
+    pub is_adopted: bool,
+    pub later: Later,
+}
+
+/// Why an object is selected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Target,
+    /// An object in the target namespace or of the target CRD, or a dependent that was deleted.
+    Content,
+    /// A dependent that the history does not show to be deleted. It is never overwritten.
+    Survivor,
+    /// The namespace or the CRD of another object.
+    Container,
+    /// The owner of another object. Whoever may write that object chooses it, and needs no permission on it.
+    Owner,
+}
+
+impl Role {
+    /// A prerequisite is created only for another object's sake, and is never overwritten.
+    pub fn is_prerequisite(self) -> bool {
+        matches!(self, Role::Container | Role::Owner)
+    }
+}
+
+/// What the history shows of an object after the moment.
+#[derive(Clone, Default)]
+pub(crate) struct Later {
+    /// Whether the object was deleted at some time.
+    pub was_deleted: bool,
+    /// The revision at which it was deleted for good on its own, and not with the target or its namespace.
+    pub removed_at: Option<u64>,
+    /// Its last version from a time when neither it nor the target was being deleted. It is null if it is unreadable.
+    pub intact: Option<Value>,
+    /// Its very last version.
+    pub last: Option<Value>,
+}

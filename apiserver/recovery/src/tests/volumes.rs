@@ -1,0 +1,203 @@
+//! Recovers volumes, claims and CSI snapshots.
+
+use kuorum_schema::{Value, json};
+
+use super::mocks::{History, MockApi, object, owned};
+use super::{NAMESPACE, names, notes, plan, recover, shop};
+use crate::Action;
+
+const VOLUME: &str = "core/persistentvolumes/disk";
+const CLAIM: &str = "core/persistentvolumeclaims/shop/data";
+
+fn volume(policy: &str) -> Value {
+    let claim = json!({"namespace": "shop", "name": "data", "uid": CLAIM, "resourceVersion": "7"});
+    let spec = json!({"claimRef": claim, "persistentVolumeReclaimPolicy": policy});
+    let mut volume = object(VOLUME, "PersistentVolume", json!({"spec": spec}));
+    volume["metadata"]["annotations"] = json!({"pv.kubernetes.io/bound-by-controller": "yes"});
+    volume
+}
+
+fn claim() -> Value {
+    let mut claim = object(CLAIM, "PersistentVolumeClaim", json!({"spec": {"volumeName": "disk"}}));
+    claim["metadata"]["annotations"] = json!({"pv.kubernetes.io/bind-completed": "yes"});
+    claim
+}
+
+fn bound(policy: &str) -> History {
+    let mut history = shop();
+    history.put([volume(policy), claim()]);
+    history
+}
+
+#[test]
+fn volume_is_reserved_for_its_claim_by_name_in_either_order() {
+    for order in [[VOLUME, CLAIM], [CLAIM, VOLUME]] {
+        let (mut history, api) = (bound("Delete"), MockApi::default());
+        history.delete(VOLUME);
+        history.delete(CLAIM);
+        order.into_iter().for_each(|target| drop(recover(&history, &api, target)));
+        assert_eq!(api.get(VOLUME)["spec"]["claimRef"], json!({"namespace": "shop", "name": "data"}));
+        assert_eq!(api.get(VOLUME)["metadata"]["annotations"], json!({}));
+    }
+}
+
+#[test]
+fn volume_is_bound_to_a_claim_that_has_outlived_it_unless_that_is_being_deleted() {
+    let mut history = bound("Delete");
+    history.delete(VOLUME);
+    let mut terminating = claim();
+    terminating["metadata"]["deletionTimestamp"] = "now".into();
+    let mut rebound = claim();
+    rebound["spec"]["volumeName"] = "other".into();
+    for (live, expected) in [(claim(), json!(CLAIM)), (terminating, Value::Null), (rebound, Value::Null)] {
+        let api = MockApi::default();
+        api.insert(CLAIM, live);
+        recover(&history, &api, VOLUME);
+        assert_eq!(api.get(VOLUME)["spec"]["claimRef"]["uid"], expected);
+    }
+}
+
+#[test]
+fn overwritten_volume_keeps_its_claim_and_stays_retained() {
+    let (history, api) = (bound("Delete"), MockApi::default());
+    let mut live = volume("Retain");
+    live["spec"]["claimRef"]["uid"] = "new".into();
+    live["metadata"]["labels"] = json!({"edited": "yes"});
+    api.insert(VOLUME, live.clone());
+    plan(&history, &api, VOLUME, Some(history.revision()), true).apply(&api);
+    assert_eq!(api.get(VOLUME)["spec"], live["spec"]);
+    assert_eq!(api.get(VOLUME)["metadata"].get("labels"), None);
+}
+
+#[test]
+fn snapshot_is_neither_deleted_nor_taken_again() {
+    let (mut history, api) = (shop(), MockApi::default());
+    let (snapshot, content) =
+        ("snapshot.storage.k8s.io/volumesnapshots/shop/monday", "snapshot.storage.k8s.io/volumesnapshotcontents/c");
+    let spec = json!({"source": {"volumeHandle": "disk"}, "volumeSnapshotRef": {"name": "monday", "uid": snapshot}});
+    let mut stored = object(content, "VolumeSnapshotContent", json!({"spec": spec, "status": {"snapshotHandle": "s"}}));
+    stored["metadata"]["annotations"] = json!({"snapshot.storage.kubernetes.io/volumesnapshot-being-deleted": "yes"});
+    let (spec, status) =
+        (json!({"source": {"persistentVolumeClaimName": "data"}}), json!({"boundVolumeSnapshotContentName": "c"}));
+    history.put([stored, object(snapshot, "VolumeSnapshot", json!({"spec": spec, "status": status}))]);
+    for target in [snapshot, content] {
+        history.delete(target);
+        recover(&history, &api, target);
+    }
+    assert_eq!(api.get(snapshot)["spec"], json!({"source": {"volumeSnapshotContentName": "c"}}));
+    let expected = json!({"source": {"snapshotHandle": "s"}, "volumeSnapshotRef": {"name": "monday"}});
+    assert_eq!(api.get(content)["spec"], expected);
+    assert_eq!(api.get(content)["metadata"]["annotations"], json!({}));
+}
+
+#[test]
+fn claim_is_bound_to_its_released_volume_even_after_an_interruption() {
+    let mut history = bound("Retain");
+    history.delete(CLAIM);
+    for writes in 0..4 {
+        let api = MockApi::default();
+        api.insert(NAMESPACE, history.get(NAMESPACE));
+        api.insert(VOLUME, volume("Retain"));
+        api.fail_after(writes);
+        let first = plan(&history, &api, CLAIM, None, false);
+        assert_eq!(notes(&first, "data"), "its released volume disk is bound to it again");
+        first.apply(&api);
+        api.fail_after(usize::MAX);
+        recover(&history, &api, CLAIM);
+        assert_eq!(api.get(VOLUME)["spec"]["claimRef"]["uid"], "new persistentvolumeclaims/data", "{writes}");
+    }
+}
+
+#[test]
+fn plan_says_why_a_claim_does_not_get_its_volume() {
+    let mut history = bound("Retain");
+    history.delete(CLAIM);
+    let api = MockApi::default();
+    assert!(notes(&plan(&history, &api, CLAIM, None, false), "data").contains("`kuorum ctl recover pv/disk`"));
+    let mut taken = volume("Retain");
+    taken["spec"]["claimRef"] = json!({"namespace": "other", "name": "data", "uid": "other"});
+    api.insert(VOLUME, taken.clone());
+    let plan = plan(&history, &api, CLAIM, None, false);
+    assert!(notes(&plan, "data").contains("belongs to another claim"));
+    plan.apply(&api);
+    assert_eq!(api.get(VOLUME), taken);
+}
+
+#[test]
+fn plan_warns_of_a_disk_that_the_provisioner_has_deleted() {
+    let mut history = bound("Delete");
+    let revision = history.revision();
+    history.edit(VOLUME, &json!({"status": {"phase": "Released"}}));
+    history.delete(VOLUME);
+    for moment in [None, Some(revision)] {
+        let plan = plan(&history, &MockApi::default(), VOLUME, moment, false);
+        assert!(notes(&plan, "disk").contains("disk has probably been deleted"));
+    }
+}
+
+#[test]
+fn earlier_moment_undoes_neither_retain_nor_a_binding() {
+    let (mut history, api) = (bound("Delete"), MockApi::default());
+    history.edit(CLAIM, &json!({"spec": {"volumeName": null}}));
+    let revision = history.revision();
+    history.put([volume("Retain"), claim()]);
+    for target in [VOLUME, CLAIM] {
+        history.delete(target);
+        plan(&history, &api, target, Some(revision), false).apply(&api);
+    }
+    assert_eq!(api.get(VOLUME)["spec"]["persistentVolumeReclaimPolicy"], "Retain");
+    assert_eq!(api.get(CLAIM)["spec"]["volumeName"], "disk");
+}
+
+#[test]
+fn claim_precedes_the_pod_that_owns_it_and_outlives_a_finished_job() {
+    let (mut history, api) = (shop(), MockApi::default());
+    let pod = object("core/pods/shop/bare-pod", "Pod", json!({}));
+    let results = object("core/persistentvolumeclaims/shop/results", "PersistentVolumeClaim", json!({}));
+    history.put([owned(claim(), &pod), owned(results, &history.get("batch/jobs/shop/migrate")), pod]);
+    history.delete_all("/shop");
+    let plan = plan(&history, &api, NAMESPACE, None, false);
+    assert_eq!(notes(&plan, "results"), "it returns without its owner Job/migrate");
+    plan.apply(&api);
+    let position = |name: &str| api.created().iter().position(|created| created == name).unwrap();
+    assert!(position("data") < position("bare-pod"));
+    assert_eq!(api.get(CLAIM)["metadata"]["ownerReferences"][0]["uid"], "new pods/bare-pod");
+}
+
+#[test]
+fn stateful_set_is_not_created_without_its_claims() {
+    let (mut history, api) = (shop(), MockApi::default());
+    let claim = "core/persistentvolumeclaims/shop/data-db-0";
+    let spec = json!({"volumeClaimTemplates": [{"metadata": {"name": "data"}}]});
+    history.put([object("apps/statefulsets/shop/db", "StatefulSet", json!({"spec": spec}))]);
+    history.put([object(claim, "PersistentVolumeClaim", json!({}))]);
+    history.delete_all("/shop");
+    api.insert(claim, json!({"metadata": {"uid": claim, "deletionTimestamp": "now"}}));
+    let plan = plan(&history, &api, NAMESPACE, None, false);
+    assert_eq!(names(&plan, |action| matches!(action, Action::Blocked(_))), ["data-db-0", "db"]);
+}
+
+#[test]
+fn stateful_set_returns_with_its_deleted_claims() {
+    let (mut history, set) = (bound("Retain"), "apps/statefulsets/shop/db");
+    let own = "core/persistentvolumeclaims/shop/data-db-0";
+    let spec = json!({"volumeClaimTemplates": [{"metadata": {"name": "data"}}]});
+    history.put([object(set, "StatefulSet", json!({"spec": spec})), object(own, "PersistentVolumeClaim", json!({}))]);
+    [set, own, CLAIM].into_iter().for_each(|key| history.delete(key));
+    assert_eq!(
+        names(&plan(&history, &MockApi::default(), set, None, false), Action::is_write),
+        ["shop", "data-db-0", "db"]
+    );
+}
+
+#[test]
+fn volume_that_goes_after_the_plan_makes_the_result_partial() {
+    let (mut history, api) = (bound("Delete"), MockApi::default());
+    history.delete(CLAIM);
+    api.insert(VOLUME, volume("Delete"));
+    let promising = plan(&history, &api, CLAIM, None, false);
+    api.remove(VOLUME);
+    assert!(promising.apply(&api).iter().any(|outcome| outcome.is_partial));
+    api.remove(CLAIM);
+    assert!(!recover(&history, &api, CLAIM).iter().any(|outcome| outcome.is_partial), "this plan has announced it");
+}
