@@ -25,6 +25,10 @@ use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::body::{Body, Payload};
+use kuorum_apiserver_core::tls::TlsAcceptor;
 use kuorum_schema::features::Gate;
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
@@ -34,10 +38,6 @@ use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
-use crate::app::App;
-use crate::auth::Peer;
-use crate::body::{Body, Payload};
-use crate::tls::TlsAcceptor;
 use coalesce::coalesce;
 use streams::Streams;
 use timeouts::TIMEOUTS;
@@ -54,9 +54,9 @@ const TCP_KEEPALIVE: TcpKeepalive =
 const HEADER_BYTES_MAX: u32 = 1 << 20;
 /// HTTP/1.1 buffers: the headers must fit.
 const HTTP1_BUFFER_BYTES: usize = HEADER_BYTES_MAX as usize;
-/// Maximum number of HTTP/1.1 headers. Impersonating proxies send one per group of the user. For each request, hyper
-/// allocates 64 bytes per possible header but does not touch them.
-const HTTP1_HEADERS_MAX: usize = 2048;
+/// Maximum number of HTTP/1.1 headers. It is kube-apiserver's: impersonating proxies send one per group of the user.
+/// For each request, hyper allocates 64 bytes per possible header but does not touch them.
+const HTTP1_HEADERS_MAX: usize = 16_384;
 /// Go's response to plain HTTP on an HTTPS port.
 const NOT_TLS: &[u8] = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 /// HTTP/2 receive windows. The stream window fits 99 % of request bodies, and the connection window serves many

@@ -6,6 +6,7 @@ mod authentication;
 mod authorization;
 mod common_headers;
 mod compression;
+mod cpu_isolation;
 mod deadline;
 mod edge;
 mod errors;
@@ -16,13 +17,12 @@ mod panic_guard;
 mod path;
 mod request_metrics;
 mod router;
-mod scheduling;
 pub mod stack;
 mod traces;
 
-use crate::body::Payload;
-use crate::context::Response;
-use crate::status::ApiError;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::Response;
+use kuorum_apiserver_core::status::ApiError;
 
 /// A response, or an error that has not been encoded in the client's format yet.
 type StageResult = Result<Response, ApiError>;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::any;
+use kuorum_apiserver_admission::Chain;
+use kuorum_apiserver_core::status::ApiError;
 
-use crate::admission::Chain;
 use crate::handlers::{debug, discovery, health, metrics, openapi, openid, resources, ui, zpages};
-use crate::status::ApiError;
 
 pub fn router(admission: Arc<Chain>) -> Router {
     Router::new()

@@ -1,38 +1,39 @@
 //! Server startup, the accept loop and graceful shutdown. [`crate::connection`] handles each connection.
 
-mod background;
 mod memory;
+mod reload;
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use kuorum_apiserver_admission::Chain;
+use kuorum_apiserver_controllers::Selection;
+use kuorum_apiserver_core::app::background::Background;
+use kuorum_apiserver_core::app::release::{self, ReleaseError};
+use kuorum_apiserver_core::app::{App, AppError, epoch_key, health};
+use kuorum_apiserver_core::audit::setup::AuditError;
+use kuorum_apiserver_core::options::{Config, ConfigError, sni};
+use kuorum_apiserver_core::overload::cpu_isolation::watchdog::Watchdog;
+use kuorum_apiserver_core::tls::{Certificates, ClientCa, TlsAcceptors, TlsError};
+use kuorum_apiserver_core::{audit, auth, encryption, monitoring};
 use kuorum_cache::{PlainText, Store};
-use tokio::net::{TcpListener, TcpSocket};
+use kuorum_listener::Listener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::admission::Chain;
-use crate::app::release::{self, ReleaseError};
-use crate::app::{App, AppError};
-use crate::audit::setup::AuditError;
-use crate::controllers::Selection;
-use crate::handlers::health;
 use crate::layers::stack;
-use crate::options::{Config, ConfigError, sni};
-use crate::scheduler::watchdog::Watchdog;
-use crate::tls::{Certificates, ClientCa, TlsAcceptors, TlsError};
-use crate::{audit, auth, connection, encryption, epoch_key, monitoring, routes, services};
-use background::Background;
+use crate::{connection, routes, services};
 
 /// An error that prevents a front-end from starting, or stops it.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     #[error(transparent)]
     Config(#[from] ConfigError),
-    #[error("cannot listen on {address}: {source}")]
+    #[error("cannot listen on {address}: {source}; {}", listen_advice(source))]
     Listen { address: SocketAddr, source: std::io::Error },
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -52,6 +53,13 @@ pub enum ServeError {
     Memory(memory::Shortage),
     #[error("the store denies access: {0}")]
     WrongPrefix(String),
+}
+
+fn listen_advice(error: &std::io::Error) -> &'static str {
+    match error.kind() {
+        ErrorKind::AddrInUse | ErrorKind::PermissionDenied => "choose another port with --secure-port",
+        _ => "choose another address with --bind-address",
+    }
 }
 
 /// Extra time, beyond `--request-timeout`, for in-flight requests during the drain.
@@ -114,8 +122,11 @@ async fn start_and_serve(
     let certificates = Arc::new(load_certificates(&config)?);
     let client_ca = Arc::new(ClientCa::load(config.client_ca_file.as_deref())?);
     let address = SocketAddr::new(config.bind_address, config.secure_port);
-    let listener = listen(address).map_err(|source| ServeError::Listen { address, source })?;
-    let address = listener.local_addr().map_err(|source| ServeError::Listen { address, source })?;
+    let listener = Listener::bind(address).map_err(|source| ServeError::Listen { address, source })?;
+    let address = listener.address();
+    if let Some(problem) = config.advertised_address_problem() {
+        tracing::warn!("{problem}");
+    }
     let mut authentication = auth::setup::authenticators(&config, &store, client_ca.clone())?;
     let proxy_ca = authentication.authenticator.front_proxy.as_ref().map(|proxy| proxy.ca.clone());
     let client_cas = [client_ca.clone()].into_iter().chain(proxy_ca).collect();
@@ -123,7 +134,7 @@ async fn start_and_serve(
     let tls = TlsAcceptors::new(certificates.clone(), client_cas, &config.tls_min_version, suites)?;
     auth::setup::use_signer(&config, &mut authentication.authenticator);
 
-    let external = external_address(&config, address);
+    let external = config.external_address(address.port());
     let auditor = audit::setup::open(&config.audit)?;
     let encryption = encryption::load(&config.serving, &store).await?;
     let app = assemble(config, store, authentication.authenticator, external)?;
@@ -134,8 +145,8 @@ async fn start_and_serve(
     let out_of_memory = memory::guard(&app.store);
     app.store.start();
     let background = Background::new(app.clone());
-    background.watch_files(certificates);
-    background.run_controllers(address.port(), selection, authentication.legacy_uses);
+    reload::watch_files(&background, certificates);
+    kuorum_apiserver_controllers::start(&background, address.port(), selection, authentication.legacy_uses);
     started(address);
     if let Some(ready) = ready {
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(when_ready(app.clone(), ready)));
@@ -158,15 +169,6 @@ async fn start_and_serve(
         tracer.shutdown().await;
     }
     result
-}
-
-/// Binds with the longest backlog that the kernel allows (`net.core.somaxconn`), as Go does. With the usual 128, most
-/// of the kubelets that reconnect after a restart would wait for their SYN to be retransmitted.
-fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(u16::MAX.into())
 }
 
 async fn when_ready(app: Arc<App>, ready: ReadyCallback) {
@@ -204,17 +206,9 @@ fn load_certificates(config: &Config) -> Result<Certificates, ServeError> {
     Ok(Certificates::load(cert, key, named)?)
 }
 
-fn external_address(config: &Config, address: SocketAddr) -> String {
-    if !config.external_hostname.is_empty() {
-        return format!("{}:{}", config.external_hostname, address.port());
-    }
-    let ip = config.advertise_address.unwrap_or(address.ip());
-    SocketAddr::new(ip, address.port()).to_string()
-}
-
 /// Accepts connections until `shutdown`, then drains. Readiness fails immediately. After the shutdown delay, the server
 /// stops accepting, sends GOAWAY, ends watches, and waits for in-flight requests.
-async fn serve(app: &Arc<App>, listener: TcpListener, tls: &TlsAcceptors, shutdown: CancellationToken) {
+async fn serve(app: &Arc<App>, listener: Listener, tls: &TlsAcceptors, shutdown: CancellationToken) {
     let connections = TaskTracker::new();
     let close = CancellationToken::new();
     let delay = app.config.shutdown_delay_duration;
@@ -266,7 +260,7 @@ async fn serve(app: &Arc<App>, listener: TcpListener, tls: &TlsAcceptors, shutdo
 /// Keeps accepting connections, whose requests get 429, until `drained` resolves.
 async fn accept_while_draining(
     app: &Arc<App>,
-    listener: &TcpListener,
+    listener: &Listener,
     tls: &TlsAcceptors,
     drained: impl Future<Output = ()>,
 ) {
@@ -308,21 +302,4 @@ fn store_config(config: &Config) -> Result<kuorum_cache::Config, ServeError> {
     };
     let tls = kuorum_cache::TlsFiles { ca: ca.clone(), cert: cert.clone(), key: key.clone() };
     Ok(kuorum_cache::Config::new(urls, tls))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn hundreds_of_connections_can_wait_to_be_accepted() {
-        let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap().trim().parse().unwrap();
-        let listener = listen(([127, 0, 0, 1], 0).into()).unwrap();
-        let address = listener.local_addr().unwrap();
-        for connection in 0..usize::min(allowed, 300) {
-            // A connection stays in the backlog after the client has closed it.
-            let connected = std::net::TcpStream::connect_timeout(&address, Duration::from_secs(10));
-            assert!(connected.is_ok(), "connection {connection}: {connected:?}");
-        }
-    }
 }

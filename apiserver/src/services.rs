@@ -9,17 +9,16 @@
 pub mod addresses;
 pub mod ports;
 
+use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_core::objects::fence;
+use kuorum_apiserver_core::objects::transaction::{PreconditionReason, Transaction};
+use kuorum_apiserver_core::options::ranges::IpRange;
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Txn;
 use kuorum_kinds::builtin::core_v1::service::ip_families::resolve_address_fields;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
-
-use crate::context::ResourceRequest;
-use crate::objects::fence;
-use crate::objects::transaction::{PreconditionReason, Transaction};
-use crate::options::ranges::IpRange;
-use crate::status::ApiError;
 
 /// Fills in the cluster IPs and node ports of a Service that replaces `old`. Does nothing for other kinds.
 pub async fn allocate(

@@ -1,27 +1,23 @@
 //! The write pipeline of create, update, patch and apply. [`Write::attempt`] lists the steps, `steps.rs` and
 //! `commit.rs` implement them, and [`retry`] repeats them after a conflict.
 
-mod claim_status;
 mod commit;
-mod escalation;
-mod param_access;
-mod pod_certificate;
+mod permissions;
 mod steps;
 
 use bytes::Bytes;
 use http::StatusCode;
+use kuorum_apiserver_admission::Chain;
+use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_core::conversion;
+use kuorum_apiserver_core::objects::retry::{Observed, retry};
+use kuorum_apiserver_core::objects::transaction::AttemptError;
+use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage};
+use kuorum_apiserver_core::request::options::WriteOptions;
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
-
-use crate::admission::Chain;
-use crate::context::ResourceRequest;
-use crate::conversion;
-use crate::objects::retry::{Observed, retry};
-use crate::objects::transaction::AttemptError;
-use crate::objects::{CurrentObject, ObjectStorage};
-use crate::request::options::WriteOptions;
-use crate::status::ApiError;
 
 /// One write of the requested object.
 pub struct Write<'a> {

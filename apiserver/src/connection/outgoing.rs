@@ -1,4 +1,4 @@
-//! Wraps responses for hyper so that [`Deliveries`](crate::body::delivery::Deliveries) can abort them.
+//! Wraps responses for hyper so that [`Deliveries`](kuorum_apiserver_core::body::delivery::Deliveries) can abort them.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -9,13 +9,12 @@ use bytes::Buf;
 use futures_util::FutureExt;
 use futures_util::future::{AbortHandle, Abortable};
 use http_body::{Frame, SizeHint};
+use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::body::Body;
+use kuorum_apiserver_core::body::delivery::{AbortHandles, Delivery, QueuedPartGuard, SendLimits};
+use kuorum_apiserver_core::body::part::BodyPart;
+use kuorum_apiserver_core::context::Response;
 use tokio::time::Instant;
-
-use crate::app::App;
-use crate::body::Body;
-use crate::body::delivery::{AbortHandles, Delivery, QueuedPartGuard, SendLimits};
-use crate::body::part::BodyPart;
-use crate::context::Response;
 
 /// A body up to this size fits the smallest usual window, and its last frame ends its HTTP/2 stream.
 const SMALL_BYTES_MAX: u64 = 32 << 10;

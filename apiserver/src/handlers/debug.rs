@@ -2,11 +2,10 @@
 
 use axum::extract::Path;
 use http::{Method, StatusCode};
-
-use crate::body::Payload;
-use crate::context::Request;
-use crate::response::{HandlerResponse, respond};
-use crate::status::ApiError;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::Request;
+use kuorum_apiserver_core::response::{HandlerResponse, respond};
+use kuorum_apiserver_core::status::ApiError;
 
 /// Dumps a priority and fairness table. Responds with 404 if the feature is disabled.
 pub async fn dump_fairness(Path(table): Path<String>, request: Request) -> HandlerResponse {

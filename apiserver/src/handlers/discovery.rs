@@ -2,16 +2,17 @@
 
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, VARY};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use kuorum_apiserver_core::app::health;
+use kuorum_apiserver_core::context::{Request, Response};
+use kuorum_apiserver_core::custom;
+use kuorum_apiserver_core::documents::{aggregated, encode, git_version, groups};
+use kuorum_apiserver_core::objects::wait_loaded;
+use kuorum_apiserver_core::request::negotiate::{Accept, Format, Offer, Views};
+use kuorum_apiserver_core::response::{HandlerResponse, respond};
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_schema::json;
 
-use super::{health, zpages};
-use crate::context::{Request, Response};
-use crate::custom;
-use crate::documents::{aggregated, encode, git_version, groups};
-use crate::objects::wait_loaded;
-use crate::request::negotiate::{Accept, Format, Offer, Views};
-use crate::response::{HandlerResponse, respond};
-use crate::status::ApiError;
+use super::zpages;
 
 /// Paths of the index that come neither from the registry nor from health checks.
 const OTHER_PATHS: &[&str] =

@@ -1,15 +1,13 @@
 //! `/metrics` and `/metrics/slis`: the recorded metrics, plus gauges that are computed at each scrape.
 
 use http::StatusCode;
+use kuorum_apiserver_core::app::{App, health};
+use kuorum_apiserver_core::context::Request;
+use kuorum_apiserver_core::documents::git_version;
+use kuorum_apiserver_core::monitoring;
+use kuorum_apiserver_core::response::{HandlerResponse, respond};
 use kuorum_schema::features::{Features, Gate, Stage};
 use metrics::{counter, gauge};
-
-use super::health;
-use crate::app::App;
-use crate::context::Request;
-use crate::documents::git_version;
-use crate::monitoring;
-use crate::response::{HandlerResponse, respond};
 
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
 

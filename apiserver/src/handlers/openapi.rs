@@ -3,15 +3,14 @@
 use bytes::Bytes;
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_ENCODING, EXPIRES, LOCATION, VARY};
 use http::{HeaderMap, HeaderValue, StatusCode};
+use kuorum_apiserver_core::backends::extension::forward;
+use kuorum_apiserver_core::context::{Request, Response};
+use kuorum_apiserver_core::custom;
+use kuorum_apiserver_core::request::negotiate;
+use kuorum_apiserver_core::response::respond::{self, empty, with_etag};
+use kuorum_apiserver_core::response::{HandlerResponse, compression};
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_schema::openapi::Encoding;
-
-use crate::backends::extension::forward;
-use crate::context::{Request, Response};
-use crate::custom;
-use crate::request::negotiate;
-use crate::response::respond::{self, empty, with_etag};
-use crate::response::{HandlerResponse, compression};
-use crate::status::ApiError;
 
 /// Serves a path under `/openapi`. Like kube-apiserver, accepts any method.
 pub async fn document(request: Request) -> Result<HandlerResponse, ApiError> {

@@ -2,14 +2,13 @@
 
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, Method};
+use kuorum_apiserver_core::context::Request;
+use kuorum_apiserver_core::request::negotiate::Accept;
+use kuorum_apiserver_core::response::{HandlerResponse, respond};
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_auth::jwt::PublicKey;
 use kuorum_schema::json;
 use serde::Serialize;
-
-use crate::context::Request;
-use crate::request::negotiate::Accept;
-use crate::response::{HandlerResponse, respond};
-use crate::status::ApiError;
 
 pub const KEYS_PATH: &str = "/openid/v1/jwks";
 const KEYS_CONTENT_TYPE: &str = "application/jwk-set+json";

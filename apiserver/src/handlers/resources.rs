@@ -6,23 +6,23 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use http::{Method, StatusCode};
+use kuorum_apiserver_admission::Chain;
+use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::{Request, ResourceRequest, Response};
+use kuorum_apiserver_core::custom::{self, Freshness};
+use kuorum_apiserver_core::objects::wait_loaded;
+use kuorum_apiserver_core::request::info::{RequestInfo, verb_on_object};
+use kuorum_apiserver_core::request::negotiate::{Accept, Offer, Views};
+use kuorum_apiserver_core::request::target::Target;
+use kuorum_apiserver_core::response::{HandlerResponse, respond, websocket};
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::descriptor::{Backend, Subresource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Verb;
 use kuorum_schema::features::Gate;
 
-use crate::admission::Chain;
-use crate::app::App;
-use crate::body::Payload;
-use crate::context::{Request, ResourceRequest, Response};
-use crate::custom::{self, Freshness};
-use crate::objects::wait_loaded;
-use crate::request::info::{RequestInfo, verb_on_object};
-use crate::request::negotiate::{Accept, Offer, Views};
-use crate::request::target::Target;
-use crate::response::{HandlerResponse, respond, websocket};
-use crate::status::ApiError;
-use crate::verbs;
+use crate::{subresources, verbs, virtual_resources};
 use route::Route;
 
 /// Maximum number of attempts for a write whose CRD keeps changing.
@@ -88,7 +88,7 @@ async fn dispatch(
     };
     warn_of_deprecation(request, kind);
     if route.connects() {
-        return Box::pin(verbs::connect::respond(request, admission, kind, payload)).await;
+        return Box::pin(subresources::connect::respond(request, admission, kind, payload)).await;
     }
     let offer = Offer { views: route.views(kind), cbor: app.features().enabled(Gate::CBORServingAndStorage) };
     let accept = negotiate(request, route, offer)?;
@@ -103,16 +103,19 @@ async fn dispatch(
     // All but the smallest branch are boxed, because a future is as large as its largest branch.
     match (route, info.verb) {
         (Route::Subresource(subresource), verb) => {
-            Box::pin(verbs::subresource::handle(resource_request, admission, subresource, verb, payload)).await
+            Box::pin(subresources::handle(resource_request, admission, subresource, verb, payload)).await
         }
         (_, verb) if kind.descriptor.backend == Backend::Probes => {
-            Box::pin(verbs::component_status::respond(resource_request, verb)).await
+            Box::pin(virtual_resources::component_status::respond(resource_request, verb)).await
         }
         (_, Verb::Get) => verbs::get::get(resource_request).await,
         (_, Verb::List) => Box::pin(verbs::list::list(resource_request)).await,
         (_, Verb::Watch) => {
             let events = Box::pin(verbs::watch::watch(resource_request)).await?;
             Ok(websocket::upgrade_watch_if_requested(request, events, accept.format))
+        }
+        (_, Verb::Create) if !kind.descriptor.is_stored() => {
+            Box::pin(virtual_resources::create(resource_request, admission, payload)).await
         }
         (_, Verb::Create) => Box::pin(verbs::create::create(resource_request, admission, payload)).await,
         (_, Verb::Update) => Box::pin(verbs::update::update(resource_request, admission, payload)).await,

@@ -5,18 +5,17 @@ use std::sync::LazyLock;
 
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
+use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::clock::unix_now;
+use kuorum_apiserver_core::context::{Request, Response};
+use kuorum_apiserver_core::documents::{encode, git_version};
+use kuorum_apiserver_core::request::negotiate::{self, Accept, Format};
+use kuorum_apiserver_core::response::{HandlerResponse, respond};
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_schema::features::Gate;
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::{Value, json};
 use regex::Regex;
-
-use crate::app::App;
-use crate::clock::unix_now;
-use crate::context::{Request, Response};
-use crate::documents::{encode, git_version};
-use crate::request::negotiate::{self, Accept, Format};
-use crate::response::{HandlerResponse, respond};
-use crate::status::ApiError;
 
 const COMPONENT: &str = "apiserver";
 const GROUP: &str = "config.k8s.io";

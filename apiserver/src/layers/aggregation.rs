@@ -1,13 +1,13 @@
 //! Aggregation stage: proxies requests for the group versions of extension API servers.
 
 use http::Method;
+use kuorum_apiserver_core::backends::extension::forward;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::Request;
+use kuorum_apiserver_core::request::target::Target;
+use kuorum_apiserver_core::status::ApiError;
 
 use super::{Stage, StageResult};
-use crate::backends::extension::forward;
-use crate::body::Payload;
-use crate::context::Request;
-use crate::request::target::Target;
-use crate::status::ApiError;
 
 pub struct Aggregation<N>(pub N);
 

@@ -7,17 +7,18 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use http::HeaderMap;
 use http::header::{CONTENT_TYPE, USER_AGENT};
+use kuorum_apiserver_core::audit;
+use kuorum_apiserver_core::auth::{Peer, User};
+use kuorum_apiserver_core::body::{Body, Payload};
+use kuorum_apiserver_core::context::{ReceivedRequest, Request, Response};
+use kuorum_apiserver_core::request::info::RequestInfo;
+use kuorum_apiserver_core::response::respond::CompactJson;
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_core::tasks::panic_message;
 use kuorum_audit::{Record, RequestDetails, ResponseStatus};
-use kuorum_schema::{protobuf, yaml};
+use kuorum_schema::protobuf;
 
 use super::{Stage, StageResult};
-use crate::audit;
-use crate::auth::{Peer, User};
-use crate::body::{Body, Payload};
-use crate::context::{ReceivedRequest, Request, Response};
-use crate::request::info::RequestInfo;
-use crate::status::ApiError;
-use crate::tasks::panic_message;
 
 /// Responses larger than this are not parsed as a `Status`.
 const STATUS_BYTES_MAX: usize = 64 * 1024;
@@ -66,7 +67,7 @@ fn begin_record(request: &ReceivedRequest, user: &User) -> Option<Arc<Record>> {
 pub async fn record_early_rejection(request: &ReceivedRequest, error: &ApiError) {
     if let Some(record) = begin_record(request, User::unknown()) {
         record.set_response_object(&error.status().to_json());
-        record.emit_early_rejection(response_status(error)).await;
+        record.emit_early_rejection(response_status(error, &record, request.info())).await;
     }
 }
 
@@ -88,7 +89,7 @@ async fn run_audited(
                 record.emit_response_started(error.code().as_u16()).await;
             }
             record.set_response_object(&error.status().to_json());
-            record.emit_completed(response_status(&error)).await;
+            record.emit_completed(response_status(&error, &record, info)).await;
             Err(error)
         }
         Err(panic) => {
@@ -109,7 +110,11 @@ async fn record_response(record: Arc<Record>, info: &RequestInfo<'_>, mut respon
     }
     let wants_object = record.wants_response_object() && !info.is_long_running();
     let small = response.body().as_full().is_some_and(|body| body.len() <= STATUS_BYTES_MAX);
-    let json = (wants_object || small).then(|| body_as_json(&mut response)).flatten();
+    let json = match response.extensions_mut().remove() {
+        _ if !wants_object && !small => None,
+        Some(CompactJson(json)) => Some(json),
+        None => body_as_json(&mut response).map(Bytes::from),
+    };
     if let (true, Some(json)) = (wants_object, &json) {
         record.set_response_object(json);
     }
@@ -117,7 +122,7 @@ async fn record_response(record: Arc<Record>, info: &RequestInfo<'_>, mut respon
     response
 }
 
-/// Returns the body as JSON, whatever its format. The response is left intact.
+/// Returns a body of JSON or protobuf as JSON. The response is left intact.
 fn body_as_json(response: &mut Response) -> Option<Vec<u8>> {
     let mut parts: Vec<Bytes> = Vec::new();
     let mut body = std::mem::replace(response.body_mut(), Body::empty());
@@ -135,7 +140,6 @@ fn body_as_json(response: &mut Response) -> Option<Vec<u8>> {
     };
     match header_text(response.headers(), CONTENT_TYPE.as_str()).split(';').next().unwrap_or_default().trim() {
         "application/json" => Some(bytes),
-        "application/yaml" => serde_json::to_vec(&yaml::to_json(&bytes).ok()?.value).ok(),
         "application/vnd.kubernetes.protobuf" => protobuf_as_json(&bytes),
         _ => None,
     }
@@ -152,8 +156,12 @@ fn protobuf_as_json(message: &[u8]) -> Option<Vec<u8>> {
     serde_json::to_vec(&value).ok()
 }
 
-fn response_status(error: &ApiError) -> ResponseStatus {
-    ResponseStatus::from_response(error.code().as_u16(), Some(&error.status().to_json()))
+fn response_status(error: &ApiError, record: &Record, info: &RequestInfo<'_>) -> ResponseStatus {
+    let json = match record.wants_response_object() {
+        true => error.status().to_json(),
+        false => audit::redact::status_without_values(error, info).to_json(),
+    };
+    ResponseStatus::from_response(error.code().as_u16(), Some(&json))
 }
 
 fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::{ReceivedRequest, Request};
+use kuorum_apiserver_core::status::ApiError;
+
 use super::{Stage, StageResult, audit, deadline, traces};
-use crate::body::Payload;
-use crate::context::{ReceivedRequest, Request};
-use crate::status::ApiError;
 
 pub struct Authentication<N>(pub N);
 
@@ -27,6 +28,9 @@ async fn authenticate(request: &Arc<ReceivedRequest>) -> Result<Request, ApiErro
     let deadline = deadline::deadline(info, request.query(), app.config.request_timeout)?;
     let caller = app.authenticator.authenticate(&request.peer, &request.credentials, info.path).await?;
     traces::start(request, Some(&caller.user));
+    if let Some(warning) = caller.warning {
+        request.warnings.add(warning);
+    }
     if app.auditor.get().is_some() {
         caller.annotations.iter().for_each(|(key, value)| request.annotations.add(key.to_string(), value));
     }

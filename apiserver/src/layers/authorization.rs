@@ -2,14 +2,14 @@
 
 use std::sync::atomic::Ordering;
 
+use kuorum_apiserver_core::app::health;
+use kuorum_apiserver_core::auth::permission;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::Request;
+use kuorum_apiserver_core::objects::not_loaded;
 use kuorum_schema::Verb;
 
 use super::{Stage, StageResult};
-use crate::auth::permission;
-use crate::body::Payload;
-use crate::context::Request;
-use crate::handlers::health;
-use crate::objects::not_loaded;
 
 pub struct Authorization<N>(pub N);
 

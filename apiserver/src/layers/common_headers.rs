@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, Method};
+use kuorum_apiserver_core::body::{Body, Payload};
+use kuorum_apiserver_core::context::{ReceivedRequest, Response};
+use kuorum_apiserver_core::request::audit_id::AUDIT_ID;
+use kuorum_apiserver_core::response::RejectedUpgrade;
 
 use super::Stage;
-use crate::body::{Body, Payload};
-use crate::context::{ReceivedRequest, Response};
-use crate::request::audit_id::AUDIT_ID;
-use crate::response::RejectedUpgrade;
 
 const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache, private");
 

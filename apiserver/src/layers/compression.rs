@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::{ReceivedRequest, Response};
+use kuorum_apiserver_core::response::compression::compress;
 use kuorum_schema::features::Gate;
 
 use super::Stage;
-use crate::body::Payload;
-use crate::context::{ReceivedRequest, Response};
-use crate::response::compression::compress;
 
 pub struct Compression<N>(pub N);
 

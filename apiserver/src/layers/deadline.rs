@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::body::delivery::SendLimits;
+use kuorum_apiserver_core::context::Request;
+use kuorum_apiserver_core::options::parse_duration;
+use kuorum_apiserver_core::request::info::RequestInfo;
+use kuorum_apiserver_core::request::query::Query;
+use kuorum_apiserver_core::status::ApiError;
 use tokio::time::Instant;
 
 use super::{Stage, StageResult};
-use crate::body::Payload;
-use crate::body::delivery::SendLimits;
-use crate::context::Request;
-use crate::options::parse_duration;
-use crate::request::info::RequestInfo;
-use crate::request::query::Query;
-use crate::status::ApiError;
 
 /// Computes the request deadline. Fails with 400 if `timeout` is not a duration. Long-running requests ignore the
 /// parameter.
@@ -61,7 +61,7 @@ mod tests {
     use http::Method;
 
     use super::*;
-    use crate::request::info::request_info;
+    use kuorum_apiserver_core::request::info::request_info;
 
     #[test]
     fn timeout_parameter_must_be_a_duration() {

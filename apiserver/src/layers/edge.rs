@@ -8,14 +8,14 @@ use http::header::{
     STRICT_TRANSPORT_SECURITY,
 };
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
+use kuorum_apiserver_core::app::health;
+use kuorum_apiserver_core::body::{Body, Payload};
+use kuorum_apiserver_core::context::{ReceivedRequest, Response};
+use kuorum_apiserver_core::options::ServingOptions;
+use kuorum_apiserver_core::response::respond;
 use regex::Regex;
 
 use super::Stage;
-use crate::body::{Body, Payload};
-use crate::context::{ReceivedRequest, Response};
-use crate::handlers::health;
-use crate::options::ServingOptions;
-use crate::response::respond;
 
 /// `Retry-After` for requests that a draining server rejects.
 const RETRY_AFTER_SECONDS: u32 = 5;
@@ -93,7 +93,7 @@ impl<N> Edge<N> {
 
 /// Returns a 429 for every request except health checks.
 fn reject_while_draining(parts: &http::request::Parts) -> Option<Response> {
-    if health::PATHS.iter().any(|path| parts.uri.path().starts_with(path)) {
+    if health::is_probe(parts.uri.path()) {
         return None;
     }
     let text = "The apiserver is shutting down, please try again later.\n";

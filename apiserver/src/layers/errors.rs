@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::body::delivery::SendLimits;
+use kuorum_apiserver_core::context::{ReceivedRequest, Response};
+use kuorum_apiserver_core::request::negotiate::Accept;
+use kuorum_apiserver_core::response::{respond, warnings};
 use kuorum_schema::features::Gate;
+use tokio::time::Instant;
 
 use super::{Stage, traces};
-use crate::body::Payload;
-use crate::context::{ReceivedRequest, Response};
-use crate::request::negotiate::Accept;
-use crate::response::{respond, warnings};
 
 pub struct EncodeErrors<N>(pub N);
 
@@ -19,10 +21,14 @@ impl<N: Stage<Arc<ReceivedRequest>>> Stage<Arc<ReceivedRequest>, Response> for E
                 request.warnings.add(advice);
             }
             let (headers, pretty) = (&request.parts().headers, request.query().get("pretty"));
-            respond::from_error(
+            let mut response = respond::from_error(
                 &error,
                 &Accept::for_errors(headers, pretty, request.app.features().enabled(Gate::CBORServingAndStorage)),
-            )
+            );
+            if let Some(limits) = response.extensions_mut().get_mut::<SendLimits>() {
+                limits.deadline = Some(Instant::now() + request.app.config.request_timeout);
+            }
+            response
         });
         request.move_response_headers(response.headers_mut());
         warnings::append(response.headers_mut(), &request.warnings.take());

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use kuorum_apiserver_core::audit;
+use kuorum_apiserver_core::auth::impersonation::{LastModes, impersonate};
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::Request;
+use kuorum_apiserver_core::status::ApiError;
+
 use super::{Stage, StageResult};
-use crate::audit;
-use crate::auth::impersonation::{LastModes, impersonate};
-use crate::body::Payload;
-use crate::context::Request;
-use crate::status::ApiError;
 
 pub struct Impersonation<N> {
     last_modes: LastModes,

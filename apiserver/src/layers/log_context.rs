@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use http::HeaderValue;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::{ReceivedRequest, Response};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
 use super::Stage;
-use crate::body::Payload;
-use crate::context::{ReceivedRequest, Response};
 
 tokio::task_local! {
     static AUDIT_ID: HeaderValue;

@@ -4,13 +4,13 @@ pub(super) mod work;
 
 use http::header::RETRY_AFTER;
 use http::{HeaderValue, StatusCode};
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::{Request, Response};
+use kuorum_apiserver_core::overload::{Permit, SeatRequest};
+use kuorum_apiserver_core::response::respond;
 use kuorum_fairness::flow_metrics::FlowMetrics;
 
 use super::{Stage, StageResult};
-use crate::body::Payload;
-use crate::context::{Request, Response};
-use crate::overload::SeatRequest;
-use crate::response::respond;
 
 pub struct Overload<N>(pub N);
 
@@ -37,7 +37,7 @@ impl<N: Stage<Request>> Stage<Request> for Overload<N> {
         let served = std::future::poll_fn(|cx| {
             let progress = serving.as_mut().poll(cx);
             if request.has_released_seats() {
-                permit = crate::overload::Permit::NoSeats;
+                permit = Permit::NoSeats;
             }
             progress
         });

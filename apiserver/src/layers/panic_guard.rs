@@ -4,14 +4,14 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::{ReceivedRequest, Response};
+use kuorum_apiserver_core::request::negotiate::Accept;
+use kuorum_apiserver_core::response::respond;
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_core::tasks::panic_message;
 
 use super::Stage;
-use crate::body::Payload;
-use crate::context::{ReceivedRequest, Response};
-use crate::request::negotiate::Accept;
-use crate::response::respond;
-use crate::status::ApiError;
-use crate::tasks::panic_message;
 
 pub struct PanicGuard<N>(pub N);
 

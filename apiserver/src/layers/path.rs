@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::{ReceivedRequest, Response};
+use kuorum_apiserver_core::response::respond;
 
 use super::Stage;
-use crate::body::Payload;
-use crate::context::{ReceivedRequest, Response};
-use crate::response::respond;
 
 pub struct CheckPath<N>(pub N);
 

@@ -8,19 +8,19 @@ use std::time::Instant;
 
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, Method, StatusCode};
+use kuorum_apiserver_core::app::health;
+use kuorum_apiserver_core::body::{Body, Payload};
+use kuorum_apiserver_core::context::{ReceivedRequest, Response};
+use kuorum_apiserver_core::monitoring;
+use kuorum_apiserver_core::request::info::RequestInfo;
+use kuorum_apiserver_core::request::options::validate_dry_run;
+use kuorum_apiserver_core::request::query::Query;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Verb;
 use metrics::{Counter, Gauge, Histogram, Label};
 use parking_lot::RwLock;
 
 use super::Stage;
-use crate::body::{Body, Payload};
-use crate::context::{ReceivedRequest, Response};
-use crate::handlers::health;
-use crate::monitoring;
-use crate::request::info::RequestInfo;
-use crate::request::options::validate_dry_run;
-use crate::request::query::Query;
 
 /// Caps label cardinality, which the served kinds normally bound, against unusual clients.
 const SERIES_MAX: usize = 20_000;
@@ -271,7 +271,7 @@ mod tests {
     use kuorum_kinds::registry::Registry;
 
     use super::*;
-    use crate::request::info::request_info;
+    use kuorum_apiserver_core::request::info::request_info;
 
     #[test]
     fn labels_match_kube_apiserver() {

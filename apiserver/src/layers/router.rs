@@ -2,14 +2,14 @@
 
 use axum::Router;
 use http::Uri;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::Request;
+use kuorum_apiserver_core::request::info::RequestInfo;
+use kuorum_apiserver_core::request::query::encode_path;
+use kuorum_apiserver_core::response::HandlerResponse;
 use tower::Service;
 
 use super::{Stage, StageResult};
-use crate::body::Payload;
-use crate::context::Request;
-use crate::request::info::RequestInfo;
-use crate::request::query::encode_path;
-use crate::response::HandlerResponse;
 
 impl Stage<Request> for Router {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
@@ -39,7 +39,7 @@ fn routed_uri(sent: &Uri, info: &RequestInfo<'_>) -> Uri {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request::head::RequestHead;
+    use kuorum_apiserver_core::request::head::RequestHead;
 
     #[test]
     fn the_router_sees_the_path_that_was_authorized() {

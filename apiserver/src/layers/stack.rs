@@ -7,6 +7,12 @@ use futures_util::TryStreamExt;
 use futures_util::future::{BoxFuture, ready};
 use http::StatusCode;
 use http_body_util::BodyExt;
+use kuorum_apiserver_core::app::{App, HandlerChain};
+use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::body::part::BodyPart;
+use kuorum_apiserver_core::body::{Body, Payload};
+use kuorum_apiserver_core::context::{ReceivedRequest, Response};
+use kuorum_apiserver_core::options::Config;
 use tower::ServiceBuilder;
 
 use super::Stage;
@@ -16,6 +22,7 @@ use super::authentication::Authentication;
 use super::authorization::Authorization;
 use super::common_headers::CommonHeaders;
 use super::compression::Compression;
+use super::cpu_isolation::Scheduling;
 use super::deadline::Deadline;
 use super::edge::Edge;
 use super::errors::EncodeErrors;
@@ -25,13 +32,6 @@ use super::overload::Overload;
 use super::panic_guard::PanicGuard;
 use super::path::CheckPath;
 use super::request_metrics::RequestMetrics;
-use super::scheduling::Scheduling;
-use crate::app::{App, HandlerChain};
-use crate::auth::Peer;
-use crate::body::part::BodyPart;
-use crate::body::{Body, Payload};
-use crate::context::{ReceivedRequest, Response};
-use crate::options::Config;
 
 /// Wraps `router` in the stages. A request passes them from top to bottom, and its response from bottom to top.
 pub fn build_handler_chain(router: Router, config: &Config) -> Box<dyn HandlerChain> {
@@ -58,19 +58,19 @@ pub fn build_handler_chain(router: Router, config: &Config) -> Box<dyn HandlerCh
     Box::new(Stack(Arc::new(stages)))
 }
 
-/// Runs the stages, and then the production of the response body, under the scheduler.
+/// Runs the stages, and then the production of the response body, under the executor.
 struct Stack<S>(Arc<S>);
 
 impl<S: Stage<Arc<ReceivedRequest>, Response> + 'static> HandlerChain for Stack<S> {
     fn handle(&self, app: Arc<App>, peer: Arc<Peer>, request: http::Request<Payload>) -> BoxFuture<'_, Response> {
         let (parts, payload) = request.into_parts();
-        let (stages, scheduler) = (self.0.clone(), app.scheduler.clone());
+        let (stages, executor) = (self.0.clone(), app.executor.clone());
         let request = Arc::new(ReceivedRequest::new(app, peer, parts));
         Box::pin(async move {
-            let (response, account) = scheduler.run(async move { stages.run(&request, payload).await }).await;
+            let (response, account) = executor.run(async move { stages.run(&request, payload).await }).await;
             let Some(account) = account.filter(|_| needs_scheduling(&response)) else { return response };
             response.map(|body| {
-                let parts = scheduler.stream(account, body.into_data_stream().map_ok(BodyPart::into_bytes));
+                let parts = executor.stream(account, body.into_data_stream().map_ok(BodyPart::into_bytes));
                 // A producer returns an empty part when its time slice is used up.
                 Body::relayed(parts.try_filter(|part| ready(!part.is_empty())))
             })

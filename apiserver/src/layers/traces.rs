@@ -4,12 +4,11 @@
 
 use http::header::USER_AGENT;
 use http::{HeaderValue, Method, StatusCode};
+use kuorum_apiserver_core::auth::User;
+use kuorum_apiserver_core::context::ReceivedRequest;
+use kuorum_apiserver_core::request::info::RequestInfo;
+use kuorum_apiserver_core::traces::Tracer;
 use kuorum_request::user::MASTERS;
-
-use crate::auth::User;
-use crate::context::ReceivedRequest;
-use crate::request::info::RequestInfo;
-use crate::traces::Tracer;
 
 /// The groups whose members may have any request sampled, by sending `traceparent`.
 const TRUSTED_GROUPS: [&str; 2] = [MASTERS, "system:monitoring"];

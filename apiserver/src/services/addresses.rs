@@ -3,6 +3,13 @@
 use std::net::IpAddr;
 use std::ops::Range;
 
+use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::clock::now;
+use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_core::objects::identity::new_uid;
+use kuorum_apiserver_core::objects::{encode_for_store, fence, managed_fields};
+use kuorum_apiserver_core::options::ranges::{IpRange, find_free};
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::{Expect, Resource, Txn};
 use kuorum_kinds::builtin::core_v1::service::allocations::{cluster_ips, ip_address_object, parent_ref};
 use kuorum_kinds::field::FieldError;
@@ -13,13 +20,6 @@ use kuorum_schema::api::networking_v1::{IPAddress, ServiceCIDR};
 use kuorum_schema::{Value, json};
 
 use super::invalid;
-use crate::app::App;
-use crate::clock::now;
-use crate::context::ResourceRequest;
-use crate::objects::identity::new_uid;
-use crate::objects::{encode_for_store, fence, managed_fields};
-use crate::options::ranges::{IpRange, find_free};
-use crate::status::ApiError;
 
 const GROUP: &str = "networking.k8s.io";
 
@@ -37,7 +37,7 @@ fn available_ranges(app: &App, family: &str) -> Result<Vec<CidrRange>, ApiError>
     let snapshot = resource.snapshot();
     let mut available = Vec::new();
     for object in snapshot.iter().filter(|object| !object.deleting()) {
-        let cidr: Value = serde_json::from_slice(&object.json()).map_err(ApiError::internal)?;
+        let cidr = object.value();
         let ready = ServiceCIDR::of(&cidr).status().conditions().iter().find(|c| c.r#type() == "Ready");
         // A ServiceCIDR without a `Ready` condition counts as ready.
         if ready.is_some_and(|condition| condition.status() != "True") {
@@ -170,7 +170,7 @@ async fn release(
         fence(request.app, request.deadline).await?;
     }
     let Some(object) = resource.get("", &name) else { return Ok(txn) };
-    let value: Value = serde_json::from_slice(&object.json()).map_err(ApiError::internal)?;
+    let value = object.value();
     if **IPAddress::of(&value).spec().parent_ref() != parent_ref(service) {
         return Ok(txn);
     }

@@ -3,6 +3,9 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
+use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_core::options::ranges::{PortRange, find_free};
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::{Resource, ResourceSpec, Txn, value};
 use kuorum_kinds::builtin::core_v1::service::allocations::{NODE_PORTS_PREFIX, node_port_json, node_ports};
 use kuorum_kinds::builtin::core_v1::service::{has_external_traffic, needs_health_check_port};
@@ -12,9 +15,6 @@ use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Service, ServicePort};
 
 use super::invalid;
-use crate::context::ResourceRequest;
-use crate::options::ranges::{PortRange, find_free};
-use crate::status::ApiError;
 
 /// Maximum number of node ports per Service. A delete releases them all in one transaction, which is limited to 512
 /// keys.

@@ -1,16 +1,18 @@
 //! Server-side apply. The apply configuration is parsed once and merged into the current object on each attempt.
 
 use bytes::Bytes;
+use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_core::objects::CurrentObject;
+use kuorum_apiserver_core::objects::managed_fields::FieldManager;
+use kuorum_apiserver_core::request::options::{FieldValidation, WriteOptions};
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::changes::Change;
 use kuorum_schema::{Map, Value};
 use kuorum_schema::{cbor, yaml};
 
-use crate::context::ResourceRequest;
-use crate::objects::CurrentObject;
-use crate::objects::managed_fields::FieldManager;
-use crate::request::options::{FieldValidation, WriteOptions};
-use crate::status::ApiError;
+/// What an audit event says in place of a decoder's message, which may quote the body.
+const MALFORMED: &str = "the apply configuration is malformed";
 
 /// An apply configuration, as sent by the client.
 pub struct ApplyConfiguration {
@@ -27,7 +29,7 @@ impl ApplyConfiguration {
         let document = yaml::to_json(body).map_err(|reason| {
             // kube-apiserver's first check takes whatever begins with a brace for JSON, and lets it pass.
             if request.app.features().has(Change::PATCH_SYNTAX_MESSAGES) && !body.trim_ascii_start().starts_with(b"{") {
-                return ApiError::bad_request(format!("error encoding patch: {reason}"));
+                return ApiError::bad_request(format!("error encoding patch: {reason}")).quoting_values(MALFORMED);
             }
             decode_error(format!("error converting YAML to JSON: {reason}"))
         })?;
@@ -99,7 +101,7 @@ impl ApplyConfiguration {
 /// Where kube-apiserver's message says YAML, it does so for CBOR too.
 fn decode_error(request: &ResourceRequest<'_>, step: &str, reason: &str) -> ApiError {
     let subject = if request.app.features().has(Change::PATCH_SYNTAX_MESSAGES) { "patch" } else { "YAML" };
-    ApiError::bad_request(format!("error {step} {subject}: {reason}"))
+    ApiError::bad_request(format!("error {step} {subject}: {reason}")).quoting_values(MALFORMED)
 }
 
 /// Converts the document to an object, treating null as an empty one.

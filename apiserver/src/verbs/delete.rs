@@ -1,33 +1,35 @@
 //! DELETE of one object.
 
 pub mod decision;
+pub mod options;
+mod unreadable;
 
 use bytes::Bytes;
 use http::StatusCode;
+use kuorum_apiserver_admission::{Chain, Operation, Review};
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::clock::unix_now;
+use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::objects::retry::{Observed, retry};
+use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason, Transaction};
+use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage};
+use kuorum_apiserver_core::response::api_response;
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Txn;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 
-use super::delete_options::DeleteOptions;
-use crate::admission::{Chain, Operation, Review};
-use crate::body::Payload;
-use crate::clock::unix_now;
-use crate::context::{ResourceRequest, Response};
-use crate::objects::retry::{Observed, retry};
-use crate::objects::transaction::{AttemptError, PreconditionReason, Transaction};
-use crate::objects::{CurrentObject, ObjectStorage};
-use crate::response::api_response;
 use crate::services;
-use crate::status::ApiError;
 use decision::{DeleteDecision, decide};
+use options::DeleteOptions;
 
 /// Deletes an object.
 pub async fn delete(request: &ResourceRequest<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
     let body = payload.read().await?;
     let options = DeleteOptions::from_request(request, &body)?;
     if options.ignore_read_errors {
-        return super::delete_unreadable::delete(request, options.dry_run).await;
+        return unreadable::delete(request, options.dry_run).await;
     }
     let objects = ObjectStorage::new(request)?;
     let removed = delete_one(&objects, admission, objects.namespace(), request.info.name(), &options).await?;

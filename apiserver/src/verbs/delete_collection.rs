@@ -1,17 +1,17 @@
 //! DELETE of a collection: every object that the selectors match, each by the rules of a single deletion.
 
+use kuorum_apiserver_admission::Chain;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::objects::ObjectStorage;
+use kuorum_apiserver_core::overload::cpu_isolation;
+use kuorum_apiserver_core::request::options::ListOptions;
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::field::FieldError;
 
-use super::delete_options::{DeleteOptions, IGNORE_READ_ERRORS};
+use super::delete::options::{DeleteOptions, IGNORE_READ_ERRORS};
 use super::selection::Selection;
 use super::{delete, list};
-use crate::admission::Chain;
-use crate::body::Payload;
-use crate::context::{ResourceRequest, Response};
-use crate::objects::ObjectStorage;
-use crate::request::options::ListOptions;
-use crate::scheduler;
-use crate::status::ApiError;
 
 /// Deletes the matching objects, and responds with the list from before the deletion.
 pub async fn delete_collection(
@@ -39,7 +39,7 @@ pub async fn delete_collection(
     let selected: Vec<_> = page.into_items().collect();
     for object in &selected {
         // A dry run, or an object that is being deleted already, does not wait for the store.
-        scheduler::checkpoint().await;
+        cpu_isolation::checkpoint().await;
         match delete::delete_one(&objects, admission, object.namespace(), object.name(), &options).await {
             Ok(_) => {}
             // The object was deleted concurrently.

@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::objects::{ObjectStorage, version};
+use kuorum_apiserver_core::request::negotiate::{Format, View};
+use kuorum_apiserver_core::response::render::Renderer;
+use kuorum_apiserver_core::response::{api_response, respond};
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_core::{clock, conversion};
 use kuorum_cache::Object;
-
-use crate::context::{ResourceRequest, Response};
-use crate::conversion;
-use crate::objects::{ObjectStorage, version};
-use crate::request::negotiate::{Format, View};
-use crate::response::render::Renderer;
-use crate::response::{api_response, respond};
-use crate::status::ApiError;
 
 /// Returns the requested object, at least as fresh as `resourceVersion` requires.
 pub async fn find(objects: &ObjectStorage<'_>) -> Result<Arc<Object>, ApiError> {
@@ -47,7 +46,7 @@ pub async fn get(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     }
     if matches!(accept.view, View::Table | View::PartialObjectMetadata) {
         let mut out = Vec::with_capacity(object.json_len().min(4096));
-        Renderer::for_request(request)?.write_single(&object, true, crate::clock::unix_now(), &mut out);
+        Renderer::for_request(request)?.write_single(&object, true, clock::unix_now(), &mut out);
         return Ok(respond::json(StatusCode::OK, out, accept));
     }
     let current = objects.decode(object)?;

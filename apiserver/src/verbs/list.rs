@@ -1,29 +1,32 @@
 //! The list verb: filters, paginates and streams a current or historical snapshot.
 
 pub mod body;
+mod items;
+mod parts;
 pub mod protobuf_body;
 pub mod token;
 
 use std::sync::Arc;
 
 use http::StatusCode;
+use kuorum_apiserver_core::body::delivery::SendLimits;
+use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::objects::{fence, store_error, version};
+use kuorum_apiserver_core::overload::cpu_isolation;
+use kuorum_apiserver_core::request::negotiate::{Format, View};
+use kuorum_apiserver_core::request::options::ListOptions;
+use kuorum_apiserver_core::response::render::Renderer;
+use kuorum_apiserver_core::response::{compression, respond};
+use kuorum_apiserver_core::status::{ApiError, go_package};
+use kuorum_apiserver_core::{audit, conversion};
 use kuorum_cache::{Object, Pinned, Resource, Snapshot, SnapshotCursor, SnapshotError};
 
-use self::body::{Items, ListEncoder, ListMeta};
+use self::body::ListEncoder;
+use self::items::{Items, ListMeta};
 use self::token::ContinueToken;
 use super::selection::Selection;
-use crate::body::delivery::SendLimits;
-use crate::context::{ResourceRequest, Response};
-use crate::conversion;
-use crate::objects::{fence, store_error, version};
-use crate::request::negotiate::{Format, View};
-use crate::request::options::ListOptions;
-use crate::response::render::Renderer;
-use crate::response::{compression, respond};
-use crate::scheduler;
-use crate::status::{ApiError, go_package};
 
-/// A larger list is encoded in the scheduler's pool unless it is streamed, because that takes over a millisecond.
+/// A larger list is encoded in the executor's pool unless it is compact JSON, because that takes over a millisecond.
 const ENCODED_ON_WORKER_BYTES_MAX: usize = 64 << 10;
 /// A selector that needs the conversion webhook sends it this many objects at a time, and stops when the page is full.
 const CONVERTED_OBJECTS_PER_BATCH: usize = 500;
@@ -40,10 +43,10 @@ pub async fn list(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     let page = read_page(request, &resource, &selection, &options).await?;
     let meta = page.meta();
     let pinned = resource.pin(&page.snapshot);
-    if !is_streamed(request)
+    if !is_compact_json(request)
         && page.is_larger_than(ENCODED_ON_WORKER_BYTES_MAX, |object| renderer.encoding_work(object))
     {
-        scheduler::offload().await;
+        cpu_isolation::offload().await;
     }
     Ok(with_pinned(request, pinned, list_response(request, ListEncoder::new(renderer, page.items, meta))))
 }
@@ -90,28 +93,29 @@ pub fn check_list_view(request: &ResourceRequest<'_>) -> Result<(), ApiError> {
     )))
 }
 
-/// Whether the list is encoded while it is sent. In the other formats it is encoded, or measured, as a whole.
-fn is_streamed(request: &ResourceRequest<'_>) -> bool {
+/// Whether the list is mostly the cache's bytes. The other formats measure all objects before the first is sent.
+fn is_compact_json(request: &ResourceRequest<'_>) -> bool {
     request.accept.format == Format::Json && !request.accept.pretty
 }
 
 fn list_response(request: &ResourceRequest<'_>, list: ListEncoder) -> Response {
     let accept = &request.accept;
-    if accept.format == Format::Protobuf {
-        let list = list.into_protobuf();
-        let limits = SendLimits { held_bytes: list.unshared_bytes(), ..SendLimits::default() };
-        let mut response = Response::new(list.into_body(compression::accepts_gzip(request.headers)));
-        response.extensions_mut().insert(limits);
-        let content_type = http::HeaderValue::from_static(accept.format.content_type());
-        response.headers_mut().insert(http::header::CONTENT_TYPE, content_type);
-        return response;
-    }
-    if !is_streamed(request) {
-        return respond::json(StatusCode::OK, list.into_vec(), accept);
-    }
-    let mut response = Response::new(list.into_body());
-    let content_type = http::HeaderValue::from_static(accept.format.content_type());
-    response.headers_mut().insert(http::header::CONTENT_TYPE, content_type);
+    let (held_bytes, body) = match accept.format {
+        Format::Json if !accept.pretty => (0, list.into_body()),
+        Format::Protobuf => {
+            let list = list.into_protobuf();
+            (list.unshared_bytes(), list.into_body(compression::accepts_gzip(request.headers)))
+        }
+        // An audit event needs the list as compact JSON, from which the response is then converted.
+        _ if list.is_empty() || audit::wants_response_object() => {
+            return respond::json(StatusCode::OK, list.into_vec(), accept);
+        }
+        Format::Json => (list.held_bytes(), list.into_indented()),
+        Format::Yaml => (list.held_bytes(), list.into_items().into_yaml()),
+        Format::Cbor => (list.held_bytes(), list.into_items().into_cbor()),
+    };
+    let mut response = respond::with_body(StatusCode::OK, body, accept.format.content_type());
+    response.extensions_mut().insert(SendLimits { held_bytes, ..SendLimits::default() });
     response
 }
 
@@ -259,7 +263,7 @@ async fn select(
         bytes += object.json_len();
         if selection.reads_served_fields || bytes >= MATCHED_BYTES_PER_CHECKPOINT {
             bytes = 0;
-            scheduler::checkpoint().await;
+            cpu_isolation::checkpoint().await;
         }
     }
     Ok((selected, scanned))

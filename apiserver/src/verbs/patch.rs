@@ -1,6 +1,16 @@
 //! PATCH: JSON Patch, JSON merge patch, strategic merge patch and server-side apply, each to the newest version of the
 //! object.
 
+use kuorum_apiserver_admission::Chain;
+use kuorum_apiserver_core::audit;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::objects::identity::{check_name, ensure_namespace_matches};
+use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage, decode, managed_fields};
+use kuorum_apiserver_core::request::negotiate::Format;
+use kuorum_apiserver_core::request::options::{FieldValidation, WriteOperation, WriteOptions};
+use kuorum_apiserver_core::response::api_response;
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
@@ -10,24 +20,19 @@ use kuorum_schema::patch::{JsonPatch, MergePatch, PatchError, StrategicPatch, fo
 use serde::de::IgnoredAny;
 
 use super::apply::ApplyConfiguration;
-use crate::admission::Chain;
-use crate::audit;
-use crate::body::Payload;
-use crate::context::{ResourceRequest, Response};
-use crate::objects::identity::{check_name, ensure_namespace_matches};
-use crate::objects::{CurrentObject, ObjectStorage, decode, managed_fields};
-use crate::request::negotiate::Format;
-use crate::request::options::{FieldValidation, WriteOperation, WriteOptions};
-use crate::response::api_response;
-use crate::status::ApiError;
 use crate::write::{Write, WriteIntent};
 
-/// A decoded patch of any type.
+/// The decoded body of a PATCH request.
+pub enum PatchBody {
+    Patch(Patch),
+    Apply(ApplyConfiguration),
+}
+
+/// A patch that edits the stored object.
 pub enum Patch {
     Json(JsonPatch),
     Merge(MergePatch),
     Strategic(StrategicPatch),
-    Apply(ApplyConfiguration),
 }
 
 /// The patch type, as given by the content type.
@@ -63,17 +68,19 @@ pub async fn patch(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
     let (patch, options) = read_patch(request, payload).await?;
     let manager = managed_fields::manager_name(request.headers, &options);
     let write = match patch {
-        Patch::Apply(_) => Write::new(request, admission, &options, WriteIntent::CreateOrUpdate),
-        _ => Write { manager: Some(&manager), ..Write::new(request, admission, &options, WriteIntent::Update) },
+        PatchBody::Apply(_) => Write::new(request, admission, &options, WriteIntent::CreateOrUpdate),
+        PatchBody::Patch(_) => {
+            Write { manager: Some(&manager), ..Write::new(request, admission, &options, WriteIntent::Update) }
+        }
     };
     let objects = ObjectStorage::new(request)?;
     let decode = |current: Option<&CurrentObject>| {
         let mut object = match (&patch, current) {
-            (Patch::Apply(config), current) => {
+            (PatchBody::Apply(config), current) => {
                 config.apply_to_current(request, write.subresource, current, &options)?
             }
             (_, None) => return Err(ApiError::no_such_path()),
-            (patch, Some(current)) => {
+            (PatchBody::Patch(patch), Some(current)) => {
                 apply(request, patch, &objects.as_serialized(&current.object)?, &current.value, request.kind, &options)?
             }
         };
@@ -86,7 +93,10 @@ pub async fn patch(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
 }
 
 /// Reads and decodes the patch of a request, and its options.
-pub async fn read_patch(request: &ResourceRequest<'_>, payload: Payload) -> Result<(Patch, WriteOptions), ApiError> {
+pub async fn read_patch(
+    request: &ResourceRequest<'_>,
+    payload: Payload,
+) -> Result<(PatchBody, WriteOptions), ApiError> {
     let kind = patch_type(request)?;
     let body = payload.read().await?;
     audit::record_request_body(&body);
@@ -100,11 +110,11 @@ pub async fn read_patch(request: &ResourceRequest<'_>, payload: Payload) -> Resu
         patch_error(error)
     };
     let patch = match kind {
-        PatchType::Json => Patch::Json(JsonPatch::decode(&body).map_err(rejection)?),
-        PatchType::Merge => Patch::Merge(MergePatch::decode(&body).map_err(rejection)?),
-        PatchType::Strategic => Patch::Strategic(StrategicPatch::decode(&body).map_err(rejection)?),
-        PatchType::Apply(Format::Cbor) => Patch::Apply(ApplyConfiguration::decode_cbor(request, &body)?),
-        PatchType::Apply(_) => Patch::Apply(ApplyConfiguration::decode(request, &body)?),
+        PatchType::Json => PatchBody::Patch(Patch::Json(JsonPatch::decode(&body).map_err(rejection)?)),
+        PatchType::Merge => PatchBody::Patch(Patch::Merge(MergePatch::decode(&body).map_err(rejection)?)),
+        PatchType::Strategic => PatchBody::Patch(Patch::Strategic(StrategicPatch::decode(&body).map_err(rejection)?)),
+        PatchType::Apply(Format::Cbor) => PatchBody::Apply(ApplyConfiguration::decode_cbor(request, &body)?),
+        PatchType::Apply(_) => PatchBody::Apply(ApplyConfiguration::decode(request, &body)?),
     };
     Ok((patch, options))
 }
@@ -125,7 +135,6 @@ pub fn apply(
         Patch::Json(p) => (p.apply(object.clone()).map_err(patch_error)?, p.strict_errors.clone()),
         Patch::Merge(p) => (p.apply(object.clone()).map_err(patch_error)?, p.strict_errors.clone()),
         Patch::Strategic(p) => (p.apply(object.clone(), schema).map_err(patch_error)?, p.strict_errors.clone()),
-        Patch::Apply(_) => return Err(ApiError::internal("an apply configuration cannot be applied as a patch")),
     };
     let decoded = match patch {
         // A strategic merge keeps the object's type, even if the patch names another.
@@ -136,14 +145,12 @@ pub fn apply(
         Patch::Merge(p) => {
             decode::patched(&request.app.kinds.load().registry, &patched, &p.print(&patched), kind, decoded)
         }
-        Patch::Apply(_) => Err(String::new()),
     };
     // Error messages show the patched object, or for a strategic merge the patch itself, formatted as in Go.
     let formatted = || match patch {
         Patch::Strategic(p) => p.to_go_string(),
         Patch::Json(p) => format_patched(object, &patched, schema, &p.touched_paths()),
         Patch::Merge(p) => format_patched(object, &patched, schema, &p.touched_paths()),
-        Patch::Apply(_) => String::new(),
     };
     let invalid = |message: &str| {
         let error = FieldError::invalid("patch", &formatted().into(), message);
@@ -168,7 +175,7 @@ pub fn apply(
 
 fn patch_error(error: PatchError) -> ApiError {
     match error {
-        PatchError::BadRequest(message) => ApiError::bad_request(message),
+        PatchError::BadRequest(message) => ApiError::bad_request(message).quoting_values("the patch is malformed"),
         PatchError::TooLarge(message) => ApiError::too_large(format!("Request entity too large: {message}")),
         PatchError::Unprocessable(message) => {
             tracing::debug!(%message, "patch does not apply");
@@ -179,6 +186,8 @@ fn patch_error(error: PatchError) -> ApiError {
             )
             .with_details(Default::default())
         }
-        PatchError::Internal(message) => ApiError::plain_500(message),
+        PatchError::Internal(message) => {
+            ApiError::plain_500(message).quoting_values("the patch does not fit the object")
+        }
     }
 }

@@ -4,18 +4,17 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
+use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_core::conversion;
+use kuorum_apiserver_core::objects::LabelView;
+use kuorum_apiserver_core::request::negotiate::View;
+use kuorum_apiserver_core::request::options::ListOptions;
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::watch::{Filter, Scope};
 use kuorum_cache::{LabelSummary, Object, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
 use kuorum_schema::selector::{FieldSelector, Selector};
-
-use crate::context::ResourceRequest;
-use crate::conversion;
-use crate::objects::LabelView;
-use crate::request::negotiate::View;
-use crate::request::options::ListOptions;
-use crate::status::ApiError;
 
 /// A few required labels already reject nearly all other objects.
 const SUMMARIZED_LABELS_MAX: usize = 4;

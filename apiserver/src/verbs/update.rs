@@ -1,17 +1,17 @@
 //! The update verb (PUT), for an object or a subresource that takes the same kind. Upstream: `UpdateResource`.
 
-use kuorum_schema::Value;
-
-use crate::admission::Chain;
-use crate::body::Payload;
-use crate::context::{ResourceRequest, Response};
-use crate::objects::identity::{
+use kuorum_apiserver_admission::Chain;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::objects::identity::{
     DUPLICATE_OWNERS, check_name, dedup_owner_references, ensure_namespace_matches, uid_of,
 };
-use crate::objects::{ObjectStorage, decode, managed_fields};
-use crate::request::options::{WriteOperation, WriteOptions};
-use crate::response::api_response;
-use crate::status::ApiError;
+use kuorum_apiserver_core::objects::{ObjectStorage, decode, managed_fields};
+use kuorum_apiserver_core::request::options::{WriteOperation, WriteOptions};
+use kuorum_apiserver_core::response::api_response;
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_schema::Value;
+
 use crate::write::{Write, WriteIntent};
 
 pub async fn update(request: &ResourceRequest<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {

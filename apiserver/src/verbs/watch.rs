@@ -12,27 +12,28 @@ use bytes::Bytes;
 use futures_util::Stream;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
+use kuorum_apiserver_core::body::Body;
+use kuorum_apiserver_core::body::delivery::SendLimits;
+use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::objects::{fence, store_error, version};
+use kuorum_apiserver_core::overload::cpu_isolation;
+use kuorum_apiserver_core::request::negotiate;
+use kuorum_apiserver_core::request::options::ListOptions;
+use kuorum_apiserver_core::response::protobuf;
+use kuorum_apiserver_core::response::render::Renderer;
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_core::{clock, custom};
 use kuorum_cache::Object;
 use kuorum_cache::watch::{Chunk, ChunkLimits, EventType, Format, JsonLines, WatchError, WatchStart, Watcher};
 use kuorum_kinds::kind::Kind;
+use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::cbor;
-use kuorum_schema::json;
+use kuorum_schema::{json, object};
 use rand::RngExt;
 use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::selection::Selection;
-use crate::body::Body;
-use crate::body::delivery::SendLimits;
-use crate::context::{ResourceRequest, Response};
-use crate::custom;
-use crate::objects::{fence, store_error, version};
-use crate::request::negotiate;
-use crate::request::options::ListOptions;
-use crate::response::protobuf;
-use crate::response::render::Renderer;
-use crate::scheduler;
-use crate::status::ApiError;
 use converting::ConvertingWatch;
 
 /// Upper bound for `timeoutSeconds`.
@@ -200,7 +201,7 @@ impl Stream for EventStream {
                     if let Some(bytes) = this.with_bookmark(chunk) {
                         return Poll::Ready(Some(bytes));
                     }
-                    if scheduler::should_yield() {
+                    if cpu_isolation::should_yield() {
                         cx.waker().wake_by_ref();
                         return Poll::Pending;
                     }
@@ -297,7 +298,7 @@ impl EventEncoder {
         let object = bookmark_object(renderer.kind(), revision, initial_end);
         let mut out = Vec::with_capacity(object.len() + 64);
         write_event("BOOKMARK", renderer.format(), &mut out, |out| {
-            renderer.write_single_json(&object, self.first, crate::clock::unix_now(), out);
+            renderer.write_single_json(&object, self.first, clock::unix_now(), out);
         });
         self.first = false;
         Bytes::from(out)
@@ -305,7 +306,7 @@ impl EventEncoder {
 }
 
 fn bookmark_object(kind: &Kind, revision: u64, initial_end: bool) -> Vec<u8> {
-    let mut metadata = json!({ "resourceVersion": revision.to_string() });
+    let mut metadata = object!(ObjectMeta { RESOURCE_VERSION: revision.to_string() });
     if initial_end {
         metadata["annotations"] = json!({ "k8s.io/initial-events-end": "true" });
     }
@@ -325,7 +326,7 @@ impl Format for RenderedFormat {
 
     fn line(&self, kind: EventType, object: &Object, out: &mut Vec<u8>) {
         write_event(kind.as_str(), self.renderer.format(), out, |out| {
-            self.renderer.write_single(object, self.first, crate::clock::unix_now(), out);
+            self.renderer.write_single(object, self.first, clock::unix_now(), out);
         });
     }
 }

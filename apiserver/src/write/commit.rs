@@ -3,6 +3,12 @@
 mod csr_metrics;
 
 use http::StatusCode;
+use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_core::custom;
+use kuorum_apiserver_core::objects::retry::Observed;
+use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason, Transaction};
+use kuorum_apiserver_core::objects::{CurrentObject, EncodedObject, managed_fields, set_resource_version};
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::{Object, Txn};
 use kuorum_kinds::descriptor::Deletion;
 use kuorum_kinds::metadata::object_meta;
@@ -12,12 +18,7 @@ use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 use kuorum_schema::value::name;
 
 use super::{Draft, WriteIntent, WriteResult};
-use crate::context::ResourceRequest;
-use crate::objects::retry::Observed;
-use crate::objects::transaction::{AttemptError, PreconditionReason, Transaction};
-use crate::objects::{CurrentObject, EncodedObject, managed_fields, set_resource_version};
-use crate::status::ApiError;
-use crate::{custom, services};
+use crate::services;
 
 impl<'a> Draft<'a> {
     /// Returns the old object if this update removes the last finalizer that blocks its deletion. Upstream:

@@ -2,6 +2,20 @@
 
 use std::borrow::Cow;
 
+use kuorum_apiserver_admission::{Operation, Review};
+use kuorum_apiserver_core::auth::permission;
+use kuorum_apiserver_core::clock::now;
+use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_core::custom;
+use kuorum_apiserver_core::objects::identity::{
+    DUPLICATE_OWNERS_AFTER_ADMISSION, check_name, dedup_owner_references, ensure_namespace_matches,
+    generate_unused_name, new_uid,
+};
+use kuorum_apiserver_core::objects::managed_fields::FieldManager;
+use kuorum_apiserver_core::objects::transaction::Transaction;
+use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage, set_resource_version};
+use kuorum_apiserver_core::request::query::parse_uint;
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::hooks::Context;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
@@ -11,21 +25,9 @@ use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata};
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 use kuorum_schema::gated;
 
-use super::{Draft, Write, WriteIntent, escalation};
-use crate::admission::{Operation, Review};
-use crate::auth::permission;
-use crate::clock::now;
-use crate::context::ResourceRequest;
-use crate::objects::identity::{
-    DUPLICATE_OWNERS_AFTER_ADMISSION, check_name, dedup_owner_references, ensure_namespace_matches,
-    generate_unused_name, new_uid,
-};
-use crate::objects::managed_fields::FieldManager;
-use crate::objects::transaction::Transaction;
-use crate::objects::{CurrentObject, ObjectStorage, set_resource_version};
-use crate::request::query::parse_uint;
-use crate::status::ApiError;
-use crate::{custom, services};
+use super::permissions;
+use super::{Draft, Write, WriteIntent};
+use crate::services;
 
 impl<'a> Draft<'a> {
     pub fn new(
@@ -119,7 +121,7 @@ impl<'a> Draft<'a> {
     }
 
     pub async fn check_escalation(&self) -> Result<(), ApiError> {
-        escalation::check(self.write.request, &self.object, self.old_value()).await
+        permissions::check(self.write.request, &self.object, self.old_value()).await
     }
 
     pub fn generate_name(&mut self) {

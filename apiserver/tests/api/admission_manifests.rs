@@ -6,12 +6,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use kuorum_apiserver::auth::setup::authenticators;
-use kuorum_apiserver::monitoring;
-use kuorum_apiserver::options::Config;
 use kuorum_apiserver::server::assemble;
-use kuorum_apiserver::tls::ClientCa;
+use kuorum_apiserver_core::auth::setup::authenticators;
+use kuorum_apiserver_core::monitoring;
+use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_core::tls::ClientCa;
 use kuorum_cache::Store;
+use kuorum_cache_testing::InMemory;
 use kuorum_https_server::{MockResponses, TestServer};
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};

@@ -5,23 +5,23 @@ use std::path::{Path, PathBuf};
 
 use http::Request;
 use http_body_util::BodyExt;
-use kuorum_apiserver::audit;
-use kuorum_apiserver::auth::Peer;
-use kuorum_apiserver::body::Payload;
-use kuorum_apiserver::options::{AuditOptions, Config};
+use kuorum_apiserver_core::audit;
+use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::options::{AuditOptions, Config};
 use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TIMEOUT, config_map};
 use crate::mock_webhook::Webhook;
 
-struct AuditedServer {
-    server: Server,
+pub struct AuditedServer {
+    pub server: Server,
     log: PathBuf,
     _dir: tempfile::TempDir,
 }
 
 /// Starts a server that audits to a file. Bootstrap requests are not logged.
-async fn audited(policy: &str) -> AuditedServer {
+pub async fn audited(policy: &str) -> AuditedServer {
     let dir = tempfile::tempdir().unwrap();
     let (policy_file, log) = (dir.path().join("policy.yaml"), dir.path().join("audit.log"));
     std::fs::write(&policy_file, format!("apiVersion: audit.k8s.io/v1\nkind: Policy\n{policy}")).unwrap();
@@ -51,7 +51,7 @@ impl AuditedServer {
 
     /// Asserts that exactly one event was written, and returns it.
     #[track_caller]
-    fn take_one(&self) -> Value {
+    pub fn take_one(&self) -> Value {
         let mut events = self.take();
         assert_eq!(events.len(), 1, "{events:?}");
         events.remove(0)
@@ -163,6 +163,80 @@ rules:
     // An error response is logged as a Status object.
     s.get(&format!("{CONFIG_MAPS}/c")).await.is(404);
     assert_eq!(a.take_one()["responseObject"]["kind"], "Status");
+}
+
+#[tokio::test]
+async fn errors_do_not_put_the_values_of_objects_into_events_without_objects() {
+    const SECRET: &str = "/api/v1/namespaces/default/secrets/o";
+    const STRATEGIC: &str = "application/strategic-merge-patch+json";
+    const JSON: &str = "application/json";
+    let a = audited(&format!("{COMPLETE}rules: [{{level: Metadata, users: [admin]}}]")).await;
+    let (secrets, config_map) = (SECRET.trim_end_matches("/o"), &format!("{CONFIG_MAPS}/o"));
+    // The value is valid base64, so a Secret stores it as it is.
+    for collection in [secrets, CONFIG_MAPS] {
+        a.server.post(collection, &json!({"metadata": {"name": "o"}, "data": {"k": "31415926"}})).await.is(201);
+    }
+    crate::custom_resources::create_crd(&a.server, &crate::custom_resources::widget_crd(json!({"type": "string"})))
+        .await;
+    a.take();
+    let mut requests =
+        vec![("POST", "/apis/example.com/v1/namespaces/default/widgets", JSON, r#"{"spec":"31415926"}"#)];
+    let (strict, applied) = (format!("{SECRET}?fieldValidation=Strict"), format!("{SECRET}?fieldManager=m"));
+    for path in [SECRET, config_map] {
+        requests.extend([
+            ("PATCH", path, MERGE, r#"{"immutable":"yes"}"#),
+            ("PATCH", path, "application/json-patch+json", r#"[{"op":"add","path":"/immutable","value":1}]"#),
+            ("PATCH", path, STRATEGIC, r#"{"data":{"k":"31415926"},"immutable":1}"#),
+            ("PATCH", path, STRATEGIC, r#"{"data":{"$patch":"x","k":"31415926"}}"#),
+            ("PATCH", path, MERGE, r#"{"metadata":{"labels":{"a":"31415926!"}}}"#),
+            ("PUT", path, JSON, r#"{"data":{"k":"31415926"}"#),
+            ("PUT", path, JSON, r#"{"metadata":{"generation":31415926.5}}"#),
+        ]);
+    }
+    requests.extend([
+        ("PATCH", strict.as_str(), MERGE, r#"{"unknown":1}"#),
+        (
+            "PATCH",
+            &applied,
+            crate::custom_resources::APPLY,
+            r#"{"apiVersion":"v1","kind":"Secret","stringData":{"k":31415926}}"#,
+        ),
+    ]);
+    for (method, path, content_type, body) in requests {
+        let response = a.server.call_with(method, path, &[("content-type", content_type)], Some(body)).await;
+        assert!(
+            response.message().contains("31415926"),
+            "{body}: the client gets the whole message: {}",
+            response.message()
+        );
+        let status = a.take_one()["responseStatus"].clone();
+        assert!(!status.to_string().contains("31415926"), "{body}: {status}");
+        assert!(status["code"] == response.code && status["message"].is_string(), "{body}: {status}");
+    }
+    a.server.patch(SECRET, MERGE, &json!({"type": "other"})).await.is(422);
+    let status = a.take_one()["responseStatus"].clone();
+    assert_eq!(status["message"], r#"Secret "o" is invalid: type: Invalid value"#);
+    assert_eq!(status["details"]["causes"], json!([{"reason": "FieldValueInvalid", "field": "type"}]));
+}
+
+#[tokio::test]
+async fn a_policy_cannot_put_a_secret_into_an_event_without_objects() {
+    const POLICIES: &str = "/apis/admissionregistration.k8s.io/v1";
+    let a = audited(&format!("{COMPLETE}rules: [{{level: Metadata, resources: [{{resources: [secrets]}}]}}]")).await;
+    let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["secrets"]});
+    let spec = json!({
+        "matchConstraints": {"resourceRules": [rule]},
+        "validations": [{"expression": "false", "messageExpression": "'weak: ' + string(object.data.k)"}],
+    });
+    let binding = json!({"policyName": "p", "validationActions": ["Deny"]});
+    for (plural, spec) in [("validatingadmissionpolicies", spec), ("validatingadmissionpolicybindings", binding)] {
+        a.server.post(&format!("{POLICIES}/{plural}"), &json!({"metadata": {"name": "p"}, "spec": spec})).await.is(201);
+    }
+    let secret = json!({"metadata": {"name": "s"}, "stringData": {"k": "planted"}});
+    assert!(a.server.post("/api/v1/namespaces/default/secrets", &secret).await.is(422).message().contains("weak: "));
+    let status = a.take_one()["responseStatus"].clone();
+    assert!(!status.to_string().contains("weak"), "{status}");
+    assert!(status["message"].as_str().unwrap().ends_with("'p' with binding 'p' denied request"), "{status}");
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kuorum_apiserver::options::Config;
+use kuorum_apiserver_core::options::Config;
 use kuorum_schema::{Value, json};
 
 use crate::harness::{Server, TestResponse};
@@ -65,6 +65,16 @@ async fn token_secret_is_populated_and_deleted_with_its_service_account() {
     let token = String::from_utf8(token).unwrap();
     let user = bearer(&server, &token).await.is(201).json()["status"]["userInfo"].clone();
     assert_eq!(user["username"], "system:serviceaccount:default:bot");
+
+    // A Secret that its ServiceAccount lists counts as generated. The second request is served from the token cache.
+    assert!(!bearer(&server, &token).await.headers.contains_key("warning"));
+    let listed = json!({"secrets": [{"name": "bot-token"}]});
+    server.patch("/api/v1/namespaces/default/serviceaccounts/bot", crate::harness::MERGE, &listed).await.is(200);
+    for _ in 0..2 {
+        let warning = "299 - \"Use tokens from the TokenRequest API or manually created secret-based tokens instead of \
+                       auto-generated secret-based tokens.\"";
+        assert_eq!(bearer(&server, &token).await.is(201).headers["warning"], warning);
+    }
     server.delete(&path).await.is(200);
     bearer(&server, &token).await.is(401);
 

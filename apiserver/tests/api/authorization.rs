@@ -3,9 +3,9 @@
 
 use http::{Method, Request};
 use http_body_util::BodyExt;
-use kuorum_apiserver::auth::Peer;
-use kuorum_apiserver::body::Payload;
-use kuorum_apiserver::options::Config;
+use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::options::Config;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_schema::{Value, json};
 
@@ -444,7 +444,7 @@ async fn bootstrap_policy_is_reconciled_at_startup() {
         .is(200);
     server.delete(&role("system:basic-user")).await.is(200);
     let restarted = Server::on_store(Config::default(), server.store.clone());
-    kuorum_apiserver::bootstrap::run(restarted.app.clone(), 6443).await;
+    kuorum_apiserver_controllers::bootstrap::run(restarted.app.clone(), 6443).await;
     let after = restarted.get(&role("system:discovery")).await.is(200).json();
     let parts = |role: &Value| -> usize {
         let count = |rule: &Value| rule["nonResourceURLs"].as_array().map_or(0, Vec::len);
@@ -460,6 +460,42 @@ async fn bootstrap_policy_is_reconciled_at_startup() {
     restarted.get(&role("system:basic-user")).await.is(200);
     let health = restarted.get("/readyz?verbose").await.is(200);
     assert!(String::from_utf8_lossy(&health.body).contains("[+]poststarthook/rbac/bootstrap-roles ok"));
+}
+
+#[tokio::test]
+async fn a_missing_default_inherits_from_the_object_that_it_was_split_from() {
+    const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
+    let server = Server::start().await;
+    let [discovery, public] =
+        ["discovery", "public-info-viewer"].map(|name| format!("{RBAC}/clusterrolebindings/system:{name}"));
+    let own = json!({"kind": "User", "name": "own", "apiGroup": "rbac.authorization.k8s.io"});
+    for (autoupdate, names) in
+        [("false", json!(["own"])), ("true", json!(["own", "system:authenticated", "system:unauthenticated"]))]
+    {
+        let metadata = json!({"annotations": {AUTOUPDATE: autoupdate}, "labels": {"team": "red"}});
+        server.patch(&discovery, MERGE, &json!({"metadata": metadata, "subjects": [own.clone()]})).await.is(200);
+        server.delete(&public).await.is(200);
+        kuorum_apiserver_controllers::bootstrap::run(server.app.clone(), 6443).await;
+        let binding = server.get(&public).await.is(200).json();
+        let subjects = binding["subjects"].as_array().unwrap().iter().map(|subject| subject["name"].clone());
+        assert_eq!(subjects.collect::<Value>(), names);
+        assert_eq!(binding["roleRef"]["name"], "system:public-info-viewer");
+        assert_eq!(binding["metadata"]["annotations"][AUTOUPDATE], autoupdate);
+        assert_eq!(binding["metadata"]["labels"]["team"], "red");
+    }
+
+    // The rules of `view` move only if it does not aggregate them yet.
+    let [view, part] = ["view", "system:aggregate-to-view"].map(|name| format!("{RBAC}/clusterroles/{name}"));
+    let rule = json!({"verbs": ["get"], "apiGroups": ["example.com"], "resources": ["widgets"]});
+    for (change, is_inherited) in [(json!({}), false), (json!({"aggregationRule": null}), true)] {
+        server.patch(&view, MERGE, &json!({"rules": [rule.clone()]})).await.is(200);
+        server.patch(&view, MERGE, &change).await.is(200);
+        server.delete(&part).await.is(200);
+        kuorum_apiserver_controllers::bootstrap::run(server.app.clone(), 6443).await;
+        let role = server.get(&part).await.is(200).json();
+        assert_eq!(role["rules"][0] == rule, is_inherited);
+        assert_eq!(role["metadata"]["labels"]["rbac.authorization.k8s.io/aggregate-to-view"], "true");
+    }
 }
 
 #[tokio::test]

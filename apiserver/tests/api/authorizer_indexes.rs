@@ -50,7 +50,7 @@ async fn no_request_is_denied_during_a_reload() {
     ] {
         // `reload_unreadable` reloads the resources that have an unreadable value.
         store_unreadable(&server, &format!("{resource}/{key}")).await;
-        server.store.resource(&format!("/registry/{resource}/")).unwrap().follow(reloads.clone());
+        server.store.resource(&format!("/registry/{resource}/")).unwrap().add_event_handler(reloads.clone());
     }
     let (app, done) = (server.app.clone(), Arc::new(AtomicBool::new(false)));
     let is_done = done.clone();

@@ -51,8 +51,8 @@ async fn front_ends_bootstrap_together() {
     let first = Server::unbootstrapped(Default::default());
     let second = Server::on_store(Default::default(), first.store.clone());
     tokio::join!(
-        kuorum_apiserver::bootstrap::run(first.app.clone(), 6443),
-        kuorum_apiserver::bootstrap::run(second.app.clone(), 6443),
+        kuorum_apiserver_controllers::bootstrap::run(first.app.clone(), 6443),
+        kuorum_apiserver_controllers::bootstrap::run(second.app.clone(), 6443),
     );
     for path in [
         "/api/v1/namespaces/kube-system",

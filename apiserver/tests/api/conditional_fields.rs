@@ -1,9 +1,8 @@
 //! Fields that depend on the release or on a feature gate: the whole catalog, and each way of writing one.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use kuorum_apiserver::options::Config;
+use kuorum_apiserver_core::options::Config;
 use kuorum_kinds::hooks::Context;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
@@ -12,7 +11,7 @@ use kuorum_schema::model::{Field, Node, ScalarKind};
 use kuorum_schema::{Schema, Value, catalog, gated, json};
 
 use crate::harness::{MERGE, Server, without_service_accounts};
-use crate::samples::samples;
+use crate::samples::{samples, stored_kinds};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const APPLY: &str = "application/apply-patch+yaml";
@@ -106,17 +105,6 @@ fn is_stored(kind: &Kind, sample: &Value, leaf: &Leaf<'_>, value: Value, feature
         leaf.path.starts_with(&field) || field.starts_with(leaf.path.trim_end_matches("[k]"))
     };
     !leaf.get(&object).is_null() && !errors.iter().any(|error| is_named(&error.field))
-}
-
-/// Returns the stored kinds that are available under `features`, each with a valid object.
-fn stored_kinds(features: Features) -> Vec<(Arc<Kind>, Value)> {
-    let (registry, samples) = (Registry::serving(features, &|_| true).unwrap(), samples());
-    let with_sample = |kind: &Arc<Kind>| {
-        let name = (kind.api_version.as_str(), kind.descriptor.kind);
-        let sample = samples.iter().find(|sample| (sample.text("apiVersion"), sample.text("kind")) == name);
-        (kind.clone(), sample.unwrap_or_else(|| panic!("{name:?} has no sample")).object.clone())
-    };
-    registry.iter().filter(|kind| kind.descriptor.is_stored()).map(with_sample).collect()
 }
 
 fn with_all_gates(release: Release) -> Features {

@@ -1,6 +1,7 @@
 //! Concurrent writers of one object all succeed, with a number of transactions that is linear in the number of writers.
 
 use futures_util::future::join_all;
+use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse, config_map, without_service_accounts};

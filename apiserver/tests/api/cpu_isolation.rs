@@ -127,7 +127,7 @@ async fn delete_collection_stops_when_the_client_disconnects() {
     let mut metrics = String::new();
     while !metrics.contains("apiserver_current_inflight_requests{request_kind=\"mutating\"} 0") {
         yield_now().await;
-        metrics = kuorum_apiserver::monitoring::sample(|| server.app.overload.record_metrics());
+        metrics = kuorum_apiserver_core::monitoring::sample(|| server.app.overload.record_metrics());
     }
     assert!(resource.get("default", "c4999").is_some());
 }

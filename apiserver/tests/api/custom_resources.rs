@@ -1,11 +1,13 @@
 //! CRDs: every front-end serves them as soon as they are established, and deleting one deletes its objects.
 
 mod edge_cases;
+mod type_meta;
 
 use std::time::Duration;
 
-use kuorum_apiserver::bootstrap;
+use kuorum_apiserver_controllers::bootstrap;
 use kuorum_cache::Store;
+use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 
 use crate::harness::{MERGE, Server, without_service_accounts};
@@ -187,8 +189,8 @@ async fn discovery_lists_every_established_crd() {
 async fn watch_ends_when_the_crd_schema_changes() {
     let server = Server::start().await;
     create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
-    let watch = format!("{WIDGETS}?watch=1&resourceVersion=0");
-    let (watched, ()) = tokio::join!(server.get(&watch), async {
+    let watch = server.watch(&format!("{WIDGETS}?watch=1&resourceVersion=0")).await;
+    let (watched, ()) = tokio::join!(watch, async {
         // A change that does not affect the schema keeps the watch open.
         let label = json!({"metadata": {"labels": {"a": "b"}}});
         server.patch(&format!("{CRDS}/widgets.example.com"), MERGE, &label).await.is(200);
@@ -364,7 +366,7 @@ async fn group_versions_have_api_services() {
     let services = "/apis/apiregistration.k8s.io/v1/apiservices";
     let apps = server.get(&format!("{services}/v1.apps")).await.is(200).json();
     assert_eq!(apps["status"]["conditions"][0]["reason"], "Local");
-    tokio::spawn(kuorum_apiserver::controllers::api_services::run(server.app.clone()));
+    tokio::spawn(kuorum_apiserver_controllers::api_services::run(server.app.clone()));
     create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
     let api_service = format!("{services}/v1.example.com");
     let service = poll_until(&server, &api_service, |code, _| code == 200).await;
@@ -372,7 +374,7 @@ async fn group_versions_have_api_services() {
     server.delete(&format!("{CRDS}/widgets.example.com")).await.is(200);
     poll_until(&server, &api_service, |code, _| code == 404).await;
     // An APIService whose extension API server does not exist.
-    tokio::spawn(kuorum_apiserver::controllers::extension_servers::run(server.app.clone()));
+    tokio::spawn(kuorum_apiserver_controllers::extension_servers::run(server.app.clone()));
     let remote = json!({
         "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": "v1.metrics.example.com"},
         "spec": {"group": "metrics.example.com", "version": "v1", "groupPriorityMinimum": 100, "versionPriority": 100,

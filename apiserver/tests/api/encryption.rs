@@ -1,10 +1,10 @@
 //! Encryption at rest through the API: stored values are encrypted and responses are not, across key rotation and key
 //! loss.
 
-use kuorum_apiserver::encryption;
-use kuorum_apiserver::options::Config;
-use kuorum_apiserver::options::ServingOptions;
+use kuorum_apiserver_core::encryption;
+use kuorum_apiserver_core::options::{Config, ServingOptions};
 use kuorum_cache::Store;
+use kuorum_cache_testing::InMemory;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 
@@ -55,7 +55,7 @@ async fn start_release(release: Release, providers: &str) -> EncryptedServer {
     let config = Config { emulated_version: Some(release), leader_elect: false, ..Config::default() };
     let server = Server::on_store(Config { serving, feature_gates, ..config }, store);
     assert!(server.app.encryption.set(transformer.clone()).is_ok());
-    kuorum_apiserver::bootstrap::run(server.app.clone(), 6443).await;
+    kuorum_apiserver_controllers::bootstrap::run(server.app.clone(), 6443).await;
     EncryptedServer { server, transformer, file }
 }
 

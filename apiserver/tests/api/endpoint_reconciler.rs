@@ -1,7 +1,7 @@
 //! The endpoints of the `kubernetes` Service list exactly the running front-ends.
 
-use kuorum_apiserver::bootstrap;
-use kuorum_apiserver::options::Config;
+use kuorum_apiserver_controllers::bootstrap;
+use kuorum_apiserver_core::options::Config;
 use kuorum_cache::Txn;
 use kuorum_schema::{Value, json};
 use tokio::time::{Duration, Instant};
@@ -85,4 +85,14 @@ async fn a_front_end_has_one_lease_that_a_restart_renews() {
         let (name, holder) = (&lease["metadata"]["name"], &lease["spec"]["holderIdentity"]);
         assert!(holder.as_str().unwrap().starts_with(name.as_str().unwrap()), "{lease}");
     }
+}
+
+#[tokio::test]
+async fn a_front_end_of_the_other_family_does_not_displace_the_endpoints() {
+    let ranges = ["fd00:1::/112", "10.96.0.0/16"].map(str::to_owned).to_vec();
+    let config = |address| Config { service_cluster_ip_range: ranges.clone(), ..advertising(address) };
+    let ipv6 = Server::with_config(config("fd00::5")).await;
+    let ipv4 = Server::on_store(config("10.1.0.1"), ipv6.store.clone());
+    bootstrap::run(ipv4.app.clone(), 6443).await;
+    assert_eq!(addresses(&ipv6).await, ["fd00::5"]);
 }

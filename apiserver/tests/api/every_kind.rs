@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use http::{HeaderMap, Request};
 use http_body_util::BodyExt;
-use kuorum_apiserver::auth::Peer;
-use kuorum_apiserver::body::Payload;
-use kuorum_apiserver::body::part::BodyPart;
-use kuorum_apiserver::options::Config;
-use kuorum_apiserver::request::negotiate::Format;
+use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::body::part::BodyPart;
+use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_core::request::negotiate::Format;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Schema, Verb, catalog, cbor, codec, protobuf};
@@ -50,7 +50,7 @@ impl FormatCodec for Format {
         let schema = schema(api_version, kind);
         let mut object = match self {
             Format::Json => codec::decode_json(body, &schema).unwrap().value,
-            Format::Yaml => codec::decode_yaml(body, &schema).unwrap().value,
+            Format::Yaml => kuorum_schema::yaml::decode(body, &schema).unwrap().value,
             Format::Cbor => codec::decode_value(&cbor::decode(body).unwrap(), &schema).unwrap().value,
             Format::Protobuf => {
                 let envelope = protobuf::decode_envelope(body).unwrap();

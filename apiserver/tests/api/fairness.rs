@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver::controllers::flow_control;
-use kuorum_apiserver::options::Config;
+use kuorum_apiserver_controllers::flow_control;
+use kuorum_apiserver_core::options::Config;
 use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
@@ -81,13 +81,13 @@ async fn create_config_maps(server: &Server) {
 }
 
 /// Sends a request as alice that holds its seat: the Table response is rendered while it is sent, and is never read.
-async fn occupy_seat(server: &Server) -> kuorum_apiserver::context::Response {
+async fn occupy_seat(server: &Server) -> kuorum_apiserver_core::context::Response {
     let request = http::Request::get(format!("{CONFIG_MAPS}?includeObject=Object"))
         .header(ALICE.0, ALICE.1)
         .header("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")
-        .body(kuorum_apiserver::body::Payload::from(bytes::Bytes::new()))
+        .body(kuorum_apiserver_core::body::Payload::from(bytes::Bytes::new()))
         .unwrap();
-    let peer = kuorum_apiserver::auth::Peer::new(([127, 0, 0, 1], 1).into(), Vec::new());
+    let peer = kuorum_apiserver_core::auth::Peer::new(([127, 0, 0, 1], 1).into(), Vec::new());
     server.app.handle(peer.into(), request).await
 }
 
@@ -267,11 +267,11 @@ async fn requests_wait_in_queues_and_leave_them() {
 }
 
 /// Opens a watch of ConfigMaps as alice.
-async fn watch(server: &Server) -> kuorum_apiserver::context::Response {
-    let peer = kuorum_apiserver::auth::Peer::new(([127, 0, 0, 1], 1).into(), Vec::new());
+async fn watch(server: &Server) -> kuorum_apiserver_core::context::Response {
+    let peer = kuorum_apiserver_core::auth::Peer::new(([127, 0, 0, 1], 1).into(), Vec::new());
     let request = http::Request::get(format!("{CONFIG_MAPS}?watch=true"))
         .header(ALICE.0, ALICE.1)
-        .body(kuorum_apiserver::body::Payload::from(bytes::Bytes::new()))
+        .body(kuorum_apiserver_core::body::Payload::from(bytes::Bytes::new()))
         .unwrap();
     let response = server.app.handle(peer.into(), request).await;
     assert_eq!(response.status(), 200);

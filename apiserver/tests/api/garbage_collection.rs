@@ -2,6 +2,7 @@
 
 use kuorum_schema::{Value, json};
 
+use crate::custom_resources::{CRDS, create_crd, widget, widget_crd};
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
 
 const NODES: &str = "/api/v1/nodes";
@@ -116,6 +117,27 @@ async fn dependent_of_a_nonexistent_owner_is_deleted() {
     server.wait_until_gone(&path_of("stray")).await;
     server.get(&path_of("kept")).await.is(200);
     server.get(&format!("{NODES}/n")).await.is(200);
+    controllers.stop().await;
+}
+
+#[tokio::test]
+async fn dependent_is_deleted_although_the_crd_of_its_owner_went_first() {
+    let server = Server::start().await;
+    let controllers = server.run_controllers("garbage-collector-controller");
+    create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
+    let widgets = "/apis/example.com/v1/namespaces/default/widgets";
+    let owner = server.post(widgets, &widget("owner", json!({}))).await.is(201).json();
+    // An owner of an unknown kind delays the decision, as a collector that is behind would.
+    let unknown = json!({"apiVersion": "v1", "kind": "Unheard", "metadata": {"name": "x", "uid": "x"}});
+    server.post(CONFIG_MAPS, &owned("dependent", &[&owner, &unknown])).await.is(201);
+    server.get(widgets).await.is(200);
+
+    let crd = format!("{CRDS}/widgets.example.com");
+    server.delete(&crd).await.is(200);
+    server.wait_until_gone(&crd).await;
+    server.get(widgets).await.is(404);
+    server.patch(&path_of("dependent"), MERGE, &owned("dependent", &[&owner])).await.is(200);
+    server.wait_until_gone(&path_of("dependent")).await;
     controllers.stop().await;
 }
 

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use http::{Method, Request};
 use http_body_util::BodyExt;
-use kuorum_apiserver::app::App;
-use kuorum_apiserver::auth::Peer;
-use kuorum_apiserver::auth::setup::authenticators;
-use kuorum_apiserver::body::Payload;
-use kuorum_apiserver::bootstrap;
-use kuorum_apiserver::controllers::{self, Selection};
-use kuorum_apiserver::options::Config;
-use kuorum_apiserver::tls::ClientCa;
+use kuorum_apiserver_controllers::{Selection, bootstrap};
+use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::setup::authenticators;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_core::tls::ClientCa;
 use kuorum_auth::authn::static_tokens::StaticTokens;
 use kuorum_cache::Store;
+use kuorum_cache_testing::InMemory;
 use kuorum_schema::Value;
 use kuorum_schema::features::Release;
 
@@ -75,18 +75,30 @@ impl Server {
         let app = kuorum_apiserver::server::assemble(config, store.clone(), authenticator, "127.0.0.1:6443".to_owned())
             .unwrap();
         store.start();
-        tokio::spawn(kuorum_apiserver::app::release::run(app.clone()));
-        tokio::spawn(kuorum_apiserver::custom::run(app.clone()));
-        tokio::spawn(kuorum_apiserver::controllers::crds::run(app.clone()));
+        tokio::spawn(kuorum_apiserver_core::app::release::run(app.clone()));
+        tokio::spawn(kuorum_apiserver_core::custom::run(app.clone()));
+        tokio::spawn(kuorum_apiserver_controllers::crds::run(app.clone()));
         Server { app, store }
     }
 
     pub async fn send(&self, request: Request<Payload>) -> TestResponse {
+        self.begin(request).await.await
+    }
+
+    /// Returns once the response has begun, with a future for the rest of it.
+    async fn begin(&self, request: Request<Payload>) -> impl Future<Output = TestResponse> + use<> {
         let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
-        let response = self.app.handle(peer.into(), request).await;
-        let (parts, body) = response.into_parts();
-        let body = body.collect().await.unwrap().to_bytes().to_vec();
-        TestResponse { code: parts.status.as_u16(), headers: parts.headers, body }
+        let (parts, body) = self.app.handle(peer.into(), request).await.into_parts();
+        async move {
+            let body = body.collect().await.unwrap().to_bytes().to_vec();
+            TestResponse { code: parts.status.as_u16(), headers: parts.headers, body }
+        }
+    }
+
+    /// Returns once a watch is established, with a future for its events up to its end.
+    pub async fn watch(&self, path: &str) -> impl Future<Output = TestResponse> + use<> {
+        let request = Request::get(path).header("authorization", "Bearer admin-token");
+        self.begin(request.body(Payload::from(bytes::Bytes::new())).unwrap()).await
     }
 
     /// Sends a request as the administrator, with an optional JSON body.
@@ -154,7 +166,7 @@ impl Server {
     pub fn run_controllers(&self, selection: &str) -> Controllers {
         let app = self.app.clone();
         let selection = Selection::parse(&[selection.to_owned()]).unwrap();
-        let task = tokio::spawn(async move { controllers::run(app, &selection, "test").await });
+        let task = tokio::spawn(async move { kuorum_apiserver_controllers::run(app, &selection, "test").await });
         Controllers { app: self.app.clone(), task }
     }
 

@@ -3,8 +3,8 @@
 
 use http_body_util::BodyExt;
 use kuorum_apiserver::layers::log_context::WithAuditId;
-use kuorum_apiserver::monitoring;
-use kuorum_apiserver::options::Config;
+use kuorum_apiserver_core::monitoring;
+use kuorum_apiserver_core::options::Config;
 use kuorum_https_server::{MockResponses, TestServer};
 use kuorum_schema::json;
 
@@ -48,9 +48,9 @@ async fn metrics_include_the_series_used_by_alerts() {
     server.call_with("GET", TEMPLATES, &wrong, None::<String>).await.is(401);
 
     // Keep a watch open during the scrape.
-    let peer = kuorum_apiserver::auth::Peer::internal();
+    let peer = kuorum_apiserver_core::auth::Peer::internal();
     let request = http::Request::get(format!("{TEMPLATES}?watch=1"));
-    let request = request.body(kuorum_apiserver::body::Payload::from(bytes::Bytes::new())).unwrap();
+    let request = request.body(kuorum_apiserver_core::body::Payload::from(bytes::Bytes::new())).unwrap();
     let mut watch = server.app.handle(peer.into(), request).await.into_body();
     watch.frame().await.unwrap().unwrap();
 

@@ -1,6 +1,6 @@
 //! The NodeRestriction admission plugin: a kubelet's permissions through all layers.
 
-use kuorum_apiserver::options::Config;
+use kuorum_apiserver_core::options::Config;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 
@@ -97,6 +97,7 @@ async fn node_cannot_change_its_owners_taints_or_restricted_labels() {
     for (change, expected) in [
         (json!({"metadata": {"ownerReferences": owner}}), "is not allowed to modify ownerReferences"),
         (json!({"spec": {"taints": []}}), "is not allowed to modify taints"),
+        (json!({"spec": {"configSource": {}}}), "is not allowed to update configSource"),
         (json!({"metadata": {"labels": {"node-restriction.kubernetes.io/x": "y"}}}), "is not allowed to modify labels"),
     ] {
         let rejected = as_kubelet(&server, "PATCH", "/api/v1/nodes/n1", Some(&change)).await.is(403).message();

@@ -11,9 +11,9 @@ use std::collections::{BTreeSet, HashMap};
 use futures_util::{StreamExt, future, stream};
 use http::Method;
 use http_body_util::BodyExt;
-use kuorum_apiserver::auth::Peer;
-use kuorum_apiserver::body::Payload;
-use kuorum_apiserver::context::Response;
+use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::Response;
 use kuorum_schema::Value;
 use regex::Regex;
 

@@ -1,8 +1,9 @@
 //! Pod subresources: binding, eviction, streaming and proxying.
 
+use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 
-use crate::harness::{MERGE, Server};
+use crate::harness::{MERGE, Server, emulating};
 
 const NODES: &str = "/api/v1/nodes";
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -17,6 +18,68 @@ async fn create_pod(server: &Server, name: &str, node: &str) -> Value {
 fn condition<'a>(pod: &'a Value, kind: &str) -> &'a Value {
     let conditions = pod["status"]["conditions"].as_array().expect("conditions");
     conditions.iter().find(|condition| condition["type"] == kind).expect("a condition of this type")
+}
+
+#[tokio::test]
+async fn binding_sets_no_annotation_or_label_that_an_update_could_not() {
+    const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io";
+    let server = Server::start().await;
+    let spec = json!({"containers": [{"name": "c", "image": "i"}, {"name": "confined", "image": "i"}]});
+    let (added, existing) = (format!("{APP_ARMOR}/c"), format!("{APP_ARMOR}/confined"));
+    let metadata = json!({"name": "p", "annotations": {(existing.as_str()): "runtime/default"}});
+    let created = server.post(PODS, &json!({"metadata": metadata, "spec": spec})).await.is(201).json();
+    let binding = |map: &str, key: &str, value: &str| json!({"metadata": {"name": "p", map: {key: value}}, "target": {"name": "n"}});
+    let (path, large) = (format!("{PODS}/p/binding"), "x".repeat(256 * 1024));
+    for (map, key, value, expected) in [
+        ("annotations", added.as_str(), "unconfined", "may not add AppArmor annotations"),
+        ("annotations", existing.as_str(), "unconfined", "may not remove or update AppArmor annotations"),
+        ("annotations", "kubernetes.io/config.mirror", "x", "may not add mirror pod annotation"),
+        ("annotations", "seccomp.security.alpha.kubernetes.io/pod", "localhost/../x", "must not contain '..'"),
+        ("annotations", "controller.kubernetes.io/pod-deletion-cost", "x", "must be a 32bit integer"),
+        ("annotations", "scheduler.alpha.kubernetes.io/tolerations", "x", "tolerations"),
+        ("annotations", "no key", "x", "name part must consist of"),
+        ("annotations", "large", large.as_str(), "Too long"),
+        ("labels", "no key", "x", "name part must consist of"),
+        ("labels", "key", "no value", "a valid label must be"),
+    ] {
+        for path in [path.as_str(), "/api/v1/namespaces/default/bindings"] {
+            let message = server.post(path, &binding(map, key, value)).await.is(422).message();
+            assert!(message.contains(expected), "{path}: {message}");
+        }
+        let patch = json!({"metadata": {map: {key: value}}});
+        server.patch(&format!("{PODS}/p/status"), MERGE, &patch).await.is(422);
+    }
+    assert_eq!(server.get(&format!("{PODS}/p")).await.json(), created);
+
+    let mut valid = binding("annotations", "example.com/a", "b");
+    valid["metadata"]["annotations"][existing.as_str()] = json!("runtime/default");
+    valid["metadata"]["annotations"]["pod.beta.kubernetes.io/init-containers"] = json!("[]");
+    server.post(&path, &valid).await.is(201);
+    let annotations = &server.get(&format!("{PODS}/p")).await.json()["metadata"]["annotations"];
+    assert_eq!(*annotations, json!({"example.com/a": "b", (existing.as_str()): "runtime/default"}));
+}
+
+#[tokio::test]
+async fn binding_needs_a_valid_node_name_from_1_37() {
+    for (minor, code) in [(36, 201), (37, 500)] {
+        let server = Server::with_config(emulating(Release::new(minor))).await;
+        create_pod(&server, "p", "").await;
+        let binding = json!({"metadata": {"name": "p"}, "target": {"name": "No Node"}});
+        let response = server.post(&format!("{PODS}/p/binding"), &binding).await.is(code);
+        assert_eq!(response.message().starts_with("target.name: Invalid value"), code == 500);
+    }
+}
+
+#[tokio::test]
+async fn a_status_reports_any_unsigned_uid_from_1_37() {
+    let max = i64::from(u32::MAX);
+    for (minor, uid, gid, code) in [(37, max, 0, 200), (37, max + 1, 0, 422), (37, 0, max, 422), (36, max, 0, 422)] {
+        let server = Server::with_config(emulating(Release::new(minor))).await;
+        create_pod(&server, "p", "n").await;
+        let container = json!({"name": "c", "user": {"linux": {"uid": uid, "gid": gid}}});
+        let patch = json!({"status": {"containerStatuses": [container]}});
+        server.patch(&format!("{PODS}/p/status"), MERGE, &patch).await.is(code);
+    }
 }
 
 #[tokio::test]

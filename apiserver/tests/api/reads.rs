@@ -2,8 +2,9 @@
 
 use http::Request;
 use http_body_util::BodyExt;
-use kuorum_apiserver::auth::Peer;
-use kuorum_apiserver::body::{Body, Payload};
+use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::body::{Body, Payload};
+use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};

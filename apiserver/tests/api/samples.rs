@@ -1,7 +1,12 @@
 //! A valid object of every kind that can be stored.
 
-use kuorum_apiserver::options::Config;
+use std::sync::Arc;
+
+use kuorum_apiserver_core::options::Config;
+use kuorum_kinds::kind::Kind;
+use kuorum_kinds::registry::Registry;
 use kuorum_schema::Value;
+use kuorum_schema::features::Features;
 use kuorum_schema::yaml;
 
 use crate::harness::without_service_accounts;
@@ -33,6 +38,17 @@ pub fn serving_every_kind() -> Config {
     let gates = ["ClusterTrustBundle", "PodCertificateRequest", "StorageVersionMigrator"];
     let feature_gates = gates.map(|gate| format!("{gate}=true")).into();
     Config { feature_gates, runtime_config: vec!["api/all=true".to_owned()], ..without_service_accounts() }
+}
+
+/// Returns the stored kinds that are available under `features`, each with a valid object.
+pub fn stored_kinds(features: Features) -> Vec<(Arc<Kind>, Value)> {
+    let (registry, samples) = (Registry::serving(features, &|_| true).unwrap(), samples());
+    let with_sample = |kind: &Arc<Kind>| {
+        let name = (kind.api_version.as_str(), kind.descriptor.kind);
+        let sample = samples.iter().find(|sample| (sample.text("apiVersion"), sample.text("kind")) == name);
+        (kind.clone(), sample.unwrap_or_else(|| panic!("{name:?} has no sample")).object.clone())
+    };
+    registry.iter().filter(|kind| kind.descriptor.is_stored()).map(with_sample).collect()
 }
 
 pub fn samples() -> Vec<Sample> {

@@ -1,6 +1,6 @@
 //! Allocation and release of cluster IPs and node ports.
 
-use kuorum_apiserver::options::Config;
+use kuorum_apiserver_core::options::Config;
 use kuorum_schema::{Value, json};
 
 use crate::harness::{MERGE, Server};
@@ -19,7 +19,7 @@ async fn second_ip_family_can_be_added_on_restart() {
     };
     let first = Server::with_config(with_ranges("10.0.0.0/16")).await;
     let restarted = Server::on_store(with_ranges("10.0.0.0/16,fd00::/112"), first.store.clone());
-    kuorum_apiserver::bootstrap::run(restarted.app.clone(), 6443).await;
+    kuorum_apiserver_controllers::bootstrap::run(restarted.app.clone(), 6443).await;
     let mut dual = service("a", "ClusterIP");
     dual["spec"]["ipFamilyPolicy"] = json!("PreferDualStack");
     assert_eq!(restarted.post(SERVICES, &dual).await.is(201).json()["spec"]["ipFamilies"], json!(["IPv4", "IPv6"]));
@@ -203,7 +203,7 @@ async fn another_range_is_used_when_the_first_is_full() {
 #[tokio::test]
 async fn deleted_ip_address_in_use_is_repaired() {
     let server = Server::start().await;
-    let repair = tokio::spawn(kuorum_apiserver::controllers::address_repair::run(server.app.clone()));
+    let repair = tokio::spawn(kuorum_apiserver_controllers::address_repair::run(server.app.clone()));
     let created = server.post(SERVICES, &service("a", "ClusterIP")).await.is(201).json();
     let path = format!("{ADDRESSES}/{}", created["spec"]["clusterIP"].as_str().unwrap());
     let uid = server.get(&path).await.is(200).json()["metadata"]["uid"].clone();

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use http_body_util::{BodyExt, Empty};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use kuorum_apiserver::options::Config;
-use kuorum_apiserver::options::ServingOptions;
 use kuorum_apiserver::server::run_embedded;
+use kuorum_apiserver_core::options::{Config, ServingOptions};
 use kuorum_cache::Store;
+use kuorum_cache_testing::InMemory;
 use rustls::{ProtocolVersion, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -178,6 +178,23 @@ async fn the_uri_limit_is_as_documented() {
         let mut response = [0; 12];
         stream.read_exact(&mut response).await.unwrap();
         assert_eq!(String::from_utf8_lossy(&response), status, "{length} bytes");
+    }
+    stop(running).await;
+}
+
+#[tokio::test]
+async fn a_request_may_have_16384_headers() {
+    let pki = Pki::new();
+    let running = start_ready(&pki, config(&pki)).await;
+    for (count, status) in [(16_384, "HTTP/1.1 200"), (16_385, "HTTP/1.1 431")] {
+        let mut stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1").await.unwrap();
+        let headers = Vec::from_iter((1..count).map(|number| format!("x-{number}: a\r\n"))).concat();
+        let request = format!("GET /version HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        stream.flush().await.unwrap();
+        let mut response = [0; 12];
+        stream.read_exact(&mut response).await.unwrap();
+        assert_eq!(String::from_utf8_lossy(&response), status, "{count} headers");
     }
     stop(running).await;
 }

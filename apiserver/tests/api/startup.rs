@@ -1,6 +1,6 @@
 //! Front-end startup with webhooks that reject or stall every write, and before the token signer is available.
 
-use kuorum_apiserver::bootstrap;
+use kuorum_apiserver_controllers::bootstrap;
 use kuorum_schema::json;
 
 use crate::harness::{Server, without_service_accounts};

@@ -1,6 +1,6 @@
 //! `/ui/` shows text that users control, and shares the API's origin.
 
-use kuorum_apiserver::app::{ADDRESS_ANNOTATION, IDENTITY_LABEL, READINESS_ANNOTATION};
+use kuorum_apiserver_core::app::{ADDRESS_ANNOTATION, IDENTITY_LABEL, READINESS_ANNOTATION};
 use kuorum_schema::json;
 
 use crate::harness::Server;

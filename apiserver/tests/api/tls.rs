@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use http_body_util::{BodyExt, Empty};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use kuorum_apiserver::options::Config;
 use kuorum_apiserver::server::run_embedded;
+use kuorum_apiserver_core::options::Config;
 use kuorum_cache::Store;
+use kuorum_cache_testing::InMemory;
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_util::sync::CancellationToken;
@@ -189,12 +190,54 @@ async fn client_certificates_authenticate_users() {
 }
 
 #[tokio::test]
+async fn replaced_cas_are_trusted_and_published() {
+    const PATH: &str = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
+    let (pki, next, next_proxy) = (Pki::new(), Pki::new(), Pki::new());
+    std::fs::copy(Pki::new().path("ca.pem"), pki.path("proxy.pem")).unwrap();
+    let mut config = config(&pki);
+    config.authentication.requestheader_client_ca_file = Some(pki.path("proxy.pem"));
+    config.authentication.requestheader_username_headers = vec!["X-Remote-User".to_owned()];
+    let running = start_ready(&pki, config).await;
+    let read = |pki: &Pki, file| std::fs::read_to_string(pki.path(file)).unwrap();
+    let expected = [("client-ca-file", "ca.pem", &next), ("requestheader-client-ca-file", "proxy.pem", &next_proxy)]
+        .map(|(key, file, next)| {
+            let both = read(&pki, file) + &read(next, "ca.pem");
+            std::fs::copy(next.path("ca.pem"), pki.path(file)).unwrap();
+            (key, both)
+        });
+    let published = async {
+        loop {
+            let (_, body) = get(&pki, running.address, true, Some(next.client("root", "system:masters")), PATH).await;
+            let config_map: kuorum_schema::Value = serde_json::from_str(&body).unwrap();
+            if expected.iter().all(|(key, both)| config_map["data"][*key].as_str() == Some(both)) {
+                return;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(crate::harness::TIMEOUT, published).await.expect("the new CAs are in the ConfigMap");
+    assert_eq!(get(&pki, running.address, true, Some(pki.client("root", "system:masters")), PATH).await.0, 401);
+}
+
+#[tokio::test]
+async fn a_deleted_extension_trust_config_map_comes_back() {
+    const PATH: &str = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
+    let server = crate::harness::Server::start().await;
+    tokio::spawn(kuorum_apiserver_controllers::extension_trust::run(server.app.clone()));
+    for _ in 0..2 {
+        server.delete(PATH).await.is(200);
+        server.wait_until(PATH, |object| object["kind"] == "ConfigMap").await;
+    }
+}
+
+#[tokio::test]
 async fn a_port_in_use_is_one_clear_error() {
     let pki = Pki::new();
     let taken = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let config = Config { secure_port: taken.local_addr().unwrap().port(), ..config(&pki) };
     let error = run_embedded(config, Store::memory(), CancellationToken::new(), Box::new(drop)).await.unwrap_err();
     assert!(error.to_string().starts_with("cannot listen on 127.0.0.1:"), "{error}");
+    assert!(error.to_string().ends_with("choose another port with --secure-port"), "{error}");
 }
 
 #[tokio::test]

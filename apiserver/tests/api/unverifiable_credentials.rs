@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderValue, Request};
-use kuorum_apiserver::body::Payload;
+use kuorum_apiserver_core::body::Payload;
 use kuorum_schema::json;
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse};
@@ -13,8 +13,8 @@ const CSRS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 /// Returns the CSR with this label from the test data of kuorum-certificates.
 fn csr_pem(label: &str) -> &'static str {
     const ALL: &str = concat!(
-        include_str!("../../certificates/tests/requests/supported.pem"),
-        include_str!("../../certificates/tests/requests/unsupported.pem")
+        include_str!("../../../proto/certificates/tests/requests/supported.pem"),
+        include_str!("../../../proto/certificates/tests/requests/unsupported.pem")
     );
     ALL.split("# ").find(|entry| entry.starts_with(label)).unwrap().split_once('\n').unwrap().1
 }

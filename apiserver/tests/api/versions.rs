@@ -1,9 +1,10 @@
 //! What a front-end serves: the cluster's release, feature gates, and APIs that are turned on and off.
 
-use kuorum_apiserver::app::release;
-use kuorum_apiserver::bootstrap;
-use kuorum_apiserver::options::Config;
+use kuorum_apiserver_controllers::bootstrap;
+use kuorum_apiserver_core::app::release;
+use kuorum_apiserver_core::options::Config;
 use kuorum_cache::{Store, Txn, VERSION_GUARD_KEY};
+use kuorum_cache_testing::InMemory;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 use tokio::time::Instant;
@@ -128,6 +129,11 @@ async fn a_front_end_stops_if_the_cluster_becomes_one_that_it_cannot_serve() {
     let server = Server::start().await;
     commit(&server.store, Txn::new().delete(VERSION_KEY)).await;
     assert!(exit_reason(&server).await.contains("now holds a cluster of Kubernetes 1.36"));
+    let with_forgotten_flag = Server::on_store(emulating(V1_37), server.store.clone());
+    assert!(
+        exit_reason(&with_forgotten_flag).await.contains("a restore has rolled the cluster back to Kubernetes 1.36")
+    );
+    assert_eq!(minor(&join(&server, without_service_accounts()).await).await, "36");
     let future = kuorum_cache::value::pack(br#"{"metadata":{"name":"version"},"emulatedVersion":"1.99"}"#, 13);
     commit(&server.store, Txn::new().put(VERSION_KEY, future)).await;
     assert!(exit_reason(&server).await.contains("\"1.99\" is not among the supported"));

@@ -5,8 +5,8 @@ use std::io::Write;
 use bytes::Bytes;
 use flate2::write::GzDecoder;
 use http_body_util::BodyExt;
-use kuorum_apiserver::auth::Peer;
-use kuorum_apiserver::body::{Body, Payload};
+use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::body::{Body, Payload};
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 

@@ -1,13 +1,12 @@
 //! Maps a request's target to one of a kind's routes. A route exists if the kind supports any verb on it.
 
 use http::Method;
+use kuorum_apiserver_core::request::info::RequestInfo;
+use kuorum_apiserver_core::request::negotiate::Views;
+use kuorum_apiserver_core::request::target::Target;
 use kuorum_kinds::descriptor::{ResourceDescriptor, Scope, Subresource, SubresourceRole};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Verb;
-
-use crate::request::info::RequestInfo;
-use crate::request::negotiate::Views;
-use crate::request::target::Target;
 
 /// The only subresource that takes a path, and every method.
 const PROXY: &str = "proxy";

@@ -4,19 +4,18 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kuorum_apiserver_core::app::{ADDRESS_ANNOTATION, App, IDENTITY_LABEL, READINESS_ANNOTATION};
+use kuorum_apiserver_core::clock::unix_now;
+use kuorum_apiserver_core::documents::git_version;
+use kuorum_apiserver_core::monitoring;
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::{MemberState, Object};
+use kuorum_certificates::expiry::WARNING_SECONDS;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::coordination_v1::Lease;
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::{Value, json};
 use serde::Serialize;
-
-use crate::app::{ADDRESS_ANNOTATION, App, IDENTITY_LABEL, READINESS_ANNOTATION};
-use crate::clock::unix_now;
-use crate::documents::git_version;
-use crate::monitoring;
-use crate::status::ApiError;
-use crate::tls::expiry::WARNING_SECONDS;
 
 const LARGEST_KINDS: usize = 6;
 /// The lag of a backup that needs attention, as in `deploy/monitoring/rules.yaml`.

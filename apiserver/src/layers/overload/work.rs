@@ -1,13 +1,12 @@
 //! The work estimator for priority and fairness.
 
+use kuorum_apiserver_core::context::Request;
+use kuorum_apiserver_core::request::options::ListOptions;
 use kuorum_cache::Resource;
 use kuorum_fairness::Work;
 use kuorum_fairness::flow_metrics::FlowMetrics;
 use kuorum_fairness::work::{ListStats, write_work};
 use kuorum_schema::Verb;
-
-use crate::context::Request;
-use crate::request::options::ListOptions;
 
 /// Estimates a request's work. `level_seats_max` caps the seats of one request in its priority level; 0 means no cap.
 pub fn estimate(request: &Request, level_seats_max: u32, metrics: &FlowMetrics) -> Work {
@@ -72,7 +71,7 @@ pub fn resource(request: &Request) -> Option<Resource> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request::query::Query;
+    use kuorum_apiserver_core::request::query::Query;
 
     #[test]
     fn only_lists_at_an_exact_revision_read_the_store() {

@@ -9,7 +9,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Namespace, Pod};
 use kuorum_schema::time::Timestamp;
 
-use crate::verbs::delete_options::{DeleteOptions, PropagationPolicy};
+use crate::verbs::delete::options::{DeleteOptions, PropagationPolicy};
 
 /// The effect of a delete.
 #[derive(Debug, PartialEq)]

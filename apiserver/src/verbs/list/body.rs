@@ -1,100 +1,20 @@
 //! Encodes a JSON list as a header, the items and a trailer. The body is streamed, so a slow client holds only a
 //! snapshot and a few parts.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use kuorum_cache::{Object, SnapshotCursor};
-use kuorum_schema::Value;
-use serde::Serialize;
+use kuorum_apiserver_core::body::Body;
+use kuorum_apiserver_core::body::part::{BodyPart, PartBuilder};
+use kuorum_apiserver_core::clock;
+use kuorum_apiserver_core::request::negotiate::View;
+use kuorum_apiserver_core::response::render::Renderer;
+use kuorum_apiserver_core::response::{reencode, table};
 
+use super::items::{Items, ListMeta};
+use super::parts::{self, CHUNK_BYTES};
 use super::protobuf_body::ProtobufList;
-use crate::body::Body;
-use crate::body::part::{BodyPart, PartBuilder};
-use crate::request::negotiate::View;
-use crate::response::render::Renderer;
-use crate::response::table;
 
-/// Size of one body frame of a long list; large enough to make framing cheap.
-const CHUNK_BYTES: usize = 128 << 10;
 /// A list up to this size is sent as one buffer with a `Content-Length`.
 const BUFFERED_BYTES_MAX: usize = 128 << 10;
-
-/// `metadata` of a list, fields in the order of the Go type.
-#[derive(Default, Serialize)]
-pub struct ListMeta {
-    #[serde(rename = "resourceVersion", skip_serializing_if = "String::is_empty")]
-    pub resource_version: String,
-    #[serde(rename = "continue", skip_serializing_if = "Option::is_none")]
-    pub continue_token: Option<String>,
-    #[serde(rename = "remainingItemCount", skip_serializing_if = "Option::is_none")]
-    pub remaining_item_count: Option<usize>,
-}
-
-/// The objects of a list.
-#[derive(Clone)]
-pub enum Items {
-    /// A range of a snapshot.
-    Range(SnapshotCursor),
-    /// Objects that have already been selected.
-    Selected(std::vec::IntoIter<Arc<Object>>),
-}
-
-impl Iterator for Items {
-    type Item = Arc<Object>;
-
-    fn next(&mut self) -> Option<Arc<Object>> {
-        match self {
-            Items::Range(cursor) => cursor.next_object().cloned(),
-            Items::Selected(objects) => objects.next(),
-        }
-    }
-}
-
-impl Items {
-    /// Like `next`, but does not touch the object's reference count, which other lists contend for. Returns `false` at
-    /// the end.
-    pub(super) fn visit_next(&mut self, visit: impl FnOnce(&Arc<Object>)) -> bool {
-        match self {
-            Items::Range(cursor) => cursor.next_object().map(visit).is_some(),
-            Items::Selected(objects) => objects.next().as_ref().map(visit).is_some(),
-        }
-    }
-
-    /// Returns some of the next objects, without advancing.
-    pub(super) fn upcoming(&self) -> &[Arc<Object>] {
-        match self {
-            Items::Range(cursor) => cursor.upcoming(),
-            Items::Selected(objects) => objects.as_slice(),
-        }
-    }
-
-    /// Returns the sum of `size` over the remaining objects.
-    pub(super) fn total(&self, mut size: impl FnMut(&Object) -> usize) -> usize {
-        match self {
-            Items::Range(cursor) => {
-                let mut cursor = cursor.clone();
-                std::iter::from_fn(|| Some(size(cursor.next_object()?))).sum()
-            }
-            Items::Selected(objects) => objects.as_slice().iter().map(|object| size(object)).sum(),
-        }
-    }
-
-    /// The memory that no other list shares.
-    pub(super) fn unshared_bytes(&self) -> usize {
-        match self {
-            Items::Range(_) => 0,
-            Items::Selected(objects) => size_of_val(objects.as_slice()),
-        }
-    }
-
-    /// Sorts the objects by ascending rank. The sort is stable, so equal ranks stay in name order.
-    fn sorted_by_rank(self, rank: fn(&Value) -> i64) -> Items {
-        let mut objects: Vec<_> = self.collect();
-        objects.sort_by_cached_key(|object| rank(&object.value()));
-        Items::Selected(objects.into_iter())
-    }
-}
 
 /// How to send an item as a slice of its stored JSON.
 struct VerbatimItems {
@@ -136,13 +56,44 @@ impl ListEncoder {
         };
         let verbatim = (renderer.item_prefixes())
             .map(|(stored_prefix, prefix)| VerbatimItems { stored_prefix, head: format!(",{prefix}") });
-        let (now_unix, state) = (crate::clock::unix_now(), EncoderState::Begin);
+        let (now_unix, state) = (clock::unix_now(), EncoderState::Begin);
         ListEncoder { renderer, verbatim, items, meta, now_unix, state, copied_bytes: 0 }
     }
 
     /// Converts the list to protobuf.
     pub fn into_protobuf(self) -> ProtobufList {
         ProtobufList::new(self.renderer, self.items, &self.meta)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        !self.items.clone().visit_next(|_| {})
+    }
+
+    /// Returns about how much memory a body holds while it converts the list to another format.
+    pub fn held_bytes(&self) -> usize {
+        let (mut items, mut largest) = (self.items.clone(), 0);
+        while items.visit_next(|object| largest = largest.max(object.json_len())) {}
+        largest + self.items.unshared_bytes() + reencode::PART_BYTES
+    }
+
+    /// Returns a body of indented JSON.
+    pub fn into_indented(mut self) -> Body {
+        reencode::indented(std::iter::from_fn(move || self.next_part(CHUNK_BYTES).map(BodyPart::into_bytes)))
+    }
+
+    /// Separates the items from the rest of a list that is not empty.
+    pub fn into_items(self) -> reencode::List<impl Iterator<Item = Vec<u8>> + Send + 'static> {
+        let mut envelope = Vec::new();
+        self.write_header(&mut envelope);
+        self.write_trailer(true, &mut envelope);
+        let ListEncoder { renderer, items, now_unix, .. } = self;
+        let (items_key, len) = (if renderer.view() == View::Table { "rows" } else { "items" }, items.total(|_| 1));
+        let items = items.map(move |object| {
+            let mut json = Vec::new();
+            renderer.write_item(&object, now_unix, &mut json);
+            json
+        });
+        reencode::List { envelope, items_key, len, items }
     }
 
     /// Encodes the whole list as compact JSON, without a final newline.
@@ -159,9 +110,7 @@ impl ListEncoder {
             return Body::full(first.map_or_else(Bytes::new, BodyPart::into_bytes));
         }
         let (mut first, verbatim) = (first, self.verbatim.is_some());
-        let parts = std::iter::from_fn(move || first.take().or_else(|| self.next_part(CHUNK_BYTES)));
-        // Rendered parts are single buffers, and rendering keeps holding the request's seats.
-        if verbatim { Body::parts(parts) } else { Body::pull(parts.map(BodyPart::into_bytes)) }
+        parts::into_body(move || first.take().or_else(|| self.next_part(CHUNK_BYTES)), verbatim)
     }
 
     /// The next `limit` bytes or a little more; `None` at the end.

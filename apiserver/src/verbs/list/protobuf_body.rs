@@ -1,18 +1,17 @@
 //! Encodes a protobuf list. The total length comes first, so all items are measured before any is sent.
 
 use bytes::Bytes;
+use kuorum_apiserver_core::body::Body;
+use kuorum_apiserver_core::body::part::{BodyPart, PartBuilder};
+use kuorum_apiserver_core::request::negotiate::View;
+use kuorum_apiserver_core::response::protobuf;
+use kuorum_apiserver_core::response::render::Renderer;
 use kuorum_cache::Object;
 use kuorum_schema::protobuf as wire;
 
-use super::body::{Items, ListMeta};
-use crate::body::Body;
-use crate::body::part::{BodyPart, PartBuilder};
-use crate::request::negotiate::View;
-use crate::response::protobuf;
-use crate::response::render::Renderer;
+use super::items::{Items, ListMeta};
+use super::parts::{self, CHUNK_BYTES};
 
-/// Size of one body frame of a long list.
-const CHUNK_BYTES: usize = 128 << 10;
 /// Copying a small message takes less time than waiting for it to be loaded from memory, so several are loaded at once.
 const PREFETCHED_ITEMS: usize = 16;
 /// The field number of `items` in every list.
@@ -72,8 +71,7 @@ impl ProtobufList {
             return Body::full(self.next_part(usize::MAX).map_or_else(Bytes::new, BodyPart::into_bytes));
         }
         let is_shared = self.is_shared;
-        let parts = std::iter::from_fn(move || self.next_part(CHUNK_BYTES));
-        if is_shared { Body::parts(parts) } else { Body::pull(parts.map(BodyPart::into_bytes)) }
+        parts::into_body(move || self.next_part(CHUNK_BYTES), is_shared)
     }
 
     /// Returns the next `limit` bytes or a little more, or `None` at the end.

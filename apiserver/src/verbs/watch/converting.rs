@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use futures_util::future::BoxFuture;
+use kuorum_apiserver_core::context::{Request, ResourceRequest};
+use kuorum_apiserver_core::conversion;
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Variant;
 use kuorum_cache::watch::{Chunk, ChunkLimits, Format, Watcher};
 use kuorum_kinds::kind::Kind;
 use tokio::time::Instant;
 
 use super::fell_behind;
-use crate::context::{Request, ResourceRequest};
-use crate::conversion;
-use crate::status::ApiError;
 
 /// Delivered conversions up to this size are kept until the next events. Other watchers of the same events then find
 /// them even if the cache's budget is used up.

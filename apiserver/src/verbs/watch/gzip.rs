@@ -12,14 +12,14 @@ use flate2::{Compression, Crc};
 use futures_util::{Stream, StreamExt};
 use http::HeaderValue;
 use http::header::{CONTENT_ENCODING, VARY};
+use kuorum_apiserver_core::body::Body;
+use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::documents::compressed::{GZIP_HEAD, deflate_blocks, gzip_tail};
+use kuorum_apiserver_core::request::upgrade::is_websocket;
+use kuorum_apiserver_core::response::compression::accepts_gzip;
 use kuorum_schema::features::Gate;
 
 use super::EventStream;
-use crate::body::Body;
-use crate::context::{ResourceRequest, Response};
-use crate::documents::compressed::{GZIP_HEAD, deflate_blocks, gzip_tail};
-use crate::request::upgrade::is_websocket;
-use crate::response::compression::accepts_gzip;
 
 /// Smaller batches are not worth setting up a compressor.
 const COMPRESS_BYTES_MIN: usize = 4 << 10;

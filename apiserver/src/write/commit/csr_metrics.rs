@@ -51,7 +51,7 @@ mod tests {
         let issued = json!({"status": {"certificate": BASE64_STANDARD.encode(certificate.pem())}});
         let request =
             |signer: &str, seconds: i64| json!({"spec": {"signerName": signer, "expirationSeconds": seconds}});
-        let text = crate::monitoring::sample(|| {
+        let text = kuorum_apiserver_core::monitoring::sample(|| {
             record(&request("kubernetes.io/kubelet-serving", 3300), &issued);
             record(&request("example.com/signer", 7200), &issued);
             record(&request("example.com/signer", 3600), &json!({}));

@@ -1,0 +1,195 @@
+//! Runs the enabled admission plugins in order and records their latency.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::loopback::SkipAdmission;
+use kuorum_apiserver_core::objects::store_error;
+use kuorum_apiserver_core::objects::transaction::Transaction;
+use kuorum_apiserver_core::options::{Config, ConfigError};
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_core::traces::Span;
+use kuorum_cache::Resource;
+use kuorum_schema::Value;
+
+use super::latency::{AdmissionMetrics, Phase};
+use super::review::Pass;
+use super::settings::PluginSettings;
+use super::{Operation, Plugin, Review, registry};
+
+/// The enabled admission plugins.
+pub struct Chain {
+    plugins: Vec<Box<dyn Plugin>>,
+    /// The resources of webhook configurations, policies and bindings.
+    configuration: OnceLock<Vec<Resource>>,
+    metrics: AdmissionMetrics,
+}
+
+impl Chain {
+    /// Builds the chain from the default plugins, `--enable-admission-plugins`, `--disable-admission-plugins` and
+    /// `--admission-control-config-file`. Fails on unknown plugin names, conflicting flags and invalid plugin
+    /// configuration.
+    pub fn from_config(config: &Config) -> Result<Self, ConfigError> {
+        let settings = PluginSettings::load(config)?;
+        let plugins = match &config.admission_control {
+            Some(names) => registry::listed_plugins(names, &settings)?,
+            None => registry::enabled_plugins(
+                &config.enable_admission_plugins,
+                &config.disable_admission_plugins,
+                &settings,
+            )?,
+        };
+        for plugin in settings.names().filter(|name| plugins.iter().all(|plugin| plugin.name() != *name)) {
+            tracing::warn!(plugin, "admission plugin is disabled; its settings have no effect");
+        }
+        let metrics = AdmissionMetrics::new(plugins.iter().map(|plugin| plugin.name()));
+        Ok(Chain { plugins, configuration: OnceLock::new(), metrics })
+    }
+
+    /// Registers the cache observers of all plugins.
+    pub fn observe(&self, app: &App) {
+        self.configuration.get_or_init(|| self.plugins.iter().flat_map(|plugin| plugin.observe(app)).collect());
+    }
+
+    /// Loads the manifest files of all plugins, and keeps reloading them.
+    pub fn load_manifests(&self, app: &Arc<App>) -> Result<(), ConfigError> {
+        self.plugins.iter().filter_map(|plugin| plugin.manifests()).try_for_each(|manifests| manifests.start(app))
+    }
+
+    /// Rejects the request if a webhook configuration or policy cannot be decrypted, because it might match.
+    /// Those that cannot apply to the request are ignored, so that they can be repaired.
+    fn check_configuration_readable(&self, review: &Review<'_>) -> Result<(), ApiError> {
+        let descriptor = &review.kind.descriptor;
+        if descriptor.configures_policies {
+            return Ok(());
+        }
+        let holds_webhooks = |resource: &Resource| resource.spec().prefix.ends_with("webhookconfigurations/");
+        let resources = self.configuration.get().into_iter().flatten();
+        let mut resources = resources.filter(|resource| !(descriptor.configures_admission && holds_webhooks(resource)));
+        resources.try_for_each(|resource| resource.check_all_readable("")).map_err(store_error)
+    }
+
+    /// Warns a client that writes a webhook configuration, policy or binding whose plugin is disabled.
+    fn warn_if_unenforced(&self, review: &Review<'_>) {
+        let kind = review.kind.descriptor.kind;
+        let plugin = kind.trim_end_matches("Binding").replace("WebhookConfiguration", "AdmissionWebhook");
+        if self.plugins.iter().all(|enabled| enabled.name() != plugin) {
+            review
+                .request
+                .warnings
+                .add(format!("admission plugin {plugin} is disabled on this server: this {kind} is not enforced"));
+        }
+    }
+
+    /// Runs the mutating phase, and repeats it once if a plugin requests reinvocation.
+    pub async fn admit(
+        &self,
+        review: &mut Review<'_>,
+        mut object: Option<&mut Value>,
+        old: Option<&Value>,
+    ) -> Result<(), ApiError> {
+        if is_exempt(review) {
+            return Ok(());
+        }
+        self.check_configuration_readable(review)?;
+        let mut timer = self.timer(Phase::Admit, review);
+        loop {
+            for (position, plugin) in self.plugins.iter().enumerate() {
+                let result = match plugin.admit(review, object.as_deref_mut(), old) {
+                    Some(future) => future.await,
+                    None => Ok(()),
+                };
+                timer.record_plugin(position, result.is_err());
+                result?;
+            }
+            if review.pass != Pass::ReinvocationRequested {
+                return Ok(());
+            }
+            review.pass = Pass::Reinvocation;
+        }
+    }
+
+    /// Runs the validating phase.
+    pub async fn validate(
+        &self,
+        review: &Review<'_>,
+        object: Option<&Value>,
+        old: Option<&Value>,
+    ) -> Result<(), ApiError> {
+        if is_exempt(review) {
+            return Ok(());
+        }
+        if review.kind.descriptor.configures_admission && object.is_some() {
+            self.warn_if_unenforced(review);
+        }
+        let mut timer = self.timer(Phase::Validate, review);
+        for (position, plugin) in self.plugins.iter().enumerate() {
+            let result = match plugin.validate(review, object, old) {
+                Some(future) => future.await,
+                None => Ok(()),
+            };
+            timer.record_plugin(position, result.is_err());
+            result?;
+        }
+        Ok(())
+    }
+
+    fn timer(&self, phase: Phase, review: &Review<'_>) -> PhaseTimer<'_> {
+        let span = review.request.base.span.child(match phase {
+            Phase::Admit => "Mutating admission",
+            Phase::Validate => "Validating admission",
+        });
+        let (operation, now) = (review.operation, Instant::now());
+        PhaseTimer { metrics: &self.metrics, phase, operation, started: now, last: now, rejected: false, span }
+    }
+
+    /// Adds each plugin's writes and preconditions to the object's transaction.
+    pub async fn add_to_transaction(
+        &self,
+        review: &Review<'_>,
+        object: &Value,
+        old: Option<&Value>,
+        transaction: &mut Transaction,
+    ) -> Result<(), ApiError> {
+        for plugin in &self.plugins {
+            if let Some(future) = plugin.add_to_transaction(review, object, old, transaction) {
+                future.await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_exempt(review: &Review<'_>) -> bool {
+    review.request.base.parts().extensions.get::<SkipAdmission>().is_some()
+}
+
+/// Times each plugin of one admission phase, and the whole phase on drop.
+struct PhaseTimer<'a> {
+    metrics: &'a AdmissionMetrics,
+    phase: Phase,
+    operation: Operation,
+    started: Instant,
+    /// When the previous plugin finished.
+    last: Instant,
+    rejected: bool,
+    span: Span,
+}
+
+impl PhaseTimer<'_> {
+    fn record_plugin(&mut self, position: usize, rejected: bool) {
+        let now = Instant::now();
+        self.metrics.record_plugin(position, self.phase, self.operation, rejected, now - self.last);
+        (self.last, self.rejected) = (now, rejected);
+    }
+}
+
+impl Drop for PhaseTimer<'_> {
+    fn drop(&mut self) {
+        self.metrics.record_step(self.phase, self.operation, self.rejected, self.last - self.started);
+        if self.rejected {
+            self.span.fail();
+        }
+    }
+}

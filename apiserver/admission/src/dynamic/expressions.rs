@@ -1,0 +1,139 @@
+//! Evaluates the CEL expressions of webhooks and policies for one request.
+
+use kuorum_apiserver_core::auth::{User, authorizer};
+use kuorum_auth::authn::service_account::group_names;
+use kuorum_cel::authorizer::{AuthorizationCheck, Decision};
+use kuorum_cel::{Activation, Program};
+use kuorum_request::{Attributes, Selector};
+use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::admissionregistration_v1::MatchCondition;
+
+use super::versioned::VersionedRequest;
+use crate::{Review, aggregate};
+
+/// The CEL cost budgets: for all expressions of one binding, and for all match conditions.
+const COST_BUDGET: u64 = 10_000_000;
+const MATCH_CONDITIONS_COST_BUDGET: u64 = 2_500_000;
+const COST_BUDGET_EXCEEDED: &str =
+    "validation failed due to running out of cost budget, no further validation rules will be run";
+
+/// A compiled expression, or its compilation error.
+pub struct Expression(Result<Program, String>);
+
+impl Expression {
+    pub fn compile(source: &str) -> Self {
+        Expression(Program::parse(source))
+    }
+
+    /// Compiles the `matchConditions` of a webhook or of a policy spec.
+    pub fn compile_match_conditions(conditions: Items<'_, &MatchCondition>) -> Vec<Self> {
+        conditions.iter().map(|condition| Expression::compile(condition.expression())).collect()
+    }
+
+    fn evaluate<'a>(&'a self, activation: &Activation<'a>) -> Result<Value, String> {
+        let program = self.0.as_ref().map_err(|reason| format!("compilation error: {reason}"))?;
+        activation
+            .evaluate(program)
+            .map_err(|reason| format!("expression '{}' resulted in error: {reason}", program.source()))?
+            .to_json()
+    }
+}
+
+/// The variables available to expressions.
+#[derive(Clone, Copy)]
+pub struct Inputs<'a> {
+    pub review: &'a Review<'a>,
+    pub versioned: &'a VersionedRequest,
+    pub params: &'a Value,
+    pub namespace: &'a Value,
+    pub variables: &'a [(String, Program)],
+}
+
+impl<'a> Inputs<'a> {
+    pub fn new(review: &'a Review<'a>, versioned: &'a VersionedRequest) -> Self {
+        Inputs { review, versioned, params: &Value::Null, namespace: &Value::Null, variables: &[] }
+    }
+
+    /// Returns the value or the error of each expression. Fails as a whole if the cost budget is exceeded.
+    pub async fn evaluate(&self, expressions: &[Expression]) -> Result<Vec<Result<Value, String>>, String> {
+        self.evaluate_with_budget(COST_BUDGET, expressions).await
+    }
+
+    /// Whether all match conditions are true. A false condition takes precedence over errors in the others.
+    pub async fn match_conditions(&self, conditions: &[Expression]) -> Result<bool, String> {
+        let results = Inputs { namespace: &Value::Null, ..*self }
+            .evaluate_with_budget(MATCH_CONDITIONS_COST_BUDGET, conditions)
+            .await?;
+        if results.contains(&Ok(Value::Bool(false))) {
+            return Ok(false);
+        }
+        let errors: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+        if errors.is_empty() { Ok(true) } else { Err(aggregate(&errors)) }
+    }
+
+    async fn evaluate_with_budget(
+        &self,
+        budget: u64,
+        expressions: &[Expression],
+    ) -> Result<Vec<Result<Value, String>>, String> {
+        if expressions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let VersionedRequest { object, old, request, .. } = self.versioned;
+        let inputs = [
+            ("object", object),
+            ("oldObject", old),
+            ("request", request),
+            ("params", self.params),
+            ("namespaceObject", self.namespace),
+        ];
+        let mut decisions = Vec::new();
+        // Evaluation restarts after each authorizer check. A check is so costly that the budget allows only a few
+        // iterations.
+        loop {
+            let check = {
+                let activation = Activation::new(&inputs, self.variables, &decisions, budget);
+                let results = expressions.iter().map(|expression| expression.evaluate(&activation)).collect();
+                if activation.is_over_budget() {
+                    return Err(COST_BUDGET_EXCEEDED.to_owned());
+                }
+                let Some(check) = activation.pending_check() else { return Ok(results) };
+                check
+            };
+            let decision = authorize(self.review, &check).await;
+            decisions.push((check, decision));
+        }
+    }
+}
+
+async fn authorize(review: &Review<'_>, check: &AuthorizationCheck) -> Decision {
+    let account = check.service_account.as_ref().map(|(namespace, name)| {
+        User::new(&format!("system:serviceaccount:{namespace}:{name}"), &group_names(namespace))
+    });
+    let user = account.as_ref().unwrap_or(review.user);
+    let base = if check.inherits_request { **review } else { Attributes::default() };
+    let attributes = match &check.path {
+        Some(path) => Attributes::for_path(user, &check.verb, path),
+        None => Attributes {
+            version: "*",
+            subresource: check.subresource.as_deref().unwrap_or(base.subresource),
+            namespace: check.namespace.as_deref().unwrap_or(base.namespace),
+            name: check.name.as_deref().unwrap_or(base.name),
+            fields: check.field_selector.as_deref().map_or(Selector::None, Selector::Raw),
+            labels: check.label_selector.as_deref().map_or(Selector::None, Selector::Raw),
+            ..Attributes::for_resource(
+                user,
+                &check.verb,
+                check.group.as_deref().unwrap_or(base.group),
+                check.resource.as_deref().unwrap_or(base.resource),
+            )
+        },
+    };
+    match review.request.app.authorization.authorize(&attributes).await {
+        authorizer::Decision::Allow(reason) => Decision { allowed: true, reason: reason.to_string(), error: None },
+        authorizer::Decision::Deny(denial) | authorizer::Decision::NoOpinion(denial) => {
+            Decision { allowed: false, reason: denial.reason, error: denial.error }
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Webhooks and policies that are configured by the files in a plugin's `staticManifestsDir`, not through the API.
+//!
+//! They are in force from the first request, no client can change them, and they can therefore guard the admission
+//! configuration in the API. A directory is loaded as a whole: if a change makes it invalid, the previous set stays.
+
+mod files;
+mod objects;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::clock::unix_now;
+use kuorum_apiserver_core::options::ConfigError;
+use kuorum_apiserver_core::tasks::supervise;
+use kuorum_kinds::kind::Kind;
+use kuorum_schema::Value;
+use kuorum_schema::features::Gate;
+
+use files::Files;
+
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The manifests of one plugin.
+pub struct Manifests {
+    source: &'static Source,
+    directory: PathBuf,
+    current: ArcSwap<ManifestSet>,
+}
+
+/// What a plugin loads.
+pub struct Source {
+    pub plugin: &'static str,
+    /// The plural names of the kinds, in admissionregistration.k8s.io/v1.
+    pub resources: &'static [&'static str],
+    /// The gate without which the plugin does nothing.
+    pub gate: Option<Gate>,
+}
+
+/// The valid contents of a directory at one time.
+#[derive(Default)]
+pub struct ManifestSet {
+    /// Increases with every reload.
+    pub generation: u64,
+    /// With their defaults, sorted by name.
+    pub objects: Vec<Value>,
+    hash: String,
+}
+
+impl Manifests {
+    /// Returns `None` if `directory` is empty, as it is if the plugin's configuration does not name one.
+    pub fn new(source: &'static Source, directory: &str) -> Result<Option<Arc<Self>>, String> {
+        match PathBuf::from(directory) {
+            _ if directory.is_empty() => Ok(None),
+            relative if relative.is_relative() => {
+                Err(format!("staticManifestsDir: Invalid value: {directory:?}: must be an absolute file path"))
+            }
+            directory => Ok(Some(Arc::new(Manifests { source, directory, current: ArcSwap::default() }))),
+        }
+    }
+
+    pub fn current(&self) -> Arc<ManifestSet> {
+        self.current.load_full()
+    }
+
+    /// Loads the directory, and then reloads it in the background until the front-end drains.
+    pub fn start(self: &Arc<Self>, app: &Arc<App>) -> Result<(), ConfigError> {
+        let invalid = |cause: String| ConfigError::Invalid {
+            flag: "admission-control-config-file",
+            reason: format!("{}: {cause}", self.source.plugin),
+        };
+        if let Some(gate) = self.missing_gate(app) {
+            return Err(invalid(format!("staticManifestsDir requires the {gate} feature gate to be enabled")));
+        }
+        self.load(app, &Files::read(&self.directory)).map_err(invalid)?;
+        let (this, shared) = (self.clone(), app.clone());
+        let task = supervise("admission-manifests", move || this.clone().watch(shared.clone()));
+        tokio::spawn(app.drain.clone().run_until_cancelled_owned(app.executor.background("admission-manifests", task)));
+        Ok(())
+    }
+
+    fn missing_gate(&self, app: &App) -> Option<Gate> {
+        let mut gates = [Gate::ManifestBasedAdmissionControlConfig].into_iter().chain(self.source.gate);
+        gates.find(|gate| !app.features().enabled(*gate))
+    }
+
+    async fn watch(self: Arc<Self>, app: Arc<App>) {
+        // Without `--emulated-version`, the gates are known only now. Dropping a guard would be worse than keeping it.
+        app.wait_loaded().await;
+        if let Some(gate) = self.missing_gate(&app) {
+            tracing::warn!(plugin = self.source.plugin, %gate, "admission manifests are in force although the cluster's Kubernetes version has this feature gate off; turn it on");
+        }
+        let mut seen = Ok(self.current().hash.clone());
+        let mut handled = seen.clone();
+        loop {
+            tokio::time::sleep(RELOAD_INTERVAL).await;
+            let files = Files::read(&self.directory);
+            let state = files.as_ref().map(Files::hash).map_err(String::clone);
+            // A file that is being rewritten is briefly empty, which is valid and would switch its policies off. So a
+            // change counts only once it has been seen twice.
+            if state == seen && state != handled {
+                handled.clone_from(&state);
+                if let Err(error) = self.load(&app, &files) {
+                    let plugin = self.source.plugin;
+                    tracing::error!(plugin, error, "admission manifests failed to reload; keeping the old ones");
+                }
+            }
+            seen = state;
+        }
+    }
+
+    fn load(&self, app: &App, files: &Result<Files, String>) -> Result<(), String> {
+        let result = files.as_ref().map_err(String::clone).and_then(|files| self.replace(app, files));
+        let labels = [("plugin", self.source.plugin), ("status", if result.is_ok() { "success" } else { "failure" })];
+        metrics::counter!("apiserver_manifest_admission_config_controller_automatic_reloads_total", &labels)
+            .increment(1);
+        metrics::gauge!(
+            "apiserver_manifest_admission_config_controller_automatic_reload_last_timestamp_seconds",
+            &labels
+        )
+        .set(unix_now() as f64);
+        result
+    }
+
+    fn replace(&self, app: &App, files: &Files) -> Result<(), String> {
+        let objects = objects::decode(files, &self.kinds(app)?, app.features())?;
+        let (plugin, previous, count) = (self.source.plugin, self.current(), objects.len());
+        let set = Arc::new(ManifestSet { generation: previous.generation + 1, objects, hash: files.hash() });
+        self.current.store(set.clone());
+        let info = |set: &ManifestSet| {
+            let labels = [("plugin", plugin.to_owned()), ("hash", set.hash.clone())];
+            metrics::gauge!("apiserver_manifest_admission_config_controller_last_config_info", &labels)
+        };
+        if previous.generation > 0 {
+            info(&previous).set(0);
+        }
+        info(&set).set(1);
+        tracing::info!(plugin, directory = %self.directory.display(), objects = count, "admission manifests loaded");
+        Ok(())
+    }
+
+    fn kinds(&self, app: &App) -> Result<Vec<Arc<Kind>>, String> {
+        let kind =
+            |plural: &&str| app.resource_named("admissionregistration.k8s.io", "v1", plural).map(|(kind, _)| kind);
+        self.source.resources.iter().map(kind).collect::<Result<_, _>>().map_err(|error| error.to_string())
+    }
+}

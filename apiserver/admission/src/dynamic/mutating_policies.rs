@@ -1,0 +1,202 @@
+//! The MutatingAdmissionPolicy plugin applies JSON patches and apply configurations computed by CEL expressions.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use http::StatusCode;
+use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_cache::Resource;
+use kuorum_kinds::metadata::object_meta;
+use kuorum_schema::Value;
+use kuorum_schema::api::admissionregistration_v1::{MutatingAdmissionPolicySpec, Mutation};
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::features::Gate;
+use kuorum_schema::fields;
+use kuorum_schema::patch::JsonPatch;
+
+use super::configuration::Matched;
+use super::expressions::Expression;
+use super::manifests::{Manifests, Source};
+use super::policy::{BoundPolicy, Denial, EvaluationPlan, Invocation, Policies};
+use super::versioned::{VersionedRequest, VersionedRequests};
+use crate::{AdmissionFuture, Plugin, Review};
+
+const SOURCE: Source = Source {
+    plugin: "MutatingAdmissionPolicy",
+    resources: &["mutatingadmissionpolicies", "mutatingadmissionpolicybindings"],
+    gate: Some(Gate::MutatingAdmissionPolicy),
+};
+
+pub struct MutatingPolicies(Policies<Mutations>);
+
+impl MutatingPolicies {
+    pub fn new(settings: Option<&Value>) -> Result<Self, String> {
+        Policies::new(&SOURCE, settings).map(MutatingPolicies)
+    }
+}
+
+impl Plugin for MutatingPolicies {
+    fn name(&self) -> &'static str {
+        SOURCE.plugin
+    }
+
+    fn observe(&self, app: &App) -> Vec<Resource> {
+        self.0.observe(app, "mutating")
+    }
+
+    fn manifests(&self) -> Option<&Arc<Manifests>> {
+        self.0.index.manifests.as_ref()
+    }
+
+    fn admit<'a>(
+        &'a self,
+        review: &'a mut Review<'_>,
+        object: Option<&'a mut Value>,
+        old: Option<&'a Value>,
+    ) -> Option<AdmissionFuture<'a>> {
+        let matched = self.0.matching(review, object.as_deref(), old)?;
+        if !review.request.app.features().enabled(Gate::MutatingAdmissionPolicy) {
+            return None;
+        }
+        Some(Box::pin(mutate(matched, review, object?, old)))
+    }
+}
+
+struct Mutations {
+    mutations: Vec<(Expression, Patcher)>,
+    reinvoke_if_needed: bool,
+}
+
+/// Applies the result of an expression to an object.
+type Patcher = fn(&VersionedRequest, Value) -> Result<Value, String>;
+
+impl From<&Value> for Mutations {
+    fn from(spec: &Value) -> Self {
+        let spec = MutatingAdmissionPolicySpec::of(spec);
+        let mutation = |mutation: &Mutation| -> (Expression, Patcher) {
+            match mutation.patch_type() {
+                "JSONPatch" => (Expression::compile(mutation.json_patch().expression()), json_patch),
+                _ => (Expression::compile(mutation.apply_configuration().expression()), apply_configuration),
+            }
+        };
+        Mutations {
+            mutations: spec.mutations().iter().map(mutation).collect(),
+            reinvoke_if_needed: spec.reinvocation_policy() == "IfNeeded",
+        }
+    }
+}
+
+async fn mutate(
+    matched: Vec<Matched<BoundPolicy<Mutations>>>,
+    review: &mut Review<'_>,
+    object: &mut Value,
+    old: Option<&Value>,
+) -> Result<(), ApiError> {
+    let EvaluationPlan { invocations, denials } = EvaluationPlan::build(&matched, review, Some(object), old).await;
+    review.policies.begin_pass(Some(object));
+    let mut pass = MutationPass { object, old, versions: VersionedRequests::default(), denials, patched: false };
+    for invocation in &invocations {
+        let id = format!("{}/{}", invocation.binding.name, object_meta(&invocation.params).name());
+        if review.is_reinvocation() && !review.policies.should_reinvoke(&id)
+            || !pass.matches(review, invocation).await?
+        {
+            continue;
+        }
+        if pass.apply(review, invocation).await? {
+            review.policies.object_changed();
+        }
+        if invocation.policy.rules.reinvoke_if_needed {
+            review.policies.add_reinvocable(id);
+        }
+    }
+    if pass.patched {
+        // Unlike a webhook, a policy is also reinvoked after its own patch.
+        review.policies.object_changed();
+        review.request_reinvocation();
+    }
+    review.policies.end_pass(Some(pass.object));
+    pass.rejection(review).map_or(Ok(()), Err)
+}
+
+/// The state of one pass of all policies over an object.
+struct MutationPass<'a> {
+    object: &'a mut Value,
+    old: Option<&'a Value>,
+    versions: VersionedRequests,
+    denials: Vec<Denial<'a>>,
+    patched: bool,
+}
+
+impl<'a> MutationPass<'a> {
+    async fn matches(&mut self, review: &Review<'_>, invocation: &Invocation<'a, Mutations>) -> Result<bool, ApiError> {
+        let versioned = self.versions.get(review, invocation.version, Some(self.object), self.old).await?;
+        let satisfied = invocation.inputs(review, &versioned).match_conditions(&invocation.policy.conditions).await;
+        Ok(satisfied.map_err(|reason| self.record_failure(invocation, reason)).unwrap_or(false))
+    }
+
+    /// Applies the policy's mutations and returns whether the object changed.
+    async fn apply(&mut self, review: &Review<'_>, invocation: &Invocation<'a, Mutations>) -> Result<bool, ApiError> {
+        let mut changed = false;
+        for (expression, patcher) in &invocation.policy.rules.mutations {
+            let started = Instant::now();
+            let versioned = self.versions.get(review, invocation.version, Some(self.object), self.old).await?;
+            let evaluated = invocation.inputs(review, &versioned).evaluate(std::slice::from_ref(expression)).await;
+            let patched =
+                evaluated.and_then(|mut results| patcher(&versioned, results.pop().transpose()?.unwrap_or_default()));
+            invocation.record_metrics("mutating", patched.as_ref().err().map(String::as_str), None, started.elapsed());
+            let Ok(patched) = patched.map_err(|reason| self.record_failure(invocation, reason)) else { continue };
+            let (mutated, unknown) = versioned.decode(patched)?;
+            if !unknown.is_empty() {
+                return Err(ApiError::internal(format!("strict decoding error: {}", unknown.join(", "))));
+            }
+            changed |= self.versions.apply_mutation(review, &versioned, mutated, self.object).await?;
+            self.patched = true;
+        }
+        Ok(changed)
+    }
+
+    fn record_failure(&mut self, invocation: &Invocation<'a, Mutations>, reason: String) {
+        if !invocation.policy.fails_open {
+            self.denials.push(invocation.denial(reason, "Invalid"));
+        }
+    }
+
+    fn rejection(&self, review: &Review<'_>) -> Option<ApiError> {
+        let text = |Denial { policy, binding, message, .. }: &Denial<'_>| match binding {
+            Some(binding) => format!("policy '{policy}' with binding '{binding}' denied request: {message}"),
+            None => format!("policy {policy:?} denied request: {message}"),
+        };
+        let (first, descriptor) = (self.denials.first()?, &review.kind.descriptor);
+        let rejection = ApiError::bad_request(text(first))
+            .with_code(StatusCode::FORBIDDEN, first.reason.unwrap_or("Forbidden"))
+            .with_object(descriptor.group, descriptor.plural, review.name_for_errors(self.object));
+        Some(self.denials.iter().fold(rejection, |rejection, denial| rejection.with_cause("", text(denial), "")))
+    }
+}
+
+fn json_patch(versioned: &VersionedRequest, operations: Value) -> Result<Value, String> {
+    let patched =
+        JsonPatch::decode(operations.to_string().as_bytes()).and_then(|patch| patch.apply(versioned.object.clone()));
+    match patched.map_err(|reason| reason.to_string()) {
+        // A failed `test` operation means that the patch does not apply to this object; it is not an error.
+        Err(reason) if reason.starts_with("testing value") => Ok(versioned.object.clone()),
+        patched => patched.map_err(|reason| format!("JSON Patch: {reason}")),
+    }
+}
+
+fn apply_configuration(versioned: &VersionedRequest, mut configuration: Value) -> Result<Value, String> {
+    for field in [PartialObjectMetadata::API_VERSION, PartialObjectMetadata::KIND] {
+        configuration.set_member(field, Value::Null);
+    }
+    let schema = versioned.schema.as_ref().ok_or("error applying patch: the object has no schema")?;
+    fields::validate(schema, &configuration)
+        .map_err(|reason| format!("error applying patch: failed to convert patch object to typed object: {reason}"))?;
+    let atomics = fields::atomic_paths(schema, &configuration).join(", ");
+    if !atomics.is_empty() {
+        return Err(format!(
+            "error applying patch: invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {atomics}"
+        ));
+    }
+    Ok(fields::merge(schema, &versioned.object, &configuration))
+}

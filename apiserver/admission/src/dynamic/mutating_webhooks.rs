@@ -1,0 +1,138 @@
+//! The MutatingAdmissionWebhook plugin calls the matching webhooks serially; each receives the previous webhook's
+//! output.
+
+use std::sync::Arc;
+
+use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::audit;
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_audit::Record;
+use kuorum_cache::Resource;
+use kuorum_schema::{Value, json};
+
+use super::configuration::Matched;
+use super::manifests::{Manifests, Source};
+use super::versioned::{VersionedRequest, VersionedRequests};
+use super::webhook::{Hook, WebhookOutcome, Webhooks};
+use crate::latency::Phase;
+use crate::{AdmissionFuture, Plugin, Review};
+
+const SOURCE: Source =
+    Source { plugin: "MutatingAdmissionWebhook", resources: &["mutatingwebhookconfigurations"], gate: None };
+
+pub struct MutatingWebhooks(Webhooks);
+
+impl Plugin for MutatingWebhooks {
+    fn name(&self) -> &'static str {
+        SOURCE.plugin
+    }
+
+    fn observe(&self, app: &App) -> Vec<Resource> {
+        self.0.configurations.observe(app, "mutatingwebhookconfigurations")
+    }
+
+    fn manifests(&self) -> Option<&Arc<Manifests>> {
+        self.0.index.manifests.as_ref()
+    }
+
+    fn admit<'a>(
+        &'a self,
+        review: &'a mut Review<'_>,
+        object: Option<&'a mut Value>,
+        old: Option<&'a Value>,
+    ) -> Option<AdmissionFuture<'a>> {
+        Some(Box::pin(self.dispatch(self.0.matching(review)?, review, object, old)))
+    }
+}
+
+impl MutatingWebhooks {
+    pub fn new(settings: Option<&Value>) -> Result<Self, String> {
+        Webhooks::new(Phase::Admit, &SOURCE, settings).map(MutatingWebhooks)
+    }
+
+    async fn dispatch(
+        &self,
+        hooks: Vec<Matched<Hook>>,
+        review: &mut Review<'_>,
+        mut object: Option<&mut Value>,
+        old: Option<&Value>,
+    ) -> Result<(), ApiError> {
+        let mut versions = VersionedRequests::default();
+        review.webhooks.begin_pass(object.as_deref());
+        for (hook, version) in hooks {
+            let id = || format!("{}/{}", hook.configuration, hook.name);
+            if review.is_reinvocation() && !review.webhooks.should_reinvoke(&id()) {
+                continue;
+            }
+            let Some(versioned) =
+                hook.request_if_matching(review, &version, &mut versions, object.as_deref(), old).await?
+            else {
+                continue;
+            };
+            let changed = self.mutate(&hook, review, &mut versions, &versioned, object.as_deref_mut()).await;
+            let mutated = matches!(changed, Ok(true));
+            self.annotate(&hook, review, "mutation", |_| {
+                Some(annotation_json(&hook, &format!("\"mutated\":{mutated}")))
+            });
+            if changed? {
+                review.webhooks.object_changed();
+                review.request_reinvocation();
+            }
+            if hook.reinvoke_if_needed {
+                review.webhooks.add_reinvocable(id());
+            }
+        }
+        review.webhooks.end_pass(object.as_deref());
+        Ok(())
+    }
+
+    /// Calls one webhook, applies its patch and returns whether the object changed.
+    async fn mutate(
+        &self,
+        hook: &Arc<Hook>,
+        review: &Review<'_>,
+        versions: &mut VersionedRequests,
+        versioned: &VersionedRequest,
+        object: Option<&mut Value>,
+    ) -> Result<bool, ApiError> {
+        let (patch, text) = match hook.invoke(review, versioned).await? {
+            WebhookOutcome::Patched(patch, text) => (patch, text),
+            WebhookOutcome::Allowed => return Ok(false),
+            WebhookOutcome::FailedOpen => {
+                self.annotate(hook, review, "failed-open.mutation", |_| Some(hook.name.clone()));
+                return Ok(false);
+            }
+        };
+        let Some(object) = object else {
+            let reason = "attempted to modify the object, which is not supported for this operation";
+            return Err(ApiError::internal(format!("admission webhook {:?} {reason}", hook.name)));
+        };
+        let (mutated, _) = versioned.decode(patch.apply(versioned.object.clone()).map_err(ApiError::internal)?)?;
+        // A patch can contain Secret data, so it is audited only at levels that include the request object.
+        self.annotate(hook, review, "patch", |record| {
+            let patch: Value = serde_json::from_slice(&text).ok().filter(|_| record.wants_request_object())?;
+            Some(annotation_json(hook, &format!("\"patch\":{patch},\"patchType\":\"JSONPatch\"")))
+        });
+        versions.apply_mutation(review, versioned, mutated, object).await
+    }
+
+    fn annotate(
+        &self,
+        hook: &Arc<Hook>,
+        review: &Review<'_>,
+        prefix: &str,
+        value: impl FnOnce(&Record) -> Option<String>,
+    ) {
+        audit::with_record(|record| {
+            if let Some(value) = value(record) {
+                let (round, index) = (u8::from(review.is_reinvocation()), self.0.position(hook));
+                review.annotate(format!("{prefix}.webhook.admission.k8s.io/round_{round}_index_{index}"), value);
+            }
+        });
+    }
+}
+
+/// Formats the JSON of an audit annotation, with its members in kube-apiserver's order.
+fn annotation_json(hook: &Hook, members: &str) -> String {
+    format!("{{\"configuration\":{},\"webhook\":{},{members}}}", json!(hook.configuration), json!(hook.name))
+}

@@ -1,0 +1,89 @@
+//! Resolves the parameter objects of a policy binding.
+
+use std::sync::Arc;
+
+use kuorum_apiserver_core::backends::webhook::format_gvk;
+use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_core::objects::{LabelView, ObjectStorage};
+use kuorum_apiserver_core::request::info::group_version;
+use kuorum_apiserver_core::{conversion, custom};
+use kuorum_cache::{Object, Resource};
+use kuorum_kinds::kind::Kind;
+use kuorum_schema::Value;
+use kuorum_schema::api::admissionregistration_v1::{self, ParamKind};
+use kuorum_schema::changes::Change;
+use kuorum_schema::selector::Selector;
+
+use super::matching::parse_selector;
+use crate::Review;
+
+/// A binding's `paramRef`.
+pub struct ParamRef {
+    namespace: String,
+    name: String,
+    selector: Result<Selector, String>,
+    required: bool,
+}
+
+/// Resolves a policy's `paramKind`.
+pub async fn param_kind(request: &ResourceRequest<'_>, reference: &ParamKind) -> Result<Arc<Kind>, String> {
+    let (group, version) = group_version(reference.api_version()).unwrap_or_default();
+    let find = || request.app.kinds.load().registry.kind(group, version, reference.kind()).cloned();
+    if let Some(kind) = find() {
+        return Ok(kind);
+    }
+    custom::try_catch_up(request.app, request.deadline).await;
+    find().ok_or_else(|| format!("failed to find resource referenced by paramKind: '{}'", format_gvk(reference)))
+}
+
+impl ParamRef {
+    pub fn parse(reference: &admissionregistration_v1::ParamRef) -> Self {
+        ParamRef {
+            namespace: reference.namespace().to_owned(),
+            name: reference.name().to_owned(),
+            selector: parse_selector(reference.selector()),
+            required: reference.parameter_not_found_action() == Some("Deny"),
+        }
+    }
+
+    /// Returns the parameter objects. The policy is evaluated once for each of them.
+    pub async fn collect(&self, review: &Review<'_>, kind: &Arc<Kind>) -> Result<Vec<Value>, String> {
+        let request = ResourceRequest { kind, ..*review.request };
+        let objects = ObjectStorage::new(&request).map_err(|reason| reason.to_string())?;
+        let mut params = self.find_in_cache(review, &objects.resource)?;
+        let is_named = || !self.name.is_empty() && request.app.features().has(Change::FRESH_POLICY_PARAMS);
+        if params.is_empty() && (self.required || is_named()) {
+            objects.fence().await.map_err(|reason| reason.to_string())?;
+            params = self.find_in_cache(review, &objects.resource)?;
+            if params.is_empty() && self.required {
+                return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned());
+            }
+        }
+        conversion::ensure_converted(&request, &params).await.map_err(|reason| reason.to_string())?;
+        params.iter().map(|object| objects.as_serialized(object).map_err(|reason| reason.to_string())).collect()
+    }
+
+    fn find_in_cache(&self, review: &Review<'_>, resource: &Resource) -> Result<Vec<Arc<Object>>, String> {
+        let namespace = match (resource.spec().namespaced, self.namespace.as_str()) {
+            (true, "") if review.namespace.is_empty() => {
+                return Err(
+                    "cannot use namespaced paramRef in policy binding that matches cluster-scoped resources".to_owned()
+                );
+            }
+            (true, "") => review.namespace,
+            (true, named) | (false, named @ "") => named,
+            (false, _) => {
+                return Err("paramRef.namespace must not be provided for a cluster-scoped `paramKind`".to_owned());
+            }
+        };
+        if !self.name.is_empty() {
+            resource.check_readable(namespace, &self.name).map_err(|error| error.to_string())?;
+            return Ok(resource.get(namespace, &self.name).into_iter().collect());
+        }
+        resource.check_all_readable(namespace).map_err(|error| error.to_string())?;
+        let (selector, mut cursor) = (self.selector.as_ref()?, resource.snapshot().cursor(namespace, ""));
+        Ok(std::iter::from_fn(|| cursor.next_object().cloned())
+            .filter(|object| selector.matches(&LabelView(object.labels())))
+            .collect())
+    }
+}

@@ -1,0 +1,217 @@
+//! The request as webhooks and CEL expressions receive it: converted to the version that they match, and serialized as
+//! Go would serialize it.
+
+use std::sync::Arc;
+
+use kuorum_apiserver_core::backends::webhook::format_gvk;
+use kuorum_apiserver_core::conversion;
+use kuorum_apiserver_core::objects::omit_empty;
+use kuorum_apiserver_core::request::options::WriteOperation;
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_kinds::descriptor::ResourceDescriptor;
+use kuorum_kinds::kind::Kind;
+use kuorum_schema::api::admission_v1::AdmissionRequest;
+use kuorum_schema::api::authentication_v1::UserInfo;
+use kuorum_schema::api::meta_v1::{GroupVersionKind, GroupVersionResource, PartialObjectMetadata};
+use kuorum_schema::fields::{ManagedFields, managed_fields_of, set_managed_fields, take_managed_fields};
+use kuorum_schema::{Schema, Value, Verb, codec, json, object};
+
+use crate::{Operation, Review};
+
+/// A request and its objects in one API version. Upstream: `VersionedAttributes`.
+pub struct VersionedRequest {
+    version: Arc<Kind>,
+    /// `None` for the options object of a CONNECT request.
+    pub schema: Option<Arc<Schema>>,
+    /// The `request` of an AdmissionReview, without uid and objects.
+    pub request: Value,
+    pub object: Value,
+    pub old: Value,
+}
+
+/// Caches the conversions of a request, one per API version.
+#[derive(Default)]
+pub struct VersionedRequests(Vec<Arc<VersionedRequest>>);
+
+impl VersionedRequests {
+    pub async fn get(
+        &mut self,
+        review: &Review<'_>,
+        version: &Arc<Kind>,
+        object: Option<&Value>,
+        old: Option<&Value>,
+    ) -> Result<Arc<VersionedRequest>, ApiError> {
+        if let Some(cached) = self.0.iter().find(|cached| Arc::ptr_eq(&cached.version, version)) {
+            return Ok(cached.clone());
+        }
+        let versioned =
+            Arc::new(VersionedRequest::new(review, version, object, old).await.map_err(ApiError::internal)?);
+        self.0.push(versioned.clone());
+        Ok(versioned)
+    }
+
+    /// Replaces `object` with `mutated`, which was derived from `versioned`. Returns whether the object changed.
+    pub async fn apply_mutation(
+        &mut self,
+        review: &Review<'_>,
+        versioned: &VersionedRequest,
+        mut mutated: Value,
+        object: &mut Value,
+    ) -> Result<bool, ApiError> {
+        if versioned.normalize(&mutated) == versioned.object {
+            return Ok(false);
+        }
+        restore_invalid_managed_fields(review, &mut mutated, object);
+        if has_resource_kind(review) {
+            versioned.version.default(&mut mutated);
+            if !Arc::ptr_eq(&versioned.version, review.request.kind) {
+                let converted =
+                    conversion::convert_between(review.request, &versioned.version, review.request.kind, mutated)
+                        .await?;
+                mutated = codec::decode_value(&converted, &review.kind.schema).map_err(ApiError::internal)?.value;
+            }
+            review.kind.set_type_meta(&mut mutated);
+        }
+        *object = mutated;
+        self.0.clear();
+        Ok(true)
+    }
+}
+
+impl VersionedRequest {
+    async fn new(
+        review: &Review<'_>,
+        version: &Arc<Kind>,
+        object: Option<&Value>,
+        old: Option<&Value>,
+    ) -> Result<Self, ApiError> {
+        let (group, body_version, kind) = review.object_kind;
+        let schema = if has_resource_kind(review) {
+            Some(Arc::clone(&version.schema))
+        } else {
+            kuorum_schema::catalog().kind(group, body_version, kind)
+        };
+        let mut versioned = VersionedRequest {
+            version: version.clone(),
+            schema,
+            request: admission_request(review, version),
+            object: Value::Null,
+            old: Value::Null,
+        };
+        versioned.object = versioned.convert(review, object).await?;
+        versioned.old = versioned.convert(review, old).await?;
+        Ok(versioned)
+    }
+
+    async fn convert(&self, review: &Review<'_>, object: Option<&Value>) -> Result<Value, ApiError> {
+        let Some(object) = object else { return Ok(Value::Null) };
+        if !has_resource_kind(review) || Arc::ptr_eq(&self.version, review.request.kind) {
+            return Ok(self.normalize(object));
+        }
+        Ok(self.normalize(
+            &conversion::convert_between(review.request, review.request.kind, &self.version, object.clone()).await?,
+        ))
+    }
+
+    fn normalize(&self, object: &Value) -> Value {
+        let Some(schema) = &self.schema else { return object.clone() };
+        let mut text = Vec::with_capacity(1024);
+        codec::encode(object, schema, &mut text);
+        codec::parse(&text).unwrap_or_else(|_| object.clone())
+    }
+
+    /// Decodes a patched object like a request body. Returns the object and its strict decoding errors.
+    pub fn decode(&self, mut patched: Value) -> Result<(Value, Vec<String>), ApiError> {
+        let Some(schema) = &self.schema else { return Ok((patched, Vec::new())) };
+        // A webhook that re-encodes the object with its own types may lose these. A Go type implies them.
+        let original = PartialObjectMetadata::of(&self.object);
+        if patched.is_object() && (!self.version.is_unstructured() || original.kind() != self.version.descriptor.kind) {
+            let patched = PartialObjectMetadata::of_mut(&mut patched);
+            patched.api_version_mut().set_default(original.api_version());
+            patched.kind_mut().set_default(original.kind());
+        }
+        let result = PartialObjectMetadata::of(&patched);
+        if !result.is_object() || (result.api_version(), result.kind()) != (original.api_version(), original.kind()) {
+            return Err(ApiError::internal(format!(
+                "the patch turns a {} into a {}",
+                format_gvk(&self.object),
+                format_gvk(&patched)
+            )));
+        }
+        // Decode from text, because only that path enforces the nesting limit.
+        let decoded = codec::decode_json(patched.to_string().as_bytes(), schema).map_err(ApiError::internal)?;
+        Ok((decoded.value, if self.version.is_unstructured() { Vec::new() } else { decoded.strict_errors }))
+    }
+}
+
+/// Reverts, with a warning, a mutation that corrupts `managedFields`. Webhooks built on outdated types drop parts of
+/// it.
+fn restore_invalid_managed_fields(review: &Review<'_>, mutated: &mut Value, before: &Value) {
+    let managed_fields = managed_fields_of(before);
+    if managed_fields_of(mutated) != managed_fields
+        && let Err(reason) = ManagedFields::decode(managed_fields_of(mutated).clone())
+    {
+        take_managed_fields(mutated);
+        set_managed_fields(mutated, (!managed_fields.is_null()).then(|| managed_fields.clone()));
+        review.request.warnings.add(format!(
+            ".metadata.managedFields was in an invalid state after admission; this could be caused by an outdated \
+             mutating admission controller; please fix your requests: {reason}"
+        ));
+    }
+}
+
+/// Whether the object has the resource's own kind, as opposed to a Scale, Binding or similar, which have only one
+/// version.
+fn has_resource_kind(review: &Review<'_>) -> bool {
+    let descriptor = &review.kind.descriptor;
+    review.object_kind == (descriptor.group, descriptor.version, descriptor.kind)
+}
+
+fn admission_request(review: &Review<'_>, version: &Kind) -> Value {
+    let kind = |(group, version, kind): (&str, &str, &str)| {
+        object!(GroupVersionKind { GROUP: group, VERSION: version, KIND: kind })
+    };
+    let resource = |descriptor: &ResourceDescriptor| {
+        object!(GroupVersionResource {
+            GROUP: descriptor.group,
+            VERSION: descriptor.version,
+            RESOURCE: descriptor.plural
+        })
+    };
+    let (descriptor, user) = (&version.descriptor, review.user);
+    let user = object!(UserInfo { USERNAME: user.name, UID: user.uid, GROUPS: user.groups, EXTRA: user.extra });
+    omit_empty(object!(AdmissionRequest {
+        KIND: kind(if has_resource_kind(review) {
+            (descriptor.group, descriptor.version, descriptor.kind)
+        } else {
+            review.object_kind
+        }),
+        RESOURCE: resource(descriptor),
+        SUB_RESOURCE: review.subresource,
+        REQUEST_KIND: kind(review.object_kind),
+        REQUEST_RESOURCE: resource(&review.kind.descriptor),
+        REQUEST_SUB_RESOURCE: review.subresource,
+        NAME: if review.request.info.verb == Verb::DeleteCollection { "" } else { review.name },
+        NAMESPACE: review.namespace,
+        OPERATION: review.operation.as_str(),
+        USER_INFO: omit_empty(user),
+        DRY_RUN: review.dry_run,
+        OPTIONS: options(review),
+    }))
+}
+
+fn options(review: &Review<'_>) -> Value {
+    let options_kind = match review.operation {
+        Operation::Create => WriteOperation::Create,
+        Operation::Update => WriteOperation::Update,
+        Operation::Delete | Operation::Connect => return review.delete_options.cloned().unwrap_or_default(),
+    };
+    let query = review.request.query;
+    omit_empty(json!({
+        "apiVersion": "meta.k8s.io/v1",
+        "kind": options_kind.kind(),
+        "dryRun": query.all("dryRun").collect::<Vec<_>>(),
+        "fieldManager": query.text("fieldManager"),
+        "fieldValidation": query.text("fieldValidation"),
+    }))
+}

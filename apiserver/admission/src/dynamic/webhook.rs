@@ -1,0 +1,319 @@
+//! Logic shared by mutating and validating webhooks: configuration, the AdmissionReview call, failure policy and
+//! metrics.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::StatusCode;
+use kuorum_apiserver_core::backends::webhook::{Webhook, WebhookCallError, review_version};
+use kuorum_apiserver_core::objects::identity::new_uid;
+use kuorum_apiserver_core::status::{ApiError, StatusDetails};
+use kuorum_kinds::descriptor::Backend;
+use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
+use kuorum_outbound::HostCredentials;
+use kuorum_schema::Value;
+use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration};
+use kuorum_schema::api::meta_v1::Status;
+use kuorum_schema::features::Gate;
+use kuorum_schema::patch::JsonPatch;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::configuration::{ConfigurationCache, Index, Matched};
+use super::expressions::{Expression, Inputs};
+use super::manifests::{Manifests, Source};
+use super::matching::MatchCriteria;
+use super::response::WebhookResponse;
+use super::versioned::{VersionedRequest, VersionedRequests};
+use crate::latency::Phase;
+use crate::{Review, settings};
+
+const SETTINGS_VERSIONS: [(&str, &str); 2] = [
+    ("apiserver.config.k8s.io/v1", "WebhookAdmissionConfiguration"),
+    ("apiserver.config.k8s.io/v1alpha1", "WebhookAdmission"),
+];
+
+/// The mutating or the validating webhooks.
+pub struct Webhooks {
+    phase: Phase,
+    credentials: HostCredentials,
+    pub configurations: Arc<ConfigurationCache<Vec<Arc<Hook>>>>,
+    pub index: Index<Hook>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Settings {
+    kube_config_file: String,
+    static_manifests_dir: String,
+}
+
+impl Webhooks {
+    pub fn new(phase: Phase, source: &'static Source, settings: Option<&Value>) -> Result<Self, String> {
+        let Settings { kube_config_file: file, static_manifests_dir } =
+            settings::decode_strict(settings, &SETTINGS_VERSIONS)?;
+        let credentials = if file.is_empty() {
+            HostCredentials::default()
+        } else {
+            HostCredentials::load(file.as_ref()).map_err(|cause| cause.to_string())?
+        };
+        let index = Index::new(Manifests::new(source, &static_manifests_dir)?);
+        Ok(Webhooks { phase, credentials, configurations: Arc::default(), index })
+    }
+
+    pub fn matching(&self, review: &Review<'_>) -> Option<Vec<Matched<Hook>>> {
+        // A webhook on token and access reviews could lock out all users.
+        if review.kind.descriptor.backend == Backend::Review
+            && review.request.app.features().enabled(Gate::ExcludeAdmissionWebhookVirtualResources)
+        {
+            return None;
+        }
+        let from_manifests = |objects: &[Value]| objects.iter().flat_map(|object| self.compile(object)).collect();
+        let from_api = || self.configurations.compiled(|configuration| self.compile(configuration)).concat();
+        // Webhooks in the API apply to no admission configuration, so that a broken one can always be repaired.
+        let is_exempt = review.kind.descriptor.configures_admission;
+        // Selectors are evaluated later, because one webhook can add a label that the next one selects.
+        self.index.matching(review, is_exempt, self.configurations.generation(), |_| false, from_manifests, from_api)
+    }
+
+    /// Returns a webhook's index among all webhooks, for audit annotations.
+    pub fn position(&self, hook: &Arc<Hook>) -> usize {
+        let is_same = |other: &Hook| other.configuration == hook.configuration && other.name == hook.name;
+        self.index.position(is_same).unwrap_or_default()
+    }
+
+    fn compile(&self, configuration: &Value) -> Vec<Arc<Hook>> {
+        // A validating webhook has the same fields, except for the reinvocation policy.
+        let hook = |hook: &MutatingWebhook| Hook {
+            phase: self.phase,
+            configuration: object_meta(configuration).name().to_owned(),
+            name: hook.name().to_owned(),
+            criteria: MatchCriteria::from_webhook(hook),
+            conditions: Expression::compile_match_conditions(hook.match_conditions()),
+            server: Webhook::new(hook.client_config(), &self.credentials),
+            review_version: review_version(hook.admission_review_versions().as_slice()),
+            timeout: Duration::from_secs(
+                hook.timeout_seconds().and_then(|seconds| seconds.try_into().ok()).unwrap_or(10),
+            ),
+            fails_open: hook.failure_policy() == Some("Ignore"),
+            supports_dry_run: matches!(hook.side_effects().unwrap_or_default(), "None" | "NoneOnDryRun"),
+            reinvoke_if_needed: hook.reinvocation_policy() == Some("IfNeeded"),
+        };
+        MutatingWebhookConfiguration::of(configuration).webhooks().iter().map(hook).map(Arc::new).collect()
+    }
+}
+
+pub struct Hook {
+    phase: Phase,
+    pub configuration: String,
+    pub name: String,
+    criteria: MatchCriteria,
+    conditions: Vec<Expression>,
+    server: Result<Webhook, String>,
+    review_version: Option<&'static str>,
+    timeout: Duration,
+    fails_open: bool,
+    supports_dry_run: bool,
+    pub reinvoke_if_needed: bool,
+}
+
+impl AsRef<MatchCriteria> for Hook {
+    fn as_ref(&self) -> &MatchCriteria {
+        &self.criteria
+    }
+}
+
+/// The outcome of a webhook call that did not reject the request.
+pub enum WebhookOutcome {
+    Allowed,
+    /// Allowed with a patch, given both decoded and as raw bytes.
+    Patched(JsonPatch, Vec<u8>),
+    /// The call failed and the failure policy is `Ignore`.
+    FailedOpen,
+}
+
+impl Hook {
+    /// Returns the request to send to the webhook, or `None` if its selectors or match conditions do not match.
+    pub async fn request_if_matching(
+        &self,
+        review: &Review<'_>,
+        version: &Arc<Kind>,
+        versions: &mut VersionedRequests,
+        object: Option<&Value>,
+        old: Option<&Value>,
+    ) -> Result<Option<Arc<VersionedRequest>>, ApiError> {
+        if !self.criteria.matches_selectors(review, object, old).await? {
+            return Ok(None);
+        }
+        let versioned = versions.get(review, version, object, old).await?;
+        if self.conditions.is_empty() {
+            return Ok(Some(versioned));
+        }
+        let (started, labels) = (Instant::now(), self.labels(review, [("kind", "webhook".to_owned())]));
+        let satisfied = Inputs::new(review, &versioned).match_conditions(&self.conditions).await;
+        metrics::histogram!("apiserver_admission_match_condition_evaluation_seconds", &labels)
+            .record(started.elapsed());
+        let (counter, error) = match satisfied {
+            Ok(true) => return Ok(Some(versioned)),
+            Ok(false) => ("apiserver_admission_match_condition_exclusions_total", None),
+            Err(cause) => ("apiserver_admission_match_condition_evaluation_errors_total", Some(cause)),
+        };
+        metrics::counter!(counter, &labels).increment(1);
+        error.filter(|_| !self.fails_open).map_or(Ok(None), |cause| Err(review.forbidden(cause)))
+    }
+
+    /// Calls the webhook, applies its failure policy and records metrics.
+    pub async fn invoke(&self, review: &Review<'_>, versioned: &VersionedRequest) -> Result<WebhookOutcome, ApiError> {
+        let (name, started) = (&self.name, Instant::now());
+        if review.dry_run && !self.supports_dry_run {
+            return Err(ApiError::bad_request(format!("admission webhook {name:?} does not support dry run")));
+        }
+        let (outcome, code, error_type) = match self.call(review, versioned).await {
+            Ok(outcome) => {
+                let code = outcome.as_ref().map_or_else(|denial| denial.code().as_u16(), |_| 200);
+                (outcome, code, "no_error")
+            }
+            Err(WebhookCallError { message: cause, code }) => {
+                (self.apply_failure_policy(&cause), code, "calling_webhook_error")
+            }
+        };
+        let (code, rejected) = (code.min(600).to_string(), ("rejected", outcome.is_err().to_string()));
+        metrics::histogram!(
+            "apiserver_admission_webhook_admission_duration_seconds",
+            &self.labels(review, [rejected.clone()])
+        )
+        .record(started.elapsed());
+        metrics::counter!(
+            "apiserver_admission_webhook_request_total",
+            &self.labels(review, [rejected, ("code", code.clone())])
+        )
+        .increment(1);
+        if outcome.is_err() {
+            let labels = self.labels(review, [("error_type", error_type.to_owned()), ("rejection_code", code)]);
+            metrics::counter!("apiserver_admission_webhook_rejection_count", &labels).increment(1);
+        }
+        outcome
+    }
+
+    fn apply_failure_policy(&self, cause: &str) -> Result<WebhookOutcome, ApiError> {
+        let webhook = &self.name;
+        if !self.fails_open {
+            tracing::warn!(webhook, cause, "admission webhook failed; rejecting the request (failurePolicy Fail)");
+            return Err(ApiError::internal(format!("failed calling webhook {webhook:?}: {cause}")));
+        }
+        tracing::warn!(webhook, cause, "admission webhook failed; admitting the request (failurePolicy Ignore)");
+        let labels = [("name", webhook.clone()), ("type", self.type_label().to_owned())];
+        metrics::counter!("apiserver_admission_webhook_fail_open_count", &labels).increment(1);
+        Ok(WebhookOutcome::FailedOpen)
+    }
+
+    /// Sends the AdmissionReview. The outer error is a failed call; the inner result is the webhook's decision.
+    async fn call(
+        &self,
+        review: &Review<'_>,
+        versioned: &VersionedRequest,
+    ) -> Result<Result<WebhookOutcome, ApiError>, WebhookCallError> {
+        let unknown =
+            "could not create admission objects: webhook does not accept known AdmissionReview versions (v1, v1beta1)";
+        let version = self.review_version.ok_or_else(|| unknown.to_owned())?;
+        let server = self.server.as_ref().map_err(|cause| format!("could not get REST client: {cause}"))?;
+        let (request, uid) = (review.request, new_uid());
+        let timeout = self.timeout.min(request.deadline.saturating_duration_since(Instant::now()));
+        request.base.release_seats();
+        let span = request.base.span.call(match self.phase {
+            Phase::Admit => "Call mutating webhook",
+            Phase::Validate => "Call validating webhook",
+        });
+        span.set_text("webhook", &self.name);
+        let body = server.post(request.app, admission_review(version, &uid, versioned), timeout, &span).await;
+        let body = body.map_err(|failure| WebhookCallError {
+            message: format!("failed to call webhook: {}", failure.message),
+            ..failure
+        })?;
+        let response = WebhookResponse::parse(&body).map_err(|cause| format!("failed to call webhook: {cause}"))?;
+        let invalid = |cause: String| format!("received invalid webhook response: {cause}");
+        let response = response.ok_or_else(|| invalid("webhook response was absent".to_owned()))?;
+        if version == "v1" {
+            response.verify(&body, &uid, self.phase).map_err(invalid)?;
+        }
+        for (key, value) in &response.audit_annotations {
+            review.annotate(format!("{}/{key}", self.name), *value);
+        }
+        response.warnings.iter().for_each(|warning| request.warnings.add(*warning));
+        if !response.allowed {
+            return Ok(Err(self.denial(Status::of(&response.status))));
+        }
+        Ok(Ok(match self.phase {
+            Phase::Admit => response
+                .json_patch(version)?
+                .map_or(WebhookOutcome::Allowed, |patch| WebhookOutcome::Patched(patch, response.patch)),
+            Phase::Validate => WebhookOutcome::Allowed,
+        }))
+    }
+
+    fn denial(&self, status: &Status) -> ApiError {
+        let (denied, reason) = (format!("admission webhook {:?} denied the request", self.name), status.reason());
+        let message = match [status.message(), reason].into_iter().find(|cause| !cause.is_empty()) {
+            Some(cause) => format!("{denied}: {cause}"),
+            None => format!("{denied} without explanation"),
+        };
+        let code = status.code().max(400).try_into().ok().and_then(|code| StatusCode::from_u16(code).ok());
+        let denial = ApiError::bad_request(message).with_code(code.unwrap_or(StatusCode::BAD_REQUEST), reason);
+        match StatusDetails::deserialize(&**status.details()) {
+            Ok(details) => denial.with_details(details),
+            Err(_) => denial,
+        }
+    }
+
+    fn type_label(&self) -> &'static str {
+        match self.phase {
+            Phase::Admit => "admit",
+            Phase::Validate => "validating",
+        }
+    }
+
+    fn labels<const N: usize>(
+        &self,
+        review: &Review<'_>,
+        more: [(&'static str, String); N],
+    ) -> Vec<(&'static str, String)> {
+        let common = [
+            ("name", self.name.clone()),
+            ("type", self.type_label().to_owned()),
+            ("operation", review.operation.to_string()),
+        ];
+        common.into_iter().chain(more).collect()
+    }
+}
+
+fn admission_review(version: &str, uid: &str, versioned: &VersionedRequest) -> Vec<u8> {
+    #[derive(Serialize)]
+    #[serde(rename_all = "camelCase")]
+    struct AdmissionRequestBody<'a> {
+        uid: &'a str,
+        #[serde(flatten)]
+        request: &'a Value,
+        object: &'a Value,
+        old_object: &'a Value,
+    }
+    #[derive(Serialize)]
+    #[serde(rename_all = "camelCase")]
+    struct AdmissionReview<'a> {
+        kind: &'a str,
+        api_version: String,
+        request: AdmissionRequestBody<'a>,
+    }
+    let request = AdmissionRequestBody {
+        uid,
+        request: &versioned.request,
+        object: &versioned.object,
+        old_object: &versioned.old,
+    };
+    serde_json::to_vec(&AdmissionReview {
+        kind: "AdmissionReview",
+        api_version: format!("admission.k8s.io/{version}"),
+        request,
+    })
+    .unwrap_or_default()
+}

@@ -1,0 +1,40 @@
+//! Additional authorization checks that admission plugins make for the requesting user.
+
+use kuorum_apiserver_core::auth::authorizer::{Attributes, Decision};
+use kuorum_apiserver_core::context::ResourceRequest;
+
+/// Authorizes `attributes`. The error is the authorizer's reason, which may be empty.
+pub async fn authorize(request: &ResourceRequest<'_>, attributes: &Attributes<'_>) -> Result<(), String> {
+    match request.app.authorization.authorize(attributes).await {
+        Decision::Allow(_) => Ok(()),
+        Decision::Deny(denial) | Decision::NoOpinion(denial) => Err(denial.error.unwrap_or(denial.reason)),
+    }
+}
+
+/// Whether the user has `verb` on a certificate signer, or on all signers of its domain (`example.com/*`). Upstream:
+/// `IsAuthorizedForSignerName`.
+pub async fn is_authorized_for_signer(request: &ResourceRequest<'_>, verb: &str, signer: &str) -> bool {
+    for name in signer_names(signer) {
+        let signers = Attributes::for_resource(request.user, verb, "certificates.k8s.io", "signers");
+        if authorize(request, &Attributes { version: "*", name: &name, ..signers }).await.is_ok() {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns the resource names that grant access to a signer.
+fn signer_names(signer: &str) -> [String; 2] {
+    [signer.to_owned(), format!("{}/*", signer.split('/').next().unwrap_or_default())]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signers_are_granted_by_name_or_domain() {
+        assert_eq!(signer_names("ex.io/a"), ["ex.io/a", "ex.io/*"]);
+        assert_eq!(signer_names("a/b/c"), ["a/b/c", "a/*"]);
+    }
+}

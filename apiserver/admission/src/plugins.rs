@@ -1,0 +1,31 @@
+//! The plugins that are compiled in, each named after kube-apiserver's. [`crate::registry`] lists them in order.
+
+pub mod always;
+pub mod always_pull_images;
+pub mod certificate_signers;
+pub mod certificate_subject_restriction;
+pub mod cluster_trust_bundle_attest;
+pub mod default_class;
+pub mod default_toleration_seconds;
+pub mod deny_service_external_ips;
+pub mod event_rate_limit;
+pub mod extended_resource_toleration;
+pub mod image_policy_webhook;
+pub mod lifecycle;
+pub mod limit_pod_hard_anti_affinity_topology;
+pub mod limit_ranger;
+pub mod namespace_existence;
+pub mod node_restriction;
+pub mod owner_references;
+pub mod persistent_volume_claim_resize;
+pub mod pod_node_selector;
+pub mod pod_resize;
+pub mod pod_security;
+pub mod pod_toleration_restriction;
+pub mod pod_topology_labels;
+pub mod priority;
+pub mod resource_quota;
+pub mod runtime_class;
+pub mod service_account;
+pub mod storage_object_in_use_protection;
+pub mod taint_nodes_by_condition;

@@ -1,0 +1,373 @@
+//! The LimitRanger plugin applies the defaults of a namespace's LimitRanges to containers, and enforces their bounds on
+//! pods, containers and PersistentVolumeClaims.
+
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
+use kuorum_kinds::pod_template::container_list_mut;
+use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec};
+use kuorum_schema::quantity::Quantity;
+use kuorum_schema::value::Name;
+
+use crate::lister::{Lister, check_with_fresh_retry};
+use crate::resource_list::{self, LIMITS, REQUESTS, ResourceList};
+use crate::{AdmissionFuture, Operation, Plugin, Review, aggregate, reject};
+
+pub struct LimitRanger;
+
+const LIMIT_RANGES: Lister = Lister("", "v1", "limitranges");
+/// The pod annotation that lists the defaulted values.
+const ANNOTATION: &str = "kubernetes.io/limit-ranger";
+/// The largest value that can be expressed in milli-units without overflow.
+const MILLI_VALUE_MAX: i64 = i64::MAX / 1000;
+
+impl Plugin for LimitRanger {
+    fn name(&self) -> &'static str {
+        "LimitRanger"
+    }
+
+    fn admit<'a>(
+        &'a self,
+        review: &'a mut Review<'_>,
+        object: Option<&'a mut Value>,
+        old: Option<&'a Value>,
+    ) -> Option<AdmissionFuture<'a>> {
+        if !review.is_kind("", "Pod") || !is_limited(review, old) {
+            return None;
+        }
+        let pod = Pod::of_mut(object?);
+        match LIMIT_RANGES.list_in::<Value>(review.request, review.namespace) {
+            Ok(ranges) => {
+                ranges.iter().for_each(|range| set_defaults(pod, LimitRange::of(range)));
+                None
+            }
+            Err(error) => Some(reject(error)),
+        }
+    }
+
+    fn validate<'a>(
+        &'a self,
+        review: &'a Review<'_>,
+        object: Option<&'a Value>,
+        old: Option<&'a Value>,
+    ) -> Option<AdmissionFuture<'a>> {
+        if !is_limited(review, old) {
+            return None;
+        }
+        let object = object?;
+        let is_pod = review.is_kind("", "Pod");
+        check_with_fresh_retry(review.request, move || {
+            for range in LIMIT_RANGES.list_in::<Value>(review.request, review.namespace)? {
+                let errors = if is_pod {
+                    validate_pod(Pod::of(object), LimitRange::of(&range))
+                } else {
+                    validate_claim(PersistentVolumeClaim::of(object), LimitRange::of(&range))
+                };
+                if !errors.is_empty() {
+                    return Err(review.forbidden(aggregate(&errors)));
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Whether limits apply: to pod creates and resizes, and to PVC creates and updates. Terminating objects are exempt.
+fn is_limited(review: &Review<'_>, old: Option<&Value>) -> bool {
+    if old.is_some_and(|old| object_meta(old).deletion_timestamp().is_some()) {
+        return false;
+    }
+    let resizes = review.operation == Operation::Update && review.subresource == "resize";
+    review.creates("", "Pod")
+        || (review.is_kind("", "Pod") && resizes)
+        || review.is_operation_on(&[Operation::Create, Operation::Update], "", "PersistentVolumeClaim")
+}
+
+/// The limits of one type (`Container`, `Pod`, `PersistentVolumeClaim`) in a LimitRange.
+fn limits<'a>(range: &'a LimitRange, kind: &'a str) -> impl Iterator<Item = &'a LimitRangeItem> {
+    range.spec().limits().iter().filter(move |limit| limit.r#type() == kind)
+}
+
+/// Applies the range's default requests and limits to the containers and records them in an annotation. Upstream:
+/// `mergePodResourceRequirements`.
+fn set_defaults(pod: &mut Pod, range: &LimitRange) {
+    let (mut requests, mut default_limits) = (ResourceList::new(), ResourceList::new());
+    for limit in limits(range, "Container") {
+        requests.extend(resource_list::parse(limit.default_request().raw()));
+        default_limits.extend(resource_list::parse(limit.default().raw()));
+    }
+    if requests.is_empty() && default_limits.is_empty() {
+        return;
+    }
+    let mut notes = Vec::new();
+    let Some(spec) = pod.spec_mut().existing() else { return };
+    for (list, container_type) in [(PodSpec::CONTAINERS, "container"), (PodSpec::INIT_CONTAINERS, "init container")] {
+        for container in container_list_mut(spec, list) {
+            let name = container.name().to_owned();
+            let resources = container.resources_mut().or_insert();
+            // Limits are defaulted first but listed last in the annotation.
+            let limits = fill_missing(resources, LIMITS, &default_limits);
+            for (set, kind) in [(fill_missing(resources, REQUESTS, &requests), "request"), (limits, "limit")] {
+                if !set.is_empty() {
+                    notes.push(format!("{} {kind} for {container_type} {name}", set.join(", ")));
+                }
+            }
+        }
+    }
+    if notes.is_empty() {
+        return;
+    }
+    object_meta_mut(pod).annotations_mut().insert(ANNOTATION, format!("LimitRanger plugin set: {}", notes.join("; ")));
+}
+
+/// Adds the defaults that are missing from a resource list and returns their names.
+fn fill_missing<'a>(resources: &mut Value, list: Name, defaults: &'a ResourceList) -> Vec<&'a str> {
+    let mut missing = Vec::new();
+    for (name, quantity) in defaults {
+        if resources[list][name].is_null() {
+            resources[list][name] = quantity.to_string().into();
+            missing.push(name.as_str());
+        }
+    }
+    missing
+}
+
+/// Validates a pod and its containers against a LimitRange. Upstream: `PodValidateLimitFunc`.
+fn validate_pod(pod: &Pod, range: &LimitRange) -> Vec<String> {
+    let mut errors = Vec::new();
+    for limit in range.spec().limits() {
+        match limit.r#type() {
+            kind @ "Container" => {
+                for container in pod.spec().containers().iter().chain(pod.spec().init_containers()) {
+                    let quantities = |field| resource_list::parse(container.resources().member(field));
+                    validate_limit(limit, kind, &quantities(REQUESTS), &quantities(LIMITS), &mut errors);
+                }
+            }
+            kind @ "Pod" => {
+                let quantities = |field| resource_list::pod_spec_total(pod.spec(), field);
+                validate_limit(limit, kind, &quantities(REQUESTS), &quantities(LIMITS), &mut errors);
+            }
+            _ => {}
+        }
+    }
+    errors
+}
+
+fn validate_limit(
+    limit: &LimitRangeItem,
+    kind: &str,
+    requests: &ResourceList,
+    limits: &ResourceList,
+    errors: &mut Vec<String>,
+) {
+    let bounds = |field| resource_list::parse(limit.member(field));
+    for (name, bound) in bounds(LimitRangeItem::MIN) {
+        errors.extend(min_constraint(kind, &name, bound, requests.get(&name), limits.get(&name)));
+    }
+    for (name, bound) in bounds(LimitRangeItem::MAX) {
+        errors.extend(max_constraint(kind, &name, bound, requests.get(&name), limits.get(&name)));
+    }
+    for (name, bound) in bounds(LimitRangeItem::MAX_LIMIT_REQUEST_RATIO) {
+        errors.extend(ratio_constraint(kind, &name, bound, requests.get(&name), limits.get(&name)));
+    }
+}
+
+/// Validates a PVC's request against both bounds, since a PVC has no limits. Upstream:
+/// `PersistentVolumeClaimValidateLimitFunc`.
+fn validate_claim(claim: &PersistentVolumeClaim, range: &LimitRange) -> Vec<String> {
+    const KIND: &str = "PersistentVolumeClaim";
+    let requests = resource_list::parse(claim.spec().resources().requests().raw());
+    let mut errors = Vec::new();
+    for limit in limits(range, KIND) {
+        for (name, bound) in resource_list::parse(limit.min().raw()) {
+            errors.extend(min_constraint(KIND, &name, bound, requests.get(&name), None));
+        }
+        for (name, bound) in resource_list::parse(limit.max().raw()) {
+            let prefix = format!("maximum {name} usage per {KIND} is {bound}");
+            match requests.get(&name) {
+                None => errors.push(format!("{prefix}.  No request is specified")),
+                Some(request) if *request > bound => {
+                    errors.push(format!("{prefix}, but request is {request}"));
+                }
+                Some(_) => {}
+            }
+        }
+    }
+    errors
+}
+
+fn min_constraint(
+    kind: &str,
+    name: &str,
+    bound: Quantity,
+    request: Option<&Quantity>,
+    limit: Option<&Quantity>,
+) -> Option<String> {
+    let prefix = format!("minimum {name} usage per {kind} is {bound}");
+    match (request, limit) {
+        (None, _) => Some(format!("{prefix}.  No request is specified")),
+        (Some(request), _) if *request < bound => Some(format!("{prefix}, but request is {request}")),
+        (_, Some(limit)) if *limit < bound => Some(format!("{prefix}, but limit is {limit}")),
+        _ => None,
+    }
+}
+
+fn max_constraint(
+    kind: &str,
+    name: &str,
+    bound: Quantity,
+    request: Option<&Quantity>,
+    limit: Option<&Quantity>,
+) -> Option<String> {
+    let prefix = format!("maximum {name} usage per {kind} is {bound}");
+    match (request, limit) {
+        (_, None) => Some(format!("{prefix}.  No limit is specified")),
+        (_, Some(limit)) if *limit > bound => Some(format!("{prefix}, but limit is {limit}")),
+        (Some(request), _) if *request > bound => Some(format!("{prefix}, but request is {request}")),
+        _ => None,
+    }
+}
+
+fn ratio_constraint(
+    kind: &str,
+    name: &str,
+    bound: Quantity,
+    request: Option<&Quantity>,
+    limit: Option<&Quantity>,
+) -> Option<String> {
+    let prefix = format!("{name} max limit to request ratio per {kind} is {bound}");
+    let Some(request) = request.filter(|r| !r.is_zero()) else {
+        return Some(format!("{prefix}, but no request is specified or request is 0"));
+    };
+    let Some(limit) = limit.filter(|l| !l.is_zero()) else {
+        return Some(format!("{prefix}, but no limit is specified or limit is 0"));
+    };
+    let fits_milli = request.value().max(limit.value()) <= MILLI_VALUE_MAX;
+    let number = |q: &Quantity| if fits_milli { q.milli_value() as f64 } else { q.value() as f64 };
+    let observed = number(limit) / number(request);
+    let (compared, max_ratio) = if bound.value() <= MILLI_VALUE_MAX {
+        (observed * 1000.0, bound.milli_value() as f64)
+    } else {
+        (observed, bound.value() as f64)
+    };
+    (compared > max_ratio).then(|| format!("{prefix}, but provided ratio is {observed:.6}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema::json;
+
+    use super::*;
+
+    fn range(limits: Value) -> Value {
+        json!({"spec": {"limits": limits}})
+    }
+
+    fn pod(resources: Value) -> Value {
+        json!({"metadata": {}, "spec": {"containers": [{"name": "c", "resources": resources}]}})
+    }
+
+    #[test]
+    fn defaults_are_applied_and_annotated() {
+        let range = range(json!([
+            {"type": "Container", "default": {"cpu": "500m", "memory": "1Gi"}, "defaultRequest": {"cpu": "200m"}},
+            {"type": "Pod", "default": {"cpu": "9"}},
+        ]));
+        let mut bare = json!({"metadata": {}, "spec": {"containers": [{"name": "c"}], "initContainers": [{"name": "i", "resources": {"limits": {"cpu": "1"}, "requests": {"cpu": "1"}}}]}});
+        set_defaults(Pod::of_mut(&mut bare), LimitRange::of(&range));
+        assert_eq!(
+            bare["spec"]["containers"][0]["resources"],
+            json!({"limits": {"cpu": "500m", "memory": "1Gi"}, "requests": {"cpu": "200m"}})
+        );
+        assert_eq!(bare["spec"]["initContainers"][0]["resources"]["limits"], json!({"cpu": "1", "memory": "1Gi"}));
+        assert_eq!(
+            bare["metadata"]["annotations"][ANNOTATION],
+            "LimitRanger plugin set: cpu request for container c; cpu, memory limit for container c; memory limit for init container i"
+        );
+        let mut full = pod(json!({"limits": {"cpu": "1", "memory": "1"}, "requests": {"cpu": "1"}}));
+        let before = full.clone();
+        set_defaults(Pod::of_mut(&mut full), LimitRange::of(&range));
+        assert_eq!(full, before);
+    }
+
+    #[test]
+    fn container_bounds_are_enforced() {
+        let bounds = json!({"type": "Container", "min": {"cpu": "100m"}, "max": {"cpu": "2"}, "maxLimitRequestRatio": {"cpu": "4"}});
+        let cases: [(Value, &[&str]); 8] = [
+            (json!({"requests": {"cpu": "1"}, "limits": {"cpu": "2"}}), &[]),
+            (
+                json!({"requests": {"cpu": "50m"}, "limits": {"cpu": "200m"}}),
+                &["minimum cpu usage per Container is 100m, but request is 50m"],
+            ),
+            (
+                json!({"requests": {"cpu": "100m"}, "limits": {"cpu": "50m"}}),
+                &["minimum cpu usage per Container is 100m, but limit is 50m"],
+            ),
+            (
+                json!({"requests": {"cpu": "1"}, "limits": {"cpu": "3"}}),
+                &["maximum cpu usage per Container is 2, but limit is 3"],
+            ),
+            (
+                json!({"requests": {"cpu": "3"}, "limits": {"cpu": "2"}}),
+                &["maximum cpu usage per Container is 2, but request is 3"],
+            ),
+            (
+                json!({"requests": {"cpu": "100m"}, "limits": {"cpu": "1"}}),
+                &["cpu max limit to request ratio per Container is 4, but provided ratio is 10.000000"],
+            ),
+            (
+                json!({"requests": {"cpu": "300m"}, "limits": {"cpu": "1250m"}}),
+                &["cpu max limit to request ratio per Container is 4, but provided ratio is 4.166667"],
+            ),
+            (
+                json!({}),
+                &[
+                    "minimum cpu usage per Container is 100m.  No request is specified",
+                    "maximum cpu usage per Container is 2.  No limit is specified",
+                    "cpu max limit to request ratio per Container is 4, but no request is specified or request is 0",
+                ],
+            ),
+        ];
+        for (resources, expected) in cases {
+            assert_eq!(
+                validate_pod(Pod::of(&pod(resources.clone())), LimitRange::of(&range(json!([bounds])))),
+                expected,
+                "{resources}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_pod_is_the_sum_of_its_containers() {
+        let cpu = |quantity: &str| json!({"limits": {"cpu": quantity}});
+        let range = range(json!([{"type": "Pod", "max": {"cpu": "3"}}]));
+        let two = json!({"spec": {"containers": [{"resources": cpu("2")}, {"resources": cpu("2")}]}});
+        assert_eq!(
+            validate_pod(Pod::of(&two), LimitRange::of(&range)),
+            ["maximum cpu usage per Pod is 3, but limit is 4"]
+        );
+        let with_init_container =
+            json!({"spec": {"containers": [{"resources": cpu("2")}], "initContainers": [{"resources": cpu("2")}]}});
+        assert!(validate_pod(Pod::of(&with_init_container), LimitRange::of(&range)).is_empty());
+        let pod_level = json!({"spec": {"resources": cpu("4"), "containers": [{"resources": cpu("1")}]}});
+        assert_eq!(
+            validate_pod(Pod::of(&pod_level), LimitRange::of(&range)),
+            ["maximum cpu usage per Pod is 3, but limit is 4"]
+        );
+    }
+
+    #[test]
+    fn claims_are_bounded_by_their_request() {
+        let range =
+            range(json!([{"type": "PersistentVolumeClaim", "min": {"storage": "1Gi"}, "max": {"storage": "5Gi"}}]));
+        let claim = |size: &str| json!({"spec": {"resources": {"requests": {"storage": size}}}});
+        assert!(validate_claim(PersistentVolumeClaim::of(&claim("2Gi")), LimitRange::of(&range)).is_empty());
+        assert_eq!(
+            validate_claim(PersistentVolumeClaim::of(&claim("1Mi")), LimitRange::of(&range)),
+            ["minimum storage usage per PersistentVolumeClaim is 1Gi, but request is 1Mi"]
+        );
+        assert_eq!(
+            validate_claim(PersistentVolumeClaim::of(&claim("6Gi")), LimitRange::of(&range)),
+            ["maximum storage usage per PersistentVolumeClaim is 5Gi, but request is 6Gi"]
+        );
+    }
+}

@@ -1,0 +1,117 @@
+//! Devices under their extended resource names. A pod can request a device as `example.com/gpu` or as
+//! `deviceclass.resource.kubernetes.io/<class>`, so a quota on one of these names also counts ResourceClaims of that class.
+
+use std::collections::BTreeMap;
+
+use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::objects::store_error;
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_cache::Resource;
+use kuorum_kinds::metadata::object_meta;
+use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::Pod;
+use kuorum_schema::api::meta_v1::OwnerReference;
+use kuorum_schema::api::resource_v1::DeviceClass;
+use kuorum_schema::features::Gate;
+
+use crate::resource_list::ResourceList;
+
+/// The suffix of the quota resource that counts the devices of a class.
+pub const DEVICE_CLASS_SUFFIX: &str = ".deviceclass.resource.k8s.io/devices";
+/// The prefix of the extended resource name that every DeviceClass has implicitly.
+pub const IMPLICIT_PREFIX: &str = "deviceclass.resource.kubernetes.io/";
+/// Marks the claim that the scheduler creates for the extended resources of a pod.
+const FOR_POD_ANNOTATION: &str = "resource.kubernetes.io/extended-resource-claim";
+
+/// The objects on which a ResourceClaim's usage depends. The default value has none.
+#[derive(Default)]
+pub struct Devices {
+    /// Whether the gate is off, so that devices have no extended resource names, not even implicit ones.
+    disabled: bool,
+    /// The `extendedResourceName` of each DeviceClass, or an empty string if it has none.
+    classes: BTreeMap<String, String>,
+    pods_and_claims: Option<(Resource, Resource)>,
+}
+
+impl Devices {
+    pub fn from_cache(app: &App) -> Result<Self, ApiError> {
+        if !app.features().enabled(Gate::DRAExtendedResource) {
+            return Ok(Devices { disabled: true, ..Devices::default() });
+        }
+        let resource = |group, plural| app.resource_named(group, "v1", plural).map(|(_, resource)| resource);
+        let classes = resource("resource.k8s.io", "deviceclasses")?;
+        classes.check_all_readable("").map_err(store_error)?;
+        let snapshot = classes.snapshot();
+        let names = snapshot.iter().map(|class| {
+            (
+                class.name().to_owned(),
+                DeviceClass::of(&class.value()).spec().extended_resource_name().unwrap_or_default().to_owned(),
+            )
+        });
+        let pods_and_claims = Some((resource("", "pods")?, resource("resource.k8s.io", "resourceclaims")?));
+        Ok(Devices { disabled: false, classes: names.collect(), pods_and_claims })
+    }
+
+    /// Whether a quota resource is `requests.` and an extended resource name of an existing DeviceClass.
+    pub fn is_extended_request(&self, resource: &str) -> bool {
+        resource.strip_prefix("requests.").is_some_and(|name| match name.strip_prefix(IMPLICIT_PREFIX) {
+            Some(class) => self.classes.contains_key(class),
+            None => self.classes.values().any(|explicit| explicit == name),
+        })
+    }
+
+    /// Returns the devices in `usage` under their extended resource names.
+    pub fn as_extended_requests(&self, usage: &ResourceList) -> ResourceList {
+        let mut requests = ResourceList::new();
+        if self.disabled {
+            return requests;
+        }
+        for (class, count) in
+            usage.iter().filter_map(|(name, count)| Some((name.strip_suffix(DEVICE_CLASS_SUFFIX)?, *count)))
+        {
+            let explicit = self.classes.get(class).filter(|name| !name.is_empty());
+            for name in [format!("{IMPLICIT_PREFIX}{class}")].iter().chain(explicit) {
+                requests.entry(format!("requests.{name}")).and_modify(|sum| *sum = *sum + count).or_insert(count);
+            }
+        }
+        requests
+    }
+
+    /// Returns the pod whose own requests already account for this claim. A pod accounts for one claim only: the one
+    /// named in its status or, until that is set, its oldest. Upstream: `getVerifiedPodUsage`.
+    pub fn accounting_pod(&self, claim: &Value) -> Option<Value> {
+        let ((pods, claims), owner) = (self.pods_and_claims.as_ref()?, owning_pod(claim)?);
+        let (namespace, uid) = (object_meta(claim).namespace(), owner.uid());
+        let pod = pods.get(namespace, owner.name())?.value();
+        let is_pods_claim = match Pod::of(&pod).status().extended_resource_claim_status().resource_claim_name() {
+            "" => !has_older_sibling(claims, claim, uid),
+            name => name == object_meta(claim).name(),
+        };
+        (is_pods_claim && object_meta(&pod).uid() == uid).then_some(pod)
+    }
+}
+
+/// Returns the owner reference of a claim that was created for a pod's extended resources.
+fn owning_pod(claim: &Value) -> Option<&OwnerReference> {
+    let controller = object_meta(claim).owner_references().iter().find(|owner| owner.controller() == Some(true))?;
+    let is_for_pod = object_meta(claim).annotations().get(FOR_POD_ANNOTATION) == Some("true");
+    (is_for_pod && controller.api_version() == "v1" && controller.kind() == "Pod").then_some(controller)
+}
+
+/// Whether the pod with this UID has a claim older than `claim`. Upstream orders claims by creation time and then by
+/// name, which also exempts a claim created in the same second with a lower name. This uses the create revision
+/// instead.
+fn has_older_sibling(claims: &Resource, claim: &Value, pod_uid: &str) -> bool {
+    let namespace = object_meta(claim).namespace();
+    let created = claims.get(namespace, object_meta(claim).name()).map_or(u64::MAX, |stored| stored.create_revision());
+    let (mentions_pod, mut cursor) = (memchr::memmem::Finder::new(pod_uid), claims.snapshot().cursor(namespace, ""));
+    while let Some(other) = cursor.next_object() {
+        if other.create_revision() < created
+            && mentions_pod.find(other.partial_json()).is_some()
+            && owning_pod(&other.value()).is_some_and(|owner| owner.uid() == pod_uid)
+        {
+            return true;
+        }
+    }
+    false
+}

@@ -1,0 +1,212 @@
+//! Loads plugin configuration from the `AdmissionConfiguration` in `--admission-control-config-file`.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use kuorum_apiserver_core::options::{Config, ConfigError};
+use kuorum_schema::Value;
+use kuorum_schema::configuration;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+const FLAG: &str = "admission-control-config-file";
+const VERSIONS: [&str; 3] =
+    ["apiserver.config.k8s.io/v1", "apiserver.k8s.io/v1alpha1", "apiserver.config.k8s.io/v1alpha1"];
+/// Plugins that support the legacy format, in which the whole file is their configuration, and that format's top-level
+/// key.
+const LEGACY_FORMATS: [(&str, &str); 2] =
+    [("ImagePolicyWebhook", "imagePolicy"), ("PodNodeSelector", "podNodeSelectorPluginConfig")];
+
+/// Plugin configuration by plugin name.
+#[derive(Debug, Default)]
+pub struct PluginSettings(BTreeMap<String, Value>);
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct AdmissionConfiguration {
+    api_version: String,
+    kind: String,
+    plugins: Vec<PluginConfiguration>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PluginConfiguration {
+    name: String,
+    /// The path of a configuration file, relative to this file.
+    path: String,
+    /// Inline configuration, which takes precedence over `path`.
+    configuration: Option<Value>,
+}
+
+impl PluginSettings {
+    /// Reads the file named by the flag and the files that it references. Without the flag there is no configuration.
+    pub fn load(config: &Config) -> Result<Self, ConfigError> {
+        let Some(path) = &config.admission_control_config_file else { return Ok(PluginSettings::default()) };
+        let invalid = |reason: String| ConfigError::Invalid { flag: FLAG, reason };
+        let file = read(path).map_err(|error| invalid(error.to_string()))?;
+        if file.version_and_kind() == ("", "") {
+            let legacy = LEGACY_FORMATS.iter().filter(|(_, key)| !file.value[key].is_null());
+            let legacy: BTreeMap<_, _> = legacy.map(|(plugin, _)| ((*plugin).to_owned(), file.value.clone())).collect();
+            if !legacy.is_empty() {
+                return Ok(PluginSettings(legacy));
+            }
+        }
+        let parsed = file.decode_strictly::<AdmissionConfiguration>();
+        let parsed = parsed.map_err(|cause| invalid(format!("{}: {cause}", path.display())))?;
+        if parsed.kind != "AdmissionConfiguration" || !VERSIONS.contains(&parsed.api_version.as_str()) {
+            let cause = format!("{}: is a {} {}", path.display(), parsed.api_version, parsed.kind);
+            return Err(invalid(format!("{cause}, not an AdmissionConfiguration of {}", VERSIONS[0])));
+        }
+        let mut settings = BTreeMap::new();
+        for plugin in parsed.plugins {
+            let configuration = match plugin.configuration {
+                Some(configuration) if !configuration.is_null() => configuration,
+                _ if plugin.path.is_empty() => continue,
+                _ => {
+                    let resolved = path.parent().unwrap_or(Path::new("")).join(&plugin.path);
+                    read(&resolved).map_err(|cause| invalid(format!("{}: {cause}", plugin.name)))?.value
+                }
+            };
+            if settings.insert(plugin.name.clone(), configuration).is_some() {
+                return Err(invalid(format!("{}: {} is configured twice", path.display(), plugin.name)));
+            }
+        }
+        Ok(PluginSettings(settings))
+    }
+
+    pub fn get(&self, plugin: &str) -> Option<&Value> {
+        self.0.get(plugin)
+    }
+
+    /// Returns the names of the configured plugins.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+}
+
+/// An error in loading one configuration file.
+#[derive(Debug, thiserror::Error)]
+enum FileError {
+    #[error("cannot read {}: {source}", path.display())]
+    Unreadable { path: PathBuf, source: std::io::Error },
+    #[error("{}: {message}", path.display())]
+    Malformed { path: PathBuf, message: String },
+}
+
+fn read(path: &Path) -> Result<configuration::File, FileError> {
+    let text = std::fs::read(path).map_err(|source| FileError::Unreadable { path: path.to_owned(), source })?;
+    configuration::File::parse(&text)
+        .map_err(|e| FileError::Malformed { path: path.to_owned(), message: e.to_string() })
+}
+
+/// Strictly decodes configuration that has one of `versions` (apiVersion and kind). `T` omits those two fields. Returns
+/// the default if there is no configuration.
+pub fn decode_strict<T: DeserializeOwned + Default>(
+    settings: Option<&Value>,
+    versions: &[(&str, &str)],
+) -> Result<T, String> {
+    settings.map_or_else(|| Ok(T::default()), |settings| strip_type_meta(settings, versions)?.decode_strictly())
+}
+
+/// Like [`decode_strict`], but only warns about unknown fields, for plugins that kube-apiserver decodes leniently.
+pub fn decode_lenient<T: DeserializeOwned + Default>(
+    settings: Option<&Value>,
+    versions: &[(&str, &str)],
+) -> Result<T, String> {
+    let Some(settings) = settings else { return Ok(T::default()) };
+    let (decoded, errors) = strip_type_meta(settings, versions)?.decode()?;
+    if !errors.is_empty() {
+        let (kind, parts) = (versions[0].0, errors.join(", "));
+        tracing::warn!(kind, parts, "admission plugin settings have unknown fields; ignoring them");
+    }
+    Ok(decoded)
+}
+
+/// Checks `apiVersion` and `kind`, and returns the configuration without them.
+fn strip_type_meta(settings: &Value, versions: &[(&str, &str)]) -> Result<configuration::File, String> {
+    let mut settings = settings.clone();
+    let Value::Object(fields) = &mut settings else { return Err("must be an object".to_owned()) };
+    let mut take = |key| match fields.remove(key) {
+        Some(Value::String(text)) => text,
+        _ => Default::default(),
+    };
+    let (version, kind) = (take("apiVersion"), take("kind"));
+    if !versions.contains(&(version.as_str(), kind.as_str())) {
+        let supported: Vec<String> = versions.iter().map(|(version, kind)| format!("{version} {kind}")).collect();
+        return Err(format!("is a {:?}, not one of: {}", format!("{version} {kind}"), supported.join(", ")));
+    }
+    Ok(configuration::File::from(settings))
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema::json;
+
+    use super::*;
+
+    fn load(files: &[(&str, &str)]) -> Result<PluginSettings, String> {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, text) in files {
+            std::fs::write(dir.path().join(name), text).unwrap();
+        }
+        let file = Some(dir.path().join(files[0].0));
+        let loaded = PluginSettings::load(&Config { admission_control_config_file: file, ..Config::default() });
+        loaded.map_err(|e| e.to_string().replace(&dir.path().display().to_string(), "DIR"))
+    }
+
+    const HEADER: &str = "apiVersion: apiserver.config.k8s.io/v1\nkind: AdmissionConfiguration\n";
+
+    #[test]
+    fn configuration_is_inline_or_in_relative_files() {
+        let main = format!(
+            "{HEADER}plugins:\n- name: A\n  configuration: {{x: 1}}\n- name: B\n  path: b.yaml\n- name: C\n- name: D\n  path: ''\n"
+        );
+        let settings = load(&[("main.yaml", &main), ("b.yaml", "{z: [2]}")]).unwrap();
+        assert_eq!(settings.get("A"), Some(&json!({"x": 1})));
+        assert_eq!(settings.get("B"), Some(&json!({"z": [2]})));
+        assert_eq!(settings.get("C").or(settings.get("D")), None);
+        let old = load(&[("main.yaml", "imagePolicy:\n  kubeConfigFile: /k\n")]).unwrap();
+        assert_eq!(old.get("ImagePolicyWebhook"), Some(&json!({"imagePolicy": {"kubeConfigFile": "/k"}})));
+        let empty = "kind: AdmissionConfiguration\r\napiVersion: apiserver.k8s.io/v1alpha1\r\nplugins:\r\n";
+        assert!(load(&[("main.yaml", empty)]).unwrap().0.is_empty());
+    }
+
+    #[test]
+    fn invalid_files_are_rejected() {
+        let cases = [
+            ("kind: Pod\napiVersion: v1\n".to_owned(), "DIR/main.yaml: is a v1 Pod, not an AdmissionConfiguration"),
+            (format!("{HEADER}plugin: []\n"), "unknown field \"plugin\""),
+            (format!("{HEADER}plugins: [{{name: A, path: none.yaml}}]\n"), "A: cannot read DIR/none.yaml"),
+            (
+                format!("{HEADER}plugins: [{{name: A, configuration: {{}}}}, {{name: A, configuration: {{}}}}]\n"),
+                "A is configured twice",
+            ),
+        ];
+        for (text, part) in cases {
+            let error = load(&[("main.yaml", &text)]).unwrap_err();
+            assert!(error.starts_with("--admission-control-config-file: ") && error.contains(part), "{error}");
+        }
+    }
+
+    #[test]
+    fn versions_are_checked() {
+        #[derive(Debug, Default, Deserialize, PartialEq)]
+        struct TestConfiguration {
+            x: i32,
+        }
+        let read = |settings: Value| decode_strict::<TestConfiguration>(Some(&settings), &[("a/v1", "K")]);
+        assert_eq!(decode_strict::<TestConfiguration>(None, &[]), Ok(TestConfiguration { x: 0 }));
+        assert_eq!(read(json!({"apiVersion": "a/v1", "kind": "K", "x": 3})), Ok(TestConfiguration { x: 3 }));
+        for bad in [
+            json!({"apiVersion": "a/v2", "kind": "K", "x": 3}),
+            json!([]),
+            json!({"apiVersion": "a/v1", "kind": "K", "x": 3, "y": 1}),
+        ] {
+            assert!(read(bad).is_err());
+        }
+        let lenient = |settings: Value| decode_lenient::<TestConfiguration>(Some(&settings), &[("a/v1", "K")]);
+        assert_eq!(lenient(json!({"apiVersion": "a/v1", "kind": "K", "x": 3, "y": 1})), Ok(TestConfiguration { x: 3 }));
+        assert!(lenient(json!({"apiVersion": "a/v2", "kind": "K", "x": 3})).is_err());
+    }
+}

@@ -1,0 +1,220 @@
+//! Registers APIServices for the locally served group versions. Upstream: the `autoregister` controller.
+//!
+//! It runs on every front-end, as in kube-apiserver. The APIServices of built-in groups are created at startup and are
+//! not recreated if deleted; those of custom resources are created and deleted with their CRDs.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::clock::now;
+use kuorum_apiserver_core::custom;
+use kuorum_apiserver_core::loopback::{Client, LoopbackError};
+use kuorum_apiserver_core::request::query::escape_segment;
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_cache::{Object, Resource};
+use kuorum_kinds::custom::{GROUP_PRIORITY, VERSION_PRIORITY};
+use kuorum_kinds::metadata::object_meta;
+use kuorum_schema::api::apiregistration_v1::{APIService, APIServiceCondition, APIServiceSpec};
+use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::value::ToValue;
+use kuorum_schema::{Value, object};
+use tokio::time::Instant;
+
+use super::queue::Queue;
+
+const PATH: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
+/// Marks an APIService as managed by the server, either continuously (`true`) or only at startup (`onstart`).
+const AUTOMANAGED_LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
+/// The delay before a failed sync is retried.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A failure to sync an APIService.
+#[derive(Debug, thiserror::Error)]
+enum SyncError {
+    #[error(transparent)]
+    Client(#[from] LoopbackError),
+    #[error(transparent)]
+    Api(#[from] ApiError),
+}
+
+/// Creates the missing APIServices of the built-in groups, and deletes those of versions that are turned off.
+pub async fn ensure_built_in(app: &App, client: &Client) -> Result<(), LoopbackError> {
+    let served = app.kinds.load_full();
+    let Ok((_, existing)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return Ok(()) };
+    let built_in = served.registry.groups().iter().filter(|group| !group.custom);
+    // The aggregator's own group has no APIService.
+    for group in built_in.filter(|group| group.name != "apiregistration.k8s.io") {
+        let is_missing = |version: &str| existing.get("", &format!("{version}.{}", group.name)).is_none();
+        for version in group.versions.iter().filter(|version| is_missing(&version.version)) {
+            create(client, "onstart", (&group.name, &version.version), (group.priority, version.priority)).await?;
+        }
+    }
+    let is_obsolete = |service: &&Arc<Object>| {
+        let (version, group) = service.name().split_once('.').unwrap_or_default();
+        service.labels().get(AUTOMANAGED_LABEL) == Some("onstart")
+            && served.registry.version_kinds(group, version).next().is_none()
+    };
+    let obsolete: Vec<_> = existing.snapshot().iter().filter(is_obsolete).cloned().collect();
+    for service in obsolete {
+        delete(client, service.name()).await?;
+    }
+    Ok(())
+}
+
+async fn delete(client: &Client, name: &str) -> Result<(), LoopbackError> {
+    match client.delete(&format!("{PATH}/{}", escape_segment(name))).await {
+        Err(error) if error.code != 404 => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Creates the APIService of a local group version unless it exists. `priorities` holds the group and version
+/// priorities.
+async fn create(
+    client: &Client,
+    managed: &str,
+    (group, version): (&str, &str),
+    priorities: (i32, i32),
+) -> Result<(), LoopbackError> {
+    let mut spec = object!(APIServiceSpec {
+        VERSION: version,
+        GROUP_PRIORITY_MINIMUM: priorities.0,
+        VERSION_PRIORITY: priorities.1
+    });
+    if !group.is_empty() {
+        APIServiceSpec::of_mut(&mut spec).group_mut().set(group);
+    }
+    let object = object!(APIService {
+        API_VERSION: "apiregistration.k8s.io/v1", KIND: "APIService",
+        METADATA: ObjectMeta { NAME: format!("{version}.{group}"), LABELS: {AUTOMANAGED_LABEL: managed} }, SPEC: spec,
+    });
+    match client.post(PATH, &object).await {
+        Err(error) if error.code != 409 => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Runs until the front-end drains.
+pub async fn run(app: Arc<App>) {
+    let queue = Arc::new(Queue::default());
+    let _open = queue.open();
+
+    let Ok((_, services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return };
+    queue.follow(&services, |before, after| after.or(before).map(|service| service.name().to_owned()));
+    let controller = ApiServices { app: &app, client: Client::new(app.clone()), services };
+    let mut served = app.crds.served();
+    served.mark_changed();
+    let mut previous = BTreeSet::new();
+    loop {
+        let name = tokio::select! {
+            name = queue.next() => name,
+            _ = served.changed() => {
+                // Queue the APIServices of the group versions that CRDs have added or removed.
+                let current = custom_versions(&app);
+                current.symmetric_difference(&previous).for_each(|name| queue.add(name));
+                previous = current;
+                continue;
+            }
+            () = app.drain.cancelled() => return,
+        };
+        if let Err(error) = controller.sync(&name).await {
+            tracing::debug!(api_service = name, %error, "failed to sync APIService; retrying");
+            queue.add_after(name, RETRY_INTERVAL);
+        }
+    }
+}
+
+/// Returns the APIService names of the served custom resources, such as `v1.example.com`.
+fn custom_versions(app: &App) -> BTreeSet<String> {
+    let served = app.kinds.load();
+    let kinds = served.registry.iter().filter(|kind| kind.custom.is_some());
+    kinds.map(|kind| format!("{}.{}", kind.descriptor.version, kind.descriptor.group)).collect()
+}
+
+struct ApiServices<'a> {
+    app: &'a Arc<App>,
+    client: Client,
+    services: Resource,
+}
+
+impl ApiServices<'_> {
+    /// Creates, deletes or updates one APIService as needed.
+    async fn sync(&self, name: &str) -> Result<(), SyncError> {
+        let Some(object) = self.services.get("", name) else {
+            if let Some(version) = name.split_once('.').filter(|_| self.is_custom(name)) {
+                create(&self.client, "true", (version.1, version.0), (GROUP_PRIORITY, VERSION_PRIORITY)).await?;
+            }
+            return Ok(());
+        };
+        let service = object.value();
+        let managed = object_meta(&service).labels().get(AUTOMANAGED_LABEL);
+        if managed == Some("true") && !self.is_custom(name) {
+            // Another front-end may have created it for a CRD that this one has not loaded yet.
+            custom::catch_up(self.app, Instant::now() + CATCH_UP_TIMEOUT).await?;
+            if !self.is_custom(name) {
+                return Ok(delete(&self.client, name).await?);
+            }
+        }
+        if !APIService::of(&service).spec().service().is_object() {
+            let message = "Local APIServices are always available".to_owned();
+            update_availability(&self.client, service, Availability { status: "True", reason: "Local", message })
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Whether custom resources are served under this APIService name.
+    fn is_custom(&self, name: &str) -> bool {
+        let Some((version, group)) = name.split_once('.') else { return false };
+        let served = self.app.kinds.load();
+        let group = served.registry.group(group);
+        group.is_some_and(|group| group.version_kinds(version).any(|kind| kind.custom.is_some()))
+    }
+}
+
+/// Writes an APIService's `Available` condition if it has changed.
+pub async fn update_availability(
+    client: &Client,
+    mut service: Value,
+    availability: Availability,
+) -> Result<(), LoopbackError> {
+    let Availability { status, reason, message } = availability;
+    let conditions = APIService::of(&service).status().conditions();
+    let current = conditions.iter().find(|c| c.r#type() == "Available").filter(|current| current.status() == status);
+    if current.is_some_and(|current| current.reason() == reason && current.message() == message) {
+        return Ok(());
+    }
+    let since = current.map_or_else(now, |current| current.last_transition_time().to_owned());
+    let condition = object!(APIServiceCondition {
+        TYPE: "Available",
+        STATUS: status,
+        REASON: reason,
+        MESSAGE: message,
+        LAST_TRANSITION_TIME: since
+    });
+    let others = conditions.iter().filter(|c| c.r#type() != "Available").map(ToValue::to_value);
+    let conditions: Value = others.chain([condition]).collect();
+    APIService::of_mut(&mut service).status_mut().or_insert().conditions_mut().set(conditions);
+    client.put(&format!("{PATH}/{}/status", escape_segment(object_meta(&service).name())), &service).await.map(drop)
+}
+
+/// The content of the `Available` condition.
+#[derive(Clone)]
+pub struct Availability {
+    status: &'static str,
+    pub reason: &'static str,
+    message: String,
+}
+
+impl Availability {
+    pub fn passed() -> Self {
+        Availability { status: "True", reason: "Passed", message: "all checks passed".to_owned() }
+    }
+
+    pub fn unavailable(reason: &'static str, message: String) -> Self {
+        Availability { status: "False", reason, message }
+    }
+}

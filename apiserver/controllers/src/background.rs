@@ -1,0 +1,43 @@
+//! The order in which a front-end bootstraps the cluster and starts its controllers.
+
+use kuorum_apiserver_core::app::background::Background;
+use kuorum_apiserver_core::custom;
+use kuorum_apiserver_core::tasks::{run_once, supervise};
+use kuorum_auth::authn::service_account::LegacyTokenUse;
+use tokio::sync::mpsc;
+
+use crate::selection::{self, Selection};
+use crate::{
+    address_repair, api_services, bootstrap, crds, extension_servers, extension_trust, flow_control, legacy_tokens,
+};
+
+/// Waits in the background for the caches to load, bootstraps the cluster, and starts the controllers.
+pub fn start(tasks: &Background, port: u16, selection: Selection, token_uses: mpsc::Receiver<LegacyTokenUse>) {
+    tasks.spawn(Box::pin(run(tasks.clone(), port, selection, token_uses)));
+}
+
+async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mpsc::Receiver<LegacyTokenUse>) {
+    let app = &tasks.app;
+    if app.drain.run_until_cancelled(app.wait_loaded()).await.is_none() {
+        return;
+    }
+    let custom_resources = run_once("custom-resources", custom::run(app.clone()));
+    tasks.spawn_until_drain(Box::pin(app.executor.background("custom-resources", custom_resources)));
+    tasks.spawn_until_drain(Box::pin(run_once("legacy-token-tracking", legacy_tokens::run(app.clone(), token_uses))));
+    tasks.spawn_supervised("crds", app, crds::run);
+    tasks.spawn_supervised("flow-control", app, flow_control::run);
+    tasks.spawn_supervised("api-services", app, api_services::run);
+    tasks.spawn_supervised("extension-servers", app, extension_servers::run);
+    if !bootstrap::run(app.clone(), port).await {
+        tasks.spawn_until_drain(Box::pin(bootstrap::retry_until_complete(app.clone(), port)));
+    }
+    tasks.spawn_supervised("extension-trust", app, extension_trust::run);
+    tasks.spawn_supervised("address-repair", app, address_repair::run);
+    // These two stop on their own, after releasing their leases.
+    let identity = format!("{}_{port}", app.config.advertised_address());
+    let registration =
+        supervise("endpoint-and-identity-leases", || bootstrap::reconcile_until_shutdown(app.clone(), port));
+    let shared = app.clone();
+    let controllers = async move { selection::run(shared, &selection, &identity).await };
+    tokio::join!(app.executor.background("controllers", controllers), registration);
+}

@@ -1,0 +1,164 @@
+//! The API server identity Lease, `kube-system/apiserver-<hash>`. Each front-end renews its own Lease and
+//! garbage-collects expired ones.
+
+use std::net::SocketAddr;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use kuorum_apiserver_core::app::{
+    ADDRESS_ANNOTATION, App, IDENTITY_LABEL, READINESS_ANNOTATION, WRITE_KEYS_ANNOTATION, health,
+};
+use kuorum_apiserver_core::clock::unix_now;
+use kuorum_apiserver_core::documents;
+use kuorum_apiserver_core::loopback::{Client, LoopbackError};
+use kuorum_kinds::metadata::object_meta_mut;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::coordination_v1::{Lease, LeaseSpec};
+use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::features::Gate;
+use kuorum_schema::time::Timestamp;
+use kuorum_schema::value::name::ITEMS;
+use kuorum_schema::{Value, json, object};
+
+use super::ensure;
+
+/// The duration of an identity Lease.
+const LEASE_SECONDS: i64 = 3600;
+/// Digits of the address hash in the Lease's name; enough to avoid collisions.
+const NAME_DIGITS: usize = 26;
+/// Renewals between two garbage collections, which makes one per minute.
+const RENEWALS_PER_COLLECTION: i64 = 6;
+/// How often a front-end checks whether the annotations of its Lease are outdated.
+const STATE_POLL: Duration = Duration::from_secs(1);
+
+const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
+
+/// Distinguishes this process from earlier and later ones with the same Lease name.
+static INSTANCE_ID: LazyLock<uuid::Uuid> = LazyLock::new(uuid::Uuid::new_v4);
+
+/// Creates or renews this front-end's Lease, and periodically deletes expired ones. The name is derived from the
+/// address, so a restarted front-end reuses its Lease.
+pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), LoopbackError> {
+    if !app.features().enabled(Gate::APIServerIdentity) {
+        return Ok(());
+    }
+    let address = format!("{}:{port}", app.config.advertised_address());
+    let digest = documents::hash(address.as_bytes()).to_lowercase();
+    let name = format!("apiserver-{}", digest.get(..NAME_DIGITS).unwrap_or(&digest));
+    let now = unix_now();
+    let spec = object!(LeaseSpec {
+        HOLDER_IDENTITY: format!("{name}_{}", *INSTANCE_ID),
+        LEASE_DURATION_SECONDS: LEASE_SECONDS,
+        RENEW_TIME: Timestamp { seconds: now, nanos: 0 }.to_rfc3339_micro(),
+    });
+    let mut labels = json!({IDENTITY_LABEL: "kube-apiserver"});
+    if let Some(host) = hostname() {
+        labels["kubernetes.io/hostname"] = host.into();
+    }
+    let mut annotations = state(app);
+    annotations.push((ADDRESS_ANNOTATION, serving_address(app, port)));
+    let mut lease = object!(Lease {
+        API_VERSION: "coordination.k8s.io/v1",
+        KIND: "Lease",
+        METADATA: ObjectMeta { NAME: name, NAMESPACE: "kube-system", LABELS: labels },
+        SPEC: spec,
+    });
+    annotate(&mut lease, &annotations);
+    if !ensure(client, LEASES, &name, &lease).await? {
+        let path = format!("{LEASES}/{name}");
+        let mut current = client.get(&path).await?;
+        Lease::of_mut(&mut current).spec_mut().set(spec);
+        annotate(&mut current, &annotations);
+        client.put(&path, &current).await?;
+    }
+    if now / super::RENEW_INTERVAL.as_secs() as i64 % RENEWALS_PER_COLLECTION == 0 {
+        delete_expired(client, now).await?;
+    }
+    Ok(())
+}
+
+fn annotate(lease: &mut Value, annotations: &[(&str, String)]) {
+    for (key, value) in annotations {
+        object_meta_mut(lease).annotations_mut().insert(*key, value.as_str());
+    }
+}
+
+/// Returns an address on which this front-end responds. One that is bound to loopback advertises another address.
+fn serving_address(app: &App, port: u16) -> String {
+    let bound = app.config.bind_address;
+    SocketAddr::new(if bound.is_loopback() { bound } else { app.config.advertised_address() }, port).to_string()
+}
+
+/// Returns the value of [`READINESS_ANNOTATION`].
+fn readiness(app: &App) -> &'static str {
+    if app.shutdown.is_cancelled() {
+        "stopped"
+    } else if health::is_ready(app) {
+        "ready"
+    } else {
+        "not ready"
+    }
+}
+
+/// Returns the annotations that change while the front-end runs.
+pub fn state(app: &App) -> Vec<(&'static str, String)> {
+    let write_keys = app.encryption.get().map(|encryption| encryption.write_keys()).unwrap_or_default();
+    let write_keys = serde_json::to_string(&write_keys).unwrap_or_default();
+    vec![(READINESS_ANNOTATION, readiness(app).to_owned()), (WRITE_KEYS_ANNOTATION, write_keys)]
+}
+
+/// Resolves when the [`state`] is no longer `published`.
+pub async fn state_changed(app: &App, published: &[(&'static str, String)]) {
+    while state(app) == published {
+        tokio::time::sleep(STATE_POLL).await;
+    }
+}
+
+async fn delete_expired(client: &Client, now: i64) -> Result<(), LoopbackError> {
+    let list = client.get(&format!("{LEASES}?labelSelector={IDENTITY_LABEL}%3Dkube-apiserver")).await?;
+    for lease in Items::<&Lease>::of(&list[ITEMS]).iter().filter(|lease| is_expired(lease, now)) {
+        let name = lease.metadata().name();
+        match client.delete(&format!("{LEASES}/{name}")).await {
+            Ok(_) => tracing::info!(lease = name, "deleted expired API server identity Lease"),
+            // Another front-end deleted it first.
+            Err(error) if error.code == 404 => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// Whether a Lease has expired. A Lease that was never renewed counts as expired.
+fn is_expired(lease: &Lease, now: i64) -> bool {
+    let duration = lease.spec().lease_duration_seconds().unwrap_or(0);
+    match Timestamp::parse(lease.spec().renew_time().unwrap_or_default()) {
+        Ok(renewed) => renewed.seconds.saturating_add(duration) < now,
+        Err(_) => true,
+    }
+}
+
+/// Returns the host name if it is a valid label value.
+fn hostname() -> Option<String> {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
+    let name = name.trim();
+    let plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    let ends = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
+    let is_valid = plain && name.len() <= 63 && ends(name.as_bytes().first()) && ends(name.as_bytes().last());
+    is_valid.then(|| name.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lease_expires_after_its_duration() {
+        let lease = |time: &str| json!({"spec": {"leaseDurationSeconds": 3600, "renewTime": time}});
+        let renewed = Timestamp::parse("2026-01-01T00:00:00.000000Z").unwrap().seconds;
+        let hourly = lease("2026-01-01T00:00:00.000000Z");
+        assert!(!is_expired(Lease::of(&hourly), renewed + 3600));
+        assert!(is_expired(Lease::of(&hourly), renewed + 3601));
+        assert!(is_expired(Lease::of(&lease("")), renewed));
+        assert!(is_expired(Lease::of(&json!({})), renewed));
+    }
+}

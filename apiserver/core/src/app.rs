@@ -1,0 +1,285 @@
+//! The server state that all requests share.
+
+pub mod background;
+pub mod crds;
+mod eager_encoder;
+pub mod epoch_key;
+pub mod extensions;
+pub mod health;
+pub mod key_locks;
+pub mod node_clients;
+pub mod release;
+
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwap;
+use futures_util::future::BoxFuture;
+use kuorum_audit::Auditor;
+use kuorum_cache::{Field, Resource, ResourceSpec, Store};
+use kuorum_encryption::Encryption;
+use kuorum_kinds::descriptor::Scope;
+use kuorum_kinds::kind::Kind;
+use kuorum_kinds::registry::{Registry, UnknownKind};
+use kuorum_schema::features::{Features, Release};
+use tokio::sync::SetOnce;
+use tokio_util::sync::CancellationToken;
+
+use crate::app::key_locks::KeyLocks;
+use crate::auth::authorizer::Authorization;
+use crate::auth::{Authenticator, Peer};
+use crate::body::delivery::Deliveries;
+use crate::body::{Body, Payload};
+use crate::documents::Documents;
+use crate::options::ranges::ServiceRanges;
+use crate::options::{Config, ConfigError};
+use crate::overload::Overload;
+use crate::overload::cpu_isolation::Executor;
+use crate::status::ApiError;
+use crate::tls::expiry::Expiries;
+use crate::traces::Tracer;
+use crds::CrdTracker;
+use extensions::Extensions;
+use node_clients::NodeClients;
+
+/// The label on API server identity Leases.
+pub const IDENTITY_LABEL: &str = "apiserver.kubernetes.io/identity";
+/// The annotations on an identity Lease, for the status page: the front-end's `host:port`, and whether it is `ready`,
+/// `not ready` or `stopped`.
+pub const ADDRESS_ANNOTATION: &str = "kuorum/address";
+pub const READINESS_ANNOTATION: &str = "kuorum/readiness";
+/// The annotation on an identity Lease with the front-end's [`kuorum_encryption::WriteKeys`], for `ctl reencrypt`.
+pub const WRITE_KEYS_ANNOTATION: &str = "kuorum/encryption-write-keys";
+
+/// The server's handler chain: layers and routes. It is injected into [`App`] so that connections, controllers and
+/// plugins can send requests without depending on the handlers.
+pub trait HandlerChain: Send + Sync {
+    fn handle(
+        &self,
+        app: Arc<App>,
+        peer: Arc<Peer>,
+        request: http::Request<Payload>,
+    ) -> BoxFuture<'_, http::Response<Body>>;
+}
+
+/// The process-wide server state.
+pub struct App {
+    pub config: Config,
+    /// The store client and cache: transactions, fences, snapshots and watches.
+    pub store: Store,
+    /// The served kinds and their discovery documents, swapped atomically.
+    pub kinds: ArcSwap<ServedKinds>,
+    /// Tracks which CRD changes have been applied to `kinds`.
+    pub crds: Arc<CrdTracker>,
+    pub extensions: Arc<Extensions>,
+    pub node_clients: NodeClients,
+    /// Responses that are waiting for their clients to read them.
+    pub deliveries: Deliveries,
+    /// Queues concurrent writers of the same object, quota or disruption budget.
+    pub key_locks: KeyLocks,
+    pub authenticator: Authenticator,
+    /// When this front-end's own certificates expire.
+    pub expiries: Expiries,
+
+    pub authorization: Authorization,
+    pub overload: Overload,
+    pub executor: Arc<Executor>,
+
+    pub service_ranges: ServiceRanges,
+    handler_chain: Box<dyn HandlerChain>,
+    /// Set once the cluster's release is known.
+    features: SetOnce<Features>,
+    /// `None` if tracing is disabled.
+    pub tracer: Option<Tracer>,
+    /// Unset if auditing is disabled.
+    pub auditor: OnceLock<Arc<Auditor>>,
+    /// Unset if encryption at rest is disabled.
+    pub encryption: OnceLock<Arc<Encryption>>,
+    /// The `host:port` at which clients reach this server, for discovery documents.
+    pub external_address: String,
+    /// Whether bootstrapping has finished.
+    pub bootstrapped: AtomicBool,
+    /// Set at the shutdown signal, after which `/readyz` fails.
+    pub stopping: AtomicBool,
+    /// Cancelled at the shutdown signal.
+    pub shutdown: CancellationToken,
+    /// Cancelled when the drain begins, after the shutdown delay: watches end cleanly.
+    pub drain: CancellationToken,
+}
+
+/// An error from [`App::new`].
+#[derive(Debug, thiserror::Error)]
+pub enum AppError {
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// A descriptor names a kind that is missing from the catalog, which is a bug.
+    #[error(transparent)]
+    UnknownKind(#[from] UnknownKind),
+}
+
+/// The served kinds and the documents derived from them.
+pub struct ServedKinds {
+    pub registry: Registry,
+    pub documents: Documents,
+}
+
+impl ServedKinds {
+    fn built_in(config: &Config, release: Release) -> Result<Self, AppError> {
+        let apis = config.apis()?;
+        let registry = Registry::serving(config.gates()?.apply(release), &|descriptor| apis.enables(descriptor))?;
+        Ok(ServedKinds { documents: Documents::new(&registry, None), registry })
+    }
+}
+
+impl App {
+    /// Registers the built-in kinds with the store's cache. Call before [`Store::start`], and run [`release::run`] after
+    /// it.
+    ///
+    /// Kinds that are turned off are cached too. One load then serves any release, and what is stored stays in force
+    /// for authorizers and admission plugins.
+    pub fn new(
+        config: Config,
+        store: Store,
+        authenticator: Authenticator,
+        external_address: String,
+        handler_chain: Box<dyn HandlerChain>,
+    ) -> Result<Arc<Self>, AppError> {
+        let kinds = ServedKinds::built_in(&config, config.emulated_version.unwrap_or(Release::LATEST))?;
+        let registry = &kinds.registry;
+        store.register(release::resource_spec());
+        for kind in registry.all_built_in_stored() {
+            store
+                .register(resource_spec(kind))
+                .add_event_handler(Arc::new(eager_encoder::EagerEncoder(kind.schema.clone())));
+        }
+
+        let authorization = Authorization::from_config(&config)?;
+        authorization.observe(|group, plural| {
+            let mut kinds = registry.all_built_in_stored();
+            let kind = kinds.find(|kind| kind.descriptor.group == group && kind.descriptor.plural == plural)?;
+            store.resource(&kind.storage_prefix)
+        });
+        let crds = registry.known_resource("apiextensions.k8s.io", "v1", "customresourcedefinitions");
+        let crds = crds.map(|kind| CrdTracker::observe(&store.register(resource_spec(kind))));
+        let extensions = Arc::<Extensions>::default();
+        if let Some(kind) = registry.known_resource("apiregistration.k8s.io", "v1", "apiservices") {
+            store.register(resource_spec(kind)).observe(extensions.clone());
+        }
+        Ok(Arc::new(App {
+            service_ranges: ServiceRanges::from_config(&config)?,
+
+            authorization,
+            overload: Overload::from_config(&config),
+            executor: Arc::default(),
+
+            kinds: ArcSwap::from_pointee(kinds),
+            crds: crds.unwrap_or_default(),
+            handler_chain,
+            features: SetOnce::new(),
+            extensions,
+            node_clients: NodeClients::new(&config.backends)?,
+            deliveries: Deliveries::default(),
+            key_locks: KeyLocks::default(),
+            tracer: Tracer::from_config(&config, &external_address)?,
+            auditor: OnceLock::new(),
+            encryption: OnceLock::new(),
+            authenticator,
+            expiries: Expiries::default(),
+
+            external_address,
+            bootstrapped: AtomicBool::new(false),
+            stopping: AtomicBool::new(false),
+            shutdown: CancellationToken::new(),
+            drain: CancellationToken::new(),
+            store,
+            config,
+        }))
+    }
+
+    /// Returns the release that this front-end serves, and its gates. They are fixed once [`App::is_loaded`]. Before
+    /// that, the release is that of `--emulated-version`, or the latest.
+    pub fn features(&self) -> Features {
+        self.features.get().copied().unwrap_or_else(|| self.kinds.load().registry.features())
+    }
+
+    /// Whether the caches are loaded, and the cluster's release is known.
+    pub fn is_loaded(&self) -> bool {
+        self.store.ready() && self.features.initialized()
+    }
+
+    /// Waits until [`App::is_loaded`].
+    pub async fn wait_loaded(&self) {
+        self.features.wait().await;
+        self.store.wait_ready().await;
+    }
+
+    /// Fixes the release, and logs the settings that have no effect under it.
+    fn serve_release(&self, release: Release) -> Result<(), AppError> {
+        if release != self.features().release() {
+            self.kinds.store(Arc::new(ServedKinds::built_in(&self.config, release)?));
+        }
+        let features = self.features();
+        for warning in [self.config.gates()?.warnings(release), self.config.apis()?.warnings(features)].concat() {
+            tracing::warn!("{warning}");
+        }
+        tracing::info!(%release, "serving Kubernetes");
+        self.authorization.set_features(features);
+        // Only `release::run` calls this, and only while the value is unset.
+        let _ = self.features.set(features);
+        Ok(())
+    }
+
+    /// Whether clients can reach the resource in any version.
+    pub fn serves(&self, group: &str, plural: &str) -> bool {
+        let served = self.kinds.load();
+        served
+            .registry
+            .group(group)
+            .is_some_and(|group| group.kinds().iter().any(|kind| kind.descriptor.plural == plural))
+    }
+
+    /// Handles one request. Errors are returned as responses.
+    pub fn handle<'a>(
+        self: &'a Arc<Self>,
+        peer: Arc<Peer>,
+        request: http::Request<Payload>,
+    ) -> BoxFuture<'a, http::Response<Body>> {
+        self.handler_chain.handle(self.clone(), peer, request)
+    }
+
+    /// Returns the cache of a kind. Every stored kind is registered at startup.
+    pub fn resource(&self, kind: &Kind) -> Result<Resource, ApiError> {
+        self.store
+            .resource(&kind.storage_prefix)
+            .ok_or_else(|| ApiError::internal(format!("{} is not stored", kind.qualified_resource())))
+    }
+
+    /// Looks up a built-in kind and its cache, also if the kind is turned off.
+    pub fn resource_named(&self, group: &str, version: &str, plural: &str) -> Result<(Arc<Kind>, Resource), ApiError> {
+        let served = self.kinds.load();
+        let kind = served
+            .registry
+            .known_resource(group, version, plural)
+            .ok_or_else(|| ApiError::internal(format!("{plural}.{group} is unknown")))?;
+        Ok((kind.clone(), self.resource(kind)?))
+    }
+}
+
+/// Describes a kind to the cache.
+pub fn resource_spec(kind: &Arc<Kind>) -> ResourceSpec {
+    let field = |f: &kuorum_kinds::descriptor::SelectableField| Field::new(f.name, f.value);
+    // Fields that defaulting or conversion may change on read are not indexed; they are evaluated when a selector uses
+    // them.
+    let custom =
+        kind.crd_selectable_fields().iter().filter(|field| field.as_stored && kind.conversion_webhook().is_none()).map(
+            |field| {
+                let field = field.clone();
+                Field::new(field.name.clone(), move |object| field.value(object))
+            },
+        );
+    ResourceSpec {
+        prefix: kind.storage_prefix.clone(),
+        namespaced: kind.descriptor.scope == Scope::Namespaced,
+        fields: kind.descriptor.fields.iter().map(field).chain(custom).collect(),
+    }
+}

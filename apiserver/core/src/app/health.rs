@@ -1,0 +1,126 @@
+//! The checks behind `/healthz`, `/livez` and `/readyz`.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use kuorum_auth::authn::service_account::external::ExternalSigner;
+
+use super::App;
+use crate::monitoring;
+
+/// A health check and the endpoints that include it.
+pub struct Check {
+    pub name: &'static str,
+    endpoints: &'static [&'static str],
+    passes: fn(&App) -> bool,
+}
+
+pub const PATHS: [&str; 3] = ["/healthz", "/livez", "/readyz"];
+const ALL_ENDPOINTS: &[&str] = &["healthz", "livez", "readyz"];
+/// Exists only if a KMS provider is configured, or may be after a reload.
+const KMS_PROVIDERS: &str = "kms-providers";
+/// Exists only with `--service-account-signing-endpoint`.
+const TOKEN_SIGNER: &str = "token-signer";
+/// The store check, under the name that kube-apiserver's probes and scripts use. It is not part of `/livez`, because
+/// restarting a front-end does not bring the store back. `/livez/etcd` is still served.
+const STORE: &str = "etcd";
+
+impl Check {
+    fn exists(&self, app: &App) -> bool {
+        match self.name {
+            KMS_PROVIDERS => app.encryption.get().is_some_and(|e| e.health().is_some()),
+            TOKEN_SIGNER => signer(app).is_some(),
+            _ => true,
+        }
+    }
+
+    /// A front-end that waits for a dependency counts as live, because a restart would not help.
+    fn passes_on(&self, app: &App, endpoint: &str) -> bool {
+        (endpoint == "livez" && self.name != STORE) || (self.passes)(app)
+    }
+
+    /// Runs the check and records the result in the metrics.
+    pub fn run(&self, app: &App, endpoint: &str) -> bool {
+        let passes = self.passes_on(app, endpoint);
+        let status = if passes { "success" } else { "error" };
+        let labels = [("name", self.name.to_owned()), ("type", endpoint.to_owned()), ("status", status.to_owned())];
+        monitoring::record_sli(|| metrics::counter!("kubernetes_healthchecks_total", &labels).increment(1));
+        passes
+    }
+}
+
+/// In the order in which `?verbose` lists them.
+const CHECKS: &[Check] = &[
+    Check { name: "ping", endpoints: ALL_ENDPOINTS, passes: |_| true },
+    Check { name: "log", endpoints: ALL_ENDPOINTS, passes: |_| true },
+    Check { name: STORE, endpoints: &["healthz", "readyz"], passes: |app| app.store.ready() && app.store.available() },
+    Check {
+        name: KMS_PROVIDERS,
+        endpoints: ALL_ENDPOINTS,
+        passes: |app| app.encryption.get().and_then(|e| e.health()).is_none_or(|health| health.is_ok()),
+    },
+    Check {
+        name: TOKEN_SIGNER,
+        endpoints: &["healthz", "readyz"],
+        passes: |app| signer(app).is_none_or(|s| s.has_keys()),
+    },
+    Check { name: "informer-sync", endpoints: &["readyz"], passes: |app| app.store.ready() },
+    Check {
+        name: "poststarthook/rbac/bootstrap-roles",
+        endpoints: ALL_ENDPOINTS,
+        passes: |app| app.bootstrapped.load(Ordering::Acquire),
+    },
+    Check {
+        name: "poststarthook/bootstrap-controller",
+        endpoints: ALL_ENDPOINTS,
+        passes: |app| app.bootstrapped.load(Ordering::Acquire),
+    },
+    Check { name: "shutdown", endpoints: &["readyz"], passes: |app| !app.stopping.load(Ordering::Acquire) },
+];
+
+fn signer(app: &App) -> Option<&Arc<ExternalSigner>> {
+    app.authenticator.issuer.as_ref()?.external_signer()
+}
+
+/// Returns every health path, for the index at `/`.
+pub fn paths(app: &App) -> impl Iterator<Item = String> {
+    let checks = CHECKS.iter().filter(|check| check.exists(app));
+    let single = checks.flat_map(|check| check.endpoints.iter().map(|endpoint| format!("/{endpoint}/{}", check.name)));
+    PATHS.into_iter().map(str::to_owned).chain(single)
+}
+
+/// Returns the checks that an endpoint, such as `readyz`, runs.
+pub fn checks_of(app: &App, endpoint: &str) -> Vec<&'static Check> {
+    CHECKS.iter().filter(|check| check.exists(app) && check.endpoints.contains(&endpoint)).collect()
+}
+
+/// Returns the check that is served at `/<endpoint>/<name>`.
+pub fn find(app: &App, endpoint: &str, name: &str) -> Option<&'static Check> {
+    let check = CHECKS.iter().find(|check| check.name == name)?;
+    (check.exists(app) && (check.endpoints.contains(&endpoint) || name == STORE)).then_some(check)
+}
+
+/// Whether any endpoint of any configuration has a check of this name.
+pub fn is_known(name: &str) -> bool {
+    CHECKS.iter().any(|check| check.name == name)
+}
+
+/// Whether a path is that of a health endpoint, or starts like one.
+pub fn is_probe(path: &str) -> bool {
+    PATHS.iter().any(|endpoint| path.starts_with(endpoint))
+}
+
+/// Whether `/readyz` would pass.
+pub fn is_ready(app: &App) -> bool {
+    checks_of(app, "readyz").iter().all(|check| (check.passes)(app))
+}
+
+/// Sets the gauge of every health check in the current recorder.
+pub fn record_metrics(app: &App) {
+    for check in CHECKS.iter().filter(|check| check.exists(app)) {
+        for endpoint in check.endpoints {
+            let passes = u8::from(check.passes_on(app, endpoint));
+            metrics::gauge!("kubernetes_healthcheck", "name" => check.name, "type" => *endpoint).set(passes);
+        }
+    }
+}

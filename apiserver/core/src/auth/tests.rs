@@ -1,0 +1,207 @@
+//! Tests of the authentication and authorization set-up.
+
+use http::HeaderMap;
+use kuorum_auth::authn::static_tokens::StaticTokens;
+use kuorum_cache::Store;
+use kuorum_cache_testing::InMemory;
+use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer as Signer, KeyPair};
+
+use super::*;
+use crate::options::Config;
+
+/// A test CA and its PEM file.
+struct TestCa {
+    signer: Signer<'static, KeyPair>,
+    file: tempfile::NamedTempFile,
+}
+
+impl TestCa {
+    fn new(name: &str) -> Self {
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.distinguished_name.push(DnType::CommonName, name);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), params.self_signed(&key).unwrap().pem()).unwrap();
+        TestCa { signer: Signer::new(params, key), file }
+    }
+
+    /// Returns a peer with a certificate issued by this CA.
+    fn peer(&self, name: &str, usage: ExtendedKeyUsagePurpose) -> Peer {
+        let mut params = CertificateParams::default();
+        params.distinguished_name = rcgen::DistinguishedName::new();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.distinguished_name.push(DnType::OrganizationName, "staff");
+        params.distinguished_name.push(DnType::CustomDnType(vec![1, 3, 6, 1, 4, 1, 57683, 2]), "from-certificate");
+        params.extended_key_usages = vec![usage];
+        let leaf = params.signed_by(&KeyPair::generate().unwrap(), &self.signer).unwrap();
+        Peer::new(([127, 0, 0, 1], 1).into(), vec![leaf.der().clone()])
+    }
+
+    fn client(&self, name: &str) -> Peer {
+        self.peer(name, ExtendedKeyUsagePurpose::ClientAuth)
+    }
+}
+
+fn plain_peer() -> Peer {
+    Peer::new(([127, 0, 0, 1], 1).into(), Vec::new())
+}
+
+fn authenticator(config: &Config, client_ca: Option<&TestCa>) -> Authenticator {
+    let ca = ClientCa::load(client_ca.map(|a| a.file.path())).unwrap();
+    let mut built = setup::authenticators(config, &Store::memory(), Arc::new(ca)).unwrap().authenticator;
+    built.tokens.static_tokens = StaticTokens::parse("t1,alice,u1,\"dev,ops\"\n").unwrap();
+    built
+}
+
+fn headers(list: &[(&'static str, &str)]) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    for (name, value) in list {
+        headers.append(*name, value.parse().unwrap());
+    }
+    headers
+}
+
+/// Returns the authenticated name and groups, or the error's status code.
+async fn identify(
+    auth: &Authenticator,
+    peer: &Peer,
+    list: &[(&'static str, &str)],
+) -> Result<(String, Vec<String>), u16> {
+    let credentials = Credentials::take(&mut headers(list), auth.header_names());
+    let authenticated = auth.authenticate(peer, &credentials, "/api").await.map_err(|e| e.code().as_u16())?;
+    Ok((authenticated.user.name.clone(), authenticated.user.groups.clone()))
+}
+
+async fn name(auth: &Authenticator, peer: &Peer, list: &[(&'static str, &str)]) -> Result<String, u16> {
+    identify(auth, peer, list).await.map(|(name, _)| name)
+}
+
+#[tokio::test]
+async fn invalid_credentials_are_not_anonymous() {
+    let auth = authenticator(&Config::default(), None);
+    let peer = plain_peer();
+    assert_eq!(name(&auth, &peer, &[("authorization", "Bearer t1")]).await.unwrap(), "alice");
+    assert_eq!(name(&auth, &peer, &[("authorization", "Bearer nope")]).await, Err(401));
+    assert_eq!(name(&auth, &peer, &[]).await.unwrap(), "system:anonymous");
+    assert_eq!(name(&auth, &peer, &[("authorization", "Basic abc")]).await.unwrap(), "system:anonymous");
+    let (_, groups) = identify(&auth, &peer, &[("authorization", "Bearer t1")]).await.unwrap();
+    assert_eq!(groups, ["dev", "ops", "system:authenticated"]);
+}
+
+#[tokio::test]
+async fn anonymous_may_be_limited_to_paths() {
+    let auth = authenticator(&Config::default(), None);
+    let none = Credentials::default();
+    let user = async |path| {
+        auth.authenticate(&plain_peer(), &none, path).await.map_err(|e| e.code().as_u16()).map(|u| u.user.name.clone())
+    };
+    for (spec, allowed) in [
+        (Anonymous::new(true, Vec::new()), [true, true]),
+        (Anonymous::new(true, vec!["/livez".to_owned()]), [true, false]),
+        (Anonymous::new(false, Vec::new()), [false, false]),
+    ] {
+        auth.anonymous.store(Arc::new(spec));
+        assert_eq!([user("/livez").await.is_ok(), user("/api").await.is_ok()], allowed);
+    }
+}
+
+#[tokio::test]
+async fn a_certificate_needs_client_usage_and_a_trusted_ca() {
+    let (trusted, untrusted) = (TestCa::new("own"), TestCa::new("strange"));
+    let auth = authenticator(&Config::default(), Some(&trusted));
+    let (username, groups) = identify(&auth, &trusted.client("bob"), &[]).await.unwrap();
+    assert_eq!((username.as_str(), groups), ("bob", vec!["staff".to_owned(), "system:authenticated".to_owned()]));
+    assert_eq!(name(&auth, &untrusted.client("bob"), &[]).await, Err(401));
+    assert_eq!(name(&auth, &trusted.peer("bob", ExtendedKeyUsagePurpose::ServerAuth), &[]).await, Err(401));
+    // An untrusted certificate does not invalidate a valid token.
+    assert_eq!(name(&auth, &untrusted.client("bob"), &[("authorization", "Bearer t1")]).await.unwrap(), "alice");
+}
+
+/// Front proxy headers that claim an administrator's identity.
+const SPOOFED: [(&str, &str); 4] = [
+    ("x-remote-user", "root"),
+    ("x-remote-group", "system:masters"),
+    ("x-remote-extra-scopes", "all"),
+    ("x-remote-uid", "0"),
+];
+
+fn with_front_proxy(proxy: &TestCa, allowed: &[&str]) -> Config {
+    let mut config = Config::default();
+    let options = &mut config.authentication;
+    options.requestheader_client_ca_file = Some(proxy.file.path().to_owned());
+    options.requestheader_allowed_names = allowed.iter().map(|n| (*n).to_owned()).collect();
+    options.requestheader_username_headers = vec!["X-Remote-User".to_owned()];
+    options.requestheader_group_headers = vec!["X-Remote-Group".to_owned()];
+    options.requestheader_uid_headers = vec!["X-Remote-Uid".to_owned()];
+    options.requestheader_extra_headers_prefix = vec!["X-Remote-Extra-".to_owned()];
+    config
+}
+
+#[tokio::test]
+async fn only_the_front_proxy_can_assert_identities() {
+    let (clients, proxies) = (TestCa::new("clients"), TestCa::new("proxies"));
+    let auth = authenticator(&with_front_proxy(&proxies, &["front"]), Some(&clients));
+    let credentials = Credentials::take(&mut headers(&SPOOFED), auth.header_names());
+    let identity = auth.authenticate(&proxies.client("front"), &credentials, "/").await.unwrap();
+    assert_eq!((identity.user.name.as_str(), identity.user.uid.as_str()), ("root", "0"));
+    assert_eq!(identity.user.groups, ["system:masters", "system:authenticated"]);
+    assert_eq!(identity.user.extra["scopes"], ["all"]);
+    // The headers are ignored with another name from the same CA, a client certificate, a token or no credentials.
+    assert_eq!(name(&auth, &proxies.client("other"), &SPOOFED).await, Err(401));
+    assert_eq!(name(&auth, &clients.client("bob"), &SPOOFED).await.unwrap(), "bob");
+    assert_eq!(name(&auth, &plain_peer(), &SPOOFED).await.unwrap(), "system:anonymous");
+    let with_token: Vec<_> = SPOOFED.into_iter().chain([("authorization", "Bearer t1")]).collect();
+    assert_eq!(name(&auth, &plain_peer(), &with_token).await.unwrap(), "alice");
+    // A client CA certificate is not a front proxy certificate, even with the proxy's name.
+    assert_eq!(name(&auth, &clients.client("front"), &SPOOFED).await.unwrap(), "front");
+}
+
+#[tokio::test]
+async fn gates_decide_whether_uids_are_read() {
+    let (clients, proxies) = (TestCa::new("clients"), TestCa::new("proxies"));
+    for (gates, expected) in [
+        ("", ["from-certificate", "0"]),
+        ("AllowParsingUserUIDFromCertAuth=false", ["", "0"]),
+        ("RemoteRequestHeaderUID=false", ["from-certificate", ""]),
+    ] {
+        let config = Config { feature_gates: vec![gates.to_owned()], ..with_front_proxy(&proxies, &[]) };
+        let auth = authenticator(&config, Some(&clients));
+        let credentials = Credentials::take(&mut headers(&SPOOFED), auth.header_names());
+        for (peer, uid) in [clients.client("bob"), proxies.client("front")].iter().zip(expected) {
+            assert_eq!(auth.authenticate(peer, &credentials, "/").await.unwrap().user.uid, uid, "{gates}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_anonymous_user_behind_the_front_proxy_stays_unauthenticated() {
+    let proxies = TestCa::new("proxies");
+    let auth = authenticator(&with_front_proxy(&proxies, &[]), None);
+    for (user, group) in [("system:anonymous", "guests"), ("visitor", UNAUTHENTICATED)] {
+        let identity =
+            identify(&auth, &proxies.client("front"), &[("x-remote-user", user), ("x-remote-group", group)]).await;
+        assert_eq!(identity.unwrap().1, [group]);
+    }
+}
+
+#[tokio::test]
+async fn proxy_headers_are_ignored_without_a_front_proxy() {
+    let clients = TestCa::new("clients");
+    let auth = authenticator(&Config::default(), Some(&clients));
+    assert_eq!(name(&auth, &clients.client("bob"), &SPOOFED).await.unwrap(), "bob");
+    assert_eq!(name(&auth, &plain_peer(), &SPOOFED).await.unwrap(), "system:anonymous");
+}
+
+#[tokio::test]
+async fn websocket_tokens_are_authenticated() {
+    use base64::Engine;
+    let auth = authenticator(&Config::default(), None);
+    let encode = |token: &str| base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(token);
+    for (token, expected) in [("t1", Ok("alice".to_owned())), ("nope", Err(401))] {
+        let protocols = format!("v5.channel.k8s.io, base64url.bearer.authorization.k8s.io.{}", encode(token));
+        let list =
+            [("connection", "upgrade"), ("upgrade", "websocket"), ("sec-websocket-protocol", protocols.as_str())];
+        assert_eq!(name(&auth, &plain_peer(), &list).await, expected);
+    }
+}

@@ -1,0 +1,36 @@
+//! What admission, the controllers and the handlers of a front-end share: its options, its state, the request context,
+//! and access to stored objects.
+//!
+//! A module uses only modules of its own group and of the groups above it.
+
+// Basic types, configuration and observability
+pub mod clock;
+pub mod monitoring;
+pub mod options;
+pub mod status;
+pub mod tasks;
+pub mod traces;
+
+// HTTP and TLS
+pub mod body;
+pub mod request;
+pub mod tls;
+
+// Components of the server state
+pub mod audit;
+pub mod auth;
+pub mod documents;
+pub mod encryption;
+pub mod overload;
+
+// Server state and per-request context
+pub mod app;
+pub mod context;
+pub mod loopback;
+
+// Reading, storing and rendering objects
+pub mod backends;
+pub mod conversion;
+pub mod custom;
+pub mod objects;
+pub mod response;

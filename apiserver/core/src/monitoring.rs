@@ -1,0 +1,112 @@
+//! The global metrics recorder. Names, labels and buckets match kube-apiserver's, so existing alerts and dashboards
+//! work.
+
+mod buckets;
+mod exporter;
+mod recorders;
+pub mod result_metrics;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::Duration;
+
+use metrics_exporter_prometheus::PrometheusHandle;
+
+use exporter::Exporter;
+use recorders::Recorders;
+
+/// How often buffered observations are folded into their histograms, which bounds memory when nothing scrapes.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Every metric of a front-end, one per line: name, type, labels and description, separated by tabs.
+pub const METRICS_TABLE: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/metrics.tsv"));
+
+static RECORDERS: OnceLock<Arc<Recorders>> = OnceLock::new();
+/// The counters of `/metrics/slis`. They are kept apart so that this endpoint is cheap enough for frequent scrapes.
+static SLIS: LazyLock<Exporter> = LazyLock::new(Exporter::default);
+static GENERATION: AtomicU64 = AtomicU64::new(0);
+
+/// Installs the recorder; later calls do nothing.
+pub fn start() {
+    if RECORDERS.get().is_none()
+        && let Err(error) = install()
+    {
+        tracing::warn!(%error, "metrics recorder could not be installed; /metrics lacks request metrics");
+    }
+}
+
+fn install() -> Result<(), Box<dyn std::error::Error>> {
+    let recorders = Arc::new(Recorders::default());
+    metrics::set_global_recorder(recorders.clone())?;
+    drop(RECORDERS.set(recorders));
+    Ok(())
+}
+
+/// Folds the observations of `recorders` into their histograms periodically, until it returns `None`.
+pub fn spawn_upkeep(recorders: impl Fn() -> Option<Vec<PrometheusHandle>> + Send + 'static) {
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(UPKEEP_INTERVAL).await;
+            let Some(handles) = recorders() else { return };
+            handles.iter().for_each(PrometheusHandle::run_upkeep);
+        }
+    });
+}
+
+/// Adds a recorder for a custom resource. Must be called before its first series is registered.
+pub fn add_crd(name: String) {
+    if let Some(recorders) = RECORDERS.get() {
+        recorders.add(name);
+        GENERATION.fetch_add(1, Ordering::Release);
+    }
+}
+
+/// Drops the series of a custom resource.
+pub fn remove_crd(name: &str) {
+    if let Some(recorders) = RECORDERS.get() {
+        recorders.remove(name);
+        GENERATION.fetch_add(1, Ordering::Release);
+    }
+}
+
+/// Changes whenever cached handles of series may have become invalid.
+pub fn generation() -> u64 {
+    GENERATION.load(Ordering::Acquire)
+}
+
+/// Renders all recorded metrics in the Prometheus text format.
+pub fn render() -> String {
+    render_with(Vec::new())
+}
+
+/// Like [`render`], merged with the `texts` of other recorders.
+pub fn render_with(mut texts: Vec<String>) -> String {
+    metrics_process::Collector::default().collect();
+    texts.extend(RECORDERS.get().into_iter().flat_map(|recorders| recorders.render()));
+    render_slis_with(texts)
+}
+
+/// Renders the counters of [`record_sli`], merged with `texts`.
+pub fn render_slis_with(mut texts: Vec<String>) -> String {
+    texts.push(SLIS.render());
+    recorders::merge(&texts, description)
+}
+
+/// Runs `record` with the recorder whose counters are in both `/metrics` and `/metrics/slis`.
+pub fn record_sli(record: impl FnOnce()) {
+    metrics::with_local_recorder(&*SLIS, record);
+}
+
+/// Runs `record` with an empty recorder and renders the result.
+///
+/// This is for state that is read at each scrape. Series of deleted objects are gone at the next scrape, and servers
+/// in one process do not overwrite each other's values.
+pub fn sample(record: impl FnOnce()) -> String {
+    let recorder = Exporter::default();
+    metrics::with_local_recorder(&recorder, record);
+    recorder.render()
+}
+
+fn description(name: &str) -> Option<&'static str> {
+    METRICS_TABLE.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t')?.rsplit('\t').next())
+}

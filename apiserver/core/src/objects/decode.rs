@@ -1,0 +1,367 @@
+//! Decodes a request body into an object of the expected kind, with the error messages of apimachinery's decoders.
+
+use bytes::Bytes;
+use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::mistyped_type_meta;
+use kuorum_kinds::registry::Registry;
+use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::codec::{self, DecodeError, Decoded, TypeMeta};
+use kuorum_schema::value::name;
+use kuorum_schema::{Schema, catalog, cbor, gated, protobuf, yaml};
+
+use crate::audit;
+use crate::context::{ResourceRequest, Warnings};
+use crate::request::info::group_version;
+use crate::request::negotiate::{Format, join};
+use crate::request::options::FieldValidation;
+use crate::status::{ApiError, go_package};
+
+/// Versions of action bodies that are still accepted although their group no longer serves them.
+const OLD_VERSIONS: &[(&str, &str, &str)] = &[("policy", "v1beta1", "Eviction")];
+
+/// What an audit event says in place of a decoder's message, which may quote the body.
+const NOT_DECODED: &str = "the body cannot be decoded as the requested kind";
+
+/// The scheme name in kube-apiserver's error messages.
+const SCHEME: &str = "pkg/api/legacyscheme/scheme.go:30";
+
+/// Returns the format of the request body. A missing content type means JSON; an unknown one fails with 415.
+pub fn body_format(request: &ResourceRequest<'_>) -> Result<Format, ApiError> {
+    let text = request.headers.get(http::header::CONTENT_TYPE).and_then(|v| v.to_str().ok()).unwrap_or("");
+    match text.split(';').next().unwrap_or("").trim().to_ascii_lowercase().as_str() {
+        "" | "application/json" => Ok(Format::Json),
+        "application/yaml" => Ok(Format::Yaml),
+        "application/vnd.kubernetes.protobuf" => Ok(Format::Protobuf),
+        "application/cbor" if request.offer.cbor => Ok(Format::Cbor),
+        _ => Err(ApiError::unsupported_media_type(format!(
+            "the body of the request was in an unknown format - accepted media types include: {}",
+            join(request.offer.media_types())
+        ))),
+    }
+}
+
+/// The kind that a body is expected to have.
+#[derive(Clone, Copy)]
+pub struct ExpectedKind<'a> {
+    pub group: &'a str,
+    pub version: &'a str,
+    pub kind: &'a str,
+    pub schema: &'a Schema,
+}
+
+impl<'a> ExpectedKind<'a> {
+    pub fn from_kind(kind: &'a Kind) -> Self {
+        ExpectedKind {
+            group: kind.descriptor.group,
+            version: kind.descriptor.version,
+            kind: kind.descriptor.kind,
+            schema: &kind.schema,
+        }
+    }
+}
+
+/// Decodes a body of the requested kind, and sets its `kind` and `apiVersion`.
+pub fn object(request: &ResourceRequest<'_>, body: &Bytes, validation: FieldValidation) -> Result<Value, ApiError> {
+    replacement(request, body, validation, &Value::Null)
+}
+
+/// Like [`object`], for a body that replaces the stored object `old`, whose unchanged parts it shares.
+pub fn replacement(
+    request: &ResourceRequest<'_>,
+    body: &Bytes,
+    validation: FieldValidation,
+    old: &Value,
+) -> Result<Value, ApiError> {
+    if request.kind.is_unstructured() {
+        return decode_custom_resource(request, body, validation, old);
+    }
+    let served = request.app.kinds.load();
+    let expected = ExpectedKind::from_kind(request.kind);
+    typed_replacement(&served.registry, body, body_format(request)?, expected, validation, request.warnings, old)
+}
+
+/// Decodes a custom resource. The body must have a `kind`; validation later checks that it is the right one.
+fn decode_custom_resource(
+    request: &ResourceRequest<'_>,
+    body: &Bytes,
+    validation: FieldValidation,
+    old: &Value,
+) -> Result<Value, ApiError> {
+    let (format, expected) = (body_format(request)?, ExpectedKind::from_kind(request.kind));
+    if format == Format::Protobuf {
+        return Err(ApiError::unsupported_media_type(
+            "the body of the request was in an unknown format - accepted media types include: application/json, application/yaml",
+        ));
+    }
+    let meta = type_meta(body, format, expected)?;
+    if meta.kind.is_empty() {
+        let reason = format!("Object 'Kind' is missing in '{}'", String::from_utf8_lossy(body));
+        return Err(unrecognized_error(expected, &reason, body));
+    }
+    let expected_version = &request.kind.api_version;
+    if meta.api_version != *expected_version {
+        return Err(ApiError::bad_request(format!(
+            "the API version in the data ({}) does not match the expected API version ({expected_version})",
+            meta.api_version
+        )));
+    }
+    let cannot_handle = |reason: &str| {
+        let (kind, version) = (&meta.kind, expected.version);
+        ApiError::bad_request(format!(
+            "{kind} in version {version:?} cannot be handled as a {}: {reason}",
+            expected.kind
+        ))
+        .quoting_values(NOT_DECODED)
+    };
+    let decoded = decode(body, format, expected.schema, old);
+    let decoded = well_formed(decoded).map_err(|reason| cannot_handle(&reason))?;
+    apply_field_validation(&decoded, validation, request.warnings)
+        .map_err(|errors| cannot_handle(&format!("strict decoding error: {errors}")))?;
+    audit::record_request_object(&decoded.value, |value| {
+        let mut json = Vec::new();
+        codec::encode(value, expected.schema, &mut json);
+        json
+    });
+    Ok(decoded.value)
+}
+
+/// Rejects a custom resource that is [`Decoded::malformed`].
+fn well_formed(decoded: Result<Decoded, DecodeError>) -> Result<Decoded, String> {
+    let mut decoded = decoded.map_err(|error| error.to_string())?;
+    decoded.malformed.take().map_or(Ok(decoded), Err)
+}
+
+/// Decodes a body of the expected kind.
+pub fn typed(
+    registry: &Registry,
+    body: &Bytes,
+    format: Format,
+    expected: ExpectedKind<'_>,
+    validation: FieldValidation,
+    warnings: &Warnings,
+) -> Result<Value, ApiError> {
+    typed_replacement(registry, body, format, expected, validation, warnings, &Value::Null)
+}
+
+fn typed_replacement(
+    registry: &Registry,
+    body: &Bytes,
+    format: Format,
+    expected: ExpectedKind<'_>,
+    validation: FieldValidation,
+    warnings: &Warnings,
+    old: &Value,
+) -> Result<Value, ApiError> {
+    let meta = type_meta(body, format, expected)?;
+    let gvk = resolve_gvk(&meta.api_version, &meta.kind, expected).ok_or_else(|| {
+        unrecognized_error(expected, &format!("unexpected GroupVersion string: {}", meta.api_version), body)
+    })?;
+    let (group, version, kind) = gvk;
+    let same = group == expected.group
+        && kind == expected.kind
+        && (version == expected.version || OLD_VERSIONS.contains(&gvk));
+    let cannot_handle = |reason: &str| {
+        ApiError::bad_request(format!(
+            "{kind} in version {version:?} cannot be handled as a {}: {reason}",
+            expected.kind
+        ))
+        .quoting_values(NOT_DECODED)
+    };
+    if !same {
+        let is_known = registry.kind(group, version, kind).is_some() || catalog().kind(group, version, kind).is_some();
+        if group == expected.group && kind == expected.kind && is_known {
+            return Err(wrong_version_error(registry, body, format, expected, &meta.api_version, warnings));
+        }
+        return Err(cannot_handle(&wrong_kind_message(gvk, expected, |schema| {
+            decode(body, format, schema, &Value::Null)
+        })));
+    }
+    let mut decoded = decode(body, format, expected.schema, old).map_err(|e| cannot_handle(&e.to_string()))?;
+    if format != Format::Protobuf {
+        let release = registry.features().release();
+        decoded.strict_errors.extend(gated::unknown_fields(&decoded.value, expected.schema, old, release));
+    }
+    apply_field_validation(&decoded, validation, warnings)
+        .map_err(|errors| cannot_handle(&format!("strict decoding error: {errors}")))?;
+    let mut value = decoded.value;
+    if let Value::Object(map) = &mut value {
+        let api_version = if expected.group.is_empty() {
+            expected.version.to_owned()
+        } else {
+            format!("{}/{}", expected.group, expected.version)
+        };
+        map.insert(name::API_VERSION, api_version.into());
+        map.insert(name::KIND, expected.kind.into());
+    } else {
+        value = kuorum_schema::json!({});
+    }
+    audit::record_request_object(&value, |value| {
+        let mut defaulted = value.clone();
+        if let Some(kind) = registry.known_kind(expected.group, expected.version, expected.kind) {
+            kind.default(&mut defaulted);
+        }
+        let mut json = Vec::new();
+        codec::encode(&defaulted, expected.schema, &mut json);
+        json
+    });
+    Ok(value)
+}
+
+/// Whether a body has the expected `kind`, or none.
+pub fn is_kind(body: &Bytes, format: Format, expected: ExpectedKind<'_>) -> bool {
+    type_meta(body, format, expected).is_ok_and(|meta| meta.kind.is_empty() || meta.kind == expected.kind)
+}
+
+/// Returns a body's group, version and kind, defaulting to the expected ones. Returns `None` for a malformed
+/// `apiVersion`.
+fn resolve_gvk<'a>(
+    api_version: &'a str,
+    kind: &'a str,
+    expected: ExpectedKind<'a>,
+) -> Option<(&'a str, &'a str, &'a str)> {
+    let (group, version) =
+        if api_version.is_empty() { (expected.group, expected.version) } else { group_version(api_version)? };
+    Some((group, version, if kind.is_empty() { expected.kind } else { kind }))
+}
+
+/// Builds the error message for a body of another kind. Go first decodes the body as that kind, so those errors take
+/// precedence.
+fn wrong_kind_message(
+    (group, version, kind): (&str, &str, &str),
+    expected: ExpectedKind<'_>,
+    decode: impl FnOnce(&Schema) -> Result<Decoded, DecodeError>,
+) -> String {
+    let Some(schema) = catalog().kind(group, version, kind) else {
+        let api_version = if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
+        return format!("no kind {kind:?} is registered for version {api_version:?} in scheme {SCHEME:?}");
+    };
+    match decode(&schema) {
+        Err(error) => error.to_string(),
+        Ok(_) => format!(
+            "converting ({version}.{kind}) to ({}.{}): unknown conversion",
+            go_package(expected.group),
+            expected.kind
+        ),
+    }
+}
+
+/// Decodes a patched copy of `old`. If the patch changed its version, it is converted back; a changed kind is rejected.
+pub fn patched(registry: &Registry, object: &Value, text: &[u8], kind: &Kind, old: &Value) -> Result<Decoded, String> {
+    let expected = ExpectedKind::from_kind(kind);
+    let decode = |schema: &Schema| codec::decode_update(text, schema, old);
+    if mistyped_type_meta(object).is_some() {
+        codec::type_meta(text).map_err(|reason| format!("couldn't get version/kind; json parse error: {reason}"))?;
+    }
+    if kind.is_unstructured() {
+        // Custom resource validation reports a changed kind.
+        return well_formed(decode(expected.schema));
+    }
+    let type_meta = PartialObjectMetadata::of(object);
+    let gvk = resolve_gvk(type_meta.api_version(), type_meta.kind(), expected);
+    let Some(gvk) = gvk.filter(|gvk| *gvk != (expected.group, expected.version, expected.kind)) else {
+        return decode(expected.schema).map_err(|e| e.to_string());
+    };
+    let version = registry.known_kind(gvk.0, gvk.1, gvk.2);
+    let Some(version) = version.filter(|other| other.storage_prefix == kind.storage_prefix) else {
+        return Err(wrong_kind_message(gvk, expected, decode));
+    };
+    let mut decoded = decode(&version.schema).map_err(|e| e.to_string())?;
+    version.to_storage(&mut decoded.value);
+    kind.from_storage(&mut decoded.value);
+    Ok(decoded)
+}
+
+/// Rejects a body in another version of the kind, after warning about its unknown fields.
+fn wrong_version_error(
+    registry: &Registry,
+    body: &Bytes,
+    format: Format,
+    expected: ExpectedKind<'_>,
+    api_version: &str,
+    warnings: &Warnings,
+) -> ApiError {
+    let (group, version) = group_version(api_version).unwrap_or_default();
+    if let Some(kind) = registry.known_kind(group, version, expected.kind)
+        && let Ok(decoded) = decode(body, format, &kind.schema, &Value::Null)
+    {
+        let _ = apply_field_validation(&decoded, FieldValidation::Warn, warnings);
+    }
+    let expected_version = if expected.group.is_empty() {
+        expected.version.to_owned()
+    } else {
+        format!("{}/{}", expected.group, expected.version)
+    };
+    ApiError::bad_request(format!(
+        "the API version in the data ({api_version}) does not match the expected API version ({expected_version})"
+    ))
+}
+
+fn decode(body: &[u8], format: Format, schema: &Schema, old: &Value) -> Result<Decoded, DecodeError> {
+    match format {
+        Format::Json => codec::decode_update(body, schema, old),
+        Format::Cbor => codec::decode_value(&cbor::decode(body)?, schema),
+        Format::Protobuf => {
+            // Protobuf reports no unknown or duplicate fields.
+            let value = protobuf::decode_update(protobuf::decode_envelope(body)?.raw, schema, old)?;
+            Ok(Decoded { value, ..Decoded::default() })
+        }
+        Format::Yaml => {
+            let document = yaml::to_json(body).map_err(|e| DecodeError::Syntax(e.to_string()))?;
+            let mut decoded = codec::decode_value(&document.value, schema)?;
+            // The parsed mapping keeps only the last duplicate key, so the parser reports duplicates separately.
+            decoded.strict_errors.splice(0..0, document.duplicates);
+            Ok(decoded)
+        }
+    }
+}
+
+/// Applies `fieldValidation` to the strict decoding errors: ignores them, warns, or fails with the list.
+pub fn apply_field_validation(
+    decoded: &Decoded,
+    validation: FieldValidation,
+    warnings: &Warnings,
+) -> Result<(), String> {
+    match validation {
+        FieldValidation::Ignore => {}
+        FieldValidation::Warn => decoded.strict_errors.iter().for_each(|e| warnings.add(e.clone())),
+        FieldValidation::Strict if decoded.strict_errors.is_empty() => {}
+        FieldValidation::Strict => return Err(decoded.strict_errors.join(", ")),
+    }
+    Ok(())
+}
+
+/// Extracts `apiVersion` and `kind` from an arbitrary body.
+fn type_meta(body: &Bytes, format: Format, expected: ExpectedKind<'_>) -> Result<TypeMeta, ApiError> {
+    let version_kind = |e: DecodeError| {
+        unrecognized_error(expected, &format!("couldn't get version/kind; json parse error: {e}"), body)
+    };
+    let is_custom = expected.schema.as_object().is_some_and(|object| object.embedded_resource());
+    let read = if is_custom { codec::exact_type_meta } else { codec::type_meta };
+    match format {
+        Format::Json => read(body).map_err(version_kind),
+        Format::Protobuf => {
+            let envelope =
+                protobuf::decode_envelope(body).map_err(|e| unrecognized_error(expected, &e.to_string(), body))?;
+            Ok(envelope.type_meta)
+        }
+        Format::Cbor => {
+            let reason = |e: DecodeError| format!("unable to determine group/version/kind: {e}");
+            let value = cbor::decode(body).map_err(|e| unrecognized_error(expected, &reason(e), body))?;
+            read(value.to_string().as_bytes()).map_err(version_kind)
+        }
+        Format::Yaml => {
+            let value = yaml::to_json(body).map_err(|e| unrecognized_error(expected, &e.to_string(), body))?;
+            read(value.value.to_string().as_bytes()).map_err(version_kind)
+        }
+    }
+}
+
+fn unrecognized_error(expected: ExpectedKind<'_>, reason: &str, body: &[u8]) -> ApiError {
+    ApiError::bad_request(format!(
+        "the object provided is unrecognized (must be of type {}): {reason} ({})",
+        expected.kind,
+        codec::summarize(body)
+    ))
+    .quoting_values(NOT_DECODED)
+}

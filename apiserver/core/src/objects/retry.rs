@@ -1,0 +1,217 @@
+//! The retry loop around every write.
+//!
+//! Writes are optimistic: an attempt works on the cached object and commits with a compare on its revision. The cache
+//! may lag, so a rejection is only returned after a fence has confirmed that the object is unchanged.
+//!
+//! If all losers of a race retried at once, n writers would need n²/2 attempts. A writer that loses therefore queues
+//! for a [`KeyLockGuard`], and new writers join an existing queue. An uncontended write takes no lock.
+
+use std::sync::Arc;
+
+use kuorum_cache::Object;
+
+use super::epoch::AdmissionEpoch;
+use super::transaction::{AttemptError, PreconditionReason, Transaction};
+use super::{CurrentObject, ObjectStorage};
+use crate::app::epoch_key;
+use crate::app::key_locks::{HOLD_TIME_MAX, KeyLockGuard};
+use crate::conversion;
+use crate::status::ApiError;
+
+/// Maximum number of conflicts before the client is told to retry. Conflicts with other writers of the same object do
+/// not count: as in upstream's `GuaranteedUpdate`, only the deadline limits them.
+const ATTEMPTS_MAX: usize = 256;
+
+/// The state of the object that one attempt is based on.
+#[derive(Clone)]
+pub struct Observed<'a> {
+    objects: &'a ObjectStorage<'a>,
+    /// Namespace and name. `None` for a POST, which reads no existing object.
+    namespaced_name: Option<(&'a str, &'a str)>,
+    pub object: Option<Arc<Object>>,
+    /// Whether `object` is known to have been current at some point during this request.
+    confirmed: bool,
+    /// Set when an attempt begins.
+    epoch: AdmissionEpoch,
+    lock: Option<KeyLockGuard>,
+}
+
+impl<'a> Observed<'a> {
+    /// Starts from the cached object.
+    pub fn cached(objects: &'a ObjectStorage<'a>, namespace: &'a str, name: &'a str) -> Self {
+        Observed {
+            objects,
+            namespaced_name: Some((namespace, name)),
+            object: objects.resource.get(namespace, name),
+            confirmed: objects.request.fenced,
+            epoch: AdmissionEpoch::default(),
+            lock: None,
+        }
+    }
+
+    /// Starts without reading an object, for a create.
+    pub fn for_create(objects: &'a ObjectStorage<'a>) -> Self {
+        Observed {
+            objects,
+            namespaced_name: None,
+            object: None,
+            confirmed: true,
+            epoch: AdmissionEpoch::default(),
+            lock: None,
+        }
+    }
+
+    /// Reads the object again after a fence.
+    pub async fn refreshed(&self) -> Result<Self, ApiError> {
+        self.objects.fence().await?;
+        let object = self.namespaced_name.and_then(|(namespace, name)| self.objects.resource.get(namespace, name));
+        Ok(Observed { object, confirmed: true, ..self.clone() })
+    }
+
+    /// Confirms a result that was reached without a commit, such as a rejection or a dry run. Fails with a conflict
+    /// unless the object and the admission epoch are current.
+    pub async fn confirm(&self) -> Result<(), AttemptError> {
+        if self.confirmed && self.epoch.0.is_none() {
+            return Ok(());
+        }
+        let fresh = self.refreshed().await.map_err(AttemptError::Final)?;
+        self.check_epoch().await?;
+        if self.confirmed || fresh.revision() == self.revision() {
+            Ok(())
+        } else {
+            Err(AttemptError::Conflict { reason: PreconditionReason::Object, current: fresh.object })
+        }
+    }
+
+    /// Fails with a conflict if webhooks or policies have changed since the attempt began. Must be called after a
+    /// fence.
+    pub async fn check_epoch(&self) -> Result<(), AttemptError> {
+        if AdmissionEpoch::current(self.objects.request).await? == self.epoch {
+            return Ok(());
+        }
+        Err(AttemptError::Conflict { reason: PreconditionReason::Admission, current: None })
+    }
+
+    /// Starts a transaction that only commits if the observed state is still current.
+    pub fn transaction(&self, key: String) -> Transaction {
+        let mut transaction = Transaction::for_object(key, self.revision());
+        self.epoch.add_to(self.objects.request.kind, &mut transaction);
+        if let Some(lock) = &self.lock {
+            // The next writer starts from the cache, so the lock is held until the cache has this write.
+            transaction.hold_lock(lock.clone());
+        }
+        transaction
+    }
+
+    /// Decodes the object, or fails with 404.
+    pub async fn existing(&self) -> Result<CurrentObject, ApiError> {
+        let object = self.object.clone().ok_or_else(|| self.objects.not_found(self.name()))?;
+        conversion::reconvert(self.objects.request, &object).await?;
+        self.objects.decode(object)
+    }
+
+    pub fn revision(&self) -> Option<u64> {
+        self.object.as_ref().map(|object| object.revision())
+    }
+
+    fn key(&self) -> Option<String> {
+        self.namespaced_name.map(|(namespace, name)| self.objects.resource.key(namespace, name))
+    }
+
+    /// Lets queued writers go first, so that new ones cannot starve them. The wait is bounded because they may all be
+    /// slow; a writer that then conflicts queues without a bound.
+    async fn yield_to_queue(&mut self) {
+        if self.objects.request.app.key_locks.is_contended(|| self.key().unwrap_or_default()) {
+            let _ = tokio::time::timeout(HOLD_TIME_MAX, self.acquire_lock(self.key())).await;
+            self.catch_up();
+        }
+    }
+
+    async fn acquire_lock(&mut self, key: Option<String>) {
+        self.lock.take_if(|lock| lock.has_expired());
+        if let Some(key) = key.filter(|_| self.lock.is_none()) {
+            self.lock = Some(Box::pin(self.objects.request.app.key_locks.lock(key)).await);
+        }
+    }
+
+    /// Switches to the cached object if it is newer, since writers ahead in the queue may have changed it.
+    fn catch_up(&mut self) {
+        let cached = self.namespaced_name.and_then(|(namespace, name)| self.objects.resource.get(namespace, name));
+        if let Some(cached) = cached.filter(|cached| Some(cached.revision()) > self.revision()) {
+            // If the object was observed as absent, the cache may still show it from before its deletion.
+            self.confirmed &= self.object.is_some();
+            self.object = Some(cached);
+        }
+    }
+
+    /// Prepares the next attempt after a precondition has failed on a key that now holds `current`.
+    async fn recover(mut self, reason: PreconditionReason, current: Option<Arc<Object>>) -> Result<Self, ApiError> {
+        match reason {
+            PreconditionReason::Object => {
+                (self.object, self.confirmed) = (current, true);
+                self.acquire_lock(self.key()).await;
+                self.catch_up();
+                Ok(self)
+            }
+            PreconditionReason::Budget => {
+                self.acquire_lock(current.map(|budget| format!("poddisruptionbudgets/{}", budget.key()))).await;
+                self.refreshed().await
+            }
+            // Writers of webhook configurations both compare and bump the epoch, so they race for it.
+            PreconditionReason::Admission if self.objects.request.kind.descriptor.configures_admission => {
+                self.acquire_lock(Some(epoch_key::KEY.to_owned())).await;
+                self.refreshed().await
+            }
+            _ => self.refreshed().await,
+        }
+    }
+
+    fn is_past_deadline(&self) -> bool {
+        self.objects.request.deadline <= tokio::time::Instant::now()
+    }
+
+    fn name(&self) -> &str {
+        self.namespaced_name.unwrap_or_default().1
+    }
+}
+
+/// Runs `attempt` until it succeeds or fails permanently.
+pub async fn retry<'a, T, F>(mut observed: Observed<'a>, attempt: impl Fn(Observed<'a>) -> F) -> Result<T, ApiError>
+where
+    F: Future<Output = Result<T, AttemptError>>,
+{
+    let mut contended = PreconditionReason::Object;
+    let mut attempts = 0;
+    observed.yield_to_queue().await;
+    while attempts < ATTEMPTS_MAX {
+        observed.epoch = AdmissionEpoch::current(observed.objects.request).await?;
+        let failure = match attempt(observed.clone()).await {
+            Ok(done) => return Ok(done),
+            // A webhook used up the time. A fence could only fail, and the error would wrongly blame the store.
+            Err(AttemptError::Rejected(error)) if error.code().is_server_error() && observed.is_past_deadline() => {
+                return Err(error);
+            }
+            Err(rejected @ AttemptError::Rejected(_)) => observed.confirm().await.err().unwrap_or(rejected),
+            Err(failure) => failure,
+        };
+        let (reason, current) = match failure {
+            AttemptError::Rejected(error) | AttemptError::Final(error) => return Err(error),
+            AttemptError::Conflict { reason, current } => (reason, current),
+        };
+        let is_overtaken = reason == PreconditionReason::Object
+            && current.as_ref().map(|object| object.revision()) > observed.revision();
+        attempts += usize::from(!is_overtaken || observed.is_past_deadline());
+        (contended, observed) = (reason, observed.recover(reason, current).await?);
+    }
+    let descriptor = &observed.objects.request.kind.descriptor;
+    Err(match contended {
+        PreconditionReason::Object => ApiError::modified(descriptor.group, descriptor.plural, observed.name()),
+        PreconditionReason::Budget => {
+            ApiError::too_many_requests("the disruption budget is changing, please try again", 10)
+        }
+        _ => ApiError::too_many_requests(
+            "too many concurrent changes to objects that this write depends on, please try again",
+            1,
+        ),
+    })
+}

@@ -1,0 +1,174 @@
+//! The transaction of one write. Each precondition carries a reason, which is reported when it fails.
+
+use std::sync::Arc;
+
+use kuorum_cache::{CommitOutcome, Expect, Object, Store, StoreError, Txn};
+use smallvec::SmallVec;
+
+use super::store_error;
+use crate::app::key_locks::KeyLockGuard;
+use crate::context::ResourceRequest;
+use crate::status::ApiError;
+use crate::traces::Span;
+
+/// The purpose of a precondition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PreconditionReason {
+    /// The object is still as it was read, or still absent.
+    Object,
+    /// Its namespace has not begun to terminate.
+    Namespace,
+    /// The CRD of its kind is unchanged.
+    Crd,
+    /// A cluster IP or node port is free, and its ServiceCIDR is unchanged.
+    Address,
+    /// A ResourceQuota has not been updated concurrently.
+    Quota,
+    /// A PodDisruptionBudget has not been updated concurrently.
+    Budget,
+    /// The webhooks and policies that admitted the write are unchanged.
+    Admission,
+}
+
+/// The failure of one write attempt.
+#[derive(Debug)]
+pub enum AttemptError {
+    /// The write was rejected based on the observed object, which may be stale.
+    Rejected(ApiError),
+    /// A precondition failed and nothing was written. `current` is the current value of its key.
+    Conflict { reason: PreconditionReason, current: Option<Arc<Object>> },
+    /// The write may have been committed, so another attempt could apply it twice.
+    Final(ApiError),
+}
+
+impl From<ApiError> for AttemptError {
+    fn from(error: ApiError) -> Self {
+        AttemptError::Rejected(error)
+    }
+}
+
+/// Preconditions and writes that commit atomically.
+#[derive(Default)]
+pub struct Transaction {
+    txn: Txn,
+    /// One reason for each precondition in `txn`.
+    reasons: SmallVec<[PreconditionReason; 8]>,
+    locks: Vec<KeyLockGuard>,
+    waits_for_caches: bool,
+}
+
+impl Transaction {
+    /// Starts a transaction for the object at `key`, which must be at `revision`, or absent if that is `None`.
+    pub fn for_object(key: String, revision: Option<u64>) -> Self {
+        let mut transaction = Transaction::default();
+        transaction.add(
+            PreconditionReason::Object,
+            Txn::new().expect(key, revision.map_or(Expect::Absent, Expect::ModRevision)),
+        );
+        transaction
+    }
+
+    /// Adds preconditions and writes.
+    pub fn add(&mut self, reason: PreconditionReason, part: Txn) {
+        self.reasons.extend(std::iter::repeat_n(reason, part.preconditions()));
+        self.txn = std::mem::take(&mut self.txn).and(part);
+    }
+
+    /// Adds the precondition that `key` is still at `revision`.
+    pub fn require(&mut self, reason: PreconditionReason, key: String, revision: u64) {
+        self.add(reason, Txn::new().expect(key, Expect::ModRevision(revision)));
+    }
+
+    /// Holds a key lock until the caches reflect the commit.
+    pub fn hold_lock(&mut self, lock: KeyLockGuard) {
+        self.locks.push(lock);
+    }
+
+    /// Makes the commit wait until this front-end's caches reflect it.
+    pub fn wait_for_caches(&mut self) {
+        self.waits_for_caches = true;
+    }
+
+    /// Returns the revision of the write.
+    pub fn commit<'a>(
+        self,
+        request: &ResourceRequest<'a>,
+    ) -> impl Future<Output = Result<u64, AttemptError>> + use<'a> {
+        self.commit_to(&request.app.store, request.deadline, &request.base.span)
+    }
+
+    /// Not an `async fn`, whose future would hold both the arguments and the variables that they are moved into.
+    fn commit_to<'a>(
+        self,
+        store: &'a Store,
+        deadline: tokio::time::Instant,
+        parent: &Span,
+    ) -> impl Future<Output = Result<u64, AttemptError>> + use<'a> {
+        let Transaction { txn, reasons, locks, waits_for_caches } = self;
+        let span = parent.child("Raft commit");
+        async move {
+            let revision = committed_revision(store.commit(txn, deadline).await, &reasons, span)?;
+            if waits_for_caches {
+                store.wait_for_revision(revision, deadline).await;
+            }
+            if !locks.is_empty() {
+                let store = store.clone();
+                tokio::spawn(async move {
+                    store.wait_for_revision(revision, deadline).await;
+                    drop(locks);
+                });
+            }
+            Ok(revision)
+        }
+    }
+}
+
+/// Returns the revision of a commit, or why it has none, and ends its span.
+fn committed_revision(
+    outcome: Result<CommitOutcome, StoreError>,
+    reasons: &[PreconditionReason],
+    span: Span,
+) -> Result<u64, AttemptError> {
+    match outcome {
+        Ok(CommitOutcome::Committed(revision)) => {
+            span.set_number("revision", revision);
+            Ok(revision)
+        }
+        Ok(CommitOutcome::Conflict { index, current, .. }) => {
+            span.set_text("outcome", "conflict");
+            let unknown =
+                || AttemptError::Final(ApiError::internal("the store reported a conflict on an unknown precondition"));
+            Err(AttemptError::Conflict { reason: *reasons.get(index).ok_or_else(unknown)?, current })
+        }
+        Err(error) => {
+            span.fail();
+            Err(AttemptError::Final(store_error(error)))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_cache_testing::InMemory;
+
+    use super::*;
+    use std::time::Duration;
+
+    #[tokio::test]
+    async fn a_conflict_names_the_reason_of_its_precondition() {
+        let store = Store::memory();
+        store.start();
+        let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
+        let mut transaction = Transaction::for_object("/object".to_owned(), None);
+        transaction
+            .add(PreconditionReason::Address, Txn::new().expect("/a", Expect::Absent).expect("/b", Expect::Absent));
+        transaction.add(PreconditionReason::Budget, Txn::new());
+        transaction.require(PreconditionReason::Quota, "/quota".to_owned(), 7);
+        transaction.require(PreconditionReason::Namespace, "/namespace".to_owned(), 7);
+        let outcome = transaction.commit_to(&store, deadline, &Span::NONE).await;
+        assert!(
+            matches!(outcome, Err(AttemptError::Conflict { reason: PreconditionReason::Quota, .. })),
+            "{outcome:?}"
+        );
+    }
+}

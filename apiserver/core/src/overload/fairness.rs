@@ -1,0 +1,246 @@
+//! API Priority and Fairness: decides which requests execute, queue or are rejected.
+//!
+//! [`kuorum_fairness`] makes the decisions. This module supplies the clock, the waiting, the request attributes and the
+//! response headers. A queued request times out after a quarter of its remaining time, which leaves most of it for
+//! execution. If the client disconnects, the dropped future leaves the queue immediately.
+
+mod dump;
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Poll, Waker};
+use std::time::{Duration, SystemTime};
+
+use http::{HeaderName, HeaderValue, Method, Uri};
+use kuorum_fairness::{Departure, Flow, Level, Nanos, Reason, Throttled, Ticket, scrape};
+use kuorum_schema::Verb;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use super::in_flight::RequestCounts;
+use super::{Overloaded, SeatRequest, SeatResult, record_by_request_kind};
+use crate::auth::User;
+use crate::request::info::RequestInfo;
+
+type Engine = kuorum_fairness::Fairness<RequestDetail>;
+
+/// A request may queue for its remaining time divided by this.
+const WAIT_DIVISOR: u32 = 4;
+/// Longest time that a request may wait.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+static SCHEMA_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowschema-uid");
+static LEVEL_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid");
+
+/// Priority and fairness of this server.
+pub struct Fairness {
+    pub engine: Engine,
+    clock: Clock,
+    pub executing: Arc<RequestCounts>,
+    waiting: Arc<RequestCounts>,
+}
+
+/// The request details for debug dumps. The other attributes are derived on demand, which keeps this cheap.
+pub struct RequestDetail {
+    user: Arc<User>,
+    method: Method,
+    uri: Uri,
+}
+
+/// The engine's clock.
+#[derive(Clone, Copy)]
+struct Clock {
+    started: Instant,
+    started_at: SystemTime,
+}
+
+impl Clock {
+    fn now(&self) -> Nanos {
+        Nanos::try_from(self.started.elapsed().as_nanos()).unwrap_or(Nanos::MAX)
+    }
+
+    fn instant(&self, time: Nanos) -> Instant {
+        self.started + Duration::from_nanos(time)
+    }
+}
+
+/// The FlowSchema and priority level that a request matched.
+pub struct Classification(Arc<Flow<RequestDetail>>);
+
+impl Classification {
+    /// Emits the UID headers. The names are not sent, since not every user may see them.
+    pub fn emit_headers(&self, mut header: impl FnMut(HeaderName, HeaderValue)) {
+        for (name, uid) in [(&SCHEMA_UID, &self.0.schema_uid), (&LEVEL_UID, &self.0.level_uid)] {
+            if let Ok(value) = HeaderValue::from_maybe_shared(uid.clone()) {
+                header(name.clone(), value);
+            }
+        }
+    }
+}
+
+impl Fairness {
+    /// Creates the limiter with a total concurrency of `seats`.
+    pub fn new(seats: usize) -> Self {
+        Fairness {
+            engine: Engine::new(u32::try_from(seats).unwrap_or(u32::MAX)),
+            clock: Clock { started: Instant::now(), started_at: SystemTime::now() },
+            executing: Arc::default(),
+            waiting: Arc::default(),
+        }
+    }
+
+    pub fn now(&self) -> Nanos {
+        self.clock.now()
+    }
+
+    /// Waits for seats. Long-running requests other than watches are exempt.
+    pub async fn acquire(&self, request: &SeatRequest<'_>) -> SeatResult<'_> {
+        let info = request.info;
+        let watch = info.verb == Verb::Watch;
+        let classified = match info.is_long_running() && !watch {
+            true => None,
+            false => self.engine.classify(&info.attributes(request.user)),
+        };
+        let Some(flow) = classified else {
+            return SeatResult { classification: None, result: Ok(super::Permit::NoSeats) };
+        };
+        let work = (request.work)(flow.level.request_seats_max(), &flow.metrics);
+        let distinguisher = flow.distinguisher(&request.user.name, info.namespace);
+        let detail = RequestDetail {
+            user: request.user.clone(),
+            method: request.parts.method.clone(),
+            uri: request.parts.uri.clone(),
+        };
+        let now = self.now();
+        let result = match flow.arrive(now, work, distinguisher, detail) {
+            Err(rejection) => Err(rejection),
+            Ok(ticket) => {
+                let executing = ticket.is_executing();
+                let counted = CountGuard::new(&self.executing, info, executing);
+                let permit = Permit { ticket: Some(ticket), clock: self.clock, watch, counted };
+                if executing { Ok(permit) } else { self.wait(permit, info, request.deadline).await }
+            }
+        };
+        let result =
+            result.map(super::Permit::Fairness).map_err(|r| Overloaded { retry_after_seconds: r.retry_after_seconds });
+        SeatResult { classification: Some(Classification(flow)), result }
+    }
+
+    async fn wait(&self, mut permit: Permit, info: &RequestInfo<'_>, deadline: Instant) -> Result<Permit, Throttled> {
+        let _waiting = CountGuard::new(&self.waiting, info, true);
+        let now = Instant::now();
+        let limit = now + (deadline.saturating_duration_since(now) / WAIT_DIVISOR).min(WAIT_MAX);
+        let served = poll_fn(|cx| if permit.poll(cx.waker()) { Poll::Ready(()) } else { Poll::Pending });
+        if timeout_at(limit, served).await.is_ok() || permit.poll(Waker::noop()) {
+            permit.counted = CountGuard::new(&self.executing, info, true);
+            return Ok(permit);
+        }
+        Err(permit.time_out())
+    }
+
+    /// Sets the gauges of API Priority and Fairness in the current recorder.
+    pub fn record_metrics(&self) {
+        scrape::record_gauges(&self.engine);
+        record_by_request_kind("apiserver_current_inqueue_requests", self.waiting.counts());
+    }
+}
+
+/// Counts a request as read-only or mutating until it is dropped.
+struct CountGuard(Option<(Arc<RequestCounts>, bool)>);
+
+impl CountGuard {
+    fn new(counts: &Arc<RequestCounts>, info: &RequestInfo<'_>, counted: bool) -> Self {
+        if !counted {
+            return CountGuard(None);
+        }
+        counts.counter(info.is_read_only()).fetch_add(1, Ordering::Relaxed);
+        CountGuard(Some((counts.clone(), info.is_read_only())))
+    }
+}
+
+impl Drop for CountGuard {
+    fn drop(&mut self) {
+        if let Some((counts, read_only)) = &self.0 {
+            counts.counter(*read_only).fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}
+
+/// A request's seats, or its position in a queue. Released on drop.
+pub struct Permit {
+    /// `None` once the request has released its seats or left its queue.
+    ticket: Option<Ticket<RequestDetail>>,
+    clock: Clock,
+    watch: bool,
+    counted: CountGuard,
+}
+
+impl Permit {
+    fn poll(&mut self, waker: &Waker) -> bool {
+        let now = self.clock.now();
+        self.ticket.as_mut().is_none_or(|ticket| ticket.poll(now, waker))
+    }
+
+    fn time_out(mut self) -> Throttled {
+        match self.leave(Reason::TimeOut) {
+            Some(Departure::Rejected(rejection)) => rejection,
+            // Seats became free just as it timed out; they go to the next request.
+            _ => Throttled { reason: Reason::TimeOut, retry_after_seconds: 1 },
+        }
+    }
+
+    fn leave(&mut self, reason: Reason) -> Option<Departure> {
+        let ticket = self.ticket.take()?;
+        let level = ticket.flow().level.clone();
+        let departure = ticket.leave(self.clock.now(), reason, self.watch);
+        if let Departure::Executed { release: Some(release_time) } = departure {
+            release_later(level, self.clock, release_time);
+        }
+        Some(departure)
+    }
+
+    /// Returns a guard that releases the seats on drop, or at the deadline, so that a client that does not read its
+    /// response cannot keep them.
+    pub fn hold_until(self, deadline: Instant) -> impl Send + 'static {
+        let permit = Arc::new(Mutex::new(Some(self)));
+        let expiring = permit.clone();
+        let timer = tokio::spawn(async move {
+            sleep_until(deadline).await;
+            drop(expiring.lock().take());
+        });
+        HeldPermit { permit, timer: timer.abort_handle() }
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.leave(Reason::Cancelled);
+    }
+}
+
+struct HeldPermit {
+    permit: Arc<Mutex<Option<Permit>>>,
+    timer: tokio::task::AbortHandle,
+}
+
+impl Drop for HeldPermit {
+    fn drop(&mut self) {
+        self.timer.abort();
+        drop(self.permit.lock().take());
+    }
+}
+
+/// Spawns a task that calls [`Level::release`] at the times that the level requests. There is one such task per level
+/// at a time.
+fn release_later(level: Arc<Level<RequestDetail>>, clock: Clock, release_time: Nanos) {
+    // Without a runtime, either the process is exiting or the level's next request releases the seats.
+    let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+    runtime.spawn(async move {
+        let mut next = Some(release_time);
+        while let Some(release_time) = next {
+            sleep_until(clock.instant(release_time)).await;
+            next = level.release(clock.now());
+        }
+    });
+}

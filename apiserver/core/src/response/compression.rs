@@ -1,0 +1,155 @@
+//! gzip for large responses, as in kube-apiserver: level 1, above 128 KiB, if the client accepts it.
+//!
+//! A lazily generated body is compressed lazily, so a slow client holds only one chunk.
+
+use std::io::Write;
+
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, VARY};
+use http::{HeaderMap, HeaderValue};
+
+use crate::body::Body;
+use crate::body::delivery::SendLimits;
+use crate::context::Response;
+use crate::overload::cpu_isolation;
+
+/// Smaller bodies are not worth the CPU.
+const COMPRESS_BYTES_MIN: u64 = 128 * 1024;
+/// Size of the input chunks, and the amount of compressed data that is buffered before it is sent.
+const CHUNK_BYTES: usize = 32 * 1024;
+/// Approximate memory use of an encoder.
+const ENCODER_BYTES: usize = 320 << 10;
+
+/// Compresses the response if it is large enough and the client accepts gzip. A watch compresses its own events.
+pub fn compress(request_headers: &HeaderMap, response: &mut Response) {
+    let headers = response.headers();
+    let body = response.body();
+    let small = http_body::Body::size_hint(body).upper().is_some_and(|n| n <= COMPRESS_BYTES_MIN);
+    if small || body.is_open_ended() || headers.contains_key(CONTENT_ENCODING) || !accepts_gzip(request_headers) {
+        return;
+    }
+    let mut body = std::mem::replace(response.body_mut(), Body::empty());
+    // The length of a lazy body is unknown, so it is read up to the threshold first.
+    let mut head = Vec::new();
+    let mut size = 0u64;
+    while size <= COMPRESS_BYTES_MIN {
+        let Some(part) = body.next_ready() else { break };
+        size += part.len() as u64;
+        head.push(part);
+    }
+    if size <= COMPRESS_BYTES_MIN {
+        *response.body_mut() = Body::chunks(head);
+        return;
+    }
+    if let Some(limits) = response.extensions_mut().get_mut::<SendLimits>() {
+        // For a fully buffered body, `head` is the entire body.
+        limits.held_bytes += size as usize + ENCODER_BYTES;
+    }
+    *response.body_mut() = Body::pull(Gzip {
+        current: Bytes::new(),
+        input: head.into_iter(),
+        rest: Some(body),
+        encoder: Some(GzEncoder::new(Vec::with_capacity(CHUNK_BYTES * 2), Compression::new(1))),
+    });
+    let headers = response.headers_mut();
+    headers.remove(CONTENT_LENGTH);
+    headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
+}
+
+/// Whether the client accepts gzip.
+pub fn accepts_gzip(headers: &HeaderMap) -> bool {
+    let Some(text) = headers.get(ACCEPT_ENCODING).and_then(|v| v.to_str().ok()) else { return false };
+    text.split(',').any(|part| {
+        let mut params = part.split(';').map(str::trim);
+        params.next() == Some("gzip") && !params.any(|q| matches!(q, "q=0" | "q=0.0" | "q=0.00" | "q=0.000"))
+    })
+}
+
+/// Compresses a body lazily. Yields an empty part if the time slice ends before there is any output.
+struct Gzip {
+    /// The remainder of the input part that is being compressed.
+    current: Bytes,
+    input: std::vec::IntoIter<Bytes>,
+    rest: Option<Body>,
+    encoder: Option<GzEncoder<Vec<u8>>>,
+}
+
+impl Gzip {
+    fn next_input(&mut self) -> Option<Bytes> {
+        if self.current.is_empty() {
+            self.current = self.input.next().or_else(|| self.rest.as_mut()?.next_ready())?;
+        }
+        Some(self.current.split_to(self.current.len().min(CHUNK_BYTES)))
+    }
+}
+
+impl Iterator for Gzip {
+    type Item = Bytes;
+
+    fn next(&mut self) -> Option<Bytes> {
+        loop {
+            let part = self.next_input();
+            let encoder = self.encoder.as_mut()?;
+            // Writing to memory does not fail.
+            let done = match part {
+                Some(part) => encoder.write_all(&part).is_err(),
+                None => true,
+            };
+            if done {
+                let last = self.encoder.take()?.finish().ok()?;
+                return (!last.is_empty()).then(|| Bytes::from(last));
+            }
+            if encoder.get_ref().len() >= CHUNK_BYTES {
+                let chunk = std::mem::replace(encoder.get_mut(), Vec::with_capacity(CHUNK_BYTES * 2));
+                return Some(Bytes::from(chunk));
+            }
+            if cpu_isolation::should_yield() {
+                return Some(Bytes::new());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Read;
+
+    fn accept_encoding(encoding: &'static str) -> HeaderMap {
+        let mut h = HeaderMap::new();
+        h.insert(ACCEPT_ENCODING, HeaderValue::from_static(encoding));
+        h
+    }
+
+    #[test]
+    fn compresses_only_large_bodies_when_gzip_is_accepted() {
+        let text = "0123456789".repeat(20_000);
+        for (encoding, size, want) in [
+            ("gzip", text.len(), true),
+            ("gzip", 1000, false),
+            ("br", text.len(), false),
+            ("gzip;q=0", text.len(), false),
+        ] {
+            let body = Bytes::copy_from_slice(&text.as_bytes()[..size]);
+            let mut response = http::Response::new(Body::pull(std::iter::once(body)));
+            response.extensions_mut().insert(SendLimits::default());
+            compress(&accept_encoding(encoding), &mut response);
+            assert_eq!(response.extensions().get::<SendLimits>().unwrap().held_bytes > size, want);
+            assert_eq!(response.headers().contains_key(CONTENT_ENCODING), want, "{encoding} {size}");
+            let mut sent = Vec::new();
+            while let Some(part) = response.body_mut().next_ready() {
+                sent.extend_from_slice(&part);
+            }
+            let mut plain = Vec::new();
+            if want {
+                flate2::read::GzDecoder::new(&sent[..]).read_to_end(&mut plain).unwrap();
+            } else {
+                plain = sent;
+            }
+            assert_eq!(plain, &text.as_bytes()[..size]);
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! Renders a stored object in the negotiated view: the full object, its metadata, or a Table row.
+//!
+//! Lists and watches share this renderer. The common case, JSON in the storage version, copies bytes without parsing.
+
+use std::borrow::Cow;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, OnceLock};
+
+use kuorum_cache::{Message, Object, prefetch};
+use kuorum_kinds::kind::Kind;
+use kuorum_schema::codec;
+use kuorum_schema::codec::stored::Text;
+
+use crate::context::ResourceRequest;
+use crate::request::negotiate::{Format, View};
+use crate::response::{own_text, parse_own, partial, protobuf, table};
+use crate::status::ApiError;
+
+/// Renders the objects of one kind for one request.
+#[derive(Clone)]
+pub struct Renderer {
+    kind: Arc<Kind>,
+    /// The kind in its storage version.
+    stored: Arc<Kind>,
+    /// Set if the storage version differs from the served one, or objects were written under another schema.
+    convert: bool,
+    view: View,
+    format: Format,
+    /// The view's API version: `v1` or `v1beta1`.
+    view_version: &'static str,
+    include: table::IncludeObject,
+    /// [`Kind::prefix_omitted_in_lists`], once a list item has needed it.
+    omitted_prefix: OnceLock<String>,
+}
+
+impl Renderer {
+    /// Creates the renderer for a request. Fails with 400 for a Table with an unknown `includeObject`.
+    pub fn for_request(request: &ResourceRequest<'_>) -> Result<Self, ApiError> {
+        let stored = request.app.kinds.load().registry.storage_of(request.kind).clone();
+        let include = match request.accept.view {
+            View::Table => table::IncludeObject::parse(request.query.text("includeObject"))?,
+            _ => table::IncludeObject::Metadata,
+        };
+        Ok(Renderer {
+            convert: !Arc::ptr_eq(&stored, request.kind) || request.kind.is_revised(),
+            kind: request.kind.clone(),
+            stored,
+            view: request.accept.view,
+            format: request.accept.format,
+            view_version: request.accept.view_version,
+            include,
+            omitted_prefix: OnceLock::new(),
+        })
+    }
+
+    pub fn view(&self) -> View {
+        self.view
+    }
+
+    pub fn kind(&self) -> &Arc<Kind> {
+        &self.kind
+    }
+
+    /// The view's API version: `v1` or `v1beta1`.
+    pub fn view_version(&self) -> &'static str {
+        self.view_version
+    }
+
+    /// The view's `apiVersion`, such as `meta.k8s.io/v1`.
+    pub fn view_api_version(&self) -> &'static str {
+        partial::api_version(self.view_version)
+    }
+
+    pub fn format(&self) -> Format {
+        self.format
+    }
+
+    /// Whether objects are sent exactly as stored.
+    pub fn is_verbatim(&self) -> bool {
+        !self.convert && self.view == View::Object && self.format != Format::Protobuf
+    }
+
+    /// A cache key that is equal for renderers with identical output.
+    pub fn id(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (Arc::as_ptr(&self.kind) as usize, self.view as u8, self.format as u8, self.view_version, self.include)
+            .hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// The object's JSON in the served version.
+    pub fn json<'o>(&self, object: &'o Object) -> Cow<'o, [u8]> {
+        if !self.convert {
+            return object.json();
+        }
+        if let Some(converted) = object.variant(&self.kind) {
+            return Cow::Owned(converted.to_vec());
+        }
+        let mut value = object.value();
+        self.kind.from_storage(&mut value);
+        let mut out = Vec::with_capacity(object.json_len() + 64);
+        codec::encode(&value, &self.kind.schema, &mut out);
+        Cow::Owned(out)
+    }
+
+    /// Returns the protobuf message of the rendered object, without the envelope.
+    pub fn message<'o>(&self, object: &'o Object) -> Message<'o> {
+        match self.view {
+            View::Object | View::Table if self.convert => {
+                let (mut value, mut out) = (object.value(), Vec::new());
+                self.kind.from_storage(&mut value);
+                kuorum_schema::protobuf::encode(&value, &self.kind.schema, &mut out);
+                out.into()
+            }
+            View::Object | View::Table => object.message(&self.kind.schema),
+            _ if partial::hides_annotation(&self.kind) => {
+                partial::with_cached_metadata(&self.kind, object, |metadata| {
+                    Message::of_metadata(&parse_own(metadata.to_str().as_bytes()))
+                })
+            }
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => object.metadata_message(),
+        }
+    }
+
+    /// Returns whether [`Renderer::message`] is one that the cache can hold.
+    fn is_message_cacheable(&self) -> bool {
+        match self.view {
+            View::Object | View::Table => !self.convert,
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => !partial::hides_annotation(&self.kind),
+        }
+    }
+
+    /// Returns whether [`Renderer::message`] needs no encoding.
+    pub fn has_cached_message(&self, object: &Object) -> bool {
+        self.is_message_cacheable() && object.has_cached_message()
+    }
+
+    /// Returns the length of [`Renderer::message`], which the cache mostly knows.
+    pub fn message_len(&self, object: &Object) -> usize {
+        match self.view {
+            _ if !self.is_message_cacheable() => self.message(object).encoded_len(),
+            View::Object | View::Table => object.message_len(&self.kind.schema),
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => object.metadata_message_len(),
+        }
+    }
+
+    /// Returns how many bytes of JSON must be encoded for a list item, or an equivalent if it is only measured.
+    pub fn encoding_work(&self, object: &Object) -> usize {
+        /// Reading the length of a cached message costs one cache miss, or about as much as encoding this many bytes.
+        const MEASURED_BYTES: usize = 16;
+        let is_cached = self.format == Format::Protobuf && self.has_cached_message(object);
+        if is_cached { MEASURED_BYTES } else { object.json_len() }
+    }
+
+    /// The `apiVersion` and `kind` of a rendered object.
+    pub fn type_meta(&self) -> (&str, &str) {
+        match self.view {
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => {
+                (self.view_api_version(), "PartialObjectMetadata")
+            }
+            View::Object | View::Table => (&self.kind.api_version, self.kind.descriptor.kind),
+        }
+    }
+
+    /// If a list item is the stored JSON with another beginning, returns the stored beginning and that of the item.
+    pub fn item_prefixes(&self) -> Option<(String, String)> {
+        if self.is_verbatim() {
+            return Some((self.kind.prefix_omitted_in_lists(), "{".to_owned()));
+        }
+        let prefix = |kind: &Kind| format!("{{\"apiVersion\":\"{}\",", kind.api_version);
+        (self.view == View::Object && self.kind.differs_only_in_api_version())
+            .then(|| (prefix(&self.stored), prefix(&self.kind)))
+    }
+
+    /// Appends the object in the negotiated view, or as a Table row.
+    ///
+    /// Metadata views use the storage version, so they omit annotations that a conversion adds.
+    pub fn write_item(&self, object: &Object, now_unix: i64, out: &mut Vec<u8>) {
+        match self.view {
+            View::Object => {
+                let json = self.json(object);
+                match json
+                    .strip_prefix(self.omitted_prefix.get_or_init(|| self.kind.prefix_omitted_in_lists()).as_bytes())
+                {
+                    Some(rest) => {
+                        out.push(b'{');
+                        out.extend_from_slice(rest);
+                    }
+                    None => out.extend_from_slice(&json),
+                }
+            }
+            View::Table if self.convert => partial::with_cached_metadata(&self.kind, object, |metadata| {
+                self.write_row(&self.json(object), &object.json(), metadata, now_unix, out);
+            }),
+            View::Table => {
+                prefetch(object.partial_json());
+                partial::with_cached_metadata(&self.kind, object, |metadata| {
+                    let row = table::Row { printed: object.value(), served: object.json_text(), metadata };
+                    row.write(&self.kind, self.view_version, self.include, now_unix, out);
+                });
+            }
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => {
+                partial::with_cached_metadata(&self.kind, object, |metadata| {
+                    partial::wrap(metadata, self.view_version, out);
+                });
+            }
+        }
+    }
+
+    fn write_row(&self, json: &[u8], stored: &[u8], metadata: Text<'_>, now_unix: i64, out: &mut Vec<u8>) {
+        // All versions of a built-in kind are printed from the storage version.
+        let printed = parse_own(if self.kind.descriptor.hooks.to_storage.is_some() { stored } else { json });
+        let row = table::Row { printed, served: own_text(json), metadata };
+        row.write(&self.kind, self.view_version, self.include, now_unix, out);
+    }
+
+    /// Appends a standalone object, for a GET or a watch event. `columns` says whether a Table includes its column
+    /// definitions; in a watch only the first event does.
+    pub fn write_single(&self, object: &Object, columns: bool, now_unix: i64, out: &mut Vec<u8>) {
+        if self.format == Format::Protobuf {
+            let (api_version, kind) = self.type_meta();
+            let message = self.message(object);
+            let len = message.encoded_len();
+            out.reserve(len + 128);
+            return kuorum_schema::protobuf::write_envelope(api_version, kind, len, out, |out| message.write(out));
+        }
+        match self.view {
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => self.write_item(object, now_unix, out),
+            View::Object | View::Table => self.write_view(&self.json(object), &object.json(), columns, now_unix, out),
+        }
+    }
+
+    /// Like [`Renderer::write_single`], for an object that is not stored (a bookmark).
+    pub fn write_single_json(&self, json: &[u8], columns: bool, now_unix: i64, out: &mut Vec<u8>) {
+        self.write_view(json, json, columns, now_unix, out);
+    }
+
+    fn write_view(&self, json: &[u8], stored: &[u8], columns: bool, now_unix: i64, out: &mut Vec<u8>) {
+        if self.format == Format::Protobuf {
+            let mut view = Vec::new();
+            let json = match self.view {
+                View::PartialObjectMetadata | View::PartialObjectMetadataList => {
+                    partial::encode(&self.kind, stored, self.view_version, &mut view);
+                    &view
+                }
+                View::Object | View::Table => json,
+            };
+            // Protobuf is only negotiated for kinds in the catalog, so this cannot fail.
+            protobuf::encode_body(json, out);
+            return;
+        }
+        match self.view {
+            View::Object => out.extend_from_slice(json),
+            View::Table => {
+                let revision = partial::resource_version(stored);
+                let columns =
+                    columns || self.kind.descriptor.hooks.table.is_some_and(|printer| printer.repeats_columns);
+                table::write_head(self.view_version, &revision, columns.then_some(&*self.kind), out);
+                let metadata = partial::metadata(&self.kind, stored);
+                self.write_row(json, stored, (*metadata).into(), now_unix, out);
+                out.extend_from_slice(table::TAIL);
+            }
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => {
+                partial::encode(&self.kind, stored, self.view_version, out);
+            }
+        }
+    }
+}

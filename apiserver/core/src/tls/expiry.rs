@@ -1,0 +1,78 @@
+//! Tracks when a front-end's own certificates and CAs expire, for its metrics, its log and the status page.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use kuorum_certificates::expiry::Expiry;
+use kuorum_certificates::pem;
+use parking_lot::Mutex;
+use rustls_pki_types::pem::SectionKind;
+
+use super::{Certificates, read};
+use crate::clock::unix_now;
+use crate::options::Config;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The expiry of each certificate and CA bundle, by label, in seconds since the Unix epoch.
+#[derive(Default)]
+pub struct Expiries(Mutex<BTreeMap<&'static str, i64>>);
+
+impl Expiries {
+    pub fn list(&self) -> BTreeMap<&'static str, i64> {
+        self.0.lock().clone()
+    }
+
+    /// Follows the certificates, and logs each one that expires soon or has expired once a day. A file that becomes
+    /// invalid keeps its last value, like the certificate that stays in use.
+    pub async fn monitor(&self, config: &Config, serving: &Certificates) {
+        let mut logged = BTreeMap::new();
+        loop {
+            let files = files(config).into_iter().map(|(name, path)| (name, path.and_then(read_expiry)));
+            for (name, expiry) in serving.expiries().into_iter().chain(files) {
+                let Some(expiry) = expiry else { continue };
+                self.0.lock().insert(name, expiry.not_after());
+                let now = unix_now();
+                let day = expiry.days_left_if_due(now).map(|days| (expiry.not_after(), days));
+                if day.is_some_and(|day| logged.insert(name, day) != Some(day)) {
+                    log(&expiry, now);
+                }
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Sets the gauges in the current recorder.
+    pub fn record_metrics(&self) {
+        for (name, not_after) in self.list() {
+            metrics::gauge!("kuorum_certificate_expiration_timestamp_seconds", "certificate" => name)
+                .set(not_after as f64);
+        }
+    }
+}
+
+fn read_expiry(path: &Path) -> Option<Expiry> {
+    let sections = pem::sections(&read(path).ok()?).ok()?;
+    let certificates = sections.into_iter().filter(|(kind, _)| *kind == SectionKind::Certificate);
+    Expiry::of(path, certificates.map(|(_, der)| der))
+}
+
+fn log(expiry: &Expiry, now: i64) {
+    match expiry.has_passed(now) {
+        true => tracing::error!("{}; renew it", expiry.describe(now)),
+        false => tracing::warn!("{}; renew it", expiry.describe(now)),
+    }
+}
+
+fn files(config: &Config) -> [(&'static str, Option<&Path>); 7] {
+    [
+        ("client-ca", config.client_ca_file.as_deref()),
+        ("store-client", config.storage_certfile.as_deref()),
+        ("store-ca", config.storage_cafile.as_deref()),
+        ("kubelet-client", config.backends.kubelet_client_certificate.as_deref()),
+        ("kubelet-ca", config.backends.kubelet_certificate_authority.as_deref()),
+        ("front-proxy-client", config.backends.proxy_client_cert_file.as_deref()),
+        ("front-proxy-ca", config.authentication.requestheader_client_ca_file.as_deref()),
+    ]
+}

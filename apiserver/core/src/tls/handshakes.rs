@@ -1,0 +1,113 @@
+//! TLS handshake configuration: versions, cipher suites, and the CAs that are advertised to clients.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use kuorum_certificates::Roots;
+use kuorum_certificates::ciphers::{self, Protocols};
+use kuorum_certificates::tls::AnyClient;
+use rustls::{CipherSuite, ServerConfig, SupportedProtocolVersion};
+use tokio::net::TcpStream;
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use super::{Certificates, ClientCa, TlsError};
+
+static TLS13_ONLY: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13];
+
+/// Accepts TLS connections, and chooses their cipher suite as Go does.
+#[derive(Clone)]
+pub struct TlsAcceptor {
+    client_order: Arc<ServerConfig>,
+    /// Prefers AES-128, which takes less CPU time than the AES-256 that OpenSSL lists first.
+    server_order: Arc<ServerConfig>,
+}
+
+impl TlsAcceptor {
+    pub async fn accept(&self, socket: TcpStream) -> std::io::Result<TlsStream<TcpStream>> {
+        let start = LazyConfigAcceptor::new(Default::default(), socket).await?;
+        let in_client_order = prefers_chacha(start.client_hello().cipher_suites());
+        start.into_stream(if in_client_order { &self.client_order } else { &self.server_order }.clone()).await
+    }
+}
+
+/// A client lists ChaCha20 first if its CPU has no AES instructions.
+fn prefers_chacha(offered: &[CipherSuite]) -> bool {
+    offered.iter().find_map(|suite| suite.as_str()).is_some_and(|name| name.contains("CHACHA20"))
+}
+
+/// Provides the TLS acceptor, rebuilding it when a client CA is reloaded.
+pub struct TlsAcceptors {
+    certificates: Arc<Certificates>,
+    /// The client CA and the front proxy CA.
+    client_cas: Vec<Arc<ClientCa>>,
+    protocols: Protocols,
+    /// The acceptor, and the CA generations that it was built for.
+    current: ArcSwap<(Vec<u64>, TlsAcceptor)>,
+}
+
+impl TlsAcceptors {
+    /// Prefers h2 over http/1.1, and accepts `min_version` or newer with the named cipher suites (all if none are
+    /// named).
+    pub fn new(
+        certificates: Arc<Certificates>,
+        client_cas: Vec<Arc<ClientCa>>,
+        min_version: &str,
+        cipher_suites: &[String],
+    ) -> Result<Self, TlsError> {
+        let allowed = if min_version == "VersionTLS13" { TLS13_ONLY } else { rustls::ALL_VERSIONS };
+        let protocols = Protocols::select(allowed, cipher_suites)
+            .map_err(|error| TlsError::Protocol(rustls::Error::General(error)))?;
+        for name in ciphers::weak_suites(cipher_suites) {
+            tracing::warn!(name, "cipher suite is weak; not offering it");
+        }
+        let generations = generations(&client_cas);
+        let acceptor = build_acceptor(&certificates, &client_cas, &protocols)?;
+        let current = ArcSwap::from_pointee((generations, acceptor));
+        Ok(TlsAcceptors { certificates, client_cas, protocols, current })
+    }
+
+    /// Returns the acceptor for the next handshake.
+    pub fn acceptor(&self) -> TlsAcceptor {
+        let current = self.current.load();
+        let generations = generations(&self.client_cas);
+        if current.0 == generations {
+            return current.1.clone();
+        }
+        match build_acceptor(&self.certificates, &self.client_cas, &self.protocols) {
+            Ok(acceptor) => {
+                self.current.store(Arc::new((generations, acceptor.clone())));
+                acceptor
+            }
+            Err(error) => {
+                tracing::error!(%error, "TLS settings failed to reload; handshakes still name the previous client CAs");
+                current.1.clone()
+            }
+        }
+    }
+}
+
+fn generations(client_cas: &[Arc<ClientCa>]) -> Vec<u64> {
+    client_cas.iter().map(|ca| ca.generation()).collect()
+}
+
+fn build_acceptor(
+    certificates: &Arc<Certificates>,
+    client_cas: &[Arc<ClientCa>],
+    Protocols { provider, versions }: &Protocols,
+) -> Result<TlsAcceptor, TlsError> {
+    let builder = ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(versions)?;
+    let bundles: Vec<Arc<Roots>> = client_cas.iter().filter_map(|ca| ca.roots()).collect();
+    let builder = if bundles.is_empty() {
+        // Without a CA a certificate is useless, and requesting one would make browsers prompt for it.
+        builder.with_no_client_auth()
+    } else {
+        let ca_names = Roots::subjects(bundles.iter().map(|roots| &**roots));
+        builder.with_client_cert_verifier(Arc::new(AnyClient { ca_names }))
+    };
+    let mut config = builder.with_cert_resolver(certificates.clone());
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    let client_order = Arc::new(config.clone());
+    config.ignore_client_order = true;
+    Ok(TlsAcceptor { client_order, server_order: Arc::new(config) })
+}

@@ -1,0 +1,46 @@
+//! Scheduling stage: charges the CPU time of a request to its user, and moves a request with a large input off the
+//! runtime's worker thread.
+
+use http_body::Body as _;
+use kuorum_apiserver_core::app::health;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::Request;
+use kuorum_apiserver_core::overload::cpu_isolation;
+
+use super::{Stage, StageResult};
+
+/// A body or stored object of this size takes about a millisecond to decode, validate and encode.
+const OBJECT_BYTES_MAX: usize = 32 << 10;
+/// A query beyond this size holds selectors with hundreds of terms.
+const QUERY_BYTES_MAX: usize = 2 << 10;
+
+pub struct Scheduling<N>(pub N);
+
+impl<N: Stage<Request>> Stage<Request> for Scheduling<N> {
+    async fn run(&self, request: &Request, payload: Payload) -> StageResult {
+        // A probe must not queue behind other requests of the same user.
+        let is_probe = health::is_probe(request.info().path);
+        let _permit = if is_probe { None } else { request.app.executor.charge_to(&request.user.name).await };
+        if !is_probe && has_large_input(request, &payload) {
+            cpu_isolation::offload().await;
+        }
+        self.0.run(request, payload).await
+    }
+}
+
+fn has_large_input(request: &Request, payload: &Payload) -> bool {
+    payload.0.size_hint().upper().is_none_or(|bytes| bytes > OBJECT_BYTES_MAX as u64)
+        || request.parts().uri.query().is_some_and(|query| query.len() > QUERY_BYTES_MAX)
+        || written_object_bytes(request).is_some_and(|bytes| bytes > OBJECT_BYTES_MAX)
+}
+
+/// The size of the stored object that a request changes or deletes.
+fn written_object_bytes(request: &Request) -> Option<usize> {
+    let info = request.info();
+    if info.is_read_only() || info.name().is_empty() {
+        return None;
+    }
+    let resource = super::overload::work::resource(request)?;
+    let namespace = if resource.spec().namespaced { info.namespace } else { "" };
+    Some(resource.get(namespace, info.name())?.json_len())
+}

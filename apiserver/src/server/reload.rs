@@ -1,0 +1,35 @@
+//! The tasks that keep certificates, keys and configuration files current.
+
+use std::sync::Arc;
+
+use kuorum_apiserver_core::app::background::Background;
+use kuorum_apiserver_core::auth::setup::run_reload_loop;
+use kuorum_apiserver_core::encryption;
+use kuorum_apiserver_core::tls::Certificates;
+use kuorum_auth::authn::service_account::Issuer;
+
+/// Reloads certificates, keys and configuration files when they change.
+pub fn watch_files(tasks: &Background, certificates: Arc<Certificates>) {
+    let (app, authenticator) = (&tasks.app, &tasks.app.authenticator);
+    tasks.spawn_supervised("serving-certificates", &certificates, |files| async move { files.watch_files().await });
+    tasks.spawn_supervised("certificate-expiry", app, move |app| {
+        let certificates = certificates.clone();
+        async move { app.expiries.monitor(&app.config, &certificates).await }
+    });
+    for ca in authenticator.client_ca.iter().chain(authenticator.front_proxy.as_ref().map(|proxy| &proxy.ca)) {
+        tasks.spawn_supervised("client-ca", ca, |ca| async move { ca.watch_file().await });
+    }
+    if let Some(signer) = authenticator.issuer.as_ref().and_then(Issuer::external_signer) {
+        tasks.spawn_supervised("signer-keys", signer, |signer| async move { signer.run_key_refresh().await });
+    }
+    if let Some(keys) = app.encryption.get() {
+        let store = app.store.clone();
+        tasks.spawn_supervised("encryption-keys", keys, move |keys| encryption::run(keys, store.clone()));
+    }
+    tasks.spawn_supervised("authentication-config", app, |app| async move {
+        run_reload_loop(&app.config, &app.authenticator).await
+    });
+    tasks.spawn_supervised("authorization-config", app, |app| async move {
+        app.authorization.watch_file(&app.config.authorization).await
+    });
+}

@@ -1,0 +1,40 @@
+//! Helpers for the action subresources: binding, eviction and token.
+
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_core::objects::identity::ensure_namespace_matches;
+use kuorum_apiserver_core::objects::{decode, fence, managed_fields};
+use kuorum_apiserver_core::request::options::{WriteOperation, WriteOptions};
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_schema::{Value, gated};
+
+/// Decodes the body of an action, which must be in the request's namespace.
+pub async fn decode_body(
+    request: &ResourceRequest<'_>,
+    payload: Payload,
+    (group, version, kind): (&str, &str, &str),
+    set_defaults: fn(&mut Value),
+) -> Result<(Value, WriteOptions), ApiError> {
+    let format = decode::body_format(request)?;
+    let body = payload.read().await?;
+    let options = WriteOptions::parse(request.query, WriteOperation::Create)?;
+    let schema = kuorum_schema::catalog()
+        .kind(group, version, kind)
+        .ok_or_else(|| ApiError::internal(format!("the catalog has no {kind}")))?;
+    let expected = decode::ExpectedKind { group, version, kind, schema: &schema };
+    let served = request.app.kinds.load();
+    let mut object =
+        decode::typed(&served.registry, &body, format, expected, options.field_validation, request.warnings)?;
+    gated::drop_disabled(&mut object, &schema, &Value::Null, request.app.features());
+    ensure_namespace_matches(request, &mut object)?;
+    set_defaults(&mut object);
+    managed_fields::record_action(
+        request,
+        &mut object,
+        &schema,
+        &managed_fields::manager_name(request.headers, &options),
+    );
+    // Actions are admitted outside a transaction that could compare the admission epoch, so they need a fence.
+    fence(request.app, request.deadline).await?;
+    Ok((object, options))
+}

@@ -1,0 +1,94 @@
+//! The subresources that connect to a kubelet or pod: log, exec, attach, portforward and proxy.
+
+mod kubelet;
+mod links;
+mod logs;
+mod proxies;
+pub mod spdy;
+mod streams;
+mod translate;
+mod tunnel;
+
+use std::sync::Arc;
+
+use kuorum_apiserver_admission::{Chain, Operation, Review};
+use kuorum_apiserver_core::auth::permission;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::{Request, ResourceRequest, Response};
+use kuorum_apiserver_core::objects::{ObjectStorage, fence, omit_empty};
+use kuorum_apiserver_core::request::query::{Query, parse_uint};
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_kinds::kind::Kind;
+use kuorum_schema::api::core_v1::{PodExecOptions, PodPortForwardOptions, PodProxyOptions};
+use kuorum_schema::features::Gate;
+use kuorum_schema::{Value, Verb, json};
+
+pub async fn respond(
+    base: &Request,
+    admission: &Chain,
+    kind: &Arc<Kind>,
+    payload: Payload,
+) -> Result<Response, ApiError> {
+    let (request, info) = (&ResourceRequest::new(base, kind), base.info());
+    let Some(options_kind) = kind.descriptor.subresource(info.subresource()).and_then(|subresource| subresource.kind)
+    else {
+        return logs::stream_logs(request).await;
+    };
+    if request.query.get("dryRun").is_some() {
+        return Err(ApiError::bad_request("dryRun is not supported"));
+    }
+    let mut options = connect_options(request, options_kind.2)?;
+    fence(request.app, request.deadline).await?;
+    let mut review = Review::new(request, Operation::Connect, false).with_object_kind("", "v1", options_kind.2);
+    admission.admit(&mut review, Some(&mut options), None).await?;
+    admission.validate(&review, Some(&options), None).await?;
+    if info.subresource() == "proxy" {
+        return proxies::proxy_request(request, PodProxyOptions::of(&options).path(), payload).await;
+    }
+    if info.verb != Verb::Create && request.app.features().enabled(Gate::AuthorizePodWebsocketUpgradeCreatePermission) {
+        // A GET can open a WebSocket with the same effect as a POST, so it also requires the `create` permission.
+        permission::authorize_in_handler(&request.app.authorization, request.user, info, Verb::Create.as_str()).await?;
+    }
+    streams::open(request, &options).await
+}
+
+/// Converts the query to the options object that admission receives and may mutate.
+fn connect_options(request: &ResourceRequest<'_>, kind: &str) -> Result<Value, ApiError> {
+    let (query, info) = (request.query, request.info);
+    let mut options = json!({"apiVersion": "v1", "kind": kind});
+    match info.subresource() {
+        "proxy" => {
+            let rest = if info.rest().is_empty() { String::new() } else { format!("/{}", info.rest()) };
+            let path = rest + if info.path.ends_with('/') { "/" } else { "" };
+            PodProxyOptions::of_mut(&mut options).path_mut().set(path);
+        }
+        "portforward" => PodPortForwardOptions::of_mut(&mut options).ports_mut().set(parse_ports(query)?),
+        _ => {
+            options[PodExecOptions::CONTAINER] = query.text("container").into();
+            let flags = [PodExecOptions::STDIN, PodExecOptions::STDOUT, PodExecOptions::STDERR, PodExecOptions::TTY];
+            for flag in flags.into_iter().filter(|flag| query.flag(flag.as_str())) {
+                options[flag] = true.into();
+            }
+        }
+    }
+    let mut options = omit_empty(options);
+    if info.subresource() == "exec" {
+        options[PodExecOptions::COMMAND] = query.get("command").map(|_| query.all("command").collect::<Value>()).into();
+    }
+    Ok(options)
+}
+
+/// Parses `ports`, which may be comma-separated or repeated.
+fn parse_ports(query: &Query<'_>) -> Result<Vec<u16>, ApiError> {
+    let number = |port: &str| {
+        u16::try_from(parse_uint(port)?).map_err(|_| format!("strconv.ParseUint: parsing {port:?}: value out of range"))
+    };
+    let ports: Result<_, String> = query.all("ports").flat_map(|ports| ports.split(',')).map(number).collect();
+    ports.map_err(|error| ApiError::bad_request(format!("cannot convert to []int32: {error}")))
+}
+
+/// Returns the cached object of the requested kind.
+fn get_cached(request: &ResourceRequest<'_>, name: &str) -> Result<Value, ApiError> {
+    let objects = ObjectStorage::new(request)?;
+    objects.resource.get(objects.namespace(), name).map(|object| object.value()).ok_or_else(|| objects.not_found(name))
+}

@@ -1,0 +1,126 @@
+//! `pods/log`: streams a container's log from the kubelet.
+
+use futures_util::StreamExt;
+use http::{Method, StatusCode};
+use http_body_util::BodyExt;
+use kuorum_apiserver_core::backends::proxy;
+use kuorum_apiserver_core::body::Body;
+use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::objects::fence;
+use kuorum_apiserver_core::request::negotiate::{Accept, Offer, Views};
+use kuorum_apiserver_core::request::query::{Query, encode_query};
+use kuorum_apiserver_core::response::{respond, websocket};
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_kinds::field::{Errors, FieldError};
+use kuorum_outbound::redirect_target;
+use kuorum_schema::api::core_v1::Pod;
+use kuorum_schema::features::Gate;
+use kuorum_schema::time::Timestamp;
+
+use super::get_cached;
+use super::kubelet::{Kubelet, resolve_container};
+
+pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
+    let (base, query) = (request.base, request.query);
+    // Logs are text and errors are objects, so the client must accept both.
+    let offer = Offer { views: Views::All, cbor: request.app.features().enabled(Gate::CBORServingAndStorage) };
+    Accept::check_routable(request.headers, offer.media_types().chain(["text/plain"]))?;
+    Accept::negotiate(request.headers, None, offer)?;
+    let errors = validate_log_options(query)?;
+    if !errors.is_empty() {
+        return Err(ApiError::invalid("", "PodLogOptions", request.info.name(), &errors));
+    }
+    fence(request.app, request.deadline).await?;
+    let pod = get_cached(request, request.info.name())?;
+    let container = resolve_container(&pod, query.text("container"))?;
+    if Pod::of(&pod).spec().node_name().is_empty() {
+        return Ok(respond::empty(StatusCode::NO_CONTENT));
+    }
+    let url = format!(
+        "{}/{container}{}",
+        Kubelet::for_pod(base, &pod)?.url("containerLogs", request.info),
+        kubelet_query(query)?
+    );
+    let clients = &request.app.node_clients;
+    let client =
+        if query.flag("insecureSkipTLSVerifyBackend") { &clients.unverified_kubelet } else { &clients.kubelet };
+    let kubelet_response = proxy::send(base, client, proxy::new_request(Method::GET, &url)?)
+        .await
+        .map_err(|error| ApiError::plain_500(error.format_with_request("Get", &url)))?;
+    if let Some(target) = redirect_target(&kubelet_response) {
+        return Err(ApiError::plain_500(format!("Get {target:?}: redirects forbidden")));
+    }
+    if !kubelet_response.status().is_success() {
+        return Err(kubelet_error(
+            request,
+            kubelet_response.status(),
+            proxy::read_error_body(base, kubelet_response.into_body()).await,
+        ));
+    }
+    // As in kube-apiserver, an interrupted log ends without an error.
+    let lines = kubelet_response.into_body().into_data_stream().scan((), |(), part| std::future::ready(part.ok()));
+    let response = respond::with_bytes(StatusCode::OK, "", "text/plain")
+        .map(|_| Body::stream(lines.take_until(request.app.drain.clone().cancelled_owned())));
+    Ok(websocket::upgrade_log_if_requested(base, response))
+}
+
+fn kubelet_query(query: &Query<'_>) -> Result<String, ApiError> {
+    let flags = ["follow", "previous", "timestamps"].into_iter().filter(|flag| query.flag(flag));
+    let mut pairs: Vec<_> = flags.map(|flag| (flag, "true".to_owned())).collect();
+    for key in ["sinceSeconds", "tailLines", "limitBytes"] {
+        pairs.extend(query.integer(key)?.map(|number| (key, number.to_string())));
+    }
+    pairs.extend(
+        Timestamp::parse(query.text("sinceTime"))
+            .map(|time| ("sinceTime", Timestamp { nanos: 0, ..time }.to_rfc3339())),
+    );
+    Ok(encode_query(pairs.iter().map(|(key, value)| (*key, value.as_str()))))
+}
+
+fn kubelet_error(request: &ResourceRequest<'_>, code: StatusCode, text: String) -> ApiError {
+    let reason = match code.as_u16() {
+        400 => return ApiError::bad_request(text),
+        500 => return ApiError::internal(text),
+        401 => "Unauthorized",
+        403 => "Forbidden",
+        404 => "NotFound",
+        405 => "MethodNotAllowed",
+        409 => "Conflict",
+        429 => "TooManyRequests",
+        503 => "ServiceUnavailable",
+        504 => "Timeout",
+        501.. => "InternalError",
+        _ => "",
+    };
+    let name = request.info.name();
+    let message = format!("{} ( pods/log {name})", kuorum_outbound::status_text(code, &text));
+    ApiError::new(if code.is_informational() { StatusCode::BAD_GATEWAY } else { code }, reason, message)
+        .with_object("", "pods/log", name)
+}
+
+fn validate_log_options(query: &Query<'_>) -> Result<Errors, ApiError> {
+    let mut errors = Errors::new();
+    let since = query.text("sinceTime");
+    if !matches!(since, "" | "null") {
+        Timestamp::parse(since).map_err(|error| ApiError::bad_request(error.to_string()))?;
+    }
+    let positive = |key: &str, errors: &mut Errors| -> Result<(), ApiError> {
+        if let Some(value) = query.integer(key)?.filter(|v| *v < 1) {
+            errors.push(FieldError::invalid(key, &value.into(), "must be greater than 0"));
+        }
+        Ok(())
+    };
+    if let Some(value) = query.integer("tailLines")?.filter(|v| *v < 0) {
+        errors.push(FieldError::invalid("tailLines", &value.into(), "must be greater than or equal to 0"));
+    }
+    positive("limitBytes", &mut errors)?;
+    if query.get("sinceSeconds").is_some() && query.get("sinceTime").is_some() {
+        errors.push(FieldError::forbidden("[]", "at most one of `sinceTime` or `sinceSeconds` may be specified"));
+    } else {
+        positive("sinceSeconds", &mut errors)?;
+    }
+    if query.get("stream").is_some() {
+        errors.push(FieldError::forbidden("stream", "may not be specified"));
+    }
+    Ok(errors)
+}

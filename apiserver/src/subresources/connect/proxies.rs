@@ -1,0 +1,202 @@
+//! The `proxy` subresource of nodes, pods and services.
+
+use http::header::{CACHE_CONTROL, HOST, LOCATION};
+use http::{HeaderValue, Method, StatusCode};
+use kuorum_apiserver_core::backends::proxy;
+use kuorum_apiserver_core::backends::service::host_port;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::request::query::{encode_path, parse_int};
+use kuorum_apiserver_core::request::upgrade::is_upgrade;
+use kuorum_apiserver_core::response::compression::accepts_gzip;
+use kuorum_apiserver_core::response::respond;
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_outbound::{Client, NOT_ALLOWED};
+use kuorum_schema::api::core_v1::{ContainerPort, EndpointAddress, Endpoints, Pod, Service};
+use kuorum_schema::names::ip::{is_global_unicast, parse_ip_sloppy};
+use kuorum_schema::url::clean_path;
+use rand::seq::IndexedRandom;
+
+use super::get_cached;
+use super::kubelet::Kubelet;
+use super::links::LinkRewriter;
+
+/// A proxy target in the form `[scheme:]name[:port]`.
+#[derive(Debug, PartialEq)]
+struct SchemeNamePort<'a> {
+    scheme: Option<&'a str>,
+    name: &'a str,
+    port: &'a str,
+}
+
+struct ProxyTarget<'a> {
+    client: &'a Client,
+    scheme: &'a str,
+    /// `host[:port]`
+    address: String,
+}
+
+pub async fn proxy_request(request: &ResourceRequest<'_>, path: &str, payload: Payload) -> Result<Response, ApiError> {
+    let (base, parts) = (request.base, request.base.parts());
+    let ProxyTarget { client, scheme, address } = resolve_target(request)?;
+    let query = parts.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+    let prefix = encode_path(
+        request
+            .info
+            .path
+            .trim_end_matches('/')
+            .strip_suffix(request.info.rest())
+            .unwrap_or_default()
+            .trim_end_matches('/'),
+    );
+    let upgrades = is_upgrade(&parts.headers);
+    if path.is_empty() && !upgrades && matches!(parts.method, Method::GET | Method::HEAD) {
+        // Redirect to a trailing slash, which the page's relative links need.
+        let mut redirect = respond::empty(StatusCode::MOVED_PERMANENTLY);
+        proxy::set_header(redirect.headers_mut(), LOCATION, &format!("/{}/{query}", prefix.trim_start_matches('/')));
+        return Ok(redirect);
+    }
+    let path = encode_path(&clean_path(path));
+    let mut outgoing = proxy::forwarded_request(base, &format!("{scheme}://{address}{path}{query}"), payload)?;
+    if upgrades {
+        return proxy::upgrade(base, client, outgoing).await;
+    }
+    proxy::set_header(outgoing.headers_mut(), "x-forwarded-uri", &format!("{prefix}{path}"));
+    let front_end_host =
+        outgoing.headers().get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default().to_owned();
+    let backend_response = proxy::send(base, client, outgoing).await.map_err(|message| match message.to_string() {
+        message if message == NOT_ALLOWED => ApiError::bad_request(message),
+        message => unavailable(format!("error trying to reach service: {message}")),
+    })?;
+    let mut response = proxy::relay_response(base, backend_response);
+    if let Some(entry) = response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, private")) {
+        response.headers_mut().append(CACHE_CONTROL, entry);
+    }
+    LinkRewriter {
+        prefix,
+        server: address,
+        front_end: front_end_host,
+        client_accepts_gzip: accepts_gzip(request.headers),
+    }
+    .rewrite(response)
+    .await
+}
+
+fn resolve_target<'a>(request: &ResourceRequest<'a>) -> Result<ProxyTarget<'a>, ApiError> {
+    let (clients, descriptor) = (&request.app.node_clients, &request.kind.descriptor);
+    let invalid =
+        || ApiError::bad_request(format!("invalid {} request {:?}", descriptor.singular, request.info.name()));
+    let named = SchemeNamePort::parse(request.info.name()).ok_or_else(invalid)?;
+    let port = || {
+        (!named.port.is_empty()).then(|| named.port.parse::<u16>().map(i64::from)).transpose().map_err(|_| invalid())
+    };
+    let (mut client, mut scheme) = (&clients.workload, named.scheme.unwrap_or("http"));
+    let (host, port) = match descriptor.plural {
+        "services" => pick_endpoint(request, &named).and_then(|(host, port)| Ok((check_allowed(&host)?, port)))?,
+        "nodes" => {
+            let kubelet = Kubelet::for_node(request.app, &get_cached(request, named.name)?)?;
+            let port = port()?.unwrap_or(kubelet.port);
+            if port == kubelet.port {
+                (client, scheme) = (&clients.proxied_kubelet, "https");
+            }
+            (check_allowed(&kubelet.host)?, Some(port))
+        }
+        _ => {
+            let pod = get_cached(request, named.name)?;
+            let first = Pod::of(&pod)
+                .spec()
+                .containers()
+                .iter()
+                .find_map(|container| container.ports().first().map(ContainerPort::container_port));
+            (check_allowed(Pod::of(&pod).status().pod_ip())?, port()?.or(first))
+        }
+    };
+
+    Ok(ProxyTarget {
+        client,
+        scheme,
+        address: host_port(&host, port.unwrap_or(if scheme == "https" { 443 } else { 80 })),
+    })
+}
+
+/// Rejects loopback, link-local and other non-global addresses. Host names are checked when they are resolved.
+fn check_allowed(host: &str) -> Result<String, ApiError> {
+    match parse_ip_sloppy(host) {
+        Some(ip) if is_global_unicast(ip) => Ok(ip.to_string()),
+        None if !host.is_empty() && !host.contains(':') => Ok(host.to_owned()),
+        _ => Err(ApiError::bad_request(NOT_ALLOWED)),
+    }
+}
+
+/// Picks a random pod endpoint for a Service port, which is given by number or name.
+fn pick_endpoint(
+    request: &ResourceRequest<'_>,
+    SchemeNamePort { name, port, .. }: &SchemeNamePort<'_>,
+) -> Result<(String, Option<i64>), ApiError> {
+    let no_endpoints = |name: &str| unavailable(format!("no endpoints available for service {name:?}"));
+    let (namespace, mut port) = (request.info.namespace, (*port).to_owned());
+    if let Ok(number) = parse_int(&port) {
+        let service = get_cached(request, name)?;
+        let service_port = Service::of(&service).spec().ports().iter().find(|port| port.port() == number);
+        port = service_port
+            .ok_or_else(|| unavailable(format!("no service port {number} found for service {name:?}")))?
+            .name()
+            .to_owned();
+    }
+    let ((_, endpoints), (_, pods)) =
+        (request.app.resource_named("", "v1", "endpoints")?, request.app.resource_named("", "v1", "pods")?);
+    // Without Endpoints, kube-apiserver reports the Service as not found.
+    let endpoints = endpoints.get(namespace, name).ok_or_else(|| ApiError::not_found("", "services", name))?.value();
+    // Only accept real pod IPs. Otherwise anyone who may write Endpoints could reach any address through the front-end.
+    let is_pod = |address: &&EndpointAddress| {
+        let pod = pods.get(namespace, address.target_ref().name()).map(|pod| pod.value()).unwrap_or_default();
+        address.target_ref().namespace() == namespace
+            && Pod::of(&pod).status().pod_ips().iter().any(|entry| entry.ip() == address.ip())
+    };
+    let (subsets, mut candidates) = (Endpoints::of(&endpoints).subsets(), Vec::new());
+    for subset in subsets {
+        if let Some(port) = subset.ports().iter().find(|entry| entry.name() == port) {
+            candidates.extend(
+                subset.addresses().iter().filter(is_pod).map(|address| (address.ip().to_owned(), Some(port.port()))),
+            );
+        }
+    }
+    candidates
+        .choose(&mut rand::rng())
+        .cloned()
+        .ok_or_else(|| no_endpoints(if subsets.is_empty() { name } else { request.info.name() }))
+}
+
+fn unavailable(message: String) -> ApiError {
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
+}
+
+impl<'a> SchemeNamePort<'a> {
+    fn parse(text: &'a str) -> Option<Self> {
+        let (scheme, name, port) = match text.split(':').collect::<Vec<_>>()[..] {
+            [name] => (None, name, ""),
+            [name, port] | ["", name, port] => (None, name, port),
+            [scheme @ ("http" | "https"), name, port] => (Some(scheme), name, port),
+            _ => return None,
+        };
+        (!name.is_empty()).then_some(SchemeNamePort { scheme, name, port })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn proxies_are_addressed_by_scheme_name_and_port() {
+        assert_eq!(SchemeNamePort::parse("web"), Some(SchemeNamePort { scheme: None, name: "web", port: "" }));
+        assert_eq!(SchemeNamePort::parse("web:80"), Some(SchemeNamePort { scheme: None, name: "web", port: "80" }));
+        assert_eq!(
+            SchemeNamePort::parse("https:web:"),
+            Some(SchemeNamePort { scheme: Some("https"), name: "web", port: "" })
+        );
+        for bad in ["", ":80", "ftp:web:21", "a:b:c:d"] {
+            assert_eq!(SchemeNamePort::parse(bad), None, "{bad}");
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! Eviction: deletes a pod if its PodDisruptionBudget allows it. Upstream: `EvictionREST`.
+
+use http::StatusCode;
+use kuorum_apiserver_admission::{Chain, Operation, Review};
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::clock::{now, unix_now};
+use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::objects::conditions::set_condition;
+use kuorum_apiserver_core::objects::retry::{Observed, retry};
+use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason};
+use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage, encode_for_store, managed_fields, store_error};
+use kuorum_apiserver_core::request::options::WriteOptions;
+use kuorum_apiserver_core::response::api_response;
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_cache::Txn;
+use kuorum_kinds::field::FieldError;
+use kuorum_kinds::metadata::object_meta;
+use kuorum_schema::api::core_v1::Pod;
+use kuorum_schema::api::meta_v1::Condition;
+use kuorum_schema::api::policy_v1::{Eviction, PodDisruptionBudget};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
+use kuorum_schema::selector::Selector;
+use kuorum_schema::value::ToValue;
+use kuorum_schema::{Value, object};
+
+use super::action;
+use crate::verbs::delete::decision::{DeleteDecision, decide};
+use crate::verbs::delete::options::{DeleteOptions, IGNORE_READ_ERRORS};
+use crate::verbs::delete::{self, DeleteAttempt};
+
+/// `Retry-After` for an eviction whose budget has not been processed by its controller yet.
+const RETRY_AFTER_SECONDS: u32 = 10;
+/// Maximum number of evictions that a budget's controller has not confirmed yet. Upstream: `MaxDisruptedPodSize`.
+const DISRUPTED_PODS_MAX: usize = 2000;
+
+/// POST pods/eviction: a deletion that disruption budgets must allow.
+pub async fn evict(request: &ResourceRequest<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
+    let (mut object, options) = action::decode_body(request, payload, ("policy", "v1", "Eviction"), |_| ()).await?;
+    let mut review =
+        Review::new(request, Operation::Create, options.dry_run).with_object_kind("policy", "v1", "Eviction");
+    admission.admit(&mut review, Some(&mut object), None).await?;
+    if object_meta(&object).name() != request.info.name() {
+        return Err(ApiError::bad_request("name in URL does not match name in Eviction object"));
+    }
+    let delete_options = Eviction::of(&object).delete_options();
+    let from_query: Vec<&str> = request.query.all("dryRun").collect();
+    let from_body: Vec<&str> = delete_options.dry_run().iter().collect();
+    if !from_query.is_empty() && !from_body.is_empty() && from_query != from_body {
+        let (from_query, from_body) = (from_query.join(" "), from_body.join(" "));
+        let message = format!("Non-matching dry-run options in request and content: [{from_query}] and [{from_body}]");
+        return Err(ApiError::plain_500(message));
+    }
+    if delete_options[IGNORE_READ_ERRORS] == true {
+        let message = "can not be set for pod eviction, try after removing the option";
+        let error = FieldError::invalid(format!("deleteOptions.{IGNORE_READ_ERRORS}"), &true.into(), message);
+        return Err(ApiError::invalid("policy", "Eviction", request.info.name(), &[error]));
+    }
+    admission.validate(&review, Some(&object), None).await?;
+    let objects = ObjectStorage::new(request)?;
+    let observed = Observed::cached(&objects, objects.namespace(), request.info.name());
+    retry(observed, |observed| attempt(&objects, observed, delete_options, &options)).await?;
+    Ok(api_response::success(request, StatusCode::CREATED))
+}
+
+/// Decrements the budget and starts the pod's deletion in a single transaction.
+async fn attempt(
+    objects: &ObjectStorage<'_>,
+    observed: Observed<'_>,
+    delete_options: &Value,
+    options: &WriteOptions,
+) -> Result<(), AttemptError> {
+    let (request, mut pod) = (objects.request, observed.existing().await?);
+    let mut transaction = observed.transaction(objects.key(request.info.name()));
+    if needs_budget(Pod::of(&pod.value)) {
+        transaction.add(PreconditionReason::Budget, budget_update(request, &pod)?);
+    }
+    // kube-apiserver validates the options after the budget.
+    let mut delete_options = DeleteOptions::from_value(delete_options)?;
+    delete_options.dry_run |= options.dry_run;
+    delete::check_preconditions(request.kind, request.info.name(), &pod, &delete_options)?;
+    mark_disrupted(Pod::of_mut(&mut pod.value));
+    let decision = match decide(request.kind, &pod.value, &delete_options, unix_now()) {
+        // A pod that is terminating already still gets the condition.
+        DeleteDecision::Pending => DeleteDecision::Mark(pod.value.clone()),
+        decision => decision,
+    };
+    let removal = DeleteAttempt { objects, observed: &observed, current: &pod, dry_run: delete_options.dry_run };
+    removal.execute(decision, transaction).await.map(drop)
+}
+
+/// Sets the pod's `DisruptionTarget` condition.
+fn mark_disrupted(pod: &mut Pod) {
+    let status = pod.status_mut().or_insert();
+    set_condition(
+        status,
+        object!(Condition {
+            TYPE: "DisruptionTarget",
+            STATUS: "True",
+            REASON: "EvictionByEvictionAPI",
+            MESSAGE: "Eviction API: evicting",
+        }),
+    );
+}
+
+/// Finished, pending and terminating pods do not count against a budget. The inverse of upstream's `canIgnorePDB`.
+fn needs_budget(pod: &Pod) -> bool {
+    !matches!(pod.status().phase(), "Succeeded" | "Failed" | "Pending") && pod.metadata().deletion_timestamp().is_none()
+}
+
+/// Returns the write that decrements the budget covering the pod, or an empty transaction if none is needed.
+fn budget_update(request: &ResourceRequest<'_>, pod: &CurrentObject) -> Result<Txn, ApiError> {
+    let (kind, budgets) = request.app.resource_named("policy", "v1", "poddisruptionbudgets")?;
+    // A budget that cannot be decrypted might cover the pod.
+    budgets.check_all_readable(request.info.namespace).map_err(store_error)?;
+    let mut covering = Vec::new();
+    let mut cursor = budgets.snapshot().cursor(request.info.namespace, "");
+    while let Some(object) = cursor.next_object() {
+        let budget = object.value();
+        if covers(PodDisruptionBudget::of(&budget), pod.object.labels()) {
+            covering.push((object.clone(), budget));
+        }
+    }
+    if covering.len() > 1 {
+        return Err(ApiError::plain_500(
+            "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.",
+        ));
+    }
+    let Some((object, budget)) = covering.pop() else { return Ok(Txn::new()) };
+    let ready = Pod::of(&pod.value).status().conditions().iter().any(|c| c.r#type() == "Ready" && c.status() == "True");
+    if !ready && may_evict_unhealthy(PodDisruptionBudget::of(&budget)) {
+        return Ok(Txn::new());
+    }
+    let mut decremented =
+        check_and_decrement(PodDisruptionBudget::of(&budget), pod.object.name(), request.app.features())?;
+    managed_fields::record_server_write(request, &kind, "status", Some(&budget), &mut decremented);
+
+    let key = budgets.key(object.namespace(), object.name());
+    Ok(Txn::update(key, object.revision(), encode_for_store(&kind, &decremented)))
+}
+
+fn covers(budget: &PodDisruptionBudget, labels: kuorum_cache::Labels<'_>) -> bool {
+    let selector = budget.spec().selector();
+    if selector.is_null() {
+        return false;
+    }
+    let labels: Value =
+        labels.iter().map(|(k, v)| (k.to_owned(), Value::from(v))).collect::<kuorum_schema::Map>().into();
+    Selector::from_label_selector(selector).is_ok_and(|s| s.matches(&labels))
+}
+
+/// An unready pod may be evicted if the policy allows it, or if enough other pods are healthy.
+fn may_evict_unhealthy(budget: &PodDisruptionBudget) -> bool {
+    if budget.spec().unhealthy_pod_eviction_policy() == Some("AlwaysAllow") {
+        return true;
+    }
+    let status = budget.status();
+    status.desired_healthy() > 0 && status.current_healthy() >= status.desired_healthy()
+}
+
+/// Returns the budget with one disruption fewer, or fails with 429. Upstream: `checkAndDecrement`.
+fn check_and_decrement(budget: &PodDisruptionBudget, pod: &str, features: Features) -> Result<Value, ApiError> {
+    let name = budget.metadata().name();
+    let reject = |message: String, with_retry_after: bool| {
+        let error = ApiError::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            "TooManyRequests",
+            "Cannot evict pod as it would violate the pod's disruption budget.",
+        )
+        .with_cause("DisruptionBudget", message, "");
+        Err(if with_retry_after { error.retry_after(RETRY_AFTER_SECONDS) } else { error })
+    };
+    let observed_generation = budget.status().observed_generation();
+    if observed_generation < budget.metadata().generation() {
+        return reject(format!("The disruption budget {name} is still being processed by the server."), true);
+    }
+    if budget.status().disrupted_pods().len() > DISRUPTED_PODS_MAX {
+        let message = "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
+        let error = ApiError::forbidden("policy", "poddisruptionbudget", name, message);
+        let cause = format!(
+            "The disruption budget {name} does not allow evicting pods currently: too many pending evictions not \
+             confirmed by PDB controller"
+        );
+        return Err(if features.has(Change::EVICTION_CAUSE) {
+            error.with_cause("DisruptionBudget", cause, "")
+        } else {
+            error
+        });
+    }
+    let allowed = budget.status().disruptions_allowed();
+    if allowed <= 0 {
+        return reject(rejection_cause(budget), false);
+    }
+    let mut decremented = budget.to_value();
+    let status = PodDisruptionBudget::of_mut(&mut decremented).status_mut().or_insert();
+    status.disruptions_allowed_mut().set(allowed - 1);
+    status.disrupted_pods_mut().insert(pod, now());
+    if allowed == 1 {
+        let mut condition =
+            object!(Condition { TYPE: DISRUPTION_ALLOWED, STATUS: "False", REASON: "InsufficientPods", MESSAGE: "" });
+        Condition::of_mut(&mut condition).observed_generation_mut().copy_from(budget.status());
+        set_condition(status, condition);
+    }
+    Ok(decremented)
+}
+
+/// The budget condition that reports whether evictions are allowed.
+const DISRUPTION_ALLOWED: &str = "DisruptionAllowed";
+
+/// Explains why a budget allows no disruption.
+fn rejection_cause(budget: &PodDisruptionBudget) -> String {
+    let name = budget.metadata().name();
+    let healthy = budget.status().current_healthy();
+    let desired = budget.status().desired_healthy();
+    let condition = budget.status().conditions().iter().find(|c| c.r#type() == DISRUPTION_ALLOWED);
+    let failing = condition.filter(|c| c.status() == "False" && !c.message().is_empty());
+    let (reason, message) = failing.map_or(("", ""), |c| (c.reason(), c.message()));
+    let prefix = format!("The disruption budget {name} does not allow evicting pods currently");
+    match () {
+        () if reason == "SyncFailed" => format!("{prefix} because it failed sync: {message}"),
+        () if healthy <= desired => {
+            format!("The disruption budget {name} needs {desired} healthy pods and has {healthy} currently")
+        }
+        () if failing.is_some() => format!("{prefix} ({reason}): {message}"),
+        () => prefix,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema::json;
+
+    use kuorum_schema::features::Release;
+
+    use super::*;
+
+    #[test]
+    fn too_many_pending_evictions_have_a_cause_in_later_releases() {
+        let pending: kuorum_schema::Map =
+            (0..=DISRUPTED_PODS_MAX).map(|i| (format!("p{i}"), Value::from(now()))).collect();
+        let budget = json!({"metadata": {"name": "b"}, "status": {"disruptedPods": Value::from(pending)}});
+        for (release, has_cause) in [(Release::OLDEST, false), (Release::LATEST, true)] {
+            let error = check_and_decrement(PodDisruptionBudget::of(&budget), "p", Features::defaults(release));
+            let error = format!("{:?}", error.unwrap_err());
+            assert!(error.contains("DisruptedPods map too big"), "{error}");
+            assert_eq!(error.contains("too many pending evictions"), has_cause, "{error}");
+        }
+    }
+
+    #[test]
+    fn rejection_cause_explains_the_budget() {
+        let budget = |healthy: i64, status: &str, reason: &str, message: &str| {
+            let condition = json!({"type": DISRUPTION_ALLOWED, "status": status, "reason": reason, "message": message});
+            let status = json!({"currentHealthy": healthy, "desiredHealthy": 2, "conditions": [condition]});
+            json!({"metadata": {"name": "b"}, "status": status})
+        };
+        let prefix = "The disruption budget b does not allow evicting pods currently";
+        for (budget, want) in [
+            (budget(1, "False", "SyncFailed", "no"), format!("{prefix} because it failed sync: no")),
+            (
+                budget(1, "False", "Other", "no"),
+                "The disruption budget b needs 2 healthy pods and has 1 currently".into(),
+            ),
+            (budget(3, "False", "Other", "no"), format!("{prefix} (Other): no")),
+            (budget(3, "False", "Other", ""), prefix.to_owned()),
+            (budget(3, "True", "Other", "no"), prefix.to_owned()),
+        ] {
+            assert_eq!(rejection_cause(PodDisruptionBudget::of(&budget)), want);
+        }
+    }
+}

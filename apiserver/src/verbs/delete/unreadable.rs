@@ -1,0 +1,66 @@
+//! Unsafe deletion of an object that is corrupt or encrypted with a lost key. Finalizers are ignored, and watchers do
+//! not receive the object's content.
+
+use kuorum_apiserver_core::auth::permission;
+use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::objects::ObjectStorage;
+use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason, Transaction};
+use kuorum_apiserver_core::response::api_response;
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_cache::Txn;
+use kuorum_kinds::field::FieldError;
+use kuorum_schema::changes::Change;
+
+use super::options::IGNORE_READ_ERRORS;
+
+/// The permission that is required in addition to `delete`.
+const VERB: &str = "unsafe-delete-ignore-read-errors";
+
+pub async fn delete(request: &ResourceRequest<'_>, dry_run: bool) -> Result<Response, ApiError> {
+    let (descriptor, name) = (&request.kind.descriptor, request.info.name());
+    request.annotations.add("apiserver.k8s.io/unsafe-delete-ignore-read-error", "");
+    permission::authorize_verb(&request.app.authorization, request.user, request.info, VERB).await.map_err(
+        |denial| {
+            ApiError::forbidden(
+                descriptor.group,
+                descriptor.plural,
+                name,
+                format!("not permitted to do {VERB:?}, reason: {denial}"),
+            )
+        },
+    )?;
+    let objects = ObjectStorage::new(request)?;
+    objects.fence().await?;
+    let Some(unreadable) = objects.resource.unreadable(objects.namespace(), name) else {
+        return Err(not_corrupt(request, &objects));
+    };
+    if dry_run {
+        return Ok(api_response::deleted(request, name, ""));
+    }
+    let mut transaction = Transaction::default();
+    transaction.add(PreconditionReason::Object, Txn::remove(objects.key(name), unreadable.revision));
+    match transaction.commit(request).await {
+        Ok(_) => Ok(api_response::deleted(request, name, "")),
+        Err(AttemptError::Conflict { .. }) => Err(ApiError::modified(descriptor.group, descriptor.plural, name)),
+        Err(AttemptError::Rejected(error) | AttemptError::Final(error)) => Err(error),
+    }
+}
+
+/// Returns the error for an object that is readable or does not exist.
+fn not_corrupt(request: &ResourceRequest<'_>, objects: &ObjectStorage<'_>) -> ApiError {
+    let (descriptor, name) = (&request.kind.descriptor, request.info.name());
+    if !request.app.features().has(Change::UNSAFE_DELETION_DRY_RUN) {
+        let detail = "is exclusively used to delete corrupt object(s), try again by removing this option";
+        let error = FieldError::invalid(IGNORE_READ_ERRORS.as_str(), &true.into(), detail);
+        return ApiError::invalid(descriptor.group, descriptor.plural, name, &[error]);
+    }
+    if objects.resource.get(objects.namespace(), name).is_none() {
+        return objects.not_found(name);
+    }
+    let reason = format!(
+        "StorageError: invalid object, Code: 4, Key: {}, ResourceVersion: 0, AdditionalErrorMsg: unsafe deletion is not \
+         allowed because the object is decodable from storage",
+        objects.etcd_key()
+    );
+    ApiError::conflict(descriptor.group, descriptor.plural, name, reason)
+}

@@ -1,0 +1,28 @@
+//! The resources that are served but not stored.
+
+pub mod component_status;
+mod reviews;
+
+use kuorum_apiserver_admission::Chain;
+use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::objects::decode;
+use kuorum_apiserver_core::objects::managed_fields::{self, FieldManager};
+use kuorum_apiserver_core::request::options::{WriteOperation, WriteOptions};
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_kinds::descriptor::Backend;
+
+use crate::subresources::binding;
+
+/// Handles the POST of a Binding or a review.
+pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
+    decode::body_format(request)?;
+    let body = payload.read().await?;
+    let options = WriteOptions::parse(request.query, WriteOperation::Create)?;
+    let mut object = decode::object(request, &body, options.field_validation)?;
+    FieldManager::new(request, "").update(None, &mut object, &managed_fields::manager_name(request.headers, &options));
+    match request.kind.descriptor.backend {
+        Backend::Binding => binding::bind_object(request, admission, object).await,
+        _ => reviews::create(request, admission, object, options.dry_run).await,
+    }
+}

@@ -1,0 +1,37 @@
+//! An apply clears a struct that its manager owns by setting it to `null`, as from Kubernetes 1.36.3.
+
+use kuorum_schema::{Value, json};
+
+use crate::custom_resources::{APPLY, create_crd, widget, widget_crd};
+use crate::harness::{MERGE, Server};
+
+#[tokio::test]
+async fn null_clears_a_nullable_field_unless_another_manager_owns_a_part() {
+    const PATH: &str = "/apis/example.com/v1/namespaces/default/widgets/w?fieldManager=test";
+    let server = Server::start().await;
+    let properties = json!({"a": {"type": "integer"}, "b": {"type": "integer"}});
+    let part = json!({"type": "object", "nullable": true, "minProperties": 1, "properties": properties});
+    create_crd(&server, &widget_crd(json!({"type": "object", "properties": {"part": part}}))).await;
+    let apply = async |part: Value| server.patch(PATH, APPLY, &widget("w", json!({"part": part}))).await;
+    apply(json!({"a": 1})).await.is(201);
+    assert_eq!(apply(Value::Null).await.is(200).json()["spec"], json!({"part": null}));
+    apply(json!({"a": 1})).await.is(200);
+    server.patch(PATH, MERGE, &json!({"spec": {"part": {"b": 2}}})).await.is(200);
+    assert_eq!(apply(Value::Null).await.is(200).json()["spec"], json!({"part": {"b": 2}}));
+}
+
+#[tokio::test]
+async fn null_clears_a_pointer_within_a_list() {
+    const PATH: &str = "/api/v1/namespaces/default/podtemplates/t?fieldManager=test";
+    let server = Server::start().await;
+    let apply = async |hook: Value| {
+        let container = json!({"name": "c", "image": "i", "lifecycle": {"preStop": hook}});
+        let template = json!({"spec": {"containers": [container]}});
+        let object =
+            json!({"apiVersion": "v1", "kind": "PodTemplate", "metadata": {"name": "t"}, "template": template});
+        server.patch(PATH, APPLY, &object).await
+    };
+    apply(json!({"exec": {"command": ["true"]}})).await.is(201);
+    let cleared = apply(Value::Null).await.is(200).json();
+    assert!(cleared["template"]["spec"]["containers"][0]["lifecycle"]["preStop"].is_null(), "{cleared}");
+}
