@@ -3,8 +3,10 @@
 #   deploy/docker/build && docker compose -f deploy/compose.yaml up -d
 #   kubectl --kubeconfig deploy/out/kubeconfig get namespaces
 #
-# `kuorum ctl` works in every store's container, with the member's own certificate:
+# `kuorum ctl` works on the host, through the Unix sockets of the service `ctl-proxy`, and in every store's container,
+# with the member's own certificate:
 #
+#   kuorum ctl status
 #   docker compose -f deploy/compose.yaml exec store-1 kuorum ctl status --cluster
 #
 # The service `backup` writes a continuous backup, and `snapshot` saves snapshots and restores both; see
@@ -166,6 +168,19 @@ services:
       - "127.0.0.1:${KUORUM_PORT:-6443}:6443"
     volumes:
       - ./docker/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
+
+  ctl-proxy:
+    image: ${HAPROXY_IMAGE:-haproxy:2.6}
+    restart: unless-stopped
+    # The directory of the sockets belongs to the host's user.
+    user: "0:0"
+    depends_on:
+      pki: {condition: service_completed_successfully}
+    entrypoint: ["haproxy", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
+    stop_signal: SIGKILL
+    volumes:
+      - ./docker/ctl-proxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
+      - ${KUORUM_OUT:-./out}/operator/sockets:/sockets
 
 volumes:
   pki:

@@ -47,11 +47,11 @@ groups:
       description: Backup {{ $labels.backup }} lacks the last {{ $value | humanizeDuration }}. The output of `kuorum ctl backup run` has the reason.
   - alert: KuorumBackupMissing
     # Members forget a backup when they restart.
-    expr: count without (instance, pod) (last_over_time(kuorum_backup_lag_seconds[1d])) unless count without (instance, pod) (kuorum_backup_lag_seconds)
+    expr: count without (instance, pod) (last_over_time(kuorum_backup_lag_seconds[7d])) unless count without (instance, pod) (kuorum_backup_lag_seconds)
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: No member knows of a continuous backup that ran within the last day.
+      summary: No member knows of a continuous backup that ran within the last week.
       description: Backup {{ $labels.backup }} has not connected since the members restarted. Start `kuorum ctl backup run`.
   - alert: KuorumFrontEndWithoutStore
     expr: kubernetes_healthcheck{name="etcd", type="readyz"} == 0

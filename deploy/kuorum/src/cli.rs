@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use kuorum_apiserver::options::observability::Process;
-use kuorum_apiserver::scheduler::watchdog::WORKERS_MIN;
+use kuorum_apiserver_core::options::observability::Process;
+use kuorum_apiserver_core::overload::cpu_isolation::watchdog::WORKERS_MIN;
 use kuorum_schema::features::Release;
 
 use crate::drop_in::{self, Program, assets, tables, unsupported};
 use crate::settings::Environment;
-use crate::{completion, ctl, dev, kubeconfig, logging, manual, pki, probe, servers, settings};
+use crate::{completion, dev, kubeconfig, logging, manual, pki, probe, servers, settings};
 
 /// A Kubernetes API server: stateless front-ends and a Raft store in one binary
 ///
@@ -39,7 +39,7 @@ pub enum Command {
     /// Run a member of the Raft store
     Storage(Box<servers::StorageArgs>),
     /// Inspect and maintain the store: members, leadership, alarms and snapshots
-    Ctl(Box<ctl::CtlArgs>),
+    Ctl(Box<kuorum_ctl::CtlArgs>),
     /// Create, list and rotate certificates
     Pki(pki::PkiArgs),
     /// Write a kubeconfig file, or merge into an existing one
@@ -151,9 +151,7 @@ pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
         Command::Storage(args) => serve(member_runtime(), servers::storage(*args, &warnings)),
         Command::Ctl(args) => {
             install_crypto();
-            // `ctl` sends one request at a time, so a single thread is enough.
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            runtime.context("start the runtime")?.block_on(ctl::run(*args))
+            kuorum_ctl::run(*args)
         }
         Command::Assets(args) => assets::run(args),
         Command::Man(args) => manual::run(&args, self::command()),

@@ -1,22 +1,27 @@
 //! `kuorum dev`: runs a front-end and a single-member store in one process, with generated certificates and a
 //! kubeconfig.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+mod socket;
+
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
-use kuorum_apiserver::options::Config;
 use kuorum_apiserver::server;
+use kuorum_apiserver_core::options::Config;
+use kuorum_cli::signals;
+use kuorum_ctl::STORE_SOCKET;
 use kuorum_storage::Embedded;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use self::socket::StoreSocket;
 use crate::logging::{self, LogArgs};
 use crate::pki::layout::{FRONT_PROXY_CLIENT, Layout};
 use crate::probe::{self, Trust};
-use crate::{files, kubeconfig, pki, signals};
+use crate::{files, kubeconfig, pki};
 
 /// Name of the cluster, the context and the user in the kubeconfig.
 const NAME: &str = "kuorum-dev";
@@ -48,10 +53,15 @@ pub async fn run(args: DevArgs, warnings: &[String]) -> Result<()> {
     files::create_private_dir(&args.data_dir).with_context(|| format!("create {}", args.data_dir.display()))?;
     let dir = args.data_dir.canonicalize().with_context(|| format!("open {}", args.data_dir.display()))?;
     // The process has one metrics recorder. It is the front-end's, because only its `/metrics` is reachable.
-    kuorum_apiserver::monitoring::start();
+    kuorum_apiserver_core::monitoring::start();
     // Start the store first: it locks the directory, so two processes cannot both generate certificates.
     let store = Embedded::start(&dir.join("store")).await?;
+    // The path as given is the shorter one, and a socket's must have at most 107 bytes.
+    let socket = StoreSocket::bind(&args.data_dir, store.connector()).inspect_err(
+        |error| tracing::warn!(%error, "cannot create {STORE_SOCKET}, so `kuorum ctl` cannot reach the store"),
+    );
     let result = serve(&dir, args.config, &store, shutdown, start).await;
+    drop(socket);
     store.shutdown().await;
     result
 }
@@ -159,6 +169,7 @@ async fn announce(dir: &Path, layout: &Layout, address: oneshot::Receiver<Socket
     println!("  endpoint:    {endpoint}");
     println!("  kubeconfig:  {}", path.display());
     println!("  next:        kubectl --kubeconfig {} get namespaces", path.display());
+    println!("  status page: run `kubectl proxy`, and open http://127.0.0.1:8001/ui/");
     Ok(())
 }
 
@@ -171,14 +182,9 @@ async fn is_ready(endpoint: &str) -> bool {
     result.is_ok_and(|response| response.is_ok_and(|response| matches!(response.status.as_str(), "200" | "401")))
 }
 
-/// Replaces an unspecified bind address with loopback.
+/// Replaces an unspecified bind address with the loopback address that every host has.
 fn reachable(address: SocketAddr) -> SocketAddr {
-    let ip = match address.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
-        IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
-        ip => ip,
-    };
-    SocketAddr::new(ip, address.port())
+    if address.ip().is_unspecified() { (Ipv4Addr::LOCALHOST, address.port()).into() } else { address }
 }
 
 /// Sets the client certificates for kubelets and extension API servers, unless flags specify them.

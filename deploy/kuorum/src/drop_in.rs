@@ -14,8 +14,8 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 use clap::Command;
-use kuorum_apiserver::documents::git_version;
-use kuorum_apiserver::options::features::parse_release;
+use kuorum_apiserver_core::documents::git_version;
+use kuorum_cache::kubernetes_version;
 use kuorum_schema::features::Release;
 
 use self::command_line::{CommandLine, Flag};
@@ -56,7 +56,7 @@ impl Program {
 
     /// Applies the program's defaults to `command`, and its `--version` output, which tools use to choose their flags.
     pub fn adapt(self, command: Command, env: &Environment) -> Command {
-        let release = env.get(RELEASE_VARIABLE).and_then(|text| parse_release(text.to_str()?).ok());
+        let release = env.get(RELEASE_VARIABLE).and_then(|text| kubernetes_version::parse_flag(text.to_str()?).ok());
         command.mut_subcommand(self.subcommand(), |server| match self {
             Program::KubeApiserver => {
                 server.display_name("Kubernetes").version(&*git_version(release.unwrap_or(Release::LATEST)).leak())
@@ -103,7 +103,7 @@ pub fn server_arguments(
     // The added settings may use Go's spellings too.
     let mut line = CommandLine::parse(server, &merged[prefix.len()..]);
     if program.is_some() {
-        adjust::apply(&mut line, warnings);
+        adjust::apply(server, &mut line, warnings);
     }
     Ok([prefix, &line.into_arguments()].concat())
 }

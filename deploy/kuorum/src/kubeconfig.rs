@@ -7,10 +7,11 @@ use anyhow::{Context, Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use kuorum_files::{MODE_SECRET, parent_of, write_atomic};
 use kuorum_schema::yaml;
 use kuorum_schema::{Map, Value, json};
 
-use crate::files::{MODE_SECRET, create_private_dir, parent_of, write_atomic};
+use crate::files::create_private_dir;
 use crate::pki;
 use crate::pki::layout::Layout;
 

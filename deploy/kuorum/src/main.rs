@@ -4,7 +4,6 @@ mod cli;
 mod completion;
 #[cfg(all(target_arch = "x86_64", target_feature = "sse4.2"))]
 mod cpu;
-mod ctl;
 mod dev;
 mod drop_in;
 mod files;
@@ -17,11 +16,11 @@ mod probe;
 mod reference;
 mod servers;
 mod settings;
-mod signals;
 mod systemd;
-mod table;
 
 use std::process::ExitCode;
+
+use kuorum_cli::terminal;
 
 /// The exit status of a process killed by SIGPIPE: 128 + 13.
 const EXIT_SIGPIPE: i32 = 141;
@@ -74,6 +73,6 @@ fn fail(error: &anyhow::Error) -> ExitCode {
             line = format!("{line}: {cause}");
         }
     }
-    eprintln!("kuorum: {line}");
+    eprintln!("kuorum: {}", terminal::printable(&line));
     ExitCode::FAILURE
 }

@@ -18,15 +18,16 @@ use std::str::FromStr;
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, bail, ensure};
+use ca::{CertificateAuthority, Leaf, Usage};
 use clap::{Args, Subcommand};
+use kuorum_cli::table::Table;
+use kuorum_files::{MODE_PUBLIC, MODE_SECRET};
 use kuorum_proto::Prefix;
-use kuorum_storage::confinement;
+use kuorum_storage::subject;
+use layout::{CertKeyPaths, FRONT_PROXY_CLIENT, Layout};
 use time::{Duration, OffsetDateTime};
 
-use crate::files::{MODE_PUBLIC, MODE_SECRET, create_private_dir, write_keeping_access};
-use crate::table::Table;
-use ca::{CertificateAuthority, Leaf, Usage};
-use layout::{CertKeyPaths, FRONT_PROXY_CLIENT, Layout};
+use crate::files::{create_private_dir, write_keeping_access};
 
 /// The organization of a store certificate, which determines the connection's permissions.
 pub const ROLE_PEER: &str = "kuorum:peer";
@@ -257,7 +258,7 @@ fn issue_confined(args: &FrontEndArgs) -> Result<Vec<PathBuf>> {
     ensure!(prefix.as_str() != "/", "the prefix / contains all others, and confines nothing");
     let layout = Layout::new(&args.dir);
     let (pair, organization) =
-        (layout.confined_front_end(&args.name), format!("{}{prefix}", confinement::ORGANIZATION));
+        (layout.confined_front_end(&args.name), format!("{}{prefix}", subject::PREFIX_ORGANIZATION));
     let mut written = Vec::new();
     if args.overwrite || !pair_exists(&pair)? {
         let leaf = client_leaf(&args.name, &organization);

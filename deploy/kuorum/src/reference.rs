@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, Command};
-use kuorum_apiserver::monitoring::METRICS_TABLE as FRONT_END_METRICS;
+use kuorum_apiserver_core::monitoring::METRICS_TABLE as FRONT_END_METRICS;
 use kuorum_schema::features::{Gate, Release, Support};
 use kuorum_storage::METRICS_TABLE as STORE_METRICS;
 
@@ -230,7 +230,7 @@ fn every_metric_in_the_source_has_a_description() {
                     let is_described = metrics(table).any(|[listed, listed_kind, _, description]| {
                         listed == name && kind.is_none_or(|kind| kind == listed_kind) && !description.is_empty()
                     });
-                    assert!(is_described, "{}/metrics.tsv lacks {name}, or gives it another type", crates[0]);
+                    assert!(is_described, "the metrics.tsv of {} lacks {name}, or gives it another type", crates[0]);
                     checked += 1;
                 }
             }

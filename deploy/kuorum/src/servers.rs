@@ -4,13 +4,14 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
-use kuorum_apiserver::options::Config as ApiserverConfig;
+use kuorum_apiserver_core::options::Config as ApiserverConfig;
+use kuorum_cli::signals;
 use kuorum_storage::Readiness;
 use kuorum_storage::config::Config as StorageConfig;
 
 use crate::logging::{self, Format};
 use crate::pki::self_signed;
-use crate::{drop_in, signals, systemd};
+use crate::{drop_in, systemd};
 
 /// Arguments of `kuorum apiserver`.
 #[derive(Debug, Args)]

@@ -11,6 +11,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use kuorum_cli::flags::{COMMAND_LINE_ONLY, CONVERSION_HEADING};
 use kuorum_go_syntax::parse_bool;
 use kuorum_schema::Value;
 
@@ -19,14 +20,6 @@ pub type Environment = BTreeMap<String, OsString>;
 
 /// The maximum size of a configuration or kubeconfig file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-
-/// The id of a flag that only the command line can set starts with this. A member's environment has `KUORUM_DATA_DIR`,
-/// which must not turn a backup of the cluster into one of that directory.
-pub const COMMAND_LINE_ONLY: &str = "command_line_only";
-
-/// The help heading of the flags for converting etcd's data, which also only the command line can set. A front-end's
-/// `KUORUM_ETCD_PREFIX` must not make the restore of a backup fail.
-pub const CONVERSION_HEADING: &str = "Converting etcd's data";
 
 /// Returns the command line with the settings from the environment and the configuration file added.
 ///

@@ -1,16 +1,21 @@
 //! Changes the values that suit kube-apiserver and etcd, but would keep kuorum from starting or working. Each change
 //! gets a warning.
 
+use clap::Command;
 use kuorum_storage::config::Address;
 
-use super::command_line::CommandLine;
+use super::command_line::{self, CommandLine, Flag};
 
 /// Test tools request plaintext on all interfaces, but then connect from the same machine.
 const ALL_INTERFACES: [&str; 2] = ["http://0.0.0.0:", "http://[::]:"];
 const LOOPBACK: &str = "http://127.0.0.1:";
 const METRICS_URLS: &str = "listen-metrics-urls";
 
-pub fn apply(line: &mut CommandLine<'_>, warnings: &mut Vec<String>) {
+pub fn apply<'a>(server: &'a Command, line: &mut CommandLine<'a>, warnings: &mut Vec<String>) {
+    if let Some(arg) = command_line::find(server, "ipv6-loopback-ports") {
+        let ports: Vec<u16> = line.flags.iter().flat_map(exposed_ipv6_ports).collect();
+        line.flags.extend(ports.iter().map(|port| Flag { arg, value: port.to_string() }));
+    }
     for flag in &mut line.flags {
         let restricted = match flag.name() {
             METRICS_URLS => metrics_on_loopback(&flag.value),
@@ -28,6 +33,18 @@ pub fn apply(line: &mut CommandLine<'_>, warnings: &mut Vec<String>) {
     if line.flags.len() < count {
         warnings.push("using the default --auto-compaction-retention instead of 0: front-ends do not compact".into());
     }
+}
+
+/// Returns the ports on which etcd would serve plaintext to other hosts over IPv6. On such a host, the clients and the
+/// probes that remain connect to `::1`.
+fn exposed_ipv6_ports(flag: &Flag<'_>) -> Vec<u16> {
+    let urls = flag.value.split(',').filter(|_| flag.name().starts_with("listen-"));
+    let addresses = urls.filter_map(|url| Address::parse(METRICS_URLS, url.trim()).ok());
+    let exposed = addresses.filter(|address| !address.secure && !address.is_loopback());
+    exposed
+        .filter(|address| address.host == "0.0.0.0" || address.host.contains(':'))
+        .map(|address| address.port)
+        .collect()
 }
 
 /// Moves plaintext URLs to loopback, or drops them if their port is served there already. A cluster works without a

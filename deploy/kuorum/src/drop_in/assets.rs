@@ -1,12 +1,13 @@
 //! `kuorum assets`: creates the directory in which envtest and similar tools look for their server binaries.
 
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::{env, fs, io};
+use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use kuorum_apiserver::options::features::parse_release;
+use kuorum_cache::kubernetes_version;
+use kuorum_files::write_atomic;
 use kuorum_schema::features::Release;
 
 use super::{Program, RELEASE_VARIABLE};
@@ -18,7 +19,7 @@ pub struct AssetsArgs {
     /// kuorum/assets-VERSION with --emulated-version
     dir: Option<PathBuf>,
     /// Kubernetes release that the directory's kube-apiserver serves, such as 1.36. Defaults to the latest
-    #[arg(long, value_name = "VERSION", value_parser = parse_release)]
+    #[arg(long, value_name = "VERSION", value_parser = kubernetes_version::parse_flag)]
     emulated_version: Option<Release>,
 }
 
@@ -61,10 +62,7 @@ fn write_launcher(kuorum: &Path, dir: &Path, release: Release) -> Result<PathBuf
     link(kuorum, &apiserver)?;
     let quoted = apiserver.to_str().context("the directory's path is not UTF-8")?.replace('\'', r"'\''");
     let script = format!("#!/bin/sh\nexport {RELEASE_VARIABLE}={release}\nexec '{quoted}' \"$@\"\n");
-    replace(&launcher, |temporary| {
-        fs::write(temporary, script)?;
-        fs::set_permissions(temporary, fs::Permissions::from_mode(0o755))
-    })?;
+    write_atomic(&launcher, script.as_bytes(), 0o755).with_context(|| format!("create {}", launcher.display()))?;
     Ok(launcher)
 }
 
@@ -79,13 +77,9 @@ fn find_kubectl() -> Option<PathBuf> {
     std::path::absolute(found).ok()
 }
 
+/// Creates the link atomically, because other test suites may be using the same directory.
 fn link(target: &Path, path: &Path) -> Result<()> {
-    replace(path, |temporary| symlink(target, temporary))
-}
-
-/// Creates a file atomically, because other test suites may be using the same directory.
-fn replace(path: &Path, create: impl FnOnce(&Path) -> io::Result<()>) -> Result<()> {
     let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
-    let created = create(&temporary).and_then(|()| fs::rename(&temporary, path));
+    let created = symlink(target, &temporary).and_then(|()| fs::rename(&temporary, path));
     created.with_context(|| format!("create {}", path.display()))
 }

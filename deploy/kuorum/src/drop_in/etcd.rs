@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::{Arg, Command};
+use kuorum_cli::flags::COMMAND_LINE_ONLY;
 use kuorum_schema::{Map, Value};
 
 use super::command_line::{Flag, find};
@@ -25,7 +26,7 @@ pub fn is_restriction(name: &str) -> bool {
 /// Returns the definition of `--config-file`, which is read before clap parses the other flags.
 pub fn config_file_argument() -> Arg {
     let help = "Configuration file in etcd's format. As in etcd, all other flags and ETCD_* variables are then ignored";
-    Arg::new(settings::COMMAND_LINE_ONLY).long(CONFIG_FILE).value_name("FILE").help(help).help_heading("Member")
+    Arg::new(COMMAND_LINE_ONLY).long(CONFIG_FILE).value_name("FILE").help(help).help_heading("Member")
 }
 
 /// Returns the flags that `ETCD_…` variables set. A warning names the other variables, but not their values, which

@@ -1,10 +1,11 @@
 //! Reads a certificate's subject, SANs, usage and expiry, for renewal and listing.
 
+use std::net::IpAddr;
+
 use anyhow::{Context, Result, bail};
-use kuorum_storage::confinement;
+use kuorum_storage::subject;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
-use std::net::IpAddr;
 use time::OffsetDateTime;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -49,13 +50,13 @@ pub fn inspect(pem: &str) -> Result<CertificateInfo> {
         None if !hosts.is_empty() => Usage::Both,
         _ => Usage::Client,
     };
-    // A renewal keeps one organization, and must not lose a confinement or make a malformed one valid.
-    let organization =
-        match confinement::from_organizations(cert.subject().iter_organization().map(|o| o.attr_value().data)) {
-            Ok(Some(prefix)) => Some(format!("{}{prefix}", confinement::ORGANIZATION)),
-            Ok(None) => first_text(cert.subject().iter_organization()),
-            Err(confinement::Malformed) => Some(MALFORMED_ROLE.to_owned()),
-        };
+    // A renewal keeps one organization, and must not lose a prefix or make a malformed one valid.
+    let organization = match subject::restricted_prefix(cert.subject().iter_organization().map(|o| o.attr_value().data))
+    {
+        Ok(Some(prefix)) => Some(format!("{}{prefix}", subject::PREFIX_ORGANIZATION)),
+        Ok(None) => first_text(cert.subject().iter_organization()),
+        Err(subject::Malformed) => Some(MALFORMED_ROLE.to_owned()),
+    };
     Ok(CertificateInfo {
         leaf: Leaf { common_name, organization, hosts, usage },
         issuer: first_text(cert.issuer().iter_common_name()).unwrap_or_default(),

@@ -3,11 +3,12 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use kuorum_apiserver::options::Config;
+use kuorum_apiserver_core::options::Config;
+use kuorum_files::{MODE_PUBLIC, MODE_SECRET, write_atomic};
 
 use super::ca::{CertificateAuthority, Leaf, Usage};
 use super::layout::Layout;
-use crate::files::{MODE_PUBLIC, MODE_SECRET, create_private_dir, write_atomic};
+use crate::files::create_private_dir;
 
 /// The same validity as in kube-apiserver.
 const DAYS: u32 = 365;

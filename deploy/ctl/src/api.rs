@@ -1,0 +1,144 @@
+//! Calls the Kubernetes API for `ctl recover` and `ctl reencrypt`, as the user of a kubeconfig.
+
+use std::env;
+use std::path::PathBuf;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use indicatif::ProgressBar;
+use kuorum_outbound::{Client, Endpoint, Kubeconfig, Pem};
+use kuorum_recovery::{Api, Error, Response, Result};
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::{Value, catalog, codec, protobuf};
+use tokio::runtime::Handle;
+
+/// Leaves time for admission webhooks.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_BYTES_MAX: usize = 3 << 20;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// The delays before the retries of a request, which outlast an election or the restart of a front-end.
+const RETRY_DELAYS_MS: [u64; 6] = [100, 200, 500, 1000, 2000, 4000];
+
+pub(super) struct ApiClient {
+    pub server: String,
+    pub progress: ProgressBar,
+    client: Client,
+    runtime: Handle,
+    /// Why the server was given up on. The remaining requests then fail at once.
+    failure: OnceLock<String>,
+}
+
+impl ApiClient {
+    /// Loads the kubeconfig without connecting.
+    pub fn new(kubeconfig: Option<PathBuf>) -> anyhow::Result<Self> {
+        let path = kubeconfig.map_or_else(default_kubeconfig, Ok)?;
+        let kubeconfig = Kubeconfig::load(&path).context("this command works through the API: give --kubeconfig")?;
+        let client = Client::from_kubeconfig(&kubeconfig).with_context(|| path.display().to_string())?;
+        let server = kubeconfig.url().trim_end_matches('/').to_owned();
+        Ok(Self {
+            server,
+            progress: ProgressBar::hidden(),
+            client,
+            runtime: Handle::current(),
+            failure: OnceLock::new(),
+        })
+    }
+
+    /// Lets requests reach a server that was given up on.
+    pub fn forget_failure(&mut self) {
+        self.failure.take();
+    }
+
+    fn send(
+        &self,
+        method: &Method,
+        endpoint: &Endpoint,
+        (headers, body): (HeaderMap, Bytes),
+    ) -> Result<Response, String> {
+        let response = self.runtime.block_on(self.client.call(method.clone(), endpoint, headers, body));
+        let response = response.map_err(|error| format!("{}: {error}", self.server))?;
+        // A proxy may respond with an error that is not JSON.
+        match codec::parse(response.body()) {
+            Err(_) if response.status().is_success() => Err(format!("{} does not respond with JSON", self.server)),
+            body => Ok(Response { code: response.status(), body: body.unwrap_or_default() }),
+        }
+    }
+}
+
+impl Api for ApiClient {
+    fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response> {
+        let url = format!("{}{path}", self.server).parse().map_err(|_| Error::Api(format!("{path} is not a URL")))?;
+        let endpoint = Endpoint { response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url, TIMEOUT) };
+        let body = body.map(|body| encode(&method, body)).unwrap_or_default();
+        let mut delays = RETRY_DELAYS_MS.into_iter().map(Duration::from_millis);
+        loop {
+            if let Some(failure) = self.failure.get() {
+                return Err(Error::Api(failure.clone()));
+            }
+            let result = self.send(&method, &endpoint, body.clone());
+            // Every request may be repeated: a second create is harmless, and an update has a precondition.
+            let is_transient =
+                result.as_ref().map_or(true, |response| matches!(response.code.as_u16(), 429 | 502..=504));
+            match (result, delays.next().filter(|_| is_transient)) {
+                (_, Some(delay)) => std::thread::sleep(delay),
+                (Ok(response), None) if response.code == StatusCode::UNAUTHORIZED => {
+                    self.failure.get_or_init(|| format!("{} does not accept the credentials", self.server));
+                }
+                (Ok(response), None) => return Ok(response),
+                (Err(failure), None) => drop(self.failure.set(failure)),
+            }
+        }
+    }
+
+    fn call_webhook(&self, url: &str, ca_bundle: &str, review: &Value) -> Result<Value, String> {
+        let ca = BASE64_STANDARD.decode(ca_bundle).map_err(|error| format!("caBundle: {error}"))?;
+        let certificate_authority = (!ca.is_empty()).then_some(Pem::Text(ca));
+        let settings = Kubeconfig { server: url.to_owned(), certificate_authority, ..Kubeconfig::default() };
+        let url = url.parse().map_err(|_| format!("{url:?} is not a URL"))?;
+        let endpoint = Endpoint { response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url, WEBHOOK_TIMEOUT) };
+        self.runtime.block_on(async {
+            let client = Client::from_kubeconfig(&settings).map_err(|error| error.to_string())?;
+            client.post(&endpoint, review.to_string().into()).await.map_err(|error| error.to_string())
+        })
+    }
+
+    fn advance(&self) {
+        self.progress.inc(1);
+    }
+}
+
+/// Encodes a body as JSON, or as protobuf where only that fits into a request: JSON has six bytes for a control character.
+fn encode(method: &Method, body: &Value) -> (HeaderMap, Bytes) {
+    let typed = |content_type, bytes: Vec<u8>| {
+        (HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]), bytes.into())
+    };
+    let (json, object) = (body.to_string().into_bytes(), PartialObjectMetadata::of(body));
+    let (group, version) = object.api_version().split_once('/').unwrap_or(("", object.api_version()));
+    match catalog().kind(group, version, object.kind()) {
+        _ if method == Method::PATCH => typed("application/merge-patch+json", json),
+        Some(schema) if json.len() > REQUEST_BYTES_MAX => {
+            let (mut message, mut envelope) = (Vec::new(), Vec::new());
+            protobuf::encode(body, &schema, &mut message);
+            protobuf::wrap_in_envelope(object.api_version(), object.kind(), &message, &mut envelope);
+            typed("application/vnd.kubernetes.protobuf", envelope)
+        }
+        _ => typed("application/json", json),
+    }
+}
+
+/// Returns the file that kubectl would use.
+fn default_kubeconfig() -> anyhow::Result<PathBuf> {
+    let listed = env::var_os("KUBECONFIG").unwrap_or_default();
+    let mut paths = env::split_paths(&listed).filter(|path| !path.as_os_str().is_empty());
+    match (paths.next(), paths.next()) {
+        (Some(path), None) => Ok(path),
+        (Some(_), Some(_)) => bail!("KUBECONFIG lists several files: choose one with --kubeconfig"),
+        (None, _) => Ok(env::home_dir().context("there is no home directory: give --kubeconfig")?.join(".kube/config")),
+    }
+}

@@ -1,0 +1,100 @@
+//! The flags that choose a store: its endpoints and credentials, or else a local cluster's directory.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use clap::Args;
+
+use super::target::{Credentials, Target, Transport};
+use super::{local, parse_duration};
+
+const DEFAULT_ENDPOINT: &str = "https://127.0.0.1:2379";
+/// Where `kuorum pki init` puts the store's certificates.
+const DEFAULT_PKI: &str = "pki/store";
+
+/// The endpoints and credentials for connecting to the store.
+#[derive(Clone, Debug, Args)]
+pub struct ConnectionArgs {
+    /// Comma-separated client URLs of store members. Defaults to 127.0.0.1:2379
+    #[arg(long, value_name = "URL", value_delimiter = ',', global = true)]
+    endpoints: Vec<String>,
+    /// CA bundle (PEM) that verifies the store members. Defaults to pki/store/ca.crt
+    #[arg(long, value_name = "FILE", global = true)]
+    cacert: Option<PathBuf>,
+    /// Client certificate (PEM) with the role operator. Defaults to pki/store/operator.crt
+    #[arg(long, value_name = "FILE", global = true)]
+    cert: Option<PathBuf>,
+    /// Private key (PEM) for --cert. Defaults to pki/store/operator.key
+    #[arg(long, value_name = "FILE", global = true)]
+    key: Option<PathBuf>,
+    /// Directory of `kuorum dev`, of deploy/local/up or of Compose, instead of the four flags above. Without any of
+    /// them and without ./pki/store, it is that of the kubeconfig, or else ./kuorum-data, ./kuorum-cluster or
+    /// ./deploy/out
+    #[arg(long, value_name = "DIR", global = true)]
+    cluster_dir: Option<PathBuf>,
+    /// Timeout for each request, such as `500ms`, `5s` or `2m`. Does not apply to snapshots
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_duration, global = true)]
+    pub(super) command_timeout: Duration,
+    /// The local cluster that [`Self::resolve`] has opened.
+    #[arg(skip)]
+    local: Option<Target>,
+}
+
+impl ConnectionArgs {
+    pub(super) fn target(&self) -> Result<Target> {
+        if let Some(local) = &self.local {
+            return Ok(local.clone());
+        }
+        if let Some(directory) = self.local_directory(None)? {
+            return local::open(&directory);
+        }
+        let url = |endpoint: &String| {
+            let endpoint = endpoint.trim_end_matches('/');
+            if endpoint.contains("://") { endpoint.to_owned() } else { format!("https://{endpoint}") }
+        };
+        let endpoints = if self.endpoints.is_empty() {
+            vec![DEFAULT_ENDPOINT.to_owned()]
+        } else {
+            self.endpoints.iter().map(url).collect()
+        };
+        Ok(Target { endpoints, transport: Transport::Tcp(self.credentials()) })
+    }
+
+    /// Looks for a local cluster now, and first beside a command's `--kubeconfig`.
+    pub(super) fn resolve(&self, kubeconfig: Option<&Path>) -> Result<Self> {
+        let cluster_dir = self.local_directory(kubeconfig)?;
+        // This checks the directory's owner before its kubeconfig is loaded.
+        let local = cluster_dir.as_deref().map(local::open).transpose()?;
+        Ok(Self { cluster_dir, local, ..self.clone() })
+    }
+
+    /// Returns a command's `--kubeconfig`, or else the local cluster's unless `KUBECONFIG` names one.
+    pub(super) fn kubeconfig(&self, flag: Option<PathBuf>) -> Option<PathBuf> {
+        let has_variable = std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
+        flag.or_else(|| Some(self.cluster_dir.as_ref().filter(|_| !has_variable)?.join("kubeconfig")))
+    }
+
+    /// Returns --cacert, --cert and --key.
+    pub(super) fn credentials(&self) -> Credentials {
+        let default = Credentials::in_directory(Path::new(DEFAULT_PKI));
+        Credentials {
+            cacert: self.cacert.clone().unwrap_or(default.cacert),
+            cert: self.cert.clone().unwrap_or(default.cert),
+            key: self.key.clone().unwrap_or(default.key),
+        }
+    }
+
+    fn local_directory(&self, kubeconfig: Option<&Path>) -> Result<Option<PathBuf>> {
+        let has_flags =
+            !self.endpoints.is_empty() || [&self.cacert, &self.cert, &self.key].iter().any(|file| file.is_some());
+        match &self.cluster_dir {
+            Some(_) if has_flags => {
+                bail!("--cluster-dir excludes --endpoints, --cacert, --cert and --key, and their KUORUM_ variables")
+            }
+            Some(directory) => Ok(Some(directory.clone())),
+            None if has_flags || Path::new(DEFAULT_PKI).exists() => Ok(None),
+            None => local::find(kubeconfig),
+        }
+    }
+}

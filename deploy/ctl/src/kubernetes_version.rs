@@ -1,0 +1,154 @@
+//! `ctl kubernetes-version`: shows and raises the Kubernetes version that a cluster serves.
+
+use anyhow::{Context, Result, anyhow, ensure};
+use clap::{Args, Subcommand};
+use kuorum_cache::{MemberState, kubernetes_version};
+use kuorum_proto::Prefix;
+use kuorum_proto::kubernetes_version::{VERSION_GUARD_KEY, VERSION_KEY};
+use kuorum_proto::v1::kubernetes_version_client::KubernetesVersionClient;
+use kuorum_proto::v1::store_client::StoreClient;
+use kuorum_proto::v1::{KeyValue, RaiseKubernetesVersionRequest, RangeRequest};
+use kuorum_schema::features::Release;
+use serde_json::json;
+use tonic::Code;
+use tonic::transport::Channel;
+
+use super::client::{Client, rpc_error};
+use super::cluster::print_json;
+use super::{ConnectionArgs, Output};
+
+/// Every cluster has this Namespace, and it cannot be deleted.
+const NAMESPACE_KEY: &str = "core/namespaces/default";
+
+#[derive(Debug, Args)]
+pub(super) struct KubernetesVersionArgs {
+    /// The --etcd-prefix of the cluster's front-ends
+    #[arg(long, value_name = "PREFIX", default_value = "/registry", global = true)]
+    etcd_prefix: Prefix,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Clone, Copy, Debug, Subcommand)]
+enum Command {
+    /// Show the cluster's Kubernetes version, and what prevents a raise
+    Show,
+    /// Raise the version. Only a restore lowers it again
+    ///
+    /// Each front-end serves the new version from its next start.
+    Raise {
+        /// The new version, such as 1.37. Defaults to the latest that this kuorum serves
+        #[arg(id = "kubernetes_version", value_name = "VERSION", value_parser = kubernetes_version::parse_flag)]
+        version: Option<Release>,
+    },
+}
+
+/// One cluster in the store, as its leader has it.
+struct Cluster {
+    prefix: Prefix,
+    endpoint: String,
+    leader: Channel,
+}
+
+/// Runs `ctl kubernetes-version`.
+pub(super) async fn run(args: KubernetesVersionArgs, connection: &ConnectionArgs, out: Output) -> Result<()> {
+    let client = &Client::new(connection)?;
+    let (endpoint, _) = client.leader().await?;
+    let cluster = Cluster {
+        prefix: args.etcd_prefix,
+        leader: client.channel(&endpoint, Some(connection.command_timeout)).await?,
+        endpoint,
+    };
+    match args.command {
+        Command::Show => show(&cluster, client, out).await,
+        Command::Raise { version } => raise(&cluster, version.unwrap_or(Release::LATEST), client, out).await,
+    }
+}
+
+async fn show(cluster: &Cluster, client: &Client, out: Output) -> Result<()> {
+    let ((version, _), latest) = (cluster.version().await?, Release::LATEST);
+    let obstacles = if version < latest { cluster.obstacles(client, latest).await? } else { Vec::new() };
+    match out {
+        Output::Json => print_json(&json!({
+            "kubernetesVersion": version.to_string(), "latestKubernetesVersion": latest.to_string(), "obstacles": obstacles,
+        })),
+        Output::Table if version == latest => println!("The cluster serves Kubernetes {version}."),
+        Output::Table if obstacles.is_empty() => {
+            println!("The cluster serves Kubernetes {version}, and can be raised to {latest}.")
+        }
+        Output::Table => {
+            println!(
+                "The cluster serves Kubernetes {version}, and cannot be raised to {latest}: {}",
+                obstacles.join("; ")
+            );
+        }
+    }
+    Ok(())
+}
+
+async fn raise(cluster: &Cluster, version: Release, client: &Client, out: Output) -> Result<()> {
+    let (previous, mod_revision) = cluster.version().await?;
+    ensure!(version >= previous, "the cluster serves Kubernetes {previous}, and cannot be lowered to {version}");
+    if version > previous {
+        let obstacles = cluster.obstacles(client, version).await?.join("; ");
+        ensure!(obstacles.is_empty(), "cannot raise the cluster from Kubernetes {previous} to {version}: {obstacles}");
+        cluster.write(version, mod_revision).await?;
+    }
+    match out {
+        Output::Json => print_json(
+            &json!({"previousKubernetesVersion": previous.to_string(), "kubernetesVersion": version.to_string()}),
+        ),
+        Output::Table if version == previous => println!("The cluster serves Kubernetes {version} already."),
+        Output::Table => {
+            println!(
+                "Raised the Kubernetes version from {previous} to {version}. Restart the front-ends, one at a time."
+            );
+        }
+    }
+    Ok(())
+}
+
+impl Cluster {
+    /// Returns the version, and the revision of its key or 0.
+    async fn version(&self) -> Result<(Release, u64)> {
+        let namespace = self.get(NAMESPACE_KEY).await?;
+        namespace.with_context(|| format!("no cluster has the prefix {} (see --etcd-prefix)", self.prefix))?;
+        let Some(key) = self.get(VERSION_KEY).await? else { return Ok((kubernetes_version::parse(None)?, 0)) };
+        let (_, json) = kuorum_cache::value::unpack(&key.value)?;
+        Ok((kubernetes_version::parse(Some(&serde_json::from_slice(json)?))?, key.mod_revision))
+    }
+
+    async fn get(&self, key: &str) -> Result<Option<KeyValue>> {
+        let error = |status| rpc_error(&self.endpoint, status);
+        let request = RangeRequest { start: self.prefix.key(key), linearizable: true, ..RangeRequest::default() };
+        let mut responses = StoreClient::new(self.leader.clone()).range(request).await.map_err(error)?.into_inner();
+        Ok(responses.message().await.map_err(error)?.and_then(|response| response.kvs.into_iter().next()))
+    }
+
+    async fn obstacles(&self, client: &Client, version: Release) -> Result<Vec<String>> {
+        let mut members = Vec::new();
+        for member in client.members().await? {
+            let status = match member.client_urls.first() {
+                Some(url) => client.status(url).await.map(|(_, status)| status).map_err(|error| format!("{error:#}")),
+                None => Err("it has not started".to_owned()),
+            };
+            members.push(MemberState { name: member.name, is_voter: !member.learner, status });
+        }
+        Ok(kubernetes_version::obstacles(&members, self.prefix.as_str(), version))
+    }
+
+    async fn write(&self, version: Release, mod_revision: u64) -> Result<()> {
+        let request = RaiseKubernetesVersionRequest {
+            prefix: self.prefix.to_string(),
+            mod_revision,
+            version: kubernetes_version::stored_value(VERSION_KEY, version),
+            guard: kubernetes_version::stored_value(VERSION_GUARD_KEY, version),
+            admission_epoch: kubernetes_version::admission_epoch_value(),
+        };
+        let response = KubernetesVersionClient::new(self.leader.clone()).raise(request).await;
+        response.map(drop).map_err(|status| match status.code() {
+            Code::Unimplemented => anyhow!("{}: upgrade this member first", self.endpoint),
+            _ => rpc_error(&self.endpoint, status),
+        })
+    }
+}

@@ -1,0 +1,241 @@
+//! `kuorum ctl`: administers the store through its `Cluster` service, with etcdctl's commands and output columns.
+
+mod api;
+mod backup;
+mod client;
+mod cluster;
+mod confirmation;
+mod connection;
+mod feature_level;
+mod history;
+mod kubernetes_version;
+mod local;
+mod prefix;
+mod prefix_service;
+mod reencrypt;
+mod snapshot;
+mod status;
+mod target;
+mod undo;
+mod usage;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use clap::{Args, Subcommand, ValueEnum};
+
+use self::connection::ConnectionArgs;
+pub use self::local::STORE_SOCKET;
+
+/// Arguments of `kuorum ctl`.
+#[derive(Debug, Args)]
+pub struct CtlArgs {
+    #[command(flatten)]
+    connection: ConnectionArgs,
+    /// Output format
+    #[arg(short = 'w', long, value_enum, default_value_t = Output::Table, global = true)]
+    write_out: Output,
+    #[command(subcommand)]
+    command: CtlCommand,
+}
+
+/// The output format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Output {
+    /// Human-readable table.
+    Table,
+    /// Machine-readable JSON.
+    Json,
+}
+
+#[derive(Debug, Subcommand)]
+enum CtlCommand {
+    /// Show each member's version, feature level, database size, role and Raft progress
+    Status(AllMembers),
+    /// Check that each member responds and knows a leader
+    Health(AllMembers),
+    /// Print a hash of all keys and versions at a revision. Consistent members have equal hashes
+    Hashkv {
+        #[command(flatten)]
+        members: AllMembers,
+        /// Revision to hash at; 0 means the lowest current revision among the members
+        #[arg(long, default_value_t = 0)]
+        rev: u64,
+    },
+    /// List, add, update, remove, replace or promote members
+    #[command(subcommand)]
+    Member(MemberCommand),
+    /// Transfer leadership to another member
+    MoveLeader {
+        /// ID (hexadecimal) or name of the new leader
+        member: String,
+    },
+    /// Discard the history of keys before a revision
+    Compact {
+        /// Oldest revision that remains readable
+        revision: u64,
+    },
+    /// List or clear alarms
+    #[command(subcommand)]
+    Alarm(AlarmCommand),
+    /// Show the cluster's feature level, or raise it after an upgrade
+    #[command(subcommand)]
+    FeatureLevel(feature_level::FeatureLevelCommand),
+    /// Show the Kubernetes version that a cluster serves, or raise it
+    KubernetesVersion(kubernetes_version::KubernetesVersionArgs),
+    /// Save, restore or inspect snapshots
+    #[command(subcommand)]
+    Snapshot(snapshot::SnapshotCommand),
+    /// Write, list or verify a continuous backup
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
+    /// List, restore or drop the clusters that share the store
+    #[command(subcommand)]
+    Prefix(prefix::PrefixCommand),
+    /// List the revisions of an object, with their times, field managers and diffs
+    History(undo::history::HistoryArgs),
+    /// Bring back a deleted object or namespace, through the Kubernetes API
+    ///
+    /// The command shows its plan and asks. Without --at or --revision, the objects return as they were just before
+    /// the deletion began. After an interruption, run the command again.
+    Recover(undo::recover::RecoverArgs),
+    /// Rewrite all encrypted objects with the current key, after a key rotation
+    ///
+    /// The command creates a StorageVersionMigration for each resource, and shows its progress. It succeeds only if the
+    /// objects were written with the first key in the file, and every front-end writes with that key. After an interruption, run the command again.
+    Reencrypt(reencrypt::ReencryptArgs),
+    /// Show which resources, namespaces and objects fill the store, and which are written most
+    Usage(usage::UsageArgs),
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+struct AllMembers {
+    /// Query every member of the cluster, not only those in --endpoints
+    #[arg(long)]
+    cluster: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum MemberCommand {
+    /// List the members
+    List,
+    /// Add a member, and print the flags to start it with
+    Add {
+        /// Name of the new member
+        #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        name: String,
+        /// URLs at which other members reach the new member
+        #[arg(long, value_name = "URL", value_delimiter = ',', required = true)]
+        peer_urls: Vec<String>,
+        /// URLs at which front-ends reach the new member
+        #[arg(long, value_name = "URL", value_delimiter = ',')]
+        client_urls: Vec<String>,
+        /// Add the member as a learner, which does not vote until it is promoted
+        #[arg(long)]
+        learner: bool,
+    },
+    /// Change the URLs at which other members reach a member
+    Update {
+        /// ID (hexadecimal) or name of the member that moves
+        member: String,
+        /// New peer URLs, which the member must advertise from its next start
+        #[arg(long, value_name = "URL", value_delimiter = ',', required = true)]
+        peer_urls: Vec<String>,
+    },
+    /// Remove a member permanently. Its ID is never reused
+    Remove {
+        /// ID (hexadecimal) or name of the member to remove
+        member: String,
+    },
+    /// Assign a new ID to a member that has lost its data, so that it can start with an empty data directory
+    Replace {
+        /// ID (hexadecimal) or name of the member to replace
+        member: String,
+    },
+    /// Promote a learner to a voting member
+    Promote {
+        /// ID (hexadecimal) or name of the learner
+        member: String,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+enum AlarmCommand {
+    /// List the active alarms
+    List,
+    /// Clear all alarms
+    Disarm,
+}
+
+/// Runs `kuorum ctl`, on a runtime of its own. The process must have installed a crypto provider for rustls.
+pub fn run(args: CtlArgs) -> Result<()> {
+    // `ctl` sends one request at a time, so a single thread is enough.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.context("start the runtime")?.block_on(dispatch(args))
+}
+
+async fn dispatch(args: CtlArgs) -> Result<()> {
+    let out = args.write_out;
+    let command = match args.command {
+        // Snapshot commands can run offline, so they create their own client if they need one.
+        CtlCommand::Snapshot(command) => return snapshot::run(command, &args.connection, out).await,
+        CtlCommand::Backup(command) => return backup::run(command, &args.connection, out).await,
+        CtlCommand::History(history) => return undo::history::run(history, &args.connection, out).await,
+        CtlCommand::Recover(recover) => return undo::recover::run(recover, &args.connection, out).await,
+        CtlCommand::Reencrypt(reencrypt) => return reencrypt::run(reencrypt, &args.connection, out).await,
+        command => command,
+    };
+    let client = client::Client::new(&args.connection)?;
+    if matches!(&command, CtlCommand::Member(command) if !matches!(command, MemberCommand::List)) {
+        client.target.check_has_peers()?;
+    }
+    match command {
+        CtlCommand::Status(members) => status::status(&client, members.cluster, out).await,
+        CtlCommand::Health(members) => cluster::health(&client, members.cluster, out).await,
+        CtlCommand::Hashkv { members, rev } => cluster::hashkv(&client, members.cluster, rev, out).await,
+        CtlCommand::Member(MemberCommand::List) => cluster::member_list(&client, out).await,
+        CtlCommand::Member(MemberCommand::Add { name, peer_urls, client_urls, learner }) => {
+            cluster::member_add(&client, name, peer_urls, client_urls, learner, out).await
+        }
+        CtlCommand::Member(MemberCommand::Update { member, peer_urls }) => {
+            cluster::member_update(&client, &member, peer_urls, out).await
+        }
+        CtlCommand::Member(MemberCommand::Remove { member }) => cluster::member_remove(&client, &member, out).await,
+        CtlCommand::Member(MemberCommand::Replace { member }) => cluster::member_replace(&client, &member, out).await,
+        CtlCommand::Member(MemberCommand::Promote { member }) => cluster::member_promote(&client, &member, out).await,
+        CtlCommand::MoveLeader { member } => cluster::move_leader(&client, &member, out).await,
+        CtlCommand::Compact { revision } => cluster::compact(&client, revision, out).await,
+        CtlCommand::Alarm(AlarmCommand::List) => cluster::alarms(&client, false, out).await,
+        CtlCommand::Alarm(AlarmCommand::Disarm) => cluster::alarms(&client, true, out).await,
+        CtlCommand::FeatureLevel(command) => feature_level::run(command, &client, out).await,
+        CtlCommand::KubernetesVersion(version) => kubernetes_version::run(version, &args.connection, out).await,
+        CtlCommand::Prefix(command) => prefix::run(command, &client, out).await,
+        CtlCommand::Usage(args) => usage::run(args, &client, out).await,
+        CtlCommand::Snapshot(_)
+        | CtlCommand::History(_)
+        | CtlCommand::Recover(_)
+        | CtlCommand::Reencrypt(_)
+        | CtlCommand::Backup(_) => Ok(()),
+    }
+}
+
+/// Parses one of Go's durations, such as `500ms` or `1m30s`. A bare number is in seconds.
+fn parse_duration(text: &str) -> Result<Duration, String> {
+    let unit = if text.parse::<f64>().is_ok() { "s" } else { "" };
+    kuorum_go_syntax::parse_duration(&format!("{text}{unit}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_are_parsed() {
+        for (text, ms) in [("500ms", 500), ("5s", 5000), ("2m", 120_000), ("1.5s", 1500), ("3", 3000)] {
+            assert_eq!(parse_duration(text).unwrap(), Duration::from_millis(ms), "{text}");
+        }
+        for bad in ["", "s", "5x", "-1s", "1e999s"] {
+            assert!(parse_duration(bad).is_err(), "{bad}");
+        }
+    }
+}

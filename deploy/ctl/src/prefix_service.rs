@@ -1,0 +1,31 @@
+//! The client of a member's `Prefixes` service, which lists, saves, restores and drops single clusters.
+
+use anyhow::{Result, anyhow};
+use kuorum_proto::MESSAGE_BYTES_MAX;
+use kuorum_proto::v1::prefixes_client::PrefixesClient;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+use super::client::{Client, rpc_error};
+
+/// A connection to the `Prefixes` service of one member. Its calls have no timeout, because they read whole clusters.
+pub(super) struct PrefixService {
+    pub endpoint: String,
+    pub client: PrefixesClient<Channel>,
+}
+
+impl PrefixService {
+    pub async fn connect(client: &Client, endpoint: String) -> Result<Self> {
+        let channel = client.channel(&endpoint, None).await?;
+        Ok(Self { endpoint, client: PrefixesClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX) })
+    }
+
+    pub fn error(&self, status: Status) -> anyhow::Error {
+        match status.code() {
+            Code::Unimplemented => {
+                anyhow!("{}: this member must be upgraded for commands on one prefix", self.endpoint)
+            }
+            _ => rpc_error(&self.endpoint, status),
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Opens the source of an import: a file of etcd's, or a running etcd or kine.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use kuorum_etcd::{live, snapshot};
+use kuorum_migration::{Records, Source};
+use kuorum_outbound::unix;
+use kuorum_proto::error::root_cause;
+use kuorum_schema::names::ip::is_loopback_host;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use tonic::transport::{Channel, Endpoint};
+
+use super::conversion::records;
+use crate::ConnectionArgs;
+
+/// The warning about a copied database, which follows its name.
+pub const NO_HASH: &str = "is a copy of etcd's database, not a snapshot. It has no hash that would reveal damage, and \
+                           may lack the last writes in etcd's log. Prefer `etcdctl snapshot save`.";
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// One etcd at one revision.
+pub struct Etcd {
+    name: String,
+    reader: Box<dyn kuorum_etcd::Source>,
+    interrupted: CancellationToken,
+}
+
+/// Returns whether a source is a running server instead of a file.
+pub fn is_url(location: &str) -> bool {
+    location.contains("://")
+}
+
+/// Returns whether a file is etcd's. A pipe is taken for a snapshot of kuorum, since looking would consume its start.
+pub fn is_etcd_file(path: &Path) -> io::Result<bool> {
+    Ok(path.metadata()?.is_file() && snapshot::is_etcd_file(path)?)
+}
+
+impl Etcd {
+    /// Opens a file or a URL, and blocks meanwhile. Of several URLs with `;` between them, the first that responds is
+    /// read.
+    pub fn open(
+        location: &str,
+        connection: &ConnectionArgs,
+        expect_hash: bool,
+        interrupted: CancellationToken,
+    ) -> Result<Self> {
+        if !is_url(location) {
+            let reader = open_file(Path::new(location), expect_hash).with_context(|| location.to_owned())?;
+            return Ok(Self { name: location.to_owned(), reader: Box::new(reader), interrupted });
+        }
+        let mut failures = Vec::new();
+        for url in location.split(';') {
+            let (endpoint, socket) = endpoint(url, connection)?;
+            match Handle::current().block_on(connect(&endpoint, socket)) {
+                Ok(reader) => return Ok(Self { name: url.to_owned(), reader: Box::new(reader), interrupted }),
+                Err(error) => failures.push(format!("{url}: {error:#}")),
+            }
+        }
+        bail!("{}", failures.join("; "))
+    }
+
+    pub fn key_count(&self) -> u64 {
+        self.reader.key_count()
+    }
+}
+
+impl Source for Etcd {
+    fn revision(&self) -> u64 {
+        self.reader.revision()
+    }
+
+    fn records(&self, prefix: &[u8]) -> Records<'_> {
+        records(self.reader.records(prefix), &self.name, &self.interrupted)
+    }
+}
+
+fn open_file(path: &Path, expect_hash: bool) -> Result<snapshot::Reader> {
+    ensure!(!path.is_dir(), "this is a directory: name a snapshot file, or member/snap/db of a stopped etcd");
+    let reader = snapshot::Reader::open(path)?;
+    if expect_hash && !reader.is_hash_verified() {
+        eprintln!("Warning: {} {NO_HASH}", path.display());
+    }
+    if reader.has_auth() {
+        eprintln!("Warning: etcd's users and roles in {} are not imported. Members use certificates.", path.display());
+    }
+    Ok(reader)
+}
+
+/// Returns the settings for a URL, and the path if it names a Unix socket. k3s runs kine on one.
+fn endpoint<'a>(url: &'a str, connection: &ConnectionArgs) -> Result<(Endpoint, Option<&'a str>)> {
+    let (scheme, address) = url.split_once("://").unwrap_or_default();
+    let (url, socket) = match scheme {
+        "http" | "https" => (url, None),
+        "unix" => ("http://localhost", Some(address)),
+        "unixs" => ("https://localhost", Some(address)),
+        // The rest is not quoted, since the URL of kine's database has a password.
+        _ => bail!("cannot read a URL with the scheme {scheme:?}: use https, http, unix or unixs"),
+    };
+    let endpoint = Endpoint::from_shared(url.to_owned()).with_context(|| format!("{url} is not a URL"))?;
+    let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT);
+    if url.starts_with("https") {
+        return Ok((
+            endpoint.tls_config(connection.credentials().load()?).context("invalid TLS certificates")?,
+            socket,
+        ));
+    }
+    let is_loopback = endpoint.uri().host().is_some_and(is_loopback_host);
+    ensure!(is_loopback, "{url}: the cluster's Secrets would cross the network in plaintext. Use https, or loopback");
+    Ok((endpoint, socket))
+}
+
+async fn connect(endpoint: &Endpoint, socket: Option<&str>) -> Result<live::Reader> {
+    let channel: Channel = match socket {
+        Some(socket) => unix::channel_with(endpoint, socket),
+        None => endpoint.connect().await.map_err(|error| anyhow!("{}", root_cause(&error)))?,
+    };
+    Ok(live::Reader::connect(channel).await?)
+}

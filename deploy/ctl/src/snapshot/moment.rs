@@ -1,0 +1,103 @@
+//! A continuous backup in place of a snapshot file: restores the moment that --at or --revision names.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::Args;
+use kuorum_backup::{Backup, Point, Restored, TempPath, When, format_time, parse_time};
+use kuorum_cli::signals;
+use kuorum_storage::snapshot::RestoreOptions;
+use serde_json::json;
+
+use super::print_info;
+use crate::backup::ChainArgs;
+use crate::cluster::print_json;
+use crate::{Output, backup};
+
+// The IDs keep the environment from choosing a moment; see `COMMAND_LINE_ONLY`.
+#[derive(Debug, Args)]
+pub struct MomentArgs {
+    /// Time to restore from a continuous backup, such as 2026-12-25T10:15:00Z or '10m ago'. Defaults to the latest
+    #[arg(long = "at", id = "command_line_only_at", value_name = "TIME", value_parser = parse_time)]
+    #[arg(conflicts_with = "command_line_only_revision")]
+    at: Option<u64>,
+    /// Revision to restore from a continuous backup
+    #[arg(long = "revision", id = "command_line_only_revision", value_name = "N")]
+    revision: Option<u64>,
+    #[command(flatten)]
+    chain: ChainArgs,
+}
+
+impl MomentArgs {
+    /// Returns whether `source` is a continuous backup, which it must be if a moment is named.
+    pub fn is_for_backup(&self, source: &Path) -> Result<bool> {
+        let (is_named, name) = (self.when() != When::Latest || self.chain.chain.is_some(), source.display());
+        ensure!(
+            !is_named || !source.is_file(),
+            "--chain, --at and --revision need a continuous backup, and {name} is a single file"
+        );
+        Ok(is_named || backup::is_backup(&name.to_string()))
+    }
+
+    /// Saves the moment as a temporary snapshot file, unless `source` is a file itself.
+    pub async fn snapshot_of(&self, source: &Path) -> Result<Option<TempPath>> {
+        let name = source.display().to_string();
+        if !self.is_for_backup(source)? {
+            let advice = "To save a data directory, use `kuorum ctl snapshot save --data-dir`";
+            ensure!(!source.is_dir(), "{name} is neither a snapshot file nor a continuous backup. {advice}");
+            return Ok(None);
+        }
+        let (backup, point) = self.open(&name).await?;
+        let interrupted = signals::shutdown()?;
+        let saved = interrupted.run_until_cancelled(backup.snapshot(&point, backup::progress_bar()?)).await;
+        let (file, Restored { avoided, .. }) = saved.context("interrupted")??;
+        warn_of_damage(&avoided);
+        eprintln!("Read the backup up to {}.", point.moment);
+        Ok(Some(file))
+    }
+
+    fn when(&self) -> When {
+        self.at.map(When::Time).or(self.revision.map(When::Revision)).unwrap_or(When::Latest)
+    }
+
+    async fn open(&self, location: &str) -> Result<(Backup, Point)> {
+        let (backup, point) = backup::open_at(location, self.chain, self.when()).await?;
+        if let (When::Latest, Err(error)) = (self.when(), point.range.check_complete()) {
+            bail!("{error}. To do without them, use --revision {}", point.moment.revision);
+        }
+        Ok((backup, point))
+    }
+}
+
+fn warn_of_damage(avoided: &[String]) {
+    for file in avoided {
+        eprintln!("Warning: {file} is damaged, so the restore started from an earlier base.");
+    }
+}
+
+pub async fn restore(location: &str, moment: &MomentArgs, options: &RestoreOptions, out: Output) -> Result<()> {
+    let (backup, point) = moment.open(location).await?;
+    // An interruption drops the restore, which removes its temporary files.
+    let interrupted = signals::shutdown()?;
+    let restored = interrupted.run_until_cancelled(backup.restore(&point, options, backup::progress_bar()?)).await;
+    let Restored { info, avoided } = restored.context("interrupted")??;
+    warn_of_damage(&avoided);
+    if out == Output::Json {
+        let mut json = json!(info);
+        json["time"] = format_time(point.moment.time_ms).into();
+        json["chain"] = point.range.chain.into();
+        print_json(&json);
+        return Ok(());
+    }
+    println!("Restored member {} into {}, up to {}", options.name, options.data_dir.display(), point.moment);
+    print_info(&info, out);
+    if options.initial_cluster.len() > 1 && moment.revision.is_none() {
+        let is_needed = moment.chain.chain.is_some() || backup.ranges().len() > 1;
+        let chain = if is_needed { format!(" --chain {}", point.range.chain) } else { String::new() };
+        println!(
+            "Restore the other members with --revision {}{chain}, so that they have the same data.",
+            info.revision
+        );
+    }
+    Ok(())
+}

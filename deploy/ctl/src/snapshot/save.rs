@@ -1,0 +1,256 @@
+//! `ctl snapshot save`: chooses the source of a snapshot, and writes the file.
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use clap::Args;
+use kuorum_cli::flags::COMMAND_LINE_ONLY;
+use kuorum_files::{AtomicFile, MODE_SECRET, parent_of};
+use kuorum_proto::Prefix;
+use kuorum_proto::v1::{LocalLog, LogId, PrefixRequest, SnapshotChunk, SnapshotRequest};
+use kuorum_storage::engine;
+use kuorum_storage::snapshot::{Builder, LocalSnapshot, Loss};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use tonic::{Code, Status, Streaming};
+
+use super::loss;
+use crate::client::{Client, rpc_error};
+use crate::cluster::{fetch_statuses, print_json};
+use crate::prefix_service::PrefixService;
+use crate::status::format_bytes;
+use crate::{ConnectionArgs, Output, history};
+
+#[derive(Debug, Args)]
+pub struct SaveArgs {
+    /// Snapshot file to write
+    file: PathBuf,
+    /// Fail if there is no quorum, instead of saving one member's own data. For backup jobs
+    #[arg(long)]
+    require_quorum: bool,
+    /// Read the data directory of a stopped member instead of connecting. It is not changed. This flag is never taken
+    /// from the environment
+    #[arg(long = "data-dir", id = COMMAND_LINE_ONLY, value_name = "DIR", conflicts_with = "require_quorum")]
+    data_dir: Option<PathBuf>,
+    /// Ignore a damaged Raft log in --data-dir, and lose the writes that only the log has
+    #[arg(long, requires = COMMAND_LINE_ONLY)]
+    skip_log: bool,
+    /// Save what is readable of a damaged database in --data-dir. If anything is lost, the command writes the snapshot,
+    /// lists the lost keys, and fails
+    #[arg(long, requires = COMMAND_LINE_ONLY)]
+    skip_damaged: bool,
+    /// Save only the cluster with this prefix, which needs a quorum. This flag is never taken from the environment
+    #[arg(long = "etcd-prefix", id = "command_line_only_prefix", value_name = "PREFIX", conflicts_with = COMMAND_LINE_ONLY)]
+    etcd_prefix: Option<Prefix>,
+}
+
+/// The result of a save.
+struct Saved {
+    /// The JSON key and the value that identify the source.
+    source: (&'static str, String),
+    size: u64,
+    /// Members of earlier versions do not report it.
+    revision: Option<u64>,
+    /// Without a quorum: how far the member's log reached.
+    local_log: Option<LocalLog>,
+    /// What a damaged data directory did not give back.
+    loss: Option<Loss>,
+}
+
+pub async fn run(args: &SaveArgs, connection: &ConnectionArgs, out: Output) -> Result<()> {
+    if let Some(prefix) = &args.etcd_prefix {
+        print_result(&args.file, &save_cluster(&Client::new(connection)?, prefix, &args.file).await?, out);
+        return Ok(());
+    }
+    let mut file = create_file(&args.file, args.data_dir.as_deref())?;
+    let saved = match &args.data_dir {
+        Some(data_dir) => read_directory(data_dir, args, &mut file)?,
+        None => choose_member(&Client::new(connection)?, args.require_quorum).await?.write_to(&mut file).await?,
+    };
+    file.commit().with_context(|| format!("write {}", args.file.display()))?;
+    print_result(&args.file, &saved, out);
+    saved.loss.map_or(Ok(()), |lost| Err(anyhow!(loss::summary(&lost))))
+}
+
+/// Starts the snapshot file, which holds the cluster's Secrets.
+fn create_file(path: &Path, outside: Option<&Path>) -> Result<AtomicFile> {
+    if let (Some(Ok(data_dir)), Ok(parent)) = (outside.map(Path::canonicalize), parent_of(path).canonicalize()) {
+        ensure!(!parent.starts_with(data_dir), "{} must be outside the data directory", path.display());
+    }
+    kuorum_files::remove_abandoned(path);
+    AtomicFile::create(path, MODE_SECRET).with_context(|| format!("write {}", path.display()))
+}
+
+fn print_result(file: &Path, saved: &Saved, out: Output) {
+    let (key, source) = &saved.source;
+    let revision = saved.revision.map_or_else(String::new, |revision| format!(" at revision {revision}"));
+    let last_entry = saved.local_log.and_then(|log| log.last);
+    if let Some(LogId { term, index, .. }) = last_entry {
+        eprintln!(
+            "Warning: no quorum confirmed this snapshot. It holds one member's own state and log{revision}, from \
+             {source}, and lacks any writes that did not reach that member. The log ends at term {term}, index {index}."
+        );
+    }
+    match out {
+        Output::Table => {
+            println!("Snapshot saved at {} ({}, from {source}){revision}", file.display(), format_bytes(saved.size));
+            saved.loss.iter().for_each(loss::print);
+        }
+        Output::Json => {
+            let mut result = json!({
+                "file": file, "size": saved.size, "revision": saved.revision,
+                "quorum": saved.local_log.is_none(),
+                "replayed_entries": saved.local_log.map_or(0, |log| log.replayed_entries),
+                "last_entry": last_entry.map(|id| json!({"term": id.term, "leader": id.node_id, "index": id.index})),
+            });
+            result[*key] = Value::from(source.as_str());
+            if let Some(lost) = &saved.loss {
+                result["lost"] = loss::to_json(lost);
+            }
+            print_json(&result);
+        }
+    }
+}
+
+/// Saves one cluster. The member sends no keys of the others.
+async fn save_cluster(client: &Client, prefix: &Prefix, file: &Path) -> Result<Saved> {
+    history::check_same(&fetch_statuses(client, false).await?.0)?;
+    let mut member = PrefixService::connect(client, client.connect_any().await?.0).await?;
+    let response = member.client.save(PrefixRequest { prefix: prefix.to_string() }).await;
+    let mut chunks = response.map_err(|status| member.error(status))?.into_inner();
+    let (mut builder, mut revision) = (Builder::beside(file)?, 0);
+    while let Some(chunk) = chunks.message().await.map_err(|status| member.error(status))? {
+        revision = chunk.revision;
+        chunk.records.iter().try_for_each(|record| builder.put(record))?;
+    }
+    builder.save(revision, file)?;
+    let size = file.metadata().with_context(|| format!("read {}", file.display()))?.len();
+    Ok(Saved { source: ("endpoint", member.endpoint), size, revision: Some(revision), local_log: None, loss: None })
+}
+
+fn read_directory(data_dir: &Path, args: &SaveArgs, file: &mut AtomicFile) -> Result<Saved> {
+    let (temporary, skip_log) = (parent_of(file.path()), args.skip_log);
+    let read = match args.skip_damaged {
+        true => LocalSnapshot::salvage(data_dir, &temporary, skip_log),
+        false => LocalSnapshot::of_directory(data_dir, &temporary, skip_log).map(|snapshot| (snapshot, None)),
+    };
+    let (mut snapshot, loss) = read.map_err(|error| {
+        let text = error.to_string();
+        let is_in_database = text.contains(".sst") || text.contains("state machine") || text.contains("MANIFEST");
+        let advice = match error {
+            engine::Error::InUse(_) => ": stop the member, or omit --data-dir to save from it",
+            _ if !args.skip_damaged && is_in_database => {
+                ". If no other copy of the data is left, --skip-damaged saves what is readable"
+            }
+            _ if !skip_log && text.replace('-', " ").contains("raft log") => {
+                ". If no other copy of the data is left, --skip-log saves the state without the log"
+            }
+            _ => "",
+        };
+        anyhow!("{error}{advice}")
+    })?;
+    if snapshot.is_corrupt {
+        eprintln!("Warning: this member has the alarm CORRUPT. Prefer the directory of another member.");
+    }
+    let size = io::copy(&mut snapshot, file).with_context(|| format!("write {}", file.path().display()))?;
+    Ok(Saved {
+        source: ("data_dir", data_dir.display().to_string()),
+        size,
+        revision: Some(snapshot.revision()),
+        local_log: Some(LocalLog {
+            last: Some(snapshot.last_entry.into()),
+            replayed_entries: snapshot.replayed_entries,
+        }),
+        loss,
+    })
+}
+
+/// Starts a download from a member that has a quorum, or else from the member whose log is the most advanced.
+async fn choose_member(client: &Client, require_quorum: bool) -> Result<Download> {
+    let (mut members, unreachable) = fetch_statuses(client, false).await?;
+    let mut failures: Vec<String> = unreachable.into_iter().map(|(_, error)| error).collect();
+    ensure!(
+        !members.is_empty(),
+        "no member responded: {}. If none can be started, save from a stopped member with --data-dir",
+        failures.join("; ")
+    );
+    // Otherwise the quorum of a new, empty cluster would be preferred to the survivor of the old one.
+    history::check_same(&members)?;
+    // Members without a leader are asked too, because they wait for an election that is in progress.
+    members.sort_by_key(|(_, status)| status.leader_id == 0);
+    let mut without_quorum: Vec<&String> = Vec::new();
+    for (endpoint, _) in &members {
+        match Download::start(client, endpoint, false).await {
+            Ok(download) => return Ok(download),
+            Err(status) if status.code() == Code::Unavailable && !require_quorum => without_quorum.push(endpoint),
+            Err(status) => {
+                without_quorum.extend((status.code() == Code::Unavailable).then_some(endpoint));
+                failures.push(rpc_error(endpoint, status).to_string());
+            }
+        }
+    }
+    if require_quorum && !without_quorum.is_empty() {
+        bail!("no quorum, and --require-quorum forbids saving one member's own data: {}", failures.join("; "));
+    }
+    let mut downloads = Vec::new();
+    for endpoint in without_quorum {
+        match Download::start(client, endpoint, true).await {
+            Ok(download) => downloads.push(download),
+            Err(status) => failures.push(rpc_error(endpoint, status).to_string()),
+        }
+    }
+    let best = downloads.into_iter().max_by_key(Download::rank).with_context(|| failures.join("; "))?;
+    for failure in failures {
+        eprintln!("Warning: a member that may have more data was not compared: {failure}");
+    }
+    Ok(best)
+}
+
+/// A snapshot that a member has started to send.
+struct Download {
+    endpoint: String,
+    first: SnapshotChunk,
+    rest: Streaming<SnapshotChunk>,
+}
+
+impl Download {
+    async fn start(client: &Client, endpoint: &str, local: bool) -> Result<Self, Status> {
+        let connection = client.connect_for_stream(endpoint).await;
+        let mut connection = connection.map_err(|error| Status::unavailable(format!("{error:#}")))?;
+        let mut rest = connection.snapshot(SnapshotRequest { local }).await?.into_inner();
+        let first = rest.message().await?.ok_or_else(|| Status::internal("the snapshot is empty"))?;
+        Ok(Self { endpoint: endpoint.to_owned(), first, rest })
+    }
+
+    /// Orders logs as an election does. A snapshot without a log position was confirmed by a quorum, and ranks highest.
+    fn rank(&self) -> (u64, u64, u64) {
+        let last = self.first.local_log.and_then(|log| log.last);
+        last.map_or((u64::MAX, 0, 0), |id| (id.term, id.node_id, id.index))
+    }
+
+    /// Writes the chunks and verifies their checksums.
+    async fn write_to(self, file: &mut AtomicFile) -> Result<Saved> {
+        let Self { endpoint, first: mut chunk, mut rest } = self;
+        let revision = Some(chunk.revision).filter(|revision| *revision != 0);
+        let local_log = chunk.local_log;
+        let (mut digest, mut size) = (Sha256::new(), 0_u64);
+        loop {
+            ensure!(chunk.offset == size, "{endpoint}: a snapshot chunk is missing at byte {size}");
+            ensure!(
+                crc32fast::hash(&chunk.data) == chunk.crc32,
+                "{endpoint}: snapshot checksum mismatch at byte {size}"
+            );
+            digest.update(&chunk.data);
+            size += chunk.data.len() as u64;
+            file.write_all(&chunk.data).with_context(|| format!("write {}", file.path().display()))?;
+            if !chunk.sha256.is_empty() {
+                break;
+            }
+            let next = rest.message().await.map_err(|status| rpc_error(&endpoint, status))?;
+            chunk = next.with_context(|| format!("{endpoint}: the snapshot ended early, after {size} bytes"))?;
+        }
+        ensure!(digest.finalize()[..] == chunk.sha256[..], "{endpoint}: snapshot digest mismatch");
+        Ok(Saved { source: ("endpoint", endpoint), size, revision, local_log, loss: None })
+    }
+}

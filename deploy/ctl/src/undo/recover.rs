@@ -1,0 +1,190 @@
+//! `ctl recover`: plans the recovery of an object or a namespace, asks, applies the plan and reports the outcome.
+
+mod report;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use kuorum_backup::format_time;
+use kuorum_files::{MODE_SECRET, write_atomic};
+use kuorum_recovery::{Action, Error, Options, Plan, Selection, check_cluster, select};
+use kuorum_schema::{json, yaml};
+
+use self::report::{Report, objects};
+use super::{MomentArgs, SourceArgs, object_name};
+use crate::api::ApiClient;
+use crate::cluster::print_json;
+use crate::confirmation::Confirmation;
+use crate::{ConnectionArgs, Output};
+
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Args)]
+pub struct RecoverArgs {
+    /// The object as in kubectl, such as deployment/web. A CRD returns with its custom resources
+    #[arg(value_name = "OBJECT", num_args = 1..=2, required_unless_present = "namespace")]
+    object: Vec<String>,
+    /// The namespace to recover, or that of OBJECT (default: default)
+    #[arg(long, short = 'n')]
+    namespace: Option<String>,
+    #[command(flatten)]
+    moment: MomentArgs,
+    /// Credentials for the API. Defaults to $KUBECONFIG, or ~/.kube/config
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    /// Show the plan, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Keep the objects in memory until the namespace or object is gone, if it is still being deleted
+    #[arg(long, conflicts_with = "dry_run")]
+    wait: bool,
+    /// First write the objects to this new file, as YAML for `kubectl create`. It holds Secrets in plaintext
+    #[arg(long = "output-file", id = "command_line_only_output_file", value_name = "FILE")]
+    output_file: Option<PathBuf>,
+    /// Leave out objects that cannot be decrypted or decoded, report them, and exit with 1
+    #[arg(long)]
+    skip_unreadable: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    allowed: AllowedArgs,
+    #[command(flatten)]
+    source: SourceArgs,
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+#[command(next_help_heading = "What the recovery may do (never taken from the environment)")]
+struct AllowedArgs {
+    /// Replace objects that exist and differ
+    #[arg(long = "overwrite", id = "command_line_only_overwrite")]
+    overwrite: bool,
+    /// Create deleted cluster-scoped objects that owner references name
+    #[arg(long = "cluster-scoped-owners", id = "command_line_only_cluster_scoped_owners")]
+    cluster_scoped_owners: bool,
+    /// Bring back roles, bindings and tokens that were deleted or reduced on their own since the moment
+    #[arg(long = "restore-permissions", id = "command_line_only_restore_permissions")]
+    restore_permissions: bool,
+    /// Write to another cluster than the one that the history is of, such as a rebuilt one
+    #[arg(long = "allow-other-cluster", id = "command_line_only_allow_other_cluster")]
+    other_cluster: bool,
+}
+
+/// Runs `ctl recover`.
+pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) -> Result<()> {
+    let RecoverArgs { object, namespace, allowed, skip_unreadable, dry_run, confirmation, .. } = args;
+    let connection = &args.source.connection(connection, args.kubeconfig.as_deref())?;
+    let api = ApiClient::new(connection.kubeconfig(args.kubeconfig))?;
+    let is_from_store = args.source.backup.is_none();
+    let source = args.source.open(connection, args.moment).await?;
+    let is_cut_short = source.positioned.is_cut_short;
+    let reading = source.read(move |reader, revision, _| {
+        let namespace = namespace.as_deref().unwrap_or("default");
+        let name = if object.is_empty() { format!("namespace/{namespace}") } else { object_name(&object) };
+        let target = reader.resolve(&name, namespace)?;
+        let mut selection = select(reader, &target, revision, skip_unreadable)?;
+        if is_cut_short {
+            selection.warnings.push("the backup lacks a file, so later versions and deletions are unknown".to_owned());
+            selection.is_partial = true;
+        }
+        match check_cluster(reader, &selection, &api) {
+            Err(Error::OtherCluster(mismatch)) if allowed.other_cluster => selection.warnings.push(mismatch),
+            result => result?,
+        }
+        Ok((target, Arc::new(selection), api))
+    });
+    let (target, selection, api) = reading.await?;
+
+    let AllowedArgs { overwrite, cluster_scoped_owners, restore_permissions, .. } = allowed;
+    let options = Options { overwrite, cluster_scoped_owners, restore_permissions };
+    let (mut plan, mut api) = make_plan(selection.clone(), api, options).await?;
+    if let Some(path) = &args.output_file {
+        save(&plan, path).with_context(|| format!("--output-file {}", path.display()))?;
+    }
+    if args.wait {
+        // Not one of the runtime's threads, for which the process would wait after a signal.
+        let ((sender, receiver), selection) = (tokio::sync::oneshot::channel(), selection.clone());
+        std::thread::spawn(move || drop(sender.send((wait(plan, &selection, &mut api, options), api))));
+        (plan, api) = receiver.await?;
+    }
+
+    let mut report = Report::new(target, &selection, &plan);
+    let applies = plan.has_writes() && !dry_run;
+    if is_from_store && plan.steps.iter().any(|step| matches!(step.action, Action::Blocked(_))) {
+        report.warnings.push(expiry_warning(&selection));
+    }
+    match out {
+        Output::Table => print!("{}", report.plan()),
+        Output::Json if applies && !confirmation.yes => eprint!("{}", report.plan()),
+        Output::Json => {}
+    }
+    if applies {
+        confirmation.ask(&format!("{} at {}", report.effect(), api.server)).await?;
+        api.progress = progress_bar("recovering", plan.steps.len())?;
+        report.record(tokio::task::spawn_blocking(move || plan.apply(&api)).await?);
+    }
+    match out {
+        Output::Json => print_json(&report.to_json(dry_run)),
+        Output::Table if dry_run => println!("This was a dry run, so nothing has changed."),
+        Output::Table => print!("{}", report.outcome(applies)),
+    }
+    if dry_run { Ok(()) } else { report.check() }
+}
+
+/// Plans on another thread, since this one drives the connection.
+async fn make_plan(selection: Arc<Selection>, mut api: ApiClient, options: Options) -> Result<(Plan, ApiClient)> {
+    api.progress = progress_bar("planning", selection.object_count())?;
+    tokio::task::spawn_blocking(move || {
+        let plan = Plan::new(&selection, &api, options);
+        api.progress.finish_and_clear();
+        Ok((plan?, api))
+    })
+    .await?
+}
+
+/// Returns a plan that no deletion blocks. It outlasts failures of the API, since the selection may be the only copy.
+fn wait(mut plan: Plan, selection: &Selection, api: &mut ApiClient, options: Options) -> Plan {
+    loop {
+        let Some(id) = plan.terminating().next().map(|step| step.id.clone()) else { return plan };
+        eprintln!("Waiting until {id} is gone. The objects are in memory.");
+        match plan.wait_for_deletions(&*api).and_then(|()| Plan::new(selection, &*api, options)) {
+            Ok(next) => plan = next,
+            Err(error) => {
+                eprintln!("Warning: {}.", error.to_string().escape_debug());
+                std::thread::sleep(RETRY_DELAY);
+                api.forget_failure();
+            }
+        }
+    }
+}
+
+/// Never replaces a file, which may have objects that the history has lost since.
+fn save(plan: &Plan, path: &Path) -> Result<()> {
+    ensure!(path.symlink_metadata().is_err(), "the file exists: choose another name");
+    let manifests = plan.manifests();
+    let count = objects(manifests.len());
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": manifests});
+    write_atomic(path, yaml::write(&list).as_bytes(), MODE_SECRET)?;
+    eprintln!("Wrote {count} to {}.", path.display());
+    Ok(())
+}
+
+fn expiry_warning(selection: &Selection) -> String {
+    let when = match selection.expires_at_ms {
+        Some(time_ms) => format!("at {}", format_time(time_ms)),
+        None => "after its --auto-compaction-retention, five minutes by default".to_owned(),
+    };
+    format!(
+        "revision {} expires from the store's history {when}. Before that, run `kuorum ctl snapshot save FILE`, so \
+         that `--backup FILE` works later. --wait and --output-file also keep the objects",
+        selection.revision
+    )
+}
+
+fn progress_bar(activity: &'static str, objects: usize) -> Result<ProgressBar> {
+    let style = ProgressStyle::with_template("{msg} {wide_bar} {human_pos}/{human_len} objects, {eta} left")?;
+    Ok(ProgressBar::new(objects as u64).with_style(style).with_message(activity).with_finish(ProgressFinish::AndClear))
+}
