@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use kuorum_proto::v1;
-use kuorum_storage::engine::{Engine, MemoryEngine, Read};
+use kuorum_storage::engine::{Engine, Read};
 use kuorum_storage::mvcc::{Applier, KeyCache, MvccState};
+use kuorum_storage_testing::MemoryEngine;
 
 fn create(n: u64) -> v1::command::ClientTxn {
     let key = Bytes::from(format!("/registry/core/configmaps/bench/o{n}"));

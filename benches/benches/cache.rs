@@ -7,6 +7,7 @@ use std::time::Duration;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchStart, Watcher};
 use kuorum_cache::{Resource, ResourceSpec, Store, Txn, value};
+use kuorum_cache_testing::InMemory;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 

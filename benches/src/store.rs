@@ -14,7 +14,7 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 use crate::load::meter::Meter;
 use crate::load::pace::Pace;
 use crate::load::report::Report;
-use crate::load::scenario::Tally;
+use crate::load::tally::Tally;
 
 pub mod etcd;
 pub mod kuorum;

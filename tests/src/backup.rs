@@ -1,5 +1,6 @@
 //! Runs `kuorum ctl backup` as a process.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -7,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::kubectl::Kubectl;
+use crate::ports::Ports;
 use crate::process::Process;
 use crate::{paths, wait};
 
@@ -14,8 +16,10 @@ use crate::{paths, wait};
 pub struct Backup {
     /// The directory, or the `s3://` URL.
     pub location: String,
-    /// The `AWS_*` variables. None is inherited.
+    /// The environment, such as the `AWS_*` variables. Nothing is inherited.
     pub env: Vec<(&'static str, String)>,
+    /// The name of the log in the directory.
+    pub log: &'static str,
     /// The directory with `pki/`, where the log goes too.
     dir: PathBuf,
     endpoints: String,
@@ -25,7 +29,7 @@ impl Backup {
     /// Describes a backup in `dir/backup`, without starting it.
     pub fn new(dir: &Path, endpoints: &[String]) -> Self {
         let location = dir.join("backup").display().to_string();
-        Self { location, env: Vec::new(), dir: dir.to_path_buf(), endpoints: endpoints.join(",") }
+        Self { location, env: Vec::new(), log: "backup.log", dir: dir.to_path_buf(), endpoints: endpoints.join(",") }
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
@@ -39,7 +43,7 @@ impl Backup {
     /// Starts `backup run`.
     pub fn start(&self, flags: &[&str]) -> Result<Process> {
         let command = self.command(&[&["backup", "run", &self.location], flags].concat());
-        Process::start("the backup", command, &self.dir.join("backup.log"))
+        Process::start("the backup", command, &self.dir.join(self.log))
     }
 
     /// Runs a `ctl` command. An error has all of its output.
@@ -59,6 +63,11 @@ impl Backup {
         })
     }
 
+    /// Returns the ranges that `backup list` shows.
+    pub fn ranges(&self) -> Result<Vec<Value>> {
+        Ok(serde_json::from_value(self.ctl(&["backup", "list", &self.location])?["ranges"].take())?)
+    }
+
     /// Runs `backup verify`.
     pub fn verify(&self) -> Result<Value> {
         self.ctl(&["backup", "verify", &self.location])
@@ -69,6 +78,48 @@ impl Backup {
         let data_dir = format!("--data-dir={}", data_dir.display());
         self.ctl(&[&["snapshot", "restore", &self.location, &data_dir], flags].concat())
     }
+}
+
+/// Runs a backup of a new, empty store into `location`, and checks that it is refused.
+pub fn expect_other_cluster_is_refused(location: &str) -> Result<()> {
+    let (dir, ports) = (tempfile::tempdir()?, Ports::reserve()?);
+    let kuorum = |arguments: &str| {
+        let mut command = Command::new(paths::kuorum());
+        command.current_dir(dir.path()).env_clear().args(arguments.split(' '));
+        command
+    };
+    let pki = kuorum("pki init --dir=pki --member=default=127.0.0.1").output()?;
+    ensure!(pki.status.success(), "pki init: {}", String::from_utf8_lossy(&pki.stderr));
+    let (client_url, peer_port) = (format!("https://127.0.0.1:{}", ports.base), ports.base + 1);
+    let member = kuorum(&format!(
+        "storage --data-dir=store --listen-client-urls={client_url} --listen-peer-urls=http://127.0.0.1:{peer_port} \
+         --trusted-ca-file=pki/store/ca.crt --cert-file=pki/store/default.crt --key-file=pki/store/default.key"
+    ));
+    let _member = Process::start("the other store", member, &dir.path().join("store.log"))?;
+    let mut process = Backup { location: location.into(), ..Backup::new(dir.path(), &[client_url]) }.start(&[])?;
+    let is_refused = !process.wait()?.success() && process.output().contains("the backup of another cluster");
+    ensure!(is_refused, "{}", process.output());
+    Ok(())
+}
+
+/// Deletes the segments with the first change after a chain's first base, and its later bases. Returns false if the
+/// chain has no segment after those, in which case nothing shows the loss.
+pub fn lose_first_change(directory: &Path, range: &Value) -> Result<bool> {
+    let first = range["first"]["revision"].as_u64().context("a revision")?;
+    let (chain, mut has_later) = (format!("{:06}-", range["chain"].as_u64().context("a chain")?), false);
+    for entry in directory.read_dir()? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        let Some((kind, numbers)) = name.strip_prefix(&chain).and_then(|rest| rest.split_once('-')) else { continue };
+        let numbers: Vec<u64> = numbers.split(['-', '.']).filter_map(|word| word.parse().ok()).collect();
+        match (kind, &numbers[..]) {
+            ("changes", &[start, ..]) if start > first => has_later = true,
+            ("changes", &[_, _, end, _]) | ("base", &[end, _]) if end > first => {
+                fs::remove_file(directory.join(&name))?
+            }
+            _ => {}
+        }
+    }
+    Ok(has_later)
 }
 
 /// Returns the last range in the output of `backup list`, or null.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use tempfile::TempDir;
 
+use crate::admin::Admin;
 use crate::process::{Process, create_log};
 use crate::{paths, wait};
 
@@ -21,11 +22,16 @@ pub struct Dev {
 }
 
 impl Dev {
-    /// Starts the server in a new directory and waits until it is ready.
+    /// Starts the server in a new directory and waits until it is ready, and for the ServiceAccount of the
+    /// namespace `default` if controllers run.
     pub fn start<S: AsRef<str>>(flags: &[S]) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("kuorum-dev-").tempdir()?;
         let flags: Vec<String> = flags.iter().map(|flag| flag.as_ref().to_owned()).collect();
-        Self::launch(dir, flags)
+        let server = Self::launch(dir, flags)?;
+        if !server.flags.iter().any(|flag| flag.starts_with("--controllers")) {
+            Admin { url: server.endpoint.clone(), pki: server.data_dir().join("pki") }.wait_for_default_account()?;
+        }
+        Ok(server)
     }
 
     /// Stops the server with SIGTERM and restarts it on the same data.

@@ -2,11 +2,16 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-use crate::paths;
+use crate::{paths, wait};
+
+/// The search runs several programs, so each test does it once.
+static NEWEST: LazyLock<Option<(PathBuf, (u32, u32))>> =
+    LazyLock::new(|| find_installed().into_iter().max_by_key(|(_, version)| *version));
 
 /// A kubectl binary bound to a kubeconfig.
 #[derive(Clone, Debug)]
@@ -21,8 +26,7 @@ pub struct Kubectl {
 impl Kubectl {
     /// Returns the newest kubectl on `PATH` or in the Google Cloud SDK.
     pub fn newest(kubeconfig: &Path) -> Result<Self> {
-        let found = find_installed().into_iter().max_by_key(|(_, version)| *version);
-        let (program, version) = found.context("no kubectl on PATH: deploy/scripts/setup test")?;
+        let (program, version) = NEWEST.clone().context("no kubectl on PATH: deploy/scripts/setup test")?;
         Ok(Self::new(program, version, kubeconfig))
     }
 
@@ -95,6 +99,37 @@ impl Kubectl {
         all.extend(["-o", "json"]);
         let out = self.run(&all)?;
         serde_json::from_str(&out).with_context(|| format!("kubectl {}: {out}", all.join(" ")))
+    }
+
+    /// Creates a namespace, and waits for the ServiceAccount that its pods need.
+    pub fn create_namespace(&self, name: &str) -> Result<()> {
+        self.run(&["create", "namespace", name])?;
+        let get = ["get", "serviceaccount", "default", "--namespace", name];
+        wait::until(format!("the ServiceAccount of {name}"), || Ok(self.run(&get).ok().map(drop)))
+    }
+
+    /// Runs `kubectl apply` with `arguments` that name CRDs, waits until they are served, and returns them.
+    pub fn apply_crds(&self, arguments: &[&str]) -> Result<Vec<Value>> {
+        let applied = self.json(&[&["apply"], arguments].concat())?;
+        let crds = applied["items"].as_array().cloned().unwrap_or_else(|| vec![applied]);
+        self.wait_until_served(&crds)?;
+        Ok(crds)
+    }
+
+    /// Waits until discovery has the resource of each CRD in the versions that are to be served, and in no other.
+    pub(crate) fn wait_until_served(&self, crds: &[Value]) -> Result<()> {
+        let text = |value: &Value| value.as_str().map(str::to_owned).context("not a CRD");
+        for spec in crds.iter().map(|crd| &crd["spec"]) {
+            let entry = format!(r#""name":{}"#, spec["names"]["plural"]);
+            for version in spec["versions"].as_array().context("not a CRD")? {
+                let path = format!("/apis/{}/{}", text(&spec["group"])?, text(&version["name"])?);
+                wait::until(format!("the change of {path}"), || {
+                    let is_served = self.run(&["get", "--raw", &path]).is_ok_and(|list| list.contains(&entry));
+                    Ok((version["served"] == is_served).then_some(()))
+                })?;
+            }
+        }
+        Ok(())
     }
 
     /// Starts kubectl in the background, with its output in `log`.

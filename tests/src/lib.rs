@@ -1,9 +1,12 @@
 //! Shared harness for the end-to-end tests: real server processes on reserved ports, driven by real clients.
 //!
 //! The harness treats the servers as black boxes. Tests wait for conditions, never for a fixed time, and stop only the
-//! processes that they started, by PID.
+//! processes that they started, by PID. Whatever starts a server or creates a definition returns when it is usable; a
+//! test of the time before that asks for it by name, as with [`cluster::Stopped::spawn`].
 
+pub mod admin;
 pub mod backup;
+pub mod bucket;
 pub mod cluster;
 pub mod compose;
 pub mod dev;
@@ -15,16 +18,17 @@ pub mod kms;
 pub mod kubectl;
 pub mod load;
 pub mod paths;
-pub mod ports;
 pub mod process;
+pub mod readme;
 pub mod runbook;
 pub mod script;
 pub mod seaweedfs;
 pub mod torture;
 pub mod transcript;
-pub mod wait;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use kuorum_test_support::{ports, wait};
 
 /// Makes `cargo test` run the tests that start servers one at a time. cargo-nextest runs each test in its own process,
 /// and `.config/nextest.toml` controls their concurrency.

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+pub use kuorum_test_support::tools::directory as tools;
+
 /// The repository's root.
 pub fn repository() -> PathBuf {
     // The manifest directory, tests/, is one level below the root.
@@ -21,17 +23,6 @@ pub fn kuorum() -> PathBuf {
     });
     assert!(path.is_file(), "{} not found; run make build", path.display());
     path
-}
-
-/// Returns the directory of the installed clients: `debian-kubectl/`, `venv/`.
-pub fn tools() -> PathBuf {
-    if let Some(tools) = std::env::var_os("KUORUM_TOOLS") {
-        return tools.into();
-    }
-    let target = std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from).unwrap_or_else(|| {
-        PathBuf::from(std::env::var_os("HOME").unwrap_or_else(|| "/root".into())).join(".cache/kuorum-target")
-    });
-    target.join("tools")
 }
 
 /// Returns the Python interpreter that has the packages in `tests/requirements.txt`.

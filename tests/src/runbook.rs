@@ -8,7 +8,7 @@ use std::{env, fs};
 
 use anyhow::{Context, Result, anyhow, bail};
 
-use crate::cluster::{Cluster, Crashed};
+use crate::cluster::{Cluster, Stopped};
 use crate::kubectl::Kubectl;
 use crate::{paths, script, wait};
 
@@ -39,9 +39,9 @@ pub struct Operator<'a> {
     cluster: &'a Cluster,
     kubectl: Kubectl,
     variables: BTreeMap<String, String>,
-    stopped: RefCell<BTreeMap<String, Crashed>>,
+    stopped: RefCell<BTreeMap<String, Stopped<'a>>>,
     /// The processes that this shell has started again.
-    started: RefCell<BTreeMap<String, Crashed>>,
+    started: RefCell<BTreeMap<String, Stopped<'a>>>,
 }
 
 impl<'a> Operator<'a> {
@@ -120,6 +120,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Stops, starts or restarts a member or front-end. It stops by SIGKILL, which a runbook must also survive.
+    /// Like systemd, it does not wait until the process is usable.
     pub fn systemctl(&self, verb: &str, name: &str) -> Result<()> {
         let mut stopped = self.stopped.borrow_mut();
         if matches!(verb, "stop" | "restart") && !stopped.contains_key(name) {
@@ -134,7 +135,7 @@ impl<'a> Operator<'a> {
             "stop" => Ok(()),
             "start" | "restart" => {
                 let Some(process) = stopped.remove(name) else { return Ok(()) };
-                process.start()?;
+                process.spawn()?;
                 self.started.borrow_mut().insert(name.to_owned(), process);
                 Ok(())
             }
@@ -148,18 +149,10 @@ impl<'a> Operator<'a> {
         self.stopped.borrow_mut().get_mut(name).context("a stopped process")?.replace_in_arguments(old, new);
         Ok(())
     }
-
-    /// Waits for a line of a process's log that contains `text`, and returns it.
-    pub fn wait_for_log(&self, name: &str, text: &str) -> Result<String> {
-        wait::until(format!("{text:?} in the log of {name}"), || {
-            let log = fs::read_to_string(self.cluster.log(name))?;
-            Ok(log.lines().rfind(|line| line.contains(text)).map(str::to_owned))
-        })
-    }
 }
 
 /// Resolves a program name through `PATH`. A path is returned as it is.
-fn find_program(program: &Path) -> Result<std::path::PathBuf> {
+pub(crate) fn find_program(program: &Path) -> Result<std::path::PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     let found = env::split_paths(&path).map(|directory| directory.join(program)).find(|candidate| candidate.is_file());
     found.with_context(|| format!("{} is not on PATH", program.display()))

@@ -153,7 +153,11 @@ fn run_plan(
     let finish = |load: Load, backup: &mut Backup| {
         let registers = load.registers();
         let contents = finish(cluster, recorder, runtime, load)?;
-        backup.check_restores(&registers).map(|()| contents)
+        backup.check_restores(&registers)?;
+        if recorder.violations().is_empty() {
+            backup.disturb_while_idle()?;
+        }
+        anyhow::Ok(contents)
     };
     let mut backup = Backup::start(cluster, recorder, settings.seed)?;
     let mut epoch = 0;
@@ -173,7 +177,7 @@ fn run_plan(
             continue;
         }
         run_step(&injector, &step)?;
-        backup.maybe_crash()?;
+        backup.disturb()?;
     }
     finish(load, &mut backup)?;
     backup.verify()

@@ -8,7 +8,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use kuorum_benches::load::args::ObjectKind;
 use kuorum_benches::load::objects::manifest;
 use kuorum_proto::v1::Op;
-use kuorum_storage::suite::{Client, put};
+use kuorum_storage_testing::{Client, put};
 use rand::seq::index::sample;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 

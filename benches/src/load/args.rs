@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum};
 
-use super::traffic::Row;
+use super::row::Row;
 
 /// Drives a Kubernetes API server and reports rates, latency percentiles and the servers' resource usage.
 #[derive(Parser, Debug, Clone)]

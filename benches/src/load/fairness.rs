@@ -18,7 +18,8 @@ use super::client::Client;
 use super::flood::{self, Flood};
 use super::kubeconfig::Target;
 use super::pace::Pace;
-use super::scenario::{Run, Tally, seed_name};
+use super::run::{Run, seed_name};
+use super::tally::Tally;
 
 const VICTIM: &str = "kuorum-load-victim";
 /// The victim's requests per second, unless `--rate` is set.

@@ -14,7 +14,8 @@ use super::meter::Meter;
 use super::pace::Pace;
 use super::watch::Watch;
 
-use super::scenario::{Run, Tally};
+use super::run::Run;
+use super::tally::Tally;
 
 /// Events that a watch has not received this long after the last create count as failures.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::args::{Args, FloodKind};
 use super::client::Client;
 use super::kubeconfig::Target;
-use super::scenario::{Run, seed_name};
+use super::run::{Run, seed_name};
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
 /// The length of the list over which the CEL rules iterate twice. Twelve such rules use most of a request's budget.

@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde_json::Value;
 
 use super::report::Report;
-use super::scenario::Tally;
+use super::tally::Tally;
 use super::usage::{self, Usage};
 
 /// A run that is being measured.

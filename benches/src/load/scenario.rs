@@ -1,12 +1,9 @@
-//! The request scenarios and the workers that run them.
+//! Runs the chosen scenario, and has the requests of those that need no module of their own.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
-use futures_util::future::try_join_all;
-use hdrhistogram::Histogram;
 use http::Method;
 use indicatif::{ProgressBar, ProgressStyle};
 use rand::RngExt as _;
@@ -17,96 +14,12 @@ use super::client::Client;
 use super::kubeconfig::Target;
 use super::meter::Meter;
 use super::objects::Objects;
-use super::pace::Pace;
-use super::report::{Report, histogram, record};
+use super::report::Report;
+use super::run::{Requests, Run, create_namespace, drive, seed_name};
 use super::{fairness, fanout, kubelets, traffic};
 
 /// A writer of `update-conflict` counts a failure after this many consecutive conflicts.
 const CONFLICTS_MAX: u32 = 10_000;
-
-/// Requests in flight while objects are prepared.
-const POPULATE_CONCURRENCY: usize = 128;
-
-/// The counters and latencies of one worker.
-pub struct Tally {
-    pub done: u64,
-    pub failed: u64,
-    pub conflicts: u64,
-    pub bytes: u64,
-    pub latency_us: Histogram<u64>,
-    pub first_failure: Option<String>,
-}
-
-impl Default for Tally {
-    fn default() -> Self {
-        Tally { done: 0, failed: 0, conflicts: 0, bytes: 0, latency_us: histogram(), first_failure: None }
-    }
-}
-
-impl Tally {
-    /// Counts one finished request.
-    pub fn count(&mut self, latency: Duration, result: Result<u64>) {
-        match result {
-            Ok(bytes) => {
-                self.done += 1;
-                self.bytes += bytes;
-                record(&mut self.latency_us, latency);
-            }
-            Err(error) => {
-                self.failed += 1;
-                self.first_failure.get_or_insert_with(|| format!("{error:#}"));
-            }
-        }
-    }
-
-    pub fn merge(&mut self, other: Tally) {
-        self.done += other.done;
-        self.failed += other.failed;
-        self.conflicts += other.conflicts;
-        self.bytes += other.bytes;
-        self.latency_us += other.latency_us;
-        self.first_failure = self.first_failure.take().or(other.first_failure);
-    }
-}
-
-/// The state shared by the workers of one run.
-pub struct Run {
-    pub args: Args,
-    pub objects: Objects,
-    /// Keeps this run's object names distinct from those of earlier runs in the same namespace.
-    pub tag: String,
-    pub progress: ProgressBar,
-}
-
-impl Run {
-    /// Runs `step` for each number below `count`, many at a time, and stops at the first error.
-    pub async fn populate(
-        &self,
-        what: &str,
-        clients: &[Client],
-        count: u64,
-        step: impl AsyncFn(&mut Client, u64) -> Result<()>,
-    ) -> Result<()> {
-        self.progress.reset();
-        self.progress.set_message(format!("preparing {what}"));
-        let numbers = parking_lot::Mutex::new(0..count);
-        let next = || numbers.lock().next();
-        let worker = async |mut client: Client| {
-            while let Some(n) = next() {
-                step(&mut client, n).await?;
-                self.progress.inc(1);
-            }
-            anyhow::Ok(())
-        };
-        try_join_all(clients.iter().cycle().take(POPULATE_CONCURRENCY).cloned().map(worker)).await.map(drop)
-    }
-}
-
-/// The requests that the workers of [`drive`] send.
-pub trait Requests: Send + Sync + 'static {
-    /// Sends the n-th request and returns the response size in bytes.
-    fn send(&self, client: &mut Client, n: u64, conflicts: &mut u64) -> impl Future<Output = Result<u64>> + Send;
-}
 
 impl Requests for Run {
     async fn send(&self, client: &mut Client, n: u64, conflicts: &mut u64) -> Result<u64> {
@@ -170,49 +83,6 @@ async fn prepare(run: &Arc<Run>, clients: &mut [Client]) -> Result<()> {
         client.expect(Method::POST, &run.objects.collection, body, &[201, 409]).await.map(drop)
     })
     .await
-}
-
-/// Creates a namespace and its default ServiceAccount, without which kube-apiserver admits no Pod. No controller may be
-/// running to create that.
-pub async fn create_namespace(client: &mut Client, name: &str) -> Result<()> {
-    client.create_if_absent("/api/v1/namespaces", &json!({"metadata": {"name": name}})).await?;
-    let accounts = format!("/api/v1/namespaces/{name}/serviceaccounts");
-    client.create_if_absent(&accounts, &json!({"metadata": {"name": "default"}})).await
-}
-
-/// The name of the n-th prepared object.
-pub fn seed_name(n: u64) -> String {
-    format!("seed-{n:06}")
-}
-
-/// Sends `requests` at the run's pace.
-pub async fn drive(
-    run: &Arc<Run>,
-    clients: &[Client],
-    concurrency: u32,
-    requests: &Arc<impl Requests>,
-) -> Result<Tally> {
-    let pace = Arc::new(Pace::new(run.args.requests, run.args.seconds, run.args.rate));
-    let workers: Vec<_> = (0..concurrency as usize)
-        .map(|i| {
-            let (run, pace, mut client) = (run.clone(), pace.clone(), clients[i % clients.len()].clone());
-            let requests = requests.clone();
-            tokio::spawn(async move {
-                let mut tally = Tally::default();
-                while let Some(ticket) = pace.ticket().await {
-                    let result = requests.send(&mut client, ticket.number, &mut tally.conflicts).await;
-                    tally.count(ticket.due.elapsed(), result);
-                    run.progress.inc(1);
-                }
-                tally
-            })
-        })
-        .collect();
-    let mut total = Tally::default();
-    for worker in workers {
-        total.merge(worker.await?);
-    }
-    Ok(total)
 }
 
 /// Sends the n-th request of the run and returns the response size in bytes.

@@ -4,7 +4,6 @@
 //! earlier row has not left.
 
 mod fixtures;
-mod row;
 mod watchers;
 
 use std::collections::VecDeque;
@@ -22,10 +21,11 @@ use super::kubeconfig::Target;
 use super::lease::Lease;
 use super::meter::Meter;
 use super::protobuf::MEDIA_TYPE;
-use super::scenario::{Requests, Run, Tally, drive};
+use super::row::Row;
+use super::run::{Requests, Run, drive};
+use super::tally::Tally;
 use super::workloads::{FIRST_IMAGE, patch_pod_status};
 use fixtures::{APPS, CUSTOM_RESOURCES, DEPLOYMENTS, FIRST_TAG, Fixtures, INFORMER_PODS, NODES, PODS};
-pub use row::Row;
 
 pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mut Meter) -> Result<Tally> {
     let (row, count) = (run.args.row.context("traffic needs --row")?, run.args.requests);

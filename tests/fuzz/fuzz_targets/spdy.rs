@@ -3,7 +3,7 @@
 #![no_main]
 
 use futures_util::FutureExt;
-use kuorum_apiserver::verbs::connect::spdy::{self, Frame};
+use kuorum_apiserver::subresources::connect::spdy::{self, Frame};
 use kuorum_fuzz::add_generated_seeds;
 use libfuzzer_sys::fuzz_target;
 

@@ -9,8 +9,7 @@ use futures_util::future::try_join_all;
 use kuorum_proto::v1::{HashKvRequest, MemberListRequest, StatusRequest};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::network::member_name;
-use crate::operator;
+use crate::network::{cluster_client, member_name};
 use crate::report::{self, Check};
 use crate::world::World;
 
@@ -57,7 +56,7 @@ async fn has_converged(world: &Arc<World>) -> Result<()> {
 }
 
 async fn query(world: &Arc<World>, member: usize) -> Result<View> {
-    let mut client = operator::connect(world, member).await?;
+    let mut client = cluster_client(&world.connections, member).await?;
     let status = client.status(StatusRequest::default()).await?.into_inner();
     if !status.alarms.is_empty() {
         report::violation(Check::Convergence, format!("member {member} has the alarms {:?}", status.alarms));

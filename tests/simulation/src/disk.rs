@@ -7,10 +7,11 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use futures_util::future::BoxFuture;
-use kuorum_raft::memory::MemoryLog;
 use kuorum_raft::ports::{LogDisk, LogDiskState, LogOp, LogRead, Vote};
-use kuorum_storage::engine::{self, Batch, Cursor, Engine, MemoryEngine, Read, StateLocation, StateVolume};
+use kuorum_raft_testing::MemoryLog;
+use kuorum_storage::engine::{self, Batch, Cursor, Engine, Read, StateLocation, StateVolume};
 use kuorum_storage::mvcc::{MvccState, key};
+use kuorum_storage_testing::MemoryEngine;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -127,10 +128,16 @@ impl StateVolume for Volume {
         Box::new(State { disk: self.0.clone(), rows: self.0.contents.lock().flushed_state.fork() })
     }
 
-    fn install(&self, state: MemoryEngine) -> Box<dyn Engine> {
+    fn install(
+        &self,
+        checkpoint: &Path,
+        accept: &dyn Fn(&dyn Engine) -> engine::Result<()>,
+    ) -> engine::Result<Box<dyn Engine>> {
+        let state = MemoryEngine::read_checkpoint(checkpoint)?;
+        accept(&state)?;
         report::event("raft, snapshot installed", self.0.member);
         self.0.contents.lock().flushed_state = state;
-        self.open()
+        Ok(self.open())
     }
 }
 

@@ -1,5 +1,8 @@
 //! The program of a front-end: the production cache, with clients and a watcher in place of the HTTP server.
 
+mod clients;
+mod watcher;
+
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -8,10 +11,10 @@ use futures_util::future::join_all;
 use kuorum_cache::{Config, Resource, ResourceSpec, Store};
 use turmoil::Sim;
 
-use crate::clients::{Client, LEASES};
+use self::clients::{Client, LEASES};
+use self::watcher::Watcher;
 use crate::history::REGISTERS;
 use crate::process::Process;
-use crate::watcher::Watcher;
 use crate::world::World;
 use crate::{defects, network};
 
@@ -63,7 +66,7 @@ impl FrontEnd {
         members.rotate_left(number % world.scenario.members);
         let shared = world.clone();
         let connect = move |url| {
-            let (defect, connecting) = (shared.defect, network::channel(shared.clone(), url));
+            let (defect, connecting) = (shared.defect, network::channel(shared.connections.clone(), url));
             async move { defects::intercept(defect, connecting.await?).await }
         };
         let store = Store::connect(Config::new(members, connect));

@@ -9,7 +9,7 @@ use kuorum_checker::register::{self, Call, Op, Outcome, Register, Value};
 use kuorum_checker::timeline::{Change, ListResult, Timeline, WatchLog};
 use kuorum_proto::v1::event::Kind;
 use kuorum_storage::engine::Read;
-use kuorum_storage::mvcc::{self, HistoryReader, MvccState};
+use kuorum_storage::mvcc::{self, ChangeLogReader, MvccState};
 use serde::Deserialize;
 
 use crate::report::{self, Check};
@@ -143,7 +143,7 @@ impl History {
     pub fn observe_applied(&mut self, state: &dyn Read, after: u64) -> mvcc::Result<()> {
         let MvccState { revision, compact_revision, .. } = MvccState::load_counters(state)?;
         let range = (after.max(compact_revision), revision);
-        let mut reader = HistoryReader::new(state, REGISTERS.as_bytes(), range, revision, compact_revision, true)?;
+        let mut reader = ChangeLogReader::new(state, REGISTERS.as_bytes(), range, revision, compact_revision, true)?;
         while let Some(applied) = reader.next_revision()? {
             for event in &applied.events {
                 let (change, stored) = match event.kind() {

@@ -3,10 +3,9 @@
 //! - [`sweep`] runs many seeds, each in a process that [`sandbox`] makes deterministic.
 //! - [`run`] steps the hosts of one [`world`], which a [`scenario`] describes, while [`faults`] hurts them.
 //! - [`member`], [`front_end`] and [`operator`] are the hosts' [`process`]es, on a [`network`] and a [`disk`].
-//! - [`clients`] and [`watcher`] use the store, and [`history`] and [`convergence`] check it.
+//! - The front-ends' clients and watchers use the store, and [`history`] and [`convergence`] check it.
 //! - [`report`] collects the results, and [`defects`] plants bugs that the checks must find.
 
-mod clients;
 mod convergence;
 mod defects;
 mod disk;
@@ -22,7 +21,6 @@ mod run;
 mod sandbox;
 mod scenario;
 mod sweep;
-mod watcher;
 mod world;
 
 use std::process::ExitCode;

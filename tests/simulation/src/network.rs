@@ -12,13 +12,13 @@ use std::time::Duration;
 use futures_util::task::AtomicWaker;
 use hyper_util::rt::TokioIo;
 use kuorum_cache::ConnectError;
+use kuorum_proto::v1::cluster_client::ClusterClient;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::{Channel, Uri};
 use turmoil::net::TcpStream;
 
 use crate::report::{self, Check};
-use crate::world::World;
 
 const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
@@ -39,16 +39,24 @@ pub fn peer_url(member: usize) -> String {
 }
 
 /// Connects to a member's client URL with a front-end's transport settings.
-pub async fn channel(world: Arc<World>, url: String) -> Result<Channel, ConnectError> {
+pub async fn channel(connections: Arc<Connections>, url: String) -> Result<Channel, ConnectError> {
     let connector = tower::service_fn(move |uri: Uri| {
-        let world = world.clone();
+        let connections = connections.clone();
         async move {
             let address = uri.host().unwrap_or_default().parse().map_err(io::Error::other)?;
-            world.connections.connect(address, CLIENT_PORT).await.map(TokioIo::new)
+            connections.connect(address, CLIENT_PORT).await.map(TokioIo::new)
         }
     });
     let connected = kuorum_cache::endpoint(&url)?.connect_with_connector(connector).await;
     connected.map_err(|source| ConnectError::Transport { url, source })
+}
+
+/// Connects to a member as `kuorum ctl` does.
+pub async fn cluster_client(
+    connections: &Arc<Connections>,
+    member: usize,
+) -> Result<ClusterClient<Channel>, ConnectError> {
+    channel(connections.clone(), client_url(member)).await.map(ClusterClient::new)
 }
 
 /// The ends of all open connections.

@@ -11,7 +11,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
-use crate::network::{self, client_url, member_name, peer_url};
+use crate::network::{self, member_name, peer_url};
 use crate::scenario::Change;
 use crate::world::World;
 use crate::{convergence, report};
@@ -41,10 +41,6 @@ pub async fn run(world: Arc<World>, mut commands: UnboundedReceiver<Command>) ->
     Ok(())
 }
 
-pub async fn connect(world: &Arc<World>, member: usize) -> Result<ClusterClient<Channel>> {
-    Ok(ClusterClient::new(network::channel(world.clone(), client_url(member)).await?))
-}
-
 /// Sends a command to random members: a change of membership until the end of the run, and others once. A request can
 /// take effect after it has failed, and a member's list can be stale, so a change is never known to be complete.
 async fn execute(world: Arc<World>, command: Command) {
@@ -64,7 +60,7 @@ async fn execute(world: Arc<World>, command: Command) {
 }
 
 async fn send(world: &Arc<World>, member: usize, command: Command) -> Result<()> {
-    let mut client = connect(world, member).await?;
+    let mut client = network::cluster_client(&world.connections, member).await?;
     match command {
         Command::MoveLeader(id) => drop(client.move_leader(id_request(id)).await?),
         Command::Compact(revision) => drop(client.compact(CompactRequest { revision }).await?),

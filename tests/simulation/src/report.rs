@@ -9,8 +9,6 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::defects::Defect;
-
 /// Later violations of one check mostly repeat the first.
 const VIOLATIONS_PER_CHECK_MAX: usize = 2;
 
@@ -108,7 +106,7 @@ impl Report {
     }
 
     /// Returns the verdict, and for a failure the violations and the command that repeats them.
-    pub fn describe(&self, seed: u64, defect: Option<Defect>) -> String {
+    pub fn describe(&self, seed: u64, defect: Option<impl Display>) -> String {
         let verdict = if self.passed() { "passed" } else { "FAILED" };
         let mut text = format!("seed {seed} {verdict}, digest {:016x}\n", self.digest);
         text.extend(self.violations.iter().map(|(check, message)| format!("  {check:?}: {message}\n")));

@@ -2,6 +2,7 @@
 //! reads it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use kuorum_raft::ports::{LogId, LogOp, NodeId, Payload, StoredMembership};
 use parking_lot::Mutex;
@@ -18,7 +19,7 @@ pub struct World {
     pub defect: Option<Defect>,
     pub history: Mutex<History>,
     pub consensus: Mutex<Consensus>,
-    pub connections: Connections,
+    pub connections: Arc<Connections>,
     /// Cancelled when the faults have ended.
     pub healed: CancellationToken,
     /// For each front-end that has not finished its final checks, the one that it is at.
@@ -33,7 +34,7 @@ impl World {
             defect,
             history: Mutex::new(History::new()),
             consensus: Mutex::default(),
-            connections: Connections::default(),
+            connections: Arc::default(),
             healed: CancellationToken::new(),
         }
     }

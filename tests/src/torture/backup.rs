@@ -1,5 +1,7 @@
-//! A continuous backup that runs through all faults and disasters, and crashes itself. After each workload it is
+//! A continuous backup that runs through all faults and disasters, and has faults of its own. After each workload it is
 //! restored to random revisions, where it must hold exactly the registers of the model.
+
+mod faults;
 
 use std::path::Path;
 
@@ -8,6 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
+use self::faults::Location;
 use super::cluster::Cluster;
 use super::disks;
 use super::history::History;
@@ -30,6 +33,11 @@ pub struct Backup<'a> {
     recorder: &'a Recorder,
     backup: backup::Backup,
     process: Process,
+    location: Location,
+    /// The length of the log before the process was started.
+    log_bytes: usize,
+    /// Selects the fault after the next workload.
+    turn: usize,
     rng: StdRng,
 }
 
@@ -40,23 +48,23 @@ impl<'a> Backup<'a> {
     /// If none is written.
     pub fn start(cluster: &'a Cluster, recorder: &'a Recorder, seed: u64) -> Result<Self> {
         let endpoints: Vec<String> = cluster.voters().iter().map(|name| cluster.client_url(name)).collect();
-        let backup = backup::Backup::new(cluster.dir(), &endpoints);
+        let mut backup = backup::Backup::new(cluster.dir(), &endpoints);
+        let location = Location::create(Path::new(&backup.location))?;
+        if let Ok(clocks) = &cluster.clocks {
+            backup.env.extend(clocks.env(faults::CLOCK)?);
+        }
         let process = backup.start(FLAGS)?;
         backup.wait_for(1)?;
-        Ok(Self { cluster, recorder, backup, process, rng: StdRng::seed_from_u64(seed) })
-    }
-
-    /// Kills the backup and starts it again, every second time on average.
-    ///
-    /// # Errors
-    /// If it has exited by itself.
-    pub fn maybe_crash(&mut self) -> Result<()> {
-        self.process.check_alive()?;
-        if self.rng.random() {
-            self.process.crash()?;
-            self.process = self.backup.start(FLAGS)?;
-        }
-        Ok(())
+        Ok(Self {
+            cluster,
+            recorder,
+            backup,
+            process,
+            location,
+            log_bytes: 0,
+            turn: seed as usize,
+            rng: StdRng::seed_from_u64(seed),
+        })
     }
 
     /// Restores revisions of a finished workload, and compares them with its history.
@@ -64,6 +72,7 @@ impl<'a> Backup<'a> {
     /// # Errors
     /// If the backup does not catch up, has a gap without a cause, or cannot be restored.
     pub fn check_restores(&mut self, registers: &History<RegisterObject>) -> Result<()> {
+        self.repair_location()?;
         let timeline = registers.timeline();
         let mut lists = Vec::new();
         for range in self.backup.wait_for(timeline.last())? {
@@ -85,7 +94,8 @@ impl<'a> Backup<'a> {
     fn check_gap(&self, range: &Value) -> Result<()> {
         let Some(gap) = range["gap"].as_str() else { return Ok(()) };
         let causes: &[&str] = match gap {
-            "the backup fell behind compaction" => &["compaction", "full disk"],
+            "the backup fell behind compaction" => &["compaction", "full disk", faults::ERRORS],
+            "files of the backup were deleted" => &[faults::MISSING_FILES],
             "the cluster was restored or replaced" => &["restore", "lost quorum", "rolled-back directories"],
             "the store has gone back in time" => &["rolled-back directories"],
             _ => &[],

@@ -40,12 +40,20 @@ impl Clocks {
     /// # Errors
     /// If the offset file cannot be written.
     pub fn attach(&self, name: &str, server: &mut Command) -> Result<()> {
+        server.envs(self.env(name)?);
+        Ok(())
+    }
+
+    /// Returns the variables with which a process uses the clock called `name`.
+    ///
+    /// # Errors
+    /// If the offset file cannot be written.
+    pub fn env(&self, name: &str) -> Result<[(&'static str, String); 2]> {
         let file = self.file(name);
         if !file.exists() {
             fs::write(&file, 0_i64.to_ne_bytes())?;
         }
-        server.env("LD_PRELOAD", &self.library).env("TORTURE_CLOCK", file);
-        Ok(())
+        Ok([("LD_PRELOAD", self.library.display().to_string()), ("TORTURE_CLOCK", file.display().to_string())])
     }
 
     /// Sets a clock's offset from real time in seconds, which may be negative.

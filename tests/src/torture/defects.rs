@@ -236,10 +236,6 @@ fn diverged_member() -> Result<Vec<String>> {
     fixture.runtime.block_on(fixture.api.retry(Method::POST, "/api/v1/namespaces", namespace))?;
     fixture.idle().create_registers(1)?;
     cluster.converge(RECOVERY_TIMEOUT)?;
-    let written = Some(fixture.recorder.newest_revision());
-    crate::wait::until("the write on every member", || {
-        Ok((cluster.status().iter().filter(|status| status["revision"].as_u64() >= written).count() == 3).then_some(()))
-    })?;
     cluster.stop("storage-3")?;
     disks::corrupt(cluster, "storage-3", "late-0")?;
     cluster.start_node("storage-3")?;

@@ -220,9 +220,6 @@ impl Upgrade {
                     .then_some(()))
             })?;
             self.start(name)?;
-            // A member that still waits for its snapshot counts as healthy.
-            let has_caught_up = || Ok((self.number(name, "raftAppliedIndex")? >= target).then_some(()));
-            wait::until(format!("{name} to catch up"), has_caught_up)?;
             if database()? != before {
                 self.recorder.record_fault("snapshot transfer");
                 return Ok(());

@@ -51,7 +51,7 @@ fn check_service_accounts(k: &Kubectl) -> Result<()> {
 }
 
 fn check_limit_ranges(k: &Kubectl) -> Result<()> {
-    k.run(&["create", "namespace", "limits"])?;
+    k.create_namespace("limits")?;
     let range = r#"{"spec":{"limits":[{"type":"Container","default":{"cpu":"200m"},"max":{"cpu":"300m"}}]}}"#;
     let file = tempfile::NamedTempFile::new()?;
     let range = format!(r#"{{"apiVersion":"v1","kind":"LimitRange","metadata":{{"name":"l"}},{}"#, &range[1..]);
@@ -68,7 +68,7 @@ fn check_limit_ranges(k: &Kubectl) -> Result<()> {
 }
 
 fn check_pod_security(k: &Kubectl) -> Result<()> {
-    k.run(&["create", "namespace", "safe"])?;
+    k.create_namespace("safe")?;
     k.run(&["-n", "safe", "run", "a", "--image=i", "--privileged"])?;
     let levels = ["pod-security.kubernetes.io/enforce=baseline", "pod-security.kubernetes.io/warn=restricted"];
     let (code, _, text) = k.try_run(&["label", "namespace", "safe", levels[0], levels[1]])?;
@@ -92,7 +92,7 @@ fn quota_holds_across_two_front_ends() -> Result<()> {
     let kubectls = [1, 2].map(|i| Kubectl::newest(&cluster.kubeconfig_of(i)));
     let [one, two] = kubectls;
     let (one, two) = (one?, two?);
-    one.run(&["create", "namespace", "q"])?;
+    one.create_namespace("q")?;
     one.run(&["-n", "q", "create", "quota", "few", &format!("--hard=pods={QUOTA_PODS}")])?;
     let used = |k: &Kubectl| -> Result<String> {
         k.run(&["-n", "q", "get", "quota", "few", "-o", "jsonpath={.status.used.pods}"])

@@ -71,10 +71,10 @@ fn default_roles_are_aggregated_and_enforced() -> Result<()> {
         let (role, user) = (format!("--clusterrole={role}"), format!("--user={user}"));
         k.run(&["create", "rolebinding", "-n", "shop", &user[7..], &role, &user])?;
     }
-    // Wait for the ClusterRole aggregation controller.
+    // The aggregation controller passes rules from view to edit, and from edit to admin.
     wait::until("rules of admin, edit and view", || {
-        let (ada, vera) = (["create", "roles", "-n", "shop", "--as=ada"], ["get", "pods", "-n", "shop", "--as=vera"]);
-        Ok((can_i(&k, &ada)? && can_i(&k, &vera)?).then_some(()))
+        let ada_can = |verb, resource| can_i(&k, &[verb, resource, "-n", "shop", "--as=ada"]);
+        Ok((ada_can("create", "roles")? && ada_can("get", "secrets")? && ada_can("get", "pods")?).then_some(()))
     })?;
     for (user, verb, resource, allowed) in [
         ("vera", "list", "deployments.apps", true),

@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use base64::Engine;
@@ -16,9 +15,6 @@ use kuorum_tests::{lock_machine, paths, wait};
 
 /// Long and random, so that compression leaves it intact.
 pub const MARKER: &str = "q7Zx0vT4mKd93LwYbR5sEhUjN1cGfA8oPi2HkXyWtQz6VuBnMlJ";
-
-/// Twice the interval at which a front-end polls a healthy KMS plugin's status.
-const STATUS_POLL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns the marker in Base64, as it appears in a Secret's JSON.
 fn marker_base64() -> String {
@@ -75,9 +71,13 @@ fn read_secret(k: &Kubectl, name: &str) -> Result<String> {
 
 /// Runs `kuorum ctl reencrypt`. Returns its standard output if it succeeds, and all its output if it fails.
 fn reencrypt(server: &Dev, file: &Path, arguments: &[&str]) -> Result<Result<String, String>> {
+    reencrypt_with(&server.kubeconfig(), file, arguments)
+}
+
+fn reencrypt_with(kubeconfig: &Path, file: &Path, arguments: &[&str]) -> Result<Result<String, String>> {
     let mut command = Command::new(paths::kuorum());
     command.args(["ctl", "reencrypt", "--encryption-provider-config"]).arg(file);
-    let output = command.arg("--kubeconfig").arg(server.kubeconfig()).args(arguments).output()?;
+    let output = command.arg("--kubeconfig").arg(kubeconfig).args(arguments).output()?;
     let (stdout, stderr) = (String::from_utf8(output.stdout)?, String::from_utf8(output.stderr)?);
     Ok(if output.status.success() { Ok(stdout) } else { Err(stdout + &stderr) })
 }
@@ -89,7 +89,7 @@ fn reencrypt_fails(server: &Dev, file: &Path, arguments: &[&str], expected: &str
 }
 
 pub const KEY_1: &str = "{name: key1, secret: MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=}";
-const KEY_2: &str = "{name: key2, secret: YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXphYmNkZWY=}";
+pub const KEY_2: &str = "{name: key2, secret: YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXphYmNkZWY=}";
 
 #[test]
 fn scan_finds_unencrypted_secrets() -> Result<()> {
@@ -102,6 +102,19 @@ fn scan_finds_unencrypted_secrets() -> Result<()> {
     let files = files_with_marker(&server.data_dir())?;
     println!("without encryption: {files:?}");
     ensure!(!files.is_empty(), "the scan must find an unencrypted Secret");
+    Ok(())
+}
+
+/// The server has another port after each start, so a crash leaves the Lease of a front-end that will not return.
+fn delete_leases_of_former_ports(server: &Dev, k: &Kubectl) -> Result<()> {
+    for lease in k.json(&["get", "leases", "-n", "kube-system"])?["items"].as_array().into_iter().flatten() {
+        let address = lease["metadata"]["annotations"]["kuorum/address"].as_str();
+        if let (Some(address), Some(name)) = (address, lease["metadata"]["name"].as_str())
+            && !server.endpoint().ends_with(address)
+        {
+            k.run(&["delete", "lease", name, "-n", "kube-system", "--ignore-not-found"])?;
+        }
+    }
     Ok(())
 }
 
@@ -128,6 +141,7 @@ fn encrypted_secrets_stay_off_disk_across_key_rotation_and_loss() -> Result<()> 
     let server = server.crash_and_restart()?;
     let k = k.with_kubeconfig(&server.kubeconfig());
     ensure!(read_secret(&k, "kept")? == marker_base64());
+    delete_leases_of_former_ports(&server, &k)?;
 
     // Rotate the key. The command starts before the front-end has reloaded the file.
     write_encryption_config(
@@ -221,6 +235,74 @@ fn reencrypt_fails_unless_every_object_has_the_key_of_the_file() -> Result<()> {
 }
 
 #[test]
+fn reencrypt_fails_while_any_front_end_writes_with_another_key() -> Result<()> {
+    let _machine = lock_machine();
+    let (new, old) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let configure = |dir: &Path, keys: [&str; 2]| {
+        write_encryption_config(dir, &format!("[{{aesgcm: {{keys: [{}]}}}}]", keys.join(", ")))
+    };
+    let file = configure(new.path(), [KEY_2, KEY_1])?;
+    let cluster = Cluster::start_with(1, 2, &[format!("--encryption-provider-config={}", file.display())])?;
+    let first = cluster.kubeconfig_of(1);
+    let namesake = KEY_1.replace("key1", "key2");
+    let mut front_end = cluster.terminate("apiserver-2", || Ok(()))?;
+    // If it became the leader, it would run the migration with its key, which the command also rejects.
+    front_end.set_flag("--controllers", "-*");
+    for (keys, expected) in [
+        ([KEY_1, KEY_2], "stores secrets with aesgcm:v1:key1, but the file says aesgcm:v1:key2"),
+        ([namesake.as_str(), KEY_1], "the file has another key of that name"),
+    ] {
+        front_end.set_flag("--encryption-provider-config", &configure(old.path(), keys)?.to_string_lossy());
+        front_end.start()?;
+        let report = reencrypt_with(&first, &file, &[])?;
+        ensure!(report.as_ref().is_err_and(|output| output.contains(expected)), "{report:?}");
+        ensure!(reencrypt_with(&first, &file, &["--skip-front-end-check"])?.is_ok());
+        front_end = cluster.terminate("apiserver-2", || Ok(()))?;
+    }
+    reencrypt_with(&first, &file, &[])?.map(drop).map_err(anyhow::Error::msg)
+}
+
+#[test]
+fn reencrypt_ends_if_an_object_cannot_be_rewritten() -> Result<()> {
+    let _machine = lock_machine();
+    let dir = tempfile::tempdir()?;
+    let file = write_encryption_config(dir.path(), &format!("[{{aesgcm: {{keys: [{KEY_1}]}}}}]"))?;
+    let server = Dev::start(&[
+        &format!("--encryption-provider-config={}", file.display()),
+        "--emulated-version=1.36",
+        "--feature-gates=StorageVersionMigrator=true",
+        "--runtime-config=storagemigration.k8s.io/v1beta1=true",
+        "--controllers=storage-version-migrator-controller",
+    ])?;
+    let k = Kubectl::newest(&server.kubeconfig())?;
+    let manifest = |object: serde_json::Value| -> Result<String> {
+        let path = dir.path().join("object.json");
+        fs::write(&path, object.to_string())?;
+        Ok(path.to_string_lossy().into_owned())
+    };
+    k.run(&["create", "namespace", "old"])?;
+    k.run(&["create", "secret", "generic", "orphan", "--namespace=old"])?;
+    k.run(&["delete", "namespace", "old", "--wait=false"])?;
+    let mut namespace = k.json(&["get", "namespace", "old"])?;
+    namespace["spec"]["finalizers"].take();
+    k.run(&["replace", "--raw=/api/v1/namespaces/old/finalize", "-f", &manifest(namespace)?])?;
+    reencrypt_fails(&server, &file, &[], "create that namespace again, or delete the object")?;
+    k.run(&["create", "namespace", "old"])?;
+    reencrypt(&server, &file, &[])?.map_err(anyhow::Error::msg)?;
+
+    let webhook = serde_json::json!({
+        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration", "metadata": {"name": "down"},
+        "webhooks": [{
+            "name": "down.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"],
+            "clientConfig": {"service": {"namespace": "old", "name": "absent"}},
+            "rules": [{"operations": ["UPDATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["secrets"]}],
+        }],
+    });
+    k.run(&["create", "-f", &manifest(webhook)?])?;
+    reencrypt_fails(&server, &file, &["--progress-timeout=1s"], "no progress within --progress-timeout")
+}
+
+#[test]
 fn a_namespace_stays_until_its_secrets_with_a_lost_key_are_deleted_unsafely() -> Result<()> {
     let _machine = lock_machine();
     let dir = tempfile::tempdir()?;
@@ -277,19 +359,23 @@ fn kms_encrypts_for_all_front_ends_and_snapshots() -> Result<()> {
     cluster.ctl(&["hashkv"])?;
     ensure!(files_with_marker(cluster.dir())?.is_empty() && files_with_marker(dir.path())?.is_empty());
 
-    // After the plugin rotates its key, new writes use the new key and old values can still be decrypted.
+    // After the plugin rotates its key, new writes use the new key and old values can still be decrypted. A start polls
+    // the plugin at once. The tests of `kuorum_encryption::kms` show that a running front-end does so every minute.
     kms.rotate("key-2");
-    wait::within(STATUS_POLL_TIMEOUT, "a seed with the new key", || Ok((kms.calls().0 >= 4).then_some(())))?;
+    cluster.terminate("apiserver-1", || Ok(()))?.start()?;
+    ensure!(kms.calls().0 > encrypted, "no seed has the new key");
     create_secret(&first, "new")?;
-    ensure!(read_secret(&second, "new")? == marker_base64() && read_secret(&second, "s0")? == marker_base64());
+    for k in [&first, &second] {
+        ensure!(read_secret(k, "new")? == marker_base64() && read_secret(k, "s0")? == marker_base64());
+    }
 
     kms.set_unhealthy(true);
-    wait::within(STATUS_POLL_TIMEOUT, "a failing health check", || {
-        Ok(first.fails(&["get", "--raw", "/healthz/kms-providers"]).ok().map(drop))
-    })?;
+    cluster.terminate("apiserver-2", || Ok(()))?.spawn()?;
+    let health_is = |code| Ok((cluster.admin(2).get("/healthz/kms-providers")?.code == code).then_some(()));
+    wait::until("a failing health check", || health_is(500))?;
     ensure!(read_secret(&first, "s0")? == marker_base64(), "cached seeds still decrypt");
     kms.set_unhealthy(false);
-    wait::until("health", || Ok(first.run(&["get", "--raw", "/healthz/kms-providers"]).ok().map(drop)))?;
+    wait::until("health", || health_is(200))?;
     cluster.restart()?;
     ensure!(read_secret(&first, "s0")? == marker_base64() && read_secret(&second, "new")? == marker_base64());
     ensure!(files_with_marker(cluster.dir())?.is_empty());

@@ -73,18 +73,11 @@ impl Added {
     /// Starts kuorum as `etcd`, with the printed variables.
     fn start(&self, cluster: &Cluster) -> Result<Process> {
         let Self { name, client_url, peer_url, .. } = self;
-        let mut pki = Command::new(paths::kuorum());
-        pki.current_dir(cluster.dir()).args(["pki", "init", "--dir=pki", &format!("--member={name}=127.0.0.1")]);
-        script::run("kuorum pki init", &mut pki)?;
         let mut member = Command::new(paths::kuorum());
         member.arg0("etcd").current_dir(cluster.dir()).envs(self.variables.clone());
         member.args(["--data-dir", name, "--election-timeout", ELECTION_TIMEOUT_MS, "--listen-peer-urls", peer_url]);
         member.args(["--listen-client-urls", client_url, "--advertise-client-urls", client_url]);
-        for prefix in ["", "peer-"] {
-            member.arg(format!("--{prefix}cert-file=pki/store/{name}.crt"));
-            member.arg(format!("--{prefix}key-file=pki/store/{name}.key"));
-            member.arg(format!("--{prefix}trusted-ca-file=pki/store/ca.crt"));
-        }
+        member.args(cluster.issue_member_certificate(name)?);
         Process::start(name, member, &cluster.log(name))
     }
 
@@ -121,7 +114,9 @@ fn etcdctl_grows_inspects_and_shrinks_a_cluster() -> Result<()> {
     let leaders = of_all_endpoints(&cluster, "status", "/Status/leader")?;
     assert_eq!(leaders, [u64::from_str_radix(&first_id, 16)?; 3]);
     let revision = &of_all_endpoints(&cluster, "status", "/Status/header/revision")?[0];
-    let hashes = of_all_endpoints(&cluster, &format!("hashkv --rev={revision}"), "/HashKV/hash")?;
+    // A follower may not have applied that revision yet.
+    let hashkv = format!("hashkv --rev={revision}");
+    let hashes = wait::until(&hashkv, || Ok(of_all_endpoints(&cluster, &hashkv, "/HashKV/hash").ok()))?;
     ensure!(hashes.len() == 3 && hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
     assert_eq!(run(&cluster, first, "defrag --cluster")?.matches("Finished defragmenting").count(), 3);
     assert_eq!(run(&cluster, first, "alarm list")? + &run(&cluster, first, "alarm disarm")?, "");

@@ -76,7 +76,9 @@ fn protobuf_informer_relists_after_compaction() -> Result<()> {
     let revision = cluster.ctl(&["status"])?[0]["Status"]["revision"].as_u64().context("revision")?;
     cluster.ctl(&["compact", &revision.to_string()])?;
     cluster.crash("apiserver-1")?.start()?;
-    wait::until("the new front-end", || Ok(runtime.block_on(api.get_opt("end-2")).ok().flatten()))?;
+    wait::until("the load balancer to use the new front-end", || {
+        Ok(runtime.block_on(api.get_opt("end-2")).ok().flatten())
+    })?;
     runtime.block_on(async {
         tokio::time::timeout(TIMEOUT, informer.watch_until(|cache| cache.objects.contains_key("end-2"))).await??;
         check_in_sync(&informer, &api).await

@@ -387,7 +387,7 @@ fn explain(k: &Kubectl) -> Result<()> {
 /// Installs CRDs and uses their custom resources.
 fn custom_resources(k: &Kubectl) -> Result<()> {
     let file = manifest("custom-resources.yaml");
-    k.run(&["apply", "-f", &file])?;
+    k.apply_crds(&["-f", &file])?;
     k.run(&["wait", "--for=condition=established", "--timeout=30s", "-f", &file])?;
     let certificate = |spec: &str| {
         let head = "apiVersion: pki.example.com/v1\nkind: Certificate\nmetadata: {name: web, namespace: default}";

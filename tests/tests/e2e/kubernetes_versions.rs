@@ -3,27 +3,21 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use kuorum_tests::cluster::Cluster;
+use kuorum_tests::cluster::{Cluster, Stopped};
 use kuorum_tests::kubectl::Kubectl;
-use kuorum_tests::{lock_machine, wait};
+use kuorum_tests::lock_machine;
+use kuorum_tests::runbook::{self, Operator};
 use serde_json::{Value, json};
 
-/// Waits until the front-end is ready, and returns the minor version that it serves.
 fn served_minor(kubectl: &Kubectl) -> Result<Value> {
-    wait::until("a ready front-end", || Ok(kubectl.run(&["get", "--raw=/readyz"]).ok()))?;
     Ok(serde_json::from_str::<Value>(&kubectl.run(&["get", "--raw=/version"])?)?["minor"].take())
 }
 
-fn restart(cluster: &Cluster, name: &str, emulated_version: &str) -> Result<()> {
+/// Stops a front-end, and sets the flag for its next start.
+fn emulate<'a>(cluster: &'a Cluster, name: &str, emulated_version: &str) -> Result<Stopped<'a>> {
     let mut stopped = cluster.terminate(name, || Ok(()))?;
     stopped.set_flag("--emulated-version", emulated_version);
-    stopped.start()
-}
-
-fn wait_for_log(cluster: &Cluster, name: &str, text: &str) -> Result<()> {
-    wait::until(format!("{text:?} in the log of {name}"), || {
-        Ok(fs::read_to_string(cluster.log(name))?.contains(text).then_some(()))
-    })
+    Ok(stopped)
 }
 
 /// Creates a StatefulSet with a field that 1.36 drops and 1.37 keeps.
@@ -49,22 +43,63 @@ fn a_cluster_keeps_its_version_until_it_is_raised_and_loses_no_field_meanwhile()
     let cluster = Cluster::start_with(1, 2, &["--emulated-version=1.36".to_owned()])?;
     let (first, second) = (Kubectl::newest(&cluster.kubeconfig_of(1))?, Kubectl::newest(&cluster.kubeconfig_of(2))?);
     // An empty value leaves the flag unset.
-    restart(&cluster, "apiserver-2", "")?;
+    emulate(&cluster, "apiserver-2", "")?.start()?;
     assert_eq!(served_minor(&second)?, "36");
 
-    restart(&cluster, "apiserver-1", "1.37")?;
+    emulate(&cluster, "apiserver-1", "1.37")?.start()?;
     assert_eq!([served_minor(&first)?, served_minor(&second)?], ["37", "36"]);
-    wait_for_log(&cluster, "apiserver-2", "was raised; restart this front-end")?;
+    cluster.wait_for_log("apiserver-2", "was raised; restart this front-end")?;
     create_stateful_set(&cluster, &first, "new")?;
     create_stateful_set(&cluster, &second, "old")?;
     second.run(&["scale", "statefulset", "new", "--replicas=3"])?;
     second.run(&["label", "statefulset", "new", "a=b"])?;
     assert_eq!([max_unavailable(&first, "new")?, max_unavailable(&first, "old")?], [json!(2), Value::Null]);
 
-    restart(&cluster, "apiserver-2", "")?;
+    emulate(&cluster, "apiserver-2", "")?.start()?;
     assert_eq!(served_minor(&second)?, "37");
-    restart(&cluster, "apiserver-2", "1.36")?;
-    wait_for_log(&cluster, "apiserver-2", "cannot be lowered to 1.36")?;
+    emulate(&cluster, "apiserver-2", "1.36")?.spawn()?;
+    cluster.wait_for_log("apiserver-2", "cannot be lowered to 1.36")?;
     ensure!(second.run(&["get", "--raw=/readyz"]).is_err(), "a front-end of 1.36 joined a cluster of 1.37");
+    cluster.check_logs()
+}
+
+#[test]
+fn ctl_raises_the_version_and_a_forgotten_flag_does_not_undo_a_rollback() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start_with(1, 1, &["--emulated-version=1.36".to_owned()])?;
+    let operator = Operator::new(&cluster)?;
+    let version = || Ok::<_, anyhow::Error>(cluster.ctl(&["kubernetes-version", "show"])?["kubernetesVersion"].take());
+    let fails = |arguments: &str, text: &str| {
+        let result = operator.shell(&format!("kuorum ctl kubernetes-version raise {arguments}"), "");
+        ensure!(result.as_ref().is_err_and(|error| error.to_string().contains(text)), "{result:?}");
+        Ok(())
+    };
+    operator.shell(r#"kuorum ctl snapshot save "$SNAPSHOT""#, "")?;
+    fails("--etcd-prefix /other", "no cluster has the prefix /other")?;
+    assert_eq!(version()?, "1.36");
+
+    let raised = cluster.ctl(&["kubernetes-version", "raise"])?;
+    assert_eq!(raised, json!({"previousKubernetesVersion": "1.36", "kubernetesVersion": "1.37"}));
+    fails("1.36", "cannot be lowered")?;
+    cluster.wait_for_log("apiserver-1", "was raised; restart this front-end")?;
+    let front_end = emulate(&cluster, "apiserver-1", "1.37")?;
+    front_end.start()?;
+    assert_eq!(served_minor(operator.kubectl())?, "37");
+
+    let [_, stop, restore, _] = runbook::steps("disaster-recovery.md", "Restore from a backup")?;
+    operator.run_on_all(&stop)?;
+    operator.run_on_all(&restore)?;
+    let wait_for_exit = |text| {
+        cluster.wait_for_log("apiserver-1", text)?;
+        cluster.wait_for_exit("apiserver-1")
+    };
+    wait_for_exit("restart it, without --emulated-version=1.37")?;
+    front_end.spawn()?;
+    wait_for_exit("a restore has rolled the cluster back")?;
+    assert_eq!(version()?, "1.36");
+
+    cluster.ctl(&["kubernetes-version", "raise", "1.37"])?;
+    front_end.start()?;
+    assert_eq!(served_minor(operator.kubectl())?, "37");
     cluster.check_logs()
 }

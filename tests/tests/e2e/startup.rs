@@ -11,10 +11,8 @@ use kuorum_tests::{lock_machine, wait};
 use crate::encryption::write_encryption_config;
 
 /// Waits until an anonymous GET to the first front-end, like a kubelet probe, returns `code`.
-pub fn wait_for(cluster: &Cluster, path: &str, code: &str) -> Result<()> {
-    let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
-    let server = kubectl.run(&["config", "view", "-o", "jsonpath={.clusters[0].cluster.server}"])?;
-    let url = format!("{}{path}", server.trim());
+fn wait_for(cluster: &Cluster, path: &str, code: &str) -> Result<()> {
+    let url = cluster.admin(1).url + path;
     wait::until(format!("{code} from {path}"), || {
         let curl =
             Command::new("curl").args(["-sk", "-m", "10", "-o", "/dev/null", "-w", "%{http_code}", &url]).output()?;
@@ -47,7 +45,7 @@ fn without_a_store_a_front_end_is_live_and_responds_503_until_the_store_starts()
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
     let (front_end, member) = (cluster.crash("apiserver-1")?, cluster.crash("storage-1")?);
-    front_end.start()?;
+    front_end.spawn()?;
     wait_for(&cluster, "/livez", "200")?;
     wait_for(&cluster, "/readyz", "500")?;
     wait_for(&cluster, "/api/v1/pods", "503")?;
@@ -73,7 +71,7 @@ fn a_front_end_waits_for_a_kms_plugin_that_starts_later() -> Result<()> {
     let front_end = cluster.crash("apiserver-1")?;
     drop(kms);
     std::fs::remove_file(&socket)?;
-    front_end.start()?;
+    front_end.spawn()?;
     wait_for(&cluster, "/livez", "200")?;
     wait_for(&cluster, "/readyz", "500")?;
     let _kms = Kms::start(&socket)?;

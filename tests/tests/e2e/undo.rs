@@ -64,11 +64,10 @@ impl Shop<'_> {
     }
 
     fn install(&self) -> Result<()> {
-        let apply = format!("kubectl apply --server-side --field-manager=helm -f {}", paths::repository().display());
-        self.shell(&format!(
-            "{apply}/tests/manifests/custom-resources.yaml; kubectl wait --for=condition=Established crd/{CRD}"
-        ))?;
-        self.shell(&format!("{apply}/tests/fixtures/helm-release.yaml"))?;
+        let tests = paths::repository().join("tests").display().to_string();
+        let crds = format!("{tests}/manifests/custom-resources.yaml");
+        self.cluster.apply_crds(&["--server-side", "--field-manager=helm", "-f", &crds])?;
+        self.shell(&format!("kubectl apply --server-side --field-manager=helm -f {tests}/fixtures/helm-release.yaml"))?;
         for (owner, dependent) in [("certificate/web", "secret/web-tls"), ("deployment/web", "replicaset/web-1")] {
             let owner = self.get(owner)?;
             let (name, uid) = (&owner["metadata"]["name"], &owner["metadata"]["uid"]);

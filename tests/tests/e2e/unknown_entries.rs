@@ -82,7 +82,7 @@ fn member_exits_before_an_unknown_command_at_every_start() -> Result<()> {
     let mut messages = Vec::new();
     for _ in 0..2 {
         fs::write(cluster.log("storage-1"), "")?;
-        member.start()?;
+        member.spawn()?;
         let process = format!("/proc/{}", cluster.pid("storage-1")?);
         wait::until("the member to exit", || {
             // This fails while the member starts or stops.

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::load::client::Client;
 use crate::load::protobuf::{self, MEDIA_TYPE};
-use crate::load::scenario::{Run, create_namespace};
+use crate::load::run::{Run, create_namespace};
 use crate::load::workloads::PodSpec;
 
 const NODES_PER_NAMESPACE: u64 = 100;

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use http::Method;
 use serde_json::Value;
 
-use super::Row;
 use crate::load::client::Client;
-use crate::load::scenario::{Run, create_namespace};
+use crate::load::row::Row;
+use crate::load::run::{Run, create_namespace};
 use crate::load::workloads::{self, CUSTOM_GROUP, PodSpec, patch_pod_status};
 
 pub const PODS: u64 = 2_000;

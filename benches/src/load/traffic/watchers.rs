@@ -7,11 +7,11 @@ use bytes::Bytes;
 use http::Method;
 use tokio::task::JoinSet;
 
-use super::Row;
 use super::fixtures::{Fixtures, NODES};
 use crate::load::client::Client;
 use crate::load::kubeconfig::Target;
 use crate::load::reflector::{Event, Reflector};
+use crate::load::row::Row;
 
 const WATCHERS_OF_ALL: usize = 10;
 const TIMEOUT_SECONDS: u32 = 3600;

@@ -99,15 +99,16 @@ impl Cluster {
         probe.status().is_ok_and(|status| status.success())
     }
 
-    /// Waits until the cluster is healthy: all members follow one leader without errors and have equal hashes, and
-    /// every front-end is ready. Returns the elapsed time.
+    /// Waits until the cluster is healthy: all members follow one leader without errors, have caught up with it and have
+    /// equal hashes, and every front-end is ready. Returns the elapsed time.
     ///
     /// # Errors
     /// The last health error, once `limit` has elapsed.
     pub fn converge(&self, limit: Duration) -> Result<Duration> {
         let started = Instant::now();
+        let mut target = None;
         loop {
-            let error = match self.check_health() {
+            let error = match self.check_health(&mut target) {
                 Ok(()) => return Ok(started.elapsed()),
                 Err(error) => error,
             };
@@ -118,7 +119,9 @@ impl Cluster {
         }
     }
 
-    fn check_health(&self) -> Result<()> {
+    /// `target` keeps the highest index that was applied when the members first agreed on a leader, since under load a
+    /// follower always trails the leader.
+    fn check_health(&self, target: &mut Option<u64>) -> Result<()> {
         let voters = self.voters();
         let statuses = self.status();
         ensure!(statuses.len() == voters.len(), "{} of {} members respond", statuses.len(), voters.len());
@@ -130,6 +133,13 @@ impl Cluster {
             for list in ["errors", "alarms"] {
                 ensure!(status[list].as_array().is_none_or(Vec::is_empty), "{name}: {list} {}", status[list]);
             }
+        }
+        // The hashes are of the lowest revision, so they are also equal while a member waits for a snapshot.
+        let applied = |status: &Value| status["raftAppliedIndex"].as_u64().unwrap_or(0);
+        let target = *target.get_or_insert_with(|| statuses.iter().map(applied).max().unwrap_or(0));
+        for status in &statuses {
+            let (name, applied) = (&status["member"]["name"], applied(status));
+            ensure!(applied >= target, "{name} has applied {applied} of {target} entries");
         }
         let hashes = self.ctl(&["hashkv"])?;
         let hashes: Vec<&Value> = hashes.as_array().into_iter().flatten().map(|entry| &entry["HashKV"]).collect();

@@ -12,7 +12,6 @@ use kuorum_tests::cluster::Cluster;
 use kuorum_tests::kubectl::Kubectl;
 use kuorum_tests::load::Load;
 use kuorum_tests::{lock_machine, wait};
-use serde_json::Value;
 
 /// Keep few log entries, so that a few hundred writes force a snapshot transfer.
 const SHORT_LOG: &[(&str, &str)] = &[("KUORUM_SNAPSHOT_COUNT", "100"), ("KUORUM_SNAPSHOT_CATCHUP_ENTRIES", "10")];
@@ -25,15 +24,15 @@ fn count_lines(path: &Path, text: &str) -> Result<usize> {
     Ok(fs::read_to_string(path)?.lines().filter(|line| line.contains(text)).count())
 }
 
-/// Waits until `member` reaches the leader's current applied index and no member reports errors.
+/// Waits until `member` has caught up with the leader and no member reports errors.
 fn wait_caught_up(cluster: &Cluster, member: &str) -> Result<()> {
-    let leader = cluster.leader()?;
-    let applied = |status: Option<&Value>| status.and_then(|status| status["raftAppliedIndex"].as_u64());
-    let target = applied(cluster.statuses().get(&leader)).context("the leader's status")?;
-    wait::until(format!("{member} at entry {target}"), || {
-        let statuses = cluster.statuses();
-        let healthy = statuses.values().all(|status| status["errors"].as_array().is_some_and(Vec::is_empty));
-        Ok((applied(statuses.get(member)) >= Some(target) && healthy).then_some(()))
+    cluster.wait_until_usable(member)?;
+    wait::until("members without errors", || {
+        Ok(cluster
+            .statuses()
+            .values()
+            .all(|status| status["errors"].as_array().is_some_and(Vec::is_empty))
+            .then_some(()))
     })
 }
 
@@ -58,7 +57,7 @@ fn lagging_member_catches_up_from_a_snapshot() -> Result<()> {
     })?;
 
     let start = Instant::now();
-    crashed.start()?;
+    crashed.spawn()?;
     // Measure the longest gap between acknowledged writes during the transfer.
     let (mut acknowledged, mut since, mut longest) = (0, Instant::now(), Duration::ZERO);
     let follower_log = cluster.log(&lagging);
@@ -77,6 +76,7 @@ fn lagging_member_catches_up_from_a_snapshot() -> Result<()> {
     cluster.wait_for_equal_hashes()?;
     ensure!(count_lines(&follower_log, "receiving a snapshot from")? == 1, "the transfer must be logged once");
     let leader_log = cluster.log(&leader);
+    cluster.wait_for_log(&leader, "has installed the snapshot")?;
     ensure!(
         count_lines(&leader_log, "sending a snapshot")? == 1
             && count_lines(&leader_log, "has installed the snapshot")? == 1
@@ -109,13 +109,7 @@ fn on_small_disk(cluster: &Cluster, name: &str) -> Result<Option<PathBuf>> {
     let mut command = namespaces.to_vec();
     command.extend(["sh".to_owned(), "-c".to_owned(), script, data.display().to_string()]);
     cluster.crash(name)?.start_under(&command)?;
-    let id = cluster.pid(name)?;
-    let inside = PathBuf::from(format!("/proc/{id}/root{}", data.display()));
-    wait::until(format!("{name} on its disk"), || {
-        let command_line = fs::read(format!("/proc/{id}/cmdline")).unwrap_or_default();
-        Ok(command_line.starts_with(b"/").then_some(()))
-    })?;
-    Ok(Some(inside))
+    Ok(Some(PathBuf::from(format!("/proc/{}/root{}", cluster.pid(name)?, data.display()))))
 }
 
 /// Fills the disk with a file. Like a runaway log, it also takes the space that the member releases.

@@ -124,7 +124,7 @@ fn hung_disk() -> Result<()> {
         let leader = cluster.leader()?;
         disks.hang(cluster.pid(&leader)?)?;
         create(operator, "meanwhile")?;
-        operator.wait_for_log(&leader, "the disk is stalled")?;
+        cluster.wait_for_log(&leader, "the disk is stalled")?;
         operator.run(&stop, &leader)?;
         lose(cluster, operator, &leader)?;
         replace(operator, &leader)
@@ -134,12 +134,12 @@ fn hung_disk() -> Result<()> {
 #[test]
 fn corrupt_member() -> Result<()> {
     let [move_aside, disarm] = steps("A member is corrupt")?;
-    survive(|_, operator| {
+    survive(|cluster, operator| {
         let name = "storage-2";
         operator.systemctl("stop", name)?;
         operator.shell("truncate --size 100 $DATA_DIR/raft-log/*.log", name)?;
         operator.systemctl("start", name)?;
-        operator.wait_for_log(name, "data directory is corrupt")?;
+        cluster.wait_for_log(name, "data directory is corrupt")?;
         operator.run(&move_aside, name)?;
         operator.run(&disarm, name)?;
         replace(operator, name)
@@ -185,7 +185,7 @@ fn expired_certificates() -> Result<()> {
                 .filter(|error| error.to_string().matches("certificate expired").count() >= 3))
         })?;
         names.iter().try_for_each(|name| operator.systemctl("restart", name))?;
-        operator.wait_for_log("storage-1", "has no leader and cannot reach")?;
+        cluster.wait_for_log("storage-1", "has no leader and cannot reach")?;
         operator.run(&renew, "").map(drop)
     })
 }
@@ -198,22 +198,20 @@ fn one_address_changed() -> Result<()> {
         let new = cluster.unused_url(1);
         operator.reconfigure(name, old, &new)?;
         operator.systemctl("start", name)?;
-        let line = operator.wait_for_log(name, "but the cluster has recorded")?;
+        let line = cluster.wait_for_log(name, "but the cluster has recorded")?;
         ensure!(line.contains(&format!("`kuorum ctl member update {name} --peer-urls {new}`")), "{line}");
         create(operator, "meanwhile")?;
         operator.set("PEER_URL", &new);
         operator.run(&update, name)?;
         operator.run(&restart, name)?;
-        let applied = |name: &str| cluster.statuses().get(name).and_then(|status| status["raftAppliedIndex"].as_u64());
         create(operator, "rejoined")?;
-        let target = applied(&cluster.leader()?).context("the leader's status")?;
-        wait::until("replication to the new URL", || Ok((applied(name) >= Some(target)).then_some(())))?;
+        cluster.wait_until_usable(name)?;
 
         // A running member does not undo the update that prepares its next move.
         let next = cluster.unused_url(2);
         operator.set("PEER_URL", &next);
         operator.run(&update, name)?;
-        operator.wait_for_log(name, &format!("but the cluster has recorded {next}"))?;
+        cluster.wait_for_log(name, &format!("but the cluster has recorded {next}"))?;
         wait::until("the next URL", || {
             Ok(operator.shell("kuorum ctl member list", "")?.contains(&next).then_some(()))
         })?;
@@ -255,7 +253,7 @@ fn quorum_lost_with_a_running_survivor() -> Result<()> {
 
         // A member that was cut off earlier has old data, which a backup job must not take for current.
         operator.systemctl("start", &behind)?;
-        let line = operator.wait_for_log(&behind, "has no leader and cannot reach")?;
+        let line = cluster.wait_for_log(&behind, "has no leader and cannot reach")?;
         ensure!([&leader, &survivor].iter().all(|name| line.contains(&format!("{name} does not respond"))), "{line}");
         expect_failure(operator, "kuorum ctl snapshot save $SNAPSHOT --require-quorum", "", &["no quorum"])?;
         expect_failure(operator, "kuorum ctl member remove $NAME", &leader, &[&leader, &survivor, "snapshot save"])?;
@@ -304,6 +302,26 @@ fn quorum_lost_with_a_stopped_directory() -> Result<()> {
 }
 
 #[test]
+fn the_only_copy_is_damaged() -> Result<()> {
+    survive(|cluster, operator| {
+        let [save] = steps("The only copy is damaged")?;
+        let [leader, followers @ ..] = roles(cluster)?;
+        // A graceful stop moves the data into a table file. The log still has every write.
+        cluster.terminate(&leader, || Ok(()))?.start()?;
+        cluster.wait_for_equal_hashes()?;
+        operator.systemctl("stop", &leader)?;
+        followers.iter().try_for_each(|name| lose(cluster, operator, name))?;
+        operator.shell(r#"truncate --size 1000 "$DATA_DIR"/state/1/*.sst"#, &leader)?;
+        let plain = r#"kuorum ctl snapshot save "$SNAPSHOT" --data-dir "$DATA_DIR""#;
+        expect_failure(operator, plain, &leader, &["--skip-damaged saves what is readable"])?;
+        let without_log = format!("{plain} --skip-damaged --skip-log");
+        expect_failure(operator, &without_log, &leader, &["the snapshot was saved, but is incomplete"])?;
+        operator.run(&save, &leader)?;
+        restore(cluster, operator)
+    })
+}
+
+#[test]
 fn emptied_members() -> Result<()> {
     let [stop] = steps("Emptied members")?;
     let [save] = steps("Quorum lost, with a running survivor")?;
@@ -315,9 +333,7 @@ fn emptied_members() -> Result<()> {
         emptied.iter().try_for_each(|name| operator.systemctl("start", name))?;
         cluster.leader()?;
         operator.systemctl("start", survivor)?;
-        wait::until("two histories", || {
-            Ok((cluster.statuses().values().filter(|status| status["historyID"] != "").count() == 3).then_some(()))
-        })?;
+        cluster.wait_for_histories()?;
         // The empty cluster has a quorum, but must not be taken for the one to save.
         expect_failure(operator, &save[0], "", &["not of one cluster"])?;
         emptied.iter().try_for_each(|name| operator.run(&stop, name).map(drop))?;

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use kuorum_tests::cluster::{Cluster, Crashed};
+use kuorum_tests::cluster::{Cluster, Stopped};
 use kuorum_tests::kubectl::{Kubectl, KubectlProcess};
 use kuorum_tests::{lock_machine, paths, script, wait};
 use serde_json::{Value, json};
@@ -34,7 +34,7 @@ impl<'a> Tenant<'a> {
     }
 
     /// Stops the front-end, and gives it a certificate that is confined to `/name`.
-    fn stop_and_confine(&self, name: &str) -> Result<Crashed> {
+    fn stop_and_confine(&self, name: &str) -> Result<Stopped<'a>> {
         let pki = self.cluster.dir().join("pki");
         script::run("pki", Command::new(paths::kuorum()).args(["pki", "front-end", name, "--dir"]).arg(&pki))?;
         let mut stopped = self.cluster.crash(&self.process)?;
@@ -42,14 +42,6 @@ impl<'a> Tenant<'a> {
             stopped.set_flag(flag, &pki.join(format!("store/front-end-{name}.{extension}")).to_string_lossy());
         }
         Ok(stopped)
-    }
-
-    fn start(&self, stopped: &mut Crashed, prefix: &str) -> Result<()> {
-        stopped.set_flag("--etcd-prefix", prefix);
-        stopped.start()?;
-        wait::until(format!("{} to be ready", self.process), || {
-            Ok((self.kubectl.try_run(&["get", "--raw", "/readyz"])?.0 == 0).then_some(()))
-        })
     }
 
     fn create(&self, name: &str) -> Result<()> {
@@ -72,6 +64,11 @@ impl<'a> Tenant<'a> {
     }
 }
 
+fn start_at(front_end: &mut Stopped, prefix: &str) -> Result<()> {
+    front_end.set_flag("--etcd-prefix", prefix);
+    front_end.start()
+}
+
 fn wait_for_text(text: &str, read: impl Fn() -> String) -> Result<()> {
     wait::until(format!("{text:?}"), || Ok(read().contains(text).then_some(()))).with_context(&read)
 }
@@ -80,6 +77,15 @@ fn check_refusal(cluster: &Cluster, arguments: &[&str], reason: &str) -> Result<
     let error = cluster.ctl(arguments).err().with_context(|| format!("{arguments:?} has succeeded"))?;
     ensure!(error.to_string().contains(reason), "{error}");
     Ok(())
+}
+
+/// Returns the first member's metrics, as a store certificate sees them.
+fn member_metrics(cluster: &Cluster, certificate: &str) -> Result<String> {
+    let (cert, key) = (format!("{certificate}.crt"), format!("{certificate}.key"));
+    let mut curl = Command::new("curl");
+    curl.current_dir(cluster.dir().join("pki/store"))
+        .args(["-sSf", "--cacert", "ca.crt", "--cert", &cert, "--key", &key]);
+    script::run("curl", curl.arg(format!("{}/metrics", cluster.endpoints()[0])))
 }
 
 /// Waits until `ctl prefix list` shows these prefixes, with so many front-ends.
@@ -103,10 +109,11 @@ fn one_cluster_is_saved_restored_and_dropped_while_another_runs() -> Result<()> 
     let watch = other.watch(&other.list("")?.1)?;
 
     let mut stopped = tenant.stop_and_confine("a")?;
-    stopped.start()?;
+    stopped.spawn()?;
     let log = || fs::read_to_string(cluster.log(&tenant.process)).unwrap_or_default();
     wait_for_text("denies access: the certificate is confined to the prefix /a, but --etcd-prefix is /registry", log)?;
-    tenant.start(&mut stopped, "a/")?;
+    cluster.wait_for_exit(&tenant.process)?;
+    start_at(&mut stopped, "a/")?;
     tenant.create("saved")?;
     other.create("saved")?;
     other.create("foreign")?;
@@ -124,7 +131,7 @@ fn one_cluster_is_saved_restored_and_dropped_while_another_runs() -> Result<()> 
 
     // After a restart, old revisions come from the store.
     cluster.crash(&tenant.process)?;
-    tenant.start(&mut stopped, "/a")?;
+    start_at(&mut stopped, "/a")?;
     assert_eq!(tenant.list(&format!("resourceVersionMatch=Exact&resourceVersion={saved_at}"))?.0, ["saved"]);
     let resumed = tenant.watch(&saved_at)?;
     wait_for_text(r#""name":"later""#, || resumed.output())?;
@@ -135,14 +142,14 @@ fn one_cluster_is_saved_restored_and_dropped_while_another_runs() -> Result<()> 
     wait_for_clusters(&cluster, json!([["/a", 0], ["/registry", 1]]))?;
     check_refusal(&cluster, &["prefix", "restore", &one, "--overwrite"], "--yes")?;
     cluster.ctl(&["prefix", "restore", &one, "--overwrite", "--yes"])?;
-    tenant.start(&mut stopped, "/a")?;
+    start_at(&mut stopped, "/a")?;
     assert_eq!(tenant.list("")?.0, ["saved"]);
     let expired = tenant.watch(&seen)?;
     wait_for_text(r#""code":410"#, || expired.output())?;
 
     let mut stopped = tenant.stop_and_confine("b")?;
     cluster.ctl(&["prefix", "restore", &whole, "--from-prefix=/registry", "--etcd-prefix=/b"])?;
-    tenant.start(&mut stopped, "/b")?;
+    start_at(&mut stopped, "/b")?;
     assert_eq!(tenant.list("")?.0, ["foreign", "saved"]);
     wait_for_clusters(&cluster, json!([["/a", 0], ["/b", 1], ["/registry", 1]]))?;
     cluster.ctl(&["prefix", "drop", "a", "--yes"])?;
@@ -152,4 +159,48 @@ fn one_cluster_is_saved_restored_and_dropped_while_another_runs() -> Result<()> 
     wait_for_text(r#""name":"last""#, || watch.output())?;
     assert_eq!(watch.output().lines().count(), 3, "{}", watch.output());
     cluster.check_logs()
+}
+
+#[test]
+fn a_cluster_at_its_quota_can_delete_and_its_nested_clusters_go_with_it() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start_with(1, 2, &[])?;
+    let (other, tenant) = (Tenant::new(&cluster, 1)?, Tenant::new(&cluster, 2)?);
+    let mut stopped = tenant.stop_and_confine("a")?;
+    start_at(&mut stopped, "/a")?;
+    tenant.create("first")?;
+
+    let mut member = cluster.crash("storage-1")?;
+    member.set_flag("--prefix-quota-bytes", "/*=1000,/registry=0");
+    member.start()?;
+    let create = || tenant.create("second").err().map(|error| format!("{error:#}")).unwrap_or_default();
+    wait_for_text("prefix quota exceeded: the objects under /a take", create)?;
+    wait::until("a write of the other cluster", || Ok(other.create("other").ok()))?;
+    tenant.kubectl.run(&["delete", "--raw", &format!("{SECRETS}/first")])?;
+    let listed = cluster.ctl(&["prefix", "list"])?;
+    assert_eq!((&listed[0]["quota"]["limitBytes"], &listed[1]["quota"]), (&json!(1000), &Value::Null));
+    assert!(member_metrics(&cluster, "operator")?.contains(r#"kuorum_prefix_quota_bytes{prefix="/a"} 1000"#));
+    assert!(!member_metrics(&cluster, "front-end-a")?.contains("kuorum_prefix_"));
+    cluster.crash(&tenant.process)?;
+    cluster.crash("storage-1")?;
+    member.set_flag("--prefix-quota-bytes", "/a=0");
+    member.start()?;
+
+    // The operator nests one cluster in /registry, and the certificate of /a nests one in its own prefix.
+    start_at(&mut stopped, "/a/inner")?;
+    let file = cluster.dir().join("a.db").to_string_lossy().into_owned();
+    cluster.ctl(&["snapshot", "save", &file, "--etcd-prefix=/a"])?;
+    cluster.ctl(&["prefix", "restore", &file, "--from-prefix=/a", "--etcd-prefix=/registry/copy"])?;
+    check_refusal(&cluster, &["prefix", "drop", "/a", "--yes"], "/a/inner has connected front-ends")?;
+    let overwrite = ["prefix", "restore", &file, "--etcd-prefix=/a", "--overwrite", "--yes"];
+    check_refusal(&cluster, &overwrite, "/a/inner has connected front-ends")?;
+    check_refusal(&cluster, &["prefix", "drop", "/registry/core", "--recursive", "--yes"], "a part of the cluster")?;
+    cluster.crash(&tenant.process)?;
+    cluster.crash(&other.process)?;
+    wait_for_clusters(&cluster, json!([["/a", 0], ["/a/inner", 0], ["/registry", 0], ["/registry/copy", 0]]))?;
+    assert_eq!(cluster.ctl(&["prefix", "drop", "/a", "--yes"])?["droppedNested"], json!(["/a/inner"]));
+    assert_eq!(cluster.ctl(&["prefix", "drop", "/registry", "--yes"])?["keptNested"], json!(["/registry/copy"]));
+    wait_for_clusters(&cluster, json!([["/registry/copy", 0]]))?;
+    cluster.ctl(&["prefix", "drop", "/registry", "--recursive", "--yes"])?;
+    wait_for_clusters(&cluster, json!([]))
 }

@@ -10,7 +10,7 @@ use futures_util::stream::{self, StreamExt as _};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::IPAddress;
 use kube::api::{Api, PostParams};
-use kuorum_tests::cluster::Cluster;
+use kuorum_tests::cluster::{Cluster, Stopped};
 use kuorum_tests::kubectl::Kubectl;
 use kuorum_tests::load::{self, Load};
 use kuorum_tests::{lock_machine, paths, wait};
@@ -99,7 +99,8 @@ fn crash(cluster: &Cluster, victim: Victim) -> Result<()> {
         Victim::FrontEnd => vec!["apiserver-1".to_owned()],
     };
     let crashed = names.iter().map(|name| cluster.crash(name)).collect::<Result<Vec<_>>>()?;
-    crashed.iter().try_for_each(|process| process.start())
+    // The next crash may hit a cluster that is still recovering.
+    crashed.iter().try_for_each(Stopped::spawn)
 }
 
 /// Waits for `count` more acknowledged writes and returns the elapsed time.
@@ -166,7 +167,7 @@ fn without_a_quorum_rejections_are_prompt_and_accurate() -> Result<()> {
         let cached = send("GET", &format!("{MAPS}?resourceVersion=0"), "")?;
         ensure!(cached.code == 200 && cached.body["items"].is_array(), "{cached:?}");
 
-        crashed.iter().try_for_each(|process| process.start())?;
+        cluster.start_all(&crashed)?;
         wait::until("a front-end that is ready", || Ok((send("GET", "/readyz", "")?.code == 200).then_some(())))?;
         ensure!(send("GET", &object_path, "")?.code == 200, "the acknowledged write is missing");
         ensure!(send("GET", &format!("{MAPS}/{rejected}"), "")?.code == 404, "the rejected write was applied");
@@ -302,9 +303,7 @@ fn operator_tasks_work_while_members_fail() -> Result<()> {
     let crashed = followers.iter().map(|name| cluster.crash(name)).collect::<Result<Vec<_>>>()?;
     let error = k.fails(&["create", "cm", "without-a-quorum", "--request-timeout=20s"])?;
     println!("without a quorum: {error}");
-    for process in &crashed {
-        process.start()?;
-    }
+    cluster.start_all(&crashed)?;
     wait::until("writes after the quorum is back", || {
         Ok((k.try_run(&["create", "cm", "with-a-quorum"])?.0 == 0).then_some(()))
     })?;
@@ -313,7 +312,6 @@ fn operator_tasks_work_while_members_fail() -> Result<()> {
     let revision = cluster.ctl(&["status"])?[0]["Status"]["revision"].as_u64().context("revision")?;
     cluster.ctl(&["compact", &revision.to_string()])?;
     cluster.crash("apiserver-1")?.start()?;
-    wait::until("the new front-end", || Ok((one.try_run(&["get", "--raw", "/readyz"])?.0 == 0).then_some(())))?;
     let (_, out, text) =
         one.try_run(&["get", "--raw", "/api/v1/configmaps?watch=true&resourceVersion=1&timeoutSeconds=1"])?;
     ensure!(format!("{out}{text}").contains("too old resource version"), "{out}{text}");

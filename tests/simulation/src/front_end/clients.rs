@@ -7,7 +7,7 @@ use kuorum_cache::{CommitOutcome, Expect, Object, StoreError, Txn};
 use kuorum_checker::register::{Call, Outcome, Value};
 use tokio::time::Instant;
 
-use crate::front_end::FrontEnd;
+use super::FrontEnd;
 use crate::history::encode;
 use crate::report;
 

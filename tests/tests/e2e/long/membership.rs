@@ -36,14 +36,12 @@ fn wiped_member_does_not_vote_and_can_be_replaced() -> Result<()> {
     k.run(&["create", "cm", "acknowledged"])?;
     let (first, third) = (cluster.crash("storage-1")?, cluster.crash("storage-3")?);
     fs::remove_dir_all(cluster.dir().join("storage-3"))?;
-    second.start()?;
-    third.start()?;
+    second.spawn()?;
+    third.spawn()?;
 
-    let log = cluster.dir().join("storage-3.log");
-    let message = wait::until("the wiped member to exit", || {
-        let log = fs::read_to_string(&log)?;
-        Ok(log.lines().last().filter(|line| line.starts_with("kuorum: ")).map(str::to_owned))
-    })?;
+    cluster.wait_for_exit("storage-3")?;
+    let log = fs::read_to_string(cluster.log("storage-3"))?;
+    let message = log.lines().last().filter(|line| line.starts_with("kuorum: ")).with_context(|| log.clone())?;
     println!("{message}");
     let command = message.split('`').nth(1).context("a command")?.to_owned();
     ensure!(command == "kuorum ctl member replace storage-3", "{message}");
@@ -100,7 +98,7 @@ fn clock_jumps_do_not_break_expiry() -> Result<()> {
     let clocks = Clocks::build(cluster.dir())?;
     let crashed = cluster.store_names().iter().map(|name| cluster.crash(name)).collect::<Result<Vec<_>>>()?;
     for (name, member) in cluster.store_names().iter().zip(&crashed) {
-        member.start_under(&with_clock(&clocks, name)?)?;
+        member.spawn_under(&with_clock(&clocks, name)?)?;
     }
     let k = Kubectl::newest(&cluster.kubeconfig())?.with_kubeconfig(&cluster.kubeconfig_of(2));
     let event = cluster.dir().join("event.json");

@@ -45,10 +45,6 @@ fn count_lines(cluster: &Cluster, name: &str, text: &str) -> Result<usize> {
     Ok(fs::read_to_string(cluster.log(name))?.lines().filter(|line| line.contains(text)).count())
 }
 
-fn wait_for_line(cluster: &Cluster, name: &str, text: &str) -> Result<()> {
-    wait::until(format!("{text:?} from {name}"), || Ok((count_lines(cluster, name, text)? > 0).then_some(())))
-}
-
 #[test]
 fn expiry_is_reported_until_the_certificates_are_rotated() -> Result<()> {
     let _machine = lock_machine();
@@ -65,12 +61,13 @@ fn expiry_is_reported_until_the_certificates_are_rotated() -> Result<()> {
                 .then_some(()))
         })
     };
-    let soon = OffsetDateTime::now_utc() + Duration::days(3);
+    // A warning is repeated when one whole day less is left, which must not happen during the test.
+    let soon = OffsetDateTime::now_utc() + Duration::days(3) + Duration::hours(12);
     reissue(&store, "storage-1", "kuorum:peer", soon)?;
     reissue(&store, "front-end", "kuorum:front-end", soon)?;
     wait_for_gauges("the new expiry", &|not_after| not_after == soon.unix_timestamp())?;
-    wait_for_line(&cluster, "storage-1", "storage-1.crt expires at")?;
-    wait_for_line(&cluster, "apiserver-1", "front-end.crt expires at")?;
+    cluster.wait_for_log("storage-1", "storage-1.crt expires at")?;
+    cluster.wait_for_log("apiserver-1", "front-end.crt expires at")?;
     let due = |state: &serde_json::Value| state["certificates"].to_string().matches(r#""isDue":true"#).count();
     wait_for_state(&kubectl, "three certificates that are due", |state| due(state) == 3)?;
     ensure!(curl_member(&cluster, "/health", &[])?.contains(r#""health":"true""#));
@@ -79,14 +76,14 @@ fn expiry_is_reported_until_the_certificates_are_rotated() -> Result<()> {
     wait::until("a failing /health", || {
         Ok(curl_member(&cluster, "/health", &["-k"])?.contains("storage-1.crt expired at").then_some(()))
     })?;
-    wait_for_line(&cluster, "storage-1", "storage-1.crt expired at")?;
+    cluster.wait_for_log("storage-1", "storage-1.crt expired at")?;
     let started = std::time::Instant::now();
     // /health fails as soon as either listener has reloaded the files, which may be the peer listener.
     wait::until("a rejected certificate", || Ok(curl_member(&cluster, "/health", &[])?.is_empty().then_some(())))?;
     for _ in 0..10 {
         ensure!(curl_member(&cluster, "/health", &[])?.is_empty(), "curl must reject the certificate");
     }
-    wait_for_line(&cluster, "storage-1", "CertificateExpired")?;
+    cluster.wait_for_log("storage-1", "CertificateExpired")?;
     let warnings = count_lines(&cluster, "storage-1", "TLS handshake failed")?;
     ensure!(warnings as u64 <= 1 + started.elapsed().as_secs() / 5, "{warnings} warnings");
     ensure!(count_lines(&cluster, "storage-1", "storage-1.crt expires at")? == 1);
@@ -101,7 +98,7 @@ fn expiry_is_reported_until_the_certificates_are_rotated() -> Result<()> {
     wait_for_state(&kubectl, "no certificate that is due", |state| due(state) == 0)?;
 
     // A client that does not trust the front-end's CA.
-    let server = kubectl.run(&["config", "view", "-o", "jsonpath={.clusters[0].cluster.server}"])?;
-    Command::new("curl").arg("-s").arg("--cacert").arg(store.join("ca.crt")).arg(server.trim()).output()?;
-    wait_for_line(&cluster, "apiserver-1", "UnknownCA")
+    let server = cluster.admin(1).url;
+    Command::new("curl").arg("-s").arg("--cacert").arg(store.join("ca.crt")).arg(server).output()?;
+    cluster.wait_for_log("apiserver-1", "UnknownCA").map(drop)
 }

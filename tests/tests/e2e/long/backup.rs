@@ -7,13 +7,14 @@ use anyhow::{Context, Result, ensure};
 use kuorum_tests::backup::{Backup, create};
 use kuorum_tests::cluster::Cluster;
 use kuorum_tests::kubectl::Kubectl;
+use kuorum_tests::runbook::{self, Operator};
 use kuorum_tests::seaweedfs::{BUCKET, SeaweedFs};
 use kuorum_tests::{lock_machine, wait};
 
 use crate::encryption::{MARKER, files_with_marker, write_encryption_config};
 use crate::status_page::wait_for_state;
 
-fn fails_with(result: Result<serde_json::Value>, expected: &str) -> Result<()> {
+pub fn fails_with(result: Result<serde_json::Value>, expected: &str) -> Result<()> {
     let error = result.err().with_context(|| format!("no error with {expected:?}"))?.to_string();
     ensure!(error.contains(expected), "{error}");
     Ok(())
@@ -84,6 +85,31 @@ fn a_cluster_is_restored_to_a_moment_from_a_directory() -> Result<()> {
 }
 
 #[test]
+fn a_backup_serves_for_a_drill_a_prefix_restore_and_an_export() -> Result<()> {
+    let _machine = lock_machine();
+    let [drill] = runbook::steps("backup-and-restore.md", "Restore drill")?;
+    let cluster = Cluster::start(1, 1)?;
+    let (mut operator, backup) = (Operator::new(&cluster)?, Backup::new(cluster.dir(), &cluster.endpoints()));
+    let _running = backup.start(&[])?;
+    backup.wait_for(1)?;
+    let revision = create(operator.kubectl(), "early")?;
+    backup.wait_for(create(operator.kubectl(), "late")?)?;
+    operator.set("BACKUP", &backup.location);
+    ensure!(operator.run(&drill, "")?.contains("Restored member default into drill/store"));
+
+    let moment = format!("--revision={revision}");
+    cluster.ctl(&["prefix", "restore", &backup.location, &moment, "--from-prefix=/registry", "--etcd-prefix=/copy"])?;
+    let history = |name| cluster.ctl(&["history", "configmap", name, "--namespace=default", "--etcd-prefix=/copy"]);
+    history("early")?;
+    ensure!(history("late").is_err());
+    ensure!(
+        backup.ctl(&["snapshot", "export", &backup.location, "etcd.db", &moment])?["report"]["revision"] == revision
+    );
+    fails_with(backup.ctl(&["snapshot", "export", "drill", "other.db"]), "neither a snapshot file nor")?;
+    fails_with(backup.ctl(&["snapshot", "status", &backup.location]), "backup verify")
+}
+
+#[test]
 #[ignore = "needs SeaweedFS; run `make s3-test`"]
 fn a_cluster_is_restored_to_a_moment_from_s3() -> Result<()> {
     let program = PathBuf::from(std::env::var_os("KUORUM_WEED").context("KUORUM_WEED must name SeaweedFS's `weed`")?);
@@ -97,4 +123,27 @@ fn a_cluster_is_restored_to_a_moment_from_s3() -> Result<()> {
     backup.verify()?;
     backup.env.push(("AWS_SECRET_ACCESS_KEY", "wrong".into()));
     fails_with(backup.verify(), "SignatureDoesNotMatch")
+}
+
+#[test]
+fn a_recovery_from_a_backup_that_lacks_later_changes_is_partial() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start(1, 1)?;
+    let (operator, backup) = (Operator::new(&cluster)?, Backup::new(cluster.dir(), &cluster.endpoints()));
+    let mut running = backup.start(&[])?;
+    backup.wait_for(1)?;
+    let created = create(operator.kubectl(), "lost")?;
+    operator.shell("kubectl delete configmap lost", "")?;
+    backup.wait_for(create(operator.kubectl(), "later")?)?;
+    running.terminate()?;
+    // A segment that no other leads to, as after an incomplete copy.
+    let (chain, after) = (backup.ranges()?[0]["chain"].as_u64().context("a chain")?, created + 100_000);
+    let name = format!("{chain:06}-changes-{after:016}-9000000000000-{:016}-9000000000001.segment", after + 1);
+    fs::write(PathBuf::from(&backup.location).join(name), "")?;
+
+    let recover = format!("kuorum ctl recover configmap/lost --yes --backup {}", backup.location);
+    let result = operator.shell(&recover, "");
+    ensure!(result.as_ref().is_err_and(|error| error.to_string().contains("the recovery is partial")), "{result:?}");
+    operator.shell("kubectl get configmap lost", "")?;
+    operator.shell(&format!("{recover} --revision {created}"), "").map(drop)
 }

@@ -10,8 +10,6 @@ use kuorum_tests::{lock_machine, wait};
 use rand::distr::{Alphanumeric, SampleString};
 use serde_json::{Value, json};
 
-use crate::startup::wait_for;
-
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const OBJECT_BYTES: usize = 900_000;
 
@@ -20,20 +18,15 @@ pub fn random_text(bytes: usize) -> String {
     Alphanumeric.sample_string(&mut rand::rng(), bytes)
 }
 
-/// Writes a large ConfigMap with `kubectl VERB --raw PATH`, and returns the error text, which is empty on success.
-fn send_large(kubectl: &Kubectl, dir: &Path, [verb, path]: [&str; 2], metadata: Value, text: &str) -> Result<String> {
-    let file = dir.join("large.json");
-    fs::write(&file, json!({"metadata": metadata, "data": {"text": text}}).to_string())?;
-    Ok(kubectl.try_run(&[verb, "--raw", path, "-f", &file.to_string_lossy()])?.2)
+/// Writes a large ConfigMap, and returns the error text, which is empty on success.
+fn send_large(cluster: &Cluster, method: &str, path: &str, metadata: Value, text: &str) -> Result<String> {
+    let response = cluster.admin(1).send(method, path, &json!({"metadata": metadata, "data": {"text": text}}))?;
+    Ok(if matches!(response.code, 200 | 201) { String::new() } else { format!("{response:?}") })
 }
 
 /// Creates a ConfigMap with `text`, and returns the error text, which is empty on success.
-pub fn create_large(kubectl: &Kubectl, dir: &Path, name: &str, text: &str) -> Result<String> {
-    send_large(kubectl, dir, ["create", CONFIG_MAPS], json!({"name": name}), text)
-}
-
-fn log_has(cluster: &Cluster, name: &str, text: &str) -> Result<Option<String>> {
-    Ok(fs::read_to_string(cluster.log(name))?.lines().find(|line| line.contains(text)).map(str::to_owned))
+pub fn create_large(cluster: &Cluster, name: &str, text: &str) -> Result<String> {
+    send_large(cluster, "POST", CONFIG_MAPS, json!({"name": name}), text)
 }
 
 /// Returns a wrapper that runs its arguments under `ulimit LIMIT`. Thread stacks count against memory limits, so they
@@ -47,15 +40,15 @@ fn at_the_quota_history_is_compacted_and_the_alarm_clears_itself() -> Result<()>
     let _machine = lock_machine();
     let cluster = Cluster::start_with_env(3, 1, &[("KUORUM_QUOTA_BACKEND_BYTES", "10000000")])?;
     let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
-    let (dir, text) = (cluster.dir(), random_text(OBJECT_BYTES));
-    ensure!(create_large(&kubectl, dir, "one", &text)?.is_empty());
+    let text = random_text(OBJECT_BYTES);
+    ensure!(create_large(&cluster, "one", &text)?.is_empty());
     let arguments = ["get", "configmap/one", "--watch", "-o", "jsonpath={.metadata.labels.round}{\"\\n\"}"];
-    let watch = kubectl.spawn(&arguments, &dir.join("watch.out"))?;
+    let watch = kubectl.spawn(&arguments, &cluster.dir().join("watch.out"))?;
     wait::until("the watch", || Ok(watch.output().contains('\n').then_some(())))?;
     let rounds: Vec<String> = (0..25).map(|round| round.to_string()).collect();
     for round in &rounds {
         let metadata = json!({"name": "one", "labels": {"round": round}});
-        let error = send_large(&kubectl, dir, ["replace", &format!("{CONFIG_MAPS}/one")], metadata, &text)?;
+        let error = send_large(&cluster, "PUT", &format!("{CONFIG_MAPS}/one"), metadata, &text)?;
         ensure!(error.is_empty(), "round {round}: {error}");
     }
     wait::until("every event", || Ok((watch.output().split_whitespace().eq(&rounds)).then_some(())))?;
@@ -63,21 +56,19 @@ fn at_the_quota_history_is_compacted_and_the_alarm_clears_itself() -> Result<()>
     let mut count = 0;
     wait::until("NOSPACE", || {
         count += 1;
-        Ok(create_large(&kubectl, dir, &format!("more-{count}"), &text)?
-            .contains("database space exceeded")
-            .then_some(()))
+        Ok(create_large(&cluster, &format!("more-{count}"), &text)?.contains("database space exceeded").then_some(()))
     })?;
     let alarms =
         || cluster.statuses().values().filter(|status| status["alarms"].to_string().contains("NOSPACE")).count();
     wait::until("the alarm on every member", || Ok((alarms() == 3).then_some(())))?;
     // The next leader clears the alarm that this one raised.
     cluster.crash(&cluster.leader()?)?.start()?;
-    wait_for(&cluster, "/readyz", "200")?;
+    cluster.wait_until_usable("apiserver-1")?;
     wait::until("deletes", || {
         Ok(kubectl.run(&["delete", "configmap", "more-1", "more-2", "--ignore-not-found"]).ok())
     })?;
     wait::until("no alarm", || Ok((alarms() == 0).then_some(())))?;
-    ensure!(create_large(&kubectl, dir, "again", &text)?.is_empty());
+    ensure!(create_large(&cluster, "again", &text)?.is_empty());
     cluster.wait_for_equal_hashes()?;
     cluster.check_logs()
 }
@@ -94,21 +85,20 @@ fn a_member_keeps_more_files_than_it_may_open() -> Result<()> {
     const LIMIT: usize = 72;
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
-    let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
     cluster.crash("storage-1")?.start_under(&under_ulimit(&format!("-n {LIMIT}")))?;
-    cluster.leader()?;
+    cluster.wait_until_usable("apiserver-1")?;
     let (data, text) = (cluster.dir().join("storage-1"), random_text(OBJECT_BYTES));
     let files = || anyhow::Ok(count_files(&data.join("state/1"), "sst")? + count_files(&data.join("raft-log"), "log")?);
     let mut count = 0;
     while files()? <= LIMIT {
         count += 1;
-        let error = create_large(&kubectl, cluster.dir(), &format!("large-{count}"), &text)?;
+        let error = create_large(&cluster, &format!("large-{count}"), &text)?;
         ensure!(error.is_empty(), "{error}");
     }
     cluster.ctl(&["snapshot", "save", &cluster.dir().join("backup.db").to_string_lossy()])?;
     cluster.crash("storage-1")?.start_under(&under_ulimit(&format!("-n {LIMIT}")))?;
     cluster.wait_for_equal_hashes()?;
-    ensure!(log_has(&cluster, "storage-1", "Too many open files")?.is_none());
+    ensure!(!fs::read_to_string(cluster.log("storage-1"))?.contains("Too many open files"));
     Ok(())
 }
 
@@ -116,19 +106,18 @@ fn a_member_keeps_more_files_than_it_may_open() -> Result<()> {
 fn a_front_end_with_too_little_memory_states_its_need() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
-    let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
     // JSON escapes each of these characters in six bytes, so that few requests make a lot of data.
     let text = "<".repeat(OBJECT_BYTES);
     for index in 0..25 {
-        ensure!(create_large(&kubectl, cluster.dir(), &format!("large-{index}"), &text)?.is_empty());
+        ensure!(create_large(&cluster, &format!("large-{index}"), &text)?.is_empty());
     }
     let front_end = cluster.crash("apiserver-1")?;
-    let start_with_mib = |mib: u64| front_end.start_under(&under_ulimit(&format!("-d {}", mib << 10)));
-    start_with_mib(128)?;
-    let line = wait::until("the message", || log_has(&cluster, "apiserver-1", "kuorum: not enough memory"))?;
+    let with_mib = |mib: u64| under_ulimit(&format!("-d {}", mib << 10));
+    front_end.spawn_under(&with_mib(128))?;
+    cluster.wait_for_exit("apiserver-1")?;
+    let line = cluster.wait_for_log("apiserver-1", "kuorum: not enough memory")?;
     ensure!(line.contains("need at least 16") && line.ends_with("but RLIMIT_DATA is 128 MiB"), "{line}");
 
     let recommended = line.split(" MiB are recommended").next().and_then(|head| head.rsplit(' ').next());
-    start_with_mib(recommended.unwrap_or_default().parse()?)?;
-    wait_for(&cluster, "/readyz", "200")
+    front_end.start_under(&with_mib(recommended.unwrap_or_default().parse()?))
 }

@@ -2,8 +2,8 @@
 
 use clap::ValueEnum;
 
-use crate::load::client::Client;
-use crate::load::protobuf::MEDIA_TYPE;
+use super::client::Client;
+use super::protobuf::MEDIA_TYPE;
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 const METADATA: &str = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io";

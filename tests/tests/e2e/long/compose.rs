@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::compose::{self, Compose};
 use kuorum_tests::kubectl::Kubectl;
+use kuorum_tests::readme::{self, Terminal};
 use kuorum_tests::{backup, lock_machine, paths, runbook, script, wait};
 use serde_json::Value;
 
@@ -38,6 +39,7 @@ fn run_faults(cluster: &Compose) -> Result<()> {
     let mode = std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(cluster.kubeconfig())?.permissions());
     ensure!(mode & 0o777 == 0o600, "the kubeconfig is readable by others: {mode:o}");
 
+    follow_the_readme(cluster)?;
     let mut acknowledged: Vec<String> = Vec::new();
     for name in ["platform.yaml", "web-app.yaml", "data.yaml"] {
         let file: PathBuf = paths::repository().join("tests/manifests").join(name);
@@ -84,6 +86,19 @@ fn run_faults(cluster: &Compose) -> Result<()> {
     ensure!(k.run(&["get", "deploy", "web", "-n", "shop", "-o", "name"])?.contains("web"), "the manifests are there");
     println!("acknowledged writes: {}, lost: 0", acknowledged.len());
     Ok(())
+}
+
+/// Runs the README's commands that follow `up`, with the binary on the host.
+fn follow_the_readme(cluster: &Compose) -> Result<()> {
+    let ([_, second_terminal], [with_docker, _]) = (readme::steps("Try it")?, readme::steps("A cluster of three")?);
+    ensure!(with_docker[0].contains("deploy/docker/build") && with_docker[1].contains("-f deploy/compose.yaml up -d"));
+    let mut terminal = Terminal::new()?;
+    std::os::unix::fs::symlink(cluster.kubeconfig().with_file_name(""), terminal.dir().join("deploy/out"))?;
+    terminal.run(&second_terminal[0])?;
+    terminal.run_all(&with_docker[2..])?;
+    wait::until("all members through the proxy", || Ok(terminal.run("kuorum ctl health --cluster").ok()))?;
+    terminal.undo()?;
+    terminal.run("kubectl delete namespace shop").map(drop)
 }
 
 fn wait_for_equal_hashes(cluster: &Compose) -> Result<()> {

@@ -9,6 +9,8 @@ use anyhow::{Result, bail};
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Async conditions look at servers in the same process, which costs little.
+const ASYNC_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Polls `condition` until it returns a value.
 ///
@@ -30,4 +32,26 @@ pub fn within<T>(timeout: Duration, what: impl Display, mut condition: impl FnMu
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Polls an async `condition` until it returns a value. It runs on tokio's clock, so it also works on simulated time.
+///
+/// # Panics
+/// If [`TIMEOUT`] elapses.
+pub async fn until_some<T>(what: impl Display, mut condition: impl AsyncFnMut() -> Option<T>) -> T {
+    let poll = async {
+        loop {
+            match condition().await {
+                Some(value) => return value,
+                None => tokio::time::sleep(ASYNC_POLL_INTERVAL).await,
+            }
+        }
+    };
+    let outcome = tokio::time::timeout(TIMEOUT, poll).await;
+    outcome.unwrap_or_else(|_| panic!("timed out waiting for {what} after {} s", TIMEOUT.as_secs()))
+}
+
+/// Like [`until_some`], for a condition without a value.
+pub async fn until_true(what: impl Display, mut condition: impl AsyncFnMut() -> bool) {
+    until_some(what, async || condition().await.then_some(())).await;
 }

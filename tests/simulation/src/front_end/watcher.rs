@@ -8,8 +8,8 @@ use kuorum_cache::watch::{ChunkLimits, EventType, Format, Scope, WatchError, Wat
 use kuorum_cache::{Object, watch};
 use kuorum_checker::timeline::{Change, WatchLog};
 
-use crate::clients::{deadline, pause};
-use crate::front_end::FrontEnd;
+use super::FrontEnd;
+use super::clients::{deadline, pause};
 use crate::history::decode;
 use crate::report;
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use kuorum_tests::cluster::{Cluster, Crashed};
+use kuorum_tests::cluster::{Cluster, Stopped};
 use kuorum_tests::kubectl::{Kubectl, KubectlProcess};
 use kuorum_tests::ports::Ports;
 use kuorum_tests::process::{Process, signal};
@@ -59,8 +59,8 @@ impl FrontEnd {
         Ok(self.kubectl.try_run(&["get", "--raw", "/readyz"])?.0 == 0)
     }
 
-    fn wait_ready(&self, ready: bool) -> Result<()> {
-        wait::until(format!("readiness to be {ready}"), || Ok((self.is_ready()? == ready).then_some(())))
+    fn wait_until_unready(&self) -> Result<()> {
+        wait::until("a front-end that is not ready", || Ok((!self.is_ready()?).then_some(())))
     }
 }
 
@@ -77,26 +77,21 @@ fn wait_expired(watch: &KubectlProcess) -> Result<()> {
     wait_for_output(watch, r#""code":410"#)
 }
 
-fn wait_for_log(cluster: &Cluster, name: &str, text: &str) -> Result<()> {
-    wait::until(format!("{text:?} in the log of {name}"), || {
-        Ok(fs::read_to_string(cluster.log(name))?.contains(text).then_some(()))
-    })
-}
-
-/// Kills all members, calls `change` with each one's data directory, and starts them again.
-fn restart_members(cluster: &Cluster, mut change: impl FnMut(&Path, &Crashed) -> Result<()>) -> Result<()> {
+/// Kills all members, calls `change` with each one's data directory, and starts them again. It does not wait for them,
+/// so that the first responses of the front-ends are checked.
+fn restart_members(cluster: &Cluster, mut change: impl FnMut(&Path, &Stopped) -> Result<()>) -> Result<()> {
     let members = cluster.store_names().iter().map(|name| cluster.crash(name)).collect::<Result<Vec<_>>>()?;
     for (name, member) in cluster.store_names().iter().zip(&members) {
         change(&cluster.dir().join(name), member)?;
     }
-    members.iter().try_for_each(Crashed::start)
+    members.iter().try_for_each(Stopped::spawn)
 }
 
-fn copy_aside(data: &Path, _: &Crashed) -> Result<()> {
+fn copy_aside(data: &Path, _: &Stopped) -> Result<()> {
     script::run("cp", Command::new("cp").arg("-a").arg(data).arg(data.with_extension("copy"))).map(drop)
 }
 
-fn put_back(data: &Path, _: &Crashed) -> Result<()> {
+fn put_back(data: &Path, _: &Stopped) -> Result<()> {
     fs::remove_dir_all(data)?;
     script::run("cp", Command::new("cp").arg("-a").arg(data.with_extension("copy")).arg(data)).map(drop)
 }
@@ -159,7 +154,6 @@ fn store_that_went_back_in_time_begins_a_new_history() -> Result<()> {
     let process = cluster.crash("apiserver-1")?;
     restart_members(&cluster, put_back)?;
     process.start()?;
-    front_end.wait_ready(true)?;
     wait_expired(&front_end.watch(next_revision)?)?;
     cluster.check_logs()
 }
@@ -208,7 +202,7 @@ fn start_copy(cluster: &Cluster, client_url: &str, peer_url: &str) -> Result<Pro
         storage.arg(format!("--{flag}")).arg(format!("--peer-{flag}"));
     }
     let process = Process::start("other", storage, &cluster.log("other"))?;
-    wait_for_log(cluster, "other", "has begun")?;
+    cluster.wait_for_log("other", "has begun")?;
     Ok(process)
 }
 
@@ -222,15 +216,14 @@ fn endpoint_of_another_cluster_is_never_followed() -> Result<()> {
     process.set_flag("--storage-servers", &endpoints);
     process.start()?;
     let front_end = FrontEnd::new(&cluster, 1)?;
-    front_end.wait_ready(true)?;
     let _other = start_copy(&cluster, &stray, &stray_peer)?;
     let watch = front_end.watch(front_end.list()?.1)?;
     front_end.create("own", 10)?;
     check_ctl_fails(&cluster, &endpoints)?;
 
     let member = cluster.crash("storage-1")?;
-    wait_for_log(&cluster, "apiserver-1", "does not follow it")?;
-    front_end.wait_ready(false)?;
+    cluster.wait_for_log("apiserver-1", "does not follow it")?;
+    front_end.wait_until_unready()?;
     let file = cluster.dir().join("misdirected.json");
     fs::write(&file, json!({"metadata": {"name": "misdirected"}}).to_string())?;
     front_end.kubectl.fails(&["create", "--raw", CONFIG_MAPS, "-f", &file.to_string_lossy()])?;
@@ -240,8 +233,8 @@ fn endpoint_of_another_cluster_is_never_followed() -> Result<()> {
     assert_eq!(front_end.list()?.0, names(&[("own", 11)]));
     wait_for_output(&watch, "own-10")?;
 
-    cluster.crash("apiserver-1")?.start()?;
-    wait_for_log(&cluster, "apiserver-1", "--storage-servers are not of one cluster")?;
+    cluster.crash("apiserver-1")?.spawn()?;
+    cluster.wait_for_log("apiserver-1", "--storage-servers are not of one cluster")?;
     ensure!(!front_end.is_ready()?, "a front-end whose members disagree is ready");
     cluster.check_logs()
 }
@@ -254,8 +247,8 @@ fn newly_founded_cluster_does_not_replace_the_data() -> Result<()> {
     let watch = front_end.watch(front_end.list()?.1)?;
     front_end.create("kept", 5)?;
     restart_members(&cluster, |data, _| Ok(fs::rename(data, data.with_extension("copy"))?))?;
-    wait_for_log(&cluster, "apiserver-1", "does not follow it")?;
-    front_end.wait_ready(false)?;
+    cluster.wait_for_log("apiserver-1", "does not follow it")?;
+    front_end.wait_until_unready()?;
 
     restart_members(&cluster, put_back)?;
     front_end.create("kept", 6)?;
@@ -274,18 +267,20 @@ fn emptied_first_member_does_not_keep_a_second_cluster() -> Result<()> {
     let mut first = cluster.crash("storage-1")?;
     let all_members = first.flag("--initial-cluster")?.to_owned();
     first.set_flag("--initial-cluster", all_members.split(',').next().context("a member")?);
-    let start_emptied = |first: &Crashed| {
+    let start_emptied = |first: &Stopped| {
         fs::remove_dir_all(cluster.dir().join("storage-1"))?;
         fs::remove_file(cluster.log("storage-1"))?;
-        first.start()
+        first.spawn()
     };
     let advice = "run `kuorum ctl member replace storage-1` against the other members";
     start_emptied(&first)?;
-    wait_for_log(&cluster, "storage-1", advice)?;
+    cluster.wait_for_log("storage-1", advice)?;
+    cluster.wait_for_exit("storage-1")?;
 
     wait::until("the replacement", || Ok(cluster.ctl(&["member", "replace", "storage-1"]).ok()))?;
     start_emptied(&first)?;
-    wait_for_log(&cluster, "storage-1", advice)?;
+    cluster.wait_for_log("storage-1", advice)?;
+    cluster.wait_for_exit("storage-1")?;
 
     first.set_flag("--initial-cluster", &all_members);
     first.set_flag("--initial-cluster-state", "existing");
@@ -299,29 +294,23 @@ fn emptied_first_member_does_not_keep_a_second_cluster() -> Result<()> {
 fn emptied_majority_founds_a_cluster_only_on_request() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(3, 1)?;
-    wait::until("the history on the survivor", || {
-        Ok(cluster.statuses().get("storage-3").filter(|status| status["historyID"] != "").map(drop))
-    })?;
     let (front_end, survivor) = (cluster.crash("apiserver-1")?, cluster.crash("storage-3")?);
     for name in ["storage-1", "storage-2"] {
         let member = cluster.crash(name)?;
         fs::remove_dir_all(cluster.dir().join(name))?;
-        member.start()?;
+        member.spawn()?;
     }
-    wait_for_log(&cluster, "storage-1", "a new cluster needs all its members")?;
+    cluster.wait_for_log("storage-1", "a new cluster needs all its members")?;
     ensure!(cluster.statuses().is_empty(), "the emptied members have founded a cluster");
 
     let mut first = cluster.crash("storage-1")?;
     first.set_flag("--bootstrap-with-majority", "true");
     first.start()?;
-    cluster.leader()?;
-    survivor.start()?;
-    wait::until("three members with histories", || {
-        Ok((cluster.statuses().values().filter(|status| status["historyID"] != "").count() == 3).then_some(()))
-    })?;
+    survivor.spawn()?;
+    cluster.wait_for_histories()?;
     check_ctl_fails(&cluster, &cluster.endpoints().join(","))?;
-    front_end.start()?;
-    wait_for_log(&cluster, "apiserver-1", "--storage-servers are not of one cluster")?;
+    front_end.spawn()?;
+    cluster.wait_for_log("apiserver-1", "--storage-servers are not of one cluster")?;
     ensure!(!FrontEnd::new(&cluster, 1)?.is_ready()?, "the front-end serves the empty cluster");
     cluster.check_logs()
 }

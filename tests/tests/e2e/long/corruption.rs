@@ -6,12 +6,9 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::cluster::Cluster;
 use kuorum_tests::kubectl::Kubectl;
-use kuorum_tests::process::signal;
-use kuorum_tests::{lock_machine, wait};
-use nix::sys::signal::Signal;
+use kuorum_tests::lock_machine;
 
-use crate::resource_limits::{create_large, random_text};
-use crate::startup::wait_for;
+use super::resource_limits::{create_large, random_text};
 
 /// Flips a bit of `text` in the table files of a database, and returns whether they had it.
 fn flip_bit(database: &Path, text: &str) -> Result<bool> {
@@ -33,35 +30,26 @@ fn a_flipped_bit_stops_the_member_and_front_ends_load_from_the_others() -> Resul
     let cluster = Cluster::start(3, 1)?;
     let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
     let text = random_text(500_000);
-    ensure!(create_large(&kubectl, cluster.dir(), "large", &text)?.is_empty());
+    ensure!(create_large(&cluster, "large", &text)?.is_empty());
     cluster.wait_for_equal_hashes()?;
     let front_end = cluster.crash("apiserver-1")?;
 
     // A starting front-end loads from the first member. A graceful stop moves that member's data into a table file.
-    let member = cluster.crash("storage-1")?;
-    member.start()?;
-    cluster.wait_for_equal_hashes()?;
-    let pid = cluster.pid("storage-1")?;
-    signal(pid, Signal::SIGTERM)?;
-    let wait_for_exit = |pid| wait::until("the member to exit", || Ok(fs::metadata(format!("/proc/{pid}")).err()));
-    wait_for_exit(pid)?;
+    let member = cluster.terminate("storage-1", || Ok(()))?;
     ensure!(flip_bit(&cluster.dir().join("storage-1/state/1"), &text)?);
     member.start()?;
-    cluster.leader()?;
-    wait::until("all members", || Ok((cluster.statuses().len() == 3).then_some(())))?;
 
     front_end.start()?;
-    wait_for(&cluster, "/readyz", "200")?;
     ensure!(kubectl.json(&["get", "configmap", "large"])?["data"]["text"] == text.as_str());
     kubectl.run(&["create", "configmap", "afterwards"])?;
-    wait_for_exit(cluster.pid("storage-1")?)?;
+    cluster.wait_for_exit("storage-1")?;
     let log = fs::read_to_string(cluster.log("storage-1"))?;
     let lines: Vec<&str> = log.lines().filter(|line| line.contains("corrupt")).collect();
     ensure!(matches!(lines[..], [line] if line.contains("run `kuorum ctl member replace storage-1`")), "{lines:#?}");
 
     // A service manager restarts it in vain.
-    member.start()?;
-    wait_for_exit(cluster.pid("storage-1")?)?;
+    member.spawn()?;
+    cluster.wait_for_exit("storage-1")?;
     let log = fs::read_to_string(cluster.log("storage-1"))?;
     ensure!(log.lines().last().context("a log")?.starts_with("kuorum: data directory is corrupt"), "{log}");
 

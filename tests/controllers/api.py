@@ -1,0 +1,87 @@
+"""A small client of the Kubernetes API, and the wait for a condition."""
+
+import json
+import threading
+import time
+
+import requests
+from kubernetes import client, config
+
+# Long enough for the slowest test machine. A passing test never reaches it.
+TIMEOUT_SECONDS = 120
+POLL_SECONDS = 0.2
+# The API version of each resource that the test names.
+VERSIONS = {
+    resource: version
+    for version, resources in {
+        "v1": "configmaps namespaces nodes persistentvolumeclaims persistentvolumes pods replicationcontrollers "
+        "resourcequotas secrets serviceaccounts services limitranges",
+        "apps/v1": "controllerrevisions daemonsets deployments replicasets statefulsets",
+        "batch/v1": "cronjobs jobs",
+        "apiextensions.k8s.io/v1": "customresourcedefinitions",
+        "example.com/v1": "databases",
+        "networking.k8s.io/v1": "networkpolicies",
+        "policy/v1": "poddisruptionbudgets",
+        "rbac.authorization.k8s.io/v1": "roles rolebindings",
+        "scheduling.k8s.io/v1": "priorityclasses",
+        "storage.k8s.io/v1": "storageclasses",
+    }.items()
+    for resource in resources.split()
+}
+
+
+def until_none(what, find_problems):
+    """Waits until `find_problems` returns nothing, and otherwise fails with what it has returned last."""
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while problems := find_problems():
+        assert time.monotonic() < deadline, "\n  ".join([f"timed out waiting for {what}:", *map(str, problems)])
+        time.sleep(POLL_SECONDS)
+
+
+def path(resource, namespace="", name="", version=None):
+    version = version or VERSIONS[resource]
+    parts = ["/apis" if "/" in version else "/api", version, namespace and f"namespaces/{namespace}", resource, name]
+    return "/".join(part for part in parts if part)
+
+
+class Api:
+    def __init__(self, kubeconfig):
+        self.settings = client.Configuration()
+        config.load_kube_config(kubeconfig, client_configuration=self.settings)
+        self.threads = threading.local()
+
+    def request(self, method, target, **options):
+        if not hasattr(self.threads, "session"):
+            session = self.threads.session = requests.Session()
+            session.trust_env = False
+            session.verify, session.cert = self.settings.ssl_ca_cert, (self.settings.cert_file, self.settings.key_file)
+        return self.threads.session.request(method, self.settings.host + target, **options)
+
+    def call(self, method, target, body=None, tolerated=()):
+        """Returns the response's object, or None for a tolerated status code."""
+        headers = {"Content-Type": "application/merge-patch+json"} if method == "PATCH" else {}
+        response = self.request(method, target, json=body, headers=headers, timeout=TIMEOUT_SECONDS)
+        assert response.ok or response.status_code in tolerated, f"{method} {target}: {response.text}"
+        return response.json() if response.ok else None
+
+    def create(self, resource, namespace, name, metadata=None, **fields):
+        return self.call("POST", path(resource, namespace), {"metadata": {"name": name, **(metadata or {})}, **fields})
+
+    def get(self, resource, namespace, name):
+        return self.call("GET", path(resource, namespace, name), tolerated=[404])
+
+    def list(self, resource, namespace=""):
+        return self.call("GET", path(resource, namespace))["items"]
+
+    def patch(self, resource, namespace, name, **fields):
+        return self.call("PATCH", path(resource, namespace, name), fields)
+
+    def delete(self, resource, namespace, name):
+        self.call("DELETE", path(resource, namespace, name), {"propagationPolicy": "Background"})
+
+    def watch(self, resource):
+        """Yields each version of each object for ever. After a reconnection, it yields the current ones again."""
+        while True:
+            for line in self.request("GET", path(resource) + "?watch=1", stream=True).iter_lines(chunk_size=None):
+                if line and (event := json.loads(line))["type"] in ("ADDED", "MODIFIED"):
+                    yield event["object"]

@@ -1,0 +1,90 @@
+//! Runs the README's commands as a reader would type them, in a directory that stands for the checkout.
+
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+use std::{env, fs};
+
+use anyhow::{Result, ensure};
+use tempfile::TempDir;
+
+use crate::kubectl::Kubectl;
+use crate::runbook::{self, Step, find_program};
+use crate::{paths, script};
+
+/// Returns the `console` blocks under a heading of the README. Fails unless there are `N`.
+pub fn steps<const N: usize>(heading: &str) -> Result<[Step; N]> {
+    runbook::steps("../../README.md", heading)
+}
+
+/// A reader's terminal, after `make build`. It remembers the variables that commands export.
+pub struct Terminal {
+    root: TempDir,
+    exports: Vec<String>,
+}
+
+impl Terminal {
+    /// Creates a home directory with the build's output, and the parts of a checkout that the README uses.
+    pub fn new() -> Result<Self> {
+        let root = tempfile::Builder::new().prefix("kuorum-readme-").tempdir()?;
+        let (release, bin) = (root.path().join(".cache/kuorum-target/release"), root.path().join("bin"));
+        for directory in [&release, &bin, &root.path().join("deploy")] {
+            fs::create_dir_all(directory)?;
+        }
+        symlink(paths::kuorum().canonicalize()?, release.join("kuorum"))?;
+        symlink(paths::repository().join("deploy/local"), root.path().join("deploy/local"))?;
+        let terminal = Self { root, exports: Vec::new() };
+        terminal.install(Kubectl::newest(Path::new("unused"))?.program())?;
+        Ok(terminal)
+    }
+
+    /// Returns the working directory, which is also the home directory.
+    pub fn dir(&self) -> &Path {
+        self.root.path()
+    }
+
+    /// Puts a program on the `PATH`.
+    pub fn install(&self, program: &Path) -> Result<()> {
+        let link = self.dir().join("bin").join(program.file_name().unwrap_or_default());
+        Ok(symlink(find_program(program)?, link)?)
+    }
+
+    /// Builds a shell command that has only the variables of a new terminal, and those exported since.
+    pub fn command(&self, line: &str) -> Command {
+        let path = format!("{}:{}", self.dir().join("bin").display(), env::var("PATH").unwrap_or_default());
+        let mut shell = Command::new("bash");
+        shell.args(["-euo", "pipefail", "-c", &format!("{}\n{line}", self.exports.join("\n"))]);
+        shell.current_dir(self.dir()).env_clear().env("PATH", path).env("HOME", self.dir());
+        shell
+    }
+
+    /// Runs one line, and returns its output.
+    pub fn run(&mut self, line: &str) -> Result<String> {
+        if line.starts_with("export ") {
+            self.exports.push(line.to_owned());
+        }
+        if !line.starts_with("kuorum ctl recover") {
+            return script::run(line, &mut self.command(line));
+        }
+        // The command asks, and only a terminal may answer.
+        script::run(
+            line,
+            self.command(r#"echo y | script --quiet --return --command "$LINE" /dev/null"#).env("LINE", line),
+        )
+    }
+
+    /// Runs the lines of a step, and returns their output.
+    pub fn run_all(&mut self, lines: &[String]) -> Result<String> {
+        lines.iter().map(|line| self.run(line)).collect()
+    }
+
+    /// Runs the section "Undo" on the cluster that this terminal points at.
+    pub fn undo(&mut self) -> Result<()> {
+        let [undo] = steps("Undo")?;
+        let output = self.run_all(&undo)?;
+        for expected in ["Continue?", "by kubectl-create", "MOST WRITTEN OBJECT"] {
+            ensure!(output.contains(expected), "no {expected:?} in {output}");
+        }
+        self.run("kubectl get deployment web -n shop").map(drop)
+    }
+}
