@@ -1,4 +1,4 @@
-# Two commands: `make run` starts a development server, and `make test` runs all tests.
+# Two commands: `make run` starts a development server, and `make test` tests it.
 # Both install what is missing first; nothing is installed when nothing is missing.
 
 SHELL := /bin/bash
@@ -12,6 +12,8 @@ DIST_BIN := $(CARGO_TARGET_DIR)/dist/kuorum
 
 # Arguments for `kuorum dev` (`make run ARGS="--secure-port 7443"`) or for deploy/scripts/test (`make test`).
 ARGS ?=
+# Not from the environment, where other programs use this name.
+DEBUG =
 
 .PHONY: help
 help: ## List the targets
@@ -21,7 +23,7 @@ help: ## List the targets
 run: build ## Build and start `kuorum dev`: an API server with a one-member store
 	@exec $(BIN) dev $(ARGS)
 
-# `--workspace` resolves features as the tests do, so that `make test` reuses every dependency that this compiles.
+# `--workspace` resolves features as the tests do, so that `make test` reuses everything that this compiles.
 .PHONY: build
 build: setup-build ## Build the binary
 	@[ -x $(BIN) ] || echo "The first build takes 15 to 25 minutes on two cores."
@@ -40,7 +42,11 @@ kubernetes: setup-test ## Add VERSION=1.38.0 of Kubernetes to the catalog, and p
 	$(KUORUM_TOOLS)/venv/bin/python apiserver/schema/generate/release.py $(VERSION) $(ARGS)
 
 .PHONY: test
-test: setup-build setup-test ## Run all tests (unit, contract, real clients, recorded responses, crashes, containers)
+test: setup-build setup-short-tests ## Run the short tests, or those that ARGS selects; DEBUG=1 recompiles faster
+	deploy/scripts/test $(if $(DEBUG),--debug) $(or $(ARGS),--short)
+
+.PHONY: test-all
+test-all: setup-build setup-test ## Also run the long tests: torture, containers, packages, the browser, real controllers
 	deploy/scripts/test $(ARGS)
 
 .PHONY: check
@@ -59,16 +65,16 @@ fix: setup-build ## Format the code and apply clippy's automatic fixes
 	cargo clippy --release --workspace --all-targets --fix --allow-dirty --allow-staged
 
 .PHONY: docs
-docs: setup-build ## Regenerate docs/reference (flags, ctl, metrics) from the code
-	KUORUM_UPDATE_DOCS=1 deploy/scripts/test reference::pages_are_current
+docs: setup-build ## Regenerate docs/reference (flags, ctl, metrics) and the catalog's descriptions
+	KUORUM_UPDATE_DOCS=1 deploy/scripts/test $(if $(DEBUG),--debug) _are_current
 
 .PHONY: oracle
-oracle: setup-build setup-test ## Replay the recorded responses; ONLY=kind-pods for a part, V=1 for every difference
+oracle: setup-build setup-short-tests ## Replay the recorded responses; ONLY=kind-pods for a part, V=1 for every difference
 	$(if $(ONLY),KUORUM_ORACLE_ONLY=$(ONLY)) $(if $(V),KUORUM_ORACLE_VERBOSE=1) \
 	  deploy/scripts/test --test e2e oracle:: -- --nocapture
 
 .PHONY: oracle-update
-oracle-update: setup-build setup-test ## Remove steps that now match from tests/oracle/differs.txt; adds none
+oracle-update: setup-build setup-short-tests ## Remove steps that now match from tests/oracle/differs.txt; adds none
 	KUORUM_ORACLE=update deploy/scripts/test --test e2e oracle:: -- --nocapture
 
 .PHONY: soak
@@ -92,10 +98,10 @@ s3-test: setup-build setup-test ## Back up to and restore from a real S3 server;
 	KUORUM_WEED=$(or $(KUORUM_WEED),$(KUORUM_TOOLS)/seaweedfs/bin/weed) \
 	  deploy/scripts/test --test e2e backup:: -- --ignored
 
-# Built like the tests, with debug assertions and overflow checks.
+# Built with debug assertions and overflow checks.
 .PHONY: simulate
 simulate: setup-build ## Run SEEDS (100) deterministic simulations from seed FIRST (1), or one SEED; docs/testing.md
-	cargo build --release --workspace --config .config/test-profile.toml --bin simulate
+	cargo build --release --workspace --config .config/checked-profile.toml --bin simulate
 	$(dir $(BIN))simulate $(if $(SEED),--seed $(SEED),--seeds $(or $(SEEDS),100) --first $(or $(FIRST),1)) $(ARGS)
 
 .PHONY: fuzz
@@ -107,6 +113,10 @@ fuzz: setup-build setup-fuzz ## Fuzz the parsers of client input, SECONDS (60) p
 .PHONY: setup-build
 setup-build:
 	@deploy/scripts/setup build
+
+.PHONY: setup-short-tests
+setup-short-tests:
+	@deploy/scripts/setup short-tests
 
 .PHONY: setup-test
 setup-test:
