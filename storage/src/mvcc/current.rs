@@ -4,6 +4,9 @@ use super::row::{Meta, Object};
 use super::{Bounds, key};
 use crate::engine::{Cursor, Error, Read, Result};
 
+/// A key, its metadata and its value.
+pub type Entry<'a> = (&'a [u8], Meta, &'a [u8]);
+
 /// A position among the current objects, in key order.
 pub struct ObjectCursor<'a>(Box<dyn Cursor + 'a>);
 
@@ -13,8 +16,8 @@ impl<'a> ObjectCursor<'a> {
         view.cursor(&key::current(&bounds.start), &key::current(&bounds.end)).map(Self)
     }
 
-    /// Returns the key, its metadata and its value, or `None` past the end.
-    pub fn current(&mut self) -> Result<Option<(&[u8], Meta, &[u8])>> {
+    /// Returns `None` past the end.
+    pub fn current(&mut self) -> Result<Option<Entry<'_>>> {
         let Some((row_key, row)) = self.0.current()? else { return Ok(None) };
         let (meta, value) = Object::split(row).ok_or_else(|| Error::bad_row("object", row_key))?;
         Ok(Some((key::current_user(row_key), meta, value)))
