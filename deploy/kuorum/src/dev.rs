@@ -177,9 +177,9 @@ async fn announce(dir: &Path, layout: &Layout, address: oneshot::Receiver<Socket
 async fn is_ready(endpoint: &str) -> bool {
     let url = format!("{endpoint}/readyz");
     // The user may have supplied a certificate from an unknown CA.
-    let result = tokio::task::spawn_blocking(move || probe::get(&url, &Trust::SkipVerify, READY_TIMEOUT)).await;
+    let response = probe::get(&url, &Trust::SkipVerify, READY_TIMEOUT).await;
     // Without anonymous access, the probe always gets 401.
-    result.is_ok_and(|response| response.is_ok_and(|response| matches!(response.status.as_str(), "200" | "401")))
+    response.is_ok_and(|response| matches!(response.status().as_u16(), 200 | 401))
 }
 
 /// Replaces an unspecified bind address with the loopback address that every host has.

@@ -1,18 +1,23 @@
 //! `kuorum probe`: queries a health endpoint once, for containers without curl.
 
-use std::io::{Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
+use http::header::HOST;
+use http::{Request, Response, StatusCode, Uri};
+use http_body_util::BodyExt;
+use hyper_util::rt::TokioIo;
 use kuorum_certificates::Roots;
 use kuorum_certificates::tls::{AnyServer, TrustedServers};
+use rustls::ClientConfig;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use rustls_pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
 /// Arguments of `kuorum probe`.
 #[derive(Debug, Args)]
@@ -30,8 +35,8 @@ pub struct ProbeArgs {
     timeout: u64,
 }
 
-/// The maximum response size to read. Only a status line and a short body are expected.
-const RESPONSE_BYTES_MAX: u64 = 64 << 10;
+/// The probe stops reading after this many bytes. Health endpoints respond with a few lines.
+const BODY_BYTES_MAX: usize = 64 << 10;
 
 /// How the server's certificate is verified.
 pub enum Trust<'a> {
@@ -43,14 +48,6 @@ pub enum Trust<'a> {
     PlainHttp,
 }
 
-/// The response to a probe.
-pub struct ProbeResponse {
-    /// The status code, such as `200`. Empty if the response was not HTTP.
-    pub status: String,
-    /// The response body.
-    pub body: String,
-}
-
 /// Runs `kuorum probe`: prints the response and fails unless its status is 200.
 pub fn run(args: &ProbeArgs) -> Result<()> {
     let trust = match &args.cacert {
@@ -58,11 +55,13 @@ pub fn run(args: &ProbeArgs) -> Result<()> {
         None if args.insecure_skip_tls_verify => Trust::SkipVerify,
         None => Trust::PlainHttp,
     };
-    let response = get(&args.url, &trust, Duration::from_secs(args.timeout))?;
-    println!("{} {}", response.status, response.body.trim());
-    if response.status != "200" {
-        bail!("{}: {}", args.url, response.status);
-    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("start the runtime")?;
+    let response = runtime.block_on(get(&args.url, &trust, Duration::from_secs(args.timeout)));
+    // A name lookup that has timed out must not keep the process alive.
+    runtime.shutdown_background();
+    let response = response?;
+    println!("{} {}", response.status().as_str(), response.body().trim());
+    ensure!(response.status() == StatusCode::OK, "{}: {}", args.url, response.status().as_str());
     Ok(())
 }
 
@@ -70,69 +69,63 @@ pub fn run(args: &ProbeArgs) -> Result<()> {
 ///
 /// # Errors
 ///
-/// Fails if connecting, writing or reading fails or exceeds `timeout`.
-pub fn get(url: &str, trust: &Trust, timeout: Duration) -> Result<ProbeResponse> {
+/// Fails if `url` is invalid, or if there is no complete response within `timeout`.
+pub async fn get(url: &str, trust: &Trust<'_>, timeout: Duration) -> Result<Response<String>> {
     let target = Target::parse(url)?;
-    let address = (target.host.as_str(), target.port).to_socket_addrs().with_context(|| target.host.clone())?.next();
-    let address = address.with_context(|| format!("{} has no address", target.host))?;
-    let stream = TcpStream::connect_timeout(&address, timeout).with_context(|| url.to_owned())?;
-    stream.set_read_timeout(Some(timeout))?;
-    stream.set_write_timeout(Some(timeout))?;
-    let response = if target.secure {
-        let name = ServerName::try_from(target.host.clone()).context("not a host name")?;
-        let connection = ClientConnection::new(Arc::new(tls(trust)?), name)?;
-        exchange(StreamOwned::new(connection, stream), &target)
-    } else {
-        exchange(stream, &target)
-    };
-    let response = response.with_context(|| url.to_owned())?;
-    let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
-    Ok(ProbeResponse { status: head.split(' ').nth(1).unwrap_or_default().to_owned(), body: body.to_owned() })
+    let response = tokio::time::timeout(timeout, target.get(trust)).await;
+    response.unwrap_or_else(|_| Err(anyhow!("timed out"))).with_context(|| url.to_owned())
 }
 
 struct Target {
     secure: bool,
+    /// The value of the `Host` header.
+    authority: String,
+    /// An IPv6 address has no brackets here.
     host: String,
     port: u16,
+    /// Includes the query.
     path: String,
 }
 
 impl Target {
     fn parse(url: &str) -> Result<Self> {
-        let (secure, rest) = match url.split_once("://") {
-            Some(("https", rest)) => (true, rest),
-            Some(("http", rest)) => (false, rest),
+        let uri: Uri = url.parse().with_context(|| format!("{url:?} is not a URL"))?;
+        let (secure, default_port) = match uri.scheme_str() {
+            Some("https") => (true, 443),
+            Some("http") => (false, 80),
             _ => bail!("{url:?} is not an http:// or https:// URL"),
         };
-        let (authority, path) = match rest.find('/') {
-            Some(at) => rest.split_at(at),
-            None => (rest, "/"),
-        };
-        let (host, port) = match authority.rsplit_once(':') {
-            // The colons inside a bracketed IPv6 address do not introduce a port.
-            Some((host, port)) if !port.ends_with(']') => (host, port.parse().context("port")?),
-            _ => (authority, if secure { 443 } else { 80 }),
-        };
-        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        if host.is_empty() || path.contains(char::is_whitespace) {
-            bail!("{url:?} is not a URL");
-        }
-        Ok(Self { secure, host, port, path: path.to_owned() })
+        let host = uri.host().unwrap_or_default();
+        let authority = uri.authority().map(ToString::to_string).unwrap_or_default();
+        let port = uri.port_u16().or((authority == host).then_some(default_port));
+        let port = port.with_context(|| format!("{url:?} has an invalid port"))?;
+        let host = host.trim_matches(['[', ']']).to_owned();
+        let path = uri.path_and_query().map_or_else(|| "/".to_owned(), ToString::to_string);
+        Ok(Self { secure, authority, host, port, path })
     }
-}
 
-fn exchange(mut stream: impl Read + Write, target: &Target) -> Result<String> {
-    // HTTP/1.0 with `Connection: close` avoids chunked encoding.
-    write!(stream, "GET {} HTTP/1.0\r\nHost: {}\r\nConnection: close\r\n\r\n", target.path, target.host)?;
-    stream.flush()?;
-    let mut response = Vec::new();
-    match stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response) {
-        Ok(_) => {}
-        // Accept a response from a server that closes without a TLS `close_notify`.
-        Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof && !response.is_empty() => {}
-        Err(error) => return Err(error.into()),
+    async fn get(&self, trust: &Trust<'_>) -> Result<Response<String>> {
+        let stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
+        if !self.secure {
+            return self.exchange(stream).await;
+        }
+        let name = ServerName::try_from(self.host.clone()).context("not a host name")?;
+        self.exchange(TlsConnector::from(Arc::new(tls(trust)?)).connect(name, stream).await?).await
     }
-    Ok(String::from_utf8_lossy(&response).into_owned())
+
+    async fn exchange(&self, stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Response<String>> {
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        let request = Request::get(&self.path).header(HOST, &self.authority).body(String::new())?;
+        let (head, mut body) = sender.send_request(request).await?.into_parts();
+        let mut bytes = Vec::new();
+        while bytes.len() < BODY_BYTES_MAX
+            && let Some(frame) = body.frame().await
+        {
+            bytes.extend(frame?.into_data().unwrap_or_default());
+        }
+        Ok(Response::from_parts(head, String::from_utf8_lossy(&bytes).into_owned()))
+    }
 }
 
 fn tls(trust: &Trust) -> Result<ClientConfig> {
