@@ -207,14 +207,7 @@ impl Config {
     /// # Errors
     /// If an element is not `name=url`, or the list lacks this member.
     pub fn initial_members(&self) -> Result<BTreeMap<String, Vec<String>>, Error> {
-        let mut members: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for part in self.initial_cluster.split(',').filter(|p| !p.is_empty()) {
-            let (name, url) = part
-                .split_once('=')
-                .ok_or_else(|| flag_error("initial-cluster", format!("{part:?} is not of the form name=url")))?;
-            Address::parse("initial-cluster", url)?;
-            members.entry(name.to_string()).or_default().push(url.to_string());
-        }
+        let mut members = parse_initial_cluster(&self.initial_cluster)?;
         if members.is_empty() {
             members.insert(self.name.clone(), self.advertised_peer_urls());
         }
@@ -256,6 +249,22 @@ impl Config {
 }
 
 /// Parses one of Go's durations, or a number of hours.
+/// Parses the value of `--initial-cluster` into the peer URLs of each member.
+///
+/// # Errors
+/// If an element is not `name=url`.
+pub fn parse_initial_cluster(text: &str) -> Result<BTreeMap<String, Vec<String>>, Error> {
+    let mut members: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for part in text.split(',').filter(|part| !part.is_empty()) {
+        let (name, url) = part
+            .split_once('=')
+            .ok_or_else(|| flag_error("initial-cluster", format!("{part:?} is not of the form name=url")))?;
+        Address::parse("initial-cluster", url)?;
+        members.entry(name.to_string()).or_default().push(url.to_string());
+    }
+    Ok(members)
+}
+
 fn parse_interval(text: &str) -> Result<Duration, String> {
     text.parse().map(hours).or_else(|_| parse_duration(text))
 }

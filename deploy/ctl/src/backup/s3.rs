@@ -2,7 +2,6 @@
 //! HTTP client.
 
 use std::fmt;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use http::Uri;
 use http_body_util::{BodyExt, Full, Limited};
 use kuorum_backup::{Clients, Location};
 use kuorum_outbound::{Client, Kubeconfig, Pem, Protocols, Route};
+use kuorum_schema::names::ip::is_loopback_host;
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
@@ -73,8 +73,7 @@ fn check_endpoint(endpoint: &str, allow_http: bool) -> Result<()> {
     };
     let uri =
         endpoint.parse::<Uri>().ok().filter(is_server).context("AWS_ENDPOINT_URL must be like https://HOST:PORT")?;
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    let is_loopback = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+    let is_loopback = uri.host().is_some_and(is_loopback_host);
     ensure!(
         uri.scheme_str() == Some("https") || is_loopback || allow_http,
         "{endpoint} would receive Secrets without TLS: use https://, or set AWS_ALLOW_HTTP=true"

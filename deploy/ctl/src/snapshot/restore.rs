@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use kuorum_cli::flags::{COMMAND_LINE_ONLY, CONVERSION_HEADING};
+use kuorum_storage::config::parse_initial_cluster;
 use kuorum_storage::snapshot::{self, RestoreOptions};
 
 use super::conversion::ConversionArgs;
@@ -90,11 +91,7 @@ fn restore(file: &Path, options: &RestoreOptions, out: Output) -> Result<()> {
 impl RestoreArgs {
     /// Returns the peer URLs of each member.
     fn initial_cluster(&self) -> Result<BTreeMap<String, Vec<String>>> {
-        let mut members: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for member in &self.initial_cluster {
-            let (name, url) = member.split_once('=').with_context(|| format!("{member:?} is not NAME=PEER-URL"))?;
-            members.entry(name.to_owned()).or_default().push(url.to_owned());
-        }
+        let mut members = parse_initial_cluster(&self.initial_cluster.join(","))?;
         if members.is_empty() {
             let urls =
                 if self.peer_urls.is_empty() { vec![DEFAULT_PEER_URL.to_owned()] } else { self.peer_urls.clone() };
