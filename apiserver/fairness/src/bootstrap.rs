@@ -3,8 +3,14 @@
 
 use std::sync::LazyLock;
 
-use kuorum_schema::api::flowcontrol_v1::FlowSchemaSpec;
-use kuorum_schema::{Value, json};
+use kuorum_schema::api::flowcontrol_v1::{
+    ExemptPriorityLevelConfiguration, FlowSchema, FlowSchemaSpec, GroupSubject, LimitResponse,
+    LimitedPriorityLevelConfiguration, NonResourcePolicyRule, PolicyRulesWithSubjects,
+    PriorityLevelConfigurationReference, PriorityLevelConfigurationSpec, QueuingConfiguration, ResourcePolicyRule,
+    ServiceAccountSubject, Subject, UserSubject,
+};
+use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::{Value, json, object};
 
 use crate::spec::{CATCH_ALL, EXEMPT};
 
@@ -23,10 +29,12 @@ pub struct BootstrapObject {
 }
 
 fn bootstrap(kind: &str, name: &'static str, spec: Value) -> BootstrapObject {
-    let object = json!({
-        "apiVersion": API_VERSION, "kind": kind,
-        "metadata": {"name": name, "annotations": {AUTO_UPDATE: "true"}},
-        "spec": spec,
+    // Both kinds have these fields.
+    let object = object!(FlowSchema {
+        API_VERSION: API_VERSION,
+        KIND: kind,
+        METADATA: ObjectMeta { NAME: name, ANNOTATIONS: {AUTO_UPDATE: "true"} },
+        SPEC: spec,
     });
     BootstrapObject { name, mandatory: name == EXEMPT || name == CATCH_ALL, object }
 }
@@ -44,114 +52,131 @@ pub fn flow_schemas() -> &'static [BootstrapObject] {
 }
 
 fn build_priority_levels() -> Vec<BootstrapObject> {
-    let level = |name, spec| bootstrap("PriorityLevelConfiguration", name, spec);
-    let limited = |shares: u32, lendable: u32, response: Value| {
-        json!({"type": "Limited", "limited": {
-            "nominalConcurrencyShares": shares, "lendablePercent": lendable, "limitResponse": response,
-        }})
-    };
-    // Name, shares, lendable percent, queues, hand size.
-    let queued = [
-        ("system", 30, 33, 64, 6),
-        ("node-high", 40, 25, 64, 6),
-        ("leader-election", 10, 0, 16, 4),
-        ("workload-high", 40, 50, 128, 6),
-        ("workload-low", 100, 90, 128, 6),
-        ("global-default", 20, 50, 128, 6),
-    ]
-    .map(|(name, shares, lendable, queues, hand): (_, u32, u32, u32, u32)| {
-        let queuing = json!({"queues": queues, "handSize": hand, "queueLengthLimit": 50});
-        level(name, limited(shares, lendable, json!({"type": "Queue", "queuing": queuing})))
+    let exempt = object!(PriorityLevelConfigurationSpec {
+        TYPE: "Exempt",
+        EXEMPT: ExemptPriorityLevelConfiguration { NOMINAL_CONCURRENCY_SHARES: 0, LENDABLE_PERCENT: 0 },
     });
-    let exempt = json!({"type": "Exempt", "exempt": {"nominalConcurrencyShares": 0, "lendablePercent": 0}});
-    let mut all = vec![level(EXEMPT, exempt)];
-    all.extend(queued);
-    all.push(level(CATCH_ALL, limited(5, 0, json!({"type": "Reject"}))));
-    all
+    let levels = [
+        (EXEMPT, exempt),
+        ("system", limited(30, 33, queue(64, 6))),
+        ("node-high", limited(40, 25, queue(64, 6))),
+        ("leader-election", limited(10, 0, queue(16, 4))),
+        ("workload-high", limited(40, 50, queue(128, 6))),
+        ("workload-low", limited(100, 90, queue(128, 6))),
+        ("global-default", limited(20, 50, queue(128, 6))),
+        (CATCH_ALL, limited(5, 0, object!(LimitResponse { TYPE: "Reject" }))),
+    ];
+    levels.map(|(name, spec)| bootstrap("PriorityLevelConfiguration", name, spec)).into()
+}
+
+fn limited(shares: u32, lendable_percent: u32, response: Value) -> Value {
+    object!(PriorityLevelConfigurationSpec {
+        TYPE: "Limited",
+        LIMITED: LimitedPriorityLevelConfiguration {
+            NOMINAL_CONCURRENCY_SHARES: shares,
+            LENDABLE_PERCENT: lendable_percent,
+            LIMIT_RESPONSE: response,
+        },
+    })
+}
+
+fn queue(queues: u32, hand_size: u32) -> Value {
+    object!(LimitResponse {
+        TYPE: "Queue",
+        QUEUING: QueuingConfiguration { QUEUES: queues, HAND_SIZE: hand_size, QUEUE_LENGTH_LIMIT: 50 },
+    })
 }
 
 fn build_flow_schemas() -> Vec<BootstrapObject> {
-    let user = |name: &str| json!({"kind": "User", "user": {"name": name}});
-    let group = |name: &str| json!({"kind": "Group", "group": {"name": name}});
-    let accounts =
-        |namespace: &str| json!({"kind": "ServiceAccount", "serviceAccount": {"name": "*", "namespace": namespace}});
-    let everybody = || json!([group("system:unauthenticated"), group("system:authenticated")]);
-    let all_resources = json!({
-        "verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "namespaces": ["*"], "clusterScope": true,
+    let controller_manager = user("system:kube-controller-manager");
+    let scheduler = user("system:kube-scheduler");
+    let system_accounts = service_accounts("kube-system");
+    let nodes = group("system:nodes");
+    let everybody = json!([group("system:unauthenticated"), group("system:authenticated")]);
+    let probes = object!(PolicyRulesWithSubjects {
+        SUBJECTS: everybody,
+        NON_RESOURCE_RULES: [NonResourcePolicyRule {
+            VERBS: ["get"],
+            NON_RESOURCE_URLS: ["/healthz", "/readyz", "/livez"],
+        }],
     });
-    let all_paths = json!({"verbs": ["*"], "nonResourceURLs": ["*"]});
-    let everything = |subjects: Value| json!({"subjects": subjects, "resourceRules": [all_resources], "nonResourceRules": [all_paths]});
-    let leases = |verbs: Value| json!({"verbs": verbs, "apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "namespaces": ["*"]});
+    let leader_election = object!(PolicyRulesWithSubjects {
+        SUBJECTS: [controller_manager, scheduler, system_accounts],
+        RESOURCE_RULES: [leases(json!(["get", "create", "update"]))],
+    });
+    let heartbeats = object!(PolicyRulesWithSubjects {
+        SUBJECTS: [nodes],
+        RESOURCE_RULES: [all_verbs("", json!(["nodes", "nodes/status"])), leases(json!(["*"]))],
+    });
     let (by_user, by_namespace) = (Some("ByUser"), Some("ByNamespace"));
+    // Name, matching precedence, priority level, distinguisher method, rule.
     [
         (EXEMPT, 1, EXEMPT, None, everything(json!([group("system:masters")]))),
-        (
-            "probes",
-            2,
-            EXEMPT,
-            None,
-            json!({
-                "subjects": everybody(),
-                "nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"]}],
-            }),
-        ),
-        (
-            "system-leader-election",
-            100,
-            "leader-election",
-            by_user,
-            json!({
-                "subjects": [
-                    user("system:kube-controller-manager"), user("system:kube-scheduler"), accounts("kube-system"),
-                ],
-                "resourceRules": [leases(json!(["get", "create", "update"]))],
-            }),
-        ),
-        (
-            "system-node-high",
-            400,
-            "node-high",
-            by_user,
-            json!({
-                "subjects": [group("system:nodes")],
-                "resourceRules": [
-                    {
-                        "verbs": ["*"], "apiGroups": [""], "resources": ["nodes", "nodes/status"],
-                        "namespaces": ["*"], "clusterScope": true,
-                    },
-                    leases(json!(["*"])),
-                ],
-            }),
-        ),
-        ("system-nodes", 500, "system", by_user, everything(json!([group("system:nodes")]))),
-        (
-            "kube-controller-manager",
-            800,
-            "workload-high",
-            by_namespace,
-            everything(json!([user("system:kube-controller-manager")])),
-        ),
-        ("kube-scheduler", 800, "workload-high", by_namespace, everything(json!([user("system:kube-scheduler")]))),
-        (
-            "kube-system-service-accounts",
-            900,
-            "workload-high",
-            by_namespace,
-            everything(json!([accounts("kube-system")])),
-        ),
+        ("probes", 2, EXEMPT, None, probes),
+        ("system-leader-election", 100, "leader-election", by_user, leader_election),
+        ("system-node-high", 400, "node-high", by_user, heartbeats),
+        ("system-nodes", 500, "system", by_user, everything(json!([nodes]))),
+        ("kube-controller-manager", 800, "workload-high", by_namespace, everything(json!([controller_manager]))),
+        ("kube-scheduler", 800, "workload-high", by_namespace, everything(json!([scheduler]))),
+        ("kube-system-service-accounts", 900, "workload-high", by_namespace, everything(json!([system_accounts]))),
         ("service-accounts", 9000, "workload-low", by_user, everything(json!([group("system:serviceaccounts")]))),
-        ("global-default", 9900, "global-default", by_user, everything(everybody())),
-        (CATCH_ALL, 10_000, CATCH_ALL, by_user, everything(everybody())),
+        ("global-default", 9900, "global-default", by_user, everything(everybody.clone())),
+        (CATCH_ALL, 10_000, CATCH_ALL, by_user, everything(everybody)),
     ]
     .map(|(name, precedence, level, method, rule)| {
-        let mut spec =
-            json!({"matchingPrecedence": precedence, "priorityLevelConfiguration": {"name": level}, "rules": [rule]});
+        let mut spec = object!(FlowSchemaSpec {
+            MATCHING_PRECEDENCE: precedence,
+            PRIORITY_LEVEL_CONFIGURATION: PriorityLevelConfigurationReference { NAME: level },
+            RULES: [rule],
+        });
         if let Some(method) = method {
             FlowSchemaSpec::of_mut(&mut spec).distinguisher_method_mut().or_insert().type_mut().set(method);
         }
         bootstrap("FlowSchema", name, spec)
     })
     .into()
+}
+
+fn user(name: &str) -> Value {
+    object!(Subject { KIND: "User", USER: UserSubject { NAME: name } })
+}
+
+fn group(name: &str) -> Value {
+    object!(Subject { KIND: "Group", GROUP: GroupSubject { NAME: name } })
+}
+
+fn service_accounts(namespace: &str) -> Value {
+    object!(Subject {
+        KIND: "ServiceAccount",
+        SERVICE_ACCOUNT: ServiceAccountSubject { NAME: "*", NAMESPACE: namespace },
+    })
+}
+
+fn everything(subjects: Value) -> Value {
+    object!(PolicyRulesWithSubjects {
+        SUBJECTS: subjects,
+        RESOURCE_RULES: [all_verbs("*", json!(["*"]))],
+        NON_RESOURCE_RULES: [NonResourcePolicyRule { VERBS: ["*"], NON_RESOURCE_URLS: ["*"] }],
+    })
+}
+
+fn all_verbs(group: &str, resources: Value) -> Value {
+    object!(ResourcePolicyRule {
+        VERBS: ["*"],
+        API_GROUPS: [group],
+        RESOURCES: resources,
+        NAMESPACES: ["*"],
+        CLUSTER_SCOPE: true,
+    })
+}
+
+fn leases(verbs: Value) -> Value {
+    object!(ResourcePolicyRule {
+        VERBS: verbs,
+        API_GROUPS: ["coordination.k8s.io"],
+        RESOURCES: ["leases"],
+        NAMESPACES: ["*"],
+    })
 }
 
 #[cfg(test)]

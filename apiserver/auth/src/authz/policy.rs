@@ -6,10 +6,10 @@ mod reconcile;
 pub use condition::Condition;
 pub use reconcile::{Action, inherit, predecessor, reconcile};
 
-use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata};
-use kuorum_schema::api::rbac_v1::{self, ClusterRole, RoleBinding};
+use kuorum_schema::api::meta_v1::{LabelSelector, ObjectMeta, PartialObjectMetadata};
+use kuorum_schema::api::rbac_v1::{self, ClusterRole, RoleBinding, RoleRef, Subject};
 use kuorum_schema::features::Features;
-use kuorum_schema::{Value, json};
+use kuorum_schema::{Value, object};
 use serde::Deserialize;
 
 use super::rbac::rule::PolicyRule;
@@ -141,10 +141,10 @@ pub fn node_rules() -> Result<Vec<(Condition, PolicyRule)>, BootstrapPolicyError
 }
 
 fn metadata(name: &str, namespace: Option<&str>) -> Value {
-    let mut metadata = json!({
-        "name": name,
-        "labels": {"kubernetes.io/bootstrapping": "rbac-defaults"},
-        "annotations": {AUTOUPDATE: "true"},
+    let mut metadata = object!(ObjectMeta {
+        NAME: name,
+        LABELS: {"kubernetes.io/bootstrapping": "rbac-defaults"},
+        ANNOTATIONS: {AUTOUPDATE: "true"},
     });
     ObjectMeta::of_mut(&mut metadata).namespace_mut().set(namespace);
     metadata
@@ -156,9 +156,9 @@ fn role_object(name: &str, role: &Role) -> Value {
         ObjectMeta::of_mut(&mut metadata).labels_mut().insert(aggregate_label(to), "true");
     }
     let kind = if role.namespace.is_some() { "Role" } else { "ClusterRole" };
-    let mut object = json!({"apiVersion": format!("{GROUP}/v1"), "kind": kind, "metadata": metadata});
+    let mut object = object!(ClusterRole { API_VERSION: format!("{GROUP}/v1"), KIND: kind, METADATA: metadata });
     if role.aggregates {
-        let selector = json!({"matchLabels": {(aggregate_label(name)): "true"}});
+        let selector = object!(LabelSelector { MATCH_LABELS: {(aggregate_label(name)): "true"} });
         ClusterRole::of_mut(&mut object).aggregation_rule_mut().or_insert().cluster_role_selectors_mut().push(selector);
     }
     object[ClusterRole::RULES] = match &role.rules {
@@ -173,8 +173,10 @@ fn aggregate_label(to: &str) -> String {
 }
 
 fn rule_object(rule: &Rule) -> Value {
-    let mut object = json!({"verbs": rule.verbs});
-    let fields = rbac_v1::PolicyRule::of_mut(&mut object);
+    use rbac_v1::PolicyRule;
+
+    let mut object = object!(PolicyRule { VERBS: rule.verbs });
+    let fields = PolicyRule::of_mut(&mut object);
     fields.api_groups_mut().set(rule.groups.as_deref());
     fields.resources_mut().set(rule.resources.as_deref());
     fields.resource_names_mut().set(rule.names.as_deref());
@@ -188,9 +190,11 @@ fn cluster_binding(name: &str, subjects: &[String]) -> PolicyObject {
 }
 
 fn binding_object(kind: &str, name: &str, namespace: Option<&str>, role: (&str, &str), subjects: &[String]) -> Value {
-    let mut object = json!({
-        "apiVersion": format!("{GROUP}/v1"), "kind": kind, "metadata": metadata(name, namespace),
-        "roleRef": {"apiGroup": GROUP, "kind": role.0, "name": role.1},
+    let mut object = object!(RoleBinding {
+        API_VERSION: format!("{GROUP}/v1"),
+        KIND: kind,
+        METADATA: metadata(name, namespace),
+        ROLE_REF: RoleRef { API_GROUP: GROUP, KIND: role.0, NAME: role.1 },
     });
     if !subjects.is_empty() {
         object[RoleBinding::SUBJECTS] = subjects.iter().map(|s| subject_object(s)).collect();
@@ -202,13 +206,15 @@ fn binding_object(kind: &str, name: &str, namespace: Option<&str>, role: (&str, 
 fn subject_object(text: &str) -> Value {
     let (kind, rest) = text.split_once('/').unwrap_or((text, ""));
     match rest.split_once('/').filter(|_| kind == "ServiceAccount") {
-        Some((namespace, name)) => json!({"kind": kind, "name": name, "namespace": namespace}),
-        None => json!({"apiGroup": GROUP, "kind": kind, "name": rest}),
+        Some((namespace, name)) => object!(Subject { KIND: kind, NAME: name, NAMESPACE: namespace }),
+        None => object!(Subject { API_GROUP: GROUP, KIND: kind, NAME: rest }),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema::json;
+
     use kuorum_schema::features::{Gate, Release};
 
     use super::*;

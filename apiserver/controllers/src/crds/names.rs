@@ -12,9 +12,9 @@ use kuorum_schema::api::apiextensions_v1::{
     CustomResourceDefinition, CustomResourceDefinitionNames, CustomResourceDefinitionSpec,
     CustomResourceDefinitionStatus,
 };
+use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, object};
 use parking_lot::Mutex;
-use serde::Deserialize;
 
 use crate::queue::Queue;
 
@@ -50,31 +50,19 @@ pub enum SyncState {
     BlockedByOlder,
 }
 
-/// A CRD without its versions, which make up most of its size.
-#[derive(Deserialize)]
-struct CrdSummary {
-    /// Kept raw, because `managedFields` can exceed serde_json's nesting limit.
-    metadata: Box<serde_json::value::RawValue>,
-    spec: CrdSummarySpec,
-    #[serde(default)]
-    status: Value,
-}
-
-#[derive(Deserialize)]
-struct CrdSummarySpec {
-    group: Value,
-    names: Value,
-}
-
 impl Entry {
-    fn parse(object: &Object) -> Option<Entry> {
-        let summary: CrdSummary = serde_json::from_slice(&object.json()).ok()?;
-        let requested = summary.spec.names;
-        let spec = object!(CustomResourceDefinitionSpec { GROUP: summary.spec.group, NAMES: requested });
-        let metadata = kuorum_schema::codec::parse(summary.metadata.get().as_bytes()).ok()?;
-        let crd = object!(CustomResourceDefinition { METADATA: metadata, SPEC: spec, STATUS: summary.status });
+    fn of(object: &Object) -> Entry {
+        let value = object.value();
+        let stored = CustomResourceDefinition::of(&value);
+        let requested = stored.spec().names().to_value();
+        // The versions make up most of a CRD, and have no part in its names.
+        let crd = object!(CustomResourceDefinition {
+            METADATA: stored.metadata(),
+            SPEC: CustomResourceDefinitionSpec { GROUP: stored.spec().group(), NAMES: requested },
+            STATUS: stored.status(),
+        });
         let accepted = CustomResourceDefinition::of(&crd).status().accepted_names();
-        Some(Entry {
+        Entry {
             created: object.create_revision(),
             decided: object.deleting() || conditions::has_names_accepted_condition(&crd),
             settled: object.deleting() || conditions::next_status(&crd, std::iter::empty(), "").is_none(),
@@ -82,7 +70,7 @@ impl Entry {
                 STATUS: CustomResourceDefinitionStatus { ACCEPTED_NAMES: accepted }
             }),
             requested,
-        })
+        }
     }
 
     /// Whether two CRDs request a common resource name or kind name.
@@ -152,7 +140,7 @@ impl Observer for NameIndex {
     fn replaced(&self, objects: &[Arc<Object>]) {
         // A worker that saw a half-filled index could accept a name that another CRD already has.
         let mut groups = Groups::new();
-        for (name, entry) in objects.iter().filter_map(|object| Some((object.name(), Entry::parse(object)?))) {
+        for (name, entry) in objects.iter().map(|object| (object.name(), Entry::of(object))) {
             groups.entry(group_of(name).to_owned()).or_default().insert(name.to_owned(), entry);
         }
         *self.groups.lock() = groups;
@@ -161,7 +149,7 @@ impl Observer for NameIndex {
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         if let Some(object) = after.or(before) {
-            self.update(object.name(), after.and_then(|object| Entry::parse(object)));
+            self.update(object.name(), after.map(|object| Entry::of(object)));
         }
     }
 }
