@@ -3,6 +3,7 @@
 
 pub mod args;
 pub mod client;
+pub mod counters;
 pub mod fairness;
 pub mod fanout;
 pub mod flood;
@@ -19,7 +20,6 @@ pub mod report;
 pub mod row;
 pub mod run;
 pub mod scenario;
-pub mod tally;
 pub mod traffic;
 pub mod usage;
 pub mod watch;

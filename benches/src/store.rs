@@ -11,10 +11,10 @@ use rand::RngExt as _;
 use tokio::sync::mpsc;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
+use crate::load::counters::Counters;
 use crate::load::meter::Meter;
 use crate::load::pace::Pace;
 use crate::load::report::Report;
-use crate::load::tally::Tally;
 
 pub mod etcd;
 pub mod kuorum;
@@ -111,7 +111,7 @@ pub async fn run(args: Args) -> Result<Report> {
     }
     let meter = Meter::start(&args.pids)?;
     let pace = Arc::new(Pace::new(0, args.seconds, 0.0));
-    let tally = drive(
+    let counters = drive(
         &args,
         &handle,
         pace,
@@ -128,7 +128,7 @@ pub async fn run(args: Args) -> Result<Report> {
     .await?;
     let measured = meter.stop()?;
     let settings = serde_json::json!({"concurrency": args.concurrency, "size": args.size, "keys": args.keys});
-    Ok(measured.report(format!("{:?} {:?}", args.store, args.operation), tally, settings))
+    Ok(measured.report(format!("{:?} {:?}", args.store, args.operation), counters, settings))
 }
 
 fn seed_key(tag: &str, n: u64) -> Bytes {
@@ -142,9 +142,9 @@ async fn drive(
     pace: Arc<Pace>,
     request: impl Fn(u64) -> (Operation, Bytes, Bytes),
     concurrency: u32,
-) -> Result<Tally> {
+) -> Result<Counters> {
     let worker = || async {
-        let mut tally = Tally::default();
+        let mut counters = Counters::default();
         while let Some(ticket) = pace.ticket().await {
             let (operation, key, value) = request(ticket.number);
             let (done, response) = tokio::sync::oneshot::channel();
@@ -153,13 +153,13 @@ async fn drive(
                 Ok(()) => response.await.unwrap_or_else(|_| connection_lost()),
                 Err(_) => connection_lost(),
             };
-            tally.count(ticket.due.elapsed(), result.map(|()| args.size as u64));
+            counters.count(ticket.due.elapsed(), result.map(|()| args.size as u64));
         }
-        tally
+        counters
     };
-    let mut total = Tally::default();
-    for tally in futures_util::future::join_all((0..concurrency).map(|_| worker())).await {
-        total.merge(tally);
+    let mut total = Counters::default();
+    for counters in futures_util::future::join_all((0..concurrency).map(|_| worker())).await {
+        total.merge(counters);
     }
     if total.done == 0 {
         bail!("no operation succeeded: {}", total.first_failure.unwrap_or_default());

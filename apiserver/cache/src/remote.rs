@@ -6,6 +6,7 @@ mod contact;
 mod fence;
 mod keyspace;
 mod leader_search;
+mod lineage;
 mod load_guard;
 mod member_status;
 mod members;
@@ -13,7 +14,6 @@ mod position;
 mod read;
 mod rotation;
 mod session;
-mod succession;
 mod usage;
 mod write;
 

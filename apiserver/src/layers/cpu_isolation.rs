@@ -1,4 +1,4 @@
-//! Scheduling stage: charges the CPU time of a request to its user, and moves a request with a large input off the
+//! CPU isolation stage: charges the CPU time of a request to its user, and moves a request with a large input off the
 //! runtime's worker thread.
 
 use http_body::Body as _;
@@ -14,9 +14,9 @@ const OBJECT_BYTES_MAX: usize = 32 << 10;
 /// A query beyond this size holds selectors with hundreds of terms.
 const QUERY_BYTES_MAX: usize = 2 << 10;
 
-pub struct Scheduling<N>(pub N);
+pub struct CpuIsolation<N>(pub N);
 
-impl<N: Stage<Request>> Stage<Request> for Scheduling<N> {
+impl<N: Stage<Request>> Stage<Request> for CpuIsolation<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
         // A probe must not queue behind other requests of the same user.
         let is_probe = health::is_probe(request.info().path);

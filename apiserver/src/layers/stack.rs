@@ -22,7 +22,7 @@ use super::authentication::Authentication;
 use super::authorization::Authorization;
 use super::common_headers::CommonHeaders;
 use super::compression::Compression;
-use super::cpu_isolation::Scheduling;
+use super::cpu_isolation::CpuIsolation;
 use super::deadline::Deadline;
 use super::edge::Edge;
 use super::errors::EncodeErrors;
@@ -50,7 +50,7 @@ pub fn build_handler_chain(router: Router, config: &Config) -> Box<dyn HandlerCh
         .layer_fn(Audit)
         .layer_fn(Impersonation::new)
         .layer_fn(Overload)
-        .layer_fn(Scheduling)
+        .layer_fn(CpuIsolation)
         .layer_fn(Authorization)
         .layer_fn(Deadline)
         .layer_fn(Aggregation)

@@ -15,11 +15,11 @@ use serde_json::json;
 
 use super::args::VictimKind;
 use super::client::Client;
+use super::counters::Counters;
 use super::flood::{self, Flood};
 use super::kubeconfig::Target;
 use super::pace::Pace;
 use super::run::{Run, seed_name};
-use super::tally::Tally;
 
 const VICTIM: &str = "kuorum-load-victim";
 /// The victim's requests per second, unless `--rate` is set.
@@ -28,7 +28,7 @@ const VICTIM_RATE: f64 = 50.0;
 /// The victim's measurements, with notes for the report.
 pub struct FairnessResult {
     /// The measurements during the flood.
-    pub tally: Tally,
+    pub counters: Counters,
     pub notes: Vec<String>,
 }
 
@@ -61,15 +61,15 @@ pub async fn run(run: &Arc<Run>, target: &Target) -> Result<FairnessResult> {
     thread.join().map_err(|_| anyhow!("the flood panicked"))??;
     let flooded = flooded?;
     let notes = vec![
-        format!("victim, quiet:       {}", format_latency(&quiet.tally.latency_us)),
-        format!("victim, in a flood:  {}, {} rejected", format_latency(&flooded.tally.latency_us), flooded.rejected),
+        format!("victim, quiet:       {}", format_latency(&quiet.counters.latency_us)),
+        format!("victim, in a flood:  {}, {} rejected", format_latency(&flooded.counters.latency_us), flooded.rejected),
         format!(
             "flood: {} requests served, {} rejected",
             flood.served.load(Ordering::Relaxed),
             flood.rejected.load(Ordering::Relaxed)
         ),
     ];
-    Ok(FairnessResult { tally: flooded.tally, notes })
+    Ok(FairnessResult { counters: flooded.counters, notes })
 }
 
 fn format_latency(latency_us: &Histogram<u64>) -> String {
@@ -84,7 +84,7 @@ fn format_latency(latency_us: &Histogram<u64>) -> String {
 }
 
 struct VictimStats {
-    tally: Tally,
+    counters: Counters,
     rejected: u64,
 }
 
@@ -100,14 +100,14 @@ async fn run_victim(run: &Arc<Run>, client: Client) -> Result<VictimStats> {
             (ticket.due.elapsed(), response)
         }));
     }
-    let mut stats = VictimStats { tally: Tally::default(), rejected: 0 };
+    let mut stats = VictimStats { counters: Counters::default(), rejected: 0 };
     for request in requests {
         let (latency, response) = request.await?;
         match response {
             Ok((status, _)) if status.as_u16() == 429 => stats.rejected += 1,
-            Ok((status, bytes)) if status.is_success() => stats.tally.count(latency, Ok(bytes)),
-            Ok((status, _)) => stats.tally.count(latency, Err(anyhow::anyhow!("{status}"))),
-            Err(error) => stats.tally.count(latency, Err(error)),
+            Ok((status, bytes)) if status.is_success() => stats.counters.count(latency, Ok(bytes)),
+            Ok((status, _)) => stats.counters.count(latency, Err(anyhow::anyhow!("{status}"))),
+            Err(error) => stats.counters.count(latency, Err(error)),
         }
         run.progress.inc(1);
     }

@@ -14,8 +14,8 @@ use super::meter::Meter;
 use super::pace::Pace;
 use super::watch::Watch;
 
+use super::counters::Counters;
 use super::run::Run;
-use super::tally::Tally;
 
 /// Events that a watch has not received this long after the last create count as failures.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,7 +24,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 type SendTimes = Arc<Mutex<HashMap<String, Instant>>>;
 
 /// Opens the watches, creates objects at the run's pace, and waits until every watch has received every object.
-pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mut Meter) -> Result<Tally> {
+pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mut Meter) -> Result<Counters> {
     let mut first = clients[0].clone();
     let list = first.expect(Method::GET, &format!("{}?limit=1", run.objects.collection), Bytes::new(), &[200]).await?;
     let version = list["metadata"]["resourceVersion"].as_str().context("a list without resourceVersion")?;
@@ -66,11 +66,11 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mu
         created += creator.await??;
     }
     total.send_replace(created);
-    let mut tally = Tally::default();
+    let mut counters = Counters::default();
     for watch in watches {
-        tally.merge(watch.await?);
+        counters.merge(watch.await?);
     }
-    Ok(tally)
+    Ok(counters)
 }
 
 async fn open(run: &Run, client: &mut Client, version: &str) -> Result<Watch> {
@@ -85,11 +85,11 @@ async fn follow(
     mut watch: Watch,
     sent: SendTimes,
     mut expected: tokio::sync::watch::Receiver<u64>,
-) -> Tally {
-    let mut tally = Tally::default();
+) -> Counters {
+    let mut counters = Counters::default();
 
     let mut deadline = None;
-    while tally.done < *expected.borrow_and_update() {
+    while counters.done < *expected.borrow_and_update() {
         let added = tokio::select! {
             biased;
             added = watch.next_added() => added,
@@ -105,15 +105,15 @@ async fn follow(
         };
         if let Some(started) = lock(&sent).get(&added.name) {
             run.progress.inc(1);
-            tally.count(started.elapsed(), Ok(added.bytes));
+            counters.count(started.elapsed(), Ok(added.bytes));
         }
     }
     let expected = *expected.borrow();
-    if expected != u64::MAX && tally.done < expected {
-        tally.failed += expected - tally.done;
-        tally.first_failure = Some(format!("a watch ended after {} of {expected} events", tally.done));
+    if expected != u64::MAX && counters.done < expected {
+        counters.failed += expected - counters.done;
+        counters.first_failure = Some(format!("a watch ended after {} of {expected} events", counters.done));
     }
-    tally
+    counters
 }
 
 fn lock(sent: &SendTimes) -> std::sync::MutexGuard<'_, HashMap<String, Instant>> {

@@ -20,11 +20,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::client::Client;
+use super::counters::Counters;
 use super::kubeconfig::Target;
 use super::meter::Meter;
 use super::protobuf::MEDIA_TYPE;
 use super::run::Run;
-use super::tally::Tally;
 use cluster::Cluster;
 use identity::NodeCa;
 use kubelet::{Connection, Kubelet};
@@ -42,7 +42,7 @@ pub async fn run(
     clients: &[Client],
     meter: &mut Meter,
     notes: &mut Vec<String>,
-) -> Result<Tally> {
+) -> Result<Counters> {
     let began = Instant::now();
     let ca = run.args.ca_cert.as_deref().zip(run.args.ca_key.as_deref());
     let ca = ca.map(|(cert, key)| NodeCa::read(cert, key)).transpose()?;

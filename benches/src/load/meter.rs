@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use serde_json::Value;
 
+use super::counters::Counters;
 use super::report::Report;
-use super::tally::Tally;
 use super::usage::{self, Usage};
 
 /// A run that is being measured.
@@ -44,20 +44,20 @@ pub struct Measurement {
 }
 
 impl Measurement {
-    /// Builds the report from these measurements and the requests in `tally`.
-    pub fn report(self, scenario: String, tally: Tally, settings: Value) -> Report {
+    /// Builds the report from these measurements and the requests in `counters`.
+    pub fn report(self, scenario: String, counters: Counters, settings: Value) -> Report {
         Report {
             scenario,
             unit: "requests",
-            done: tally.done,
-            failed: tally.failed,
-            conflicts: tally.conflicts,
-            bytes: tally.bytes,
+            done: counters.done,
+            failed: counters.failed,
+            conflicts: counters.conflicts,
+            bytes: counters.bytes,
             elapsed: self.elapsed,
-            latency_us: tally.latency_us,
+            latency_us: counters.latency_us,
             usage: self.usage,
             settings,
-            first_failure: tally.first_failure,
+            first_failure: counters.first_failure,
             notes: Vec::new(),
         }
     }

@@ -9,9 +9,9 @@ use serde_json::json;
 
 use super::args::Args;
 use super::client::Client;
+use super::counters::Counters;
 use super::objects::Objects;
 use super::pace::Pace;
-use super::tally::Tally;
 
 /// Requests in flight while objects are prepared.
 const POPULATE_CONCURRENCY: usize = 128;
@@ -74,24 +74,24 @@ pub async fn drive(
     clients: &[Client],
     concurrency: u32,
     requests: &Arc<impl Requests>,
-) -> Result<Tally> {
+) -> Result<Counters> {
     let pace = Arc::new(Pace::new(run.args.requests, run.args.seconds, run.args.rate));
     let workers: Vec<_> = (0..concurrency as usize)
         .map(|i| {
             let (run, pace, mut client) = (run.clone(), pace.clone(), clients[i % clients.len()].clone());
             let requests = requests.clone();
             tokio::spawn(async move {
-                let mut tally = Tally::default();
+                let mut counters = Counters::default();
                 while let Some(ticket) = pace.ticket().await {
-                    let result = requests.send(&mut client, ticket.number, &mut tally.conflicts).await;
-                    tally.count(ticket.due.elapsed(), result);
+                    let result = requests.send(&mut client, ticket.number, &mut counters.conflicts).await;
+                    counters.count(ticket.due.elapsed(), result);
                     run.progress.inc(1);
                 }
-                tally
+                counters
             })
         })
         .collect();
-    let mut total = Tally::default();
+    let mut total = Counters::default();
     for worker in workers {
         total.merge(worker.await?);
     }

@@ -45,14 +45,14 @@ pub async fn run(args: Args, target: Target) -> Result<Report> {
     run.progress.set_message(format!("{:?}", run.args.scenario));
     let mut meter = Meter::start(&run.args.pids)?;
     let mut notes = Vec::new();
-    let tally = match run.args.scenario {
+    let counters = match run.args.scenario {
         Scenario::WatchFanOut => fanout::run(&run, &target, &clients, &mut meter).await?,
         Scenario::Kubelets => kubelets::run(&run, &target, &clients, &mut meter, &mut notes).await?,
         Scenario::Traffic => traffic::run(&run, &target, &clients, &mut meter).await?,
         Scenario::Fairness => {
             let result = fairness::run(&run, &target).await?;
             notes = result.notes;
-            result.tally
+            result.counters
         }
         _ => drive(&run, &clients, concurrency, &run).await?,
     };
@@ -64,7 +64,7 @@ pub async fn run(args: Args, target: Target) -> Result<Report> {
         "size": args.size, "objects": args.objects, "limit": args.limit, "watchers": args.watchers,
     });
     let unit = if args.scenario == Scenario::WatchFanOut { "events" } else { "requests" };
-    Ok(Report { unit, notes, ..measured.report(format!("{:?}", args.scenario), tally, settings) })
+    Ok(Report { unit, notes, ..measured.report(format!("{:?}", args.scenario), counters, settings) })
 }
 
 /// Creates the namespace and the objects that the scenario reads.

@@ -17,17 +17,17 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use super::client::Client;
+use super::counters::Counters;
 use super::kubeconfig::Target;
 use super::lease::Lease;
 use super::meter::Meter;
 use super::protobuf::MEDIA_TYPE;
 use super::row::Row;
 use super::run::{Requests, Run, drive};
-use super::tally::Tally;
 use super::workloads::{FIRST_IMAGE, patch_pod_status};
 use fixtures::{APPS, CUSTOM_RESOURCES, DEPLOYMENTS, FIRST_TAG, Fixtures, INFORMER_PODS, NODES, PODS};
 
-pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mut Meter) -> Result<Tally> {
+pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mut Meter) -> Result<Counters> {
     let (row, count) = (run.args.row.context("traffic needs --row")?, run.args.requests);
     ensure!(count > 0, "traffic needs --requests");
     let fixtures = Fixtures::new(&run.args.namespace);
@@ -44,11 +44,11 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mu
     let traffic = Arc::new(Traffic { row, count, fixtures, salt: rand::random(), leases: Mutex::new(leases) });
 
     meter.restart()?;
-    let tally = drive(run, &clients, run.args.concurrency, &traffic).await?;
-    if tally.failed == 0 {
+    let counters = drive(run, &clients, run.args.concurrency, &traffic).await?;
+    if counters.failed == 0 {
         watchers::finish(watchers).await?;
     }
-    Ok(tally)
+    Ok(counters)
 }
 
 struct Traffic {

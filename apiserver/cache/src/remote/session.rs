@@ -18,10 +18,10 @@ use super::contact::{LeaderContact, PROBE_INTERVAL};
 use super::fence::Fences;
 use super::keyspace::Keyspace;
 use super::leader_search::{SEARCH_INTERVAL, SILENCE};
+use super::lineage::Lineage;
 use super::members::Members;
 use super::position::Position;
 use super::rotation::Rotation;
-use super::succession::Succession;
 use super::write::TxnWriter;
 use crate::inner::StoreInner;
 use crate::negotiation::Negotiation;
@@ -69,9 +69,8 @@ pub(crate) async fn run(
     contact: Arc<LeaderContact>,
     writer: Arc<TxnWriter>,
 ) {
-    let (position, keyspace, succession) = (writer.position.clone(), writer.keyspace.clone(), Succession::default());
-    let mut session =
-        Session { store, members, fences, contact, writer, position, keyspace, succession, loaded: false };
+    let (position, keyspace, lineage) = (writer.position.clone(), writer.keyspace.clone(), Lineage::default());
+    let mut session = Session { store, members, fences, contact, writer, position, keyspace, lineage, loaded: false };
     if session.members.configured().is_empty() {
         tracing::error!("store has no configured member; set --storage-servers");
         return;
@@ -113,7 +112,7 @@ struct Session {
     writer: Arc<TxnWriter>,
     position: Arc<Position>,
     keyspace: Arc<Keyspace>,
-    succession: Succession,
+    lineage: Lineage,
     loaded: bool,
 }
 
@@ -199,7 +198,7 @@ impl Session {
                 Some(Response::FenceFailed(failed)) => return Err(SessionEnd::Fence(failed.message)),
                 Some(Response::Opened(opened)) => {
                     member_id = opened.member_id;
-                    self.succession.record_own(&self.members, url);
+                    self.lineage.record_own(&self.members, url);
                     store.context.progress.compact(opened.compact_revision);
                     self.members.set_session(Some(channel.clone()));
                     store.context.progress.set_ready(true);

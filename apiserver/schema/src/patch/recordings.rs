@@ -16,7 +16,7 @@ use crate::model::Schema;
 const TIME: &str = "2020-01-02T03:04:05.000000Z";
 
 #[derive(Default)]
-struct Tally {
+struct Results {
     applied: usize,
     rejected: usize,
     failures: Vec<String>,
@@ -27,19 +27,30 @@ fn recorded_patches_match_upstream() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/oracle/scenarios");
     let mut files: Vec<PathBuf> = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
-    let mut tally = Tally::default();
+    let mut results = Results::default();
     // The other scenarios patch fields that the server changes afterwards: certificates, Secrets' stringData, Services.
     let about_patches = |name: &str| name.starts_with("machinery-") || name.starts_with("kind-");
     for file in files.iter().filter(|file| file.extension().is_some_and(|extension| extension == "yaml")) {
         if about_patches(&file.file_stem().unwrap().to_string_lossy()) {
-            replay(file, &mut tally);
+            replay(file, &mut results);
         }
     }
-    assert!(tally.failures.is_empty(), "{} of {}:\n{}", tally.failures.len(), tally.applied, tally.failures.join("\n"));
-    assert!(tally.applied > 230 && tally.rejected > 20, "{} applied, {} rejected", tally.applied, tally.rejected);
+    assert!(
+        results.failures.is_empty(),
+        "{} of {}:\n{}",
+        results.failures.len(),
+        results.applied,
+        results.failures.join("\n")
+    );
+    assert!(
+        results.applied > 230 && results.rejected > 20,
+        "{} applied, {} rejected",
+        results.applied,
+        results.rejected
+    );
 }
 
-fn replay(file: &Path, tally: &mut Tally) {
+fn replay(file: &Path, results: &mut Results) {
     let text = quote_y_and_n(&std::fs::read_to_string(file).unwrap());
     let scenario =
         crate::yaml::to_json(text.as_bytes()).unwrap_or_else(|error| panic!("{}: {error}", file.display())).value;
@@ -54,7 +65,7 @@ fn replay(file: &Path, tally: &mut Tally) {
         let body = &response["body"];
         let name = format!("{}: {} {}", file.file_stem().unwrap().display(), step["do"], step["body"]);
         if method == "PATCH" && step["pad"].is_null() {
-            check(&name, step, response, objects.get(path), tally);
+            check(&name, step, response, objects.get(path), results);
         }
         if !matches!(response["status"].as_i64(), Some(200 | 201)) || query.contains("dryRun") {
             continue;
@@ -92,7 +103,7 @@ fn quote_y_and_n(text: &str) -> String {
     quoted
 }
 
-fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, tally: &mut Tally) {
+fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, results: &mut Results) {
     let body = match &step["body"] {
         Value::String(text) => text.to_string(),
         other => other.to_string(),
@@ -123,7 +134,7 @@ fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, tal
     let message = response["body"]["message"].as_str().unwrap_or_default();
     let failure = match patched {
         Ok(patched) if status == 200 => {
-            tally.applied += 1;
+            results.applied += 1;
             let after = &response["body"];
             let kept = schema.as_deref().map_or(Some(patched.clone()), |schema| {
                 codec::decode_value(&patched, schema).ok().map(|decoded| decoded.value)
@@ -145,7 +156,7 @@ fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, tal
                 .then(|| format!("converter error: expected {message}, got {our_message:?}"))
         }
         Err(error) => {
-            tally.rejected += 1;
+            results.rejected += 1;
             let expected = match error {
                 PatchError::BadRequest(_) => 400,
                 PatchError::TooLarge(_) => 413,
@@ -160,7 +171,7 @@ fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, tal
         }
     };
     if let Some(failure) = failure {
-        tally.failures.push(format!("{name}\n    {failure}"));
+        results.failures.push(format!("{name}\n    {failure}"));
     }
 }
 

@@ -7,7 +7,7 @@ use anyhow::Result;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::load::tally::Tally;
+use crate::load::counters::Counters;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
@@ -62,13 +62,13 @@ struct State {
 /// The observations between two calls of [`Statistics::end_phase`]. A request belongs to the phase in which it ends.
 #[derive(Default)]
 pub struct Phase {
-    requests: BTreeMap<Operation, Tally>,
+    requests: BTreeMap<Operation, Counters>,
     /// From the start of a write until its event reaches the kubelet.
-    watch_lag: Tally,
+    watch_lag: Counters,
     /// From the failure of a watch until its informer is in sync again.
-    watch_outages: Tally,
+    watch_outages: Counters,
     /// Between two successful renewals of a Lease.
-    lease_gaps: Tally,
+    lease_gaps: Counters,
     /// At the end of the phase: the watches that have not recovered, and the age of the oldest event that is missing.
     watches_down: u64,
     oldest_awaited: Duration,
@@ -136,25 +136,27 @@ impl Drop for UnconfirmedWrite<'_> {
 }
 
 impl Phase {
-    fn rows(&self) -> impl Iterator<Item = (&'static str, &Tally, Option<Duration>)> {
-        let requests =
-            self.requests.iter().map(|(operation, tally)| (operation.title(), tally, Some(operation.objective())));
+    fn rows(&self) -> impl Iterator<Item = (&'static str, &Counters, Option<Duration>)> {
+        let requests = self
+            .requests
+            .iter()
+            .map(|(operation, counters)| (operation.title(), counters, Some(operation.objective())));
         let others = [
             ("watch lag", &self.watch_lag, None),
             ("watch outage, and attempts that failed", &self.watch_outages, None),
             ("time between Lease renewals", &self.lease_gaps, None),
         ];
-        requests.chain(others).filter(|(_, tally, _)| tally.done + tally.failed > 0)
+        requests.chain(others).filter(|(_, counters, _)| counters.done + counters.failed > 0)
     }
 
     /// Times are in seconds.
     pub fn json(&self) -> Value {
-        let row = |(title, tally, objective): (&str, &Tally, Option<Duration>)| {
+        let row = |(title, counters, objective): (&str, &Counters, Option<Duration>)| {
             json!({
-                "title": title, "done": tally.done, "failed": tally.failed, "example_failure": tally.first_failure,
-                "p50": seconds(tally, 50.0), "p99": seconds(tally, 99.0), "max": seconds(tally, 100.0),
+                "title": title, "done": counters.done, "failed": counters.failed, "example_failure": counters.first_failure,
+                "p50": seconds(counters, 50.0), "p99": seconds(counters, 99.0), "max": seconds(counters, 100.0),
                 "objective": objective.map(|objective| objective.as_secs_f64()),
-                "met": objective.map(|objective| meets(tally, objective)),
+                "met": objective.map(|objective| meets(counters, objective)),
             })
         };
         json!({
@@ -164,28 +166,28 @@ impl Phase {
     }
 
     pub fn lines(&self) -> impl Iterator<Item = String> {
-        self.rows().map(|(title, tally, _)| {
-            let (p50, p99) = (seconds(tally, 50.0) * 1e3, seconds(tally, 99.0) * 1e3);
-            format!("{title}: {}, {} failed, p50 {p50:.1} ms, p99 {p99:.1} ms", tally.done, tally.failed)
+        self.rows().map(|(title, counters, _)| {
+            let (p50, p99) = (seconds(counters, 50.0) * 1e3, seconds(counters, 99.0) * 1e3);
+            format!("{title}: {}, {} failed, p50 {p50:.1} ms, p99 {p99:.1} ms", counters.done, counters.failed)
         })
     }
 
-    pub fn into_writes(self) -> Tally {
-        let mut writes = Tally::default();
-        for (operation, tally) in self.requests {
+    pub fn into_writes(self) -> Counters {
+        let mut writes = Counters::default();
+        for (operation, counters) in self.requests {
             if !operation.is_list() && operation != Operation::GetPod {
-                writes.merge(tally);
+                writes.merge(counters);
             }
         }
         writes
     }
 }
 
-fn seconds(tally: &Tally, percentile: f64) -> f64 {
-    tally.latency_us.value_at_percentile(percentile) as f64 / 1e6
+fn seconds(counters: &Counters, percentile: f64) -> f64 {
+    counters.latency_us.value_at_percentile(percentile) as f64 / 1e6
 }
 
 /// Whether 99 % of the requests have succeeded within `objective`.
-fn meets(tally: &Tally, objective: Duration) -> bool {
-    100 * tally.latency_us.count_between(0, objective.as_micros() as u64) >= 99 * (tally.done + tally.failed)
+fn meets(counters: &Counters, objective: Duration) -> bool {
+    100 * counters.latency_us.count_between(0, objective.as_micros() as u64) >= 99 * (counters.done + counters.failed)
 }

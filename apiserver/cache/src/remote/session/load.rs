@@ -31,7 +31,7 @@ impl Session {
     pub(super) async fn reload(&mut self, client: &mut StoreClient<Channel>) -> Result<(), SessionEnd> {
         let position = match self.position.with_fingerprints() {
             Some(position) => Some(position),
-            None => self.succession.first(&self.members).await.map_err(SessionEnd::OtherHistory)?.map(start_of),
+            None => self.lineage.first(&self.members).await.map_err(SessionEnd::OtherHistory)?.map(start_of),
         };
         self.load(client, position).await
     }

@@ -6,8 +6,8 @@ use tonic::{Code, Status};
 
 use super::{Session, SessionEnd};
 use crate::remote::MESSAGE_BYTES_MAX;
+use crate::remote::lineage::{is_rolled_back, refusing_history};
 use crate::remote::position::start_of;
-use crate::remote::succession::{is_rolled_back, refusing_history};
 
 impl Session {
     /// Loads the history of the member at `url`, if the session ended because that history has replaced the cached one.
@@ -57,7 +57,7 @@ impl Session {
         own: HistoryIdentity,
         other: HistoryIdentity,
     ) -> Result<(), SessionEnd> {
-        if let Err(reason) = self.succession.check(&self.members, (own, self.revision()), (url, other)).await {
+        if let Err(reason) = self.lineage.check(&self.members, (own, self.revision()), (url, other)).await {
             return Err(SessionEnd::OtherHistory(format!(
                 "the member has {other}, but this front-end has {own} and does not follow it: {reason}; bring back the \
                  right members, or restart this front-end to accept that history"
@@ -65,7 +65,7 @@ impl Session {
         }
         let channel = self.members.channel(url).await?;
         let mut client = StoreClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        if self.succession.is_predecessor(&other) {
+        if self.lineage.is_predecessor(&other) {
             self.leave_service()?;
             // The leader refuses a revision that it lacks, and begins a new history, which the next session follows.
             let position = Position { revision: self.revision(), ..start_of(other) };
@@ -73,7 +73,7 @@ impl Session {
         }
         tracing::warn!(%url, "the store has replaced {own} with {other}; reloading the caches and ending all watches");
         self.load(&mut client, Some(start_of(other))).await?;
-        self.succession.record_predecessor(own);
+        self.lineage.record_predecessor(own);
         Ok(())
     }
 

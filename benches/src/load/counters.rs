@@ -8,7 +8,7 @@ use hdrhistogram::Histogram;
 use super::report::{histogram, record};
 
 /// The counters and latencies of one worker.
-pub struct Tally {
+pub struct Counters {
     pub done: u64,
     pub failed: u64,
     pub conflicts: u64,
@@ -17,13 +17,13 @@ pub struct Tally {
     pub first_failure: Option<String>,
 }
 
-impl Default for Tally {
+impl Default for Counters {
     fn default() -> Self {
-        Tally { done: 0, failed: 0, conflicts: 0, bytes: 0, latency_us: histogram(), first_failure: None }
+        Counters { done: 0, failed: 0, conflicts: 0, bytes: 0, latency_us: histogram(), first_failure: None }
     }
 }
 
-impl Tally {
+impl Counters {
     /// Counts one finished request.
     pub fn count(&mut self, latency: Duration, result: Result<u64>) {
         match result {
@@ -39,7 +39,7 @@ impl Tally {
         }
     }
 
-    pub fn merge(&mut self, other: Tally) {
+    pub fn merge(&mut self, other: Counters) {
         self.done += other.done;
         self.failed += other.failed;
         self.conflicts += other.conflicts;

@@ -15,7 +15,7 @@ use super::member_status;
 use super::members::Members;
 
 /// A member that takes longer to report counts as unreachable. A frozen member delays the start by this much.
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many of its earlier histories a front-end remembers.
 const PREDECESSORS_MAX: usize = 16;
 
@@ -40,14 +40,14 @@ pub(super) fn is_rolled_back(status: &tonic::Status) -> bool {
 }
 
 #[derive(Default)]
-pub(super) struct Succession {
+pub(super) struct Lineage {
     /// The configured URLs that are known to have belonged to this front-end's store.
     own_urls: HashSet<String>,
     /// The histories that this front-end has left for a successor.
     predecessors: VecDeque<HistoryIdentity>,
 }
 
-impl Succession {
+impl Lineage {
     /// Returns the history for the first load, if a member reports one.
     ///
     /// # Errors
@@ -56,7 +56,7 @@ impl Succession {
         if members.configured().len() == 1 {
             return Ok(None);
         }
-        let reports = survey(members).await;
+        let reports = collect_reports(members).await;
         let histories: Vec<_> = reports.iter().map(|report| (report.url.as_str(), report.history)).collect();
         if let Some(conflict) = HistoryIdentity::find_conflict(&histories) {
             return Err(format!(
@@ -103,7 +103,7 @@ impl Succession {
         if other.first_revision <= revision && !self.is_predecessor(&other) {
             return Err("it is another cluster, a newly founded one, or an earlier state, and not a later restore");
         }
-        let mut reports = survey(members).await;
+        let mut reports = collect_reports(members).await;
         // The refusal is a report too, and a quorum has confirmed it.
         if !reports.iter().any(|report| report.url == url && report.history == other) {
             reports.retain(|report| report.url != url);
@@ -144,9 +144,9 @@ impl Succession {
     }
 }
 
-async fn survey(members: &Members) -> Vec<Report> {
+async fn collect_reports(members: &Members) -> Vec<Report> {
     let report = async |url: &String| {
-        let (status, members) = member_status::query(members, url, SURVEY_TIMEOUT).await.ok()?;
+        let (status, members) = member_status::query(members, url, STATUS_TIMEOUT).await.ok()?;
         Some(Report { url: url.clone(), history: status.known_history()?, leader_id: status.leader_id, members })
     };
     join_all(members.urls().iter().map(report)).await.into_iter().flatten().collect()
@@ -167,9 +167,9 @@ mod tests {
             leader_id,
             members: vec![Member::default(); 3],
         };
-        let succession = Succession { own_urls: HashSet::from(["a".into()]), ..Succession::default() };
+        let lineage = Lineage { own_urls: HashSet::from(["a".into()]), ..Lineage::default() };
         let configured = ["a", "b", "c"].map(String::from);
-        succession.check_reports(&reports.iter().map(report).collect::<Vec<_>>(), &configured, OWN, RESTORED).is_ok()
+        lineage.check_reports(&reports.iter().map(report).collect::<Vec<_>>(), &configured, OWN, RESTORED).is_ok()
     }
 
     #[test]
@@ -189,7 +189,7 @@ mod tests {
         let renewed = HistoryIdentity { cluster_id: OWN.cluster_id, ..RESTORED };
         let reports = [report("a", renewed), report("b", renewed), report("c", OWN)];
         assert_eq!(
-            Succession::default().check_reports(&reports, &["a", "b", "c"].map(String::from), OWN, renewed),
+            Lineage::default().check_reports(&reports, &["a", "b", "c"].map(String::from), OWN, renewed),
             Ok(())
         );
     }
