@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use kuorum_apiserver::server::assemble;
@@ -16,9 +15,10 @@ use kuorum_cache_testing::InMemory;
 use kuorum_https_server::{MockResponses, TestServer};
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
+use kuorum_test_support::wait::until_true;
 
 use crate::admission_edge_cases::{ADMISSION, rule};
-use crate::harness::{CONFIG_MAPS, MERGE, Server, TIMEOUT, config_map, emulating};
+use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map, emulating};
 use crate::monitoring::{rerun_in_subprocess, sum};
 
 const POLICIES: &str = "ValidatingAdmissionPolicy";
@@ -117,15 +117,6 @@ fn respond(backend: &TestServer, path: &str, response: Value) -> Value {
     json!({"url": format!("{}{path}", backend.url), "caBundle": BASE64_STANDARD.encode(&backend.ca_pem)})
 }
 
-async fn wait_for(condition: impl AsyncFn() -> bool) {
-    let poll = async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, poll).await.unwrap();
-}
-
 #[tokio::test]
 async fn a_policy_is_in_force_without_being_an_object_in_the_api() {
     let directory =
@@ -211,18 +202,19 @@ async fn a_valid_change_is_loaded_and_an_invalid_one_keeps_the_previous_manifest
     };
 
     directory.write(&no_secrets("second"));
-    wait_for(async || secret_denial(&server).await.ends_with("second")).await;
+    until_true("the changed manifest", async || secret_denial(&server).await.ends_with("second")).await;
 
     let [_, binding_without_policy] = no_secrets("third");
     directory.write(&[binding_without_policy]);
-    wait_for(async || metric("automatic_reloads_total", r#"status="failure""#).await == Some(1.0)).await;
+    until_true("a failed reload", async || metric("automatic_reloads_total", r#"status="failure""#).await == Some(1.0))
+        .await;
     assert!(secret_denial(&server).await.ends_with("second"));
     assert_eq!(metric("automatic_reloads_total", r#"status="success""#).await, Some(2.0));
     assert_eq!(metric("last_config_info", r#"hash="sha256:"#).await, Some(1.0), "one hash is current");
     assert!(metric("automatic_reload_last_timestamp_seconds", r#"status="failure""#).await > Some(1e9));
 
     std::fs::remove_file(directory.path("manifests/all.yaml")).unwrap();
-    wait_for(async || secret_denial(&server).await.is_empty()).await;
+    until_true("the removal of the manifest", async || secret_denial(&server).await.is_empty()).await;
 }
 
 #[tokio::test]

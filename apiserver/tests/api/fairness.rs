@@ -1,11 +1,11 @@
 //! API Priority and Fairness as clients see it: headers, 429, queuing, the configuration objects and the debug dumps.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use kuorum_apiserver_controllers::flow_control;
 use kuorum_apiserver_core::options::Config;
 use kuorum_schema::{Value, json};
+use kuorum_test_support::wait::until_true;
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
 
@@ -24,26 +24,12 @@ async fn server(seats: usize) -> Arc<Server> {
     .await;
     tokio::spawn(flow_control::run(server.app.clone()));
     let server = Arc::new(server);
-    eventually(&server, &format!("{SCHEMAS}/catch-all"), |object| condition(object)["status"] == "False").await;
+    server.wait_until(&format!("{SCHEMAS}/catch-all"), |object| condition(object)["status"] == "False").await;
     server
 }
 
 fn condition(schema: &Value) -> &Value {
     &schema["status"]["conditions"][0]
-}
-
-/// Waits until the object at `path` satisfies `predicate`.
-async fn eventually(server: &Server, path: &str, predicate: impl Fn(&Value) -> bool) -> Value {
-    let wait = async {
-        loop {
-            let response = server.get(path).await;
-            if response.code == 200 && predicate(&response.json()) {
-                return response.json();
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), wait).await.unwrap_or_else(|_| panic!("timed out waiting for {path}"))
 }
 
 /// Creates a priority level with this limit response, and a FlowSchema that assigns alice to it.
@@ -68,7 +54,7 @@ async fn level_for_alice(server: &Server, response: Value) {
         },
     });
     server.post(SCHEMAS, &schema).await.is(201);
-    eventually(server, &format!("{SCHEMAS}/alice"), |object| condition(object)["status"] == "False").await;
+    server.wait_until(&format!("{SCHEMAS}/alice"), |object| condition(object)["status"] == "False").await;
 }
 
 /// Creates the ConfigMaps that the tests read, large enough that a list of them is streamed.
@@ -104,13 +90,17 @@ async fn bootstrap_objects_are_maintained() {
     let exempt = format!("{SCHEMAS}/exempt");
     let before = server.get(&exempt).await.json();
     server.delete(&exempt).await.is(200);
-    eventually(&server, &exempt, |object| object["metadata"]["uid"] != before["metadata"]["uid"]).await;
+    server
+        .wait_until(&exempt, |object| {
+            object["metadata"]["uid"].as_str().is_some_and(|uid| before["metadata"]["uid"] != uid)
+        })
+        .await;
     // An object with autoupdate-spec enabled is reset, and one with it disabled is left alone.
     let system = format!("{LEVELS}/system");
     let shares = |object: &Value| object["spec"]["limited"]["nominalConcurrencyShares"].clone();
     let change = json!({"spec": {"limited": {"nominalConcurrencyShares": 99}}});
     server.patch(&system, MERGE, &change).await.is(200);
-    eventually(&server, &system, |object| shares(object) == 30).await;
+    server.wait_until(&system, |object| shares(object) == 30).await;
     let opt_out = json!({
         "metadata": {"annotations": {"apf.kubernetes.io/autoupdate-spec": "false"}},
         "spec": {"limited": {"nominalConcurrencyShares": 99}},
@@ -118,7 +108,7 @@ async fn bootstrap_objects_are_maintained() {
     server.patch(&system, MERGE, &opt_out).await.is(200);
     let node_high = format!("{LEVELS}/node-high");
     server.patch(&node_high, MERGE, &change).await.is(200);
-    eventually(&server, &node_high, |object| shares(object) == 40).await;
+    server.wait_until(&node_high, |object| shares(object) == 40).await;
     assert_eq!(shares(&server.get(&system).await.json()), 99, "the sync that reset node-high must not reset it");
 }
 
@@ -131,7 +121,7 @@ async fn schema_without_its_level_is_dangling() {
     });
     server.post(SCHEMAS, &schema).await.is(201);
     let path = format!("{SCHEMAS}/s");
-    let dangling = eventually(&server, &path, |object| condition(object)["type"] == "Dangling").await;
+    let dangling = server.wait_until(&path, |object| condition(object)["type"] == "Dangling").await;
     let message =
         "This FlowSchema references the PriorityLevelConfiguration object named \"later\" but there is no such object";
     assert_eq!(
@@ -143,9 +133,9 @@ async fn schema_without_its_level_is_dangling() {
         "metadata": {"name": "later"}, "spec": {"type": "Limited", "limited": {"limitResponse": {"type": "Reject"}}},
     });
     server.post(LEVELS, &level).await.is(201);
-    eventually(&server, &path, |object| condition(object)["reason"] == "Found").await;
+    server.wait_until(&path, |object| condition(object)["reason"] == "Found").await;
     server.delete(&format!("{LEVELS}/later")).await.is(200);
-    eventually(&server, &path, |object| condition(object)["reason"] == "NotFound").await;
+    server.wait_until(&path, |object| condition(object)["reason"] == "NotFound").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -212,17 +202,12 @@ async fn requests_wait_in_queues_and_leave_them() {
         String::from_utf8(response.body).unwrap()
     };
     let row = async |count: &str| {
-        let wait = async {
-            loop {
-                let text = dump("dump_priority_levels").await;
-                let row = text.lines().find(|row| row.starts_with("alice,")).unwrap().to_owned();
-                if row.split(',').nth(4).unwrap().trim() == count {
-                    return;
-                }
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(20), wait).await.expect("the queue changes");
+        until_true(format!("{count} waiting requests"), async || {
+            let text = dump("dump_priority_levels").await;
+            let row = text.lines().find(|row| row.starts_with("alice,")).unwrap();
+            row.split(',').nth(4).unwrap().trim() == count
+        })
+        .await;
     };
     let first = waiting(&server);
     row("1").await;

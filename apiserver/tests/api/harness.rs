@@ -180,7 +180,7 @@ impl Server {
                 if predicate(&last) {
                     return;
                 }
-                tokio::task::yield_now().await;
+                tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
         let outcome = tokio::time::timeout(TIMEOUT, poll).await;
