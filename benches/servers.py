@@ -19,16 +19,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).resolve().parent.parent
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "tests/support"))
+from local_cluster import LocalCluster as LocalCluster
+
 RELEASE = Path(os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/kuorum-target")) / "release"
 KUORUM = Path(os.environ.get("KUORUM_BIN", RELEASE / "kuorum"))
 LOAD = Path(os.environ.get("KUORUM_LOAD", RELEASE / "kuorum-load"))
 TOKEN = "measure"
+ENVIRONMENT = {"KUORUM_BIN": str(KUORUM), "KUORUM_CONTROLLERS": "-*"}
 
 
 def run(*command: object) -> str:
     words = [str(word) for word in command]
-    done = subprocess.run(words, env={**os.environ, "KUORUM_BIN": str(KUORUM), "KUORUM_CONTROLLERS": "-*"}, capture_output=True, text=True)
+    done = subprocess.run(words, env={**os.environ, **ENVIRONMENT}, capture_output=True, text=True)
     if done.returncode:
         sys.exit(f"{' '.join(words)}: exit code {done.returncode}\n{done.stdout}{done.stderr}")
     return done.stdout
@@ -143,8 +146,8 @@ class Cluster(Server):
         port = self.base_port = free_ports()
         self.url = f"https://127.0.0.1:{port + 1}"
         self.tls = ssl._create_unverified_context()
-        run(ROOT / "deploy/local/up", "--dir", self.directory, "--base-port", port, "--apiservers", front_ends, "--",
-            f"--token-auth-file={tokens}", "--disable-admission-plugins=ServiceAccount", "--service-cluster-ip-range=10.0.0.0/16")
+        flags = f"--token-auth-file={tokens}", "--disable-admission-plugins=ServiceAccount", "--service-cluster-ip-range=10.0.0.0/16"
+        self.processes = LocalCluster(self.directory, base_port=port, front_ends=front_ends, flags=flags, environment=ENVIRONMENT)
         files = sorted(self.directory.glob("*-[0-9].pid"))
         super().__init__(self.directory / "kubeconfig-1", [int(file.read_text()) for file in files])
 
@@ -152,7 +155,7 @@ class Cluster(Server):
         return self
 
     def __exit__(self, *_: object) -> None:
-        run(ROOT / "deploy/local/down", "--dir", self.directory, "--purge")
+        self.processes.stop(purge=True)
 
     def replace_first(self) -> subprocess.Popen[bytes]:
         started = super().replace_first()
@@ -177,7 +180,7 @@ class Cluster(Server):
                        "--endpoints", f"https://127.0.0.1:{self.base_port + 101}", "--write-out", "json", "status", "--cluster")
         members = (entry["Status"] for entry in json.loads(statuses))
         name = next(status["member"]["name"] for status in members if status["member"]["ID"] == status["leader"])
-        return int((self.directory / f"{name}.pid").read_text())
+        return self.processes.pid(name)
 
     def request(self, path: str, body: Any = None, method: str | None = None) -> bytes:
         """By default a POST if there is a body."""

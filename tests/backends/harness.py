@@ -3,11 +3,11 @@ import base64, http.client, http.server, itertools, json, os, shutil, socket, ss
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(TESTS / "oracle"))
+sys.path[:0] = str(TESTS / "oracle"), str(TESTS / "support")
+from local_cluster import BASE_PORT as BALANCER, LocalCluster  # noqa: E402
 from oracle import certificate  # noqa: E402
 
 ADDRESS = "10.99.0.1"
-BALANCER = 16443
 TOKEN = "secret-of-ann"
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 
@@ -34,20 +34,15 @@ class Cluster:
         for name, content in files.items():
             (self.dir / name).write_text(json.dumps(content).replace("$DIR", str(self.dir)))
         flags = [flag.replace("$DIR", str(self.dir)) for flag in flags]
-        self.script("up", "--stores", str(stores), "--", f"--token-auth-file={self.dir}/tokens.csv", *flags)
+        self.processes = LocalCluster(self.dir, members=stores, flags=[f"--token-auth-file={self.dir}/tokens.csv", *flags])
+        self.pid = self.processes.pid
         until("the default account", lambda: self.call("GET", "/api/v1/namespaces/default/serviceaccounts/default")[0] == 200)
 
-    def script(self, name, *arguments):
-        subprocess.run([TESTS.parent / "deploy/local" / name, "--dir", self.dir, *arguments], check=True, stdout=subprocess.DEVNULL)
-
     def stop(self):
-        self.script("down")
+        self.processes.stop()
         logs = "".join(log.read_text() for log in self.dir.glob("*.log"))
         shutil.rmtree(self.dir)
         assert "panicked" not in logs and TOKEN not in logs, logs
-
-    def pid(self, name):
-        return int((self.dir / f"{name}.pid").read_text())
 
     def memory_mb(self, field="VmRSS"):
         status = Path(f"/proc/{self.pid('apiserver-1')}/status").read_text()
