@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, PROXY_AUTHORIZATION, UPGRADE, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
@@ -326,7 +327,12 @@ impl Client {
     }
 
     /// Sends a request with the client's credentials and streams the response. The caller must limit time and size.
-    pub async fn stream(&self, mut request: Request<Body>) -> Result<Response<Incoming>, CallError> {
+    pub fn stream(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<Incoming>, CallError>> {
+        // Boxed so that hyper's client is compiled in this crate, and not again in each that calls it.
+        Box::pin(self.send(request))
+    }
+
+    async fn send(&self, mut request: Request<Body>) -> Result<Response<Incoming>, CallError> {
         let (method, url, started) = (request.method().clone(), request.uri().clone(), std::time::Instant::now());
         let (authorization, exec_credentials) = self.authorization().await?;
         let headers = request.headers_mut();
