@@ -9,7 +9,7 @@
 //!
 //! A module imports only modules that come before it in this list:
 //!
-//! 1. Data: `error`, `key`, `value`, `resource_metrics`, `transform`, `prefetch`, `object`, `observer`, `txn`,
+//! 1. Data: `error`, `key`, `value`, `resource_metrics`, `transform`, `object`, `observer`, `txn`,
 //!    `object_tree`, `node_index`, `snapshot`, `pinned`, `negotiation`, `repoll`.
 //! 2. One resource: `context`, `watch`, `resource`, `watch_start`, `stats`.
 //! 3. All resources: `inner`, `apply`, `backend`.
@@ -28,7 +28,6 @@ mod object;
 mod object_tree;
 mod observer;
 mod pinned;
-mod prefetch;
 mod remote;
 mod repoll;
 mod resource;
@@ -51,7 +50,6 @@ pub use kuorum_proto::v1::UsageRow;
 pub use object::{Field, LabelSummary, Labels, Message, MessagePiece, Object, Variant};
 pub use observer::Observer;
 pub use pinned::{Eviction, Pinned, PinnedStats};
-pub use prefetch::prefetch;
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint};
 pub use repoll::repolled;
 pub use resource::{Resource, ResourceSpec};

@@ -36,8 +36,8 @@ pub struct Object {
     text: Box<str>,
     labels_start: u32,
     label_summary: LabelSummary,
-    /// Each field is its length in decimal, a colon and its value, in the order of the resource's fields.
-    fields_start: u32,
+    /// Where the value of each of the resource's fields begins in `text`.
+    field_starts: Box<[u32]>,
     /// Length of the namespace in the key; 0 for cluster-scoped objects.
     namespace_len: u16,
     /// Whether `metadata.deletionTimestamp` is set.
@@ -71,17 +71,20 @@ impl Object {
         let (json_line, json_len) = json_line(head, revision, tail);
         let SelectableAttributes { deleting, owned, labels, fields: values } =
             SelectableAttributes::read(&json_line, fields);
-        let mut fields = String::new();
+        let mut text = String::with_capacity(key.len() + labels.len() + values.iter().map(|v| v.len()).sum::<usize>());
+        text.extend([key, &labels]);
+        let mut field_starts = Vec::with_capacity(values.len());
         for value in &values {
-            fields.extend([itoa::Buffer::new().format(value.len()), ":", value]);
+            field_starts.push(text.len() as u32);
+            text.push_str(value);
         }
         Ok(Object {
             json_line,
             json_len,
-            text: [key, &labels, &fields].concat().into(),
+            text: text.into(),
             labels_start: key.len() as u32,
             label_summary: Labels(&labels).iter().collect(),
-            fields_start: (key.len() + labels.len()) as u32,
+            field_starts: field_starts.into(),
             namespace_len: key.find('/').unwrap_or(0) as u16,
             deleting,
             owned,
@@ -111,7 +114,8 @@ impl Object {
         let tail = &rest[value::revision_member(self.revision).len()..];
         let (json_line, json_len) = json_line(head, revision, tail);
         let (message_lengths, message, variants) = Default::default();
-        Object { json_line, json_len, text: self.text.clone(), revision, message_lengths, message, variants, ..*self }
+        let (text, field_starts) = (self.text.clone(), self.field_starts.clone());
+        Object { json_line, json_len, text, field_starts, revision, message_lengths, message, variants, ..*self }
     }
 
     /// `<namespace>/<name>`, or `<name>` for cluster-scoped objects: the order of lists.
@@ -216,7 +220,7 @@ impl Object {
     }
 
     pub fn labels(&self) -> Labels<'_> {
-        Labels(&self.text[self.labels_start as usize..self.fields_start as usize])
+        Labels(&self.text[self.labels_start as usize..self.field_start(0)])
     }
 
     #[inline]
@@ -226,14 +230,11 @@ impl Object {
 
     /// The value of the resource's `index`-th field; empty where unset.
     pub fn field(&self, index: usize) -> &str {
-        let mut rest = &self.text[self.fields_start as usize..];
-        let mut values = std::iter::from_fn(|| {
-            let colon = rest.bytes().position(|byte| byte == b':')?;
-            let (value, tail) = rest[colon + 1..].split_at_checked(rest[..colon].parse().ok()?)?;
-            rest = tail;
-            Some(value)
-        });
-        values.nth(index).unwrap_or_default()
+        &self.text[self.field_start(index)..self.field_start(index + 1)]
+    }
+
+    fn field_start(&self, index: usize) -> usize {
+        self.field_starts.get(index).map_or(self.text.len(), |start| *start as usize)
     }
 
     /// Whether `metadata.deletionTimestamp` is set.
@@ -248,7 +249,7 @@ impl Object {
 
     /// Returns the approximate memory size of this version, in bytes. Its protobuf message has a separate budget.
     pub fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + self.text.len() + self.json_line.memory_bytes()
+        size_of::<Self>() + self.text.len() + size_of_val(&*self.field_starts) + self.json_line.memory_bytes()
     }
 }
 

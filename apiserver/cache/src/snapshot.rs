@@ -113,12 +113,6 @@ impl SnapshotCursor {
         self.leaf.at(rank - self.leaf_rank)
     }
 
-    /// Returns some of the next objects, without advancing.
-    pub fn upcoming(&self) -> &[Arc<Object>] {
-        let run = self.objects.run(self.ranks.start);
-        &run[..run.len().min(self.remaining())]
-    }
-
     /// Returns the last object of the range.
     pub fn last(&self) -> Option<&Arc<Object>> {
         self.objects.at(self.ranks.clone().next_back()?)

@@ -4,7 +4,6 @@
 //! refers to the same interned text as the object's JSON. Objects that consist of long strings are not cached,
 //! because encoding them is little more than a copy.
 
-use std::hint::black_box;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock};
 
@@ -14,7 +13,6 @@ use kuorum_schema::{Schema, Value, catalog, protobuf};
 
 use super::Object;
 use super::budget::{Budget, Reservation};
-use crate::prefetch::prefetch;
 
 /// The memory of all cached messages of the process, enough for the 150,000 Pods of Kubernetes' largest cluster.
 static BUDGET: Budget = Budget::new(384 << 20);
@@ -87,19 +85,6 @@ impl Object {
             self.message.get_or_init(|| cached);
         }
         message.into()
-    }
-
-    /// Loads the metadata of the cached messages into the CPU's caches. Each pass follows one more pointer of every
-    /// object, so that its loads overlap.
-    pub fn prefetch_messages(objects: &[Arc<Object>]) {
-        const OWN_METADATA_BYTES_TYPICAL: usize = 512;
-        let messages = || objects.iter().filter_map(|object| object.message.get());
-        let field_sets = || messages().flat_map(|message| &message.gaps).map(|gap| gap.json.own_text());
-        black_box(messages().filter_map(|message| Some(message.gaps.first()?.at)).max());
-        black_box(field_sets().map(str::len).max());
-        messages()
-            .for_each(|CachedMessage { bytes, .. }| prefetch(&bytes[..bytes.len().min(OWN_METADATA_BYTES_TYPICAL)]));
-        field_sets().for_each(|json| prefetch(json.as_bytes()));
     }
 
     #[inline]
@@ -180,7 +165,6 @@ impl Message<'_> {
         };
         // All gaps are within the metadata.
         let bytes = &bytes[..len - gaps.iter().map(|gap| gap.len as usize).sum::<usize>()];
-        prefetch(bytes);
         let mut at = 0;
         for gap in gaps {
             visit(MessagePiece::Own(&bytes[at..gap.at as usize]));

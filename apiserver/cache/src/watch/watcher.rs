@@ -13,7 +13,6 @@ use super::hub::{Hub, Subscription};
 use super::{Filter, Scope};
 use crate::object::Object;
 use crate::pinned::{Eviction, Pinned};
-use crate::prefetch::prefetch;
 use crate::snapshot::{Snapshot, SnapshotCursor};
 
 /// What a watcher needs from its resource. The trait keeps this module independent of `resource`, which owns the hub.
@@ -55,7 +54,6 @@ impl Format for JsonLines {
             EventType::Modified => b"{\"type\":\"MODIFIED\",\"object\":",
             EventType::Deleted => b"{\"type\":\"DELETED\",\"object\":",
         };
-        prefetch(object.partial_json());
         out.extend_from_slice(head);
         object.json_text().write(out);
         out.extend_from_slice(b"}\n");

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 
-use kuorum_cache::{Message, Object, prefetch};
+use kuorum_cache::{Message, Object};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::codec;
 use kuorum_schema::codec::stored::Text;
@@ -193,7 +193,6 @@ impl Renderer {
                 self.write_row(&self.json(object), &object.json(), metadata, now_unix, out);
             }),
             View::Table => {
-                prefetch(object.partial_json());
                 partial::with_cached_metadata(&self.kind, object, |metadata| {
                     let row = table::Row { printed: object.value(), served: object.json_text(), metadata };
                     row.write(&self.kind, self.view_version, self.include, now_unix, out);

@@ -47,14 +47,6 @@ impl Items {
         }
     }
 
-    /// Returns some of the next objects, without advancing.
-    pub(super) fn upcoming(&self) -> &[Arc<Object>] {
-        match self {
-            Items::Range(cursor) => cursor.upcoming(),
-            Items::Selected(objects) => objects.as_slice(),
-        }
-    }
-
     /// Returns the sum of `size` over the remaining objects.
     pub(super) fn total(&self, mut size: impl FnMut(&Object) -> usize) -> usize {
         match self {

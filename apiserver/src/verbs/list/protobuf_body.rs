@@ -6,14 +6,11 @@ use kuorum_apiserver_core::body::part::{BodyPart, PartBuilder};
 use kuorum_apiserver_core::request::negotiate::View;
 use kuorum_apiserver_core::response::protobuf;
 use kuorum_apiserver_core::response::render::Renderer;
-use kuorum_cache::Object;
 use kuorum_schema::protobuf as wire;
 
 use super::items::{Items, ListMeta};
 use super::parts::{self, CHUNK_BYTES};
 
-/// Copying a small message takes less time than waiting for it to be loaded from memory, so several are loaded at once.
-const PREFETCHED_ITEMS: usize = 16;
 /// The field number of `items` in every list.
 const ITEMS: u32 = 2;
 
@@ -81,14 +78,7 @@ impl ProtobufList {
         }
         let mut out = PartBuilder::expecting(self.copied_bytes);
         out.copied().append(&mut self.head);
-        let mut prefetched = 0_usize;
         while out.bytes() < limit {
-            if prefetched == 0 {
-                let upcoming = self.items.upcoming();
-                prefetched = upcoming.len().min(PREFETCHED_ITEMS);
-                Object::prefetch_messages(&upcoming[..prefetched]);
-            }
-            prefetched = prefetched.saturating_sub(1);
             let has_item = self.items.visit_next(|object| {
                 let message = self.renderer.message(object);
                 wire::write_field_head(ITEMS, message.encoded_len(), out.copied());
