@@ -1,4 +1,7 @@
 //! Writes backups of a store in this process, and compares what they hold with the store's own history.
+//!
+//! The tests run on the paused clock, except those that compare wall-clock times: of moments, retention and other
+//! clusters.
 
 mod clusters;
 mod damage;
@@ -14,6 +17,7 @@ use std::time::Duration;
 use kuorum_proto::Record;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::{HashKvRequest, RangeRequest, StatusRequest, StatusResponse};
+use kuorum_raft::threads::run_workers_as_tasks;
 use kuorum_storage::snapshot::RestoreOptions;
 use kuorum_storage::{Config, Embedded};
 use kuorum_storage_testing::{Client, put};
@@ -52,6 +56,7 @@ struct Fixture {
 
 impl Fixture {
     async fn start() -> Self {
+        run_workers_as_tasks();
         let root = tempfile::tempdir().unwrap();
         let store = Embedded::start(&root.path().join("store")).await.unwrap();
         let (client, location) = (Client::new(vec![store.channel()]), Location::directory(root.path().join("backup")));

@@ -27,7 +27,7 @@ async fn two_bases() -> (Fixture, Vec<Name>) {
     (fixture, names)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn damage_to_any_file_is_found_and_the_named_moment_restores() {
     let (fixture, names) = two_bases().await;
     let range = fixture.open().await.ranges()[0].clone();
@@ -59,7 +59,7 @@ async fn damage_to_any_file_is_found_and_the_named_moment_restores() {
     assert_eq!(avoided, 2, "the second base's manifest and part");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn verify_finds_a_lost_change_and_a_lost_segment() {
     let (fixture, names) = two_bases().await;
     let first_change = fixture.open().await.ranges()[0].first.revision + 1;
@@ -88,7 +88,7 @@ async fn verify_finds_a_lost_change_and_a_lost_segment() {
     assert!(matches!(backup.resolve(When::Revision(first_change)).await, Err(Error::Outside { .. })));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_writer_does_not_continue_a_damaged_segment() {
     let fixture = Fixture::in_memory().await;
     fixture.with_writer(options(), fixture.base()).await;
@@ -101,7 +101,7 @@ async fn a_writer_does_not_continue_a_damaged_segment() {
     assert!(backup.ranges()[1].gap.as_ref().unwrap().ends_with("is truncated"));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_last_range_names_the_changes_that_it_does_not_reach() {
     let (fixture, _) = two_bases().await;
     let range = fixture.open().await.ranges()[0].clone();

@@ -70,7 +70,7 @@ async fn lag_ms(fixture: &Fixture) -> u64 {
     fixture.status().await.backups[0].lag_ms
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_shows_as_lag_and_leaves_no_gap() {
     let (fixture, location) = Faulty::fixture().await;
     let body = async {
@@ -110,7 +110,7 @@ async fn the_lag_grows_while_segments_are_written_without_a_base_or_a_listing() 
     fixture.with_writer(Options { retention: period, ..options() }, body).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_backup_that_cannot_start_is_known_to_the_leader() {
     let (fixture, location) = Faulty::fixture().await;
     location.inject(|_, _| fail_if(true));
@@ -139,7 +139,7 @@ async fn a_backup_that_cannot_delete_says_so_once_and_goes_on() {
     assert_eq!(problems(&fixture.open().await).await, [""; 0]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_backup_whose_credentials_expire_gives_up() {
     let (fixture, location) = Faulty::fixture().await;
     let expire = async {

@@ -63,7 +63,7 @@ async fn every_revision_survives_crashes(fixture: &Fixture) {
     fixture.restore(When::Revision(up_to_revision), "restored").await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_directory_has_every_revision_and_is_private() {
     let fixture = Fixture::start().await;
     every_revision_survives_crashes(&fixture).await;
@@ -73,12 +73,12 @@ async fn a_directory_has_every_revision_and_is_private() {
     assert!(files.filter_map(|file| mode(file.unwrap().path())).all(|mode| mode == 0o600));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_bucket_has_every_revision() {
     every_revision_survives_crashes(&Fixture::in_memory().await).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn large_bases_have_parts_and_a_reader_follows_merged_segments() {
     let fixture = Fixture::in_memory().await;
     for number in 0..6_u8 {
@@ -116,7 +116,7 @@ async fn gap(fixture: &Fixture) -> String {
     range.gap.clone().unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn compaction_and_a_restore_start_new_ranges() {
     let fixture = Fixture::start().await;
     let kept = fixture
@@ -138,7 +138,7 @@ async fn compaction_and_a_restore_start_new_ranges() {
     assert_eq!(fixture.open().await.ranges().len(), 3);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_store_that_reuses_revisions_starts_a_new_range_and_is_left_alone() {
     let copy = |root: &std::path::Path| {
         assert!(
@@ -185,7 +185,7 @@ async fn retention_keeps_one_intact_range_and_foreign_files() {
     assert!(fixture.path("backup/notes.txt").exists());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_second_writer_waits_for_the_first() {
     let fixture = Fixture::start().await;
     let waits = |event: &Event| matches!(event, Event::Retrying { error } if error.contains("is running"));
@@ -206,7 +206,7 @@ async fn a_second_writer_waits_for_the_first() {
     fixture.assert_state(&backup, revision).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_long_segment_interval_collects_changes_and_heartbeats() {
     let fixture = Fixture::in_memory().await;
     let report = |event| fixture.events.borrow_mut().push(event);
