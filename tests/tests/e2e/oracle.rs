@@ -45,7 +45,7 @@ const KUBELET_FLAGS: [&str; 3] = [
 /// The number of servers that share the scenarios. Scenarios can run in any order, but some list across namespaces, so
 /// each server runs one at a time. Most of the time is spent waiting for watches to end, so more servers than cores
 /// help.
-const SERVERS: usize = 4;
+const SERVERS: usize = 6;
 
 const TOKENS: &str = "admin-token,admin,admin,\"system:masters\"\n\
                       alice-token,alice,alice-uid,\"dev\"\n\
