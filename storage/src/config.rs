@@ -248,7 +248,6 @@ impl Config {
     }
 }
 
-/// Parses one of Go's durations, or a number of hours.
 /// Parses the value of `--initial-cluster` into the peer URLs of each member.
 ///
 /// # Errors
@@ -265,6 +264,7 @@ pub fn parse_initial_cluster(text: &str) -> Result<BTreeMap<String, Vec<String>>
     Ok(members)
 }
 
+/// Parses one of Go's durations, or a number of hours.
 fn parse_interval(text: &str) -> Result<Duration, String> {
     text.parse().map(hours).or_else(|_| parse_duration(text))
 }
