@@ -91,7 +91,7 @@ impl ObjectTree {
     }
 
     /// The objects from a rank to the end of its leaf.
-    pub fn run(&self, rank: usize) -> &[Arc<Object>] {
+    fn run(&self, rank: usize) -> &[Arc<Object>] {
         let (leaf, rank) = self.leaf(rank);
         match &*leaf.node {
             Node::Leaf(objects) => objects.get(rank..).unwrap_or_default(),

@@ -9,7 +9,7 @@ use http::{HeaderValue, Uri};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
-use kuorum_schema::names::ip::is_loopback_host;
+use kuorum_go_syntax::is_loopback_host;
 use rustls::ClientConfig;
 use tower::Service;
 

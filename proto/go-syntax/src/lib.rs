@@ -1,11 +1,13 @@
-//! Booleans, integers, durations and escaped strings as Go's standard library reads and writes them. Kubernetes and
-//! etcd use these spellings in flags, configuration files, requests and messages.
+//! Booleans, integers, durations, hosts and escaped strings as Go's standard library reads and writes them. Kubernetes
+//! and etcd use these spellings in flags, configuration files, requests and messages.
 
+mod host;
 mod percent;
 mod quote;
 
 use std::time::Duration;
 
+pub use host::is_loopback_host;
 pub use percent::percent_encode;
 pub use quote::{quote, quote_list};
 

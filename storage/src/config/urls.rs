@@ -1,7 +1,7 @@
 //! Parses the URLs that a member listens on, and keeps plaintext on loopback.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use tonic::transport::Uri;
 
@@ -34,7 +34,7 @@ impl Address {
     }
 
     pub fn is_loopback(&self) -> bool {
-        self.host == "localhost" || self.host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+        kuorum_go_syntax::is_loopback_host(&self.host)
     }
 }
 

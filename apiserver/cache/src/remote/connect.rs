@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use kuorum_go_syntax::is_loopback_host;
 use kuorum_proto::error::root_cause;
 use kuorum_proto::{Prefix, TRANSFER_BYTES};
-use kuorum_schema::names::ip::is_loopback_host;
 use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};

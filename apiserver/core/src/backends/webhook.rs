@@ -5,11 +5,11 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::Uri;
+use kuorum_go_syntax::is_loopback_host;
 use kuorum_outbound::{CallError, Client, Endpoint, HostCredentials, Kubeconfig, Pem, Protocols, Route};
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::WebhookClientConfig;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
-use kuorum_schema::names::ip::is_loopback_host;
 
 use super::service::ServiceRef;
 use crate::app::App;

@@ -62,12 +62,6 @@ pub fn is_global_unicast(address: IpAddr) -> bool {
     !special && !broadcast && !is_link_local(address)
 }
 
-/// Whether the host of a URL is `localhost` or a loopback address. An IPv6 address may be in brackets.
-pub fn is_loopback_host(host: &str) -> bool {
-    let host = host.trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-}
-
 /// Validates an IPv4 address.
 pub fn validate_ipv4(value: &str) -> Vec<String> {
     let valid = parse_ip_sloppy(value).is_some_and(|address| address.is_ipv4() || is_mapped(address));

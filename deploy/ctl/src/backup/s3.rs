@@ -10,8 +10,8 @@ use async_trait::async_trait;
 use http::Uri;
 use http_body_util::{BodyExt, Full, Limited};
 use kuorum_backup::{Clients, Location};
+use kuorum_go_syntax::is_loopback_host;
 use kuorum_outbound::{Client, Kubeconfig, Pem, Protocols, Route};
-use kuorum_schema::names::ip::is_loopback_host;
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use kuorum_etcd::{live, snapshot};
+use kuorum_go_syntax::is_loopback_host;
 use kuorum_migration::{Records, Source};
 use kuorum_outbound::unix;
 use kuorum_proto::error::root_cause;
-use kuorum_schema::names::ip::is_loopback_host;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
