@@ -1,6 +1,6 @@
 //! The admission plugins of kube-apiserver: their names, order, default state and constructors.
 
-use kuorum_apiserver_core::options::ConfigError;
+use kuorum_apiserver_options::ConfigError;
 use kuorum_schema::Value;
 
 use super::Plugin;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use kuorum_apiserver_core::options::{Config, ConfigError};
+use kuorum_apiserver_options::{Config, ConfigError};
 use kuorum_schema::Value;
 use kuorum_schema::configuration;
 use serde::Deserialize;

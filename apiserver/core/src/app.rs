@@ -15,6 +15,8 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
+use kuorum_apiserver_options::ranges::ServiceRanges;
+use kuorum_apiserver_options::{Config, ConfigError};
 use kuorum_audit::Auditor;
 use kuorum_cache::{Field, Resource, ResourceSpec, Store};
 use kuorum_encryption::Encryption;
@@ -31,8 +33,6 @@ use crate::auth::{Authenticator, Peer};
 use crate::body::delivery::Deliveries;
 use crate::body::{Body, Payload};
 use crate::documents::Documents;
-use crate::options::ranges::ServiceRanges;
-use crate::options::{Config, ConfigError};
 use crate::overload::Overload;
 use crate::overload::cpu_isolation::Executor;
 use crate::status::ApiError;

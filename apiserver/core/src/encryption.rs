@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use kuorum_apiserver_options::ServingOptions;
 use kuorum_cache::{KeyTag, Store, ValueTransformer};
 use kuorum_encryption::{ConfigError, Encryption};
-
-use crate::options::ServingOptions;
 
 /// Encrypts the values that the store writes and decrypts those that it reads.
 struct Transformer(Arc<Encryption>);

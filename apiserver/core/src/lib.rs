@@ -1,12 +1,11 @@
-//! What admission, the controllers and the handlers of a front-end share: its options, its state, the request context,
-//! and access to stored objects.
+//! What admission, the controllers and the handlers of a front-end share: its state, the request context, and access
+//! to stored objects.
 //!
 //! A module uses only modules of its own group and of the groups above it.
 
-// Basic types, configuration and observability
+// Basic types and observability
 pub mod clock;
 pub mod monitoring;
-pub mod options;
 pub mod status;
 pub mod tasks;
 pub mod traces;

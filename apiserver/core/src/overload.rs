@@ -6,6 +6,7 @@ mod in_flight;
 
 use std::sync::Arc;
 
+use kuorum_apiserver_options::Config;
 use kuorum_fairness::Work;
 use kuorum_fairness::flow_metrics::FlowMetrics;
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -13,7 +14,6 @@ use tokio::time::Instant;
 
 use crate::auth::User;
 use crate::body::Body;
-use crate::options::Config;
 use crate::request::info::RequestInfo;
 use fairness::{Classification, Fairness};
 use in_flight::InFlight;

@@ -15,13 +15,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
+use kuorum_apiserver_options::sni::SniCertKey;
 use kuorum_certificates::expiry::Expiry;
 use kuorum_certificates::{BundleError, Identity, IdentityError};
 use kuorum_schema::text::to_utf8_bytes;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-
-use crate::options::sni::SniCertKey;
 
 pub use client_ca::ClientCa;
 pub use handshakes::{TlsAcceptor, TlsAcceptors};

@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use kuorum_apiserver_core::app::{App, health};
+use kuorum_apiserver_core::clock::unix_seconds;
 use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::documents::git_version;
 use kuorum_apiserver_core::monitoring;
@@ -37,7 +38,8 @@ pub async fn scrape(request: Request) -> HandlerResponse {
 pub async fn scrape_slis(request: Request) -> HandlerResponse {
     let gauges = monitoring::sample(|| {
         health::record_metrics(&request.app);
-        gauge!("process_start_time_seconds").set(request.app.config.observability.process.started as f64);
+        let started = unix_seconds(request.app.config.observability.process.started);
+        gauge!("process_start_time_seconds").set(started as f64);
     });
     HandlerResponse(respond::with_bytes(StatusCode::OK, monitoring::render_slis_with(vec![gauges]), CONTENT_TYPE))
 }

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::clock::unix_now;
+use kuorum_apiserver_core::clock::{unix_now, unix_seconds};
 use kuorum_apiserver_core::context::{Request, Response};
 use kuorum_apiserver_core::documents::{encode, git_version};
 use kuorum_apiserver_core::request::negotiate::{self, Accept, Format};
@@ -41,7 +41,7 @@ pub fn paths(app: &App) -> impl Iterator<Item = String> {
 /// `/statusz`: the versions, the uptime, and the paths that help with debugging.
 pub async fn statusz(request: Request) -> Result<HandlerResponse, ApiError> {
     let features = request.app.features();
-    let started = request.app.config.observability.process.started;
+    let started = unix_seconds(request.app.config.observability.process.started);
     let (start_time, uptime) = (Timestamp { seconds: started, nanos: 0 }.to_rfc3339(), (unix_now() - started).max(0));
     let (release, version) = (features.release().to_string(), git_version(features.release()));
     let version = version.trim_start_matches('v');

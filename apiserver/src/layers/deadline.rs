@@ -5,10 +5,10 @@ use std::time::Duration;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::body::delivery::SendLimits;
 use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::options::parse_duration;
 use kuorum_apiserver_core::request::info::RequestInfo;
 use kuorum_apiserver_core::request::query::Query;
 use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_options::parse_duration;
 use tokio::time::Instant;
 
 use super::{Stage, StageResult};

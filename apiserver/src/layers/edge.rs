@@ -11,8 +11,8 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
 use kuorum_apiserver_core::app::health;
 use kuorum_apiserver_core::body::{Body, Payload};
 use kuorum_apiserver_core::context::{ReceivedRequest, Response};
-use kuorum_apiserver_core::options::ServingOptions;
 use kuorum_apiserver_core::response::respond;
+use kuorum_apiserver_options::ServingOptions;
 use regex::Regex;
 
 use super::Stage;

@@ -12,7 +12,7 @@ use kuorum_apiserver_core::auth::Peer;
 use kuorum_apiserver_core::body::part::BodyPart;
 use kuorum_apiserver_core::body::{Body, Payload};
 use kuorum_apiserver_core::context::{ReceivedRequest, Response};
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use tower::ServiceBuilder;
 
 use super::Stage;

@@ -1,6 +1,6 @@
 //! Admission through all layers: NamespaceLifecycle and namespace deletion, ImagePolicyWebhook, and EventRateLimit.
 
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_schema::json;
 
 use crate::harness::{Server, config_map, without_service_accounts};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_cache::Txn;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};

@@ -8,7 +8,7 @@ use http_body_util::BodyExt;
 use kuorum_apiserver_core::audit;
 use kuorum_apiserver_core::auth::Peer;
 use kuorum_apiserver_core::body::Payload;
-use kuorum_apiserver_core::options::{AuditOptions, Config};
+use kuorum_apiserver_options::{AuditOptions, Config};
 use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TIMEOUT, config_map};

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_https_server::{MockResponses, TestServer};
 use kuorum_schema::features::Gate;
 use kuorum_schema::json;

@@ -5,7 +5,7 @@ use http::{Method, Request};
 use http_body_util::BodyExt;
 use kuorum_apiserver_core::auth::Peer;
 use kuorum_apiserver_core::body::Payload;
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_schema::{Value, json};
 

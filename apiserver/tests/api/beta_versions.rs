@@ -1,6 +1,6 @@
 //! The beta versions of resource.k8s.io and admissionregistration.k8s.io: views of the objects of v1, under its rules.
 
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 

@@ -3,7 +3,7 @@
 mod extension_objects;
 mod extension_server;
 
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_schema::{Value, json};
 
 use crate::admission_edge_cases::{ADMISSION, rule, store_unreadable, unreachable_webhook};

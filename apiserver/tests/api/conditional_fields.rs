@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_kinds::hooks::Context;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;

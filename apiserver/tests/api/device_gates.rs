@@ -1,6 +1,6 @@
 //! The feature gates of dynamic resource allocation, in both positions and in every API version.
 
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_schema::features::{Gate, Release};
 use kuorum_schema::{Value, json};
 

@@ -2,7 +2,7 @@
 //! loss.
 
 use kuorum_apiserver_core::encryption;
-use kuorum_apiserver_core::options::{Config, ServingOptions};
+use kuorum_apiserver_options::{Config, ServingOptions};
 use kuorum_cache::Store;
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::features::Release;

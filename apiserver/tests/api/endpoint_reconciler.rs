@@ -1,7 +1,7 @@
 //! The endpoints of the `kubernetes` Service list exactly the running front-ends.
 
 use kuorum_apiserver_controllers::bootstrap;
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_cache::Txn;
 use kuorum_schema::{Value, json};
 use tokio::time::{Duration, Instant};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kuorum_apiserver_controllers::flow_control;
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_schema::{Value, json};
 use kuorum_test_support::wait::until_true;
 

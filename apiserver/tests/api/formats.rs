@@ -4,7 +4,7 @@ use std::io::Read;
 
 use futures_util::StreamExt;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, ETAG};
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_schema::{Value, json};
 use kuorum_schema::{catalog, cbor, protobuf};
 use tokio_tungstenite::WebSocketStream;

@@ -1,6 +1,6 @@
 //! Both positions of the feature gates that concern all kinds.
 
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_schema::features::Release;
 use kuorum_schema::json;
 

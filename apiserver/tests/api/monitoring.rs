@@ -4,7 +4,7 @@
 use http_body_util::BodyExt;
 use kuorum_apiserver::layers::log_context::WithAuditId;
 use kuorum_apiserver_core::monitoring;
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_https_server::{MockResponses, TestServer};
 use kuorum_schema::json;
 

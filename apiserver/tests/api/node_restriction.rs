@@ -1,6 +1,6 @@
 //! The NodeRestriction admission plugin: a kubelet's permissions through all layers.
 
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 

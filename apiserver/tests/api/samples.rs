@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
 use kuorum_schema::Value;

@@ -1,6 +1,6 @@
 //! Allocation and release of cluster IPs and node ports.
 
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_schema::{Value, json};
 
 use crate::harness::{MERGE, Server};

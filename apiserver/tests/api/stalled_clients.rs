@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kuorum_apiserver::server::run_embedded;
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_cache::{Store, Txn, value};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::Value;

@@ -1,7 +1,7 @@
 //! StorageVersionMigrations, and the controller that rewrites their objects.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_cache_testing::InMemory;
 use kuorum_https_server::{MockResponses, TestServer};
 use kuorum_schema::features::Release;

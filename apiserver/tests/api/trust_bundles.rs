@@ -1,6 +1,6 @@
 //! ClusterTrustBundle: its validation, its versions, and who may read and write it.
 
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};

@@ -1,6 +1,6 @@
 //! Limits on the connections that an unauthenticated client can hold, over TLS on loopback.
 
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;

@@ -2,7 +2,7 @@
 
 use kuorum_apiserver_controllers::bootstrap;
 use kuorum_apiserver_core::app::release;
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_cache::{Store, Txn, VERSION_GUARD_KEY};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::features::Release;

@@ -1,6 +1,6 @@
 //! Feature gates of pods that act outside their kind's hooks, and autoscalers as written through autoscaling/v1.
 
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 

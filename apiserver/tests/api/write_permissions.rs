@@ -1,6 +1,6 @@
 //! Permissions that a write needs because of its content: claim status, owner references, policy parameters.
 
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_schema::{Value, json};
 
 use crate::authorization::{as_user, as_user_with_type, grant, grant_in, rule};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use kuorum_apiserver_core::options::observability::Process;
 use kuorum_apiserver_core::overload::cpu_isolation::watchdog::WORKERS_MIN;
+use kuorum_apiserver_options::observability::Process;
 use kuorum_schema::features::Release;
 
 use crate::drop_in::{self, Program, assets, tables, unsupported};

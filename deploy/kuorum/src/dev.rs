@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use kuorum_apiserver::server;
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_cli::signals;
 use kuorum_ctl::STORE_SOCKET;
 use kuorum_storage::Embedded;

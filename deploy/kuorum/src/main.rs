@@ -1,26 +1,9 @@
-//! The `kuorum` binary: parses the configuration, assembles the components from the other crates and runs one of them.
+//! The `kuorum` binary: sets up the process, and runs the command line of `lib.rs`.
 
-mod cli;
-mod completion;
 #[cfg(all(target_arch = "x86_64", target_feature = "sse4.2"))]
 mod cpu;
-mod dev;
-mod drop_in;
-mod files;
-mod kubeconfig;
-mod logging;
-mod manual;
-mod pki;
-mod probe;
-#[cfg(test)]
-mod reference;
-mod servers;
-mod settings;
-mod systemd;
 
 use std::process::ExitCode;
-
-use kuorum_cli::terminal;
 
 /// The exit status of a process killed by SIGPIPE: 128 + 13.
 const EXIT_SIGPIPE: i32 = 141;
@@ -34,20 +17,7 @@ fn main() -> ExitCode {
     // Where huge pages are always on, they would inflate a heap of a few megabytes to tens. Older kernels reject this
     // call.
     let _ = nix::sys::prctl::set_thp_disable(true);
-    let env = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value))).collect();
-    let invocation = match cli::parse(std::env::args_os().collect(), &env) {
-        Ok(invocation) => invocation,
-        Err(cli::ParseError::Usage(error)) => {
-            // Ignore a broken pipe while printing help.
-            let _ = error.print();
-            return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
-        }
-        Err(cli::ParseError::Settings(error)) => return fail(&error),
-    };
-    match cli::run(invocation) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => fail(&error),
-    }
+    kuorum::run()
 }
 
 /// Exits quietly when stdout is closed, as in `kuorum ctl … | head`, where `println!` would panic. SIGPIPE itself stays
@@ -61,18 +31,4 @@ fn exit_on_broken_pipe() {
         }
         default_hook(panic);
     }));
-}
-
-/// Prints the error chain on one line, omitting causes that an earlier message already includes.
-fn fail(error: &anyhow::Error) -> ExitCode {
-    let mut line = String::new();
-    for cause in error.chain().map(|cause| cause.to_string().replace('\n', " ")) {
-        if line.is_empty() {
-            line = cause;
-        } else if !line.contains(&cause) {
-            line = format!("{line}: {cause}");
-        }
-    }
-    eprintln!("kuorum: {}", terminal::printable(&line));
-    ExitCode::FAILURE
 }

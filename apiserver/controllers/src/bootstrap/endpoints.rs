@@ -9,8 +9,8 @@ use std::time::Duration;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
 use kuorum_apiserver_core::objects::store_error;
-use kuorum_apiserver_core::options::EndpointReconciler;
 use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_options::EndpointReconciler;
 use kuorum_cache::{ResourceSpec, Txn, value};
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::core_v1::{

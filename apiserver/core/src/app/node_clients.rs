@@ -1,10 +1,9 @@
 //! HTTP clients for kubelets and for workloads on their nodes.
 
+use kuorum_apiserver_options::ConfigError;
+use kuorum_apiserver_options::backends::BackendOptions;
 use kuorum_outbound::{Client, Kubeconfig, Pem, Protocols, Route};
 use kuorum_schema::names::ip::is_global_unicast;
-
-use crate::options::ConfigError;
-use crate::options::backends::BackendOptions;
 
 pub struct NodeClients {
     pub kubelet: Client,

@@ -4,11 +4,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_apiserver_options::AuditOptions;
 use kuorum_audit::backend::{SendError, Sender, Sink, WebhookConfig};
 use kuorum_audit::{Auditor, Policy, PolicyError};
 use kuorum_outbound::{Client, Kubeconfig, KubeconfigError, TrustError};
-
-use crate::options::AuditOptions;
 
 /// Timeout for sending one batch to the audit webhook.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);

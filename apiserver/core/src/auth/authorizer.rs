@@ -6,6 +6,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use kuorum_apiserver_options::AuthorizationOptions;
+use kuorum_apiserver_options::{Config, ConfigError};
 use kuorum_auth::authz::RuleList;
 use kuorum_auth::authz::config::{self, AuthorizerState, Mode};
 use kuorum_auth::authz::node::{Graph, PodReferences, Referenced, VolumeReferences};
@@ -19,8 +21,6 @@ use kuorum_schema::features::Features;
 
 use super::User;
 use super::auth_metrics::{AuthorizationMetrics, record_reload};
-use crate::options::AuthorizationOptions;
-use crate::options::{Config, ConfigError};
 
 pub use kuorum_auth::authz::{Attributes, Chain, Decision, Denial, Reason, Selector};
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use kuorum_apiserver_options::Config;
 use kuorum_auth::authn::bootstrap::BootstrapAuthenticator;
 use kuorum_auth::authn::objects::Objects;
 use kuorum_auth::authn::oidc::{self, AuthenticationConfiguration, Oidc};
@@ -21,7 +22,6 @@ use kuorum_schema::text::to_utf8_bytes;
 use tokio::sync::mpsc;
 
 use super::{Anonymous, Authenticator, FrontProxy, RequestHeaderNames};
-use crate::options::Config;
 use crate::tls::{ClientCa, TlsError, file_stamp};
 
 /// A failure to build the authenticators.

@@ -1,13 +1,13 @@
 //! Tests of the authentication and authorization set-up.
 
 use http::HeaderMap;
+use kuorum_apiserver_options::Config;
 use kuorum_auth::authn::static_tokens::StaticTokens;
 use kuorum_cache::Store;
 use kuorum_cache_testing::InMemory;
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer as Signer, KeyPair};
 
 use super::*;
-use crate::options::Config;
 
 /// A test CA and its PEM file.
 struct TestCa {

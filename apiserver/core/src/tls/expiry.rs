@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use kuorum_apiserver_options::Config;
 use kuorum_certificates::expiry::Expiry;
 use kuorum_certificates::pem;
 use parking_lot::Mutex;
@@ -11,7 +12,6 @@ use rustls_pki_types::pem::SectionKind;
 
 use super::{Certificates, read};
 use crate::clock::unix_now;
-use crate::options::Config;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 

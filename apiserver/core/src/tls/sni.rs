@@ -3,11 +3,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use kuorum_apiserver_options::sni::SniCertKey;
 use rustls::sign::CertifiedKey;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
-
-use crate::options::sni::SniCertKey;
 
 /// Certificates by name.
 #[derive(Debug, Default)]

@@ -28,7 +28,7 @@ fn member(line: &str) -> (StorageConfig, String) {
     (args.config, warnings)
 }
 
-fn front_end(line: &str) -> (kuorum_apiserver_core::options::Config, String) {
+fn front_end(line: &str) -> (kuorum_apiserver_options::Config, String) {
     let (Command::Apiserver(args), warnings) = parse(line).unwrap_or_else(|error| panic!("{line}: {error}")) else {
         panic!("not a front-end: {line}");
     };

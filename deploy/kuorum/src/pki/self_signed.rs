@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use kuorum_apiserver_core::options::Config;
+use kuorum_apiserver_options::Config;
 use kuorum_files::{MODE_PUBLIC, MODE_SECRET, write_atomic};
 
 use super::ca::{CertificateAuthority, Leaf, Usage};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use kuorum_schema::features::{Features, Gate};
 
-use crate::options::{ConfigError, parse_duration};
+use crate::{ConfigError, parse_duration};
 
 /// Settings of authenticators. `Default` is every flag's default.
 #[derive(Args, Clone, Debug)]

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
+use std::time::SystemTime;
 
 use clap::Args;
-
-use crate::clock::unix_now;
 
 #[derive(Args, Clone, Debug)]
 pub struct ObservabilityOptions {
@@ -24,8 +23,7 @@ pub struct ObservabilityOptions {
 /// The program that runs a front-end. It owns the command line and the log.
 #[derive(Clone)]
 pub struct Process {
-    /// The start time, in seconds since the Unix epoch.
-    pub started: i64,
+    pub started: SystemTime,
     /// The value of each flag. URLs may contain credentials.
     pub flags: BTreeMap<String, String>,
     /// Sets the log level from a verbosity of klog.
@@ -34,7 +32,7 @@ pub struct Process {
 
 impl Default for Process {
     fn default() -> Self {
-        Process { started: unix_now(), flags: BTreeMap::new(), set_verbosity: None }
+        Process { started: SystemTime::now(), flags: BTreeMap::new(), set_verbosity: None }
     }
 }
 

@@ -6,7 +6,7 @@ use clap::Args;
 use kuorum_certificates::ciphers;
 
 use super::sni;
-use crate::options::ConfigError;
+use crate::ConfigError;
 
 /// Upper bound of `--goaway-chance`.
 const GOAWAY_CHANCE_MAX: f64 = 0.02;

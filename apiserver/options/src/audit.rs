@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use kuorum_audit::backend::{BatchConfig, Format, LogConfig, Mode, TruncateConfig};
 
-use crate::options::{ConfigError, parse_duration};
+use crate::{ConfigError, parse_duration};
 
 /// All settings of the audit log. `Default` is every flag's default.
 #[derive(Args, Clone, Debug)]

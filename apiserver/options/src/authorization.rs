@@ -7,7 +7,7 @@ use clap::Args;
 use kuorum_auth::authz::config::{Mode, SetupError, WebhookMode, load};
 use kuorum_auth::authz::webhook::Settings;
 
-use crate::options::{ConfigError, parse_duration};
+use crate::{ConfigError, parse_duration};
 
 /// Settings of authorizers. `Default` is every flag's default.
 #[derive(Args, Clone, Debug)]

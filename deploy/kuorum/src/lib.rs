@@ -1,0 +1,55 @@
+//! The command line: parses the configuration, assembles the components from the other crates and runs one of them.
+//!
+//! It is a library, because Cargo compiles a binary only after all of its dependencies, while one core is idle.
+
+mod cli;
+mod completion;
+mod dev;
+mod drop_in;
+mod files;
+mod kubeconfig;
+mod logging;
+mod manual;
+mod pki;
+mod probe;
+#[cfg(test)]
+mod reference;
+mod servers;
+mod settings;
+mod systemd;
+
+use std::process::ExitCode;
+
+use kuorum_cli::terminal;
+
+/// Runs the command that the arguments and the environment of the process name.
+pub fn run() -> ExitCode {
+    let env = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value))).collect();
+    let invocation = match cli::parse(std::env::args_os().collect(), &env) {
+        Ok(invocation) => invocation,
+        Err(cli::ParseError::Usage(error)) => {
+            // Ignore a broken pipe while printing help.
+            let _ = error.print();
+            return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
+        }
+        Err(cli::ParseError::Settings(error)) => return fail(&error),
+    };
+    match cli::run(invocation) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => fail(&error),
+    }
+}
+
+/// Prints the error chain on one line, omitting causes that an earlier message already includes.
+fn fail(error: &anyhow::Error) -> ExitCode {
+    let mut line = String::new();
+    for cause in error.chain().map(|cause| cause.to_string().replace('\n', " ")) {
+        if line.is_empty() {
+            line = cause;
+        } else if !line.contains(&cause) {
+            line = format!("{line}: {cause}");
+        }
+    }
+    eprintln!("kuorum: {}", terminal::printable(&line));
+    ExitCode::FAILURE
+}
