@@ -87,7 +87,7 @@ impl<'a> ObjectStorage<'a> {
     }
 
     /// Whether [`ObjectStorage::response_json`] can use the encoded object as it is.
-    fn responds_as_encoded(&self) -> bool {
+    pub fn responds_as_encoded(&self) -> bool {
         self.is_storage_version() && !self.request.kind.has_status_by_default()
     }
 

@@ -71,8 +71,11 @@ impl Members {
 
     pub fn insert(&mut self, key: Key, value: Value) -> Option<Value> {
         let (slot, is_new) = self.slot(key);
-        let previous = std::mem::replace(slot, value);
-        (!is_new).then_some(previous)
+        if is_new {
+            *slot = value;
+            return None;
+        }
+        Some(std::mem::replace(slot, value))
     }
 
     pub fn remove(&mut self, key: impl AsKey) -> Option<Value> {
