@@ -1,5 +1,5 @@
 """A cluster with two front-ends, and HTTPS servers behind its Services. For a network namespace: see backends.rs."""
-import base64, http.client, http.server, itertools, json, os, shutil, socket, ssl, subprocess, sys, tempfile, threading, time
+import base64, http.client, http.server, itertools, json, os, re, shutil, socket, ssl, subprocess, sys, tempfile, threading, time
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent.parent
@@ -10,6 +10,8 @@ from oracle import certificate  # noqa: E402
 ADDRESS = "10.99.0.1"
 TOKEN = "secret-of-ann"
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"
+# client-go logs this if the empty first message of a WebSocket arrives before it has created its streams.
+EARLY_MESSAGE = re.compile(r"^E\d{4} .* Unknown stream id \d+, discarding message\n", re.MULTILINE)
 
 
 def until(what, condition, seconds=60):
@@ -72,7 +74,7 @@ class Cluster:
     def kubectl(self, *arguments, code=0, input="", program=None):
         done = subprocess.run(self.command(*arguments, program=program), input=input, capture_output=True, text=True, timeout=120)
         assert done.returncode == code, f"kubectl {arguments}: {done.returncode}: {done.stdout}{done.stderr}"
-        return done.stdout + done.stderr
+        return done.stdout + EARLY_MESSAGE.sub("", done.stderr)
 
 
 class Backend(http.server.ThreadingHTTPServer):
