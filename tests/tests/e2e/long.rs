@@ -1,6 +1,7 @@
-//! The tests that `make test` leaves to `make test-all`: they take minutes, load the whole machine, or need Docker, a
-//! browser, an emulator or real controllers.
+//! The tests that `make test` leaves to `make test-all`: they run whole operational procedures, load the machine, or
+//! need Docker, a browser, an emulator or real controllers.
 
+mod backends;
 mod backup;
 mod backup_faults;
 mod certificate_expiry;
@@ -8,13 +9,22 @@ mod cluster;
 mod compose;
 mod corruption;
 mod deployments;
+mod etcdctl;
 mod failover;
 mod fairness;
 mod histories;
+mod ip_families;
 mod membership;
+mod migration;
 mod prefixes;
 mod recovery;
+mod reencrypt;
 mod resource_limits;
 mod runbooks;
 mod torture;
+mod undo;
 mod undo_controllers;
+mod undo_reading;
+mod undo_safety;
+mod unknown_entries;
+mod upgrades;
