@@ -26,7 +26,7 @@ run: build ## Build and start `kuorum dev`: an API server with a one-member stor
 # `--workspace` resolves features as the tests do, so that `make test` reuses everything that this compiles.
 .PHONY: build
 build: setup-build ## Build the binary
-	@[ -x $(BIN) ] || echo "The first build takes about 15 minutes on two cores."
+	@[ -x $(BIN) ] || echo "The first build takes about 9 minutes on two cores."
 	@KUORUM_PROGRESS=$$(tty <&2 || true) cargo build --release --workspace --bin kuorum
 	@echo "built $(BIN)"
 
