@@ -13,6 +13,8 @@ use crate::mvcc::RevisionEvents;
 
 /// Maximum bytes of events in the ring. It serves only sessions that lag slightly; older events are read from disk.
 const RING_BYTES_MAX: usize = 2 << 20;
+/// How much the ring keeps of what every subscriber has read, for a session that moves here from another member.
+const RING_BYTES_MIN: usize = 128 << 10;
 /// Maximum revisions in the ring. Small events reach this limit before [`RING_BYTES_MAX`].
 const RING_REVISIONS_MAX: usize = 8_192;
 
@@ -65,6 +67,22 @@ struct Ring {
     subscriptions: Vec<Weak<Subscription>>,
 }
 
+impl Ring {
+    fn evict(&mut self) {
+        let subscriptions = self.subscriptions.iter().filter_map(Weak::upgrade);
+        let first_unread = subscriptions.map(|s| s.first_unread.load(Ordering::Relaxed)).min().unwrap_or(u64::MAX);
+        while let Some(oldest) = self.revisions.front() {
+            let bytes_max = if oldest.revision < first_unread { RING_BYTES_MIN } else { RING_BYTES_MAX };
+            if self.bytes <= bytes_max && self.revisions.len() <= RING_REVISIONS_MAX {
+                break;
+            }
+            self.bytes -= revision_bytes(oldest);
+            self.floor = oldest.revision;
+            self.revisions.pop_front();
+        }
+    }
+}
+
 fn revision_bytes(revision: &RevisionEvents) -> usize {
     revision.events.iter().map(|e| e.key.len() + e.value.len() + size_of_val(e)).sum()
 }
@@ -105,11 +123,7 @@ impl Hub {
                 ring.newest = revision.revision;
                 ring.revisions.push_back(Arc::new(revision));
             }
-            while ring.bytes > RING_BYTES_MAX || ring.revisions.len() > RING_REVISIONS_MAX {
-                let Some(oldest) = ring.revisions.pop_front() else { break };
-                ring.bytes -= revision_bytes(&oldest);
-                ring.floor = oldest.revision;
-            }
+            ring.evict();
         }
         self.progress.send_replace(progress);
     }
@@ -226,8 +240,21 @@ mod tests {
     }
 
     #[test]
+    fn large_revisions_stay_only_until_every_subscriber_has_read_them() {
+        let hub = Hub::new(Progress::default());
+        let [fast, slow] = [(); 2].map(|()| hub.subscribe(Bytes::new()));
+        publish(&hub, 1, RING_BYTES_MIN);
+        assert_eq!(revisions(hub.read_after(&fast, 0, usize::MAX)), Some((vec![1], 1)));
+        publish(&hub, 2, 1);
+        assert_eq!(revisions(hub.read_after(&slow, 0, usize::MAX)), Some((vec![1, 2], 2)));
+        publish(&hub, 3, 1);
+        assert_eq!(hub.ring.read().floor, 1);
+    }
+
+    #[test]
     fn the_ring_is_bounded() {
         let hub = Hub::new(Progress::default());
+        let _stalled = hub.subscribe(Bytes::new());
         for revision in 1..=2 * RING_REVISIONS_MAX as u64 {
             publish(&hub, revision, 0);
         }
