@@ -25,6 +25,7 @@ from local_cluster import LocalCluster as LocalCluster
 RELEASE = Path(os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/kuorum-target")) / "release"
 KUORUM = Path(os.environ.get("KUORUM_BIN", RELEASE / "kuorum"))
 LOAD = Path(os.environ.get("KUORUM_LOAD", RELEASE / "kuorum-load"))
+PORT_SHARING = "--permit-port-sharing"
 TOKEN = "measure"
 ENVIRONMENT = {"KUORUM_BIN": str(KUORUM), "KUORUM_CONTROLLERS": "-*"}
 
@@ -86,6 +87,21 @@ class Figures:
 
 
 @dataclass
+class Command:
+    """How to start a process again."""
+
+    words: list[str]
+    directory: Path
+    log: Path
+
+    @staticmethod
+    def of(pid: int) -> "Command":
+        process = Path(f"/proc/{pid}")
+        words, log = (process / "cmdline").read_text().split("\0")[:-1], (process / "fd/2").readlink()
+        return Command(words, (process / "cwd").readlink(), log if log.is_file() else Path(os.devnull))
+
+
+@dataclass
 class Server:
     """Any Kubernetes API server."""
 
@@ -109,14 +125,11 @@ class Server:
         micros = report["server_cpu_us_each"] or 0, report["latency_us"]["p50"], report["latency_us"]["p99"]
         return Figures(report["per_second"], *(time / 1e6 for time in micros))
 
-    def replace_first(self) -> subprocess.Popen[bytes]:
-        """Stops the first process with SIGTERM, and starts its command again once it has ended."""
-        process = Path(f"/proc/{self.pids[0]}")
-        command, directory = (process / "cmdline").read_text().split("\0")[:-1], (process / "cwd").readlink()
-        with open(os.pidfd_open(self.pids[0])) as ended:
-            os.kill(self.pids[0], signal.SIGTERM)
-            select.select([ended], [], [])
-        started = subprocess.Popen(command, cwd=directory, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    def start_first(self, command: Command, environment: dict[str, str]) -> subprocess.Popen[bytes]:
+        """Starts the successor of the first process."""
+        with command.log.open("a") as log:
+            started = subprocess.Popen(command.words, cwd=command.directory, env={**os.environ, **environment},
+                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self.pids[0] = started.pid
         return started
 
@@ -136,17 +149,31 @@ class Server:
         return [int(re.findall(rf"\n{key}:\s+(\d+)", Path(f"/proc/{pid}/{file}").read_text())[0]) * 1024 / 1e6 for pid in self.pids]
 
 
+def rsa_serving_flags(pki: Path) -> list[str]:
+    """Creates a cluster's CA, and a serving certificate with kubeadm's default key."""
+    run(KUORUM, "pki", "init", "--dir", pki)
+    run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-noenc", "-subj", "/CN=kube-apiserver",
+        "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE",
+        "-CA", pki / "ca.crt", "-CAkey", pki / "ca.key", "-out", pki / "rsa.crt", "-keyout", pki / "rsa.key")
+    return [f"--tls-cert-file={pki}/rsa.crt", f"--tls-private-key-file={pki}/rsa.key"]
+
+
 class Cluster(Server):
     """Front-ends without controllers and three members, for a `with` block. The front-ends come first in `pids`."""
 
-    def __init__(self, front_ends: int = 1) -> None:
+    def __init__(self, front_ends: int = 1, *, rsa: bool = False, port_sharing: bool = False) -> None:
+        """`rsa` chooses the serving key. `port_sharing` applies if this release of kuorum has it."""
         self.directory = Path(tempfile.mkdtemp(prefix="kuorum-measure-"))
         tokens = self.directory / "tokens.csv"
         tokens.write_text(f'{TOKEN},measure,measure,"system:masters"\n')
         port = self.base_port = free_ports()
         self.url = f"https://127.0.0.1:{port + 1}"
         self.tls = ssl._create_unverified_context()
-        flags = f"--token-auth-file={tokens}", "--disable-admission-plugins=ServiceAccount", "--service-cluster-ip-range=10.0.0.0/16"
+        flags = [f"--token-auth-file={tokens}", "--disable-admission-plugins=ServiceAccount", "--service-cluster-ip-range=10.0.0.0/16"]
+        if rsa:
+            flags += rsa_serving_flags(self.directory / "pki")
+        if port_sharing and PORT_SHARING in run(KUORUM, "apiserver", "--help"):
+            flags.append(f"{PORT_SHARING}=true")
         self.processes = LocalCluster(self.directory, base_port=port, front_ends=front_ends, flags=flags, environment=ENVIRONMENT)
         files = sorted(self.directory.glob("*-[0-9].pid"))
         super().__init__(self.directory / "kubeconfig-1", [int(file.read_text()) for file in files])
@@ -157,14 +184,18 @@ class Cluster(Server):
     def __exit__(self, *_: object) -> None:
         self.processes.stop(purge=True)
 
-    def replace_first(self) -> subprocess.Popen[bytes]:
-        started = super().replace_first()
+    def start_first(self, command: Command, environment: dict[str, str]) -> subprocess.Popen[bytes]:
+        started = super().start_first(command, environment)
         (self.directory / "apiserver-1.pid").write_text(str(started.pid))
         return started
 
     def restart_front_end(self) -> float:
         """Returns the seconds from its start until it is ready."""
-        process, began = self.replace_first(), time.monotonic()
+        command = Command.of(self.pids[0])
+        with open(os.pidfd_open(self.pids[0])) as ended:
+            os.kill(self.pids[0], signal.SIGTERM)
+            select.select([ended], [], [])
+        process, began = self.start_first(command, {}), time.monotonic()
         while process.poll() is None:
             try:
                 self.request("/readyz")

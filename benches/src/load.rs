@@ -4,6 +4,7 @@
 pub mod args;
 pub mod client;
 pub mod counters;
+pub mod events;
 pub mod fairness;
 pub mod fanout;
 pub mod flood;
@@ -15,7 +16,6 @@ pub mod objects;
 pub mod pace;
 pub mod plot;
 pub mod protobuf;
-pub mod reflector;
 pub mod report;
 pub mod row;
 pub mod run;

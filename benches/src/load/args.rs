@@ -35,6 +35,9 @@ pub struct Args {
     /// counted from the scheduled start. 0 is the closed loop: each worker sends after its last response.
     #[arg(long, default_value_t = 0.0)]
     pub rate: f64,
+    /// The requests of `traffic` arrive independently of each other, at a mean of --rate.
+    #[arg(long)]
+    pub poisson: bool,
     /// The kind of object that the scenarios create, get and list.
     #[arg(long, value_enum, default_value_t = ObjectKind::Configmap)]
     pub kind: ObjectKind,
@@ -71,15 +74,20 @@ pub struct Args {
     /// Pods that each node of `kubelets` has at the start.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(7..=110))]
     pub pods_per_node: u32,
-    /// The server's client CA (PEM), to issue each kubelet a certificate. Without it, kubelets act as the kubeconfig's
-    /// user.
+    /// Each node of `kubelets` also has a kube-proxy, with its own connection and four watches.
+    #[arg(long)]
+    pub kube_proxy: bool,
+    /// The server's client CA (PEM), to issue certificates to the clients of `kubelets`. As kubeadm does, it then binds
+    /// the group kubeadm:cluster-admins to cluster-admin. Without it, they act as the kubeconfig's user.
     #[arg(long, requires = "ca_key")]
     pub ca_cert: Option<PathBuf>,
     /// The private key of --ca-cert (PKCS #8, PEM).
     #[arg(long, requires = "ca_cert")]
     pub ca_key: Option<PathBuf>,
     /// Runs `kubelets` until the standard input ends, for a script that injects faults. It prints one line of JSON when
-    /// the load begins, and one for each line that it reads, with the figures since the previous one.
+    /// the load begins, and one for each line that it reads, with the figures of the current phase. An empty line ends
+    /// the phase, and `status` does not. These add clients to it: `agents COUNT` list all Pods in a loop, `pause SECONDS`
+    /// is an informer that stops reading, and `resume VERSION` is one that begins at an old resourceVersion.
     #[arg(long, conflicts_with_all = ["seconds", "json", "plot", "pids"])]
     pub phases: bool,
     /// Process ids of the servers: their CPU time and peak memory go into the report (Linux, same machine).

@@ -18,6 +18,14 @@ const WINDOW_BYTES: u32 = 8 << 20;
 /// The read buffer size. Without it, rustls reads only 4 KiB per system call.
 const READ_BYTES: usize = 64 << 10;
 
+pub type Tls = tokio_rustls::client::TlsStream<BufReader<TcpStream>>;
+
+pub async fn tls_handshake(target: &Target, tcp: TcpStream) -> Result<Tls> {
+    tcp.set_nodelay(true)?;
+    let tcp = BufReader::with_capacity(READ_BYTES, tcp);
+    Ok(TlsConnector::from(target.tls.clone()).connect(target.server_name.clone(), tcp).await?)
+}
+
 /// One connection; clones share it.
 #[derive(Clone)]
 pub struct Client {
@@ -32,14 +40,14 @@ pub struct Client {
 impl Client {
     pub async fn connect(target: &Target) -> Result<Client> {
         let tcp = TcpStream::connect(&target.authority).await.with_context(|| target.authority.clone())?;
-        tcp.set_nodelay(true)?;
-        let tcp = BufReader::with_capacity(READ_BYTES, tcp);
-        let tls = TlsConnector::from(target.tls.clone()).connect(target.server_name.clone(), tcp).await?;
-        let (sender, connection) = http2::Builder::new(TokioExecutor::new())
-            .initial_stream_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(4 * WINDOW_BYTES)
-            .handshake(TokioIo::new(tls))
-            .await?;
+        let mut settings = http2::Builder::new(TokioExecutor::new());
+        settings.initial_stream_window_size(WINDOW_BYTES).initial_connection_window_size(4 * WINDOW_BYTES);
+        Client::over(target, tls_handshake(target, tcp).await?, settings).await
+    }
+
+    /// Begins HTTP/2 on a connection to `target`.
+    pub async fn over(target: &Target, tls: Tls, settings: http2::Builder<TokioExecutor>) -> Result<Client> {
+        let (sender, connection) = settings.handshake(TokioIo::new(tls)).await?;
         tokio::spawn(connection);
         Ok(Client { target: target.clone(), user: None, headers: HeaderMap::new(), sender })
     }

@@ -32,11 +32,13 @@ impl Counters {
                 self.bytes += bytes;
                 record(&mut self.latency_us, latency);
             }
-            Err(error) => {
-                self.failed += 1;
-                self.first_failure.get_or_insert_with(|| format!("{error:#}"));
-            }
+            Err(error) => self.count_failure(&error),
         }
+    }
+
+    pub fn count_failure(&mut self, error: &anyhow::Error) {
+        self.failed += 1;
+        self.first_failure.get_or_insert_with(|| format!("{error:#}"));
     }
 
     pub fn merge(&mut self, other: Counters) {

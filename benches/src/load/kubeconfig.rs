@@ -28,11 +28,16 @@ pub struct Target {
 pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
 impl Target {
-    /// Returns the same server for another user. As in client-go, its connections do not resume TLS sessions.
+    /// Returns the same server for another user.
     pub fn with_identity(&self, identity: Identity) -> Result<Target> {
-        let mut tls = tls_config(self.roots.clone(), Some(identity))?;
-        tls.resumption = Resumption::disabled();
-        Ok(Target { tls: Arc::new(tls), authorization: None, ..self.clone() })
+        let tls = Arc::new(tls_config(self.roots.clone(), Some(identity))?);
+        Ok(Target { tls, authorization: None, ..self.clone() })
+    }
+
+    /// Returns the same server for the user of a bearer token.
+    pub fn with_token(&self, token: &str) -> Result<Target> {
+        let tls = Arc::new(tls_config(self.roots.clone(), None)?);
+        Ok(Target { tls, authorization: Some(bearer(token)?), ..self.clone() })
     }
 }
 
@@ -71,15 +76,14 @@ pub fn read(path: &Path) -> Result<Target> {
     };
     let roots = Arc::new(roots);
     let tls = tls_config(roots.clone(), identity)?;
-    let authorization = match user["token"].as_str() {
-        Some(token) => {
-            let mut value = HeaderValue::from_str(&format!("Bearer {token}"))?;
-            value.set_sensitive(true);
-            Some(value)
-        }
-        None => None,
-    };
+    let authorization = user["token"].as_str().map(bearer).transpose()?;
     Ok(Target { authority, server_name: ServerName::try_from(host)?, tls: Arc::new(tls), roots, authorization })
+}
+
+fn bearer(token: &str) -> Result<HeaderValue> {
+    let mut value = HeaderValue::from_str(&format!("Bearer {token}"))?;
+    value.set_sensitive(true);
+    Ok(value)
 }
 
 fn tls_config(roots: Arc<RootCertStore>, identity: Option<Identity>) -> Result<ClientConfig> {
@@ -91,6 +95,8 @@ fn tls_config(roots: Arc<RootCertStore>, identity: Option<Identity>) -> Result<C
         None => builder.with_no_client_auth(),
     };
     tls.alpn_protocols = vec![b"h2".to_vec()];
+    // client-go has no session cache.
+    tls.resumption = Resumption::disabled();
     Ok(tls)
 }
 

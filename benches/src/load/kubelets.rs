@@ -1,40 +1,56 @@
 //! The `kubelets` scenario: a cluster whose size and rates are in the proportions of Kubernetes' official limits. With
-//! 5,000 nodes it has 150,000 Pods and 90,000 watches, and each second 500 Lease renewals, 300 status patches and 20 new
-//! Pods. Beside the kubelets, a user reads Pods.
+//! 5,000 nodes it has 150,000 Pods and 90,000 watches, and each second 500 Lease renewals, 300 status patches, 70
+//! TokenRequests, 50 Events and 20 new Pods. Beside the kubelets there are two controllers, a user and an administrator.
 //!
-//! Requests start on schedule, and their latency counts from then. The report's own figures are those of the writes.
+//! All of them dial, retry, back off and list again as client-go does, but accept no compression. A request's latency
+//! includes client-go's retries, and it fails if its caller sees an error. The report's own figures are the writes'.
 
+mod administrator;
 mod cluster;
+mod controller;
+mod daemonset;
+mod failure;
+mod heartbeat;
 mod identity;
 mod kubelet;
+mod late;
+mod phase;
+mod reflector;
+mod rest;
+mod schedule;
 mod statistics;
+mod transport;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use http::Method;
 use serde_json::json;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::sync::oneshot;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{sleep, timeout};
 
 use super::client::Client;
 use super::counters::Counters;
 use super::kubeconfig::Target;
+use super::lease::Lease;
 use super::meter::Meter;
 use super::protobuf::MEDIA_TYPE;
 use super::run::Run;
 use cluster::Cluster;
-use identity::NodeCa;
-use kubelet::{Connection, Kubelet};
-use statistics::{Operation, Statistics};
+use controller::Controller;
+use heartbeat::Heartbeat;
+use identity::{ADMINISTRATORS, CONTROLLERS, ClientCa, Users};
+use kubelet::Kubelet;
+use phase::Role;
+use rest::Rest;
+use schedule::Schedule;
+use statistics::Statistics;
 
 /// How many kubelets start at a time.
 const STARTS_MAX: usize = 16;
-/// The time between lists of a namespace, and between lists of all Pods.
-const NAMESPACE_LIST_INTERVAL: Duration = Duration::from_secs(5);
-const CLUSTER_LIST_INTERVAL: Duration = Duration::from_secs(25);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub async fn run(
     run: &Run,
@@ -43,108 +59,104 @@ pub async fn run(
     meter: &mut Meter,
     notes: &mut Vec<String>,
 ) -> Result<Counters> {
-    let began = Instant::now();
+    let (began, client) = (Instant::now(), &mut clients[0].clone());
     let ca = run.args.ca_cert.as_deref().zip(run.args.ca_key.as_deref());
-    let ca = ca.map(|(cert, key)| NodeCa::read(cert, key)).transpose()?;
-    let cluster = Cluster::new(run)?;
-    let pod_bytes = cluster.populate(run, clients).await?;
-    let populated = began.elapsed();
+    let ca = ca.map(|(cert, key)| ClientCa::read(cert, key)).transpose()?;
+    let cluster = Arc::new(Cluster::new(run)?);
+    let statistics = Arc::new(Statistics::new(cluster.nodes, cluster.populate(run, clients).await?));
+    let users = Users { target: target.clone(), ca, statistics: statistics.clone() };
+    users.grant_permissions(client, &cluster).await?;
+    let agent = if run.args.phases { Some(users.agent(client, &cluster).await?) } else { None };
+    let (pod_bytes, populated) = (client.get(&cluster.pod(0)).await?, began.elapsed());
 
-    let statistics = Arc::new(Statistics::default());
-    run.progress.reset();
-    run.progress.set_message("starting kubelets");
-    let start = async |node| {
-        let name = cluster.node_name(node);
-        let target = ca.as_ref().map_or_else(|| Ok(target.clone()), |ca| target.with_identity(ca.issue(&name)?))?;
-        let kubelet = Kubelet::start(&name, target, cluster.watches(node), &statistics).await;
-        run.progress.inc(1);
-        kubelet.with_context(|| format!("{name} did not start"))
-    };
-    let kubelets = stream::iter(0..cluster.nodes).map(start).buffered(STARTS_MAX).try_collect().await?;
-    let started = began.elapsed() - populated;
-
-    let load = Arc::new(Load { cluster, kubelets, user: Connection::new(target.clone()), statistics });
-    load.statistics.end_phase();
+    let mut threads = start_control_plane(client, &cluster, &users).await?;
+    let (kubelets, heartbeats) = start_kubelets(run, &cluster, &users).await?;
+    let watches = kubelets.iter().map(|kubelet| kubelet.informers.len()).sum::<usize>() + CONTROLLERS.len();
+    statistics.begin_load();
     meter.restart()?;
-    let _schedules = load.start(run.args.rate);
-    if run.args.phases {
-        let seconds = json!({"populate": populated.as_secs_f64(), "start": started.as_secs_f64()});
-        println!("{}", json!({"pod_bytes": pod_bytes, "seconds": seconds}));
-        while tokio::task::spawn_blocking(|| std::io::stdin().read_line(&mut String::new())).await?? > 0 {
-            println!("{}", load.statistics.end_phase().json());
-        }
+    let spacing = heartbeat::INTERVAL / run.args.nodes;
+    let mut tasks: JoinSet<()> = (0..).zip(heartbeats).map(|(n, heartbeat)| heartbeat.run(spacing * n)).collect();
+    let schedule = Arc::new(Schedule { cluster, kubelets, user: users.own(Role::User) });
+    tasks.spawn(schedule.clone().run_kubelets());
+    threads.push(Thread::spawn(schedule.run_user(run.args.rate))?);
+
+    if let Some(agent) = agent {
+        let seconds =
+            json!({"populate": populated.as_secs_f64(), "start": (began.elapsed() - populated).as_secs_f64()});
+        println!("{}", json!({"pod_bytes": pod_bytes, "watches": watches, "seconds": seconds}));
+        serve_commands(&users, &agent).await?;
     } else {
         sleep(Duration::try_from_secs_f64(run.args.seconds)?).await;
     }
-    let phase = load.statistics.end_phase();
+    let phase = statistics.end_phase();
     notes.extend(phase.lines());
     Ok(phase.into_writes())
 }
 
-struct Load {
-    cluster: Cluster,
-    kubelets: Vec<Kubelet>,
-    /// The connection of the kubeconfig's user, who creates and reads Pods.
-    user: Connection,
-    statistics: Arc<Statistics>,
+async fn start_control_plane(client: &Client, cluster: &Cluster, users: &Users) -> Result<Vec<Thread>> {
+    let rest = users.named(Role::Administrator, "kubernetes-admin", Some(ADMINISTRATORS))?;
+    let mut threads = vec![Thread::spawn(administrator::run(rest, cluster.namespace(0)))?];
+    let client = &mut client.clone().with_header("accept", MEDIA_TYPE);
+    for name in CONTROLLERS {
+        let lease = Lease::create(client, "kube-system", &cluster.name(name)).await?;
+        let rest = users.named(Role::Controller, &format!("system:{name}"), None)?;
+        threads.push(Thread::spawn(Controller { rest, lease }.run())?);
+    }
+    Ok(threads)
 }
 
-impl Load {
-    /// Sends requests until the result is dropped.
-    fn start(self: &Arc<Self>, pods_per_second: f64) -> JoinSet<()> {
-        let per_node = |seconds: f64| Duration::from_secs_f64(seconds / self.cluster.nodes as f64);
-        let schedules = [
-            (Operation::RenewLease, per_node(10.0)),
-            (Operation::PatchPodStatus, per_node(5000.0 / 300.0)),
-            (Operation::PatchNodeStatus, per_node(300.0)),
-            (Operation::CreatePod, Duration::try_from_secs_f64(pods_per_second.recip()).unwrap_or(per_node(250.0))),
-            (Operation::GetPod, per_node(100.0)),
-            (Operation::ListNamespace, NAMESPACE_LIST_INTERVAL),
-            (Operation::ListCluster, CLUSTER_LIST_INTERVAL),
-        ];
-        schedules.into_iter().map(|(operation, interval)| self.clone().repeat(operation, interval)).collect()
-    }
+async fn start_kubelets(run: &Run, cluster: &Arc<Cluster>, users: &Users) -> Result<(Vec<Kubelet>, Vec<Heartbeat>)> {
+    run.progress.reset();
+    run.progress.set_message("starting kubelets");
+    let proxy = run.args.kube_proxy.then(|| users.named(Role::KubeProxy, "system:kube-proxy", None)).transpose()?;
+    let start = async |node| {
+        let name = cluster.node_name(node);
+        let rest = users.named(Role::Kubelet, &format!("system:node:{name}"), Some("system:nodes"))?;
+        let start = Kubelet::start(cluster.clone(), node, rest, proxy.as_ref().map(Rest::new_process));
+        let result = timeout(START_TIMEOUT, start).await.with_context(|| users.statistics.watch_failure());
+        run.progress.inc(1);
+        result.flatten().with_context(|| format!("{name} did not start"))
+    };
+    stream::iter(0..cluster.nodes).map(start).buffered(STARTS_MAX).try_collect().await
+}
 
-    async fn repeat(self: Arc<Self>, operation: Operation, interval: Duration) {
-        // The offset keeps the rare requests away from the boundaries of phases.
-        let mut due = Instant::now() + interval / 5;
-        for n in 0.. {
-            sleep_until(due).await;
-            let load = self.clone();
-            tokio::spawn(async move {
-                let result = timeout(operation.timeout(), load.send(operation, n)).await;
-                load.statistics.count(operation, due.elapsed(), result.context("timeout").flatten());
-            });
-            due += interval;
+/// Runs the commands that the help of `--phases` describes.
+async fn serve_commands(users: &Users, agent: &Rest) -> Result<()> {
+    let late_watcher = || users.named(Role::LateWatcher, "system:kube-scheduler", None);
+    let mut threads = Vec::new();
+    while let Some(line) = spawn_blocking(|| std::io::stdin().lines().next()).await?.transpose()? {
+        let figures = users.statistics.json();
+        match line.split_once(' ').unwrap_or((line.as_str(), "")) {
+            ("", "") => {
+                threads.clear();
+                users.statistics.end_phase();
+            }
+            ("status", "") => {}
+            ("agents", count) => threads.push(Thread::spawn(daemonset::run(agent.clone(), count.parse()?))?),
+            ("pause", seconds) => {
+                let duration = Duration::try_from_secs_f64(seconds.parse()?)?;
+                threads.push(Thread::spawn(late::pause(late_watcher()?, duration))?);
+            }
+            ("resume", version) => threads.push(Thread::spawn(late::resume(late_watcher()?, version.parse()?))?),
+            _ => bail!("unknown command {line:?}"),
         }
+        println!("{figures}");
     }
+    Ok(())
+}
 
-    /// Sends the n-th request of an operation. The nodes take turns.
-    async fn send(&self, operation: Operation, n: u64) -> Result<u64> {
-        let (cluster, statistics) = (&self.cluster, &self.statistics);
-        let (kubelet, pod) = (&self.kubelets[(n % cluster.nodes) as usize], n % cluster.pods);
-        match operation {
-            Operation::RenewLease => kubelet.renew_lease(statistics).await,
-            Operation::PatchNodeStatus => kubelet.patch_node_status().await,
-            Operation::PatchPodStatus => {
-                let path = cluster.pod(pod);
-                statistics.expect_event(cluster::pod_name(pod), kubelet.patch_pod_status(&path, n)).await
-            }
-            Operation::CreatePod => {
-                statistics.expect_event(cluster::pod_name(cluster.pods + n), self.create_pod(n)).await
-            }
-            Operation::GetPod => self.user.client().await?.get(&cluster.pod(rand::random_range(0..cluster.pods))).await,
-            Operation::ListNamespace => {
-                let path = cluster.pods_beside(rand::random_range(0..cluster.pods));
-                self.user.client().await?.get(&path).await
-            }
-            Operation::ListCluster => self.user.client().await?.get("/api/v1/pods").await,
-        }
-    }
+/// Runs clients apart from the kubelets, so that neither's work counts as the other's latency. Dropping it ends them and
+/// closes their connections.
+struct Thread {
+    _stop: oneshot::Sender<()>,
+}
 
-    async fn create_pod(&self, n: u64) -> Result<u64> {
-        let pod = self.cluster.pods + n;
-        let (path, body) = (self.cluster.pods_beside(pod), self.cluster.manifest(pod));
-        Ok(self.user.client().await?.fetch(Method::POST, &path, MEDIA_TYPE, body).await?.len() as u64)
+impl Thread {
+    fn spawn(clients: impl Future<Output = ()> + Send + 'static) -> Result<Thread> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let (stop, stopped) = oneshot::channel();
+        runtime.spawn(clients);
+        std::thread::spawn(move || runtime.block_on(stopped));
+        Ok(Thread { _stop: stop })
     }
 }

@@ -15,9 +15,9 @@ const API_VERSION: &str = "coordination.k8s.io/v1";
 
 /// Its methods take a client that accepts protobuf.
 pub struct Lease {
-    path: String,
-    /// The last response, unless a renewal has failed since.
-    latest: Option<Bytes>,
+    pub path: String,
+    /// A copy of the last response, which itself would keep the connection's whole read buffer alive.
+    latest: Vec<u8>,
 }
 
 impl Lease {
@@ -28,28 +28,29 @@ impl Lease {
             "spec": {"holderIdentity": holder, "leaseDurationSeconds": 40, "renewTime": now().to_rfc3339_micro()},
         }))?;
         let latest = client.fetch(Method::POST, &collection, MEDIA_TYPE, lease).await?;
-        Ok(Lease { path: format!("{collection}/{holder}"), latest: Some(latest) })
+        Ok(Lease { path: format!("{collection}/{holder}"), latest: latest.to_vec() })
     }
 
     /// Returns the size of the response in bytes.
     pub async fn renew(&mut self, client: &mut Client) -> Result<u64> {
-        let latest = match self.latest.take() {
-            Some(latest) => latest,
-            None => client.fetch(Method::GET, &self.path, "", Bytes::new()).await?,
-        };
-        let response = client.fetch(Method::PUT, &self.path, MEDIA_TYPE, renewed(&latest)?).await?;
-        // The response itself would keep the connection's whole read buffer alive.
-        self.latest = Some(Bytes::copy_from_slice(&response));
+        let response = client.fetch(Method::PUT, &self.path, MEDIA_TYPE, self.renewed()?).await?;
+        self.set(&response);
         Ok(response.len() as u64)
     }
-}
 
-fn renewed(body: &[u8]) -> Result<Bytes> {
-    let schema = catalog().kind("coordination.k8s.io", "v1", "Lease").context("Lease is not built in")?;
-    let mut lease = decode(decode_envelope(body)?.raw, &schema)?;
-    lease["spec"]["renewTime"] = now().to_rfc3339_micro().into();
-    let (mut message, mut body) = (Vec::new(), Vec::new());
-    encode(&lease, &schema, &mut message);
-    wrap_in_envelope(API_VERSION, "Lease", &message, &mut body);
-    Ok(body.into())
+    /// Takes the Lease that the server has returned.
+    pub fn set(&mut self, response: &[u8]) {
+        response.clone_into(&mut self.latest);
+    }
+
+    /// Returns the body of the next renewal.
+    pub fn renewed(&self) -> Result<Bytes> {
+        let schema = catalog().kind("coordination.k8s.io", "v1", "Lease").context("Lease is not built in")?;
+        let mut lease = decode(decode_envelope(&self.latest)?.raw, &schema)?;
+        lease["spec"]["renewTime"] = now().to_rfc3339_micro().into();
+        let (mut message, mut body) = (Vec::new(), Vec::new());
+        encode(&lease, &schema, &mut message);
+        wrap_in_envelope(API_VERSION, "Lease", &message, &mut body);
+        Ok(body.into())
+    }
 }

@@ -1,7 +1,7 @@
 //! Kubernetes' protobuf encoding for a client that shares its cores with the server: of a response, it reads only the
-//! name and the resourceVersion.
+//! metadata that it needs.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use bytes::{Buf as _, Bytes, BytesMut};
 use kuorum_schema::{catalog, codec, protobuf};
 use prost::Message;
@@ -24,6 +24,8 @@ pub fn encode(object: &serde_json::Value) -> Result<Bytes> {
 pub struct Metadata {
     #[prost(string, tag = "1")]
     pub name: String,
+    #[prost(string, tag = "5")]
+    pub uid: String,
     #[prost(string, tag = "6")]
     pub resource_version: String,
 }
@@ -37,6 +39,43 @@ struct Object {
 /// Returns the metadata of the object in a response or an event.
 pub fn metadata(body: &[u8]) -> Result<Metadata> {
     Ok(Object::decode(protobuf::decode_envelope(body)?.raw)?.metadata)
+}
+
+#[derive(Message)]
+pub struct ListMetadata {
+    #[prost(string, tag = "2")]
+    pub resource_version: String,
+    #[prost(string, tag = "3")]
+    pub continue_token: String,
+}
+
+/// Returns the metadata of a list from the `head` of a response of `bytes`. Servers write fields in order.
+pub fn list_metadata(head: &[u8], bytes: u64) -> Result<ListMetadata> {
+    let (type_length, rest) = field(head.strip_prefix(b"k8s\0").context("a list is not in protobuf")?, 1)?;
+    let (list_length, list) = field(rest.get(type_length..).unwrap_or_default(), 2)?;
+    ensure!(bytes >= (head.len() - list.len()).saturating_add(list_length) as u64, "a list is truncated");
+    let (length, metadata) = field(list, 1)?;
+    Ok(ListMetadata::decode(metadata.get(..length).context("a list's metadata is too long")?)?)
+}
+
+/// Returns the length of the length-delimited field that begins `message`, and the bytes from its value on.
+fn field(message: &[u8], number: u8) -> Result<(usize, &[u8])> {
+    let mut rest = message.strip_prefix(&[(number << 3) | 2]).context("a list has an unexpected field")?;
+    Ok((prost::decode_length_delimiter(&mut rest)?, rest))
+}
+
+/// The error of a response or of an ERROR event.
+#[derive(Message, thiserror::Error)]
+#[error("{code}: {message}")]
+pub struct Status {
+    #[prost(string, tag = "3")]
+    pub message: String,
+    #[prost(uint32, tag = "6")]
+    pub code: u32,
+}
+
+pub fn status(body: &[u8]) -> Result<Status> {
+    Ok(Status::decode(protobuf::decode_envelope(body)?.raw)?)
 }
 
 #[derive(Message)]

@@ -22,6 +22,8 @@ pub enum Row {
     UpdatePod,
     /// PUT of a Lease in protobuf.
     RenewLease,
+    /// GET of a Lease in protobuf.
+    GetLease,
     /// Server-side apply that creates a Deployment. It needs a new --namespace.
     ApplyNewDeployment,
     /// Server-side apply that changes a Deployment's images.

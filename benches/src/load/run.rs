@@ -75,7 +75,8 @@ pub async fn drive(
     concurrency: u32,
     requests: &Arc<impl Requests>,
 ) -> Result<Counters> {
-    let pace = Arc::new(Pace::new(run.args.requests, run.args.seconds, run.args.rate));
+    let pace = Pace::new(run.args.requests, run.args.seconds, run.args.rate);
+    let pace = Arc::new(if run.args.poisson { pace.poisson() } else { pace });
     let workers: Vec<_> = (0..concurrency as usize)
         .map(|i| {
             let (run, pace, mut client) = (run.clone(), pace.clone(), clients[i % clients.len()].clone());

@@ -30,6 +30,11 @@ impl Requests for Run {
 /// Prepares the server, runs the scenario and returns the report.
 pub async fn run(args: Args, target: Target) -> Result<Report> {
     ensure!(!args.phases || args.scenario == Scenario::Kubelets, "only kubelets has --phases");
+    ensure!(!args.kube_proxy || args.scenario == Scenario::Kubelets, "only kubelets has --kube-proxy");
+    ensure!(
+        !args.poisson || (args.scenario == Scenario::Traffic && args.rate > 0.0),
+        "--poisson needs traffic at a --rate"
+    );
     let mut clients = Vec::new();
     let concurrency = if args.scenario == Scenario::CreateOneAtATime { 1 } else { args.concurrency };
     for _ in 0..args.connections.min(concurrency) {

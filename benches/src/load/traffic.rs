@@ -35,7 +35,7 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mu
     let watchers = watchers::start(target, &mut clients[0].clone(), &fixtures, row, count).await?;
     let clients: Vec<_> = clients.iter().cloned().map(|client| row.with_headers(client)).collect();
     let mut leases = VecDeque::new();
-    if row == Row::RenewLease {
+    if matches!(row, Row::RenewLease | Row::GetLease) {
         for n in 0..run.args.concurrency {
             let holder = format!("holder-{}-{n}", run.tag);
             leases.push_back(Lease::create(&mut clients[0].clone(), &run.args.namespace, &holder).await?);
@@ -57,7 +57,7 @@ struct Traffic {
     fixtures: Fixtures,
     /// Makes this run's writes differ from those of earlier runs, so that each is a change.
     salt: u32,
-    /// The Leases that no worker is renewing.
+    /// The Leases that no worker is using.
     leases: Mutex<VecDeque<Lease>>,
 }
 
@@ -77,7 +77,7 @@ impl Requests for Traffic {
                 let path = format!("{}?gracePeriodSeconds=0", fixtures.pod(self.count.max(PODS) - 1 - n));
                 Ok(client.fetch(Method::DELETE, &path, "", Bytes::new()).await?.len() as u64)
             }
-            Row::RenewLease => self.renew_lease(client).await,
+            Row::RenewLease | Row::GetLease => self.use_lease(client).await,
             Row::ApplyNewDeployment => fixtures.apply_deployment(client, n, FIRST_TAG).await,
             Row::ApplyChangedDeployment => fixtures.apply_deployment(client, n % DEPLOYMENTS, &tag).await,
             Row::ApplyUnchangedDeployment => fixtures.apply_deployment(client, n % DEPLOYMENTS, FIRST_TAG).await,
@@ -107,9 +107,9 @@ impl Requests for Traffic {
 }
 
 impl Traffic {
-    async fn renew_lease(&self, client: &mut Client) -> Result<u64> {
+    async fn use_lease(&self, client: &mut Client) -> Result<u64> {
         let mut lease = self.leases.lock().pop_front().context("each worker has a Lease")?;
-        let result = lease.renew(client).await;
+        let result = if self.row == Row::GetLease { client.get(&lease.path).await } else { lease.renew(client).await };
         self.leases.lock().push_back(lease);
         result
     }

@@ -4,6 +4,7 @@
 use std::time::UNIX_EPOCH;
 
 use anyhow::Result;
+use bytes::Bytes;
 use http::Method;
 use kuorum_schema::time::Timestamp;
 use serde_json::{Value, json};
@@ -66,8 +67,9 @@ impl PodSpec<'_> {
     }
 }
 
-/// Reports that a Pod's first containers run, as its kubelet does. Each `change` gives another status.
-pub async fn patch_pod_status(client: &mut Client, pod: &str, containers: usize, change: u64) -> Result<u64> {
+/// Returns the strategic merge patch by which a kubelet reports that a Pod's first containers run. Each `change` gives
+/// another status.
+pub fn pod_status(containers: usize, change: u64) -> Bytes {
     let since = "2026-01-01T00:00:00Z";
     let conditions = ["Initialized", "ContainersReady", "Ready"]
         .map(|condition| json!({"type": condition, "status": "True", "lastTransitionTime": since}));
@@ -80,13 +82,13 @@ pub async fn patch_pod_status(client: &mut Client, pod: &str, containers: usize,
     let statuses: Vec<_> = CONTAINERS.iter().take(containers).map(status).collect();
     let status = json!({"phase": "Running", "hostIP": "192.0.2.1", "podIP": "10.244.0.7", "startTime": since,
  "conditions": conditions, "containerStatuses": statuses});
-    patch_status(client, pod, status).await
+    json!({"status": status}).to_string().into()
 }
 
-/// Sends a strategic merge patch of an object's status, and returns the size of the response in bytes.
-pub async fn patch_status(client: &mut Client, object: &str, status: Value) -> Result<u64> {
-    let (path, patch) = (format!("{object}/status"), json!({"status": status}).to_string());
-    Ok(client.fetch(Method::PATCH, &path, "application/strategic-merge-patch+json", patch.into()).await?.len() as u64)
+/// Sends [`pod_status`], and returns the size of the response in bytes.
+pub async fn patch_pod_status(client: &mut Client, pod: &str, containers: usize, change: u64) -> Result<u64> {
+    let (path, patch) = (format!("{pod}/status"), pod_status(containers, change));
+    Ok(client.fetch(Method::PATCH, &path, "application/strategic-merge-patch+json", patch).await?.len() as u64)
 }
 
 /// A CRD in two versions, with a keyed list, a pattern, a default and a CEL rule.

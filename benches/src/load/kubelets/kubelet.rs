@@ -1,154 +1,160 @@
-//! One simulated kubelet: its connection, its watches and its writes.
+//! One simulated kubelet: its watches, and its writes with their retries.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
+use bytes::Bytes;
+use futures_util::future::join_all;
 use http::Method;
 use serde_json::json;
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use super::cluster::CONTAINERS;
-use super::statistics::Statistics;
-use crate::load::client::Client;
-use crate::load::kubeconfig::Target;
+use super::cluster::{CONTAINERS, Cluster, pod_name};
+use super::failure::Failure;
+use super::heartbeat::Heartbeat;
+use super::phase::Operation;
+use super::reflector::{Reflector, Update};
+use super::rest::Rest;
 use crate::load::lease::Lease;
 use crate::load::protobuf::{self, MEDIA_TYPE};
-use crate::load::reflector::{Event, Reflector};
-use crate::load::workloads::{now, patch_pod_status, patch_status};
+use crate::load::workloads::{now, pod_status};
 
-/// client-go's backoff after a failed watch. It doubles, and a jitter adds up to as much again.
-const BACKOFF_MIN: Duration = Duration::from_millis(800);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
-const SYNC_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// A connection that accepts protobuf, and that is opened again when it has closed.
-pub struct Connection {
-    target: Target,
-    client: Mutex<Option<Client>>,
-}
-
-impl Connection {
-    pub fn new(target: Target) -> Self {
-        Connection { target, client: Mutex::default() }
-    }
-
-    pub async fn client(&self) -> Result<Client> {
-        let mut current = self.client.lock().await;
-        if let Some(client) = current.as_ref().filter(|client| !client.is_closed()) {
-            return Ok(client.clone());
-        }
-        // Boxed, so that the handshake does not enlarge each of the many tasks that may need it.
-        let client = Box::pin(Client::connect(&self.target)).await?;
-        Ok(current.insert(client.with_header("accept", MEDIA_TYPE)).clone())
-    }
-}
+/// The least timeout of the watches of Secrets and ConfigMaps.
+const MOUNT_TIMEOUT_SECONDS: u64 = 1800;
+/// The time after which statuses and Events are sent again.
+const RETRY_PERIOD: Duration = Duration::from_secs(10);
+const NODE_STATUS_ATTEMPTS: u32 = 5;
+const EVENT_ATTEMPTS: u32 = 12;
+/// The backoff of a volume that fails to mount.
+const TOKEN_BACKOFF_MIN: Duration = Duration::from_millis(500);
+const TOKEN_BACKOFF_MAX: Duration = Duration::from_secs(122);
 
 pub struct Kubelet {
-    node: String,
-    connection: Arc<Connection>,
-    /// The Lease, and when it was last renewed.
-    lease: Mutex<(Lease, Option<Instant>)>,
-    _informers: JoinSet<()>,
+    /// The number of the node, and also of its first Pod, which Events and tokens refer to.
+    node: u64,
+    pod_uid: String,
+    cluster: Arc<Cluster>,
+    rest: Rest,
+    /// A kubelet sends one Pod's status at a time.
+    status_manager: Mutex<()>,
+    pub informers: JoinSet<()>,
 }
 
 impl Kubelet {
-    /// Registers the node, and returns when each of its `watches` has its initial objects.
-    pub async fn start(name: &str, target: Target, watches: Vec<String>, statistics: &Arc<Statistics>) -> Result<Self> {
-        let connection = Arc::new(Connection::new(target));
-        let client = &mut connection.client().await?;
-        let node = json!({
+    /// Registers the node, and returns when each of its watches and those of its kube-proxy has its initial objects.
+    pub async fn start(cluster: Arc<Cluster>, node: u64, rest: Rest, proxy: Option<Rest>) -> Result<(Self, Heartbeat)> {
+        let (name, client) = (cluster.node_name(node), &mut rest.transport.connection().await?);
+        let object = json!({
             "apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}},
             "status": {"capacity": {"cpu": "16", "memory": "64Gi", "pods": "110"}},
         });
-        client.fetch(Method::POST, "/api/v1/nodes", MEDIA_TYPE, protobuf::encode(&node)?).await?;
-        let lease = Mutex::new((Lease::create(client, "kube-node-lease", name).await?, None));
+        client.fetch(Method::POST, "/api/v1/nodes", MEDIA_TYPE, protobuf::encode(&object)?).await?;
+        let lease = Lease::create(client, "kube-node-lease", &name).await?;
 
-        let (mut informers, mut syncs) = (JoinSet::new(), Vec::new());
-        for path in watches {
-            let (synced, sync) = oneshot::channel();
-            let (connection, statistics) = (connection.clone(), statistics.clone());
-            let reflector = Reflector::new(&path, None);
-            informers
-                .spawn(Informer { reflector, connection, statistics, synced: Some(synced), down_since: None }.run());
-            syncs.push(sync);
+        let follow = |path: String| Reflector::new(&rest, &path, None);
+        let mut pods = follow(cluster.pods_of(node));
+        let mut others = Vec::from(cluster.kubelet_watches(node).map(follow));
+        others.extend(cluster.mounts(node).map(|path| follow(path).with_timeout(MOUNT_TIMEOUT_SECONDS)));
+        if let Some(proxy) = proxy {
+            proxy.transport.connection().await?;
+            others.extend(cluster.proxy_watches(node).map(|path| Reflector::new(&proxy, &path, None)));
         }
-        for sync in syncs {
-            timeout(SYNC_TIMEOUT, sync).await.with_context(|| statistics.watch_failure())??;
-        }
-        Ok(Kubelet { node: format!("/api/v1/nodes/{name}"), connection, lease, _informers: informers })
+        join_all(others.iter_mut().chain([&mut pods]).map(Reflector::next)).await;
+        let mut informers: JoinSet<()> = others.into_iter().map(Reflector::run).collect();
+        informers.spawn(follow_pods(rest.clone(), node, pods));
+
+        let pod_uid = protobuf::metadata(&rest.get(Operation::GetOwnPod, &cluster.pod(node)).await?)?.uid;
+        let heartbeat = Heartbeat { node, rest: rest.clone(), lease };
+        Ok((Kubelet { node, pod_uid, cluster, rest, status_manager: Mutex::default(), informers }, heartbeat))
     }
 
-    pub async fn renew_lease(&self, statistics: &Statistics) -> Result<u64> {
-        let (lease, renewed) = &mut *self.lease.lock().await;
-        let bytes = lease.renew(&mut self.connection.client().await?).await?;
-        if let Some(previous) = renewed.replace(Instant::now()) {
-            statistics.lease_renewed(previous.elapsed());
+    /// Upstream: `updateNodeStatus`.
+    pub async fn update_node_status(&self) {
+        loop {
+            for attempt in 0..NODE_STATUS_ATTEMPTS {
+                if self.patch_node_status(attempt).await.is_ok() {
+                    return;
+                }
+            }
+            sleep(RETRY_PERIOD).await;
         }
-        Ok(bytes)
     }
 
-    pub async fn patch_node_status(&self) -> Result<u64> {
+    async fn patch_node_status(&self, attempt: u32) -> Result<Bytes> {
+        let node = format!("/api/v1/nodes/{}", self.cluster.node_name(self.node));
+        if attempt > 0 {
+            self.rest.get(Operation::GetAfterFailure, &node).await?;
+        }
         let ready = json!({"type": "Ready", "status": "True", "lastHeartbeatTime": now().to_rfc3339()});
-        patch_status(&mut self.connection.client().await?, &self.node, json!({"conditions": [ready]})).await
+        let patch = json!({"status": {"conditions": [ready]}}).to_string();
+        self.rest.call(Operation::PatchNodeStatus, Method::PATCH, &format!("{node}/status"), patch.into()).await
     }
 
-    pub async fn patch_pod_status(&self, pod: &str, change: u64) -> Result<u64> {
-        patch_pod_status(&mut self.connection.client().await?, pod, CONTAINERS, change).await
+    pub async fn update_pod_status(&self, pod: u64) {
+        while self.patch_pod_status(pod).await.is_err() {
+            sleep(RETRY_PERIOD).await;
+        }
+    }
+
+    /// Upstream: the status manager's `syncPod`.
+    async fn patch_pod_status(&self, pod: u64) -> Result<()> {
+        let (_turn, path) = (self.status_manager.lock().await, self.cluster.pod(pod));
+        self.rest.get(Operation::GetOwnPod, &path).await?;
+        let (path, patch) = (format!("{path}/status"), pod_status(CONTAINERS, rand::random()));
+        let write = self.rest.call(Operation::PatchPodStatus, Method::PATCH, &path, patch);
+        self.rest.transport.statistics.expect_event(self.node, pod_name(pod), write).await
+    }
+
+    /// Drops an Event that the server rejects. Upstream: `recordToSink`.
+    pub async fn record_event(&self, n: u64) {
+        for _ in 0..EVENT_ATTEMPTS {
+            match self.create_event(n).await {
+                Err(error) if !matches!(Failure::of(&error), Failure::Status(_)) => sleep(RETRY_PERIOD).await,
+                _ => return,
+            }
+        }
+    }
+
+    async fn create_event(&self, n: u64) -> Result<Bytes> {
+        let (pod, namespace, time) = (pod_name(self.node), self.cluster.namespace(self.node), now().to_rfc3339());
+        let event = protobuf::encode(&json!({
+            "apiVersion": "v1", "kind": "Event", "metadata": {"name": format!("{pod}.{n:016x}")},
+            "involvedObject": {"apiVersion": "v1", "kind": "Pod", "namespace": namespace, "name": pod, "uid": self.pod_uid},
+            "type": "Normal", "reason": "Started", "message": "Started container server",
+            "source": {"component": "kubelet", "host": self.cluster.node_name(self.node)},
+            "count": 1, "firstTimestamp": time, "lastTimestamp": time,
+        }))?;
+        let path = format!("/api/v1/namespaces/{namespace}/events");
+        self.rest.call(Operation::CreateEvent, Method::POST, &path, event).await
+    }
+
+    pub async fn mount_token(&self) {
+        let mut backoff = TOKEN_BACKOFF_MIN;
+        while self.request_token().await.is_err() {
+            sleep(backoff).await;
+            backoff = TOKEN_BACKOFF_MAX.min(2 * backoff);
+        }
+    }
+
+    async fn request_token(&self) -> Result<Bytes> {
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "name": pod_name(self.node), "uid": self.pod_uid});
+        let request = protobuf::encode(&json!({
+            "apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest",
+            "spec": {"expirationSeconds": 3607, "boundObjectRef": pod},
+        }))?;
+        self.rest.call(Operation::RequestToken, Method::POST, &self.cluster.token(self.node), request).await
     }
 }
 
-/// Keeps one watch open.
-struct Informer {
-    reflector: Reflector,
-    connection: Arc<Connection>,
-    statistics: Arc<Statistics>,
-    /// Told when the initial objects have arrived for the first time.
-    synced: Option<oneshot::Sender<()>>,
-    /// Since when a failure has kept the informer from following its objects.
-    down_since: Option<Instant>,
-}
-
-impl Informer {
-    async fn run(mut self) {
-        // client-go asks for 5 to 10 minutes. The first watch has only a part of that left, as in a cluster that has
-        // been running for long, so that watches are reopened at their usual rate from the start.
-        let (mut seconds, mut backoff) = (rand::random_range(5..=450), BACKOFF_MIN);
-        loop {
-            if let Err(error) = self.watch(seconds).await {
-                self.statistics.watch_failed(&error, self.down_since.is_none());
-                self.down_since.get_or_insert_with(Instant::now);
-                sleep(backoff.mul_f64(rand::random_range(1.0..2.0))).await;
-                backoff = BACKOFF_MAX.min(2 * backoff);
-            } else {
-                backoff = BACKOFF_MIN;
-            }
-            seconds = rand::random_range(300..600);
-        }
-    }
-
-    async fn watch(&mut self, timeout_seconds: u32) -> Result<()> {
-        Box::pin(async { self.reflector.watch(&mut self.connection.client().await?, timeout_seconds).await }).await?;
-        loop {
-            if self.reflector.is_synced() {
-                self.mark_synced();
-            }
-            match self.reflector.next().await? {
-                Some(Event::Object { name, .. }) => self.statistics.event_arrived(&name),
-                Some(Event::Bookmark) => {}
-                None => return Ok(()),
-            }
-        }
-    }
-
-    fn mark_synced(&mut self) {
-        if let Some(since) = self.down_since.take() {
-            self.statistics.watch_recovered(since.elapsed());
-        }
-        if let Some(synced) = self.synced.take() {
-            let _ = synced.send(());
+async fn follow_pods(rest: Rest, node: u64, mut pods: Reflector) {
+    let statistics = &rest.transport.statistics;
+    loop {
+        match pods.next().await {
+            Update::Changed(name) => statistics.pods_arrived(node, |pod| pod == name),
+            Update::Listed => statistics.pods_arrived(node, |_| true),
         }
     }
 }

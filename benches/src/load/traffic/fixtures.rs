@@ -42,9 +42,12 @@ impl Fixtures {
         let client = &mut clients[0].clone();
         create_namespace(client, &self.overflow).await?;
         match row {
-            Row::CreatePod | Row::RenewLease | Row::ApplyNewDeployment | Row::RequestToken | Row::CreateService => {
-                Ok(())
-            }
+            Row::CreatePod
+            | Row::RenewLease
+            | Row::GetLease
+            | Row::ApplyNewDeployment
+            | Row::RequestToken
+            | Row::CreateService => Ok(()),
             Row::PatchStatus => self.prepare_pods(run, clients, PODS).await,
             Row::DeletePod => self.prepare_running_pods(run, clients, run.args.requests.max(PODS)).await,
             Row::ApplyChangedDeployment | Row::ApplyUnchangedDeployment => {

@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use http::Method;
 use tokio::task::JoinSet;
 
 use super::fixtures::{Fixtures, NODES};
 use crate::load::client::Client;
+use crate::load::events::{Events, INITIAL_EVENTS, watch_path};
 use crate::load::kubeconfig::Target;
-use crate::load::reflector::{Event, Reflector};
 use crate::load::row::Row;
 
 const WATCHERS_OF_ALL: usize = 10;
-const TIMEOUT_SECONDS: u32 = 3600;
+const TIMEOUT_SECONDS: u64 = 3600;
 /// How long after the last write all events must have arrived.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -39,13 +39,12 @@ pub async fn start(
     let version = list["metadata"]["resourceVersion"].as_str().context("a list without resourceVersion")?;
     for (path, events) in watches {
         let mut client = row.with_headers(Client::connect(target).await?);
-        let mut reflector = Reflector::new(&path, Some(version.to_owned()));
-        reflector.watch(&mut client, TIMEOUT_SECONDS).await?;
+        let mut watch = open(&mut client, &path, &format!("resourceVersion={version}")).await?;
         watchers.spawn(async move {
             let mut missing = events;
             while missing > 0 {
-                let event = reflector.next().await?.with_context(|| format!("a watch ended {missing} events early"))?;
-                missing -= u64::from(matches!(event, Event::Object { .. }));
+                let event = watch.next().await?.with_context(|| format!("a watch ended {missing} events early"))?;
+                missing -= u64::from(!event.is_bookmark);
             }
             Ok(())
         });
@@ -60,15 +59,21 @@ pub async fn finish(watchers: JoinSet<Result<()>>) -> Result<()> {
 
 /// Starts an informer and ends it once it has its `expected` objects. Returns their size in bytes.
 pub async fn sync(client: &mut Client, collection: &str, expected: u64) -> Result<u64> {
-    let (mut reflector, mut objects, mut total) = (Reflector::new(collection, None), 0, 0);
-    reflector.watch(client, TIMEOUT_SECONDS).await?;
+    let (mut watch, mut objects, mut total) = (open(client, collection, INITIAL_EVENTS).await?, 0, 0);
     loop {
-        match reflector.next().await? {
-            Some(Event::Object { bytes, .. }) => (objects, total) = (objects + 1, total + bytes),
-            Some(Event::Bookmark) => break,
-            None => bail!("the watch of {collection} ended during its initial events"),
+        let event = watch.next().await?.context("a watch ended during its initial events")?;
+        if event.is_bookmark {
+            break;
         }
+        (objects, total) = (objects + 1, total + event.bytes);
     }
     ensure!(objects == expected, "{collection} has {objects} objects, not {expected}");
     Ok(total)
+}
+
+async fn open(client: &mut Client, collection: &str, start: &str) -> Result<Events> {
+    let path = watch_path(collection, start, TIMEOUT_SECONDS);
+    let response = client.send(Method::GET, &path, "", Bytes::new()).await?;
+    ensure!(response.status() == 200, "GET {path}: {}", response.status());
+    Ok(Events::new(response.into_body()))
 }
