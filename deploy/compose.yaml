@@ -82,7 +82,7 @@ x-apiserver: &apiserver
     interval: 2s
     timeout: 2s
     retries: 15
-  stop_grace_period: 30s
+  stop_grace_period: 90s
 
 services:
   pki:

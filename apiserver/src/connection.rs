@@ -4,7 +4,9 @@
 //! defined here or in [`timeouts`].
 
 mod coalesce;
+mod drain;
 mod handshake_log;
+mod handshakes;
 mod outgoing;
 mod streams;
 mod timeouts;
@@ -28,7 +30,6 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::auth::Peer;
 use kuorum_apiserver_core::body::{Body, Payload};
-use kuorum_apiserver_core::tls::TlsAcceptor;
 use kuorum_schema::features::Gate;
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
@@ -42,6 +43,9 @@ use coalesce::coalesce;
 use streams::Streams;
 use timeouts::TIMEOUTS;
 use unauthenticated::{Slot, UNAUTHENTICATED};
+
+pub use drain::{Connections, Drain};
+pub use handshakes::Handshakes;
 
 /// The limit of streams if `--http2-max-streams-per-connection` is 0.
 const GO_DEFAULT_STREAMS_MAX: u32 = 250;
@@ -79,14 +83,14 @@ const STREAM_ERRORS_MIN: usize = 1024;
 /// How long a connection that never opened a stream may delay shutdown.
 const UNUSED_CONNECTION_GRACE: Duration = Duration::from_secs(5);
 
-/// Serves a connection until it ends, or until `close` is cancelled and its requests have finished.
-pub async fn serve(app: Arc<App>, socket: TcpStream, address: SocketAddr, tls: TlsAcceptor, close: CancellationToken) {
+/// Serves a connection until it ends, or until it is drained and its requests have finished.
+pub async fn serve(app: Arc<App>, socket: TcpStream, address: SocketAddr, tls: Arc<Handshakes>, drain: Arc<Drain>) {
     // Disable Nagle's algorithm so that small frames are not delayed.
     let _ = socket.set_nodelay(true);
     let _ = SockRef::from(&socket).set_tcp_keepalive(&TCP_KEEPALIVE);
     let mut slot = UNAUTHENTICATED.admit(address.ip());
     let handshake = tokio::select! {
-        handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, accept_tls(socket, &tls)) => handshake,
+        handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, accept_tls(socket, address, &tls)) => handshake,
         () = slot.evicted() => return,
     };
     let stream = match handshake {
@@ -98,10 +102,12 @@ pub async fn serve(app: Arc<App>, socket: TcpStream, address: SocketAddr, tls: T
     let chain = session.peer_certificates().unwrap_or_default();
     let chain: Vec<CertificateDer<'static>> = chain.iter().map(|c| c.clone().into_owned()).collect();
     let http2 = session.alpn_protocol() == Some(b"h2");
-    let peer = Arc::new(Peer::new(address, chain));
+    let mut peer = Peer::new(address, chain);
+    peer.watches = Some(drain.watches.clone());
+    let peer = Arc::new(peer);
     let serving = outgoing::closable(async {
         let peer = peer.clone();
-        if http2 { serve_http2(app, stream, peer, close).await } else { serve_http1(app, stream, peer, close).await }
+        if http2 { serve_http2(app, stream, peer, drain).await } else { serve_http1(app, stream, peer, drain).await }
     });
     tokio::select! {
         biased;
@@ -122,12 +128,16 @@ async fn evicted_unless_authenticated(mut slot: Slot<'_>, peer: &Peer) {
     std::future::pending().await
 }
 
-async fn accept_tls(mut socket: TcpStream, tls: &TlsAcceptor) -> std::io::Result<TlsStream<TcpStream>> {
+async fn accept_tls(
+    mut socket: TcpStream,
+    address: SocketAddr,
+    tls: &Arc<Handshakes>,
+) -> std::io::Result<TlsStream<TcpStream>> {
     let mut first = [0_u8];
     socket.peek(&mut first).await?;
     // An HTTP request starts with an uppercase letter, a TLS record with a small number.
     if !first[0].is_ascii_uppercase() {
-        return tls.accept(socket).await;
+        return tls.accept(socket, address.ip()).await;
     }
     // Closing with unread data would reset the connection and discard the response.
     let _ = socket.try_read(&mut [0; 4096]);
@@ -140,7 +150,7 @@ async fn serve_http2(
     app: Arc<App>,
     stream: TlsStream<TcpStream>,
     peer: Arc<Peer>,
-    close: CancellationToken,
+    drain: Arc<Drain>,
 ) -> Result<(), hyper::Error> {
     let streams = Streams::default();
     let streams_max = match app.config.http2_max_streams_per_connection {
@@ -148,12 +158,12 @@ async fn serve_http2(
         max => max,
     };
     let builder = http2_builder(streams.clone(), streams_max);
-    // The child token closes only this connection.
-    let close = close.child_token();
-    let (going_away, client) = (close.clone(), peer.clone());
+    let close = CancellationToken::new();
+    let (going_away, client, shared_drain) = (close.clone(), peer.clone(), drain.clone());
     let (goaway_chance, keep_unauthenticated) =
         (app.config.serving.goaway_chance, !app.features().enabled(Gate::UnauthenticatedHTTP2DOSMitigation));
     let service = service_fn(move |request: Request<Incoming>| {
+        shared_drain.requested.notify_one();
         if goaway_chance > 0.0 && rand::random::<f64>() < goaway_chance {
             going_away.cancel();
         }
@@ -166,6 +176,7 @@ async fn serve_http2(
     tokio::select! {
         result = flusher.drive(connection.as_mut()) => return result,
         () = close.cancelled() => {}
+        () = drain.begun() => {}
         () = streams.idle_for(TIMEOUTS.idle) => {}
         // As in upstream's `withAuthentication`, unauthenticated clients may not multiplex (CVE-2023-44487).
         () = peer.unauthenticated.notified(), if !keep_unauthenticated => {}
@@ -180,6 +191,7 @@ async fn serve_http2(
         biased;
         result = flusher.drive(connection.as_mut()) => result,
         () = flooded => Ok(()),
+        never = drain.end_oldest_watch() => match never {},
         () = streams.idle_for(linger) => Ok(()),
     }
 }
@@ -209,7 +221,7 @@ async fn serve_http1(
     app: Arc<App>,
     stream: TlsStream<TcpStream>,
     peer: Arc<Peer>,
-    close: CancellationToken,
+    drain: Arc<Drain>,
 ) -> Result<(), hyper::Error> {
     let (stream, flusher) = coalesce(stream);
     let (stream, timer) = TIMEOUTS.wrap(stream);
@@ -221,8 +233,9 @@ async fn serve_http1(
         .max_header_size(HEADER_BYTES_MAX as usize)
         .max_headers(HTTP1_HEADERS_MAX);
     let upgraded = Arc::new(Mutex::new(None));
-    let session = upgraded.clone();
+    let (session, shared_drain) = (upgraded.clone(), drain.clone());
     let service = service_fn(move |request: Request<Incoming>| {
+        shared_drain.requested.notify_one();
         let (app, peer, session) = (app.clone(), peer.clone(), session.clone());
         async move {
             let mut response = app.handle(peer, request.map(Payload::from_http1)).await;
@@ -236,9 +249,11 @@ async fn serve_http1(
         }
     });
     let mut connection = Box::pin(builder.serve_connection(TokioIo::new(stream), service).with_upgrades());
-    match close.run_until_cancelled(flusher.drive(connection.as_mut())).await {
-        Some(result) => result?,
-        None => {
+    tokio::select! {
+        biased;
+        result = flusher.drive(connection.as_mut()) => result?,
+        () = drain.begun() => {
+            drain.watches.end_oldest();
             connection.as_mut().graceful_shutdown();
             flusher.drive(connection.as_mut()).await?;
         }

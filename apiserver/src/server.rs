@@ -1,13 +1,13 @@
-//! Server startup, the accept loop and graceful shutdown. [`crate::connection`] handles each connection.
+//! Server startup. [`serving`] accepts connections, and [`crate::connection`] handles each.
 
 mod memory;
 mod reload;
+mod serving;
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kuorum_apiserver_admission::Chain;
@@ -21,12 +21,12 @@ use kuorum_apiserver_core::tls::{Certificates, ClientCa, TlsAcceptors, TlsError}
 use kuorum_apiserver_core::{audit, auth, encryption, monitoring};
 use kuorum_apiserver_options::{Config, ConfigError, sni};
 use kuorum_cache::{PlainText, Store};
-use kuorum_listener::Listener;
+use kuorum_listener::Port;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
+use crate::connection::Handshakes;
 use crate::layers::stack;
-use crate::{connection, routes, services};
+use crate::{routes, services};
 
 /// An error that prevents a front-end from starting, or stops it.
 #[derive(Debug, thiserror::Error)]
@@ -35,6 +35,8 @@ pub enum ServeError {
     Config(#[from] ConfigError),
     #[error("cannot listen on {address}: {source}; {}", listen_advice(source))]
     Listen { address: SocketAddr, source: std::io::Error },
+    #[error("socket activation: {0}")]
+    Activation(std::io::Error),
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error(transparent)]
@@ -62,15 +64,8 @@ fn listen_advice(error: &std::io::Error) -> &'static str {
     }
 }
 
-/// Extra time, beyond `--request-timeout`, for in-flight requests during the drain.
-const DRAIN_GRACE: Duration = Duration::from_secs(5);
-/// Pause after a failed accept (for example, out of file descriptors), to avoid spinning.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// How often the health checks are evaluated until they first pass.
-const READY_POLL: Duration = Duration::from_millis(50);
-
 /// Runs a front-end until `shutdown` is cancelled and everything in flight is drained. Connects to
-/// `config.storage_servers`. `ready` is called when `/readyz` first passes.
+/// `config.storage_servers`. `ready` is called when it listens and `/readyz` first passes.
 pub async fn run(config: Config, shutdown: CancellationToken, ready: ReadyCallback) -> Result<(), ServeError> {
     config.validate()?;
     let store = Store::connect(kuorum_cache::Config { prefix: config.etcd_prefix.clone(), ..store_config(&config)? });
@@ -121,9 +116,8 @@ async fn start_and_serve(
     }
     let certificates = Arc::new(load_certificates(&config)?);
     let client_ca = Arc::new(ClientCa::load(config.client_ca_file.as_deref())?);
-    let address = SocketAddr::new(config.bind_address, config.secure_port);
-    let listener = Listener::bind(address).map_err(|source| ServeError::Listen { address, source })?;
-    let address = listener.address();
+    let port = bind(&config)?;
+    let address = port.address();
     if let Some(problem) = config.advertised_address_problem() {
         tracing::warn!("{problem}");
     }
@@ -138,6 +132,7 @@ async fn start_and_serve(
     let auditor = audit::setup::open(&config.audit)?;
     let encryption = encryption::load(&config.serving, &store).await?;
     let app = assemble(config, store, authentication.authenticator, external)?;
+    app.shares_port.store(port.has_other_listener(), Ordering::Release);
     auditor.iter().for_each(|auditor| drop(app.auditor.set(auditor.clone())));
     encryption.iter().for_each(|encryption| drop(app.encryption.set(encryption.clone())));
     let weak_app = Arc::downgrade(&app);
@@ -147,12 +142,23 @@ async fn start_and_serve(
     let background = Background::new(app.clone());
     reload::watch_files(&background, certificates);
     kuorum_apiserver_controllers::start(&background, address.port(), selection, authentication.legacy_uses);
-    started(address);
-    if let Some(ready) = ready {
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(when_ready(app.clone(), ready)));
-    }
+    let serve = async {
+        if port.has_other_listener()
+            && shutdown.run_until_cancelled(serving::wait_for_takeover(&app, &port)).await.is_none()
+        {
+            return Ok(());
+        }
+        let listener = port.listen().map_err(|source| ServeError::Listen { address, source })?;
+        started(address);
+        if let Some(ready) = ready {
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(when_ready(app.clone(), ready)));
+        }
+        serving::serve(&app, listener, Handshakes::new(tls), &shutdown).await;
+        Ok(())
+    };
     let result = tokio::select! {
-        () = serve(&app, listener, &tls, shutdown) => Ok(()),
+        biased;
+        result = serve => result,
         Err(error) = auth::setup::connect_signer(&app.config, &app.authenticator) => Err(error.into()),
         error = release::run(app.clone()) => Err(error.into()),
         shortage = out_of_memory => Err(ServeError::Memory(shortage)),
@@ -171,9 +177,17 @@ async fn start_and_serve(
     result
 }
 
+fn bind(config: &Config) -> Result<Port, ServeError> {
+    if let Some(port) = Port::activated().map_err(ServeError::Activation)? {
+        return Ok(port);
+    }
+    let address = SocketAddr::new(config.bind_address, config.secure_port);
+    Port::bind(address, config.serving.permit_port_sharing).map_err(|source| ServeError::Listen { address, source })
+}
+
 async fn when_ready(app: Arc<App>, ready: ReadyCallback) {
     while !health::is_ready(&app) {
-        tokio::time::sleep(READY_POLL).await;
+        tokio::time::sleep(serving::READY_POLL).await;
     }
     ready();
 }
@@ -204,84 +218,6 @@ fn load_certificates(config: &Config) -> Result<Certificates, ServeError> {
         config.serving.tls_sni_cert_key.iter().map(|text| sni::SniCertKey::parse(text)).collect::<Result<_, _>>();
     let named = named.map_err(|reason| ConfigError::Invalid { flag: "tls-sni-cert-key", reason })?;
     Ok(Certificates::load(cert, key, named)?)
-}
-
-/// Accepts connections until `shutdown`, then drains. Readiness fails immediately. After the shutdown delay, the server
-/// stops accepting, sends GOAWAY, ends watches, and waits for in-flight requests.
-async fn serve(app: &Arc<App>, listener: Listener, tls: &TlsAcceptors, shutdown: CancellationToken) {
-    let connections = TaskTracker::new();
-    let close = CancellationToken::new();
-    let delay = app.config.shutdown_delay_duration;
-    let stopping = async {
-        shutdown.cancelled().await;
-        app.stopping.store(true, Ordering::Release);
-        app.shutdown.cancel();
-        if !delay.is_zero() {
-            tracing::info!(
-                seconds = delay.as_secs(),
-                "front-end is shutting down: not ready, but serving until the shutdown delay ends"
-            );
-            tokio::time::sleep(delay).await;
-        }
-    };
-    tokio::pin!(stopping);
-    loop {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            () = &mut stopping => break,
-        };
-        match accepted {
-            Ok((socket, peer)) => {
-                connections.spawn(connection::serve(app.clone(), socket, peer, tls.acceptor(), close.clone()));
-            }
-            Err(error) => {
-                tracing::warn!(%error, "listener failed to accept a connection; retrying");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
-    app.drain.cancel();
-    close.cancel();
-    connections.close();
-    let limit = app.config.request_timeout + DRAIN_GRACE;
-    let drained = async {
-        if app.config.serving.shutdown_send_retry_after {
-            accept_while_draining(app, &listener, tls, connections.wait()).await;
-        } else {
-            drop(listener);
-            connections.wait().await;
-        }
-    };
-    if tokio::time::timeout(limit, drained).await.is_err() {
-        tracing::warn!(connections = connections.len(), "drain timed out; closing the remaining connections");
-    }
-}
-
-/// Keeps accepting connections, whose requests get 429, until `drained` resolves.
-async fn accept_while_draining(
-    app: &Arc<App>,
-    listener: &Listener,
-    tls: &TlsAcceptors,
-    drained: impl Future<Output = ()>,
-) {
-    let connections = TaskTracker::new();
-    let close = CancellationToken::new();
-    tokio::pin!(drained);
-    loop {
-        tokio::select! {
-            () = &mut drained => break,
-            accepted = listener.accept() => match accepted {
-                Ok((socket, peer)) => {
-                    connections.spawn(connection::serve(app.clone(), socket, peer, tls.acceptor(), close.clone()));
-                }
-                Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
-            },
-        }
-    }
-    close.cancel();
-    connections.close();
-    // These connections only carry 429 responses, which need a moment to be sent.
-    let _ = tokio::time::timeout(DRAIN_GRACE, connections.wait()).await;
 }
 
 /// Builds the store client's configuration: endpoints and credentials.

@@ -10,6 +10,7 @@ spec:
   hostNetwork: true
   priorityClassName: system-node-critical
   priority: 2000001000
+  terminationGracePeriodSeconds: 90
   containers:
   - name: kube-apiserver
     image: "@IMAGE@"

@@ -128,6 +128,28 @@ class Package(unittest.TestCase):
         inside("dpkg --purge kuorum; test -e /var/lib/kuorum/store-1/MEMBER")
         self.assertEqual(inside("systemctl list-units --no-legend --state=running,activating,failed 'kuorum*'"), "")
 
+    def test_restarts_of_the_front_end_fail_no_request(self) -> None:
+        inside = self.inside
+        for script in "dpkg --install /dist/*.deb", SET_UP, f"systemctl start {MEMBERS} kuorum-apiserver":
+            inside(script)
+
+        def replace(verb: str, path: str) -> None:
+            before = self.show("kuorum-apiserver", "MainPID")
+            inside(f"systemctl {verb} kuorum-apiserver & while [ -d /proc/$! ]; do {CURL}{path}; done; wait $!")
+            inside(f"test ! -d /proc/{before}; {CURL}/readyz")
+            self.assertEqual(self.show("kuorum-apiserver", "NRestarts"), "0")
+
+        for _ in range(2):
+            replace("reload", "/readyz")
+        # With invalid settings, the old process stays.
+        serving = self.show("kuorum-apiserver", "MainPID")
+        inside("echo 'no-such-flag: 1' >>/etc/kuorum/apiserver.yaml; ! systemctl reload kuorum-apiserver")
+        inside(f"sed -i /no-such-flag/d /etc/kuorum/apiserver.yaml; {CURL}/readyz")
+        self.assertEqual(self.show("kuorum-apiserver", "MainPID"), serving)
+
+        inside(f"systemctl stop kuorum-apiserver; systemctl start kuorum-apiserver.socket; {CURL}/livez")
+        replace("restart", "/livez")
+
     def test_an_upgrade_from_one_user(self):
         inside = self.inside
         for script in INSTALL_OLD_LAYOUT, SET_UP, CUSTOMIZE, f"systemctl enable --now {MEMBERS} kuorum-apiserver":

@@ -1,5 +1,8 @@
 //! The order in which a front-end bootstraps the cluster and starts its controllers.
 
+use std::sync::atomic::Ordering;
+
+use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::app::background::Background;
 use kuorum_apiserver_core::custom;
 use kuorum_apiserver_core::tasks::{run_once, supervise};
@@ -34,10 +37,17 @@ async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mps
     tasks.spawn_supervised("extension-trust", app, extension_trust::run);
     tasks.spawn_supervised("address-repair", app, address_repair::run);
     // These two stop on their own, after releasing their leases.
-    let identity = format!("{}_{port}", app.config.advertised_address());
+    let identity = election_identity(app, port);
     let registration =
         supervise("endpoint-and-identity-leases", || bootstrap::reconcile_until_shutdown(app.clone(), port));
     let shared = app.clone();
     let controllers = async move { selection::run(shared, &selection, &identity).await };
     tokio::join!(app.executor.background("controllers", controllers), registration);
+}
+
+/// A restarted front-end keeps its identity, and so leads again at once. A successor on a shared port needs another
+/// one, because its predecessor still leads.
+fn election_identity(app: &App, port: u16) -> String {
+    let identity = format!("{}_{port}", app.config.advertised_address());
+    if app.shares_port.load(Ordering::Acquire) { format!("{identity}_{}", uuid::Uuid::new_v4()) } else { identity }
 }

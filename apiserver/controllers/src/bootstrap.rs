@@ -24,6 +24,8 @@ use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::api_services;
 
+pub use identity::is_another_ready;
+
 /// Delay between attempts while the store is unavailable.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a restarted front-end waits for its writes (a webhook may hang) before it becomes ready without them.
@@ -119,6 +121,10 @@ pub async fn reconcile_until_shutdown(app: Arc<App>, port: u16) {
         if let Err(error) = ensure_service_cidr(&app, &client).await {
             tracing::warn!(%error, "ServiceCIDR kubernetes could not be created; retrying");
         }
+    }
+    // The endpoint and the Lease belong to the address, which the other process goes on serving.
+    if app.shares_port.load(Ordering::Acquire) {
+        return;
     }
     let deregister = tokio::time::timeout(DEREGISTER_TIMEOUT, endpoints::deregister(&app, &client, port));
     // If the last renewal fails, the status page shows this front-end as not responding instead of stopped.

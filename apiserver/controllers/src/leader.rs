@@ -24,7 +24,7 @@ const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases
 /// Differs from kube-controller-manager's Lease, so that one running alongside is not blocked.
 const NAME: &str = "kuorum-controllers";
 
-/// Runs `work` whenever this front-end is the leader, until it drains. `identity` is stable across restarts.
+/// Runs `work` whenever this front-end is the leader, until it drains.
 pub async fn run<F: Future<Output = ()>>(app: &Arc<App>, identity: &str, work: impl Fn() -> F) {
     let election = Election { client: Client::new(app.clone()), identity };
     loop {

@@ -10,7 +10,7 @@ pub mod key_locks;
 pub mod node_clients;
 pub mod release;
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
@@ -99,11 +99,14 @@ pub struct App {
     pub external_address: String,
     /// Whether bootstrapping has finished.
     pub bootstrapped: AtomicBool,
-    /// Set at the shutdown signal, after which `/readyz` fails.
+    /// Set at the shutdown signal, after which `/readyz` fails unless the port is shared.
     pub stopping: AtomicBool,
+    /// Whether another process listened on the port at the start or, once stopping, at the shutdown signal. The address
+    /// then stays in service when this one stops.
+    pub shares_port: AtomicBool,
     /// Cancelled at the shutdown signal.
     pub shutdown: CancellationToken,
-    /// Cancelled when the drain begins, after the shutdown delay: watches end cleanly.
+    /// Cancelled when no connection takes requests any more: background tasks and the remaining streams end.
     pub drain: CancellationToken,
 }
 
@@ -189,6 +192,7 @@ impl App {
             external_address,
             bootstrapped: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
+            shares_port: AtomicBool::new(false),
             shutdown: CancellationToken::new(),
             drain: CancellationToken::new(),
             store,
@@ -262,6 +266,11 @@ impl App {
             .known_resource(group, version, plural)
             .ok_or_else(|| ApiError::internal(format!("{plural}.{group} is unknown")))?;
         Ok((kind.clone(), self.resource(kind)?))
+    }
+
+    /// Whether requests get 429 during the drain. With a successor on the port, there is no reason to reject any.
+    pub fn rejects_while_draining(&self) -> bool {
+        self.config.serving.shutdown_send_retry_after && !self.shares_port.load(Ordering::Acquire)
     }
 }
 

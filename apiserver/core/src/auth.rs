@@ -27,6 +27,7 @@ use tokio::sync::Notify;
 use crate::clock::unix_now;
 use crate::status::ApiError;
 use crate::tls::ClientCa;
+use crate::watch_drain::WatchDrain;
 use auth_metrics::{Attempt, AuthenticationMetrics};
 use certificate::Subject;
 use credentials::Credentials;
@@ -42,6 +43,8 @@ pub struct Peer {
     pub authenticated: Notify,
     /// Notified on each request that is anonymous or gets a 401.
     pub unauthenticated: Notify,
+    /// `None` for a client without a connection, whose watches last until the end of the drain.
+    pub watches: Option<WatchDrain>,
 }
 
 enum PeerCredentials {
@@ -90,7 +93,7 @@ impl Peer {
     }
 
     fn with_credentials(address: SocketAddr, credentials: PeerCredentials) -> Self {
-        Peer { address, credentials, authenticated: Notify::new(), unauthenticated: Notify::new() }
+        Peer { address, credentials, authenticated: Notify::new(), unauthenticated: Notify::new(), watches: None }
     }
 }
 

@@ -14,6 +14,7 @@ pub mod traces;
 pub mod body;
 pub mod request;
 pub mod tls;
+pub mod watch_drain;
 
 // Components of the server state
 pub mod audit;

@@ -1,12 +1,13 @@
 //! Options for serving and for encryption at rest, with kube-apiserver's flags.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use kuorum_certificates::ciphers;
 
 use super::sni;
-use crate::ConfigError;
+use crate::{ConfigError, parse_duration};
 
 /// Upper bound of `--goaway-chance`.
 const GOAWAY_CHANCE_MAX: f64 = 0.02;
@@ -35,6 +36,15 @@ pub struct ServingOptions {
     #[arg(long, value_name = "BOOL", default_value_t = false, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     #[arg(help_heading = "Serving")]
     pub shutdown_send_retry_after: bool,
+    /// Longest time over which connections and their watches are closed at shutdown; 0 closes all at once. Defaults to
+    /// 1m0s if another front-end is ready to take the clients, and otherwise to 0.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Serving")]
+    pub shutdown_watch_termination_grace_period: Option<Duration>,
+    /// Bind the port with SO_REUSEPORT. A second front-end on the port then loads while the first one serves, and gets
+    /// all new connections once it is ready.
+    #[arg(long, value_name = "BOOL", default_value_t = false, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    #[arg(help_heading = "Serving")]
+    pub permit_port_sharing: bool,
 
     /// EncryptionConfiguration file (YAML): which resources are encrypted at rest, and with which keys.
     #[arg(long, value_name = "FILE", help_heading = "Storage")]

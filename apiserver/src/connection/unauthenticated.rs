@@ -47,6 +47,10 @@ impl ConnectionLimit {
         ConnectionLimit { capacity, connections: Mutex::default() }
     }
 
+    pub fn capacity(&self) -> usize {
+        self.capacity
+    }
+
     /// Registers a new connection, evicting another if the limit is reached.
     pub fn admit(&self, address: IpAddr) -> Slot<'_> {
         let mut connections = self.connections.lock();

@@ -12,6 +12,7 @@ use kuorum_apiserver_core::app::health;
 use kuorum_apiserver_core::body::{Body, Payload};
 use kuorum_apiserver_core::context::{ReceivedRequest, Response};
 use kuorum_apiserver_core::response::respond;
+use kuorum_apiserver_core::watch_drain::WatchDrain;
 use kuorum_apiserver_options::ServingOptions;
 use regex::Regex;
 
@@ -29,7 +30,8 @@ pub struct Edge<N> {
 impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Response> for Edge<N> {
     async fn run(&self, request: &Arc<ReceivedRequest>, payload: Payload) -> Response {
         let (app, parts) = (&request.app, request.parts());
-        let rejects = app.config.serving.shutdown_send_retry_after && app.drain.is_cancelled();
+        let rejects =
+            app.rejects_while_draining() && request.peer.watches.as_ref().is_some_and(WatchDrain::has_ended_all);
         let rejection = if rejects { reject_while_draining(parts) } else { None };
         let mut response = match rejection.or_else(|| self.preflight(parts)) {
             Some(response) => response,

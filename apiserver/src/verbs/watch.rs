@@ -31,7 +31,6 @@ use kuorum_schema::cbor;
 use kuorum_schema::{json, object};
 use rand::RngExt;
 use tokio::time::{Instant, Sleep, sleep_until};
-use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::selection::Selection;
 use converting::ConvertingWatch;
@@ -87,7 +86,7 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
                 deadline: end,
                 timed_out_at: None,
                 timeout: Box::pin(sleep_until(end)),
-                drain: Box::pin(request.app.drain.clone().cancelled_owned()),
+                drain: drained(request),
                 schema: Box::pin(custom::schema_changed(request.app.clone(), request.kind.clone())),
                 ended: false,
             };
@@ -100,6 +99,14 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
     *response.status_mut() = StatusCode::OK;
     response.headers_mut().insert(CONTENT_TYPE, http::HeaderValue::from_static(content_type));
     Ok(response)
+}
+
+/// Resolves when the drain of the front-end reaches this watch.
+fn drained(request: &ResourceRequest<'_>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    match request.base.peer.watches.clone() {
+        Some(watches) => Box::pin(watches.ended()),
+        None => Box::pin(request.app.drain.clone().cancelled_owned()),
+    }
 }
 
 /// Waits until the cache is fresh enough, and returns the starting point of the watch.
@@ -176,7 +183,7 @@ struct EventStream {
     /// When a poll first noticed that the timeout had passed.
     timed_out_at: Option<Instant>,
     timeout: Pin<Box<Sleep>>,
-    drain: Pin<Box<WaitForCancellationFutureOwned>>,
+    drain: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// Resolves when the CRD's schema has changed. The watch then ends, and the client reconnects.
     schema: Pin<Box<dyn Future<Output = ()> + Send>>,
     ended: bool,

@@ -50,6 +50,7 @@ mod quota_usage;
 mod reads;
 mod reports;
 mod response_memory;
+mod restarts;
 mod services;
 mod serving;
 mod stalled_clients;

@@ -101,11 +101,16 @@ async fn start(pki: &Pki) -> RunningServer {
 }
 
 pub async fn start_with(config: Config) -> RunningServer {
+    start_on(config, Store::memory()).await
+}
+
+/// Returns once the server accepts connections.
+pub async fn start_on(config: Config, store: Store) -> RunningServer {
     let shutdown = CancellationToken::new();
     let (address_tx, address_rx) = tokio::sync::oneshot::channel();
     let stop = shutdown.clone();
     let task = tokio::spawn(async move {
-        run_embedded(config, Store::memory(), stop, Box::new(move |address| address_tx.send(address).unwrap())).await
+        run_embedded(config, store, stop, Box::new(move |address| address_tx.send(address).unwrap())).await
     });
     RunningServer { address: address_rx.await.unwrap(), shutdown, task }
 }
@@ -127,13 +132,12 @@ pub async fn get(pki: &Pki, address: SocketAddr, http2: bool, identity: Option<I
     (code, String::from_utf8_lossy(&body).into_owned())
 }
 
-pub async fn send(
+pub async fn dial(
     pki: &Pki,
     address: SocketAddr,
     http2: bool,
     identity: Option<Identity>,
-    path: &str,
-) -> http::Response<hyper::body::Incoming> {
+) -> tokio_rustls::client::TlsStream<tokio::net::TcpStream> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(pki.ca.clone()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -148,7 +152,17 @@ pub async fn send(
     tls.alpn_protocols = vec![if http2 { b"h2".to_vec() } else { b"http/1.1".to_vec() }];
     let connector = tokio_rustls::TlsConnector::from(Arc::new(tls));
     let socket = tokio::net::TcpStream::connect(address).await.unwrap();
-    let stream = connector.connect("localhost".try_into().unwrap(), socket).await.unwrap();
+    connector.connect("localhost".try_into().unwrap(), socket).await.unwrap()
+}
+
+pub async fn send(
+    pki: &Pki,
+    address: SocketAddr,
+    http2: bool,
+    identity: Option<Identity>,
+    path: &str,
+) -> http::Response<hyper::body::Incoming> {
+    let stream = dial(pki, address, http2, identity).await;
     let request = http::Request::builder()
         .uri(format!("https://localhost{path}"))
         .header("host", "localhost")

@@ -28,7 +28,7 @@ fn flags_page(root: &Command) -> String {
             continue;
         }
         page += &introduction("kuorum dev", command);
-        page += "\nIt takes every flag of [`kuorum apiserver`](#kuorum-apiserver) except `--cert-dir`. ";
+        page += "\nIt takes every flag of [`kuorum apiserver`](#kuorum-apiserver) except `--cert-dir` and `--replace-pid`. ";
         page += "These flags are added or have another default:\n";
         let is_inherited = |arg: &Arg| apiserver.get_arguments().any(|other| table_row(other) == table_row(arg));
         page += &table(command.get_arguments().filter(|arg| !is_inherited(arg)));

@@ -8,6 +8,8 @@ use kuorum_apiserver_options::Config as ApiserverConfig;
 use kuorum_cli::signals;
 use kuorum_storage::Readiness;
 use kuorum_storage::config::Config as StorageConfig;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use crate::logging::{self, Format};
 use crate::pki::self_signed;
@@ -22,6 +24,10 @@ pub struct ApiserverArgs {
     /// generated if they do not exist
     #[arg(long, value_name = "DIR", help_heading = "TLS")]
     cert_dir: Option<PathBuf>,
+    /// Process ID of the front-end that this one replaces, with --permit-port-sharing. Once this one is ready, it
+    /// becomes the main process of their systemd service, and sends SIGTERM to the other
+    #[arg(long, value_name = "PID", value_parser = clap::value_parser!(i32).range(1..), help_heading = "Serving")]
+    replace_pid: Option<i32>,
     #[command(flatten)]
     log: logging::LogArgs,
 }
@@ -46,7 +52,16 @@ pub async fn apiserver(mut args: ApiserverArgs, warnings: &[String]) -> Result<(
     }
     let shutdown = signals::shutdown()?;
     let start = systemd::StartupNotifier::begin("waiting for /readyz to pass");
-    Ok(kuorum_apiserver::server::run(args.config, shutdown, Box::new(move || start.complete("serving"))).await?)
+    let ready = move || match args.replace_pid {
+        None => start.complete("serving"),
+        Some(pid) => {
+            start.take_over("serving");
+            if let Err(error) = kill(Pid::from_raw(pid), Signal::SIGTERM) {
+                tracing::warn!(pid, %error, "replaced front-end could not be stopped");
+            }
+        }
+    };
+    Ok(kuorum_apiserver::server::run(args.config, shutdown, Box::new(ready)).await?)
 }
 
 /// Runs a store member.

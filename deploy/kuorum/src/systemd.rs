@@ -33,6 +33,12 @@ impl StartupNotifier {
         self.0.abort();
         notify(&format!("READY=1\nSTATUS={status}"));
     }
+
+    /// Makes this process the main one of a service that is already running.
+    pub fn take_over(&self, status: &str) {
+        self.0.abort();
+        notify(&format!("MAINPID={}\nSTATUS={status}", std::process::id()));
+    }
 }
 
 /// Returns whether a service manager has received the message.

@@ -1,5 +1,8 @@
 //! TCP listeners that treat addresses as Go's `net.Listen` does, since installers write their flags for Go programs.
 
+mod activation;
+mod sharing;
+
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -9,24 +12,30 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 /// The address that stands for all interfaces in IPv4 alone: `::ffff:0.0.0.0`.
 pub const ALL_IPV4: IpAddr = IpAddr::V6(Ipv4Addr::UNSPECIFIED.to_ipv6_mapped());
 
-/// A listening socket.
+/// The kernel lowers this to `net.core.somaxconn`. With the usual 128, most of the kubelets that reconnect after a
+/// restart would wait for their SYN to be retransmitted.
+const BACKLOG: u16 = u16::MAX;
+
+/// A bound socket on which this process does not accept connections yet.
 #[derive(Debug)]
-pub struct Listener {
-    socket: TcpListener,
+pub struct Port {
+    socket: TcpSocket,
     address: SocketAddr,
+    is_shared: bool,
 }
 
-impl Listener {
-    /// Listens on `address`. `0.0.0.0` and `::` both stand for all interfaces in both IP families, or in IPv4 on a host
-    /// without IPv6.
-    ///
-    /// The backlog is the longest that the kernel allows (`net.core.somaxconn`). With the usual 128, most of the kubelets
-    /// that reconnect after a restart would wait for their SYN to be retransmitted.
-    pub fn bind(address: SocketAddr) -> io::Result<Self> {
-        Self::bind_with(address, TcpSocket::new_v6)
+impl Port {
+    /// Binds `address`. `0.0.0.0` and `::` both stand for all interfaces in both IP families, or in IPv4 on a host
+    /// without IPv6. Other processes of the same user can bind a shared port too.
+    pub fn bind(address: SocketAddr, is_shared: bool) -> io::Result<Self> {
+        Self::bind_with(address, is_shared, TcpSocket::new_v6)
     }
 
-    fn bind_with(address: SocketAddr, new_ipv6_socket: fn() -> io::Result<TcpSocket>) -> io::Result<Self> {
+    fn bind_with(
+        address: SocketAddr,
+        is_shared: bool,
+        new_ipv6_socket: fn() -> io::Result<TcpSocket>,
+    ) -> io::Result<Self> {
         let (socket, bound) = match canonical(address) {
             _ if address.ip().is_unspecified() => match dual_stack(new_ipv6_socket) {
                 Ok(socket) => (socket, (Ipv6Addr::UNSPECIFIED, address.port()).into()),
@@ -36,11 +45,63 @@ impl Listener {
             bound @ SocketAddr::V6(_) => (new_ipv6_socket()?, bound),
         };
         socket.set_reuseaddr(true)?;
+        socket.set_reuseport(is_shared)?;
         socket.bind(bound)?;
-        let socket = socket.listen(u16::MAX.into())?;
         let mut address = canonical(address);
         address.set_port(socket.local_addr()?.port());
-        Ok(Listener { socket, address })
+        let port = Port { socket, address, is_shared };
+        if !port.has_other_listener() {
+            // Only this reserves the port, and makes early clients wait instead of being refused.
+            SockRef::from(&port.socket).listen(BACKLOG.into())?;
+        }
+        Ok(port)
+    }
+
+    /// Returns the port that systemd has passed to this process by socket activation, if there is one.
+    pub fn activated() -> io::Result<Option<Self>> {
+        let Some(socket) = activation::passed_socket()? else { return Ok(None) };
+        let socket = TcpSocket::from_std_stream(socket.into());
+        Ok(Some(Port { address: canonical(socket.local_addr()?), socket, is_shared: false }))
+    }
+
+    /// See [`Listener::address`].
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Whether another socket listens on this shared port.
+    pub fn has_other_listener(&self) -> bool {
+        self.is_shared && sharing::has_other_listener(&self.socket)
+    }
+
+    /// Starts to accept connections. On a shared port, an earlier listener gets no more of them.
+    pub fn listen(self) -> io::Result<Listener> {
+        let takes_over = self.has_other_listener();
+        let socket = self.socket.listen(BACKLOG.into())?;
+        if takes_over {
+            sharing::prefer_second_listener(&socket)?;
+        }
+        Ok(Listener { socket, address: self.address, is_shared: self.is_shared })
+    }
+}
+
+/// A listening socket.
+#[derive(Debug)]
+pub struct Listener {
+    socket: TcpListener,
+    address: SocketAddr,
+    is_shared: bool,
+}
+
+impl Listener {
+    /// Listens on a port that is not shared. See [`Port::bind`].
+    pub fn bind(address: SocketAddr) -> io::Result<Self> {
+        Port::bind(address, false)?.listen()
+    }
+
+    /// Whether another socket listens on this shared port.
+    pub fn has_other_listener(&self) -> bool {
+        self.is_shared && sharing::has_other_listener(&self.socket)
     }
 
     /// Returns the address that was requested, with the port that the operating system chose for port 0.
@@ -53,6 +114,15 @@ impl Listener {
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         let (stream, client) = self.socket.accept().await?;
         Ok((stream, canonical(client)))
+    }
+
+    /// Accepts the connections that are already waiting, which closing the listener would reset.
+    pub fn backlog(&self) -> impl Iterator<Item = (TcpStream, SocketAddr)> {
+        let waiting = std::iter::from_fn(|| SockRef::from(&self.socket).accept().ok());
+        waiting.take(BACKLOG.into()).filter_map(|(socket, client)| {
+            socket.set_nonblocking(true).ok()?;
+            Some((TcpStream::from_std(socket.into()).ok()?, canonical(client.as_socket()?)))
+        })
     }
 }
 
@@ -103,10 +173,10 @@ mod tests {
     async fn without_ipv6_an_unspecified_address_accepts_ipv4() {
         let no_ipv6 = || Err(io::ErrorKind::Unsupported.into());
         for all in ["0.0.0.0", "::"] {
-            let listener = Listener::bind_with(any_port(all), no_ipv6).unwrap();
+            let listener = Port::bind_with(any_port(all), false, no_ipv6).unwrap().listen().unwrap();
             assert_eq!(client_address(&listener, IPV4).await, IPV4, "{all}");
         }
-        assert!(Listener::bind_with(any_port("::1"), no_ipv6).is_err());
+        assert!(Port::bind_with(any_port("::1"), false, no_ipv6).is_err());
     }
 
     #[tokio::test]
@@ -120,6 +190,25 @@ mod tests {
         for taken in ["127.0.0.1", "::1"].into_iter().filter_map(|ip| Listener::bind(any_port(ip)).ok()) {
             let error = Listener::bind((Ipv4Addr::UNSPECIFIED, taken.address().port()).into()).unwrap_err();
             assert_eq!(error.kind(), io::ErrorKind::AddrInUse, "{taken:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn each_successor_gets_all_connections_once_it_listens() {
+        let mut old = Port::bind(any_port("127.0.0.1"), true).unwrap().listen().unwrap();
+        let address = old.address();
+        let connect = || [(); 20].map(|()| std::net::TcpStream::connect(address).unwrap());
+        for _ in 0..3 {
+            let port = Port::bind(address, true).unwrap();
+            assert_eq!((port.has_other_listener(), old.has_other_listener()), (true, false));
+            let before = connect();
+            let new = port.listen().unwrap();
+            for _ in connect() {
+                new.accept().await.unwrap();
+            }
+            assert!(old.has_other_listener());
+            assert_eq!((old.backlog().count(), new.backlog().count()), (before.len(), 0));
+            old = new;
         }
     }
 

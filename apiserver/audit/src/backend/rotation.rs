@@ -2,10 +2,12 @@
 //!
 //! File names follow kube-apiserver's, so existing log shippers work: `audit.log` becomes
 //! `audit-2026-01-31T10-20-30.123.log`, with `.gz` appended when compressed.
+//!
+//! During a takeover, two processes write the same log. Advisory locks order them, where the file system has such locks.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, SystemTime};
@@ -17,6 +19,8 @@ use kuorum_files::{AtomicFile, MODE_SECRET};
 use crate::event::timestamp;
 
 const GZIP: &str = ".gz";
+/// Bounds the attempts to find the active file, for a file system whose inode numbers are not stable.
+const REOPENS_MAX: usize = 8;
 
 /// Rotation and retention limits. Zero means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,7 +36,7 @@ pub struct RotatingFile {
     path: PathBuf,
     limits: RotationLimits,
     file: File,
-    len: u64,
+    inode: u64,
     /// Wakes the cleanup thread, which exits when this sender is dropped.
     cleanup: mpsc::Sender<()>,
 }
@@ -44,7 +48,7 @@ impl RotatingFile {
             fs::create_dir_all(dir)?;
         }
         let file = open(path)?;
-        let len = file.metadata()?.len();
+        let inode = file.metadata()?.ino();
         let (cleanup, requests) = mpsc::channel::<()>();
         let log_path = path.to_owned();
         std::thread::Builder::new().name("audit-cleanup".to_owned()).spawn(move || {
@@ -54,7 +58,7 @@ impl RotatingFile {
                 }
             }
         })?;
-        let file = RotatingFile { path: path.to_owned(), limits, file, len, cleanup };
+        let file = RotatingFile { path: path.to_owned(), limits, file, inode, cleanup };
         // Clean up backups left by an earlier process.
         let _ = file.cleanup.send(());
         Ok(file)
@@ -62,25 +66,33 @@ impl RotatingFile {
 
     /// Appends whole lines.
     pub fn write(&mut self, lines: &[u8]) -> io::Result<()> {
-        let max = if self.limits.bytes_max == 0 { u64::MAX } else { self.limits.bytes_max };
-        let len = lines.len() as u64;
+        let (len, max) = (lines.len() as u64, self.limits.bytes_max);
+        if max == 0 {
+            return self.file.write_all(lines);
+        }
         if len > max {
             let message = format!("write length {len} exceeds maximum file size {max}");
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
         }
-        if self.len > 0 && self.len.saturating_add(len) > max {
-            self.rotate()?;
-        }
-        self.file.write_all(lines)?;
-        self.len += len;
-        Ok(())
+        let written = self.lock_with_room(len).and_then(|()| self.file.write_all(lines));
+        let _ = self.file.unlock();
+        written
     }
 
-    fn rotate(&mut self) -> io::Result<()> {
-        fs::rename(&self.path, backup_name(&self.path, SystemTime::now()))?;
-        self.file = open(&self.path)?;
-        self.len = 0;
-        let _ = self.cleanup.send(());
+    /// Locks the file that is now at the path, after rotating it if it has no room for `len` bytes.
+    fn lock_with_room(&mut self, len: u64) -> io::Result<()> {
+        for _ in 0..REOPENS_MAX {
+            let _ = self.file.lock();
+            if let Some(current) = fs::metadata(&self.path).ok().filter(|current| current.ino() == self.inode) {
+                if current.len().saturating_add(len) <= self.limits.bytes_max {
+                    break;
+                }
+                fs::rename(&self.path, backup_name(&self.path, SystemTime::now()))?;
+                let _ = self.cleanup.send(());
+            }
+            self.file = open(&self.path)?;
+            self.inode = self.file.metadata()?.ino();
+        }
         Ok(())
     }
 }
@@ -107,6 +119,8 @@ fn backup_name(path: &Path, time: SystemTime) -> PathBuf {
 fn clean_up_backups(path: &Path, limits: RotationLimits, now: SystemTime) -> io::Result<()> {
     let (before, after) = affixes(path);
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let directory = File::open(dir)?;
+    let _ = directory.lock();
     let oldest = (!limits.age_max.is_zero()).then(|| now.checked_sub(limits.age_max)).flatten();
     // These timestamps sort chronologically as strings.
     let oldest = oldest.map(|time| timestamp(time, 3).trim_end_matches('Z').replace(':', "-"));
@@ -202,9 +216,20 @@ mod tests {
         assert_eq!(fs::metadata(&path).unwrap().len(), before + 2);
         // Without a size limit the file is never rotated.
         let mut file = RotatingFile::open(&path, RotationLimits::default()).unwrap();
-        file.len = 1 << 40;
-        file.write(b"z\n").unwrap();
-        assert_eq!(fs::metadata(&path).unwrap().len(), before + 4);
+        file.write(&[b'z'; 200]).unwrap();
+        assert_eq!(fs::metadata(&path).unwrap().len(), before + 202);
+    }
+
+    #[test]
+    fn a_writer_follows_the_rotation_of_another() {
+        let dir = tempfile::tempdir().unwrap();
+        let limits = RotationLimits { bytes_max: 4, ..RotationLimits::default() };
+        let mut writers = [(); 2].map(|()| RotatingFile::open(&dir.path().join("audit.log"), limits).unwrap());
+        for line in 0..4 {
+            writers[line % 2].write(format!("{line}\n").as_bytes()).unwrap();
+        }
+        let read = |name| fs::read_to_string(dir.path().join(name)).unwrap();
+        assert_eq!(Vec::from_iter(names(dir.path()).into_iter().map(read)), ["0\n1\n", "2\n3\n"]);
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //! garbage-collects expired ones.
 
 use std::net::SocketAddr;
-use std::sync::LazyLock;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use kuorum_apiserver_core::app::{
@@ -30,6 +31,8 @@ const NAME_DIGITS: usize = 26;
 const RENEWALS_PER_COLLECTION: i64 = 6;
 /// How often a front-end checks whether the annotations of its Lease are outdated.
 const STATE_POLL: Duration = Duration::from_secs(1);
+/// A front-end that has not renewed its Lease for this long has probably crashed.
+const SILENCE_SECONDS_MAX: i64 = 30;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 
@@ -42,9 +45,7 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Loopback
     if !app.features().enabled(Gate::APIServerIdentity) {
         return Ok(());
     }
-    let address = format!("{}:{port}", app.config.advertised_address());
-    let digest = documents::hash(address.as_bytes()).to_lowercase();
-    let name = format!("apiserver-{}", digest.get(..NAME_DIGITS).unwrap_or(&digest));
+    let name = lease_name(app, port);
     let now = unix_now();
     let spec = object!(LeaseSpec {
         HOLDER_IDENTITY: format!("{name}_{}", *INSTANCE_ID),
@@ -77,6 +78,31 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Loopback
     Ok(())
 }
 
+fn lease_name(app: &App, port: u16) -> String {
+    let address = format!("{}:{port}", app.config.advertised_address());
+    let digest = documents::hash(address.as_bytes()).to_lowercase();
+    format!("apiserver-{}", digest.get(..NAME_DIGITS).unwrap_or(&digest))
+}
+
+/// Whether the cached Leases show a ready front-end at another address.
+pub async fn is_another_ready(app: &Arc<App>, port: u16) -> bool {
+    // The list would wait for a cache that is still loading.
+    if !app.store.ready() {
+        return false;
+    }
+    let path = format!("{LEASES}?resourceVersion=0&labelSelector={IDENTITY_LABEL}%3Dkube-apiserver");
+    let Ok(list) = Client::new(app.clone()).get(&path).await else { return false };
+    let own = lease_name(app, port);
+    Items::<&Lease>::of(&list[ITEMS]).iter().any(|lease| lease.metadata().name() != own && is_ready(lease, unix_now()))
+}
+
+/// Whether a Lease is that of a ready front-end. Earlier releases do not state their readiness.
+fn is_ready(lease: &Lease, now: i64) -> bool {
+    let renewed = Timestamp::parse(lease.spec().renew_time().unwrap_or_default());
+    renewed.is_ok_and(|renewed| now - renewed.seconds <= SILENCE_SECONDS_MAX)
+        && lease.metadata().annotations().get(READINESS_ANNOTATION).is_none_or(|readiness| readiness == "ready")
+}
+
 fn annotate(lease: &mut Value, annotations: &[(&str, String)]) {
     for (key, value) in annotations {
         object_meta_mut(lease).annotations_mut().insert(*key, value.as_str());
@@ -91,7 +117,7 @@ fn serving_address(app: &App, port: u16) -> String {
 
 /// Returns the value of [`READINESS_ANNOTATION`].
 fn readiness(app: &App) -> &'static str {
-    if app.shutdown.is_cancelled() {
+    if app.shutdown.is_cancelled() && !app.shares_port.load(Ordering::Acquire) {
         "stopped"
     } else if health::is_ready(app) {
         "ready"

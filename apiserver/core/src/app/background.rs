@@ -25,7 +25,7 @@ impl Background {
         self.tasks.spawn(task);
     }
 
-    /// Runs a task, and cancels it when the drain begins.
+    /// Runs a task, and cancels it at the end of the drain.
     pub fn spawn_until_drain(&self, task: BoxFuture<'static, ()>) {
         self.tasks.spawn(self.app.drain.clone().run_until_cancelled_owned(task));
     }

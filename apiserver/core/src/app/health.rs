@@ -75,7 +75,11 @@ const CHECKS: &[Check] = &[
         endpoints: ALL_ENDPOINTS,
         passes: |app| app.bootstrapped.load(Ordering::Acquire),
     },
-    Check { name: "shutdown", endpoints: &["readyz"], passes: |app| !app.stopping.load(Ordering::Acquire) },
+    Check {
+        name: "shutdown",
+        endpoints: &["readyz"],
+        passes: |app| !app.stopping.load(Ordering::Acquire) || app.shares_port.load(Ordering::Acquire),
+    },
 ];
 
 fn signer(app: &App) -> Option<&Arc<ExternalSigner>> {

@@ -8,8 +8,7 @@ use kuorum_certificates::ciphers::{self, Protocols};
 use kuorum_certificates::tls::AnyClient;
 use rustls::{CipherSuite, ServerConfig, SupportedProtocolVersion};
 use tokio::net::TcpStream;
-use tokio_rustls::LazyConfigAcceptor;
-use tokio_rustls::server::TlsStream;
+use tokio_rustls::{Accept, StartHandshake};
 
 use super::{Certificates, ClientCa, TlsError};
 
@@ -24,10 +23,10 @@ pub struct TlsAcceptor {
 }
 
 impl TlsAcceptor {
-    pub async fn accept(&self, socket: TcpStream) -> std::io::Result<TlsStream<TcpStream>> {
-        let start = LazyConfigAcceptor::new(Default::default(), socket).await?;
+    /// Computes the key exchange and the signature, and returns the rest of the handshake.
+    pub fn accept(&self, start: StartHandshake<TcpStream>) -> Accept<TcpStream> {
         let in_client_order = prefers_chacha(start.client_hello().cipher_suites());
-        start.into_stream(if in_client_order { &self.client_order } else { &self.server_order }.clone()).await
+        start.into_stream(if in_client_order { &self.client_order } else { &self.server_order }.clone())
     }
 }
 

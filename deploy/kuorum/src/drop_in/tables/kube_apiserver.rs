@@ -47,11 +47,6 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         reason: "front-ends discover each other through leases",
     },
     FlagGroup { names: &["permit-address-sharing"], accepts: Anything, reason: "SO_REUSEADDR is always set" },
-    FlagGroup {
-        names: &["shutdown-watch-termination-grace-period"],
-        accepts: Anything,
-        reason: "all watches are closed at once, after --shutdown-delay-duration",
-    },
     FlagGroup { names: &["v", "vmodule"], accepts: Anything, reason: "verbosity is set with --log-level" },
     FlagGroup {
         names: &[
@@ -123,7 +118,6 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         reason: "deletions always follow their propagation policy",
     },
     FlagGroup { names: &["disable-http2-serving"], accepts: Only(&["false"]), reason: "HTTP/2 is always offered" },
-    FlagGroup { names: &["permit-port-sharing"], accepts: Only(&["false"]), reason: "SO_REUSEPORT is not supported" },
     FlagGroup { names: &["enable-logs-handler"], accepts: Only(&["false"]), reason: "/logs is not served" },
     FlagGroup {
         names: &["kubernetes-service-node-port"],

@@ -1,0 +1,154 @@
+//! Tracks the open connections, and drains them in steps. See `docs/decisions/0047-restarts.md`.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use kuorum_apiserver_core::watch_drain::WatchDrain;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// The time between two connections, if the grace period allows. A kubelet costs its next front-end about half of it.
+const INTERVAL: Duration = Duration::from_millis(10);
+/// Bounds of the time that a client has to reconnect. client-go lists again after an empty watch of less than a second.
+const RECONNECT_MIN: Duration = Duration::from_secs(1);
+const RECONNECT_MAX: Duration = Duration::from_secs(5);
+/// How long a new connection may take to send its first request, before it is closed nevertheless.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The drain of one connection.
+#[derive(Default)]
+pub struct Drain {
+    pub watches: WatchDrain,
+    /// Notified on each request.
+    pub requested: Notify,
+    begin: CancellationToken,
+}
+
+impl Drain {
+    /// Resolves when the connection must stop taking requests. Clients do not retry the first one, so it is awaited.
+    pub async fn begun(&self) {
+        let _ = timeout(FIRST_REQUEST_TIMEOUT, self.requested.notified()).await;
+        self.begin.cancelled().await;
+    }
+
+    /// Ends one watch once the drain has begun. Poll it after GOAWAY. Go dials once for each request that finds no
+    /// connection, so this watch opens the connection that the others then use.
+    pub async fn end_oldest_watch(&self) -> Infallible {
+        self.begin.cancelled().await;
+        self.watches.end_oldest();
+        std::future::pending().await
+    }
+
+    /// Takes all remaining steps at once.
+    pub fn finish(&self) {
+        self.begin.cancel();
+        self.watches.end_all();
+    }
+}
+
+/// The order in which connections are drained.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    /// Clients on this machine come last, since they often know no other front-end.
+    is_local: bool,
+    id: u64,
+}
+
+/// The open connections. Dropping it finishes the drain of each.
+#[derive(Default)]
+pub struct Connections {
+    open: Arc<Mutex<BTreeMap<Position, Arc<Drain>>>>,
+    tasks: TaskTracker,
+    next_id: u64,
+}
+
+impl Connections {
+    /// Runs a connection in a task of its own.
+    pub fn spawn(&mut self, is_local: bool, drain: Arc<Drain>, connection: impl Future<Output = ()> + Send + 'static) {
+        let (open, position) = (self.open.clone(), Position { is_local, id: self.next_id });
+        self.next_id += 1;
+        open.lock().insert(position, drain);
+        self.tasks.spawn(connection.map(move |()| drop(open.lock().remove(&position))));
+    }
+
+    /// Begins the drain of one connection after the other, and finishes each when its client has had time to reconnect.
+    pub async fn drain(&self, grace_period: Duration) {
+        let drains = Vec::from_iter(self.open.lock().values().cloned());
+        if grace_period.is_zero() {
+            return drains.iter().for_each(|drain| drain.finish());
+        }
+        let count = u32::try_from(drains.len()).unwrap_or(u32::MAX).max(1);
+        // The more clients move, the busier their next front-end is.
+        let reconnect = (INTERVAL * count / 4).clamp(RECONNECT_MIN, RECONNECT_MAX).min(grace_period / 2);
+        let interval = INTERVAL.min((grace_period - reconnect) / count);
+        let begin = paced(&drains, Instant::now(), interval, |drain| drain.begin.cancel());
+        let finish = paced(&drains, Instant::now() + reconnect, interval, Drain::finish);
+        tokio::select! {
+            _ = futures_util::future::join(begin, finish) => {}
+            () = self.closed() => {}
+        }
+    }
+
+    /// Resolves when no connection is open.
+    pub async fn closed(&self) {
+        self.tasks.close();
+        self.tasks.wait().await;
+    }
+
+    pub fn count(&self) -> usize {
+        self.tasks.len()
+    }
+}
+
+impl Drop for Connections {
+    fn drop(&mut self) {
+        self.open.lock().values().for_each(|drain| drain.finish());
+    }
+}
+
+async fn paced(drains: &[Arc<Drain>], mut due: Instant, interval: Duration, step: fn(&Drain)) {
+    for drain in drains {
+        sleep_until(due).await;
+        step(drain);
+        due += interval;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the millisecond at which each connection's drain begins and finishes. The first connection is local.
+    async fn schedule(count: usize, grace_seconds: u64) -> Vec<(u128, u128)> {
+        let (mut connections, start) = (Connections::default(), Instant::now());
+        let times = Arc::new(Mutex::new(vec![(0, 0); count]));
+        for index in 0..count {
+            let (drain, times) = (Arc::new(Drain::default()), times.clone());
+            drain.requested.notify_one();
+            connections.spawn(index == 0, drain.clone(), async move {
+                drain.begun().await;
+                let begun = start.elapsed().as_millis();
+                drain.watches.clone().ended().await;
+                times.lock()[index] = (begun, start.elapsed().as_millis());
+            });
+        }
+        connections.drain(Duration::from_secs(grace_seconds)).await;
+        connections.closed().await;
+        assert!(connections.open.lock().is_empty());
+        times.lock().clone()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_drain_takes_as_long_as_its_connections_need_within_the_grace_period() {
+        assert_eq!(schedule(3, 0).await, [(0, 0); 3]);
+        assert_eq!(schedule(3, 60).await, [(20, 1020), (0, 1000), (10, 1010)]);
+        assert_eq!(schedule(5000, 60).await[..2], [(49_990, 54_990), (0, 5000)]);
+        assert_eq!(schedule(5000, 15).await[..2], [(9998, 14_998), (0, 5000)]);
+    }
+}
