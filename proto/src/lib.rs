@@ -4,6 +4,7 @@
 pub mod codec;
 mod command_result;
 pub mod error;
+mod event;
 mod history;
 pub mod kubernetes_version;
 pub mod prefix;

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use kuorum_proto::v1::{self, StatusResponse};
 use tokio::time::Instant;
 
-pub use crate::context::{PastRead, PastReader};
+pub use crate::context::{PastEvents, PastRead, PastReader};
 use crate::error::StoreError;
 use crate::inner::StoreInner;
 use crate::resource::Resource;

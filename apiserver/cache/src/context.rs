@@ -1,11 +1,12 @@
 //! The state that all resources of a store share: revisions, the memory budget, encryption, and past revisions.
 
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kuorum_proto::v1;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use crate::error::StoreError;
@@ -20,6 +21,7 @@ use crate::txn::{CommitOutcome, Txn};
 pub(crate) struct Context {
     pub progress: Progress,
     pub pins: Budget,
+    pub reads: ReadLimits,
     pub negotiation: Negotiation,
     /// Encrypts and decrypts values. If unset, values are stored in plaintext.
     pub transformer: OnceLock<Arc<dyn ValueTransformer>>,
@@ -27,16 +29,45 @@ pub(crate) struct Context {
     pub reader: OnceLock<Arc<dyn PastReader>>,
 }
 
-/// Reads old revisions from a backend.
-pub trait PastReader: Send + Sync {
-    /// Returns all key-values under `prefix` at `revision`, in key order.
-    fn range_at<'a>(&'a self, prefix: &'a str, revision: u64, deadline: Instant) -> PastRead<'a, v1::KeyValue>;
-
-    /// Returns the events in `(after, up_to]` under `prefix`, with their previous values.
-    fn events<'a>(&'a self, prefix: &'a str, after: u64, up_to: u64, deadline: Instant) -> PastRead<'a, v1::Event>;
+/// Bounds the concurrent reads of old revisions. Each read is one batch, so their readers take turns.
+pub(crate) struct ReadLimits {
+    /// Reads for one watcher. Most are tiny, and spend their time on the round trip.
+    pub for_watchers: Semaphore,
+    pub for_lists: Semaphore,
+    /// Reads for an index, which thousands of watchers may be waiting for.
+    pub for_indexes: Semaphore,
+    /// The large batches that watchers may hold. Those without a permit read small ones.
+    pub read_ahead: Arc<Semaphore>,
 }
 
-pub type PastRead<'a, T> = BoxFuture<'a, Result<Vec<T>, SnapshotError>>;
+impl Default for ReadLimits {
+    fn default() -> Self {
+        ReadLimits {
+            for_watchers: Semaphore::new(32),
+            for_lists: Semaphore::new(4),
+            for_indexes: Semaphore::new(4),
+            read_ahead: Semaphore::new(32).into(),
+        }
+    }
+}
+
+/// Reads old revisions from a backend.
+pub trait PastReader: Send + Sync {
+    /// Returns the first `limit` key-values in `keys` at `revision`.
+    fn range_at(&self, keys: Range<Bytes>, revision: u64, limit: usize) -> PastRead<'_, Vec<v1::KeyValue>>;
+
+    /// Returns the first events in `(after, up_to]` under `prefix`, in whole revisions of about `bytes_max` in total.
+    fn events<'a>(&'a self, prefix: &'a str, after: u64, up_to: u64, bytes_max: usize) -> PastRead<'a, PastEvents>;
+}
+
+pub type PastRead<'a, T> = BoxFuture<'a, Result<T, SnapshotError>>;
+
+/// Events with their previous values.
+pub struct PastEvents {
+    pub events: Vec<v1::Event>,
+    /// The revision up to which they are complete.
+    pub reached: u64,
+}
 
 impl Context {
     fn reader(&self) -> Result<&Arc<dyn PastReader>, StoreError> {
@@ -46,11 +77,13 @@ impl Context {
     /// Calls [`PastReader::range_at`], and prepares the decryption of the values.
     pub async fn range_at(
         &self,
-        prefix: &str,
+        keys: Range<Bytes>,
         revision: u64,
+        limit: usize,
         deadline: Instant,
     ) -> Result<Vec<v1::KeyValue>, SnapshotError> {
-        let kvs = self.reader()?.range_at(prefix, revision, deadline).await?;
+        let read = tokio::time::timeout_at(deadline, self.reader()?.range_at(keys, revision, limit));
+        let kvs = read.await.map_err(|_| StoreError::Deadline)??;
         self.prepare_kvs(&kvs).await;
         Ok(kvs)
     }
@@ -61,11 +94,11 @@ impl Context {
         prefix: &str,
         after: u64,
         up_to: u64,
-        deadline: Instant,
-    ) -> Result<Vec<v1::Event>, SnapshotError> {
-        let events = self.reader()?.events(prefix, after, up_to, deadline).await?;
-        self.prepare_events(&events).await;
-        Ok(events)
+        bytes_max: usize,
+    ) -> Result<PastEvents, SnapshotError> {
+        let past = self.reader()?.events(prefix, after, up_to, bytes_max).await?;
+        self.prepare_events(&past.events).await;
+        Ok(past)
     }
 
     /// Encrypts the values of a transaction's puts.

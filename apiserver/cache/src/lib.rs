@@ -11,7 +11,7 @@
 //!
 //! 1. Data: `error`, `key`, `value`, `resource_metrics`, `transform`, `object`, `observer`, `txn`,
 //!    `object_tree`, `node_index`, `snapshot`, `pinned`, `negotiation`, `repoll`.
-//! 2. One resource: `context`, `watch`, `resource`, `watch_start`, `stats`.
+//! 2. One resource: `context`, `watch`, `resource`, `past_objects`, `replay`, `watch_start`, `stats`.
 //! 3. All resources: `inner`, `apply`, `backend`.
 //! 4. The gRPC backend, `remote`, and then `store` and `kubernetes_version`.
 
@@ -27,8 +27,10 @@ mod node_index;
 mod object;
 mod object_tree;
 mod observer;
+mod past_objects;
 mod pinned;
 mod remote;
+mod replay;
 mod repoll;
 mod resource;
 mod resource_metrics;
@@ -49,7 +51,8 @@ pub use kuorum_proto::prefix::VERSION_GUARD_KEY;
 pub use kuorum_proto::v1::UsageRow;
 pub use object::{Field, LabelSummary, Labels, Message, MessagePiece, Object, Variant};
 pub use observer::Observer;
-pub use pinned::{Eviction, Pinned, PinnedStats};
+pub use past_objects::PastRange;
+pub use pinned::{Eviction, Pinned, PinnedStats, UNPINNED_BYTES_MAX};
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint};
 pub use repoll::repolled;
 pub use resource::{Resource, ResourceSpec};

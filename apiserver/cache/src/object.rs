@@ -20,6 +20,7 @@ use kuorum_schema::{Schema, Value};
 use crate::transform::KeyTag;
 use crate::value::{self, ValueError};
 pub use label_summary::LabelSummary;
+pub(crate) use message::scale_message_budget;
 use message::{CachedMessage, MessageLengths};
 pub use message::{Message, MessagePiece};
 pub use selectable::Field;

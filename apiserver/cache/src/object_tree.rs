@@ -99,7 +99,7 @@ impl ObjectTree {
         }
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Arc<Object>> {
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<Object>> + Clone {
         let mut rank = 0;
         std::iter::from_fn(move || (rank < self.len).then(|| self.run(rank)).inspect(|run| rank += run.len())).flatten()
     }

@@ -4,24 +4,28 @@
 //! to the newest snapshot that contains it, and passes to the next older one when that is released, so every version is
 //! counted once (the dead lists of ZFS). Beyond the budget snapshots are evicted: first those that only wait for a
 //! continue token, which the store can serve as well, then those of responses that are still being sent.
+//!
+//! Small responses, and changes of a resource without pins, do not take the ledger's lock.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Duration, Instant};
 
-use crate::object::Object;
+use crate::object::{Object, scale_message_budget};
 use crate::snapshot::{ResourceState, Snapshot};
 
 /// The budget is half the size of the current objects, and at least this.
 const BUDGET_BYTES_MIN: usize = 32 << 20;
-/// Maximum snapshots retained for continue tokens, per resource.
-const RETAINED_MAX: usize = 16;
-/// Maximum age of a retained snapshot. Equals the store's default retention of revisions.
-const RETAINED_AGE_MAX: Duration = Duration::from_secs(300);
+/// A response whose objects have no more JSON than this needs no pin, because it is encoded at once.
+pub const UNPINNED_BYTES_MAX: usize = 64 << 10;
+/// Maximum snapshots retained for continue tokens, per resource. This bounds the tree nodes, which are not charged.
+const RETAINED_MAX: usize = 1024;
+/// A snapshot is retained for this long after its last page.
+const RETAINED_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// Statistics on pinned memory, for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +82,9 @@ pub(crate) struct Budget(Arc<Mutex<Ledger>>);
 pub(crate) struct Account {
     budget: Budget,
     id: u64,
+    /// Each of the account's entries holds a reference, so that they can be counted without the lock.
+    entries: Arc<()>,
+    current_bytes: Arc<AtomicUsize>,
 }
 
 #[derive(Default)]
@@ -85,7 +92,8 @@ struct Ledger {
     entries: BTreeMap<PinKey, PinEntry>,
     /// The sum of the entries' bytes.
     pinned_bytes: usize,
-    current_bytes: usize,
+    /// The JSON of the current objects of all accounts.
+    current_bytes: Arc<AtomicUsize>,
     fixed_budget_bytes: Option<usize>,
     evictions: u64,
     last_account: u64,
@@ -105,6 +113,7 @@ struct PinKey {
 struct PinEntry {
     /// `None` for memory that is not a snapshot.
     snapshot: Option<Snapshot>,
+    counted: Option<Arc<()>>,
     readers: usize,
     retained_since: Option<Instant>,
     evicted: Arc<AtomicBool>,
@@ -118,7 +127,12 @@ impl Budget {
     pub fn open_account(&self) -> Account {
         let mut ledger = self.0.lock();
         ledger.last_account += 1;
-        Account { budget: self.clone(), id: ledger.last_account }
+        Account {
+            budget: self.clone(),
+            id: ledger.last_account,
+            entries: Arc::default(),
+            current_bytes: ledger.current_bytes.clone(),
+        }
     }
 
     /// Charges memory that one reader holds outside any snapshot.
@@ -126,7 +140,7 @@ impl Budget {
         let key = PinKey { account: self.open_account().id, ..PinKey::default() };
         let mut ledger = self.0.lock();
         let pinned = self.add_reader(key, ledger.insert(key, None, bytes));
-        ledger.enforce();
+        enforce(ledger);
         pinned
     }
 
@@ -157,7 +171,13 @@ impl Account {
             entry.retained_since = Some(Instant::now());
             entry.snapshot.iter_mut().for_each(|held| held.revision = held.revision.max(snapshot.revision));
         });
-        self.release_expired();
+        if self.entry_count() > RETAINED_MAX {
+            self.release_expired();
+        }
+    }
+
+    fn entry_count(&self) -> usize {
+        Arc::strong_count(&self.entries) - 1
     }
 
     fn with_entry<T>(
@@ -168,18 +188,21 @@ impl Account {
     ) -> T {
         let state = &snapshot.state;
         let key = PinKey { account: self.id, changed: state.changed, address: Arc::as_ptr(state).addr() };
-        let exists = self.budget.0.lock().entries.contains_key(&key);
-        let bytes = if exists { 0 } else { state.objects.bytes_not_in(&current.objects) };
+        let is_free = std::ptr::eq(&**state, current) || self.budget.0.lock().entries.contains_key(&key);
+        let bytes = if is_free { 0 } else { state.objects.bytes_not_in(&current.objects) };
         let mut ledger = self.budget.0.lock();
-        let held = hold(key, ledger.insert(key, Some(snapshot), bytes));
-        ledger.enforce();
+        let entry = ledger.insert(key, Some(snapshot), bytes);
+        entry.counted.get_or_insert_with(|| self.entries.clone());
+        let held = hold(key, entry);
+        enforce(ledger);
         held
     }
 
     /// Returns a retained snapshot of the state at `revision`.
     pub fn retained(&self, revision: u64) -> Option<Snapshot> {
         let ledger = self.budget.0.lock();
-        let entries = ledger.entries.range(account_keys(self.id)).map(|(_, entry)| entry);
+        let (first, last) = account_keys(self.id).into_inner();
+        let entries = ledger.entries.range(first..=PinKey { changed: revision, ..last }).rev().map(|(_, entry)| entry);
         let mut snapshots = entries.filter_map(|entry| entry.retained_since.and(entry.snapshot.as_ref()));
         let snapshot = snapshots.find(|held| (held.state.changed..=held.revision).contains(&revision))?;
         Some(Snapshot { state: snapshot.state.clone(), revision })
@@ -209,17 +232,33 @@ impl Account {
     /// Records that the `added` versions replaced the `removed` ones in the cache.
     pub fn record<'a>(
         &self,
-        removed: impl Iterator<Item = &'a Arc<Object>>,
+        removed: impl Iterator<Item = &'a Arc<Object>> + Clone,
         added: impl Iterator<Item = &'a Arc<Object>>,
     ) {
         let added_bytes: usize = added.map(|object| object.json_len()).sum();
-        let mut removed_bytes = 0;
-        let removed = removed.inspect(|object| removed_bytes += object.json_len());
-        let mut ledger = self.budget.0.lock();
-        ledger.charge_newest(account_keys(self.id), removed.map(|object| (object.revision(), object.memory_bytes())));
-        ledger.current_bytes = (ledger.current_bytes + added_bytes).saturating_sub(removed_bytes);
-        ledger.enforce();
+        let removed_bytes: usize = removed.clone().map(|object| object.json_len()).sum();
+        let update = |bytes: usize| (bytes + added_bytes).saturating_sub(removed_bytes);
+        let (Ok(before) | Err(before)) =
+            self.current_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |bytes| Some(update(bytes)));
+        scale_message_budget(update(before));
+        if self.entry_count() > 0 {
+            let mut ledger = self.budget.0.lock();
+            ledger
+                .charge_newest(account_keys(self.id), removed.map(|object| (object.revision(), object.memory_bytes())));
+            enforce(ledger);
+        }
     }
+}
+
+/// Evicts entries until the budget holds, and frees their objects after releasing the lock.
+fn enforce(mut ledger: MutexGuard<'_, Ledger>) {
+    let mut evicted = Vec::new();
+    while let Some(entry) = ledger.next_to_evict().and_then(|key| ledger.remove(key)) {
+        entry.evicted.store(true, Ordering::Relaxed);
+        ledger.evictions += 1;
+        evicted.push(entry);
+    }
+    drop((ledger, evicted));
 }
 
 fn account_keys(account: u64) -> RangeInclusive<PinKey> {
@@ -228,7 +267,7 @@ fn account_keys(account: u64) -> RangeInclusive<PinKey> {
 
 impl Ledger {
     fn budget_bytes(&self) -> usize {
-        self.fixed_budget_bytes.unwrap_or(BUDGET_BYTES_MIN.max(self.current_bytes / 2))
+        self.fixed_budget_bytes.unwrap_or(BUDGET_BYTES_MIN.max(self.current_bytes.load(Ordering::Relaxed) / 2))
     }
 
     /// The entry at `key`; a new one is charged `bytes`.
@@ -263,13 +302,6 @@ impl Ledger {
         self.pinned_bytes -= entry.bytes;
         self.charge_newest(*account_keys(key.account).start()..=key, entry.replaced.iter().copied());
         Some(entry)
-    }
-
-    fn enforce(&mut self) {
-        while let Some(entry) = self.next_to_evict().and_then(|key| self.remove(key)) {
-            entry.evicted.store(true, Ordering::Relaxed);
-            self.evictions += 1;
-        }
     }
 
     fn next_to_evict(&self) -> Option<PinKey> {

@@ -17,8 +17,10 @@ mod session;
 mod usage;
 mod write;
 
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kuorum_proto::v1;
 use tokio::time::Instant;
@@ -31,7 +33,7 @@ use self::keyspace::Keyspace;
 use self::members::Members;
 use self::position::Position;
 use self::write::TxnWriter;
-use crate::backend::{Backend, Caches, MemberState, PastRead, PastReader};
+use crate::backend::{Backend, Caches, MemberState, PastEvents, PastRead, PastReader};
 use crate::error::StoreError;
 use crate::inner::StoreInner;
 use crate::resource::Resource;
@@ -127,11 +129,11 @@ impl Backend for Remote {
 }
 
 impl PastReader for Remote {
-    fn range_at<'a>(&'a self, prefix: &'a str, revision: u64, deadline: Instant) -> PastRead<'a, v1::KeyValue> {
-        Box::pin(self.past_range(prefix, revision, deadline))
+    fn range_at(&self, keys: Range<Bytes>, revision: u64, limit: usize) -> PastRead<'_, Vec<v1::KeyValue>> {
+        Box::pin(self.past_range(keys, revision, limit))
     }
 
-    fn events<'a>(&'a self, prefix: &'a str, after: u64, up_to: u64, deadline: Instant) -> PastRead<'a, v1::Event> {
-        Box::pin(self.past_events(prefix, after, up_to, deadline))
+    fn events<'a>(&'a self, prefix: &'a str, after: u64, up_to: u64, bytes_max: usize) -> PastRead<'a, PastEvents> {
+        Box::pin(self.past_events(prefix, after, up_to, bytes_max))
     }
 }

@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
 use std::ops::Bound;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
@@ -19,11 +19,11 @@ use crate::node_index::NodeIndex;
 use crate::object::{Field, Object};
 use crate::object_tree::ObjectTree;
 use crate::observer::{Change, Observer};
-use crate::pinned::{Account, Pinned};
+use crate::pinned::{Account, Pinned, UNPINNED_BYTES_MAX};
 use crate::resource_metrics::ResourceMetrics;
-use crate::snapshot::{ResourceState, Snapshot, SnapshotCursor, SnapshotError};
+use crate::snapshot::{ResourceState, Snapshot, SnapshotCursor};
 use crate::transform::{ENCRYPTED_PREFIX, KeyTag, Unreadable, UnreadableSet};
-use crate::watch::{Hub, Scope};
+use crate::watch::{Hub, Scope, WatchError};
 
 /// Describes a resource to cache.
 #[derive(Clone)]
@@ -53,14 +53,16 @@ pub(crate) struct ResourceInner {
     nodes: RwLock<NodeIndex>,
     observers: Observers,
     event_handlers: Observers,
-    pins: Account,
+    pub pins: Account,
     pub unreadable: UnreadableSet,
+    /// Whether values were unreadable at the hub's last reset. The ring cannot tell since when they are repaired.
+    pub had_unreadable: AtomicBool,
     /// Whether the initial load has finished.
     loaded: watch::Sender<bool>,
-    /// Held while an old revision is read from the store: one such read at a time per resource.
-    loading: tokio::sync::Mutex<()>,
+    /// Held while all objects of an old revision are read from the store.
+    pub loading: tokio::sync::Mutex<()>,
     /// Held while past events are read into the hub's index, so that watchers that resume together share a read.
-    pub indexing: tokio::sync::Mutex<()>,
+    pub indexing: Arc<tokio::sync::Mutex<()>>,
 }
 
 type Observers = RwLock<Vec<Arc<dyn Observer>>>;
@@ -79,9 +81,10 @@ impl Resource {
             event_handlers: RwLock::default(),
             pins,
             unreadable: UnreadableSet::default(),
+            had_unreadable: AtomicBool::new(false),
             loaded: watch::Sender::new(false),
             loading: tokio::sync::Mutex::default(),
-            indexing: tokio::sync::Mutex::default(),
+            indexing: Arc::default(),
         };
         Resource { shared: Arc::new(shared) }
     }
@@ -175,41 +178,6 @@ impl Resource {
         Some(snapshot.cursor_in(&objects, scope.namespace.as_deref().unwrap_or(""), start))
     }
 
-    /// Returns all objects at `revision`: from memory if nothing has changed since or a paged list retains that
-    /// snapshot, and otherwise from the store.
-    pub async fn snapshot_at(&self, revision: u64, deadline: Instant) -> Result<Snapshot, SnapshotError> {
-        let store = self.shared.store.upgrade().ok_or(StoreError::Deadline)?;
-        // Fail even if the snapshot is still in memory, because conformance tests wait for a continue token to expire.
-        let oldest = store.progress.compacted();
-        if revision < oldest {
-            return Err(SnapshotError::Compacted { requested: revision, oldest });
-        }
-        if let Some(snapshot) = self.cached_snapshot(revision)? {
-            return Ok(snapshot);
-        }
-        let _one_at_a_time =
-            tokio::time::timeout_at(deadline, self.shared.loading.lock()).await.map_err(|_| StoreError::Deadline)?;
-        if let Some(snapshot) = self.cached_snapshot(revision)? {
-            return Ok(snapshot);
-        }
-        let kvs = store.range_at(&self.shared.spec.prefix, revision, deadline).await?;
-        let mut objects = Vec::with_capacity(kvs.len());
-        let current = self.snapshot();
-        for kv in &kvs {
-            // Versions that are still current are shared with the cache.
-            let cached = self.relative_key(&kv.key).and_then(|name| current.get(name));
-            objects.extend(match cached.filter(|object| object.revision() == kv.mod_revision) {
-                Some(object) => Some(object.clone()),
-                None => self.decode_uncached(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)?,
-            });
-        }
-        // The objects' revisions do not show since when this state holds, because the last change may be a deletion.
-        let state = Arc::new(ResourceState { objects: ObjectTree::from_sorted(objects), changed: revision });
-        let snapshot = Snapshot { state, revision };
-        self.retain(&snapshot);
-        Ok(snapshot)
-    }
-
     /// Keeps a snapshot for the later pages of a list, as long as the budget for pinned versions allows.
     pub fn retain(&self, snapshot: &Snapshot) {
         self.shared.pins.retain(snapshot, &self.shared.state.load_full());
@@ -221,20 +189,19 @@ impl Resource {
         self.shared.pins.pin(snapshot, &self.shared.state.load_full())
     }
 
+    /// Like [`Resource::pin`], but a cursor over little data lets go of its snapshot instead.
+    pub fn pin_cursor(&self, cursor: &mut SnapshotCursor) -> Option<Pinned> {
+        let Some(detached) = cursor.detached(UNPINNED_BYTES_MAX) else { return Some(self.pin(cursor.snapshot())) };
+        *cursor = detached;
+        None
+    }
+
     pub(crate) fn release_old_snapshots(&self) {
         self.shared.pins.release_expired();
     }
 
-    fn cached_snapshot(&self, revision: u64) -> Result<Option<Snapshot>, SnapshotError> {
-        let mut current = self.snapshot();
-        if revision > current.revision {
-            return Err(SnapshotError::Future { requested: revision, current: current.revision });
-        }
-        if current.state.changed <= revision {
-            current.revision = revision;
-            return Ok(Some(current));
-        }
-        Ok(self.shared.pins.retained(revision))
+    pub(crate) fn compact_revision(&self) -> u64 {
+        self.shared.store.upgrade().map_or(0, |store| store.progress.compacted())
     }
 
     /// Returns the revision up to which all events have been applied.
@@ -294,6 +261,20 @@ impl Resource {
         }
     }
 
+    /// Like [`Resource::decode_uncached`], but a version that is still current is shared with the cache.
+    pub(crate) fn decode_past(
+        &self,
+        key: &[u8],
+        value: &Bytes,
+        created: u64,
+        modified: u64,
+    ) -> Result<Option<Arc<Object>>, StoreError> {
+        match self.relative_key(key).and_then(|key| self.get_key(key)) {
+            Some(current) if current.revision() == modified => Ok(Some(current)),
+            _ => self.decode_uncached(key, value, created, modified),
+        }
+    }
+
     /// Replaces all objects, at the initial load or after a gap in the events. `objects` must be in strict key order.
     #[expect(clippy::mutable_key_type, reason = "hash and order are those of the key, which does not change")]
     pub(crate) fn replace(&self, objects: Vec<Arc<Object>>, revision: u64) {
@@ -302,7 +283,7 @@ impl Resource {
         let state = Arc::new(ResourceState { objects: ObjectTree::from_sorted(objects), changed: revision });
         let replaced = self.shared.state.load_full();
         self.shared.pins.release_all();
-        self.shared.hub.reset(revision, || {
+        self.reset_hub(revision, || {
             let notify = |list: &Observers| {
                 let observers = list.read();
                 if !observers.is_empty() {
@@ -328,11 +309,18 @@ impl Resource {
         std::str::from_utf8(key).ok()?.strip_prefix(&*self.shared.spec.prefix)
     }
 
-    /// Publishes a state whose last change cannot be delivered as an event. All watches expire.
+    /// Publishes a state whose last change cannot be delivered as an event. All watches end.
     pub(crate) fn publish_gap(&self, state: ResourceState, changes: &[Change]) {
         let revision = state.changed;
         let state = Arc::new(state);
-        self.shared.hub.reset(revision, || self.swap(state, changes));
+        self.reset_hub(revision, || self.swap(state, changes));
+    }
+
+    fn reset_hub(&self, revision: u64, publish: impl FnOnce()) {
+        self.shared.hub.reset(revision, WatchError::Closed, || {
+            publish();
+            self.shared.had_unreadable.store(!self.shared.unreadable.is_empty(), Ordering::Relaxed);
+        });
     }
 
     /// Publishes a new state, with the changes that led to it from the last one.

@@ -35,6 +35,13 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// Builds a snapshot of just these objects, which are in key order.
+    pub(crate) fn from_sorted(objects: Vec<Arc<Object>>, revision: u64) -> Self {
+        // The objects' revisions do not show since when this state holds, because the last change may be a deletion.
+        let state = ResourceState { objects: ObjectTree::from_sorted(objects), changed: revision };
+        Snapshot { state: Arc::new(state), revision }
+    }
+
     /// Returns the snapshot's revision, which is the list's resourceVersion.
     pub fn revision(&self) -> u64 {
         self.revision
@@ -78,7 +85,7 @@ impl Snapshot {
         self.cursor_for_ranks(&self.state.objects, rank..rank + usize::from(self.get(key).is_some()))
     }
 
-    fn cursor_for_ranks(&self, objects: &ObjectTree, ranks: Range<usize>) -> SnapshotCursor {
+    pub(crate) fn cursor_for_ranks(&self, objects: &ObjectTree, ranks: Range<usize>) -> SnapshotCursor {
         SnapshotCursor {
             snapshot: self.clone(),
             objects: objects.clone(),
@@ -128,6 +135,16 @@ impl SnapshotCursor {
         let cut = self.remaining().saturating_sub(count);
         self.ranks.end -= cut;
         cut
+    }
+
+    /// Returns a cursor that keeps only the remaining objects alive, unless they have more JSON than `bytes_max`.
+    pub(crate) fn detached(&self, mut bytes_max: usize) -> Option<Self> {
+        let (mut rest, mut objects) = (self.clone(), Vec::new());
+        while let Some(object) = rest.next_object() {
+            bytes_max = bytes_max.checked_sub(object.json_len())?;
+            objects.push(object.clone());
+        }
+        Some(Snapshot::from_sorted(objects, self.snapshot.revision).cursor("", ""))
     }
 
     pub fn snapshot(&self) -> &Snapshot {

@@ -1,26 +1,17 @@
-//! Starts watches from the current state, from the ring, or from the store's past events if the ring is too short.
+//! Starts watches, from the current state or after a revision. A start never waits for a read of the store.
 
-use std::sync::Arc;
-
-use kuorum_proto::v1;
+use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
-use crate::error::StoreError;
 use crate::pinned::Pinned;
 use crate::resource::Resource;
-use crate::snapshot::{Snapshot, SnapshotError};
+use crate::snapshot::{Snapshot, SnapshotCursor};
 use crate::watch::{
-    BucketKey, Event, Filter, Hub, Lookup, Scope, WatchError, WatchSource, WatchStart, Watcher, watch_selection,
+    Batch, BucketKey, Filter, Hub, Revisions, Scope, WatchError, WatchSource, WatchStart, Watcher, watch_selection,
 };
 
-/// Maximum size of the past events that a new watch may load into memory. Beyond this the watch expires and the
-/// client relists.
-pub(crate) const REPLAY_BYTES_MAX: usize = 32 << 20;
-/// A watcher that has missed more revisions than this reads the whole range, instead of each of them.
-const SINGLE_READS_MAX: usize = 64;
-
 impl Resource {
-    /// Begins a watch of the objects in `scope` for which `filter` holds.
+    /// Begins a watch of the objects in `scope` for which `filter` holds. Waits for the initial load until `deadline`.
     pub async fn watch(
         &self,
         start: WatchStart,
@@ -28,137 +19,45 @@ impl Resource {
         filter: Option<Filter>,
         deadline: Instant,
     ) -> Result<Watcher, WatchError> {
+        self.wait_loaded(deadline).await?;
+        self.check_start(start, &scope)?;
         let namespaced = self.spec().namespaced;
-        if start == WatchStart::State {
-            match (&scope.name, &scope.namespace) {
-                (Some(name), namespace) => self.check_readable(namespace.as_deref().unwrap_or(""), name),
-                (None, namespace) => self.check_all_readable(namespace.as_deref().unwrap_or("")),
-            }?;
-        }
+        let (subscription, (current, initial)) = self.shared.hub.subscribe(&scope, namespaced, || {
+            let snapshot = self.snapshot();
+            (snapshot.revision, (start == WatchStart::State).then(|| self.scope_cursor(&snapshot, &scope)))
+        });
         let after = match start {
-            WatchStart::State => u64::MAX,
+            WatchStart::State => current,
             WatchStart::After(revision) => revision,
         };
-        let (mut subscription, (cached, initial)) = self.shared.hub.subscribe(&scope, namespaced, after, || {
-            let snapshot = self.snapshot();
-            (snapshot.state.changed, (start == WatchStart::State).then(|| self.scope_cursor(&snapshot, &scope)))
-        });
-        let (horizon, bucket) = (subscription.horizon, subscription.key.clone());
-        // The watcher already has everything up to `skip`, from its initial objects or its start revision.
-        let skip = if initial.is_some() { cached } else { after };
         let mut selection = watch_selection(scope, filter, namespaced);
         // A watch from a future revision skips events that others get.
-        selection.shareable &= skip <= cached;
-        let recent = std::mem::take(&mut subscription.backlog);
-        let mut watcher = Watcher::new(Box::new(self.clone()), subscription, selection, initial, skip);
-        if let WatchStart::After(revision) = start
-            && revision < horizon
-        {
-            let missed = self.missed_events(&bucket, revision, horizon, deadline).await?;
-            watcher.replay_past(missed.into_iter().chain(recent));
-        } else {
-            watcher.replay_ring(&recent);
+        selection.shareable &= after <= current;
+        Ok(Watcher::new(Box::new(self.clone()), subscription, selection, initial, after))
+    }
+
+    fn check_start(&self, start: WatchStart, scope: &Scope) -> Result<(), WatchError> {
+        let namespace = scope.namespace.as_deref().unwrap_or("");
+        match (start, &scope.name) {
+            (WatchStart::State, Some(name)) => self.check_readable(namespace, name)?,
+            (WatchStart::State, None) => self.check_all_readable(namespace)?,
+            (WatchStart::After(requested), _) => {
+                let oldest = self.compact_revision();
+                if requested < oldest && requested < self.shared.hub.recent(|recent| recent.horizon()) {
+                    return Err(WatchError::Expired { requested, oldest });
+                }
+            }
         }
-        Ok(watcher)
+        Ok(())
     }
 
     /// Returns a cursor over the objects of a scope: one object, one node, one namespace, or all.
-    fn scope_cursor(&self, snapshot: &Snapshot, scope: &Scope) -> crate::snapshot::SnapshotCursor {
-        let namespace = scope.namespace.as_deref().unwrap_or("");
-        let key = match (&scope.name, self.spec().namespaced, namespace) {
-            (Some(name), false, _) => name.clone(),
-            (Some(_), true, "") | (None, _, _) => {
-                return self.node_cursor(snapshot, scope, "").unwrap_or_else(|| snapshot.cursor(namespace, ""));
-            }
-            (Some(name), true, namespace) => [namespace, "/", name].concat(),
-        };
-        snapshot.cursor_for_key(&key)
-    }
-
-    /// Reads the events in `(after, up_to]` that may match `bucket` from the store.
-    async fn missed_events(
-        &self,
-        bucket: &BucketKey,
-        after: u64,
-        up_to: u64,
-        deadline: Instant,
-    ) -> Result<Vec<Arc<Event>>, WatchError> {
-        let lookup = || self.shared.hub.past(|past| past.lookup(bucket, after, up_to));
-        let mut found = lookup();
-        if let Lookup::UnknownUpTo(_) = found {
-            let indexing = tokio::time::timeout_at(deadline, self.shared.indexing.lock());
-            let _indexing = indexing.await.map_err(|_| StoreError::Deadline)?;
-            if let Lookup::UnknownUpTo(unknown) = lookup() {
-                let events = self.index_past_events(after, unknown, deadline).await?;
-                if unknown == up_to {
-                    return Ok(events);
-                }
-            }
-            found = lookup();
+    fn scope_cursor(&self, snapshot: &Snapshot, scope: &Scope) -> SnapshotCursor {
+        match scope.key(self.spec().namespaced) {
+            Some(key) => snapshot.cursor_for_key(&key),
+            None => (self.node_cursor(snapshot, scope, ""))
+                .unwrap_or_else(|| snapshot.cursor(scope.namespace.as_deref().unwrap_or(""), "")),
         }
-        // The store may have compacted revisions that are still indexed.
-        let oldest = self.shared.store.upgrade().map_or(0, |store| store.progress.compacted());
-        match found {
-            _ if after < oldest => Err(WatchError::Expired { requested: after, oldest }),
-            Lookup::Refused => Err(WatchError::Expired { requested: after, oldest: up_to }),
-            Lookup::Revisions(revisions) if revisions.len() <= SINGLE_READS_MAX => {
-                let mut events = Vec::new();
-                for revision in revisions {
-                    events.extend(self.past_events(revision - 1, revision, deadline).await?);
-                    if events.iter().map(|event| event.versions_bytes()).sum::<usize>() > REPLAY_BYTES_MAX {
-                        return Err(WatchError::Expired { requested: after, oldest });
-                    }
-                }
-                Ok(events)
-            }
-            _ => self.past_events(after, up_to, deadline).await,
-        }
-    }
-
-    /// Like [`Resource::past_events`], and tells the hub's index the outcome.
-    async fn index_past_events(
-        &self,
-        after: u64,
-        up_to: u64,
-        deadline: Instant,
-    ) -> Result<Vec<Arc<Event>>, WatchError> {
-        let events = self.past_events(after, up_to, deadline).await;
-        self.shared.hub.past(|past| match &events {
-            Ok(events) => past.prepend(after, up_to, events),
-            Err(WatchError::Expired { .. }) => past.refuse(after, up_to),
-            Err(WatchError::Store(_)) => {}
-        });
-        events
-    }
-
-    /// Reads the events in `(after, up_to]` from the store.
-    async fn past_events(&self, after: u64, up_to: u64, deadline: Instant) -> Result<Vec<Arc<Event>>, WatchError> {
-        let expired = |oldest| WatchError::Expired { requested: after, oldest };
-        let Some(store) = self.shared.store.upgrade() else {
-            return Err(expired(up_to));
-        };
-        let events = match store.events(&self.spec().prefix, after, up_to, deadline).await {
-            Ok(events) => events,
-            Err(SnapshotError::Store(error)) => return Err(WatchError::Store(error)),
-            Err(SnapshotError::Compacted { oldest, .. }) => return Err(expired(oldest)),
-            Err(SnapshotError::Future { current, .. }) => return Err(expired(current)),
-        };
-        let events = events.iter().filter_map(|event| self.decode_past_event(event).transpose());
-        events.map(|event| event.map(Arc::new).map_err(WatchError::Store)).collect()
-    }
-
-    fn decode_past_event(&self, event: &v1::Event) -> Result<Option<Event>, StoreError> {
-        let before = match event.prev_revision {
-            0 => None,
-            revision => self.decode_uncached(&event.key, &event.prev_value, event.create_revision, revision)?,
-        };
-        let after = match event.kind() {
-            v1::event::Kind::Put => {
-                self.decode_uncached(&event.key, &event.value, event.create_revision, event.revision)?
-            }
-            v1::event::Kind::Delete => None,
-        };
-        Ok((before.is_some() || after.is_some()).then(|| Event::new(0, event.revision, before, after)))
     }
 }
 
@@ -171,12 +70,20 @@ impl WatchSource for Resource {
         Resource::current_revision(self)
     }
 
-    fn pin(&self, snapshot: &Snapshot) -> Pinned {
-        Resource::pin(self, snapshot)
+    fn compact_revision(&self) -> u64 {
+        Resource::compact_revision(self)
     }
 
-    fn pin_bytes(&self, bytes: usize) -> Option<Pinned> {
-        self.shared.store.upgrade().map(|store| store.pins.pin_bytes(bytes))
+    fn pin(&self, cursor: &mut SnapshotCursor) -> Option<Pinned> {
+        self.pin_cursor(cursor)
+    }
+
+    fn read(&self, bucket: BucketKey, range: Revisions) -> BoxFuture<'static, Result<Batch, WatchError>> {
+        Box::pin(self.clone().replay(bucket, range))
+    }
+
+    fn extend_index(&self, after: u64) -> BoxFuture<'static, Result<(), WatchError>> {
+        Box::pin(self.clone().index_since(after))
     }
 
     fn watcher_terminated(&self) {

@@ -4,6 +4,7 @@ pub mod body;
 mod items;
 mod parts;
 pub mod protobuf_body;
+mod scan;
 pub mod token;
 
 use std::sync::Arc;
@@ -19,20 +20,16 @@ use kuorum_apiserver_core::response::render::Renderer;
 use kuorum_apiserver_core::response::{compression, respond};
 use kuorum_apiserver_core::status::{ApiError, go_package};
 use kuorum_apiserver_core::{audit, conversion};
-use kuorum_cache::{Object, Pinned, Resource, Snapshot, SnapshotCursor, SnapshotError};
+use kuorum_cache::{Object, Pinned, Resource};
 
 use self::body::ListEncoder;
 use self::items::{Items, ListMeta};
+use self::scan::{Scan, Scanned};
 use self::token::ContinueToken;
 use super::selection::Selection;
 
 /// A larger list is encoded in the executor's pool unless it is compact JSON, because that takes over a millisecond.
 const ENCODED_ON_WORKER_BYTES_MAX: usize = 64 << 10;
-/// A selector that needs the conversion webhook sends it this many objects at a time, and stops when the page is full.
-const CONVERTED_OBJECTS_PER_BATCH: usize = 500;
-/// Matching a typical object costs less than reading the clock. It takes longer only if the object has many labels,
-/// so objects with this much JSON are matched between checkpoints.
-const MATCHED_BYTES_PER_CHECKPOINT: usize = 256 << 10;
 
 pub async fn list(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     let options = ListOptions::parse(request.query)?;
@@ -42,13 +39,12 @@ pub async fn list(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     let renderer = Renderer::for_request(request)?;
     let page = read_page(request, &resource, &selection, &options).await?;
     let meta = page.meta();
-    let pinned = resource.pin(&page.snapshot);
     if !is_compact_json(request)
         && page.is_larger_than(ENCODED_ON_WORKER_BYTES_MAX, |object| renderer.encoding_work(object))
     {
         cpu_isolation::offload().await;
     }
-    Ok(with_pinned(request, pinned, list_response(request, ListEncoder::new(renderer, page.items, meta))))
+    Ok(with_pinned(request, page.pinned, list_response(request, ListEncoder::new(renderer, page.items, meta))))
 }
 
 /// Responds with a list of the given objects, as deletecollection does.
@@ -62,17 +58,17 @@ pub fn respond_with(
     let pinned = request.app.store.pin_bytes(objects.iter().map(|object| object.memory_bytes()).sum());
     Ok(with_pinned(
         request,
-        pinned,
+        Some(pinned),
         list_response(request, ListEncoder::new(renderer, Items::Selected(objects.into_iter()), meta)),
     ))
 }
 
 /// Keeps the objects of a list charged to the pinned memory budget until its body is encoded. Eviction from that budget
 /// aborts the response. Their conversions are held for as long.
-fn with_pinned(request: &ResourceRequest<'_>, pinned: Pinned, mut response: Response) -> Response {
+fn with_pinned(request: &ResourceRequest<'_>, pinned: Option<Pinned>, mut response: Response) -> Response {
     let converted = conversion::take_held(request);
     let limits = response.extensions_mut().get_or_insert_default::<SendLimits>();
-    limits.eviction = pinned.eviction();
+    limits.eviction = pinned.as_ref().map(Pinned::eviction).unwrap_or_default();
     // Only the cache and other requests can have further references. What they share is not this client's cost.
     let unshared = converted.iter().filter(|json| Arc::strong_count(json) == 1);
     limits.held_bytes += unshared.map(|json| json.len()).sum::<usize>();
@@ -121,8 +117,8 @@ fn list_response(request: &ResourceRequest<'_>, list: ListEncoder) -> Response {
 
 /// One page of a list.
 pub struct Page {
-    /// The snapshot that the page was read from.
-    snapshot: Snapshot,
+    revision: u64,
+    pinned: Option<Pinned>,
     items: Items,
     pub next: Option<ContinueToken>,
     /// The number of remaining objects; only set without a selector.
@@ -143,7 +139,7 @@ impl Page {
     /// Returns the list metadata for this page.
     pub fn meta(&self) -> ListMeta {
         ListMeta {
-            resource_version: self.snapshot.revision().to_string(),
+            resource_version: self.revision.to_string(),
             continue_token: self.next.as_ref().map(ContinueToken::encode),
             remaining_item_count: self.remaining,
         }
@@ -158,7 +154,6 @@ pub async fn read_page(
     options: &ListOptions,
 ) -> Result<Page, ApiError> {
     let requested = options.version()?;
-    let limit = usize::try_from(options.limit).unwrap_or(0);
     // The key prefix that continue tokens omit.
     let prefix = if resource.spec().namespaced && !request.info.namespace.is_empty() {
         format!("{}/", request.info.namespace)
@@ -166,136 +161,61 @@ pub async fn read_page(
         String::new()
     };
     // A list of a single object is never paginated.
-    let paginates = selection.scope.name.is_none() || resource.spec().namespaced && selection.scope.namespace.is_none();
-    let mut start = String::new();
-    let (snapshot, limit) = if options.continue_token.is_empty() || !paginates {
-        let exact = options.resource_version_match == "Exact"
-            || (options.resource_version_match.is_empty() && paginates && limit > 0 && requested.unwrap_or(0) > 0);
-        match requested {
-            None => {
-                if !request.fenced {
-                    fence(request.app, request.deadline).await?;
-                }
-                (resource.snapshot(), limit)
-            }
-            // `resourceVersion=0` ignores the limit.
-            Some(0) => (resource.snapshot(), 0),
-            Some(revision) => {
-                version::wait_for_revision(request, revision).await?;
-                match exact {
-                    true => (snapshot_at(request, resource, revision).await.map_err(version::snapshot_error)?, limit),
-                    false => (resource.snapshot(), limit),
-                }
-            }
-        }
-    } else {
-        let token = ContinueToken::decode(&options.continue_token)
-            .map_err(|error| ApiError::bad_request(format!("invalid continue token: {error}")))?;
-        if requested.is_some_and(|revision| revision > 0) {
-            return Err(ApiError::bad_request("specifying resource version is not allowed when using continue"));
-        }
-        start = format!("{prefix}{}", token.start);
-        // With `resourceVersion=0`, kube-apiserver ignores the limit here too.
-        (snapshot_for_token(request, resource, &token).await?, if requested == Some(0) { 0 } else { limit })
-    };
-    // Fail if any object is unreadable, since omitting it would suggest that it does not exist.
+    let paginates = selection.scope.key(resource.spec().namespaced).is_none();
+    let token = (paginates && !options.continue_token.is_empty())
+        .then(|| ContinueToken::decode(&options.continue_token))
+        .transpose()
+        .map_err(|error| ApiError::bad_request(format!("invalid continue token: {error}")))?;
+    if token.is_some() && requested.is_some_and(|revision| revision > 0) {
+        return Err(ApiError::bad_request("specifying resource version is not allowed when using continue"));
+    }
+    let revision = token.as_ref().map_or(requested, |token| token.revision);
+    match revision {
+        None if request.fenced => {}
+        None => drop(fence(request.app, request.deadline).await?),
+        Some(revision) => version::wait_for_revision(request, revision).await?,
+    }
+    let is_exact = token.is_some()
+        || options.resource_version_match == "Exact"
+        || (options.resource_version_match.is_empty() && paginates && options.limit > 0);
+    check_readable(resource, selection)?;
+    let start = token.as_ref().map(|token| format!("{prefix}{}", token.start)).unwrap_or_default();
+    let scan = Scan { request, resource, selection, start, limit: page_limit(resource, options) };
+    let scanned = scan.run(revision.filter(|revision| is_exact && *revision > 0)).await;
+    let Scanned { revision, items, rest, pinned } = scanned.map_err(|error| offer_continuation(error, token))?;
+    let remaining = rest.as_ref().filter(|_| selection.everything).map(|(_, remaining)| *remaining);
+    let next = rest
+        .map(|(last, _)| ContinueToken::after(last.key().strip_prefix(&prefix).unwrap_or(last.key()), Some(revision)));
+    if selection.needs_conversion(request) {
+        conversion::ensure_converted(request, &items.clone().collect::<Vec<_>>()).await?;
+    }
+    Ok(Page { revision, pinned, items, next, remaining })
+}
+
+/// kube-apiserver's watch cache ignores the limit if `resourceVersion` is the text `0`, but it does not hold Events.
+/// Upstream: `computeListLimit`.
+fn page_limit(resource: &Resource, options: &ListOptions) -> usize {
+    let is_ignored = options.resource_version == "0" && resource.spec().prefix != "/registry/core/events/";
+    usize::try_from(options.limit).ok().filter(|limit| *limit > 0 && !is_ignored).unwrap_or(usize::MAX)
+}
+
+/// Fails if any object is unreadable, since omitting it would suggest that it does not exist.
+fn check_readable(resource: &Resource, selection: &Selection) -> Result<(), ApiError> {
     let namespace = selection.scope.namespace.as_deref().unwrap_or("");
     let readable = match &selection.scope.name {
         Some(name) if !namespace.is_empty() || !resource.spec().namespaced => resource.check_readable(namespace, name),
         _ => resource.check_all_readable(namespace),
     };
-    readable.map_err(store_error)?;
-    let limit = if limit == 0 { usize::MAX } else { limit };
-    // A page that may be full is scanned, because its continue token depends on all remaining objects.
-    let on_node = resource.node_cursor(&snapshot, &selection.scope, &start).filter(|cursor| cursor.remaining() < limit);
-    let (mut cursor, scoped) = match (&selection.scope.namespace, &selection.scope.name) {
-        (Some(namespace), Some(name)) => (snapshot.cursor_for_key(&format!("{namespace}/{name}")), true),
-        (None, Some(name)) if !resource.spec().namespaced => (snapshot.cursor_for_key(name), true),
-        (namespace, name) => {
-            (on_node.unwrap_or_else(|| snapshot.cursor(namespace.as_deref().unwrap_or(""), &start)), name.is_none())
-        }
-    };
-    let (selected, scanned) = if scoped && selection.is_key_range() {
-        (None, limit)
-    } else {
-        let (selected, scanned) = select(request, selection, cursor.clone(), limit).await?;
-        (Some(selected), scanned)
-    };
-    let remaining = cursor.truncate(scanned);
-    let next = cursor.last().filter(|_| remaining > 0).map(|last| {
-        let key = last.key().strip_prefix(&prefix).unwrap_or(last.key());
-        ContinueToken::after(key, Some(snapshot.revision()))
-    });
-    if next.is_some() {
-        // Later pages read the same snapshot.
-        resource.retain(&snapshot);
-    }
-    let remaining = next.as_ref().filter(|_| selection.everything).map(|_| remaining);
-    let items = selected.map_or(Items::Range(cursor), |objects| Items::Selected(objects.into_iter()));
-    if selection.needs_conversion(request) {
-        conversion::ensure_converted(request, &items.clone().collect::<Vec<_>>()).await?;
-    }
-    Ok(Page { snapshot, items, next, remaining })
+    readable.map_err(store_error)
 }
 
-/// Returns the first `limit` matching objects, and the number of objects scanned.
-async fn select(
-    request: &ResourceRequest<'_>,
-    selection: &Selection,
-    mut cursor: SnapshotCursor,
-    limit: usize,
-) -> Result<(Vec<Arc<Object>>, usize), ApiError> {
-    let converts = selection.reads_served_fields && selection.needs_conversion(request);
-    let (mut selected, mut scanned, mut bytes, mut _batch) = (Vec::new(), 0_usize, 0, Vec::new());
-    while selected.len() < limit {
-        if converts && scanned.is_multiple_of(CONVERTED_OBJECTS_PER_BATCH) {
-            let objects: Vec<_> = Items::Range(cursor.clone()).take(CONVERTED_OBJECTS_PER_BATCH).collect();
-            _batch = conversion::convert_all(request.base, request.kind, &objects, request.deadline).await?;
+/// Adds a token for an inconsistent continuation to the 410 for a token whose revision has been compacted.
+fn offer_continuation(error: ApiError, token: Option<ContinueToken>) -> ApiError {
+    match token {
+        Some(token) if error.code() == StatusCode::GONE => {
+            ApiError::expired(INCONSISTENT).with_continue(ContinueToken { revision: None, ..token }.encode())
         }
-        let Some(object) = cursor.next_object() else { break };
-        scanned += 1;
-        if selection.matches(object) {
-            if converts {
-                conversion::hold(request, object.variant(request.kind));
-            }
-            selected.push(object.clone());
-        }
-        bytes += object.json_len();
-        if selection.reads_served_fields || bytes >= MATCHED_BYTES_PER_CHECKPOINT {
-            bytes = 0;
-            cpu_isolation::checkpoint().await;
-        }
-    }
-    Ok((selected, scanned))
-}
-
-async fn snapshot_at(
-    request: &ResourceRequest<'_>,
-    resource: &Resource,
-    revision: u64,
-) -> Result<Snapshot, SnapshotError> {
-    resource.snapshot_at(revision, request.deadline).await
-}
-
-/// Returns the snapshot for a continue token. If it has been compacted, fails with 410 and a token for an inconsistent
-/// continuation.
-async fn snapshot_for_token(
-    request: &ResourceRequest<'_>,
-    resource: &Resource,
-    token: &ContinueToken,
-) -> Result<Snapshot, ApiError> {
-    let Some(revision) = token.revision else {
-        fence(request.app, request.deadline).await?;
-        return Ok(resource.snapshot());
-    };
-    version::wait_for_revision(request, revision).await?;
-    match snapshot_at(request, resource, revision).await {
-        Ok(snapshot) => Ok(snapshot),
-        Err(SnapshotError::Compacted { .. }) => {
-            let inconsistent = ContinueToken { revision: None, start: token.start.clone() };
-            Err(ApiError::expired(INCONSISTENT).with_continue(inconsistent.encode()))
-        }
-        Err(error) => Err(version::snapshot_error(error)),
+        _ => error,
     }
 }
 

@@ -1,11 +1,13 @@
 //! The watch verb: a stream of events and bookmarks.
 
+mod bookmarks;
 mod converting;
+mod error;
 mod gzip;
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -15,7 +17,7 @@ use http::header::CONTENT_TYPE;
 use kuorum_apiserver_core::body::Body;
 use kuorum_apiserver_core::body::delivery::SendLimits;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
-use kuorum_apiserver_core::objects::{fence, store_error, version};
+use kuorum_apiserver_core::objects::version;
 use kuorum_apiserver_core::overload::cpu_isolation;
 use kuorum_apiserver_core::request::negotiate;
 use kuorum_apiserver_core::request::options::ListOptions;
@@ -33,17 +35,15 @@ use rand::RngExt;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::selection::Selection;
+use bookmarks::BookmarkTimer;
 use converting::ConvertingWatch;
+use error::{final_error, start_error};
 
 /// Upper bound for `timeoutSeconds`.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Interval between bookmarks on an idle watch.
-const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
-/// The last bookmark is sent this long before the timeout, so that the client can resume from it.
-const LAST_BOOKMARK_BEFORE_END: Duration = Duration::from_secs(2);
 /// How long after its timeout a watch still delivers pending events.
 const GRACE_AFTER_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long starting a watch may wait for the store.
+/// How long starting a watch may wait for its resource to be loaded.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
@@ -64,12 +64,10 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
     let started = match start {
         Ok(start) => match resource.watch(start, scope, filter, deadline).await {
             Ok(watcher) => Ok(watcher),
-            Err(WatchError::Expired { requested, oldest }) => {
-                Err(ApiError::expired(format!("too old resource version: {requested} ({oldest})")))
-            }
-            Err(WatchError::Store(error)) => return Err(store_error(error)),
+            Err(WatchError::Store(error)) => return Err(start_error(error)),
+            Err(error) => Err(final_error(error)),
         },
-        Err(error) => Err(error),
+        Err(error) => Err(Some(error)),
     };
     let mut limits = SendLimits::until(deadline);
     let mut response = match started {
@@ -82,7 +80,7 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
                 converting,
                 encoder,
                 initial_bookmark,
-                bookmarks: options.allow_watch_bookmarks.then(|| Box::pin(sleep_until(next_bookmark(end)))),
+                bookmarks: options.allow_watch_bookmarks.then(|| BookmarkTimer::new(request.base.peer.address, end)),
                 deadline: end,
                 timed_out_at: None,
                 timeout: Box::pin(sleep_until(end)),
@@ -93,7 +91,7 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
             gzip::response(request, events)
         }
         // An expired or unreachable `resourceVersion` is reported as an ERROR event, where clients expect it.
-        Err(error) => Response::new(Body::full(error_event(&error, format))),
+        Err(error) => Response::new(Body::full(error.map(|error| error_event(&error, format)).unwrap_or_default())),
     };
     response.extensions_mut().insert(limits);
     *response.status_mut() = StatusCode::OK;
@@ -113,13 +111,14 @@ fn drained(request: &ResourceRequest<'_>) -> Pin<Box<dyn Future<Output = ()> + S
 async fn starting_point(request: &ResourceRequest<'_>, options: &ListOptions) -> Result<WatchStart, ApiError> {
     match options.resource_version.as_str() {
         "" if request.fenced => {}
-        "" => drop(fence(request.app, request.deadline).await?),
-        "0" => {}
+        "" => drop(fence(request).await?),
         text => match version::parse(text)? {
+            0 => {}
             revision if options.send_initial_events != Some(true) => {
                 check_same_history(request, revision).await?;
                 return Ok(WatchStart::After(revision));
             }
+            revision if revision <= request.app.store.revision() || revision <= fence(request).await? => {}
             revision => version::wait_for_revision(request, revision).await?,
         },
     }
@@ -129,11 +128,15 @@ async fn starting_point(request: &ResourceRequest<'_>, options: &ListOptions) ->
     Ok(WatchStart::State)
 }
 
+async fn fence(request: &ResourceRequest<'_>) -> Result<u64, ApiError> {
+    request.app.store.fence(request.deadline).await.map_err(start_error)
+}
+
 /// Expires a resourceVersion from a restored history if the store has since been replaced by one with lower revisions.
 /// Like upstream, a watch otherwise waits for a future revision, but this one would never come.
 async fn check_same_history(request: &ResourceRequest<'_>, revision: u64) -> Result<(), ApiError> {
     let is_unreachable = |current| is_from_later_history(revision, current, SystemTime::now());
-    if is_unreachable(request.app.store.revision()) && is_unreachable(fence(request.app, request.deadline).await?) {
+    if is_unreachable(request.app.store.revision()) && is_unreachable(fence(request).await?) {
         return Err(ApiError::expired(format!("resource version {revision} belongs to another history of the store")));
     }
     Ok(())
@@ -160,16 +163,6 @@ fn watch_timeout(options: &ListOptions, min_seconds: u64) -> Duration {
     Duration::try_from_secs_f64(seconds).map_or(DURATION_MAX, |duration| duration.min(DURATION_MAX))
 }
 
-/// Schedules the next bookmark: in about a minute, or shortly before the timeout if that is sooner.
-fn next_bookmark(end: Instant) -> Instant {
-    let now = Instant::now();
-    let regular = now + BOOKMARK_INTERVAL.mul_f64(rand::rng().random_range(0.9..1.1));
-    match end.checked_sub(LAST_BOOKMARK_BEFORE_END) {
-        Some(last) if last > now => regular.min(last),
-        _ => regular,
-    }
-}
-
 /// The encoded event stream of one watch.
 struct EventStream {
     watcher: Watcher,
@@ -178,7 +171,7 @@ struct EventStream {
     /// Whether the bookmark that ends the initial events is still to be sent.
     initial_bookmark: bool,
     /// `None` unless the client allows bookmarks.
-    bookmarks: Option<Pin<Box<Sleep>>>,
+    bookmarks: Option<BookmarkTimer>,
     deadline: Instant,
     /// When a poll first noticed that the timeout had passed.
     timed_out_at: Option<Instant>,
@@ -201,7 +194,7 @@ impl Stream for EventStream {
             let (format, limits) = (this.encoder.format(), this.encoder.limits());
             let next = match &mut this.converting {
                 Some(converting) => converting.poll_chunk(cx, &mut this.watcher, format, limits),
-                None => this.watcher.poll_chunk(cx, format, limits).map_err(|_| fell_behind()),
+                None => this.watcher.poll_chunk(cx, format, limits).map_err(final_error),
             };
             match next {
                 Poll::Ready(Ok(chunk)) => {
@@ -216,8 +209,8 @@ impl Stream for EventStream {
                 }
                 Poll::Ready(Err(error)) => {
                     this.ended = true;
-
-                    return Poll::Ready(Some(error_event(&error, this.encoder.formats[0].renderer.format())));
+                    let format = this.encoder.formats[0].renderer.format();
+                    return Poll::Ready(error.map(|error| error_event(&error, format)));
                 }
                 Poll::Pending => {}
             }
@@ -231,13 +224,7 @@ impl Stream for EventStream {
                 this.ended = true;
                 return Poll::Ready(None);
             }
-            let due = this.bookmarks.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready());
-            if !due {
-                return Poll::Pending;
-            }
-            if let Some(timer) = &mut this.bookmarks {
-                timer.as_mut().reset(next_bookmark(this.deadline));
-            }
+            ready!(this.bookmarks.as_mut().map_or(Poll::Pending, |timer| timer.poll_tick(cx)));
             if let Some(revision) = this.watcher.synced_revision() {
                 return Poll::Ready(Some(this.encoder.bookmark(revision, false)));
             }
@@ -364,8 +351,4 @@ fn error_event(error: &ApiError, format: negotiate::Format) -> Bytes {
         _ => out.extend_from_slice(&status),
     });
     Bytes::from(out)
-}
-
-fn fell_behind() -> ApiError {
-    ApiError::expired("too old resource version: the watch fell behind")
 }

@@ -42,6 +42,7 @@ mod machinery_gates;
 mod mock_webhook;
 mod monitoring;
 mod node_restriction;
+mod pages;
 mod paths;
 mod pod_admission;
 mod pod_certificates;

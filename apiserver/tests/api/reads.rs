@@ -8,6 +8,7 @@ use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
+use crate::pages::overflow_ring;
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 const PARTIAL_LIST: &str = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io";
@@ -251,6 +252,39 @@ async fn expired_resource_version_is_an_error_event() {
     assert_eq!((&error["type"], &error["object"]["code"]), (&json!("ERROR"), &json!(410)));
     assert_eq!(error["object"]["reason"], "Expired");
     assert_eq!(watch.next().await, None);
+}
+
+#[tokio::test]
+async fn a_watch_that_pauses_gets_every_change() {
+    for query in ["resourceVersion=0", "sendInitialEvents=true&resourceVersionMatch=NotOlderThan"] {
+        let server = Server::start().await;
+        server.post(CONFIG_MAPS, &config_map("c000")).await.is(201);
+        let mut watch = WatchStream::start(&server, query, TABLE).await;
+        overflow_ring(&server, "default").await;
+        assert_eq!(watch.next().await.unwrap()["type"], "ADDED");
+        assert_eq!(watch.events(10).await, pairs(&[("MODIFIED", ""); 10]));
+        assert!(server.store.memory_backend().unwrap().take_past_reads().rows > 0);
+    }
+}
+
+#[tokio::test]
+async fn a_watch_that_cannot_start_gets_429() {
+    let server = Server::start().await;
+    server.store.memory_backend().unwrap().set_reads_unavailable(true);
+    for query in ["", "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&resourceVersion=1000000"] {
+        server.get(&format!("{CONFIG_MAPS}?watch=1&{query}")).await.is(429);
+    }
+}
+
+#[tokio::test]
+async fn a_watch_from_resource_version_00_begins_with_the_current_state() {
+    let server = Server::start().await;
+    for name in ["deleted", "kept"] {
+        server.post(CONFIG_MAPS, &config_map(name)).await.is(201);
+    }
+    server.delete(&format!("{CONFIG_MAPS}/deleted")).await.is(200);
+    let mut watch = WatchStream::start(&server, "resourceVersion=00", "*/*").await;
+    assert_eq!(watch.events(1).await, pairs(&[("ADDED", "kept")]));
 }
 
 fn packed(i: usize) -> bytes::Bytes {

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use futures_util::Stream;
-use kuorum_proto::v1::{EventBatch, HistoryIdentity, HistoryRequest, KeyValue, RangeRequest, RangeResponse};
+use kuorum_proto::v1::{Event, EventBatch, HistoryIdentity, HistoryRequest, KeyValue, RangeRequest, RangeResponse};
 use kuorum_raft::threads::{blocking_send, spawn_blocking};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -125,13 +125,15 @@ pub(super) async fn serve_history(
 
 fn read_history(service: &StoreService, request: &HistoryRequest, sender: &Sender<EventBatch>) -> Result<(), Status> {
     let mut after = request.after_revision;
-    while after < request.up_to_revision {
+    let mut room = if request.bytes_max == 0 { u64::MAX } else { request.bytes_max };
+    while after < request.up_to_revision && room > 0 {
         // Each chunk uses a new view. A compaction in between causes an error, never a gap.
         let (revisions, reached) = service
             .store
-            .change_log(&request.prefix, after, request.up_to_revision, true, CHUNK_BYTES_MAX)
+            .change_log(&request.prefix, after, request.up_to_revision, true, room.min(CHUNK_BYTES_MAX as u64) as usize)
             .map_err(from_mvcc)?;
         let events: Vec<_> = revisions.into_iter().flat_map(|r| r.events).collect();
+        room = room.saturating_sub(events.iter().map(Event::data_bytes).sum());
         if !events.is_empty() && blocking_send(sender, Ok(EventBatch { events })).is_err() {
             return Ok(());
         }

@@ -152,8 +152,12 @@ async fn format_2_directory_opens_intact() {
         check_keys(&client, COMPACTED).await;
         let hash = cluster.hash_kv(v1::HashKvRequest { revision: LAST }).await.unwrap().into_inner();
         assert_eq!((hash.hash, hash.compact_revision), (original_hash, COMPACTED));
-        let request =
-            v1::HistoryRequest { prefix: "/".into(), after_revision: COMPACTED, up_to_revision: LAST, position: None };
+        let request = v1::HistoryRequest {
+            prefix: "/".into(),
+            after_revision: COMPACTED,
+            up_to_revision: LAST,
+            ..Default::default()
+        };
         let events = client.history(0, request).await.unwrap();
         let revisions: Vec<u64> = events.iter().map(|event| event.revision).collect();
         assert_eq!(revisions, (COMPACTED + 1..=LAST).collect::<Vec<_>>());

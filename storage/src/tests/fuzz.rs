@@ -179,7 +179,7 @@ fn client_methods() -> Vec<(&'static str, Vec<u8>)> {
     };
     let write = v1::WriteRequest { client_id: vec![7; 16].into(), acked_below: 1, txns: vec![txn], position: None };
     let range = v1::RangeRequest { start: "/".into(), end: "0".into(), limit: 3, ..Default::default() };
-    let history = v1::HistoryRequest { prefix: "/".into(), after_revision: 1, up_to_revision: 3, position: None };
+    let history = v1::HistoryRequest { prefix: "/".into(), after_revision: 1, up_to_revision: 3, ..Default::default() };
     let add = v1::MemberAddRequest {
         name: "ghost".into(),
         peer_urls: vec!["https://127.0.0.1:1".into()],

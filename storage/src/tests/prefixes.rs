@@ -119,7 +119,7 @@ async fn confined_certificate_reaches_only_its_prefix() {
             prefix: prefix.into(),
             after_revision: revision - 1,
             up_to_revision: revision,
-            position: None,
+            ..Default::default()
         };
         let events = a.history(0, request).await.map(|events| events.len()).map_err(|status| status.code());
         assert_eq!(events, if is_allowed { Ok(1) } else { Err(Code::PermissionDenied) }, "{prefix}");

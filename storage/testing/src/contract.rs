@@ -192,7 +192,7 @@ async fn history(client: &Client) -> CheckResult {
         prefix: "/history/".into(),
         after_revision: after,
         up_to_revision: up_to,
-        position: None,
+        ..Default::default()
     };
     for member in 0..client.members() {
         let events = client.history(member, request(first, third)).await.map_err(|s| s.to_string())?;
@@ -202,6 +202,9 @@ async fn history(client: &Client) -> CheckResult {
         ensure(actual == expected, format!("member {member}: {actual:?}"))?;
         let events = client.history(member, request(first - 1, first)).await.map_err(|s| s.to_string())?;
         ensure(events.len() == 1 && events[0].prev_revision == 0, format!("the create: {events:?}"))?;
+        let limited = HistoryRequest { bytes_max: events[0].data_bytes() + 1, ..request(first - 1, third) };
+        let events = client.history(member, limited).await.map_err(|s| s.to_string())?;
+        ensure(events.len() == 2, format!("with a limit: {events:?}"))?;
     }
     Ok(())
 }
@@ -344,7 +347,7 @@ pub async fn compacted(client: &Client, revision: u64) -> CheckResult {
             prefix: "/".into(),
             after_revision: revision - 1,
             up_to_revision: revision,
-            position: None,
+            ..Default::default()
         };
         let code = client.history(member, request).await.err().map(|s| s.code());
         ensure(code == Some(tonic::Code::OutOfRange), format!("member {member}: history gave {code:?}"))?;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A number of bytes for the whole process.
 pub(super) struct Budget {
-    limit: usize,
+    limit: AtomicUsize,
     used: AtomicUsize,
 }
 
@@ -16,12 +16,16 @@ pub(super) struct Reservation {
 
 impl Budget {
     pub const fn new(limit: usize) -> Self {
-        Budget { limit, used: AtomicUsize::new(0) }
+        Budget { limit: AtomicUsize::new(limit), used: AtomicUsize::new(0) }
+    }
+
+    pub fn raise_to(&self, limit: usize) {
+        self.limit.fetch_max(limit, Ordering::Relaxed);
     }
 
     /// Returns `None` if fewer bytes are left.
     pub fn reserve(&'static self, bytes: usize) -> Option<Reservation> {
-        let add = |used: usize| Some(used + bytes).filter(|total| *total <= self.limit);
+        let add = |used: usize| Some(used + bytes).filter(|total| *total <= self.limit.load(Ordering::Relaxed));
         self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
         Some(Reservation { budget: self, bytes })
     }
@@ -44,5 +48,13 @@ mod tests {
         assert!(first.is_some() && BUDGET.reserve(5).is_none() && BUDGET.reserve(4).is_some());
         drop(first);
         assert!(BUDGET.reserve(10).is_some());
+    }
+
+    #[test]
+    fn the_limit_only_rises() {
+        static BUDGET: Budget = Budget::new(10);
+        BUDGET.raise_to(20);
+        BUDGET.raise_to(5);
+        assert!(BUDGET.reserve(21).is_none() && BUDGET.reserve(20).is_some());
     }
 }

@@ -14,11 +14,16 @@ use kuorum_schema::{Schema, Value, catalog, protobuf};
 use super::Object;
 use super::budget::{Budget, Reservation};
 
-/// The memory of all cached messages of the process, enough for the 150,000 Pods of Kubernetes' largest cluster.
+/// The memory of all cached messages of the process.
 static BUDGET: Budget = Budget::new(384 << 20);
 
 static OBJECT_META: LazyLock<Option<Arc<Schema>>> =
     LazyLock::new(|| catalog().definition("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"));
+
+/// Lets the budget grow with the JSON of all cached objects. A typical Pod's message takes less than a third of that.
+pub(crate) fn scale_message_budget(json_bytes: usize) {
+    BUDGET.raise_to(json_bytes / 3);
+}
 
 /// A protobuf message, without the envelope.
 pub struct Message<'o>(Repr<'o>);

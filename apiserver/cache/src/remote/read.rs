@@ -1,22 +1,23 @@
 //! Reads past revisions from the store: a range at a revision, and the events of a range between two revisions.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kuorum_proto::error::failure_reason;
 use kuorum_proto::v1;
 use kuorum_proto::v1::store_client::StoreClient;
-use tokio::time::Instant;
 use tonic::Code;
 use tonic::transport::Channel;
 
 use super::{MESSAGE_BYTES_MAX, Remote};
+use crate::context::PastEvents;
 use crate::error::StoreError;
 use crate::object::Object;
 use crate::resource::Resource;
 use crate::snapshot::SnapshotError;
-use crate::watch_start::REPLAY_BYTES_MAX;
 
 /// Maximum failed attempts for one read.
 const ATTEMPTS_MAX: usize = 3;
@@ -30,13 +31,19 @@ pub(super) fn decode_object(resource: &Resource, kv: &v1::KeyValue) -> Option<Ar
 impl Remote {
     pub(super) async fn past_range(
         &self,
-        prefix: &str,
+        keys: Range<Bytes>,
         revision: u64,
-        deadline: Instant,
+        limit: usize,
     ) -> Result<Vec<v1::KeyValue>, SnapshotError> {
-        let request =
-            v1::RangeRequest { revision, position: self.position.history_only(), ..self.keyspace.range(prefix) };
-        let mut kvs = self.read(revision, deadline, |client| Box::pin(range(client, request.clone()))).await?;
+        let request = v1::RangeRequest {
+            start: self.keyspace.stored(&keys.start),
+            end: self.keyspace.stored(&keys.end),
+            revision,
+            limit: limit as u64,
+            position: self.position.history_only(),
+            ..v1::RangeRequest::default()
+        };
+        let mut kvs = self.read(revision, |client| Box::pin(range(client, request.clone()))).await?;
         self.keyspace.map_kvs(&mut kvs);
         Ok(kvs)
     }
@@ -46,32 +53,31 @@ impl Remote {
         prefix: &str,
         after: u64,
         up_to: u64,
-        deadline: Instant,
-    ) -> Result<Vec<v1::Event>, SnapshotError> {
-        // The store still has the events from before a restore of this cluster alone.
-        let oldest = self.store.upgrade().map_or(0, |store| store.context.progress.compacted());
-        if after < oldest {
-            return Err(SnapshotError::Compacted { requested: after, oldest });
-        }
+        bytes_max: usize,
+    ) -> Result<PastEvents, SnapshotError> {
         let request = v1::HistoryRequest {
             prefix: self.keyspace.stored(prefix.as_bytes()),
             after_revision: after,
             up_to_revision: up_to,
+            bytes_max: bytes_max as u64,
             position: self.position.history_only(),
         };
-        let mut events = self.read(after, deadline, |client| Box::pin(read_events(client, request.clone()))).await?;
-        self.keyspace.map_events(&mut events);
-        Ok(events)
+        let mut past = self.read(after, |client| Box::pin(read_events(client, request.clone()))).await?;
+        self.keyspace.map_events(&mut past.events);
+        Ok(past)
     }
 
     /// Runs a read on the session's member, and again on the next one if it fails or the session moves.
     async fn read<T>(
         &self,
         revision: u64,
-        deadline: Instant,
         attempt: impl Fn(StoreClient<Channel>) -> BoxFuture<'static, Result<T, tonic::Status>>,
     ) -> Result<T, SnapshotError> {
-        let deadline = deadline.min(Instant::now() + self.contact.timeout());
+        // The store still has the revisions from before a restore of this cluster alone.
+        let oldest = self.store.upgrade().map_or(0, |store| store.context.progress.compacted());
+        if revision < oldest {
+            return Err(SnapshotError::Compacted { requested: revision, oldest });
+        }
         let unavailable = |reason: &str| SnapshotError::Store(StoreError::Unavailable(reason.to_owned()));
         let mut session = self.members.session();
         let attempts = async {
@@ -97,11 +103,11 @@ impl Remote {
                 }
             }
         };
-        match tokio::time::timeout_at(deadline, attempts).await {
+        match tokio::time::timeout(self.contact.timeout(), attempts).await {
             Ok(Ok(result)) => Ok(result),
             Ok(Err(status)) if status.code() == Code::OutOfRange => {
-                let oldest = self.store.upgrade().map_or(0, |store| store.context.progress.compacted());
-                Err(SnapshotError::Compacted { requested: revision, oldest })
+                // The session has not reported this compaction yet.
+                Err(SnapshotError::Compacted { requested: revision, oldest: revision + 1 })
             }
             Ok(Err(status)) => Err(unavailable(&failure_reason(&status))),
             Err(_) => Err(unavailable("no member is responding")),
@@ -124,16 +130,17 @@ async fn range(
 async fn read_events(
     mut client: StoreClient<Channel>,
     request: v1::HistoryRequest,
-) -> Result<Vec<v1::Event>, tonic::Status> {
+) -> Result<PastEvents, tonic::Status> {
+    let (up_to, mut room) = (request.up_to_revision, request.bytes_max);
     let mut batches = client.history(request).await?.into_inner();
     let mut events: Vec<v1::Event> = Vec::new();
-    let mut bytes = 0;
-    while let Some(batch) = batches.message().await? {
-        bytes += batch.events.iter().map(|e| e.value.len() + e.prev_value.len()).sum::<usize>();
-        if bytes > REPLAY_BYTES_MAX {
-            return Err(tonic::Status::out_of_range("too much history"));
-        }
+    // A member of an earlier release ignores the limit. Only its stream is cancelled before the end.
+    while let Some(batch) = batches.message().await?
+        && room > 0
+    {
+        room = room.saturating_sub(batch.events.iter().map(v1::Event::data_bytes).sum());
         events.extend(batch.events);
     }
-    Ok(events)
+    let reached = events.last().filter(|_| room == 0).map_or(up_to, |event| event.revision);
+    Ok(PastEvents { events, reached })
 }

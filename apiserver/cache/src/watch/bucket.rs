@@ -9,7 +9,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::event::Event;
+use super::WatchError;
+use super::event::{ChunkLimits, Event, whole_revisions};
 use crate::object::Object;
 
 /// Identifies a bucket by the most selective index that applies to a watcher.
@@ -70,6 +71,10 @@ struct BucketState {
     events: VecDeque<Arc<Event>>,
     /// Position of the first event; positions count up by one and are never reused.
     first: u64,
+    /// How many of the last events watchers cannot see yet, because their revision may be incomplete.
+    unpublished: usize,
+    /// Boxed, because most buckets have a single watcher and should stay small.
+    ended: Option<Box<WatchError>>,
     /// The waker of each watcher that waits. A slot belongs to one watcher.
     slots: Vec<Option<Waker>>,
     free: Vec<usize>,
@@ -98,8 +103,9 @@ pub(crate) enum BucketPoll {
     /// No events yet. The waker is registered.
     Empty,
     /// The events at the position were evicted from the ring.
-    Expired,
-    Events,
+    Evicted,
+    Ended(WatchError),
+    Events(Vec<Arc<Event>>),
     Shared(SharedChunk),
 }
 
@@ -128,14 +134,18 @@ impl Bucket {
         self.state.lock().watchers()
     }
 
-    /// Appends an event; the watchers are woken by [`Bucket::take_waiting`], once for a batch.
-    pub fn push(&self, event: Arc<Event>) {
-        self.state.lock().events.push_back(event);
+    /// Appends an event. Returns true if it is the first since [`Bucket::publish`].
+    pub fn push(&self, event: Arc<Event>) -> bool {
+        let mut state = self.state.lock();
+        state.events.push_back(event);
+        state.unpublished += 1;
+        state.unpublished == 1
     }
 
-    /// Decides when to wake the watchers for the events just pushed.
-    pub fn delivery(&self, now: Instant) -> Delivery {
+    /// Lets watchers see the events just pushed, and decides when to wake them.
+    pub fn publish(&self, now: Instant) -> Delivery {
         let mut state = self.state.lock();
+        state.unpublished = 0;
         if state.scheduled {
             return Delivery::Scheduled;
         }
@@ -162,37 +172,43 @@ impl Bucket {
         }
     }
 
-    /// Evicts the events up to `sequence`, which the ring has dropped.
-    pub fn evict_through(&self, sequence: u64) {
+    /// Evicts the events up to `revision`, which the ring has dropped.
+    pub fn evict_through(&self, revision: u64) {
         let mut state = self.state.lock();
-        while state.events.front().is_some_and(|event| event.sequence <= sequence) {
+        while state.events.front().is_some_and(|event| event.revision() <= revision) {
             state.events.pop_front();
             state.first += 1;
         }
     }
 
-    /// Drops all events and expires every watcher.
-    pub fn reset(&self) {
+    /// Drops all events and ends every watch.
+    pub fn close(&self, reason: WatchError) {
         let mut state = self.state.lock();
-        state.first = state.end() + 1;
+        state.ended = Some(Box::new(reason));
         state.events.clear();
         state.shared.clear();
     }
 
-    /// Polls at `position`. Returns a shared chunk in `format` if there is one, or adds events to `out` up to
-    /// `events_max` and `bytes_max`, or registers the waker.
+    /// Returns the reason given to [`Bucket::close`].
+    pub fn ended(&self) -> Option<WatchError> {
+        self.state.lock().ended.as_deref().cloned()
+    }
+
+    /// Polls at `position`. Returns a shared chunk in `format` if there is one, or events, or registers the waker.
     pub fn poll(
         &self,
         cx: &mut Context<'_>,
         slot: usize,
         position: u64,
         format: Option<u64>,
-        (events_max, bytes_max): (usize, usize),
-        out: &mut Vec<Arc<Event>>,
+        limits: ChunkLimits,
     ) -> BucketPoll {
         let mut state = self.state.lock();
+        if let Some(reason) = state.ended.as_deref() {
+            return BucketPoll::Ended(reason.clone());
+        }
         if position < state.first {
-            return BucketPoll::Expired;
+            return BucketPoll::Evicted;
         }
         if position == state.end() {
             match &mut state.slots[slot] {
@@ -210,15 +226,8 @@ impl Bucket {
         if let Some(shared) = state.shared.iter().find(|s| Some(s.format) == format && s.from == position) {
             return BucketPoll::Shared(shared.clone());
         }
-        let mut bytes = 0;
-        for event in state.events.range((position - state.first) as usize..).take(events_max) {
-            bytes += event.after().or(event.before()).map_or(0, |object| object.json_len());
-            if bytes > bytes_max && !out.is_empty() {
-                break;
-            }
-            out.push(event.clone());
-        }
-        BucketPoll::Events
+        let [from, to] = [position, state.end()].map(|position| (position - state.first) as usize);
+        BucketPoll::Events(whole_revisions(state.events.range(from..to), limits))
     }
 
     /// Offers an encoded chunk to the other watchers, if there are any.
@@ -232,7 +241,13 @@ impl Bucket {
 
     /// Whether a watcher at `position` has seen everything.
     pub fn is_end(&self, position: u64) -> bool {
-        self.state.lock().end() == position
+        let state = self.state.lock();
+        state.ended.is_none() && state.end() == position
+    }
+
+    /// Returns the position of the next event.
+    pub fn end(&self) -> u64 {
+        self.state.lock().end()
     }
 }
 
@@ -241,6 +256,8 @@ impl BucketState {
         BucketState {
             events: VecDeque::new(),
             first: 0,
+            unpublished: 0,
+            ended: None,
             slots: Vec::new(),
             free: Vec::new(),
             waiting: 0,
@@ -255,6 +272,6 @@ impl BucketState {
     }
 
     fn end(&self) -> u64 {
-        self.first + self.events.len() as u64
+        self.first + (self.events.len() - self.unpublished) as u64
     }
 }

@@ -1,6 +1,8 @@
-//! One change of one object, shared by all watchers.
+//! One change of one object, shared by all watchers, and batches of such changes.
 
 use std::sync::{Arc, OnceLock};
+
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::object::Object;
 
@@ -26,8 +28,6 @@ impl EventType {
 /// The previous and new state of an object. At least one is set.
 #[derive(Debug)]
 pub struct Event {
-    /// Position in the resource's event sequence, used for eviction from buckets.
-    pub(super) sequence: u64,
     revision: u64,
     before: Option<Arc<Object>>,
     after: Option<Arc<Object>>,
@@ -36,8 +36,8 @@ pub struct Event {
 }
 
 impl Event {
-    pub(crate) fn new(sequence: u64, revision: u64, before: Option<Arc<Object>>, after: Option<Arc<Object>>) -> Self {
-        Event { sequence, revision, before, after, deleted: OnceLock::new() }
+    pub(crate) fn new(revision: u64, before: Option<Arc<Object>>, after: Option<Arc<Object>>) -> Self {
+        Event { revision, before, after, deleted: OnceLock::new() }
     }
 
     /// The store's revision that made the change.
@@ -78,9 +78,9 @@ impl Event {
         self.deleted.get_or_init(|| Arc::new(before.at_revision(self.revision)))
     }
 
-    /// Returns the approximate bytes of both versions, neither of which the cache shares if they come from the store.
-    pub(crate) fn versions_bytes(&self) -> usize {
-        self.before.iter().chain(&self.after).map(|object| object.memory_bytes()).sum()
+    /// Returns the size of the object that a watcher receives.
+    pub(super) fn json_len(&self) -> usize {
+        self.after().or(self.before()).map_or(0, |object| object.json_len())
     }
 
     /// Returns the approximate bytes that only this event keeps alive. The new version is excluded, because the cache
@@ -90,4 +90,58 @@ impl Event {
         let copies = if self.after.is_none() { 2 } else { 1 };
         size_of::<Self>() + self.before.as_ref().map_or(0, |object| object.memory_bytes() * copies)
     }
+}
+
+/// The revisions in `(after, up_to]`.
+#[derive(Clone, Copy)]
+pub(crate) struct Revisions {
+    pub after: u64,
+    pub up_to: u64,
+}
+
+impl Revisions {
+    /// Leaves out the revisions after `last`.
+    pub fn until(self, last: u64) -> Self {
+        Revisions { up_to: self.up_to.min(last), ..self }
+    }
+}
+
+/// The next events of a bucket.
+pub(crate) struct Batch {
+    pub events: Vec<Arc<Event>>,
+    /// The revision up to which they are complete.
+    pub reached: u64,
+    /// Allows the batch to be larger than a chunk.
+    pub read_ahead: Option<OwnedSemaphorePermit>,
+}
+
+/// Size limits of a chunk. A chunk always takes at least one event.
+#[derive(Clone, Copy, Debug)]
+pub struct ChunkLimits {
+    pub events: usize,
+    pub bytes: usize,
+}
+
+impl Default for ChunkLimits {
+    /// Large enough that framing and TLS cost little per event, small enough that a slow client holds little.
+    fn default() -> Self {
+        ChunkLimits { events: 256, bytes: 64 << 10 }
+    }
+}
+
+/// Takes events up to the limits, and then the rest of the last revision, because the store cannot resume within one.
+pub(super) fn whole_revisions<'e>(
+    events: impl Iterator<Item = &'e Arc<Event>>,
+    limits: ChunkLimits,
+) -> Vec<Arc<Event>> {
+    let (mut taken, mut bytes) = (Vec::<Arc<Event>>::new(), 0);
+    for event in events {
+        bytes += event.json_len();
+        let is_full = taken.len() >= limits.events || bytes > limits.bytes;
+        if is_full && taken.last().is_some_and(|last| last.revision != event.revision) {
+            break;
+        }
+        taken.push(event.clone());
+    }
+    taken
 }

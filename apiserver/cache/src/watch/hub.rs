@@ -1,39 +1,29 @@
-//! The hub of a resource: the ring of recent events, and the buckets that index the watchers.
+//! The hub of a resource: its recent events, and the buckets that index the watchers.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::task::Waker;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::Scope;
 use super::bucket::{Bucket, BucketKey, Delivery};
 use super::event::Event;
-use super::past::PastEvents;
+use super::index::indexed_text;
+use super::recent::RecentEvents;
+use super::{Scope, WatchError};
 use crate::node_index::node_field;
 use crate::object::Field;
 use crate::observer::Change;
 
-/// Maximum events in a resource's ring: enough for a client to reconnect, and for a slow watcher to catch up after a
-/// burst. Older events are read from the store.
-const RING_EVENTS_MAX: usize = 16_384;
-/// Maximum bytes held only by the ring (old object versions).
-const RING_BYTES_MAX: usize = 8 << 20;
-
 /// Distributes one resource's events to its watchers. Lock order: hub, then bucket.
 pub(crate) struct Hub {
+    node_field: Option<usize>,
     state: Mutex<HubState>,
 }
 
-#[derive(Default)]
 struct HubState {
-    ring: VecDeque<Arc<Event>>,
-    ring_bytes: usize,
-    /// Every event with a greater revision is in the ring.
-    horizon: u64,
-    past: PastEvents,
-    next_sequence: u64,
+    recent: RecentEvents,
     buckets: Buckets,
 }
 
@@ -46,23 +36,21 @@ struct Buckets {
     by_field: Vec<HashMap<Box<str>, Arc<Bucket>>>,
 }
 
-/// A new watcher's position in its bucket, and its backlog.
+/// A watcher's position in its bucket.
 pub(crate) struct Subscription {
-    pub key: BucketKey,
+    pub(super) key: BucketKey,
     pub(super) bucket: Arc<Bucket>,
     pub(super) slot: usize,
     pub(super) position: u64,
-    /// The ring's events after the requested revision that match the bucket.
-    pub backlog: Vec<Arc<Event>>,
-    /// Events up to this revision are not in `backlog`.
-    pub horizon: u64,
+    /// The watcher gets only the events after this revision from the bucket.
+    pub(super) joined: u64,
 }
 
 impl Hub {
     pub fn new(fields: &[Field]) -> Self {
-        let mut state = HubState { past: PastEvents::new(node_field(fields)), ..HubState::default() };
-        state.buckets.by_field.resize_with(fields.len(), HashMap::new);
-        Hub { state: Mutex::new(state) }
+        let node_field = node_field(fields);
+        let state = HubState { recent: RecentEvents::new(node_field, 0), buckets: Buckets::default() };
+        Hub { node_field, state: Mutex::new(state) }
     }
 
     /// Publishes changes. `publish` swaps the resource's state under the lock that new watchers also take, so that a
@@ -70,48 +58,40 @@ impl Hub {
     pub fn publish(&self, changes: &[Change], publish: impl FnOnce()) {
         let mut woken = Vec::new();
         {
-            let mut state = self.state.lock();
+            let HubState { recent, buckets } = &mut *self.state.lock();
             publish();
             let mut touched: Vec<Arc<Bucket>> = Vec::new();
             for change in changes {
-                let sequence = state.next_sequence;
-                state.next_sequence += 1;
-                let event = Event::new(sequence, change.revision, change.before.clone(), change.after.clone());
-                let event = Arc::new(event);
-                state.buckets.for_each_matching(&event, |bucket| {
-                    bucket.push(event.clone());
-                    if !touched.iter().any(|seen| Arc::ptr_eq(seen, bucket)) {
+                let event = Arc::new(Event::new(change.revision, change.before.clone(), change.after.clone()));
+                buckets.for_each_matching(&event, |bucket| {
+                    if bucket.push(event.clone()) {
                         touched.push(bucket.clone());
                     }
                 });
-                state.ring_bytes += event.memory_bytes();
-                state.ring.push_back(event);
+                recent.push(event);
             }
-            state.evict();
             let now = Instant::now();
             for bucket in touched {
-                match bucket.delivery(now) {
+                match bucket.publish(now) {
                     Delivery::Now => bucket.take_waiting(now, &mut woken),
                     Delivery::At(due) => schedule_wakeup(bucket, due),
                     Delivery::Scheduled => {}
                 }
             }
+            recent.evict(|event| buckets.for_each_matching(event, |bucket| bucket.evict_through(event.revision())));
         }
         woken.into_iter().for_each(Waker::wake);
     }
 
-    /// Restarts at `revision`, discarding all events. Every watcher expires.
-    pub fn reset(&self, revision: u64, publish: impl FnOnce()) {
+    /// Restarts at `revision`, discarding all events. Every watch ends with `reason`.
+    pub fn reset(&self, revision: u64, reason: WatchError, publish: impl FnOnce()) {
         let mut woken = Vec::new();
         {
             let mut state = self.state.lock();
             publish();
-            state.ring.clear();
-            state.ring_bytes = 0;
-            state.horizon = revision;
-            state.past.reset(revision);
-            state.buckets.for_each(|bucket| {
-                bucket.reset();
+            state.recent = RecentEvents::new(self.node_field, revision);
+            std::mem::take(&mut state.buckets).for_each(|bucket| {
+                bucket.close(reason.clone());
                 bucket.take_waiting(Instant::now(), &mut woken);
             });
         }
@@ -119,25 +99,28 @@ impl Hub {
     }
 
     /// Adds a watcher. `read_state` runs under the lock and sees the resource's state as of the subscription.
-    pub fn subscribe<T>(
-        &self,
-        scope: &Scope,
-        namespaced: bool,
-        after: u64,
-        read_state: impl FnOnce() -> T,
-    ) -> (Subscription, T) {
+    pub fn subscribe<T>(&self, scope: &Scope, namespaced: bool, read_state: impl FnOnce() -> T) -> (Subscription, T) {
         let key = bucket_key(scope, namespaced);
         let mut state = self.state.lock();
         let bucket = state.buckets.entry(&key).clone();
         let (slot, position) = bucket.join();
-        let first = state.ring.partition_point(|event| event.revision() <= after);
-        let backlog = state.ring.range(first..).filter(|event| key.matches(event)).cloned().collect();
-        (Subscription { key, bucket, slot, position, backlog, horizon: state.horizon }, read_state())
+        (Subscription { key, bucket, slot, position, joined: state.recent.newest() }, read_state())
     }
 
-    /// Reads or extends the index of the events that are older than the ring.
-    pub fn past<T>(&self, access: impl FnOnce(&mut PastEvents) -> T) -> T {
-        access(&mut self.state.lock().past)
+    /// Moves a watcher whose next events were evicted to the end of its bucket.
+    pub fn rejoin(&self, subscription: &mut Subscription) {
+        let state = self.state.lock();
+        (subscription.position, subscription.joined) = (subscription.bucket.end(), state.recent.newest());
+    }
+
+    /// Reads or extends the recent events. The resource's state does not change meanwhile.
+    pub fn recent<T>(&self, access: impl FnOnce(&mut RecentEvents) -> T) -> T {
+        access(&mut self.state.lock().recent)
+    }
+
+    /// Returns whether the index can tell the events of a bucket from others.
+    pub fn is_indexed(&self, bucket: &BucketKey) -> bool {
+        indexed_text(bucket, self.node_field).is_some()
     }
 
     /// Counts the watchers of the whole resource, of the namespace, and of the object.
@@ -155,9 +138,10 @@ impl Hub {
         count
     }
 
-    pub fn unsubscribe(&self, key: &BucketKey, bucket: &Bucket, slot: usize) {
+    pub fn unsubscribe(&self, Subscription { key, bucket, slot, .. }: &Subscription) {
         let mut state = self.state.lock();
-        if bucket.leave(slot) {
+        // After a reset, the key may belong to a new bucket.
+        if bucket.leave(*slot) && bucket.ended().is_none() {
             state.buckets.remove(key);
         }
     }
@@ -175,30 +159,11 @@ fn schedule_wakeup(bucket: Arc<Bucket>, due: Instant) {
 
 /// The most selective index for a scope.
 fn bucket_key(scope: &Scope, namespaced: bool) -> BucketKey {
-    match (&scope.namespace, &scope.name, &scope.field) {
-        (Some(namespace), Some(name), _) if namespaced => BucketKey::Object([namespace, "/", name].concat().into()),
-        (_, Some(name), _) if !namespaced => BucketKey::Object(name.as_str().into()),
-        (_, _, Some((index, value))) => BucketKey::Field(*index, value.as_str().into()),
-        (Some(namespace), _, _) => BucketKey::Namespace(namespace.as_str().into()),
+    match (scope.key(namespaced), &scope.field, &scope.namespace) {
+        (Some(key), _, _) => BucketKey::Object(key.into()),
+        (_, Some((index, value)), _) => BucketKey::Field(*index, value.as_str().into()),
+        (_, _, Some(namespace)) => BucketKey::Namespace(namespace.as_str().into()),
         _ => BucketKey::All,
-    }
-}
-
-impl HubState {
-    /// Drops the oldest events beyond the limits; those of one revision go together.
-    fn evict(&mut self) {
-        while self.ring.len() > RING_EVENTS_MAX || self.ring_bytes > RING_BYTES_MAX {
-            let Some(revision) = self.ring.front().map(|event| event.revision()) else {
-                break;
-            };
-            while self.ring.front().is_some_and(|event| event.revision() == revision) {
-                let Some(event) = self.ring.pop_front() else { break };
-                self.ring_bytes -= event.memory_bytes();
-                self.past.push(&event);
-                self.buckets.for_each_matching(&event, |bucket| bucket.evict_through(event.sequence));
-            }
-            self.horizon = revision;
-        }
     }
 }
 

@@ -2,29 +2,19 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::{Arc, Weak};
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::bucket::{BucketPoll, SharedChunk};
-use super::event::{Event, EventType};
-use super::hub::{Hub, Subscription};
-use super::{Filter, Scope};
+use super::cursor::{EventCursor, Next, WatchSource};
+use super::event::{Batch, ChunkLimits, Event, EventType, whole_revisions};
+use super::hub::Subscription;
+use super::{Filter, Scope, WatchError};
 use crate::object::Object;
 use crate::pinned::{Eviction, Pinned};
-use crate::snapshot::{Snapshot, SnapshotCursor};
-
-/// What a watcher needs from its resource. The trait keeps this module independent of `resource`, which owns the hub.
-pub(crate) trait WatchSource: Send + Sync {
-    fn hub(&self) -> &Hub;
-    fn current_revision(&self) -> u64;
-    fn pin(&self, snapshot: &Snapshot) -> Pinned;
-    /// Returns `None` if the store has been dropped.
-    fn pin_bytes(&self, bytes: usize) -> Option<Pinned>;
-    /// Counts a watcher that was terminated for being too slow.
-    fn watcher_terminated(&self);
-}
+use crate::snapshot::SnapshotCursor;
 
 /// A chunk ends after about this many objects or events, even if none was selected: a filter may be slow, and the caller
 /// must get a chance to yield.
@@ -60,20 +50,6 @@ impl Format for JsonLines {
     }
 }
 
-/// Size limits of a chunk. A chunk always takes at least one event.
-#[derive(Clone, Copy, Debug)]
-pub struct ChunkLimits {
-    pub events: usize,
-    pub bytes: usize,
-}
-
-impl Default for ChunkLimits {
-    /// Large enough that framing and TLS cost little per event, small enough that a slow client holds little.
-    fn default() -> Self {
-        ChunkLimits { events: 256, bytes: 64 << 10 }
-    }
-}
-
 /// A batch of encoded events for the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chunk {
@@ -85,31 +61,20 @@ pub struct Chunk {
     pub initial_end: Option<u64>,
 }
 
-/// Why a watch ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WatchEnd {
-    /// The watcher was too slow, or the events have a gap: the client must list again. 410 Expired.
-    #[error("the watcher fell behind")]
-    Expired,
-}
-
 /// One client's watch.
 pub struct Watcher {
     /// If set, only events announced by [`Watcher::poll_stage`] are delivered.
     staging: bool,
-    resource: Box<dyn WatchSource>,
-    subscription: Subscription,
     selection: Selection,
     initial: Option<SnapshotCursor>,
-    backlog: VecDeque<Arc<Event>>,
-    /// Charges `initial`, or a `backlog` from the store, until it has been delivered.
+    /// Charges `initial` until it has been delivered.
     pinned: Option<Pinned>,
-    /// Events of the ring that come after `backlog`. A watcher that stalls does not keep them alive.
-    recent: VecDeque<Weak<Event>>,
+    /// What remains of a batch that did not fit into one chunk.
+    backlog: VecDeque<Arc<Event>>,
+    read_ahead: Option<OwnedSemaphorePermit>,
+    cursor: EventCursor,
     /// Events up to this revision are not for this watcher.
     after: u64,
-    /// The revision of the last event that was delivered.
-    delivered: u64,
 }
 
 pub(crate) struct Selection {
@@ -142,61 +107,26 @@ impl Watcher {
         resource: Box<dyn WatchSource>,
         subscription: Subscription,
         selection: Selection,
-        initial: Option<SnapshotCursor>,
+        mut initial: Option<SnapshotCursor>,
         after: u64,
     ) -> Self {
-        let pinned =
-            initial.as_ref().filter(|cursor| cursor.remaining() > 0).map(|cursor| resource.pin(cursor.snapshot()));
-        let (backlog, recent) = Default::default();
+        let pinned = initial.as_mut().and_then(|cursor| resource.pin(cursor));
+        let cursor = EventCursor::new(resource, subscription, after);
         Watcher {
-            resource,
-            subscription,
+            staging: false,
             selection,
             initial,
-            backlog,
             pinned,
-            recent,
+            backlog: VecDeque::new(),
+            read_ahead: None,
+            cursor,
             after,
-            delivered: 0,
-            staging: false,
         }
     }
 
-    /// Starts with events from the ring, without keeping them alive.
-    pub(crate) fn replay_ring(&mut self, events: &[Arc<Event>]) {
-        self.recent = events.iter().map(Arc::downgrade).collect();
-    }
-
-    /// Starts with events read from the store, and charges them to the budget for pinned versions.
-    pub(crate) fn replay_past(&mut self, events: impl Iterator<Item = Arc<Event>>) {
-        self.backlog = events.filter(|event| self.subscription.key.matches(event)).collect();
-        self.pinned = self.resource.pin_bytes(self.backlog.iter().map(|event| event.versions_bytes()).sum());
-    }
-
-    /// Returns a handle that reports when the watch must end because its initial or past events pin too much memory.
+    /// Returns a handle that reports when the watch must end because its initial events pin too much memory.
     pub fn eviction(&self) -> Eviction {
         self.pinned.as_ref().map(Pinned::eviction).unwrap_or_default()
-    }
-
-    /// Moves the next chunk of `recent` to `backlog`.
-    fn fill_backlog(&mut self) -> Result<(), WatchEnd> {
-        let (limits, mut bytes) = (ChunkLimits::default(), 0);
-        while self.backlog.len() < limits.events
-            && bytes < limits.bytes
-            && let Some(event) = self.recent.front()
-        {
-            let Some(event) = event.upgrade() else {
-                self.resource.watcher_terminated();
-                return Err(WatchEnd::Expired);
-            };
-            bytes += event.after().or(event.before()).map_or(0, |object| object.json_len());
-            self.backlog.push_back(event);
-            self.recent.pop_front();
-        }
-        if self.recent.is_empty() {
-            self.recent.shrink_to_fit();
-        }
-        Ok(())
     }
 
     /// Polls for the next chunk. At most one task may poll a watcher.
@@ -205,94 +135,73 @@ impl Watcher {
         cx: &mut Context<'_>,
         format: &dyn Format,
         limits: ChunkLimits,
-    ) -> Poll<Result<Chunk, WatchEnd>> {
-        let chunk = self.poll_lines(cx, format, limits);
-        if self.initial.is_none() && self.backlog.is_empty() {
-            self.pinned = None;
-        }
-        let chunk = std::task::ready!(chunk)?;
-        self.delivered = self.delivered.max(chunk.revision);
-        Poll::Ready(Ok(chunk))
-    }
-
-    fn poll_lines(
-        &mut self,
-        cx: &mut Context<'_>,
-        format: &dyn Format,
-        limits: ChunkLimits,
-    ) -> Poll<Result<Chunk, WatchEnd>> {
+    ) -> Poll<Result<Chunk, WatchError>> {
         if self.initial.is_some() {
             return Poll::Ready(Ok(self.initial_chunk(format, limits)));
         }
         let mut examined = 0;
         loop {
-            if self.backlog.is_empty() && !self.staging {
-                self.fill_backlog()?;
-            }
-            if self.backlog.is_empty() {
-                break;
-            }
-            let before = self.backlog.len();
-            let chunk = self.backlog_chunk(format, limits);
-            examined += before - self.backlog.len();
-            if !chunk.bytes.is_empty() || examined >= EXAMINED_MAX {
-                return Poll::Ready(Ok(chunk));
-            }
-        }
-        if self.staging {
-            return Poll::Pending;
-        }
-        let Subscription { bucket, slot, position, .. } = &mut self.subscription;
-        let mut events = Vec::new();
-        loop {
-            let format_id = self.selection.shareable.then(|| format.id());
-            match bucket.poll(cx, *slot, *position, format_id, (limits.events, limits.bytes), &mut events) {
-                BucketPoll::Empty => return Poll::Pending,
-                BucketPoll::Expired => {
-                    self.resource.watcher_terminated();
-                    return Poll::Ready(Err(WatchEnd::Expired));
-                }
-                BucketPoll::Shared(shared) => {
-                    *position = shared.to;
-                    if !shared.bytes.is_empty() {
-                        let chunk = Chunk { bytes: shared.bytes, revision: shared.revision, initial_end: None };
-                        return Poll::Ready(Ok(chunk));
-                    }
-                }
-                BucketPoll::Events => {
-                    let from = *position;
-                    *position += events.len() as u64;
-                    let bytes = encode_events(&events, &self.selection, self.after, format);
-                    let revision = events.last().map_or(0, |event| event.revision());
-                    if let Some(format) = format_id {
-                        bucket.share(SharedChunk { format, from, to: *position, bytes: bytes.clone(), revision });
-                    }
-                    examined += events.len();
-                    if !bytes.is_empty() || examined >= EXAMINED_MAX {
-                        return Poll::Ready(Ok(Chunk { bytes, revision, initial_end: None }));
-                    }
-                    events.clear();
-                }
+            let (bytes, revision) = ready!(self.poll_events(cx, format, limits, &mut examined))?;
+            if !bytes.is_empty() || examined >= EXAMINED_MAX {
+                return Poll::Ready(Ok(Chunk { bytes, revision, initial_end: None }));
             }
         }
     }
 
+    /// Encodes the next events, and returns them with the last one's revision.
+    fn poll_events(
+        &mut self,
+        cx: &mut Context<'_>,
+        format: &dyn Format,
+        limits: ChunkLimits,
+        examined: &mut usize,
+    ) -> Poll<Result<(Bytes, u64), WatchError>> {
+        if self.backlog.is_empty() {
+            if self.staging {
+                return Poll::Pending;
+            }
+            let shared_format = self.selection.shareable.then(|| format.id());
+            match ready!(self.cursor.poll_next(cx, shared_format, limits))? {
+                Next::Encoded(shared) => return Poll::Ready(Ok((shared.bytes, shared.revision))),
+                Next::Live(batch) if batch.events.len() <= limits.events => {
+                    *examined += batch.events.len();
+                    let bytes = encode_events(&batch.events, &self.selection, self.after, format);
+                    if let Some(format) = shared_format {
+                        self.cursor.share(&batch, format, bytes.clone());
+                    }
+                    return Poll::Ready(Ok((bytes, batch.reached)));
+                }
+                Next::Live(batch) | Next::Missed(batch) => self.set_backlog(batch),
+            }
+        }
+        let events = self.take_backlog(limits);
+        *examined += events.len();
+        let revision = events.last().map_or(0, |event| event.revision());
+        Poll::Ready(Ok((encode_events(&events, &self.selection, self.after, format), revision)))
+    }
+
+    fn set_backlog(&mut self, batch: Batch) {
+        (self.backlog, self.read_ahead) = (batch.events.into(), batch.read_ahead);
+    }
+
+    fn take_backlog(&mut self, limits: ChunkLimits) -> Vec<Arc<Event>> {
+        let events = whole_revisions(self.backlog.iter().take(limits.events), limits);
+        self.backlog.drain(..events.len());
+        if self.backlog.is_empty() {
+            (self.backlog, self.read_ahead) = Default::default();
+        }
+        events
+    }
+
     /// Returns the objects of the next chunks, for a caller that must prepare them before they can be selected or
     /// encoded. Call it first, and again whenever [`Watcher::poll_chunk`] is pending.
-    pub fn poll_stage(&mut self, cx: &mut Context<'_>) -> Poll<Result<Vec<Arc<Object>>, WatchEnd>> {
+    pub fn poll_stage(&mut self, cx: &mut Context<'_>) -> Poll<Result<Vec<Arc<Object>>, WatchError>> {
         let is_first = !std::mem::replace(&mut self.staging, true);
-        if !self.recent.is_empty() {
-            self.fill_backlog()?;
-        } else if !is_first {
-            let (Subscription { bucket, slot, position, .. }, limits) =
-                (&mut self.subscription, ChunkLimits::default());
-            let mut events = Vec::new();
-            match bucket.poll(cx, *slot, *position, None, (limits.events, limits.bytes), &mut events) {
-                BucketPoll::Empty => return Poll::Pending,
-                BucketPoll::Expired => return Poll::Ready(Err(WatchEnd::Expired)),
-                BucketPoll::Events | BucketPoll::Shared(_) => *position += events.len() as u64,
-            }
-            self.backlog.extend(events);
+        if !is_first
+            && let Next::Live(batch) | Next::Missed(batch) =
+                ready!(self.cursor.poll_next(cx, None, ChunkLimits::default()))?
+        {
+            self.set_backlog(batch);
         }
         let mut initial = self.initial.clone();
         let mut objects: Vec<_> = std::iter::from_fn(|| initial.as_mut()?.next_object().cloned()).collect();
@@ -301,19 +210,13 @@ impl Watcher {
     }
 
     /// The async form of [`Watcher::poll_chunk`].
-    pub async fn chunk(&mut self, format: &dyn Format, limits: ChunkLimits) -> Result<Chunk, WatchEnd> {
+    pub async fn chunk(&mut self, format: &dyn Format, limits: ChunkLimits) -> Result<Chunk, WatchError> {
         poll_fn(|cx| self.poll_chunk(cx, format, limits)).await
     }
 
     /// Returns the revision for a bookmark: all events up to it have been delivered. `None` while events are pending.
-    pub fn synced_revision(&self) -> Option<u64> {
-        // Read the revision first, because its events are in the buckets by then. A delivered event can be ahead of it.
-        let revision = self.resource.current_revision().max(self.delivered);
-        let synced = self.initial.is_none()
-            && self.backlog.is_empty()
-            && self.recent.is_empty()
-            && self.subscription.bucket.is_end(self.subscription.position);
-        (synced && revision >= self.after).then_some(revision)
+    pub fn synced_revision(&mut self) -> Option<u64> {
+        if self.initial.is_none() && self.backlog.is_empty() { self.cursor.sync(self.after) } else { None }
     }
 
     fn initial_chunk(&mut self, format: &dyn Format, limits: ChunkLimits) -> Chunk {
@@ -343,31 +246,9 @@ impl Watcher {
             }
         }
         if initial_end.is_some() {
-            self.initial = None;
+            (self.initial, self.pinned) = (None, None);
         }
         Chunk { bytes: Bytes::from(out), revision: 0, initial_end }
-    }
-
-    fn backlog_chunk(&mut self, format: &dyn Format, limits: ChunkLimits) -> Chunk {
-        let mut bytes = 0;
-        let mut count = 0;
-        for event in self.backlog.iter().take(limits.events) {
-            bytes += event.after().or(event.before()).map_or(0, |object| object.json_len());
-            if bytes > limits.bytes && count > 0 {
-                break;
-            }
-            count += 1;
-        }
-        let events: Vec<_> = self.backlog.drain(..count).collect();
-        let revision = events.last().map_or(0, |event| event.revision());
-        Chunk { bytes: encode_events(&events, &self.selection, self.after, format), revision, initial_end: None }
-    }
-}
-
-impl Drop for Watcher {
-    fn drop(&mut self) {
-        let Subscription { key, bucket, slot, .. } = &self.subscription;
-        self.resource.hub().unsubscribe(key, bucket, *slot);
     }
 }
 

@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::future::ready;
+use std::ops::Range;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use kuorum_cache::backend::{Backend, Caches, MemberState, PastRead, PastReader};
+use kuorum_cache::backend::{Backend, Caches, MemberState, PastEvents, PastRead, PastReader};
 use kuorum_cache::{CommitOutcome, Expect, Resource, SnapshotError, Store, StoreError, Txn};
 use kuorum_proto::v1;
 use parking_lot::Mutex;
@@ -50,6 +51,18 @@ struct MemoryData {
     events: Vec<v1::Event>,
     transactions: u64,
     interleaves: bool,
+    past_reads: PastReads,
+    reads_in_flight: usize,
+    is_unavailable: bool,
+}
+
+/// What the reads of past revisions have cost.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PastReads {
+    pub requests: usize,
+    /// The events and key-values that a member would have read.
+    pub rows: usize,
+    pub concurrent_max: usize,
 }
 
 impl MemoryBackend {
@@ -73,6 +86,27 @@ impl MemoryBackend {
     /// How many transactions were submitted, including those that lost a race.
     pub fn transactions(&self) -> u64 {
         self.data.lock().transactions
+    }
+
+    /// Returns the counts since the last call.
+    pub fn take_past_reads(&self) -> PastReads {
+        std::mem::take(&mut self.data.lock().past_reads)
+    }
+
+    /// Makes fences and reads of past revisions fail, or work again.
+    pub fn set_reads_unavailable(&self, is_unavailable: bool) {
+        self.data.lock().is_unavailable = is_unavailable;
+    }
+
+    /// Counts a read, and lets other tasks run meanwhile, as a network would.
+    async fn round_trip(&self) -> Result<(), StoreError> {
+        self.data.lock().reads_in_flight += 1;
+        tokio::task::yield_now().await;
+        let mut data = self.data.lock();
+        data.past_reads.requests += 1;
+        data.past_reads.concurrent_max = data.past_reads.concurrent_max.max(data.reads_in_flight);
+        data.reads_in_flight -= 1;
+        data.check_available()
     }
 
     fn apply(&self, txn: Txn) -> Result<CommitOutcome, StoreError> {
@@ -108,12 +142,18 @@ impl MemoryBackend {
         Ok(CommitOutcome::Committed(revision))
     }
 
-    fn past_range(&self, prefix: &str, revision: u64) -> Result<Vec<v1::KeyValue>, SnapshotError> {
-        let data = self.data.lock();
+    async fn past_range(
+        &self,
+        keys: Range<Bytes>,
+        revision: u64,
+        limit: usize,
+    ) -> Result<Vec<v1::KeyValue>, SnapshotError> {
+        self.round_trip().await?;
+        let mut data = self.data.lock();
         data.check_not_compacted(revision)?;
         let mut kvs = BTreeMap::new();
         for event in data.events.iter().take_while(|event| event.revision <= revision) {
-            if !event.key.starts_with(prefix.as_bytes()) {
+            if !keys.contains(&event.key) {
                 continue;
             }
             match event.kind() {
@@ -121,17 +161,34 @@ impl MemoryBackend {
                 v1::event::Kind::Delete => kvs.remove(&event.key),
             };
         }
-        Ok(kvs.into_values().collect())
+        data.past_reads.rows += kvs.len();
+        Ok(kvs.into_values().take(limit).collect())
     }
 
-    /// Returns the events in `(after, up_to]` under `prefix`, with their previous values.
-    fn past_events(&self, prefix: &str, after: u64, up_to: u64) -> Result<Vec<v1::Event>, SnapshotError> {
-        let data = self.data.lock();
+    async fn past_events(
+        &self,
+        prefix: &str,
+        after: u64,
+        up_to: u64,
+        bytes_max: usize,
+    ) -> Result<PastEvents, SnapshotError> {
+        self.round_trip().await?;
+        let mut data = self.data.lock();
         data.check_not_compacted(after)?;
-        let in_range = |event: &&v1::Event| {
-            event.key.starts_with(prefix.as_bytes()) && event.revision > after && event.revision <= up_to
-        };
-        Ok(data.events.iter().filter(in_range).cloned().collect())
+        let (mut past, mut bytes) = (PastEvents { events: Vec::new(), reached: up_to }, 0);
+        let later = &data.events[data.events.partition_point(|event| event.revision <= after)..];
+        for event in later.iter().filter(|event| event.key.starts_with(prefix.as_bytes())) {
+            if event.revision > past.reached {
+                break;
+            }
+            past.events.push(event.clone());
+            bytes += event.data_bytes();
+            if bytes >= bytes_max as u64 {
+                past.reached = event.revision;
+            }
+        }
+        data.past_reads.rows += past.events.len();
+        Ok(past)
     }
 
     /// Every value that was ever stored under a prefix, as it was stored.
@@ -174,7 +231,8 @@ impl Backend for MemoryBackend {
     }
 
     fn fence(&self, _: Instant) -> BoxFuture<'_, Result<u64, StoreError>> {
-        Box::pin(ready(Ok(self.data.lock().revision)))
+        let data = self.data.lock();
+        Box::pin(ready(data.check_available().map(|()| data.revision)))
     }
 
     fn commit(&self, txn: Txn, _: Instant) -> BoxFuture<'_, Result<CommitOutcome, StoreError>> {
@@ -189,12 +247,12 @@ impl Backend for MemoryBackend {
 }
 
 impl PastReader for MemoryBackend {
-    fn range_at<'a>(&'a self, prefix: &'a str, revision: u64, _: Instant) -> PastRead<'a, v1::KeyValue> {
-        Box::pin(ready(self.past_range(prefix, revision)))
+    fn range_at(&self, keys: Range<Bytes>, revision: u64, limit: usize) -> PastRead<'_, Vec<v1::KeyValue>> {
+        Box::pin(self.past_range(keys, revision, limit))
     }
 
-    fn events<'a>(&'a self, prefix: &'a str, after: u64, up_to: u64, _: Instant) -> PastRead<'a, v1::Event> {
-        Box::pin(ready(self.past_events(prefix, after, up_to)))
+    fn events<'a>(&'a self, prefix: &'a str, after: u64, up_to: u64, bytes_max: usize) -> PastRead<'a, PastEvents> {
+        Box::pin(self.past_events(prefix, after, up_to, bytes_max))
     }
 }
 
@@ -202,6 +260,10 @@ impl MemoryData {
     fn under<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a v1::KeyValue> {
         let from = self.current.range(Bytes::copy_from_slice(prefix.as_bytes())..);
         from.map(|(_, kv)| kv).take_while(|kv| kv.key.starts_with(prefix.as_bytes()))
+    }
+
+    fn check_available(&self) -> Result<(), StoreError> {
+        if self.is_unavailable { Err(StoreError::Unavailable("injected fault".to_owned())) } else { Ok(()) }
     }
 
     fn check_not_compacted(&self, revision: u64) -> Result<(), SnapshotError> {

@@ -189,11 +189,13 @@ async fn undecryptable_change_ends_watches_without_a_deletion_event() {
     let past = f.secrets.snapshot_at(second, deadline()).await;
     assert!(past.is_ok(), "the current revision is served from memory");
     let after = f.secrets.watch(WatchStart::After(first - 1), Scope::default(), None, deadline()).await;
+    let after = after.unwrap().chunk(&lines, limits).await;
     assert!(matches!(after, Err(WatchError::Store(StoreError::Unreadable { .. }))));
 
     // The unreadable value can be deleted by its revision.
     f.commit(Txn::remove(key, second)).await;
     f.secrets.check_all_readable("").unwrap();
+    assert!(f.secrets.snapshot_in_memory(second).unwrap().is_none());
     let past = f.secrets.snapshot_at(second, deadline()).await;
     assert!(matches!(past, Err(SnapshotError::Store(StoreError::Unreadable { .. }))), "{:?}", past.err());
 }

@@ -160,6 +160,17 @@ async fn lost_response_is_retried_or_reported_unknown() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_long_history_is_read_in_batches_from_a_member_that_ignores_their_limit() {
+    let cluster = Cluster::new();
+    let large = packed(&"a".repeat(200_000));
+    let written: Vec<_> = (0..10).map(|_| cluster.put("/registry/core/things/a", large.clone())).collect();
+    let (store, resource) = front_end(&cluster);
+    store.wait_ready().await;
+    let seen = read(&mut watch(&resource, WatchStart::After(0)).await, 10).await;
+    assert_eq!(seen.into_iter().map(|(_, _, revision)| revision).collect::<Vec<_>>(), written);
+}
+
+#[tokio::test(start_paused = true)]
 async fn compacted_events_cause_relist() {
     let cluster = Cluster::new();
     cluster.put("/registry/core/things/a", packed("a"));

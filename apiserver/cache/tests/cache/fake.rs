@@ -418,6 +418,9 @@ impl Store for Member {
                 && event.revision <= request.up_to_revision
         };
         let events: Vec<_> = data.log.iter().filter(in_range).cloned().collect();
-        Ok(Response::new(Box::pin(stream::iter(vec![Ok(v1::EventBatch { events })]))))
+        // Like a member of an earlier release, this one ignores `bytes_max`.
+        let revisions = events.chunk_by(|a, b| a.revision == b.revision);
+        let batches: Vec<_> = revisions.map(|events| Ok(v1::EventBatch { events: events.to_vec() })).collect();
+        Ok(Response::new(Box::pin(stream::iter(batches))))
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchEnd, WatchStart, Watcher};
+use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchError, WatchStart, Watcher};
 use kuorum_cache::{Config, Resource, ResourceSpec, SnapshotError, Store, Txn, value};
 use tokio::time::Instant;
 
@@ -37,7 +37,7 @@ async fn start() -> (Cluster, Store, Resource, Watcher) {
 
 async fn assert_expires(mut watcher: Watcher) {
     let next = tokio::time::timeout_at(deadline(), watcher.chunk(&JsonLines, ChunkLimits::default())).await;
-    assert!(matches!(next, Ok(Err(WatchEnd::Expired))));
+    assert!(matches!(next, Ok(Err(WatchError::Expired { .. } | WatchError::HistoryLost))));
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,6 +4,7 @@ mod encrypted;
 mod failover;
 mod fake;
 mod histories;
+mod late_watchers;
 mod observers;
 mod pinned;
 mod prefixes;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchEnd, WatchStart, Watcher};
+use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchStart, Watcher};
 use kuorum_cache::{Object, Pinned, Resource, ResourceSpec, Snapshot, Store, Txn, value};
 use kuorum_cache_testing::InMemory;
 use proptest::prelude::*;
@@ -150,7 +150,7 @@ async fn initial_events_are_charged_until_they_are_delivered() {
 }
 
 #[tokio::test]
-async fn a_stalled_watcher_does_not_hold_the_ring_and_is_charged_for_past_events() {
+async fn a_stalled_watcher_does_not_hold_the_ring() {
     let cache = Fixture::with_budget(usize::MAX);
     let start = cache.store.revision();
     cache.put(0, 1024 * KIB).await;
@@ -160,10 +160,19 @@ async fn a_stalled_watcher_does_not_hold_the_ring_and_is_charged_for_past_events
         cache.put(0, 1024 * KIB).await;
     }
     assert_eq!(version.strong_count(), 0);
-    assert_eq!(stalled.chunk(&JsonLines, ChunkLimits::default()).await, Err(WatchEnd::Expired));
+    for revision in start + 1..=cache.store.revision() {
+        assert_eq!(stalled.chunk(&JsonLines, ChunkLimits::default()).await.unwrap().revision, revision);
+    }
+}
 
-    let mut resumed = cache.watch(WatchStart::After(start)).await;
-    assert!(cache.store.pinned().bytes > 11 * 1024 * KIB);
-    while resumed.chunk(&JsonLines, ChunkLimits::default()).await.unwrap().revision < cache.store.revision() {}
+#[tokio::test]
+async fn few_initial_events_pin_no_snapshot() {
+    let cache = Fixture::with_budget(usize::MAX);
+    cache.rewrite().await;
+    let (snapshot, scope) = (cache.resource.snapshot(), Scope { name: Some("1".into()), ..Scope::default() });
+    let mut watcher = cache.resource.watch(WatchStart::State, scope, None, deadline()).await.unwrap();
+    cache.rewrite().await;
     assert_eq!(cache.store.pinned().bytes, 0);
+    let chunk = watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap();
+    assert_eq!((chunk.bytes.len() / KIB, chunk.initial_end), (10, Some(snapshot.revision())));
 }

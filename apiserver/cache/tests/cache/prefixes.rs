@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchEnd, WatchError, WatchStart};
+use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchError, WatchStart};
 use kuorum_cache::{CommitOutcome, Config, Resource, ResourceSpec, Store, StoreError, Txn, value};
 use kuorum_proto::prefix::{INCOMPLETE_KEY, RESTORED_KEY};
 use tokio::time::{Instant, timeout_at};
@@ -66,7 +66,7 @@ async fn incomplete_cluster_is_not_served_and_watches_do_not_cross_its_restore()
     cluster.put(&format!("/t/a/{INCOMPLETE_KEY}"), Bytes::new());
     cluster.delete("/t/a/core/things/old");
     let next = timeout_at(deadline(), watcher.chunk(&JsonLines, ChunkLimits::default())).await;
-    assert!(matches!(next, Ok(Err(WatchEnd::Expired))));
+    assert!(matches!(next, Ok(Err(WatchError::HistoryLost))));
     assert!(!store.ready());
     let (starting, _) = start(&cluster);
     for store in [&store, &starting] {

@@ -29,6 +29,8 @@ enum ModelStep {
     Read(prop::sample::Index),
     /// A list is taken and compared, and retained for later.
     List,
+    /// The cache is loaded again, and then knows no earlier event.
+    Restart,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -65,12 +67,13 @@ fn step() -> impl Strategy<Value = ModelStep> {
         prop::option::weighted(0.3, letter()),
     )
         .prop_map(|(namespace, name, field, label)| Selection { namespace, name, field, label });
-    prop_oneof![
+    let steps = prop_oneof![
         8 => writes,
         2 => (selection, prop::option::of(0..40u64)).prop_map(|(s, back)| ModelStep::Watch(s, back)),
         4 => any::<prop::sample::Index>().prop_map(ModelStep::Read),
         1 => Just(ModelStep::List),
-    ]
+    ];
+    prop_oneof![60 => steps, 1 => Just(ModelStep::Restart)]
 }
 
 /// `(type, key, revision)`
@@ -85,12 +88,19 @@ struct ModelWatcher {
 }
 
 impl ModelWatcher {
+    /// Reads all events, and lets reads of the store run meanwhile.
+    async fn catch_up(&mut self, events: usize) {
+        while self.read(events) || self.watcher.synced_revision().is_none() {
+            tokio::task::yield_now().await;
+        }
+    }
+
     fn read(&mut self, events: usize) -> bool {
         let mut cx = Context::from_waker(Waker::noop());
         match self.watcher.poll_chunk(&mut cx, &JsonLines, ChunkLimits { events, bytes: 400 }) {
             Poll::Pending => false,
             Poll::Ready(chunk) => {
-                let chunk = chunk.expect("no watcher falls behind here");
+                let chunk = chunk.expect("no watcher expires here");
                 for line in chunk.bytes.split(|b| *b == b'\n').filter(|line| !line.is_empty()) {
                     let event: kuorum_schema::Value = serde_json::from_slice(line).unwrap();
                     let meta = &event["object"]["metadata"];
@@ -168,8 +178,15 @@ impl Fixture {
             ModelStep::Read(which) if !self.watchers.is_empty() => {
                 let which = which.index(self.watchers.len());
                 self.watchers[which].read(2);
+                tokio::task::yield_now().await;
             }
             ModelStep::Read(_) => {}
+            ModelStep::Restart => {
+                self.finish().await;
+                self.watchers.clear();
+                self.store.unregister(&self.resource.spec().prefix);
+                self.resource = self.store.register(self.resource.spec().clone());
+            }
             ModelStep::List => {
                 let snapshot = self.resource.snapshot();
                 assert_eq!(snapshot.revision(), self.model.revision);
@@ -235,7 +252,7 @@ impl Fixture {
         self.watchers.push(ModelWatcher { selection, watcher, seen: Vec::new(), expected });
     }
 
-    async fn finish(mut self) {
+    async fn finish(&mut self) {
         let snapshot = self.resource.snapshot();
         let listed: BTreeMap<_, _> = snapshot.iter().map(|o| (o.key().to_owned(), o.revision())).collect();
         assert_eq!(listed, self.model.versions());
@@ -248,7 +265,7 @@ impl Fixture {
             assert_eq!(&listed, expected);
         }
         for watcher in &mut self.watchers {
-            while watcher.read(3) {}
+            watcher.catch_up(3).await;
             assert_eq!(watcher.seen, watcher.expected, "{:?}", watcher.selection);
             assert_eq!(watcher.watcher.synced_revision(), Some(self.model.revision));
         }
@@ -275,7 +292,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn slow_watcher_expires_without_delaying_others() {
+async fn slow_watcher_catches_up_without_delaying_others() {
     let mut fixture = Fixture::new();
     fixture.watch(Selection::default(), None).await;
     let mut slow = fixture.watchers.pop().unwrap();
@@ -285,14 +302,13 @@ async fn slow_watcher_expires_without_delaying_others() {
     for _ in 0..20_000 {
         fixture.write(vec![("ns0/o0".into(), Some(thing.clone()))]).await;
     }
-    let mut cx = Context::from_waker(Waker::noop());
-    let polled = slow.watcher.poll_chunk(&mut cx, &JsonLines, ChunkLimits::default());
-    assert!(matches!(polled, Poll::Ready(Err(_))), "{polled:?}");
+    slow.catch_up(1000).await;
     // A new watcher that starts before the ring reads everything from the store.
     fixture.watch(Selection::default(), Some(20_000)).await;
     let mut late = fixture.watchers.pop().unwrap();
-    while late.read(1000) {}
+    late.catch_up(1000).await;
     assert_eq!(late.seen.len(), 20_000);
+    assert!(slow.seen == late.expected && late.seen == late.expected);
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use kuorum_cache::watch::{Chunk, ChunkLimits, Format, Watcher};
 use kuorum_kinds::kind::Kind;
 use tokio::time::Instant;
 
-use super::fell_behind;
+use super::error::final_error;
 
 /// Delivered conversions up to this size are kept until the next events. Other watchers of the same events then find
 /// them even if the cache's budget is used up.
@@ -38,17 +38,18 @@ impl ConvertingWatch {
         ConvertingWatch { request, kind, phase: Phase::WaitingForEvents, converted: Vec::new() }
     }
 
+    /// Fails when the watch ends, with its ERROR event if it has one.
     pub fn poll_chunk(
         &mut self,
         cx: &mut Context<'_>,
         watcher: &mut Watcher,
         format: &dyn Format,
         limits: ChunkLimits,
-    ) -> Poll<Result<Chunk, ApiError>> {
+    ) -> Poll<Result<Chunk, Option<ApiError>>> {
         loop {
             self.phase = match &mut self.phase {
                 Phase::WaitingForEvents => {
-                    let objects = ready!(watcher.poll_stage(cx)).map_err(|_| fell_behind())?;
+                    let objects = ready!(watcher.poll_stage(cx)).map_err(final_error)?;
                     let (request, kind) = (self.request.clone(), self.kind.clone());
                     let deadline = Instant::now() + request.app.config.request_timeout;
                     Phase::WaitingForWebhook(Box::pin(async move {
@@ -66,7 +67,7 @@ impl ConvertingWatch {
                         }
                         Phase::WaitingForEvents
                     }
-                    chunk => return chunk.map_err(|_| fell_behind()),
+                    chunk => return chunk.map_err(final_error),
                 },
             };
         }

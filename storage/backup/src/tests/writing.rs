@@ -52,7 +52,7 @@ async fn every_revision_survives_crashes(fixture: &Fixture) {
     for revision in range.first.revision..=range.last.revision {
         fixture.assert_state(&backup, revision).await;
     }
-    let request = HistoryRequest { prefix: "/key/1".into(), after_revision, up_to_revision, position: None };
+    let request = HistoryRequest { prefix: "/key/1".into(), after_revision, up_to_revision, ..Default::default() };
     let events = fixture.client.history(0, request).await.unwrap();
     let mut changes = backup.changes(range, after_revision, up_to_revision, |key| key.starts_with(b"/key/1"));
     let mut found = Vec::new();

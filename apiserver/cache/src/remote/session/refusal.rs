@@ -8,6 +8,7 @@ use super::{Session, SessionEnd};
 use crate::remote::MESSAGE_BYTES_MAX;
 use crate::remote::lineage::{is_rolled_back, refusing_history};
 use crate::remote::position::start_of;
+use crate::watch::WatchError;
 
 impl Session {
     /// Loads the history of the member at `url`, if the session ended because that history has replaced the cached one.
@@ -83,7 +84,7 @@ impl Session {
         let store = self.store.upgrade().ok_or(SessionEnd::Dropped)?;
         store.context.progress.set_ready(false);
         for resource in store.resources() {
-            resource.shared.hub.reset(self.revision(), || {});
+            resource.shared.hub.reset(self.revision(), WatchError::HistoryLost, || {});
         }
         Ok(())
     }

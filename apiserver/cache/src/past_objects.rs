@@ -1,0 +1,141 @@
+//! The objects of a resource at a past revision: from memory if possible, and otherwise from the store in batches.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use tokio::time::{Instant, timeout_at};
+
+use crate::error::StoreError;
+use crate::key::prefix_end;
+use crate::resource::Resource;
+use crate::snapshot::{ResourceState, Snapshot, SnapshotCursor, SnapshotError};
+use crate::watch::{Revisions, Scope};
+
+/// Maximum objects in a batch, enough for the default page of kubectl and client-go.
+const BATCH_OBJECTS_MAX: usize = 512;
+/// Maximum size of a batch, as estimated from the current objects.
+const BATCH_BYTES_MAX: usize = 2 << 20;
+
+impl Resource {
+    /// Returns all objects at `revision` if that needs no read of the store.
+    pub fn snapshot_in_memory(&self, revision: u64) -> Result<Option<Snapshot>, SnapshotError> {
+        Ok(self.existing_snapshot(revision)?.or_else(|| self.rewind(revision)))
+    }
+
+    /// Returns all objects at `revision`, from the store unless that snapshot exists. Concurrent callers share a read.
+    pub async fn snapshot_at(&self, revision: u64, deadline: Instant) -> Result<Snapshot, SnapshotError> {
+        let _one_at_a_time =
+            timeout_at(deadline, self.shared.loading.lock()).await.map_err(|_| StoreError::Deadline)?;
+        if let Some(snapshot) = self.existing_snapshot(revision)? {
+            return Ok(snapshot);
+        }
+        let (mut range, mut objects) = (self.range_at(revision, &Scope::default(), ""), Vec::new());
+        while let Some(batch) = range.next_batch(usize::MAX, deadline).await? {
+            objects.extend(batch.iter().cloned());
+        }
+        let snapshot = Snapshot::from_sorted(objects, revision);
+        self.retain(&snapshot);
+        Ok(snapshot)
+    }
+
+    /// Begins to read the key range of `scope` at `revision` from the store, from the key `start` on.
+    pub fn range_at(&self, revision: u64, scope: &Scope, start: &str) -> PastRange<'_> {
+        let prefix = &self.spec().prefix;
+        let (first, end) = match (scope.key(self.spec().namespaced), &scope.namespace) {
+            (Some(key), _) => (format!("{prefix}{key}"), format!("{prefix}{key}\0").into()),
+            // '0' is the character after '/'.
+            (None, Some(namespace)) => (format!("{prefix}{namespace}/"), format!("{prefix}{namespace}0").into()),
+            (None, None) => (prefix.clone(), prefix_end(prefix.as_bytes())),
+        };
+        PastRange { resource: self, revision, next: first.max(format!("{prefix}{start}")).into(), end }
+    }
+
+    /// Returns the current snapshot if nothing has changed since `revision`, or the one that a paged list retains.
+    fn existing_snapshot(&self, revision: u64) -> Result<Option<Snapshot>, SnapshotError> {
+        // Fail even if the snapshot is still in memory, because conformance tests wait for a continue token to expire.
+        let oldest = self.compact_revision();
+        if revision < oldest {
+            return Err(SnapshotError::Compacted { requested: revision, oldest });
+        }
+        let current = self.snapshot();
+        if revision > current.revision {
+            return Err(SnapshotError::Future { requested: revision, current: current.revision });
+        }
+        if current.state.changed <= revision {
+            return Ok(Some(Snapshot { revision, ..current }));
+        }
+        Ok(self.shared.pins.retained(revision))
+    }
+
+    /// Undoes the events after `revision` in a copy of the current state, if the ring has all of them.
+    fn rewind(&self, revision: u64) -> Option<Snapshot> {
+        let (mut objects, events) = self.shared.hub.recent(|recent| {
+            let is_complete = revision >= recent.horizon() && !self.shared.had_unreadable.load(Ordering::Relaxed);
+            let events = recent.in_ring(Revisions { after: revision, up_to: u64::MAX });
+            is_complete.then(|| (self.shared.state.load().objects.clone(), events.cloned().collect::<Vec<_>>()))
+        })?;
+        for event in events.iter().rev() {
+            match event.before() {
+                Some(before) => objects.insert(before.clone()),
+                None => objects.remove(event.after()?.key()),
+            };
+        }
+        Some(Snapshot { state: Arc::new(ResourceState { objects, changed: revision }), revision })
+    }
+}
+
+/// A range of keys at a past revision, which is read from the store as far as the caller needs it.
+pub struct PastRange<'r> {
+    resource: &'r Resource,
+    revision: u64,
+    /// The store keys in `next..end` have not been read.
+    next: Bytes,
+    end: Bytes,
+}
+
+impl PastRange<'_> {
+    /// Reads up to `count` further objects, or returns `None` at the end.
+    pub async fn next_batch(&mut self, count: usize, deadline: Instant) -> Result<Option<Snapshot>, SnapshotError> {
+        if self.next >= self.end {
+            return Ok(None);
+        }
+        let store = self.resource.shared.store.upgrade().ok_or(StoreError::Deadline)?;
+        let _turn = timeout_at(deadline, store.reads.for_lists.acquire()).await.map_err(|_| StoreError::Deadline)?;
+        let count = count.clamp(1, BATCH_OBJECTS_MAX);
+        let end = self.batch_end(count);
+        let kvs = store.range_at(self.next.clone()..end.clone(), self.revision, count, deadline).await?;
+        self.next = kvs.last().filter(|_| kvs.len() >= count).map_or(end, |kv| [&kv.key, &b"\0"[..]].concat().into());
+        let mut objects = Vec::with_capacity(kvs.len());
+        for kv in &kvs {
+            objects.extend(self.resource.decode_past(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)?);
+        }
+        Ok(Some(Snapshot::from_sorted(objects, self.revision)))
+    }
+
+    /// Estimates the number of unread objects by the current ones. To count them, a member would read them all.
+    pub fn estimate_remaining(&self) -> usize {
+        self.current_objects().remaining()
+    }
+
+    /// Returns a key about `count` objects ahead, because a member reads a range to its end whatever the limit.
+    fn batch_end(&self, mut count: usize) -> Bytes {
+        let (mut current, mut bytes) = (self.current_objects(), 0);
+        while let Some(object) = current.next_object() {
+            if count == 0 || bytes >= BATCH_BYTES_MAX {
+                return [&self.resource.spec().prefix, object.key()].concat().into();
+            }
+            count -= usize::from(object.create_revision() <= self.revision);
+            bytes += object.json_len();
+        }
+        self.end.clone()
+    }
+
+    /// Returns the objects that the unread keys have now.
+    fn current_objects(&self) -> SnapshotCursor {
+        let current = self.resource.snapshot();
+        let objects = &current.state.objects;
+        let rank = |key: &[u8]| self.resource.relative_key(key).map_or(objects.len(), |key| objects.rank(key));
+        current.cursor_for_ranks(objects, rank(&self.next)..rank(&self.end))
+    }
+}

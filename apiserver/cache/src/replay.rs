@@ -1,0 +1,108 @@
+//! Reads the events that late watchers have missed from the store, in batches of bounded size.
+
+use std::sync::Arc;
+
+use kuorum_proto::v1;
+use tokio::time::{Duration, sleep};
+
+use crate::context::{Context, PastEvents};
+use crate::error::StoreError;
+use crate::node_index::node_field;
+use crate::resource::Resource;
+use crate::snapshot::SnapshotError;
+use crate::watch::{Batch, BucketKey, Event, RecentEvents, Revisions, WatchError};
+
+/// The size of a watcher's batch, which is about what it may have queued for its client anyway.
+const BATCH_BYTES: usize = 64 << 10;
+/// The size of the batch of a watcher that has a permit to read ahead.
+const READ_AHEAD_BYTES: usize = 1 << 20;
+/// The size of a batch for the index.
+const INDEXING_BATCH_BYTES: usize = 2 << 20;
+/// The pause after a read that found the store unavailable.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// A pass for the index is abandoned after this many such reads.
+const INDEXING_FAILURES_MAX: usize = 5;
+
+impl Resource {
+    /// Reads the first events of `bucket` in `range`. While the store is unavailable, the batch makes no progress.
+    pub(crate) async fn replay(self, bucket: BucketKey, range: Revisions) -> Result<Batch, WatchError> {
+        let store = self.shared.store.upgrade().ok_or(WatchError::Closed)?;
+        let _turn = store.reads.for_watchers.acquire().await;
+        let is_long = range.up_to - range.after > 1;
+        let read_ahead = is_long.then(|| store.reads.read_ahead.clone().try_acquire_owned().ok()).flatten();
+        let bytes = if read_ahead.is_some() { READ_AHEAD_BYTES } else { BATCH_BYTES };
+        let past = self.read_events(&store, range, bytes).await?;
+        let mut events = Vec::new();
+        for event in &past.events {
+            events.extend(self.decode_event(event)?.filter(|event| bucket.matches(event)));
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(Batch { events, reached: past.reached, read_ahead })
+    }
+
+    /// Extends the hub's index and ring back to `after`. Watchers that resume together share each pass.
+    pub(crate) async fn index_since(self, after: u64) -> Result<(), WatchError> {
+        let indexing = self.shared.indexing.clone().lock_owned().await;
+        let Some(range) = self.shared.hub.recent(|recent| recent.unindexed(after)) else { return Ok(()) };
+        // The pass has its own task, because others need its result even if this watcher leaves.
+        let pass = tokio::spawn(async move {
+            let _indexing = indexing;
+            self.index(range).await
+        });
+        pass.await.unwrap_or(Err(WatchError::Closed))
+    }
+
+    async fn index(&self, mut range: Revisions) -> Result<(), WatchError> {
+        let store = self.shared.store.upgrade().ok_or(WatchError::Closed)?;
+        let mut older = RecentEvents::new(node_field(&self.spec().fields), range.after);
+        let mut failures = 0;
+        while range.after < range.up_to {
+            let _turn = store.reads.for_indexes.acquire().await;
+            let past = self.read_events(&store, range, INDEXING_BATCH_BYTES).await?;
+            failures += usize::from(past.reached == range.after);
+            if failures == INDEXING_FAILURES_MAX {
+                return Ok(());
+            }
+            for event in &past.events {
+                match self.decode_event(event) {
+                    Ok(Some(event)) => older.push(event),
+                    Ok(None) => {}
+                    Err(_) => older.push_unreadable(event.revision),
+                }
+                tokio::task::coop::consume_budget().await;
+            }
+            older.evict(|_| {});
+            range.after = past.reached;
+        }
+        self.shared.hub.recent(|recent| recent.prepend(older, range.up_to));
+        Ok(())
+    }
+
+    /// An unavailable store is not an error, because after any error a client would list the resource again.
+    async fn read_events(&self, store: &Context, range: Revisions, bytes: usize) -> Result<PastEvents, WatchError> {
+        let Revisions { after, up_to } = range;
+        match store.events(&self.spec().prefix, after, up_to, bytes).await {
+            Ok(past) => Ok(past),
+            Err(SnapshotError::Compacted { requested, oldest }) => Err(WatchError::Expired { requested, oldest }),
+            Err(error) => {
+                tracing::debug!(prefix = self.spec().prefix, %error, "cannot read past events; retrying");
+                sleep(RETRY_PAUSE).await;
+                Ok(PastEvents { events: Vec::new(), reached: after })
+            }
+        }
+    }
+
+    fn decode_event(&self, event: &v1::Event) -> Result<Option<Arc<Event>>, StoreError> {
+        let before = match event.prev_revision {
+            0 => None,
+            revision => self.decode_uncached(&event.key, &event.prev_value, event.create_revision, revision)?,
+        };
+        let after = match event.kind() {
+            v1::event::Kind::Put => {
+                self.decode_past(&event.key, &event.value, event.create_revision, event.revision)?
+            }
+            v1::event::Kind::Delete => None,
+        };
+        Ok((before.is_some() || after.is_some()).then(|| Arc::new(Event::new(event.revision, before, after))))
+    }
+}

@@ -1,0 +1,158 @@
+//! A watcher's position in the events of its bucket. Behind the bucket, it catches up from the ring or the store.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use futures_util::TryFutureExt;
+use futures_util::future::BoxFuture;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::WatchError;
+use super::bucket::{BucketKey, BucketPoll, SharedChunk};
+use super::event::{Batch, ChunkLimits, Revisions};
+use super::hub::{Hub, Subscription};
+use super::recent::Missed;
+use crate::pinned::Pinned;
+use crate::snapshot::SnapshotCursor;
+
+/// From this many watchers in a bucket on, a pass that fills the ring for all of them is worth its cost.
+const SHARED_PASS_WATCHERS_MIN: usize = 8;
+
+/// What a watcher needs from its resource. The trait keeps this module independent of `resource`, which owns the hub.
+pub(crate) trait WatchSource: Send + Sync {
+    fn hub(&self) -> &Hub;
+    fn current_revision(&self) -> u64;
+    fn compact_revision(&self) -> u64;
+    fn pin(&self, cursor: &mut SnapshotCursor) -> Option<Pinned>;
+    /// Reads the first events of `bucket` in `range` from the store.
+    fn read(&self, bucket: BucketKey, range: Revisions) -> BoxFuture<'static, Result<Batch, WatchError>>;
+    /// Tries to extend the hub's index back to `after`.
+    fn extend_index(&self, after: u64) -> BoxFuture<'static, Result<(), WatchError>>;
+    /// Counts a watcher that compaction has overtaken.
+    fn watcher_terminated(&self);
+}
+
+pub(super) struct EventCursor {
+    source: Box<dyn WatchSource>,
+    subscription: Subscription,
+    /// All events up to this revision have been returned, or are not for this watcher.
+    revision: u64,
+    /// A read has its own task, so that a client that stops reading cannot keep its turn.
+    read: Option<AbortOnDropHandle<Result<Batch, WatchError>>>,
+}
+
+pub(super) enum Next {
+    /// Events from the bucket, whose encoding [`EventCursor::share`] can offer to its other watchers.
+    Live(Batch),
+    Encoded(SharedChunk),
+    Missed(Batch),
+}
+
+impl EventCursor {
+    pub fn new(source: Box<dyn WatchSource>, subscription: Subscription, after: u64) -> Self {
+        EventCursor { source, subscription, revision: after, read: None }
+    }
+
+    /// Polls for the next whole revisions. With a `format`, they may already be encoded in it.
+    pub fn poll_next(
+        &mut self,
+        cx: &mut Context<'_>,
+        format: Option<u64>,
+        limits: ChunkLimits,
+    ) -> Poll<Result<Next, WatchError>> {
+        loop {
+            while self.revision < self.subscription.joined {
+                let batch = self.poll_missed(cx);
+                // After a reset, the batch may be of another history.
+                if let Some(reason) = self.subscription.bucket.ended() {
+                    return Poll::Ready(Err(self.explain(reason)));
+                }
+                let batch = ready!(batch)?;
+                self.revision = batch.reached;
+                if !batch.events.is_empty() {
+                    return Poll::Ready(Ok(Next::Missed(batch)));
+                }
+            }
+            let Subscription { bucket, slot, position, .. } = &mut self.subscription;
+            match bucket.poll(cx, *slot, *position, format, limits) {
+                BucketPoll::Empty => return Poll::Pending,
+                BucketPoll::Ended(reason) => return Poll::Ready(Err(self.explain(reason))),
+                BucketPoll::Evicted => self.source.hub().rejoin(&mut self.subscription),
+                BucketPoll::Shared(shared) => {
+                    (*position, self.revision) = (shared.to, shared.revision);
+                    return Poll::Ready(Ok(Next::Encoded(shared)));
+                }
+                BucketPoll::Events(events) => {
+                    *position += events.len() as u64;
+                    let reached = events.last().map_or(0, |event| event.revision());
+                    self.revision = self.revision.max(reached);
+                    return Poll::Ready(Ok(Next::Live(Batch { events, reached, read_ahead: None })));
+                }
+            }
+        }
+    }
+
+    /// Offers the encoding of the last [`Next::Live`] to the bucket's other watchers.
+    pub fn share(&self, batch: &Batch, format: u64, bytes: Bytes) {
+        let to = self.subscription.position;
+        let from = to - batch.events.len() as u64;
+        self.subscription.bucket.share(SharedChunk { format, from, to, bytes, revision: batch.reached });
+    }
+
+    /// Moves to the newest revision and returns it, unless events are pending or the cache has not reached `start`.
+    pub fn sync(&mut self, start: u64) -> Option<u64> {
+        // Read the revision first, because its events are in the buckets by then. A returned event can be ahead of it.
+        let current = self.source.current_revision();
+        let Subscription { bucket, position, joined, .. } = &self.subscription;
+        let has_started = current >= start || self.revision > start;
+        (has_started && self.revision >= *joined && bucket.is_end(*position)).then(|| {
+            self.revision = self.revision.max(current);
+            self.revision
+        })
+    }
+
+    fn poll_missed(&mut self, cx: &mut Context<'_>) -> Poll<Result<Batch, WatchError>> {
+        let read = match &mut self.read {
+            Some(read) => read,
+            None => {
+                let Subscription { key, bucket, joined, .. } = &self.subscription;
+                let (hub, after) = (self.source.hub(), self.revision);
+                let read = match hub.recent(|recent| recent.missed(key, Revisions { after, up_to: *joined })) {
+                    Missed::InRing(batch) => return Poll::Ready(Ok(batch)),
+                    // A watcher that needs every event would gain nothing from the index.
+                    Missed::Unindexed(_) if hub.is_indexed(key) || bucket.watchers() >= SHARED_PASS_WATCHERS_MIN => {
+                        let try_again = move |()| Batch { events: Vec::new(), reached: after, read_ahead: None };
+                        tokio::spawn(self.source.extend_index(after).map_ok(try_again))
+                    }
+                    Missed::Unindexed(range) | Missed::InStore(range) => {
+                        tokio::spawn(self.source.read(key.clone(), range))
+                    }
+                };
+                self.read.insert(AbortOnDropHandle::new(read))
+            }
+        };
+        let batch = ready!(Pin::new(read).poll(cx)).unwrap_or(Err(WatchError::Closed));
+        self.read = None;
+        if let Err(WatchError::Expired { .. }) = batch {
+            self.source.watcher_terminated();
+        }
+        Poll::Ready(batch)
+    }
+
+    /// Spares the client an attempt to resume a closed watch from a compacted revision.
+    fn explain(&self, reason: WatchError) -> WatchError {
+        let (requested, oldest) = (self.revision, self.source.compact_revision());
+        if reason == WatchError::Closed && requested < oldest {
+            WatchError::Expired { requested, oldest }
+        } else {
+            reason
+        }
+    }
+}
+
+impl Drop for EventCursor {
+    fn drop(&mut self) {
+        self.source.hub().unsubscribe(&self.subscription);
+    }
+}

@@ -1,0 +1,188 @@
+//! An index of a resource's events: which revisions changed which objects, namespaces and nodes.
+//!
+//! When thousands of kubelets resume their watches at once, each has missed few events or none. With this index, each
+//! reads only those from the store, instead of the events of the whole resource.
+
+use std::collections::VecDeque;
+use std::hash::{DefaultHasher, Hasher as _};
+
+use super::bucket::BucketKey;
+use super::event::{Event, Revisions};
+
+/// 3 MiB, which at 300 changes a second lasts longer than the store's default retention.
+const ENTRIES_MAX: usize = 128 << 10;
+/// A lookup examines about this many entries, which takes a few microseconds.
+const EXAMINED_MAX: usize = 2048;
+/// Another read is cheaper than passing over more events of this resource than this.
+const GAP_ENTRIES_MAX: usize = 3;
+/// The same for revisions of other resources, whose values a member does not read.
+const GAP_REVISIONS_MAX: u64 = 512;
+
+#[derive(Clone, Copy)]
+struct Entry {
+    revision: u64,
+    /// Hashes of the key, the namespace and the node; a collision only causes a needless read. `None` if the event is
+    /// unreadable, and may therefore concern any watcher.
+    hashes: Option<[u32; 3]>,
+}
+
+pub(super) struct EventIndex {
+    node_field: Option<usize>,
+    entries: VecDeque<Entry>,
+    horizon: u64,
+}
+
+impl EventIndex {
+    pub fn new(node_field: Option<usize>, horizon: u64) -> Self {
+        EventIndex { node_field, entries: VecDeque::new(), horizon }
+    }
+
+    /// Every event with a greater revision is indexed.
+    pub fn horizon(&self) -> u64 {
+        self.horizon
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.entries.len() == ENTRIES_MAX
+    }
+
+    /// Adds the entry of the newest event, or two if the object has moved to another node.
+    pub fn push(&mut self, event: &Event) {
+        let [before, after] = [event.before(), event.after()].map(|object| {
+            let object = object?;
+            Some([object.key(), object.namespace(), self.node_field.map_or("", |field| object.field(field))])
+        });
+        for texts in before.filter(|_| before != after).into_iter().chain(after) {
+            self.push_entry(Entry { revision: event.revision(), hashes: Some(texts.map(hash)) });
+        }
+    }
+
+    pub fn push_unreadable(&mut self, revision: u64) {
+        self.push_entry(Entry { revision, hashes: None });
+    }
+
+    fn push_entry(&mut self, entry: Entry) {
+        if self.is_full()
+            && let Some(oldest) = self.entries.pop_front()
+        {
+            self.horizon = oldest.revision;
+        }
+        self.entries.push_back(entry);
+    }
+
+    /// Adds `older`, which ends at `up_to`, as far as there is room, unless this index no longer begins there.
+    pub fn prepend(&mut self, older: EventIndex, up_to: u64) {
+        if self.horizon == up_to {
+            std::mem::replace(self, older).entries.into_iter().for_each(|entry| self.push_entry(entry));
+        }
+    }
+
+    /// Returns the first part of `range` that is worth one read for `bucket`. No event of the bucket precedes it. It is
+    /// empty if the examined entries had none.
+    pub fn next_run(&self, bucket: &BucketKey, range: Revisions) -> Revisions {
+        let wanted = indexed_text(bucket, self.node_field).map(|(column, text)| (column, hash(text)));
+        let first = self.entries.partition_point(|entry| entry.revision <= range.after);
+        let end = self.entries.get(first + EXAMINED_MAX).map_or(range, |entry| range.until(entry.revision)).up_to;
+        let mut matching =
+            (self.entries.range(first..).take_while(|entry| entry.revision <= end).enumerate()).filter(|(_, entry)| {
+                wanted.zip(entry.hashes).is_none_or(|((column, hash), hashes)| hashes[column] == hash)
+            });
+        let Some((mut last, entry)) = matching.next() else { return Revisions { after: end, up_to: end } };
+        let mut run = Revisions { after: entry.revision - 1, up_to: entry.revision };
+        for (position, entry) in matching {
+            if position - last > GAP_ENTRIES_MAX + 1 || entry.revision - run.up_to > GAP_REVISIONS_MAX {
+                break;
+            }
+            (last, run.up_to) = (position, entry.revision);
+        }
+        run
+    }
+}
+
+/// Returns which of an entry's hashes identifies the events of `bucket`, and the text to compare it with.
+pub(super) fn indexed_text(bucket: &BucketKey, node_field: Option<usize>) -> Option<(usize, &str)> {
+    match bucket {
+        BucketKey::Object(key) => Some((0, key)),
+        BucketKey::Namespace(namespace) => Some((1, namespace)),
+        BucketKey::Field(field, node) if Some(*field) == node_field => Some((2, node)),
+        BucketKey::Field(..) | BucketKey::All => None,
+    }
+}
+
+fn hash(text: &str) -> u32 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(text.as_bytes());
+    hasher.finish() as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::object::{Field, Object};
+    use crate::value;
+
+    /// An event of the object `key`, which moves between two nodes. An empty name means that it does not exist.
+    fn event(revision: u64, key: &str, nodes: [&str; 2]) -> Event {
+        let fields = [Field::new("spec.nodeName", |pod| pod["spec"]["nodeName"].as_str().unwrap().to_owned())];
+        let [before, after] = nodes.map(|node| {
+            let json = format!(r#"{{"metadata":{{"name":"{key}"}},"spec":{{"nodeName":"{node}"}}}}"#);
+            let object = Object::decode(key, &value::pack(json.as_bytes(), 13), 1, revision, &fields).unwrap();
+            (!node.is_empty()).then(|| Arc::new(object))
+        });
+        Event::new(revision, before, after)
+    }
+
+    fn node(name: &str) -> BucketKey {
+        BucketKey::Field(0, name.into())
+    }
+
+    fn run(index: &EventIndex, bucket: &BucketKey, after: u64, up_to: u64) -> (u64, u64) {
+        let run = index.next_run(bucket, Revisions { after, up_to });
+        (run.after, run.up_to)
+    }
+
+    #[test]
+    fn finds_the_revisions_of_an_object_and_of_a_node() {
+        let mut index = EventIndex::new(Some(0), 0);
+        for event in
+            [event(1, "a", ["", "x"]), event(2, "b", ["", "y"]), event(3, "a", ["x", "y"]), event(4, "b", ["y", ""])]
+        {
+            index.push(&event);
+        }
+        assert_eq!(run(&index, &node("x"), 0, 4), (0, 3));
+        assert_eq!(run(&index, &node("y"), 2, 4), (2, 4));
+        assert_eq!(run(&index, &node("z"), 0, 4), (4, 4));
+        assert_eq!(run(&index, &BucketKey::Object("b".into()), 0, 3), (1, 2));
+        assert_eq!(run(&index, &BucketKey::Field(1, "x".into()), 1, 4), (1, 4));
+        index.push_unreadable(1000);
+        assert_eq!(run(&index, &node("y"), 0, 1000), (1, 4));
+        assert_eq!(run(&index, &node("z"), 0, 1000), (999, 1000));
+    }
+
+    #[test]
+    fn a_lookup_examines_a_bounded_number_of_entries() {
+        let mut index = EventIndex::new(Some(0), 0);
+        (1..=10_000).for_each(|revision| index.push_entry(Entry { revision, hashes: Some([0; 3]) }));
+        let examined = EXAMINED_MAX as u64 + 1;
+        assert_eq!(run(&index, &node("x"), 0, 10_000), (examined, examined));
+    }
+
+    #[test]
+    fn knows_only_the_revisions_that_it_has_in_full() {
+        let older = || {
+            let mut older = EventIndex::new(Some(0), 10);
+            (11..=15).for_each(|revision| older.push(&event(revision, "a", ["x", "y"])));
+            older
+        };
+        let mut index = EventIndex::new(Some(0), 20);
+        (21..).take(ENTRIES_MAX - 7).for_each(|revision| index.push_unreadable(revision));
+        index.prepend(older(), 19);
+        assert_eq!((index.horizon(), index.is_full()), (20, false));
+        // Only one of the two entries of revision 12 fits.
+        index.prepend(older(), 20);
+        assert_eq!((index.horizon(), index.is_full()), (12, true));
+        assert_eq!(run(&index, &node("y"), 12, 20), (12, 15));
+    }
+}

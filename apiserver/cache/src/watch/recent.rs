@@ -1,0 +1,116 @@
+//! What a front-end remembers of a resource's events: the newest in a ring, and many more in an index.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::bucket::BucketKey;
+use super::event::{Batch, ChunkLimits, Event, Revisions, whole_revisions};
+use super::index::EventIndex;
+
+/// Maximum events in a resource's ring: enough for a client to reconnect, and for a slow watcher to catch up after a
+/// burst. Older events are read from the store.
+const RING_EVENTS_MAX: usize = 16_384;
+/// Maximum bytes held only by the ring (old object versions).
+const RING_BYTES_MAX: usize = 8 << 20;
+
+pub(crate) struct RecentEvents {
+    ring: VecDeque<Arc<Event>>,
+    ring_bytes: usize,
+    /// Every event with a greater revision is in the ring.
+    horizon: u64,
+    /// Covers the ring, too.
+    index: EventIndex,
+}
+
+/// Where the next events of a late watcher are.
+pub(crate) enum Missed {
+    InRing(Batch),
+    InStore(Revisions),
+    /// They are in the store, and [`RecentEvents::prepend`] could add these revisions to the index.
+    Unindexed(Revisions),
+}
+
+impl RecentEvents {
+    /// Begins after `revision`.
+    pub fn new(node_field: Option<usize>, revision: u64) -> Self {
+        let index = EventIndex::new(node_field, revision);
+        RecentEvents { ring: VecDeque::new(), ring_bytes: 0, horizon: revision, index }
+    }
+
+    pub fn horizon(&self) -> u64 {
+        self.horizon
+    }
+
+    /// Returns the revision after which there are no events yet.
+    pub fn newest(&self) -> u64 {
+        self.ring.back().map_or(self.horizon, |event| event.revision())
+    }
+
+    pub fn push(&mut self, event: Arc<Event>) {
+        self.index.push(&event);
+        if event.revision() > self.horizon {
+            self.ring_bytes += event.memory_bytes();
+            self.ring.push_back(event);
+        }
+    }
+
+    /// Records an event that could not be decoded. Only watchers that pass its revision will fail.
+    pub fn push_unreadable(&mut self, revision: u64) {
+        self.index.push_unreadable(revision);
+        (self.ring, self.ring_bytes, self.horizon) = (VecDeque::new(), 0, revision);
+    }
+
+    /// Drops the oldest events beyond the ring's limits; those of one revision go together.
+    pub fn evict(&mut self, mut evicted: impl FnMut(&Event)) {
+        while let Some(event) = self.ring.front()
+            && (self.ring.len() > RING_EVENTS_MAX
+                || self.ring_bytes > RING_BYTES_MAX
+                || event.revision() == self.horizon)
+        {
+            self.ring_bytes -= event.memory_bytes();
+            self.horizon = event.revision();
+            evicted(event);
+            self.ring.pop_front();
+        }
+    }
+
+    /// Adds `older`, which has the events up to `up_to`, as far as there is room and no gap in between.
+    pub fn prepend(&mut self, mut older: RecentEvents, up_to: u64) {
+        self.index.prepend(older.index, up_to);
+        if self.horizon == up_to {
+            older.ring.append(&mut self.ring);
+            (self.ring, self.horizon) = (older.ring, older.horizon);
+            self.ring_bytes += older.ring_bytes;
+            // This evicts only events of `older`, which are in no bucket.
+            self.evict(|_| {});
+        }
+    }
+
+    /// Returns the revisions after `after` that the index lacks, unless it has no room for them.
+    pub fn unindexed(&self, after: u64) -> Option<Revisions> {
+        let up_to = self.index.horizon();
+        (after < up_to && !self.index.is_full()).then_some(Revisions { after, up_to })
+    }
+
+    /// Finds the first events of `bucket` in `range`. The work is bounded, because the caller holds the hub's lock.
+    pub fn missed(&self, bucket: &BucketKey, range: Revisions) -> Missed {
+        if range.after < self.index.horizon() {
+            let range = range.until(self.index.horizon());
+            return if self.index.is_full() { Missed::InStore(range) } else { Missed::Unindexed(range) };
+        }
+        let run = self.index.next_run(bucket, range);
+        if run.after < run.up_to.min(self.horizon) {
+            return Missed::InStore(run.until(self.horizon));
+        }
+        let mut events = whole_revisions(self.in_ring(run), ChunkLimits::default());
+        let reached = events.last().map_or(run.up_to, |event| event.revision());
+        events.retain(|event| bucket.matches(event));
+        Missed::InRing(Batch { events, reached, read_ahead: None })
+    }
+
+    /// Returns those events of `range` that are in the ring.
+    pub fn in_ring(&self, range: Revisions) -> impl Iterator<Item = &Arc<Event>> {
+        let first = self.ring.partition_point(|event| event.revision() <= range.after);
+        self.ring.range(first..).take_while(move |event| event.revision() <= range.up_to)
+    }
+}
