@@ -218,7 +218,11 @@ impl Cluster {
             ));
         }
         let bind = format!("{}:{SECURE_PORT}", self.network.address(LOAD_BALANCER));
-        let config = template.replace("127.0.0.1:@PORT@", &bind).replace("@SERVERS@", &servers);
+        let expand = |line: &str| match line.strip_prefix("@SERVERS@") {
+            Some(options) => servers.replace('\n', options),
+            None => line.replace("127.0.0.1:@PORT@", &bind),
+        };
+        let config: String = template.split_inclusive('\n').map(expand).collect();
         let file = self.dir.join("haproxy.cfg");
         fs::write(&file, config)?;
         let program = sandbox::find_program("haproxy").context("haproxy is missing: deploy/scripts/setup test")?;

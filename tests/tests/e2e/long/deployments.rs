@@ -14,6 +14,11 @@ fn kubeadm() -> Result<()> {
 }
 
 #[test]
+fn load_balancer() -> Result<()> {
+    isolated::python("deployments/test_load_balancer.py")
+}
+
+#[test]
 fn prometheus_alerts() -> Result<()> {
     isolated::python("deployments/test_alerts.py")
 }
