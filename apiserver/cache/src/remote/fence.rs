@@ -182,7 +182,7 @@ impl Stream for SessionRequests {
         }
         if state.last_batch_size >= BUSY_READERS_MIN {
             ready!(state.batcher.poll_elapsed(cx, BUSY_INTERVAL));
-        } else if !state.batcher.is_complete(readers) {
+        } else if !state.batcher.is_complete(readers, 0) {
             ready!(state.batcher.poll_elapsed(cx, BATCH_INTERVAL));
         }
         state.batcher.record_send(readers);

@@ -81,6 +81,17 @@ struct WriterState {
     is_suspended: bool,
 }
 
+impl WriterState {
+    fn unsent(&self) -> usize {
+        self.pending.range(self.sent_through + 1..).count()
+    }
+
+    fn has_complete_batch(&self) -> bool {
+        let unsent = self.unsent();
+        unsent > 0 && self.batcher.is_complete(unsent, self.pending.len() - unsent)
+    }
+}
+
 struct PendingTxn {
     txn: v1::Txn,
     bytes: usize,
@@ -292,6 +303,10 @@ impl TxnWriter {
         if decided {
             state.decided = Some(Instant::now());
         }
+        // The next message may have waited only for this round.
+        let waker = if state.has_complete_batch() { state.waker.take() } else { None };
+        drop(state);
+        waker.into_iter().for_each(Waker::wake);
         decided
     }
 }
@@ -344,9 +359,8 @@ impl Stream for WriteRequests {
             return Poll::Ready(None);
         }
         let state = &mut *state;
-        let unsent = state.pending.range(state.sent_through + 1..).count();
-        if unsent == 0
-            || (!state.batcher.is_complete(unsent) && state.batcher.poll_elapsed(cx, BATCH_INTERVAL).is_pending())
+        if state.unsent() == 0
+            || (!state.has_complete_batch() && state.batcher.poll_elapsed(cx, BATCH_INTERVAL).is_pending())
         {
             state.waker = Some(cx.waker().clone());
             return Poll::Pending;
