@@ -1,5 +1,5 @@
 //! `make upgrade-test`: upgrades a cluster from the previous release, rolls it back, and upgrades it for good, all
-//! under the suite's workload and checks.
+//! under the suite's workload and checks. If the previous release has a lower feature level, it also raises that.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use kuorum_proto::release::SUPPORTED_LEVEL;
 use serde_json::Value;
 
 use super::api::Api;
@@ -67,22 +68,28 @@ impl Upgrade {
         let api = Api::new(self.cluster.servers(), &self.cluster.pki())?;
         let load = runtime.block_on(Load::start(api, self.recorder.clone(), load_size, 0, seed))?;
         self.settle()?;
-        self.run_mixed_cluster()?;
-        self.complete_upgrade()?;
-        self.roll_back()?;
-        self.upgrade_and_raise()?;
-        self.check_previous_release_is_excluded()?;
+        let level = self.number(MEMBERS[0], "supportedFeatureLevel")?;
+        self.wait_for_level(level)?;
+        self.run_mixed_cluster(level)?;
+        self.complete_upgrade(level)?;
+        self.roll_back(level)?;
+        MEMBERS.iter().chain(&FRONT_ENDS).try_for_each(|name| self.switch(name, Release::Current))?;
+        self.wait_for_level(level)?;
+        if level < SUPPORTED_LEVEL {
+            self.raise_level()?;
+            self.check_previous_release_is_excluded()?;
+        }
         finish(&self.cluster, &self.recorder, &runtime, load).map(drop)
     }
 
     /// Each release leads members and serves front-ends of both, sends the other a snapshot, and is killed.
-    fn run_mixed_cluster(&self) -> Result<()> {
+    fn run_mixed_cluster(&self, level: u64) -> Result<()> {
         let [new, old, _] = MEMBERS;
         self.switch(new, Release::Current)?;
         self.switch(FRONT_ENDS[0], Release::Current)?;
         for (leader, follower) in [(old, new), (new, old)] {
             self.move_leader(leader)?;
-            self.expect_refused_raise(&format!("member {old} runs kuorum 0.1.0"))?;
+            self.expect_refused_raise(level, &format!("member {old} runs kuorum"))?;
             self.transfer_snapshot(follower)?;
             self.kill(leader)?;
             self.wait_for_writes()?;
@@ -92,36 +99,35 @@ impl Upgrade {
     }
 
     /// Upgrades the other processes. The level stays as it is.
-    fn complete_upgrade(&self) -> Result<()> {
+    fn complete_upgrade(&self, level: u64) -> Result<()> {
         MEMBERS[1..].iter().try_for_each(|name| self.switch(name, Release::Current))?;
-        self.expect_refused_raise("front-end")?;
+        self.expect_refused_raise(level, "front-end")?;
         self.switch(FRONT_ENDS[1], Release::Current)?;
         self.kill(MEMBERS[2])?;
-        self.expect_refused_raise(&format!("member {} does not respond", MEMBERS[2]))?;
+        self.expect_refused_raise(level, &format!("member {} does not respond", MEMBERS[2]))?;
         self.start(MEMBERS[2])?;
-        self.wait_for_level(1)
+        self.wait_for_level(level)
     }
 
     /// Puts the previous release back. One member is killed, so that the previous release replays its log.
-    fn roll_back(&self) -> Result<()> {
+    fn roll_back(&self, level: u64) -> Result<()> {
         FRONT_ENDS.iter().try_for_each(|name| self.switch(name, Release::Previous))?;
         self.kill(MEMBERS[0])?;
         self.install(MEMBERS[0], Release::Previous);
         self.start(MEMBERS[0])?;
-        self.expect_refused_raise(&format!("member {} runs kuorum 0.1.0", MEMBERS[0]))?;
+        self.expect_refused_raise(level, &format!("member {} runs kuorum", MEMBERS[0]))?;
         MEMBERS[1..].iter().try_for_each(|name| self.switch(name, Release::Previous))
     }
 
-    fn upgrade_and_raise(&self) -> Result<()> {
-        MEMBERS.iter().chain(&FRONT_ENDS).try_for_each(|name| self.switch(name, Release::Current))?;
-        self.wait_for_level(1)?;
+    fn raise_level(&self) -> Result<()> {
         self.recorder.log("raise the feature level");
         retry("raise the feature level", || self.cluster.ctl(&["feature-level", "raise"]))?;
-        self.wait_for_level(2)?;
+        self.wait_for_level(SUPPORTED_LEVEL)?;
         // Level 2 changes nothing that a front-end reads.
         self.switch(FRONT_ENDS[0], Release::Previous)
     }
 
+    /// The messages are those of release 0.1.0, the only one with a lower level.
     fn check_previous_release_is_excluded(&self) -> Result<()> {
         let [leader, _, name] = MEMBERS;
         self.move_leader(leader)?;
@@ -148,7 +154,7 @@ impl Upgrade {
         self.cluster.start_node(name)?;
         self.wait_for_log(name, "the cluster is at feature level 2: upgrade this member")?;
         self.switch(name, Release::Current)?;
-        self.wait_for_level(2)
+        self.wait_for_level(SUPPORTED_LEVEL)
     }
 
     /// Chooses the binary for the next start of a process.
@@ -228,7 +234,11 @@ impl Upgrade {
         bail!("{name} has caught up without a snapshot")
     }
 
-    fn expect_refused_raise(&self, reason: &str) -> Result<()> {
+    /// Checks that a cluster at `level` cannot be raised yet, if there is a higher one.
+    fn expect_refused_raise(&self, level: u64, reason: &str) -> Result<()> {
+        if level == SUPPORTED_LEVEL {
+            return Ok(());
+        }
         let refusal = retry("get a response to the raise", || match self.cluster.ctl(&["feature-level", "raise"]) {
             Ok(output) => Ok(format!("none: {output}")),
             Err(error) if format!("{error:#}").contains("cannot raise") => Ok(error.to_string()),
