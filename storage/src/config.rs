@@ -152,8 +152,9 @@ impl Retention {
     }
 }
 
-/// 2 GiB, as etcd's default.
-pub const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
+/// The largest quota that etcd recommends. At Kubernetes' official limits, the Pods and five minutes of their history
+/// alone exceed etcd's default of 2 GiB.
+pub const DEFAULT_QUOTA_BYTES: u64 = 8 << 30;
 const DEFAULT_SNAPSHOT_COUNT: u64 = 20_000;
 
 /// The same limit as etcd's. A cluster that stays leaderless for longer is unusable.

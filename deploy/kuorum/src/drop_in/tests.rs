@@ -242,7 +242,7 @@ fn a_configuration_file_replaces_flags_and_variables() {
 name: a
 wal-dir:
 cors: ''
-quota-backend-bytes: 8.589934592e+09
+quota-backend-bytes: 4.294967296e+09
 auto-compaction-retention: '8'
 experimental-corrupt-check-time: 60000000000
 experimental-snapshot-catch-up-entries: 7
@@ -264,7 +264,7 @@ peer-transport-security:
     {
         let (config, warnings) = with_file(file, |path| member(&line.replace("PATH", path)));
         assert_eq!((config.name.as_str(), &config.data_dir), ("a", &StorageConfig::defaults().data_dir));
-        assert_eq!((config.quota_backend_bytes, config.retention()), (8 << 30, hours(8)));
+        assert_eq!((config.quota_backend_bytes, config.retention()), (4 << 30, hours(8)));
         assert_eq!((config.corrupt_check_time.as_secs(), config.snapshot_catchup_entries), (60, 7));
         assert_eq!((config.cert_file, config.peer_cert_file), (Some("c".into()), Some("pc".into())));
         assert_eq!(config.tls.peer_client_cert_file, Some("pcc".into()));
