@@ -52,6 +52,7 @@ impl Machine {
         let engine = Arc::new(engine);
         let (state, applied) = load(engine.as_ref().as_ref())?;
         check_state("the stored state", state.feature_level)?;
+        engine.tune(state.used_bytes());
         let store = Arc::new(Store::new(engine.clone(), &state, progress(&state, &applied)));
         let machine =
             Self { location, engine, state, cache: KeyCache::default(), applied, store: store.clone(), format: None };
@@ -141,6 +142,7 @@ impl Machine {
         if let Some(quotas) = self.store.prefix_quotas() {
             quotas.recount(engine.as_ref().as_ref())?;
         }
+        engine.tune(state.used_bytes());
         self.cache.clear();
         self.store.replace(engine.clone(), &state, progress(&state, &applied));
         // The old engine's files are deleted with its last reader.
@@ -182,8 +184,9 @@ impl StateMachine for Machine {
     }
 
     fn snapshot(&mut self, directory: &Path) -> io::Result<Box<dyn SnapshotBuild>> {
-        // Flushing one small memtable and creating hard links takes milliseconds, and captures exactly the applied
-        // state.
+        // Snapshots are built when much was written and when the disk is nearly full, which is when the sizes change.
+        self.engine.tune(self.state.used_bytes());
+        // Flushing one memtable and creating hard links is quick, and captures exactly the applied state.
         self.store.checkpoint(&directory.join(STATE_FILES)).map_err(io::Error::other)?;
         Ok(Box::new(()))
     }

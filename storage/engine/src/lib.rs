@@ -16,6 +16,7 @@ mod manifest;
 mod options;
 mod raft_log;
 mod rocks;
+mod sizes;
 mod space;
 mod verify;
 
@@ -75,6 +76,9 @@ pub trait Engine: Read + Send + Sync + 'static {
 
     /// Writes a consistent, durable copy into `directory`, which must not exist. Cheap: files are hard links.
     fn checkpoint(&self, directory: &Path) -> Result<()>;
+
+    /// Adapts buffers and compactions to this many bytes of uncompressed rows. May wait for the disk.
+    fn tune(&self, _data_bytes: u64) {}
 
     /// Reclaims the disk space of deleted rows. Temporarily needs about as much additional space.
     fn shrink(&self) {}

@@ -1,4 +1,4 @@
-//! RocksDB tuning. A member with 16,000 objects should use about 20 MB, so every buffer is sized explicitly.
+//! RocksDB tuning. Every buffer is sized explicitly, and a database opens with [`Sizes::SMALL`].
 
 use std::ops::RangeInclusive;
 use std::sync::OnceLock;
@@ -7,22 +7,14 @@ use nix::sys::resource::{Resource, getrlimit};
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options};
 
 use crate::Error;
+use crate::sizes::Sizes;
 
-/// Size of the block cache. Front-ends cache the current objects, so a member reads blocks only for old revisions,
-/// history and starting front-ends.
-pub const BLOCK_CACHE_BYTES: usize = 2 << 20;
-/// Size of a memtable. Its contents are replayed from the raft log after a crash, so it also bounds restart time.
-const WRITE_BUFFER_BYTES: usize = 4 << 20;
 /// Number of memtables: one active and one being flushed.
 const WRITE_BUFFERS: i32 = 2;
-/// Size of the base level. Flushed files span all keys, so every merge rewrites this whole level. With RocksDB's
-/// default of 256 MiB, write amplification would grow with the stored data.
-const BASE_LEVEL_BYTES: u64 = 8 << 20;
-/// Flushed files that are merged at once. Objects compress well, so with RocksDB's default of 4, a merge rewrites much
-/// more than it adds.
-const FLUSHED_FILES_PER_MERGE: i32 = 12;
+/// Writes slow down, and then stop, at this many flushed files. Both are well above [`Sizes::files_per_merge`].
+const SLOWDOWN_FILES: i32 = 40;
+const STOP_FILES: i32 = 56;
 /// A compaction rewrites whole files. Each level below the base has larger ones, so that they stay few.
-const BASE_FILE_BYTES: u64 = 2 << 20;
 const FILE_GROWTH: i32 = 8;
 /// Buffer size for each file that a flush or compaction reads or writes.
 const FILE_BUFFER_BYTES: usize = 256 << 10;
@@ -47,7 +39,7 @@ pub(super) fn state_machine_options(cache: &Cache) -> Options {
     options.set_max_open_files(open_files_max());
     // Each shard rounds its share up, so the default of 64 shards would exceed a small limit.
     options.set_table_cache_num_shard_bits(0);
-    options.set_write_buffer_size(WRITE_BUFFER_BYTES);
+    options.set_write_buffer_size(Sizes::SMALL.memtable as usize);
     options.set_max_write_buffer_number(WRITE_BUFFERS);
     options.set_memtable_prefix_bloom_ratio(0.05);
     options.set_memtable_whole_key_filtering(true);
@@ -63,18 +55,18 @@ pub(super) fn state_machine_options(cache: &Cache) -> Options {
     options.set_stats_persist_period_sec(0);
     options.set_skip_stats_update_on_db_open(true);
     options.set_max_file_opening_threads(1);
-    options.set_level_zero_file_num_compaction_trigger(FLUSHED_FILES_PER_MERGE);
-    options.set_level_zero_slowdown_writes_trigger(FLUSHED_FILES_PER_MERGE + 16);
-    options.set_level_zero_stop_writes_trigger(FLUSHED_FILES_PER_MERGE + 32);
+    options.set_level_zero_file_num_compaction_trigger(Sizes::SMALL.files_per_merge);
+    options.set_level_zero_slowdown_writes_trigger(SLOWDOWN_FILES);
+    options.set_level_zero_stop_writes_trigger(STOP_FILES);
     options.set_level_compaction_dynamic_level_bytes(true);
-    options.set_max_bytes_for_level_base(BASE_LEVEL_BYTES);
-    options.set_target_file_size_base(BASE_FILE_BYTES);
+    options.set_max_bytes_for_level_base(Sizes::SMALL.base_level);
+    options.set_target_file_size_base(Sizes::SMALL.file);
     options.set_target_file_size_multiplier(FILE_GROWTH);
     options.set_compression_type(DBCompressionType::Lz4);
 
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
-    table.set_block_size(16 << 10);
+    table.set_block_size(Sizes::SMALL.block as usize);
     // Indexes and filters stay in memory with their open files, at a few bytes per row. Those of large files would not
     // fit in the block cache, and every create would read them again.
     table.set_cache_index_and_filter_blocks(false);
@@ -92,7 +84,7 @@ fn open_files_max() -> i32 {
 /// Returns the process-wide block cache. Sharing it keeps memory independent of the number of databases.
 pub(super) fn block_cache() -> &'static Cache {
     static CACHE: OnceLock<Cache> = OnceLock::new();
-    CACHE.get_or_init(|| Cache::new_lru_cache(BLOCK_CACHE_BYTES))
+    CACHE.get_or_init(|| Cache::new_lru_cache(Sizes::SMALL.block_cache as usize))
 }
 
 /// Returns a function that maps a RocksDB error, adding the operation's name.

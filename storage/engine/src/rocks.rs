@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions};
 
 use crate::options::{self, db_error};
+use crate::sizes::Sizes;
 use crate::{Batch, Cursor, Engine, Error, FsUsage, Read, Result, verify};
 
 /// Retry interval for a write while the disk is full. RocksDB checks for free space every five seconds.
@@ -28,6 +30,7 @@ pub struct RocksEngine {
     no_slowdown: WriteOptions,
     /// The size of the last batch. The next one gets room for more, because growing would copy it several times.
     batch_bytes: AtomicUsize,
+    sizes: Mutex<Sizes>,
 }
 
 struct DbFiles {
@@ -55,7 +58,14 @@ impl RocksEngine {
         let mut no_slowdown = unsynced();
         no_slowdown.set_no_slowdown(true);
         let files = DbFiles { directory: directory.to_path_buf(), retired: AtomicBool::new(false) };
-        Ok(Self { db, files, unsynced: unsynced(), no_slowdown, batch_bytes: AtomicUsize::new(0) })
+        Ok(Self {
+            db,
+            files,
+            unsynced: unsynced(),
+            no_slowdown,
+            batch_bytes: AtomicUsize::new(0),
+            sizes: Mutex::new(Sizes::SMALL),
+        })
     }
 
     pub fn directory(&self) -> &Path {
@@ -68,6 +78,14 @@ impl RocksEngine {
 
     fn memtable_bytes(&self) -> u64 {
         self.property("rocksdb.cur-size-all-mem-tables")
+    }
+
+    /// The sizes apply to new memtables and files.
+    fn set_sizes(&self, sizes: Sizes) -> Result<()> {
+        options::block_cache().clone().set_capacity(sizes.block_cache as usize);
+        let options = sizes.mutable_options();
+        let options = options.each_ref().map(|(name, value)| (*name, value.as_str()));
+        self.db.set_options(&options).map_err(db_error("resize state machine"))
     }
 
     /// Fails unless a checkpoint fits on the disk. A flush that fails would block the deletes that free space, which
@@ -200,6 +218,20 @@ impl Engine for RocksEngine {
         checkpoint.create_checkpoint(directory).map_err(db_error("checkpoint"))
     }
 
+    fn tune(&self, data_bytes: u64) {
+        let free = FsUsage::measure(self.directory()).map_or(0, |space| space.free);
+        let mut current = self.sizes.lock();
+        let sizes = current.adjusted(data_bytes, free);
+        if std::mem::replace(&mut *current, sizes) == sizes {
+            return;
+        }
+        match self.set_sizes(sizes) {
+            Ok(()) => tracing::info!(data_bytes, memtable_bytes = sizes.memtable, "database buffers resized"),
+            // On a full disk, RocksDB uses the options but cannot write their file, which nothing reads.
+            Err(error) => tracing::warn!("{error}"),
+        }
+    }
+
     fn shrink(&self) {
         self.db.compact_range(None::<&[u8]>, None::<&[u8]>);
     }
@@ -214,5 +246,36 @@ impl Engine for RocksEngine {
 
     fn size_bytes(&self) -> u64 {
         self.property("rocksdb.total-sst-files-size") + self.memtable_bytes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_resized_database_flushes_less_often_and_its_checkpoint_opens_with_the_small_sizes() {
+        let root = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(&root.path().join("database")).unwrap();
+        let value = |number: u16| number.to_be_bytes().repeat(5000);
+        let files_after = |numbers: std::ops::Range<u16>| {
+            for number in numbers {
+                let mut batch = engine.batch();
+                batch.put(&number.to_be_bytes(), &value(number));
+                engine.write(batch).unwrap();
+            }
+            engine.flush().unwrap();
+            engine.db.live_files().unwrap().len()
+        };
+        assert_eq!(files_after(0..1000), 4);
+        engine.set_sizes(Sizes::SMALL.adjusted(1 << 30, u64::MAX)).unwrap();
+        assert_eq!(files_after(1000..2000), 6, "the active memtable keeps its size");
+        assert_eq!(files_after(2000..3000), 7);
+
+        let copy = root.path().join("copy");
+        engine.checkpoint(&copy).unwrap();
+        verify::verify(&copy).unwrap();
+        let copy = RocksEngine::open(&copy).unwrap();
+        assert!((0..3000u16).all(|number| copy.get(&number.to_be_bytes()).unwrap() == Some(value(number))));
     }
 }

@@ -8,6 +8,10 @@ use super::row::{EventRow, Object};
 use super::{Error, Result, key};
 use crate::engine::{Cursor, Error as EngineError, Read};
 
+/// An old value is found by following its key's versions back if it is at most this many behind. Each step reads one
+/// block, whereas a seek reads one of every flushed file.
+const VERSIONS_FOLLOWED_MAX: u64 = 8;
+
 /// Returns the first key after all keys with `prefix`, or `None` if there is no such key.
 pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     let mut end = prefix.to_vec();
@@ -69,7 +73,7 @@ impl<'a> ChangeLogReader<'a> {
     }
 
     fn event(&self, revision: u64, row: EventRow) -> Result<Event> {
-        let written = if row.delete { None } else { Some(self.object_at(&row.key, revision)?) };
+        let written = if row.delete { None } else { Some(self.object_at(&row, revision)?) };
         let (expires_ms, value) = written.map_or((0, Bytes::new()), |object| (object.meta.expires_ms, object.value));
         let mut event = Event {
             kind: if row.delete { event::Kind::Delete } else { event::Kind::Put } as i32,
@@ -92,10 +96,19 @@ impl<'a> ChangeLogReader<'a> {
     }
 
     /// Returns what a put wrote, from the current row or from the undo row of the key's next change.
-    fn object_at(&self, user_key: &[u8], revision: u64) -> Result<Object> {
-        let row = self.view.get(&key::current(user_key))?.and_then(Object::decode);
-        if let Some(object) = row.filter(|o| o.meta.mod_revision == revision) {
-            return Ok(object);
+    fn object_at(&self, put: &EventRow, revision: u64) -> Result<Object> {
+        let user_key = &put.key;
+        let is_near = |object: &Object| {
+            object.meta.create_revision == put.create_revision
+                && object.meta.version.saturating_sub(put.version) <= VERSIONS_FOLLOWED_MAX
+        };
+        let mut row_key = key::current(user_key);
+        for _ in 0..=VERSIONS_FOLLOWED_MAX {
+            let Some(object) = self.view.get(&row_key)?.and_then(Object::decode).filter(is_near) else { break };
+            if object.meta.mod_revision == revision {
+                return Ok(object);
+            }
+            row_key = key::undo(user_key, object.meta.mod_revision);
         }
         let next = self.view.first(&key::undo(user_key, revision + 1), &key::undo(user_key, u64::MAX))?;
         let object = next.and_then(|(_, row)| Object::decode(row)).filter(|o| o.meta.mod_revision == revision);

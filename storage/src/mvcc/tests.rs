@@ -512,3 +512,13 @@ fn compaction_among_skipped_revisions_frees_the_change_log_below_them() {
     assert_eq!(fixture.state.change_log_floor, bytes_before);
     assert_eq!(fixture.range(1 << 40).unwrap()[0].mod_revision, before);
 }
+
+#[test]
+fn the_change_log_has_every_value_of_a_key_that_is_often_updated_and_recreated() {
+    let mut fixture = Fixture::memory();
+    for seq in 1..=40 {
+        let op = if seq == 20 { delete("/a") } else { put("/a", &seq.to_string(), 0) };
+        committed(fixture.txn(txn(seq, &[], vec![op])));
+        assert_eq!(fixture.change_log(1, false).unwrap(), fixture.events);
+    }
+}

@@ -31,7 +31,7 @@ const RESERVE_BYTES_MIN: u64 = 32 << 20;
 const RESERVE_BYTES_MAX: u64 = 256 << 20;
 /// On a small file system the reserve is capped at one part in this many.
 const RESERVE_PART_MAX: u64 = 8;
-/// Size of the ballast file: enough to flush two memtables and create a raft log segment.
+/// Size of the ballast file: enough to flush the two memtables of a small database and create a raft log segment.
 const BALLAST_BYTES: u64 = 16 << 20;
 const BALLAST: &str = "BALLAST";
 
