@@ -109,7 +109,6 @@ async fn start_and_serve(
     let selection =
         Selection::parse(&config.controllers).map_err(|reason| ConfigError::Invalid { flag: "controllers", reason })?;
     monitoring::start();
-    let _watchdog = Watchdog::start(tokio::runtime::Handle::current()).map_err(ServeError::Watchdog)?;
     if let Some(path) = &config.backends.egress_selector_config_file {
         kuorum_outbound::egress::configure(path)
             .map_err(|error| ConfigError::Invalid { flag: "egress-selector-config-file", reason: error.to_string() })?;
@@ -135,6 +134,9 @@ async fn start_and_serve(
     app.shares_port.store(port.has_other_listener(), Ordering::Release);
     auditor.iter().for_each(|auditor| drop(app.auditor.set(auditor.clone())));
     encryption.iter().for_each(|encryption| drop(app.encryption.set(encryption.clone())));
+    let shedding = app.shedding.clone();
+    let _watchdog = Watchdog::start(tokio::runtime::Handle::current(), move |delay| shedding.record_delay(delay))
+        .map_err(ServeError::Watchdog)?;
     let weak_app = Arc::downgrade(&app);
     monitoring::spawn_upkeep(move || Some(weak_app.upgrade()?.overload.recorders()));
     let out_of_memory = memory::guard(&app.store);

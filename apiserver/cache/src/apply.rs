@@ -23,7 +23,7 @@ impl StoreInner {
             }
         }
         for (_, events) in by_resource {
-            // Skip a resource that is not loaded yet. Its initial list will cover these events.
+            // Skip a resource that is not loaded yet. Its load will cover these events.
             let resource = events.first().and_then(|event| self.resource_for_key(&event.key));
             if let Some(resource) = resource.filter(Resource::is_loaded) {
                 resource.apply(&events);
@@ -34,7 +34,7 @@ impl StoreInner {
 }
 
 impl Resource {
-    fn apply(&self, events: &[&v1::Event]) {
+    pub(crate) fn apply(&self, events: &[&v1::Event]) {
         let current = self.shared.state.load_full();
         let mut state = ResourceState::clone(&current);
         let mut changes = Vec::with_capacity(events.len());

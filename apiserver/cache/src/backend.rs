@@ -66,8 +66,8 @@ impl Caches {
     pub fn load<'a>(resource: &Resource, kvs: impl Iterator<Item = &'a v1::KeyValue>, revision: u64) {
         if resource.take_needs_load() {
             let decode =
-                |kv: &v1::KeyValue| resource.decode_for_load(&kv.key, &kv.value, kv.create_revision, kv.mod_revision);
-            resource.replace(kvs.filter_map(decode).collect(), revision);
+                |kv: &v1::KeyValue| resource.decode_value(&kv.key, &kv.value, kv.create_revision, kv.mod_revision);
+            resource.replace(kvs.map(decode).collect(), revision);
         }
     }
 

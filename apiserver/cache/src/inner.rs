@@ -22,6 +22,8 @@ pub(crate) struct StoreInner {
     pub handler_factories: Mutex<Vec<HandlerFactory>>,
     /// Signaled when a resource needs to be loaded separately.
     pub registered: Arc<Notify>,
+    /// See [`crate::Store::defer`].
+    pub deferred: OnceLock<&'static [&'static str]>,
     /// See [`crate::Store::guard_loads`].
     pub load_guard: OnceLock<Arc<dyn LoadGuard>>,
     /// See [`crate::Store::wrong_prefix`].
@@ -55,6 +57,26 @@ type HandlerFactory = Box<dyn Fn(&Resource) -> Option<Arc<dyn Observer>> + Send 
 impl StoreInner {
     pub fn resources(&self) -> Vec<Resource> {
         self.resources.read().values().cloned().collect()
+    }
+
+    /// Whether `resource` is left out of the initial load, and has not been loaded since.
+    pub fn is_deferred(&self, resource: &Resource) -> bool {
+        !resource.is_loaded()
+            && self.deferred.get().is_some_and(|deferred| deferred.contains(&&*resource.spec().prefix))
+    }
+
+    /// Returns the deferred resource to load next.
+    pub fn next_deferred(&self) -> Option<Resource> {
+        let resources = self.resources.read();
+        let mut deferred = self.deferred.get()?.iter().filter_map(|prefix| resources.get(*prefix));
+        deferred.find(|resource| !resource.is_loaded()).cloned()
+    }
+
+    /// Returns the next one to load of the resources that were registered after the initial load.
+    pub fn next_registered(&self) -> Option<Resource> {
+        let resources = self.resources.read();
+        let due = resources.values().filter(|resource| !resource.is_loaded() && !self.is_deferred(resource));
+        due.min_by_key(|resource| &resource.spec().prefix).cloned()
     }
 
     /// Returns the registered resource that a key belongs to.

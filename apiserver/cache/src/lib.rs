@@ -29,6 +29,7 @@ mod object_tree;
 mod observer;
 mod past_objects;
 mod pinned;
+mod read_through;
 mod remote;
 mod replay;
 mod repoll;

@@ -103,11 +103,14 @@ impl Resource {
     /// # Errors
     /// [`StoreError::Unavailable`] at the deadline.
     pub async fn wait_loaded(&self, deadline: Instant) -> Result<(), StoreError> {
-        let mut loaded = self.shared.loaded.subscribe();
-        match tokio::time::timeout_at(deadline, loaded.wait_for(|loaded| *loaded)).await {
-            Ok(Ok(_)) => Ok(()),
-            _ => Err(StoreError::Unavailable(format!("{} is not loaded yet", self.shared.spec.prefix))),
-        }
+        let loaded = tokio::time::timeout_at(deadline, self.loaded()).await;
+        loaded.map_err(|_| StoreError::Unavailable(format!("{} is not loaded yet", self.shared.spec.prefix)))
+    }
+
+    /// Like [`Resource::wait_loaded`], without a deadline.
+    pub async fn loaded(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.shared.loaded.subscribe().wait_for(|loaded| *loaded).await;
     }
 
     /// Adds an observer that is notified before readers see a change, starting with the current objects. For indexes,
@@ -227,25 +230,6 @@ impl Resource {
         }
     }
 
-    /// Like [`Resource::decode_value`], for a load. Unreadable values are recorded and take effect with
-    /// [`Resource::replace`].
-    pub(crate) fn decode_for_load(
-        &self,
-        key: &[u8],
-        value: &Bytes,
-        created: u64,
-        modified: u64,
-    ) -> Option<Arc<Object>> {
-        match self.decode_value(key, value, created, modified) {
-            DecodedValue::Object(object) => Some(object),
-            DecodedValue::Unreadable(unreadable) => {
-                self.shared.unreadable.record_during_load(unreadable);
-                None
-            }
-            DecodedValue::Foreign => None,
-        }
-    }
-
     /// Like [`Resource::decode_value`], for an uncached version. An unreadable value is an error.
     pub(crate) fn decode_uncached(
         &self,
@@ -275,9 +259,27 @@ impl Resource {
         }
     }
 
-    /// Replaces all objects, at the initial load or after a gap in the events. `objects` must be in strict key order.
+    /// Replaces all objects, at the initial load or after a gap in the events. `values` must be in strict key order.
+    pub(crate) fn replace(&self, values: Vec<DecodedValue>, revision: u64) {
+        self.install(values, revision);
+        self.set_loaded();
+    }
+
+    pub(crate) fn set_loaded(&self) {
+        self.shared.loaded.send_replace(true);
+    }
+
+    /// Like [`Resource::replace`], but the resource does not count as loaded yet.
     #[expect(clippy::mutable_key_type, reason = "hash and order are those of the key, which does not change")]
-    pub(crate) fn replace(&self, objects: Vec<Arc<Object>>, revision: u64) {
+    pub(crate) fn install(&self, values: Vec<DecodedValue>, revision: u64) {
+        let (mut objects, mut unreadable) = (Vec::with_capacity(values.len()), Vec::new());
+        for value in values {
+            match value {
+                DecodedValue::Object(object) => objects.push(object),
+                DecodedValue::Unreadable(value) => unreadable.push(value),
+                DecodedValue::Foreign => {}
+            }
+        }
         let index: HashSet<ByKey> = objects.iter().cloned().map(ByKey).collect();
         let nodes = NodeIndex::new(&self.shared.spec.fields, &objects);
         let state = Arc::new(ResourceState { objects: ObjectTree::from_sorted(objects), changed: revision });
@@ -295,13 +297,12 @@ impl Resource {
             {
                 let (mut current, mut current_nodes) = (self.shared.index.write(), self.shared.nodes.write());
                 (*current, *current_nodes) = (index, nodes);
-                self.shared.unreadable.replace();
+                self.shared.unreadable.replace(unreadable);
                 self.shared.state.store(state.clone());
             }
             notify(&self.shared.event_handlers);
         });
         self.shared.pins.record(replaced.objects.iter(), state.objects.iter());
-        self.shared.loaded.send_replace(true);
     }
 
     /// Strips the resource's prefix from a store key.

@@ -130,6 +130,16 @@ impl SnapshotCursor {
         self.ranks.len()
     }
 
+    /// Returns the size of the remaining objects in JSON. Beyond `exact_max`, it is extrapolated.
+    pub fn json_bytes(&self, exact_max: usize) -> usize {
+        let (mut cursor, mut bytes, mut objects) = (self.clone(), 0, 0);
+        while bytes <= exact_max {
+            let Some(object) = cursor.next_object() else { return bytes };
+            (bytes, objects) = (bytes + object.json_len(), objects + 1);
+        }
+        bytes + bytes / objects * cursor.remaining()
+    }
+
     /// Limits the cursor to the next `count` objects, and returns how many were cut off.
     pub fn truncate(&mut self, count: usize) -> usize {
         let cut = self.remaining().saturating_sub(count);

@@ -82,6 +82,22 @@ impl Store {
         self.inner.resources.read().get(prefix).cloned()
     }
 
+    /// Leaves the resources with these prefixes out of the initial load. They are loaded afterwards, in this order,
+    /// while the others are served. Call before [`Store::start`]; later calls are ignored.
+    pub fn defer(&self, prefixes: &'static [&'static str]) {
+        let _ = self.inner.deferred.set(prefixes);
+    }
+
+    /// Whether `resource` is deferred and not loaded yet.
+    pub fn is_deferred(&self, resource: &Resource) -> bool {
+        self.inner.is_deferred(resource)
+    }
+
+    /// Returns the first deferred resource that is not loaded yet.
+    pub fn next_deferred(&self) -> Option<Resource> {
+        self.inner.next_deferred()
+    }
+
     /// Starts the background tasks that sync with the store. They run on the current runtime and end when the last
     /// clone is dropped.
     pub fn start(&self) {
@@ -127,7 +143,7 @@ impl Store {
         let _ = ready.wait_for(|ready| *ready).await;
     }
 
-    /// The revision up to which every resource is complete.
+    /// The revision up to which every loaded resource is complete.
     pub fn revision(&self) -> u64 {
         self.inner.context.progress.revision()
     }

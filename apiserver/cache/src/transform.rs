@@ -55,8 +55,6 @@ impl Unreadable {
 #[derive(Default)]
 pub(crate) struct UnreadableSet {
     pub current: RwLock<BTreeMap<Box<str>, Unreadable>>,
-    /// Found by a load that has not replaced the state yet.
-    loading: parking_lot::Mutex<BTreeMap<Box<str>, Unreadable>>,
     /// Set if the keys have changed and the resource must be reloaded.
     pub needs_reload: AtomicBool,
 }
@@ -76,13 +74,7 @@ impl UnreadableSet {
         }
     }
 
-    pub fn record_during_load(&self, value: Unreadable) {
-        self.loading.lock().insert(value.key.clone(), value);
-    }
-
-    /// Replaces the set with the values found by the completed load.
-    pub fn replace(&self) {
-        let loaded = std::mem::take(&mut *self.loading.lock());
-        *self.current.write() = loaded;
+    pub fn replace(&self, values: Vec<Unreadable>) {
+        *self.current.write() = values.into_iter().map(|value| (value.key.clone(), value)).collect();
     }
 }

@@ -26,11 +26,15 @@ async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mps
     }
     let custom_resources = run_once("custom-resources", custom::run(app.clone()));
     tasks.spawn_until_drain(Box::pin(app.executor.background("custom-resources", custom_resources)));
-    tasks.spawn_until_drain(Box::pin(run_once("legacy-token-tracking", legacy_tokens::run(app.clone(), token_uses))));
     tasks.spawn_supervised("crds", app, crds::run);
     tasks.spawn_supervised("flow-control", app, flow_control::run);
     tasks.spawn_supervised("api-services", app, api_services::run);
     tasks.spawn_supervised("extension-servers", app, extension_servers::run);
+    if app.drain.run_until_cancelled(app.wait_deferred()).await.is_none() {
+        return;
+    }
+    tracing::info!("all built-in resources are loaded");
+    tasks.spawn_until_drain(Box::pin(run_once("legacy-token-tracking", legacy_tokens::run(app.clone(), token_uses))));
     if !bootstrap::run(app.clone(), port).await {
         tasks.spawn_until_drain(Box::pin(bootstrap::retry_until_complete(app.clone(), port)));
     }

@@ -7,6 +7,7 @@ pub mod epoch_key;
 pub mod extensions;
 pub mod health;
 pub mod key_locks;
+mod loading;
 pub mod node_clients;
 pub mod release;
 
@@ -25,6 +26,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::{Registry, UnknownKind};
 use kuorum_schema::features::{Features, Release};
 use tokio::sync::SetOnce;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::app::key_locks::KeyLocks;
@@ -35,6 +37,9 @@ use crate::body::{Body, Payload};
 use crate::documents::Documents;
 use crate::overload::Overload;
 use crate::overload::cpu_isolation::Executor;
+use crate::overload::large_responses::LargeResponses;
+use crate::overload::priority::Priority;
+use crate::overload::shedding::Shedding;
 use crate::status::ApiError;
 use crate::tls::expiry::Expiries;
 use crate::traces::Tracer;
@@ -83,6 +88,8 @@ pub struct App {
 
     pub authorization: Authorization,
     pub overload: Overload,
+    pub large_responses: Arc<LargeResponses>,
+    pub shedding: Arc<Shedding>,
     pub executor: Arc<Executor>,
 
     pub service_ranges: ServiceRanges,
@@ -97,6 +104,7 @@ pub struct App {
     pub encryption: OnceLock<Arc<Encryption>>,
     /// The `host:port` at which clients reach this server, for discovery documents.
     pub external_address: String,
+    started: Instant,
     /// Whether bootstrapping has finished.
     pub bootstrapped: AtomicBool,
     /// Set at the shutdown signal, after which `/readyz` fails unless the port is shared.
@@ -149,6 +157,7 @@ impl App {
     ) -> Result<Arc<Self>, AppError> {
         let kinds = ServedKinds::built_in(&config, config.emulated_version.unwrap_or(Release::LATEST))?;
         let registry = &kinds.registry;
+        store.defer(loading::DEFERRED);
         store.register(release::resource_spec());
         for kind in registry.all_built_in_stored() {
             store
@@ -168,12 +177,15 @@ impl App {
         if let Some(kind) = registry.known_resource("apiregistration.k8s.io", "v1", "apiservices") {
             store.register(resource_spec(kind)).observe(extensions.clone());
         }
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Ok(Arc::new(App {
             service_ranges: ServiceRanges::from_config(&config)?,
 
             authorization,
             overload: Overload::from_config(&config),
-            executor: Arc::default(),
+            large_responses: Arc::new(LargeResponses::new(cores)),
+            shedding: Arc::new(Shedding::new(cores)),
+            executor: Arc::new(Executor::new(cores)),
 
             kinds: ArcSwap::from_pointee(kinds),
             crds: crds.unwrap_or_default(),
@@ -190,6 +202,7 @@ impl App {
             expiries: Expiries::default(),
 
             external_address,
+            started: Instant::now(),
             bootstrapped: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             shares_port: AtomicBool::new(false),
@@ -204,17 +217,6 @@ impl App {
     /// that, the release is that of `--emulated-version`, or the latest.
     pub fn features(&self) -> Features {
         self.features.get().copied().unwrap_or_else(|| self.kinds.load().registry.features())
-    }
-
-    /// Whether the caches are loaded, and the cluster's release is known.
-    pub fn is_loaded(&self) -> bool {
-        self.store.ready() && self.features.initialized()
-    }
-
-    /// Waits until [`App::is_loaded`].
-    pub async fn wait_loaded(&self) {
-        self.features.wait().await;
-        self.store.wait_ready().await;
     }
 
     /// Fixes the release, and logs the settings that have no effect under it.
@@ -251,8 +253,21 @@ impl App {
         self.handler_chain.handle(self.clone(), peer, request)
     }
 
-    /// Returns the cache of a kind. Every stored kind is registered at startup.
+    /// Returns the cache of a kind. Fails with 429 for a deferred resource that is not loaded yet.
     pub fn resource(&self, kind: &Kind) -> Result<Resource, ApiError> {
+        let resource = self.registered(kind)?;
+        if self.store.is_deferred(&resource) { Err(self.not_loaded(Priority::System)) } else { Ok(resource) }
+    }
+
+    /// Like [`App::resource`], but waits for a resource that is not loaded yet.
+    pub async fn resource_when_loaded(&self, kind: &Kind) -> Result<Resource, ApiError> {
+        let resource = self.registered(kind)?;
+        resource.loaded().await;
+        Ok(resource)
+    }
+
+    /// Returns the cache of a kind, whether it is loaded or not.
+    pub(crate) fn registered(&self, kind: &Kind) -> Result<Resource, ApiError> {
         self.store
             .resource(&kind.storage_prefix)
             .ok_or_else(|| ApiError::internal(format!("{} is not stored", kind.qualified_resource())))

@@ -84,6 +84,11 @@ impl Body {
         }
     }
 
+    /// Whether the body has an end, and is generated as the client reads it.
+    pub fn is_lazy(&self) -> bool {
+        matches!(self.0, Inner::Pull(_) | Inner::Parts(_))
+    }
+
     /// Whether the body is rendered while it is sent, as opposed to consisting of shared bytes.
     pub fn is_rendered_lazily(&self) -> bool {
         matches!(self.0, Inner::Pull(_))
@@ -94,11 +99,17 @@ impl Body {
     pub fn on_complete(&mut self, done: impl FnOnce(u64) + Send + 'static) {
         let ready = self.size_hint().exact();
         let mut counter = ByteCounter { bytes: ready.unwrap_or(0), done: Some(done) };
+        self.on_part(move |bytes| counter.add(bytes));
+    }
+
+    /// Calls `generated` with the size of each part as it is generated, and drops it with the body. For a buffered body,
+    /// it is dropped at once.
+    pub fn on_part(&mut self, mut generated: impl FnMut(usize) + Send + 'static) {
         self.0 = match std::mem::replace(&mut self.0, Inner::Empty) {
-            Inner::Pull(parts) => Inner::Pull(Box::new(parts.inspect(move |part| counter.add(part)))),
-            Inner::Parts(parts) => Inner::Parts(Box::new(parts.inspect(move |part| counter.add(part)))),
+            Inner::Pull(parts) => Inner::Pull(Box::new(parts.inspect(move |part| generated(part.len())))),
+            Inner::Parts(parts) => Inner::Parts(Box::new(parts.inspect(move |part| generated(part.remaining())))),
             Inner::Stream(parts) => {
-                Inner::Stream(Box::pin(parts.inspect(move |part| part.iter().for_each(|part| counter.add(part)))))
+                Inner::Stream(Box::pin(parts.inspect(move |part| generated(part.as_ref().map_or(0, Bytes::len)))))
             }
             ready => ready,
         };
@@ -136,8 +147,8 @@ struct ByteCounter<F: FnOnce(u64)> {
 }
 
 impl<F: FnOnce(u64)> ByteCounter<F> {
-    fn add(&mut self, part: &impl Buf) {
-        self.bytes += part.remaining() as u64;
+    fn add(&mut self, bytes: usize) {
+        self.bytes += bytes as u64;
     }
 }
 

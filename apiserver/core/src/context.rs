@@ -3,8 +3,8 @@
 
 use std::collections::HashMap;
 use std::ops::Deref;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use axum::extract::FromRequestParts;
 use http::header::X_CONTENT_TYPE_OPTIONS;
@@ -20,6 +20,9 @@ use crate::app::App;
 use crate::auth::credentials::Credentials;
 use crate::auth::{Peer, User};
 use crate::body::Body;
+use crate::overload::large_responses::{Demand, LARGE_BYTES_MIN};
+use crate::overload::priority::Priority;
+use crate::overload::transfer::Transfer;
 use crate::request::audit_id::audit_id;
 use crate::request::head::RequestHead;
 use crate::request::info::RequestInfo;
@@ -47,6 +50,8 @@ pub struct ReceivedRequest {
     terminated: AtomicBool,
     waits_for_backend: AtomicBool,
     pub conversions: Conversions,
+    /// Set for a list or watch that is subject to priority and fairness.
+    pub transfer: OnceLock<Transfer>,
 }
 
 impl ReceivedRequest {
@@ -62,6 +67,7 @@ impl ReceivedRequest {
             terminated: AtomicBool::new(false),
             waits_for_backend: AtomicBool::new(false),
             conversions: Conversions::default(),
+            transfer: OnceLock::new(),
             app,
             peer,
         }
@@ -109,6 +115,17 @@ impl ReceivedRequest {
         self.waits_for_backend.load(Ordering::Relaxed)
     }
 
+    /// Asks to send a response of about `bytes`, which is part of `demand`. Call it before encoding anything. If it
+    /// fails, the request gives up its seats and its snapshot, and runs again when its turn comes.
+    pub fn admit_response(&self, bytes: usize, demand: Demand) -> Result<(), ApiError> {
+        match self.transfer.get() {
+            Some(transfer) if bytes >= LARGE_BYTES_MIN && !transfer.admit(&self.app.large_responses, demand) => {
+                Err(ApiError::too_many_requests("too many large responses are being sent", 1))
+            }
+            _ => Ok(()),
+        }
+    }
+
     pub fn is_terminated(&self) -> bool {
         self.terminated.load(Ordering::Relaxed)
     }
@@ -120,6 +137,12 @@ pub struct Request {
     pub received: Arc<ReceivedRequest>,
     pub user: Arc<User>,
     pub deadline: Instant,
+}
+
+impl Request {
+    pub fn priority(&self) -> Priority {
+        Priority::of(&self.user, self.info())
+    }
 }
 
 impl Deref for Request {

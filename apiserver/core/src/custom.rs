@@ -55,7 +55,7 @@ pub async fn try_catch_up(app: &App, deadline: Instant) {
 
 /// Waits until discovery and OpenAPI are up to date. Before the initial load they would omit every CRD.
 pub async fn wait_for_discovery(request: &Request) -> Result<(), ApiError> {
-    wait_loaded(&request.app, request.deadline).await?;
+    wait_loaded(request).await?;
     try_catch_up(&request.app, request.deadline).await;
     Ok(())
 }

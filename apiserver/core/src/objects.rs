@@ -20,14 +20,15 @@ use kuorum_schema::Value;
 use kuorum_schema::codec;
 
 use crate::app::App;
-use crate::context::ResourceRequest;
+use crate::context::{Request, ResourceRequest};
 use crate::conversion;
 use crate::status::ApiError;
 
 /// The storage of a request's kind.
 pub struct ObjectStorage<'a> {
     pub request: &'a ResourceRequest<'a>,
-    pub resource: Resource,
+    /// It may not be loaded yet.
+    resource: Resource,
     /// The kind in its storage version, which may be the requested version.
     pub stored: Arc<Kind>,
 }
@@ -69,7 +70,7 @@ impl<'a> ObjectStorage<'a> {
     pub fn new(request: &'a ResourceRequest<'a>) -> Result<Self, ApiError> {
         let served = request.app.kinds.load();
         let stored = served.registry.storage_of(request.kind).clone();
-        Ok(ObjectStorage { request, resource: request.app.resource(request.kind)?, stored })
+        Ok(ObjectStorage { request, resource: request.app.registered(request.kind)?, stored })
     }
 
     /// Whether the requested version is the storage version.
@@ -82,8 +83,26 @@ impl<'a> ObjectStorage<'a> {
         if self.resource.spec().namespaced { self.request.info.namespace } else { "" }
     }
 
+    /// Returns an object of the request's namespace, which is current after a fence.
+    pub async fn get(&self, name: &str) -> Result<Option<Arc<Object>>, ApiError> {
+        self.get_in(self.namespace(), name).await
+    }
+
+    async fn get_in(&self, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, ApiError> {
+        self.resource.read(namespace, name, self.request.deadline).await.map_err(store_error)
+    }
+
+    /// Returns the cached version of an object. It may be stale, or missing although the object exists.
+    pub fn peek(&self, name: &str) -> Option<Arc<Object>> {
+        self.resource.get(self.namespace(), name)
+    }
+
     pub fn key(&self, name: &str) -> String {
-        self.resource.key(self.namespace(), name)
+        self.key_in(self.namespace(), name)
+    }
+
+    pub fn key_in(&self, namespace: &str, name: &str) -> String {
+        self.resource.key(namespace, name)
     }
 
     /// Whether [`ObjectStorage::response_json`] can use the encoded object as it is.
@@ -236,20 +255,18 @@ pub async fn fence(app: &App, deadline: tokio::time::Instant) -> Result<u64, Api
     app.store.fence(deadline).await.map_err(store_error)
 }
 
-/// Waits for the initial load, before which the caches would look empty. Fails with 503 after a second without a store.
-pub async fn wait_loaded(app: &App, deadline: tokio::time::Instant) -> Result<(), ApiError> {
+/// Waits for the initial load, before which the caches would look empty. Fails after a second without a store.
+pub async fn wait_loaded(request: &Request) -> Result<(), ApiError> {
+    let (app, deadline) = (&request.app, request.deadline);
     while !app.is_loaded() {
         let next_check = deadline.min(tokio::time::Instant::now() + std::time::Duration::from_secs(1));
         let timed_out = tokio::time::timeout_at(next_check, app.wait_loaded()).await.is_err();
         if timed_out && (next_check == deadline || !app.store.available()) {
-            return Err(not_loaded());
+            return Err(app.not_loaded(request.priority()));
         }
     }
+    app.wait_deferred_briefly().await;
     Ok(())
-}
-
-pub fn not_loaded() -> ApiError {
-    ApiError::unavailable("the store's objects are not loaded yet".to_owned(), 1)
 }
 
 /// Sets `metadata.resourceVersion`, or removes it if `revision` is 0.

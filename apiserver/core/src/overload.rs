@@ -1,8 +1,13 @@
-//! Overload protection: API Priority and Fairness, or max-in-flight limits if that is disabled, and CPU isolation.
+//! Overload protection: API Priority and Fairness, or max-in-flight limits if that is disabled; limits on large
+//! responses; load shedding; and CPU isolation. `docs/decisions/0048-overload.md` tells how they work together.
 
 pub mod cpu_isolation;
 pub mod fairness;
 mod in_flight;
+pub mod large_responses;
+pub mod priority;
+pub mod shedding;
+pub mod transfer;
 
 use std::sync::Arc;
 
@@ -13,7 +18,6 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::time::Instant;
 
 use crate::auth::User;
-use crate::body::Body;
 use crate::request::info::RequestInfo;
 use fairness::{Classification, Fairness};
 use in_flight::InFlight;
@@ -104,17 +108,4 @@ impl Overload {
 fn record_by_request_kind(name: &'static str, (read_only, mutating): (usize, usize)) {
     metrics::gauge!(name, "request_kind" => "mutating").set(mutating as f64);
     metrics::gauge!(name, "request_kind" => "readOnly").set(read_only as f64);
-}
-
-impl Permit<'_> {
-    /// Called when the response is ready. Holds the permit while a lazy body is still being rendered. For a watch, only
-    /// its initialization holds seats.
-    pub fn release_after(self, body: &mut Body, deadline: Instant) {
-        if let Permit::Fairness(permit) = self
-            && body.is_rendered_lazily()
-        {
-            let permit = permit.hold_until(deadline);
-            body.on_complete(move |_| drop(permit));
-        }
-    }
 }

@@ -120,7 +120,12 @@ impl<D> Fairness<D> {
     pub fn classify(&self, request: &Attributes<'_>) -> Option<Arc<Flow<D>>> {
         let config = self.config.load();
         let matched = config.classifier.find(request).and_then(|index| config.flows.get(index));
-        matched.or_else(|| config.flows.iter().rev().find(|flow| flow.schema == CATCH_ALL)).cloned()
+        matched.cloned().or_else(|| self.flow(CATCH_ALL))
+    }
+
+    /// Returns the flow of the FlowSchema with this name.
+    pub fn flow(&self, schema: &str) -> Option<Arc<Flow<D>>> {
+        self.config.load().flows.iter().find(|flow| flow.schema == schema).cloned()
     }
 
     /// Applies a configuration. Schemas whose level is not in `levels` are ignored, and missing mandatory objects are
@@ -283,7 +288,8 @@ impl<D> Flow<D> {
         }
     }
 
-    fn reject(&self, now: Nanos, reason: Reason) -> Throttled {
+    /// Counts a rejection, which also raises the `Retry-After` of the level.
+    pub fn reject(&self, now: Nanos, reason: Reason) -> Throttled {
         self.metrics.record_rejection(reason);
         Throttled { reason, retry_after_seconds: self.level.retry_after.record_rejection(now) }
     }

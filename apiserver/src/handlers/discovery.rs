@@ -49,7 +49,7 @@ pub async fn version(request: Request) -> Result<HandlerResponse, ApiError> {
     }
     Accept::check_routable(&request.parts().headers, ["application/json"].into_iter())?;
     // Without a store, the cluster's release is unknown, and this front-end's default is reported.
-    let _ = wait_loaded(&request.app, request.deadline).await;
+    let _ = wait_loaded(&request).await;
     let release = request.app.features().release();
     let (minor, git_version) = match request.app.config.reported_version {
         Some(reported) => (reported.minor, reported.git_version()),

@@ -20,6 +20,7 @@ pub async fn scrape(request: Request) -> HandlerResponse {
     let objects = count_objects(app);
     let mut texts = vec![monitoring::sample(|| {
         app.overload.record_metrics();
+        app.large_responses.record_metrics();
         app.deliveries.record_metrics();
         app.expiries.record_metrics();
         health::record_metrics(app);

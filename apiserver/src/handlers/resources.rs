@@ -36,7 +36,7 @@ pub async fn serve(
     if !request.info().is_resource() {
         return Ok(HandlerResponse(respond::page_not_found()));
     }
-    wait_loaded(&request.app, request.deadline).await?;
+    wait_loaded(&request).await?;
     let resolved = custom::resolve_kind(&request, Freshness::AsNeeded).await?;
     let response = match resolved.crd_revision {
         None => dispatch(&request, &admission, &resolved, payload).await?,

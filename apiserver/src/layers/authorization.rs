@@ -6,7 +6,6 @@ use kuorum_apiserver_core::app::health;
 use kuorum_apiserver_core::auth::permission;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::objects::not_loaded;
 use kuorum_schema::Verb;
 
 use super::{Stage, StageResult};
@@ -17,11 +16,12 @@ impl<N: Stage<Request>> Stage<Request> for Authorization<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
         if !is_early_probe(request) {
             let span = request.span.child("Authorization");
-            let is_loaded = request.app.is_loaded();
+            let is_reliable = request.app.can_authorize(&request.user);
             let permitted =
                 permission::authorize_request(&request.app.authorization, &request.user, request.info()).await;
-            // Before the RBAC objects are loaded, a denial is unreliable, and clients do not retry a 403.
-            let permitted = permitted.map_err(|denied| if is_loaded { denied } else { not_loaded() });
+            // Clients do not retry a 403.
+            let permitted = permitted
+                .map_err(|denied| if is_reliable { denied } else { request.app.not_loaded(request.priority()) });
             permitted.inspect_err(|_| {
                 span.fail();
                 request.forbid_sniffing();

@@ -72,7 +72,7 @@ pub async fn delete_one(
             run_admission(request, admission, current, &DeleteOptions { grace_period_seconds, ..options.clone() })
                 .await?;
         }
-        let transaction = observed.transaction(objects.resource.key(namespace, name));
+        let transaction = observed.transaction(objects.key_in(namespace, name));
         DeleteAttempt { objects, observed: &observed, current, dry_run: options.dry_run }
             .execute(decision, transaction)
             .await
@@ -157,7 +157,7 @@ impl DeleteAttempt<'_> {
     }
 
     fn key(&self) -> String {
-        self.objects.resource.key(self.current.object.namespace(), self.current.object.name())
+        self.objects.key_in(self.current.object.namespace(), self.current.object.name())
     }
 }
 

@@ -21,7 +21,8 @@ pub async fn delete_collection(
 ) -> Result<Response, ApiError> {
     let mut list_options = ListOptions::parse(request.query)?;
     let objects = ObjectStorage::new(request)?;
-    let selection = Selection::parse(request, &objects.resource, &list_options)?;
+    let resource = request.app.resource(request.kind)?;
+    let selection = Selection::parse(request, &resource, &list_options)?;
     let body = payload.read().await?;
     let options = DeleteOptions::from_request(request, &body)?;
     if options.ignore_read_errors {
@@ -34,7 +35,7 @@ pub async fn delete_collection(
         // kube-apiserver paginates this list, which makes it read exactly this version.
         list_options.resource_version_match = "Exact".to_owned();
     }
-    let page = list::read_page(request, &objects.resource, &selection, &list_options).await?;
+    let page = list::read_page(request, &resource, &selection, &list_options).await?;
     let meta = page.meta();
     let selected: Vec<_> = page.into_items().collect();
     for object in &selected {

@@ -22,7 +22,7 @@ pub async fn find(objects: &ObjectStorage<'_>) -> Result<Arc<Object>, ApiError> 
         text => version::wait_for_revision(request, version::parse(text)?).await?,
     }
     let name = request.info.name();
-    let object = objects.resource.get(objects.namespace(), name).ok_or_else(|| objects.not_found(name))?;
+    let object = objects.get(name).await?.ok_or_else(|| objects.not_found(name))?;
     conversion::reconvert(request, &object).await?;
     Ok(object)
 }

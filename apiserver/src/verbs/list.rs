@@ -14,6 +14,7 @@ use kuorum_apiserver_core::body::delivery::SendLimits;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
 use kuorum_apiserver_core::objects::{fence, store_error, version};
 use kuorum_apiserver_core::overload::cpu_isolation;
+use kuorum_apiserver_core::overload::large_responses::{Demand, LARGE_BYTES_MIN};
 use kuorum_apiserver_core::request::negotiate::{Format, View};
 use kuorum_apiserver_core::request::options::ListOptions;
 use kuorum_apiserver_core::response::render::Renderer;
@@ -38,6 +39,7 @@ pub async fn list(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     check_list_view(request)?;
     let renderer = Renderer::for_request(request)?;
     let page = read_page(request, &resource, &selection, &options).await?;
+    page.admit(request, &options)?;
     let meta = page.meta();
     if !is_compact_json(request)
         && page.is_larger_than(ENCODED_ON_WORKER_BYTES_MAX, |object| renderer.encoding_work(object))
@@ -123,11 +125,24 @@ pub struct Page {
     pub next: Option<ContinueToken>,
     /// The number of remaining objects; only set without a selector.
     pub remaining: Option<usize>,
+    /// The number of remaining objects, whether they match the selectors or not.
+    unscanned: usize,
 }
 
 impl Page {
     pub fn into_items(self) -> Items {
         self.items
+    }
+
+    /// Asks to send the page.
+    fn admit(&self, request: &ResourceRequest<'_>, options: &ListOptions) -> Result<(), ApiError> {
+        let (objects, bytes) = match &self.items {
+            Items::Range(cursor) => (cursor.remaining(), cursor.json_bytes(LARGE_BYTES_MIN)),
+            Items::Selected(objects) => (objects.len(), self.items.total(Object::json_len)),
+        };
+        let later_bytes = bytes.checked_div(objects).unwrap_or(0) * self.unscanned;
+        let demand = Demand { bytes: bytes + later_bytes, continues: !options.continue_token.is_empty() };
+        request.base.admit_response(bytes, demand)
     }
 
     fn is_larger_than(&self, limit: usize, size: impl Fn(&Object) -> usize) -> bool {
@@ -183,13 +198,14 @@ pub async fn read_page(
     let scan = Scan { request, resource, selection, start, limit: page_limit(resource, options) };
     let scanned = scan.run(revision.filter(|revision| is_exact && *revision > 0)).await;
     let Scanned { revision, items, rest, pinned } = scanned.map_err(|error| offer_continuation(error, token))?;
-    let remaining = rest.as_ref().filter(|_| selection.everything).map(|(_, remaining)| *remaining);
+    let unscanned = rest.as_ref().map_or(0, |(_, unscanned)| *unscanned);
+    let remaining = (rest.is_some() && selection.everything).then_some(unscanned);
     let next = rest
         .map(|(last, _)| ContinueToken::after(last.key().strip_prefix(&prefix).unwrap_or(last.key()), Some(revision)));
     if selection.needs_conversion(request) {
         conversion::ensure_converted(request, &items.clone().collect::<Vec<_>>()).await?;
     }
-    Ok(Page { revision, pinned, items, next, remaining })
+    Ok(Page { revision, pinned, items, next, remaining, unscanned })
 }
 
 /// kube-apiserver's watch cache ignores the limit if `resourceVersion` is the text `0`, but it does not hold Events.

@@ -19,6 +19,8 @@ use kuorum_apiserver_core::body::delivery::SendLimits;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
 use kuorum_apiserver_core::objects::version;
 use kuorum_apiserver_core::overload::cpu_isolation;
+use kuorum_apiserver_core::overload::large_responses::{Demand, LARGE_BYTES_MIN};
+use kuorum_apiserver_core::overload::transfer::Transfer;
 use kuorum_apiserver_core::request::negotiate;
 use kuorum_apiserver_core::request::options::ListOptions;
 use kuorum_apiserver_core::response::protobuf;
@@ -72,11 +74,13 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
     let mut limits = SendLimits::until(deadline);
     let mut response = match started {
         Ok(watcher) => {
+            let transfer = admit_initial_events(request, &watcher)?;
             let encoder = EventEncoder::new(renderer);
             let end = Instant::now() + watch_timeout(&options, request.app.config.min_request_timeout);
             limits = SendLimits { eviction: watcher.eviction(), ..SendLimits::until(end + 2 * GRACE_AFTER_TIMEOUT) };
             let events = EventStream {
                 watcher,
+                transfer,
                 converting,
                 encoder,
                 initial_bookmark,
@@ -105,6 +109,13 @@ fn drained(request: &ResourceRequest<'_>) -> Pin<Box<dyn Future<Output = ()> + S
         Some(watches) => Box::pin(watches.ended()),
         None => Box::pin(request.app.drain.clone().cancelled_owned()),
     }
+}
+
+fn admit_initial_events(request: &ResourceRequest<'_>, watcher: &Watcher) -> Result<Option<Transfer>, ApiError> {
+    let Some(objects) = watcher.initial() else { return Ok(None) };
+    let bytes = objects.json_bytes(LARGE_BYTES_MIN);
+    request.base.admit_response(bytes, Demand { bytes, continues: false })?;
+    Ok(request.base.transfer.get().cloned())
 }
 
 /// Waits until the cache is fresh enough, and returns the starting point of the watch.
@@ -166,6 +177,8 @@ fn watch_timeout(options: &ListOptions, min_seconds: u64) -> Duration {
 /// The encoded event stream of one watch.
 struct EventStream {
     watcher: Watcher,
+    /// What the watch holds until its initial events are sent.
+    transfer: Option<Transfer>,
     converting: Option<ConvertingWatch>,
     encoder: EventEncoder,
     /// Whether the bookmark that ends the initial events is still to be sent.
@@ -198,6 +211,9 @@ impl Stream for EventStream {
             };
             match next {
                 Poll::Ready(Ok(chunk)) => {
+                    if let Some(transfer) = this.transfer.take_if(|_| chunk.initial_end.is_some()) {
+                        transfer.release();
+                    }
                     if let Some(bytes) = this.with_bookmark(chunk) {
                         return Poll::Ready(Some(bytes));
                     }

@@ -129,7 +129,7 @@ impl<'a> Draft<'a> {
         } else {
             self.objects.fence().await?;
             observed.check_epoch().await?;
-            if let current @ Some(_) = self.objects.resource.get(self.objects.namespace(), self.name()) {
+            if let current @ Some(_) = self.objects.get(self.name()).await? {
                 return Err(AttemptError::Conflict { reason: PreconditionReason::Object, current });
             }
         }

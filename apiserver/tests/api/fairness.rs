@@ -14,7 +14,7 @@ const LEVELS: &str = "/apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigu
 const ALICE: (&str, &str) = ("authorization", "Bearer alice-token");
 
 /// Starts a server with APF on `seats` seats and AlwaysAllow authorization.
-async fn server(seats: usize) -> Arc<Server> {
+pub async fn server(seats: usize) -> Arc<Server> {
     let server = Server::with_config(Config {
         max_requests_inflight: seats,
         max_mutating_requests_inflight: 0,
@@ -33,7 +33,7 @@ fn condition(schema: &Value) -> &Value {
 }
 
 /// Creates a priority level with this limit response, and a FlowSchema that assigns alice to it.
-async fn level_for_alice(server: &Server, response: Value) {
+pub async fn level_for_alice(server: &Server, response: Value) {
     let level = json!({
         "apiVersion": "flowcontrol.apiserver.k8s.io/v1", "kind": "PriorityLevelConfiguration",
         "metadata": {"name": "alice"},

@@ -41,14 +41,14 @@ fn with_a_full_store_a_restarted_front_end_is_ready_and_deletes() -> Result<()> 
 }
 
 #[test]
-fn without_a_store_a_front_end_is_live_and_responds_503_until_the_store_starts() -> Result<()> {
+fn without_a_store_a_front_end_is_live_and_responds_429_until_the_store_starts() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
     let (front_end, member) = (cluster.crash("apiserver-1")?, cluster.crash("storage-1")?);
     front_end.spawn()?;
     wait_for(&cluster, "/livez", "200")?;
     wait_for(&cluster, "/readyz", "500")?;
-    wait_for(&cluster, "/api/v1/pods", "503")?;
+    wait_for(&cluster, "/api/v1/pods", "429")?;
     let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
     // An administrator is authorized without RBAC objects, and must not get a 404 for a CRD that is merely not loaded
     // yet.

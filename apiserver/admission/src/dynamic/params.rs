@@ -49,12 +49,14 @@ impl ParamRef {
     /// Returns the parameter objects. The policy is evaluated once for each of them.
     pub async fn collect(&self, review: &Review<'_>, kind: &Arc<Kind>) -> Result<Vec<Value>, String> {
         let request = ResourceRequest { kind, ..*review.request };
+        // With `failurePolicy: Ignore`, an error would skip the policy while the front-end is loading.
+        let resource = request.app.resource_when_loaded(kind).await.map_err(|reason| reason.to_string())?;
         let objects = ObjectStorage::new(&request).map_err(|reason| reason.to_string())?;
-        let mut params = self.find_in_cache(review, &objects.resource)?;
+        let mut params = self.find_in_cache(review, &resource)?;
         let is_named = || !self.name.is_empty() && request.app.features().has(Change::FRESH_POLICY_PARAMS);
         if params.is_empty() && (self.required || is_named()) {
             objects.fence().await.map_err(|reason| reason.to_string())?;
-            params = self.find_in_cache(review, &objects.resource)?;
+            params = self.find_in_cache(review, &resource)?;
             if params.is_empty() && self.required {
                 return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned());
             }

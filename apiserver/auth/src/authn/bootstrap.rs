@@ -50,12 +50,12 @@ fn parse(token: &str) -> Option<(&str, &str)> {
 }
 
 impl BootstrapAuthenticator {
-    /// Authenticates a token. Any failure yields `Ok(None)`, as for a token of another kind.
-    pub fn authenticate(&self, token: &str, now: i64) -> AuthnResult {
+    /// Authenticates a token. An invalid one yields `Ok(None)`, as for a token of another kind.
+    pub async fn authenticate(&self, token: &str, now: i64) -> AuthnResult {
         let Some((id, presented)) = parse(token) else { return Ok(None) };
         let name = format!("{SECRET_NAME_PREFIX}{id}");
-        let cached = self.objects.get(Kind::Secret, NAMESPACE, &name);
-        Ok(cached.and_then(|object| validate_secret(&object, id, presented, now)))
+        let secret = self.objects.read(Kind::Secret, NAMESPACE, &name).await?;
+        Ok(secret.and_then(|object| validate_secret(&object, id, presented, now)))
     }
 }
 

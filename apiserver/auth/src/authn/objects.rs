@@ -61,7 +61,15 @@ impl Objects {
 
     /// Returns the cached object, which may be slightly stale.
     pub fn get(&self, kind: Kind, namespace: &str, name: &str) -> Option<Arc<Object>> {
-        self.resource(kind)?.get(namespace, name)
+        self.resource(kind).filter(|resource| resource.is_loaded())?.get(namespace, name)
+    }
+
+    /// Like [`Objects::get`], but also finds an object whose resource is still being loaded.
+    pub async fn read(&self, kind: Kind, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, AuthnError> {
+        self.ready().await?;
+        let Some(resource) = self.resource(kind) else { return Ok(None) };
+        let object = resource.read(namespace, name, Instant::now() + FENCE_TIMEOUT).await;
+        object.map_err(|e| AuthnError::Unavailable(e.to_string()))
     }
 
     /// Waits until the cache contains every write acknowledged so far by any front-end.

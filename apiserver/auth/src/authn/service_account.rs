@@ -175,7 +175,7 @@ impl Verifier {
         }
         self.objects.ready().await?;
         self.objects.fence().await?;
-        Ok(self.objects.get(kind, namespace, name))
+        self.objects.read(kind, namespace, name).await
     }
 }
 

@@ -90,7 +90,7 @@ impl TokenChain {
     /// for a token that is not its own.
     async fn run_audience_agnostic(&self, token: &str, now: i64, errors: &mut Errors) -> Option<Authenticated> {
         if let Some(bootstrap) = &self.bootstrap
-            && let Some(authenticated) = errors.record(bootstrap.authenticate(token, now))
+            && let Some(authenticated) = errors.record(bootstrap.authenticate(token, now).await)
         {
             return Some(authenticated);
         }

@@ -1,7 +1,6 @@
 //! Reads past revisions from the store: a range at a revision, and the events of a range between two revisions.
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,18 +14,12 @@ use tonic::transport::Channel;
 use super::{MESSAGE_BYTES_MAX, Remote};
 use crate::context::PastEvents;
 use crate::error::StoreError;
-use crate::object::Object;
-use crate::resource::Resource;
 use crate::snapshot::SnapshotError;
 
 /// Maximum failed attempts for one read.
 const ATTEMPTS_MAX: usize = 3;
 /// How long a failed read waits for the session to notice the same failure and move.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-
-pub(super) fn decode_object(resource: &Resource, kv: &v1::KeyValue) -> Option<Arc<Object>> {
-    resource.decode_for_load(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)
-}
 
 impl Remote {
     pub(super) async fn past_range(

@@ -1,5 +1,7 @@
 //! The store session: lists all objects once, then watches for events, failing over between members.
 
+mod background;
+mod listing;
 mod load;
 mod refusal;
 
@@ -13,6 +15,7 @@ use kuorum_proto::v1::store_client::StoreClient;
 use kuorum_schema::features::Release;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use self::background::BackgroundLoads;
 use super::MESSAGE_BYTES_MAX;
 use super::contact::{LeaderContact, PROBE_INTERVAL};
 use super::fence::Fences;
@@ -70,7 +73,18 @@ pub(crate) async fn run(
     writer: Arc<TxnWriter>,
 ) {
     let (position, keyspace, lineage) = (writer.position.clone(), writer.keyspace.clone(), Lineage::default());
-    let mut session = Session { store, members, fences, contact, writer, position, keyspace, lineage, loaded: false };
+    let mut session = Session {
+        store,
+        members,
+        fences,
+        contact,
+        writer,
+        position,
+        keyspace,
+        lineage,
+        loaded: false,
+        background: BackgroundLoads::default(),
+    };
     if session.members.configured().is_empty() {
         tracing::error!("store has no configured member; set --storage-servers");
         return;
@@ -114,6 +128,7 @@ struct Session {
     keyspace: Arc<Keyspace>,
     lineage: Lineage,
     loaded: bool,
+    background: BackgroundLoads,
 }
 
 impl Session {
@@ -153,16 +168,24 @@ impl Session {
         let mut housekeeping = tokio::time::interval(HOUSEKEEPING_INTERVAL);
         let registered = self.store.upgrade().ok_or(SessionEnd::Dropped)?.registered.clone();
         let mut probe = tokio::time::interval(PROBE_INTERVAL);
+        let reader = self.reader(&client);
         loop {
+            let has_room = self.background.has_room();
             let message = tokio::select! {
                 biased;
-                message = responses.message() => message?.ok_or(SessionEnd::Closed)?,
+                () = self.background.finish_next(), if member_id != 0 => {
+                    registered.notify_one();
+                    continue;
+                }
+                message = responses.message(), if has_room || member_id == 0 => message?.ok_or(SessionEnd::Closed)?,
                 _ = checks.tick() => {
                     self.check_member((member_id, url), opened_at.elapsed(), heard_at.elapsed())?;
                     continue;
                 }
                 () = registered.notified(), if member_id != 0 => {
-                    self.load_registered(&mut client).await?;
+                    self.reload_marked(&reader).await?;
+                    let store = self.store.upgrade().ok_or(SessionEnd::Dropped)?;
+                    self.background.start(&store, &reader, self.position.history_only());
                     heard_at = Instant::now();
                     continue;
                 }
@@ -188,6 +211,7 @@ impl Session {
                     self.position.advance(&batch.events);
                     self.keyspace.map_events(&mut batch.events);
                     store.context.prepare_events(&batch.events).await;
+                    self.background.record(&batch.events);
                     store.apply(&batch.events);
                 }
                 Some(Response::FenceAck(ack)) => {

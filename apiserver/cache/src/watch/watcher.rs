@@ -124,6 +124,11 @@ impl Watcher {
         }
     }
 
+    /// Returns the objects that are still to be filtered and sent as initial events.
+    pub fn initial(&self) -> Option<&SnapshotCursor> {
+        self.initial.as_ref()
+    }
+
     /// Returns a handle that reports when the watch must end because its initial events pin too much memory.
     pub fn eviction(&self) -> Eviction {
         self.pinned.as_ref().map(Pinned::eviction).unwrap_or_default()

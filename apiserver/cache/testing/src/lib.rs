@@ -54,6 +54,8 @@ struct MemoryData {
     past_reads: PastReads,
     reads_in_flight: usize,
     is_unavailable: bool,
+    /// The prefixes of resources whose load does not finish.
+    held_loads: Vec<String>,
 }
 
 /// What the reads of past revisions have cost.
@@ -81,6 +83,16 @@ impl MemoryBackend {
     /// Lets other tasks run before each transaction is applied, as a network would: concurrent writers then race.
     pub fn interleave_transactions(&self) {
         self.data.lock().interleaves = true;
+    }
+
+    /// Keeps the resource with this prefix from being loaded, until [`MemoryBackend::finish_load`].
+    pub fn hold_load(&self, prefix: &str) {
+        self.data.lock().held_loads.push(prefix.to_owned());
+    }
+
+    pub fn finish_load(&self, resource: &Resource) {
+        self.data.lock().held_loads.retain(|held| *held != resource.spec().prefix);
+        self.load(resource);
     }
 
     /// How many transactions were submitted, including those that lost a race.
@@ -215,7 +227,9 @@ impl Backend for MemoryBackend {
     fn load(&self, resource: &Resource) {
         // Holding the lock keeps transactions out during the load.
         let data = self.data.lock();
-        Caches::load(resource, data.under(&resource.spec().prefix), data.revision);
+        if !data.held_loads.contains(&resource.spec().prefix) {
+            Caches::load(resource, data.under(&resource.spec().prefix), data.revision);
+        }
     }
 
     fn available(&self) -> bool {

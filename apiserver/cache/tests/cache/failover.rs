@@ -14,11 +14,11 @@ use kuorum_cache_testing::InMemory;
 use kuorum_test_support::wait;
 use tokio::time::Instant;
 
-fn deadline() -> Instant {
+pub fn deadline() -> Instant {
     Instant::now() + Duration::from_secs(30)
 }
 
-fn packed(name: &str) -> Bytes {
+pub fn packed(name: &str) -> Bytes {
     let json = format!(r#"{{"metadata":{{"name":"{name}"}}}}"#);
     value::pack(json.as_bytes(), r#"{"metadata":{"#.len() as u32)
 }

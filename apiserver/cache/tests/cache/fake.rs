@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{FutureExt, Stream, StreamExt, stream};
 use hyper_util::rt::TokioIo;
 use kuorum_cache::{ConnectError, endpoint};
 use kuorum_proto::v1;
@@ -55,11 +55,16 @@ pub enum ReadFault {
 pub struct Cluster {
     data: Arc<Mutex<ClusterState>>,
     revision: Arc<watch::Sender<u64>>,
+    held_range: watch::Sender<Option<&'static str>>,
 }
 
 impl Cluster {
     pub fn new() -> Self {
-        Cluster { data: Arc::default(), revision: Arc::new(watch::Sender::new(0)) }
+        Cluster {
+            data: Arc::default(),
+            revision: Arc::new(watch::Sender::new(0)),
+            held_range: watch::Sender::default(),
+        }
     }
 
     pub fn session_member(&self) -> usize {
@@ -116,6 +121,11 @@ impl Cluster {
 
     pub fn break_reads(&self, member: usize, fault: ReadFault) {
         self.data.lock().unwrap().read_faults.insert(member, fault);
+    }
+
+    /// Delays the responses for ranges that begin at `start`, until the next call.
+    pub fn hold_range(&self, start: Option<&'static str>) {
+        self.held_range.send_replace(start);
     }
 
     pub fn set_leader(&self, member: usize) {
@@ -370,6 +380,8 @@ impl Store for Member {
         let data = self.cluster.data.lock().unwrap();
         data.admit(request.position.as_ref())?;
         let history = Some(data.history);
+        let (mut held, start) = (self.cluster.held_range.subscribe(), request.start.clone());
+        let released = async move { drop(held.wait_for(|held| held.is_none_or(|held| start != held)).await) };
         if request.revision != 0 && request.revision < data.compacted {
             return Err(Status::out_of_range("compacted"));
         }
@@ -397,7 +409,7 @@ impl Store for Member {
                 .map(|kvs| Ok(v1::RangeResponse { revision, kvs: kvs.to_vec(), history, ..Default::default() }))
                 .collect()
         };
-        Ok(Response::new(Box::pin(stream::iter(chunks))))
+        Ok(Response::new(Box::pin(released.map(|()| stream::iter(chunks)).flatten_stream())))
     }
 
     async fn history(&self, request: Request<v1::HistoryRequest>) -> Result<Response<Self::HistoryStream>, Status> {

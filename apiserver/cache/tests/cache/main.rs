@@ -5,6 +5,7 @@ mod failover;
 mod fake;
 mod histories;
 mod late_watchers;
+mod loading;
 mod observers;
 mod pinned;
 mod prefixes;

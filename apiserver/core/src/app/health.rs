@@ -64,7 +64,11 @@ const CHECKS: &[Check] = &[
         endpoints: &["healthz", "readyz"],
         passes: |app| signer(app).is_none_or(|s| s.has_keys()),
     },
-    Check { name: "informer-sync", endpoints: &["readyz"], passes: |app| app.store.ready() },
+    Check {
+        name: "informer-sync",
+        endpoints: &["readyz"],
+        passes: |app| app.store.ready() && app.store.next_deferred().is_none(),
+    },
     Check {
         name: "poststarthook/rbac/bootstrap-roles",
         endpoints: ALL_ENDPOINTS,

@@ -64,7 +64,10 @@ impl<'a> Observed<'a> {
     /// Reads the object again after a fence.
     pub async fn refreshed(&self) -> Result<Self, ApiError> {
         self.objects.fence().await?;
-        let object = self.namespaced_name.and_then(|(namespace, name)| self.objects.resource.get(namespace, name));
+        let object = match self.namespaced_name {
+            Some((namespace, name)) => self.objects.get_in(namespace, name).await?,
+            None => None,
+        };
         Ok(Observed { object, confirmed: true, ..self.clone() })
     }
 
@@ -182,6 +185,9 @@ where
 {
     let mut contended = PreconditionReason::Object;
     let mut attempts = 0;
+    if !observed.objects.resource.is_loaded() {
+        observed = observed.refreshed().await?;
+    }
     observed.yield_to_queue().await;
     while attempts < ATTEMPTS_MAX {
         observed.epoch = AdmissionEpoch::current(observed.objects.request).await?;

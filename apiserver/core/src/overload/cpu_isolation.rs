@@ -69,15 +69,9 @@ struct TimeSlice {
     in_pool: bool,
 }
 
-impl Default for Executor {
-    fn default() -> Self {
-        Executor::new(std::thread::available_parallelism().map_or(1, usize::from))
-    }
-}
-
 impl Executor {
     /// Sizes the pool so that one user can keep all `cores` busy and still leaves as many threads to other users.
-    fn new(cores: usize) -> Self {
+    pub fn new(cores: usize) -> Self {
         let threads_per_user = cores.max(2);
         Executor {
             accounts: (0..ACCOUNTS).map(|_| Account::new(threads_per_user)).collect(),

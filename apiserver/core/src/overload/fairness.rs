@@ -7,18 +7,21 @@
 mod dump;
 
 use std::future::poll_fn;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Poll, Waker};
 use std::time::{Duration, SystemTime};
 
 use http::{HeaderName, HeaderValue, Method, Uri};
+use kuorum_fairness::spec::{CATCH_ALL, EXEMPT};
 use kuorum_fairness::{Departure, Flow, Level, Nanos, Reason, Throttled, Ticket, scrape};
 use kuorum_schema::Verb;
-use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::in_flight::RequestCounts;
+use super::large_responses::FlowId;
+use super::priority::is_administrator;
 use super::{Overloaded, SeatRequest, SeatResult, record_by_request_kind};
 use crate::auth::User;
 use crate::request::info::RequestInfo;
@@ -69,6 +72,19 @@ impl Clock {
 pub struct Classification(Arc<Flow<RequestDetail>>);
 
 impl Classification {
+    pub fn is_exempt(&self) -> bool {
+        self.0.level.is_exempt()
+    }
+
+    /// Identifies the flow of a request, unless it is exempt.
+    pub fn flow_id(&self, user: &User, namespace: &str) -> Option<FlowId> {
+        let (flow, hasher) = (&self.0, BuildHasherDefault::<DefaultHasher>::new());
+        (!self.is_exempt()).then(|| FlowId {
+            level: hasher.hash_one(&flow.level.name),
+            flow: hasher.hash_one((&flow.schema, flow.distinguisher(&user.name, namespace))),
+        })
+    }
+
     /// Emits the UID headers. The names are not sent, since not every user may see them.
     pub fn emit_headers(&self, mut header: impl FnMut(HeaderName, HeaderValue)) {
         for (name, uid) in [(&SCHEMA_UID, &self.0.schema_uid), (&LEVEL_UID, &self.0.level_uid)] {
@@ -100,7 +116,7 @@ impl Fairness {
         let watch = info.verb == Verb::Watch;
         let classified = match info.is_long_running() && !watch {
             true => None,
-            false => self.engine.classify(&info.attributes(request.user)),
+            false => self.classify(request.user, info),
         };
         let Some(flow) = classified else {
             return SeatResult { classification: None, result: Ok(super::Permit::NoSeats) };
@@ -127,12 +143,22 @@ impl Fairness {
         SeatResult { classification: Some(Classification(flow)), result }
     }
 
+    /// Administrators are exempt, unless a FlowSchema other than the two for everybody matches them.
+    fn classify(&self, user: &User, info: &RequestInfo<'_>) -> Option<Arc<Flow<RequestDetail>>> {
+        let flow = self.engine.classify(&info.attributes(user))?;
+        let is_default = matches!(flow.schema.as_str(), "global-default" | CATCH_ALL);
+        if is_default && is_administrator(user) { self.engine.flow(EXEMPT) } else { Some(flow) }
+    }
+
+    /// Records the rejection of a request that has waited in another queue than those for seats.
+    pub fn reject(&self, classification: &Classification, reason: Reason) -> Overloaded {
+        Overloaded { retry_after_seconds: classification.0.reject(self.now(), reason).retry_after_seconds }
+    }
+
     async fn wait(&self, mut permit: Permit, info: &RequestInfo<'_>, deadline: Instant) -> Result<Permit, Throttled> {
         let _waiting = CountGuard::new(&self.waiting, info, true);
-        let now = Instant::now();
-        let limit = now + (deadline.saturating_duration_since(now) / WAIT_DIVISOR).min(WAIT_MAX);
         let served = poll_fn(|cx| if permit.poll(cx.waker()) { Poll::Ready(()) } else { Poll::Pending });
-        if timeout_at(limit, served).await.is_ok() || permit.poll(Waker::noop()) {
+        if timeout_at(queue_deadline(deadline), served).await.is_ok() || permit.poll(Waker::noop()) {
             permit.counted = CountGuard::new(&self.executing, info, true);
             return Ok(permit);
         }
@@ -144,6 +170,12 @@ impl Fairness {
         scrape::record_gauges(&self.engine);
         record_by_request_kind("apiserver_current_inqueue_requests", self.waiting.counts());
     }
+}
+
+/// Returns until when a request with this deadline may wait in a queue.
+pub fn queue_deadline(deadline: Instant) -> Instant {
+    let now = Instant::now();
+    now + (deadline.saturating_duration_since(now) / WAIT_DIVISOR).min(WAIT_MAX)
 }
 
 /// Counts a request as read-only or mutating until it is dropped.
@@ -199,35 +231,11 @@ impl Permit {
         }
         Some(departure)
     }
-
-    /// Returns a guard that releases the seats on drop, or at the deadline, so that a client that does not read its
-    /// response cannot keep them.
-    pub fn hold_until(self, deadline: Instant) -> impl Send + 'static {
-        let permit = Arc::new(Mutex::new(Some(self)));
-        let expiring = permit.clone();
-        let timer = tokio::spawn(async move {
-            sleep_until(deadline).await;
-            drop(expiring.lock().take());
-        });
-        HeldPermit { permit, timer: timer.abort_handle() }
-    }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
         self.leave(Reason::Cancelled);
-    }
-}
-
-struct HeldPermit {
-    permit: Arc<Mutex<Option<Permit>>>,
-    timer: tokio::task::AbortHandle,
-}
-
-impl Drop for HeldPermit {
-    fn drop(&mut self) {
-        self.timer.abort();
-        drop(self.permit.lock().take());
     }
 }
 

@@ -1,12 +1,13 @@
 //! Max-in-flight limits, used when priority and fairness is disabled. Read-only and mutating requests have separate
 //! limits, above which they get 429. Upstream: `WithMaxInFlightLimit`.
 //!
-//! Long-running requests are not counted. system:masters is never rejected, so that an overloaded server can be
+//! Long-running requests are not counted. Administrators are never rejected, so that an overloaded server can be
 //! repaired.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::auth::{MASTERS, User};
+use super::priority::is_administrator;
+use crate::auth::User;
 use crate::request::info::RequestInfo;
 
 /// The two limits and their current counts. A limit of 0 means unlimited.
@@ -60,7 +61,7 @@ impl InFlight {
         let current = self.current.counter(info.is_read_only());
         let before = current.fetch_add(1, Ordering::Relaxed);
         let permit = Permit(Some(current));
-        (max == 0 || before < max || user.is_in(MASTERS)).then_some(permit)
+        (max == 0 || before < max || is_administrator(user)).then_some(permit)
     }
 
     /// Returns the read-only and mutating requests in flight.

@@ -60,12 +60,12 @@ fn reads_store(options: &ListOptions) -> bool {
     }
 }
 
-/// Returns the cache of the requested resource.
+/// Returns the cache of the requested resource, once it is loaded.
 pub fn resource(request: &Request) -> Option<Resource> {
     let (app, info) = (&request.app, request.info());
     let kinds = app.kinds.load();
     let kind = kinds.registry.resource(info.group, info.version, info.resource)?;
-    app.store.resource(&kind.storage_prefix)
+    app.store.resource(&kind.storage_prefix).filter(Resource::is_loaded)
 }
 
 #[cfg(test)]

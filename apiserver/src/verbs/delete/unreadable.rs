@@ -31,7 +31,7 @@ pub async fn delete(request: &ResourceRequest<'_>, dry_run: bool) -> Result<Resp
     )?;
     let objects = ObjectStorage::new(request)?;
     objects.fence().await?;
-    let Some(unreadable) = objects.resource.unreadable(objects.namespace(), name) else {
+    let Some(unreadable) = request.app.resource(request.kind)?.unreadable(objects.namespace(), name) else {
         return Err(not_corrupt(request, &objects));
     };
     if dry_run {
@@ -54,7 +54,7 @@ fn not_corrupt(request: &ResourceRequest<'_>, objects: &ObjectStorage<'_>) -> Ap
         let error = FieldError::invalid(IGNORE_READ_ERRORS.as_str(), &true.into(), detail);
         return ApiError::invalid(descriptor.group, descriptor.plural, name, &[error]);
     }
-    if objects.resource.get(objects.namespace(), name).is_none() {
+    if objects.peek(name).is_none() {
         return objects.not_found(name);
     }
     let reason = format!(

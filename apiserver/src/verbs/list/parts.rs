@@ -7,7 +7,7 @@ use kuorum_apiserver_core::body::part::BodyPart;
 pub const CHUNK_BYTES: usize = 128 << 10;
 
 /// Returns a body that calls `next` for each part. Parts that are not `shared` with the cache are single buffers, and
-/// producing them keeps holding the request's seats.
+/// producing them is charged to the user's CPU time.
 pub fn into_body(next: impl FnMut() -> Option<BodyPart> + Send + 'static, shared: bool) -> Body {
     let parts = std::iter::from_fn(next);
     if shared { Body::parts(parts) } else { Body::pull(parts.map(BodyPart::into_bytes)) }

@@ -61,7 +61,7 @@ impl ProtobufList {
     }
 
     /// Returns the body: a single buffer if it is small, otherwise streamed in parts. One that `is_compressed` later
-    /// gains nothing from sharing, and must keep holding the request's seats.
+    /// gains nothing from sharing.
     pub fn into_body(mut self, is_compressed: bool) -> Body {
         self.is_shared &= !is_compressed;
         if self.bytes <= CHUNK_BYTES {

@@ -24,14 +24,14 @@ use kuorum_schema::{Value, object};
 /// Returns the status of a SelfSubjectAccessReview.
 pub async fn self_status(request: &ResourceRequest<'_>, review: &Value) -> Result<Value, ApiError> {
     validate(request, review)?;
-    Ok(decide(request, request.user, SubjectAccessReview::of(review).spec()).await)
+    decide(request, request.user, SubjectAccessReview::of(review).spec()).await
 }
 
 /// Returns the status of a SubjectAccessReview or LocalSubjectAccessReview.
 pub async fn subject_status(request: &ResourceRequest<'_>, review: &Value) -> Result<Value, ApiError> {
     validate(request, review)?;
     let spec = SubjectAccessReview::of(review).spec();
-    Ok(decide(request, &subject(spec), spec).await)
+    decide(request, &subject(spec), spec).await
 }
 
 /// Validates a review, failing with 422.
@@ -64,7 +64,10 @@ fn subject(spec: &SubjectAccessReviewSpec) -> User {
 }
 
 /// Runs the authorizers and builds the review's status.
-async fn decide(request: &ResourceRequest<'_>, user: &User, spec: &SubjectAccessReviewSpec) -> Value {
+async fn decide(request: &ResourceRequest<'_>, user: &User, spec: &SubjectAccessReviewSpec) -> Result<Value, ApiError> {
+    if !request.app.can_authorize(user) {
+        return Err(request.app.not_loaded(request.base.priority()));
+    }
     let resource = spec.resource_attributes();
     let non_resource = spec.non_resource_attributes();
     let mut errors = Vec::new();
@@ -104,7 +107,7 @@ async fn decide(request: &ResourceRequest<'_>, user: &User, spec: &SubjectAccess
     if !errors.is_empty() {
         SubjectAccessReviewStatus::of_mut(&mut status).evaluation_error_mut().set(errors.join("; "));
     }
-    status
+    Ok(status)
 }
 
 /// Parses a selector of the review. Invalid parts are reported and skipped, which is safe because selectors only narrow

@@ -1,0 +1,128 @@
+//! Reads ranges of the store, and decodes their objects on all of the runtime's workers.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
+use kuorum_proto::v1;
+use kuorum_proto::v1::store_client::StoreClient;
+use tokio::runtime::Handle;
+use tonic::Status;
+use tonic::transport::Channel;
+
+use crate::inner::StoreInner;
+use crate::key::resource_prefix;
+use crate::remote::keyspace::Keyspace;
+use crate::resource::{DecodedValue, Resource};
+
+/// Most resources are small, so round trips take most of their time.
+const CONCURRENT_RANGES: usize = 4;
+/// Chunks that are being decoded, for each worker. On a busy runtime, this determines the load's share of the CPU.
+const CHUNKS_PER_WORKER: usize = 16;
+
+/// Reads from one member.
+#[derive(Clone)]
+pub(super) struct Reader {
+    pub client: StoreClient<Channel>,
+    pub store: Weak<StoreInner>,
+    pub keyspace: Arc<Keyspace>,
+    /// How long the member may send nothing.
+    pub idle_timeout: Duration,
+}
+
+/// The contents of some resources at one revision.
+#[derive(Default)]
+pub(super) struct Listing {
+    pub revision: u64,
+    pub history: v1::HistoryIdentity,
+    /// The key that was written last.
+    pub newest: Option<v1::KeyValue>,
+    /// Whether a restore or a drop of the cluster is unfinished.
+    pub is_incomplete: bool,
+    /// The revision of the cluster's last restore, or 0.
+    pub restored_at: u64,
+    /// By prefix, in key order.
+    values: HashMap<String, Vec<DecodedValue>>,
+}
+
+type Resources = HashMap<String, Resource>;
+
+impl Reader {
+    /// Adds the objects of `resources` in `ranges` to `listing`. Each resource must lie within one range.
+    pub async fn read(
+        &self,
+        ranges: Vec<v1::RangeRequest>,
+        resources: &[Resource],
+        listing: &mut Listing,
+    ) -> Result<(), Status> {
+        let resources: Arc<Resources> =
+            Arc::new(resources.iter().map(|resource| (resource.spec().prefix.clone(), resource.clone())).collect());
+        let mut parts = stream::iter(ranges)
+            .flat_map_unordered(CONCURRENT_RANGES, |range| self.chunks(range))
+            .map_ok(|chunk| {
+                let decoding = tokio::spawn(self.clone().decode(chunk, resources.clone()));
+                decoding.map_err(|error| Status::internal(error.to_string()))
+            })
+            .try_buffered(CHUNKS_PER_WORKER * Handle::current().metrics().num_workers())
+            .boxed();
+        while let Some(part) = parts.try_next().await? {
+            listing.append(part);
+        }
+        Ok(())
+    }
+
+    fn chunks(&self, range: v1::RangeRequest) -> BoxStream<'static, Result<v1::RangeResponse, Status>> {
+        let mut client = self.client.clone();
+        let chunks = async move { client.range(range).await.map(tonic::Response::into_inner) }.try_flatten_stream();
+        tokio_stream::StreamExt::timeout(chunks, self.idle_timeout)
+            .map(|chunk| chunk.unwrap_or_else(|_| Err(Status::deadline_exceeded("the member has stopped sending"))))
+            .boxed()
+    }
+
+    async fn decode(self, mut chunk: v1::RangeResponse, resources: Arc<Resources>) -> Listing {
+        let find = |key: &[u8]| chunk.kvs.iter().find(|kv| kv.key == key);
+        let mut part = Listing {
+            revision: chunk.revision,
+            history: chunk.history.unwrap_or_default(),
+            newest: chunk.kvs.iter().max_by_key(|kv| kv.mod_revision).cloned(),
+            is_incomplete: find(&self.keyspace.incomplete_key).is_some(),
+            restored_at: find(&self.keyspace.restored_key).map_or(0, |kv| kv.mod_revision),
+            values: HashMap::new(),
+        };
+        self.keyspace.map_kvs(&mut chunk.kvs);
+        if let Some(store) = self.store.upgrade() {
+            store.context.prepare_kvs(&chunk.kvs).await;
+        }
+        for kvs in chunk.kvs.chunk_by(|a, b| resource_prefix(&a.key) == resource_prefix(&b.key)) {
+            let Some(resource) = resource_prefix(&kvs[0].key).and_then(|prefix| resources.get(prefix)) else {
+                continue;
+            };
+            let values =
+                kvs.iter().map(|kv| resource.decode_value(&kv.key, &kv.value, kv.create_revision, kv.mod_revision));
+            part.values.insert(resource.spec().prefix.clone(), values.collect());
+        }
+        part
+    }
+}
+
+impl Listing {
+    fn append(&mut self, part: Listing) {
+        (self.revision, self.history) = (part.revision, part.history);
+        self.newest = part.newest.into_iter().chain(self.newest.take()).max_by_key(|kv| kv.mod_revision);
+        self.is_incomplete |= part.is_incomplete;
+        self.restored_at = self.restored_at.max(part.restored_at);
+        for (prefix, values) in part.values {
+            self.values.entry(prefix).or_default().extend(values);
+        }
+    }
+
+    pub fn objects(&self) -> usize {
+        self.values.values().map(Vec::len).sum()
+    }
+
+    pub fn take(&mut self, resource: &Resource) -> Vec<DecodedValue> {
+        self.values.remove(&resource.spec().prefix).unwrap_or_default()
+    }
+}

@@ -1,0 +1,130 @@
+//! Floods of large lists and a shortage of CPU time, on simulated time.
+
+use bytes::Buf;
+use futures_util::future::join_all;
+use http_body_util::BodyExt;
+use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::context::Response;
+use kuorum_schema::json;
+use tokio::sync::Mutex;
+use tokio::time::{Duration, Instant, sleep};
+
+use crate::fairness::{level_for_alice, server};
+use crate::harness::{CONFIG_MAPS, Server, config_map};
+
+const OBJECTS: usize = 8;
+const OBJECT_BYTES: usize = 600_000;
+const STREAMED: &str = "watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
+const ALICE: [&str; 2] = ["alice", "dev"];
+const NODE: [&str; 2] = ["system:node:n", "system:nodes"];
+const ADMINISTRATOR: [&str; 2] = ["kubernetes-admin", "kubeadm:cluster-admins"];
+
+async fn create_large_objects(server: &Server) {
+    for number in 0..OBJECTS {
+        let mut object = config_map(&format!("c{number}"));
+        object["data"]["k"] = "x".repeat(OBJECT_BYTES).into();
+        server.post(CONFIG_MAPS, &object).await.is(201);
+    }
+}
+
+/// Sends a GET as a user with one group, and does not read the body.
+async fn open(server: &Server, [user, group]: [&str; 2], path: &str) -> Response {
+    let request = http::Request::get(path).header("authorization", "Bearer admin-token");
+    let request = request.header("impersonate-user", user).header("impersonate-group", group);
+    let peer = Peer::new(([127, 0, 0, 1], 1).into(), Vec::new());
+    server.app.handle(peer.into(), request.body(bytes::Bytes::new().into()).unwrap()).await
+}
+
+/// How many small lists of this kind a flow sends at once.
+fn concurrent_lists() -> usize {
+    8 * std::thread::available_parallelism().unwrap().get()
+}
+
+/// Reads all objects over a link that gives each of [`concurrent_lists`] 2 MB a second.
+async fn read_objects(response: &mut Response, link: &Mutex<()>) {
+    let mut bytes = 0;
+    while bytes < OBJECTS * OBJECT_BYTES {
+        let part = response.body_mut().frame().await.unwrap().unwrap().into_data().ok().unwrap().remaining();
+        let _turn = link.lock().await;
+        sleep(Duration::from_micros((part / 2 / concurrent_lists()) as u64)).await;
+        bytes += part;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_a_flood_of_lists_those_that_start_complete_and_the_rest_get_429() {
+    let (server, link) = (server(1_000_000).await, Mutex::new(()));
+    create_large_objects(&server).await;
+    // Sharing the link, all of these would take twice their timeout.
+    let deadline = Instant::now() + Duration::from_secs(12);
+    let agents = join_all((0..10 * concurrent_lists()).map(async |_| {
+        let mut response = open(&server, ALICE, &format!("{CONFIG_MAPS}?timeout=12s")).await;
+        if response.status() == 429 {
+            return 0;
+        }
+        read_objects(&mut response, &link).await;
+        assert!(Instant::now() < deadline, "a list was admitted, and then timed out");
+        1
+    }));
+    let neighbor = async {
+        sleep(Duration::from_millis(100)).await;
+        open(&server, ["bob", "dev"], &format!("{CONFIG_MAPS}?timeout=1s")).await.status()
+    };
+    let (completed, neighbor) = tokio::join!(agents, neighbor);
+    assert!(completed.iter().sum::<usize>() > concurrent_lists(), "no queued list got its turn");
+    assert_eq!(neighbor, 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_that_do_not_read_make_room_for_others() {
+    let server = server(1_000_000).await;
+    create_large_objects(&server).await;
+    let streamed = format!("{CONFIG_MAPS}?{STREAMED}");
+    let _stalled = join_all((0..concurrent_lists()).map(|_| open(&server, ALICE, &streamed))).await;
+    assert_eq!(open(&server, ALICE, &format!("{CONFIG_MAPS}?timeout=1s")).await.status(), 429);
+    assert_eq!(open(&server, ALICE, &format!("{CONFIG_MAPS}?timeout=1s&limit=1")).await.status(), 200);
+    assert_eq!(open(&server, ALICE, CONFIG_MAPS).await.status(), 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flow_schema_limits_cached_lists_and_initial_events_until_they_are_sent() {
+    let server = server(1).await;
+    level_for_alice(&server, json!({"type": "Reject"})).await;
+    create_large_objects(&server).await;
+    let list = open(&server, ALICE, &format!("{CONFIG_MAPS}?resourceVersion=0")).await;
+    assert_eq!([list.status(), open(&server, ALICE, CONFIG_MAPS).await.status()], [200, 429]);
+    drop(list);
+    let mut watch = open(&server, ALICE, &format!("{CONFIG_MAPS}?{STREAMED}")).await;
+    assert_eq!([watch.status(), open(&server, ALICE, CONFIG_MAPS).await.status()], [200, 429]);
+    while tokio::time::timeout(Duration::from_millis(10), watch.body_mut().frame()).await.is_ok() {}
+    assert_eq!(open(&server, ALICE, CONFIG_MAPS).await.status(), 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn kubeadms_administrator_needs_no_seat() {
+    let server = server(1).await;
+    create_large_objects(&server).await;
+    let _held = open(&server, ALICE, CONFIG_MAPS).await;
+    assert_eq!(open(&server, ["bob", "dev"], "/api/v1/nodes").await.status(), 429);
+    assert_eq!(open(&server, ADMINISTRATOR, "/api/v1/nodes").await.status(), 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn queueing_delay_sheds_the_lowest_priority_first() {
+    let server = server(600).await;
+    let leases = "/apis/coordination.k8s.io/v1/namespaces/default/leases";
+    server.post(leases, &json!({"metadata": {"name": "leader"}})).await.is(201);
+    let lease = format!("{leases}/leader");
+    let requests = [(ALICE, leases), (NODE, leases), (ALICE, &lease), (ADMINISTRATOR, leases), (ALICE, "/livez")];
+    for (millis, codes) in [(10, [200; 5]), (100, [429, 200, 200, 200, 200]), (5000, [429, 429, 200, 200, 200])] {
+        server.app.shedding.record_delay(Duration::from_millis(millis));
+        let responses = join_all(requests.map(|(user, path)| open(&server, user, path))).await;
+        assert_eq!(responses.iter().map(Response::status).collect::<Vec<_>>(), codes, "{millis} ms");
+    }
+    // A short burst only delays requests.
+    let recovery = async {
+        sleep(Duration::from_secs(1)).await;
+        server.app.shedding.record_delay(Duration::ZERO);
+    };
+    assert_eq!(tokio::join!(open(&server, ALICE, leases), recovery).0.status(), 200);
+}
