@@ -172,7 +172,7 @@ impl PodSummary {
                 self.count_restarts(status);
             }
         }
-        let mut any_running = false;
+        let (mut any_running, mut first_failure) = (false, None);
         for status in pod.status().container_statuses().iter().rev() {
             self.count_restarts(status);
             let terminated = status.state().terminated();
@@ -181,14 +181,22 @@ impl PodSummary {
                 self.reason = waiting.to_owned();
             } else if terminated.is_object() {
                 self.reason = exit_reason(terminated);
+                if terminated.exit_code() != 0 {
+                    first_failure = Some(terminated);
+                }
             } else if status.ready() && status.state().running().is_object() {
                 any_running = true;
                 self.ready += 1;
             }
         }
-        // The pod is not completed while any container is still running.
-        if self.reason == "Completed" && any_running {
-            self.reason = if condition_is_true(pod, "Ready") { "Running" } else { "NotReady" }.to_owned();
+        // The pod is not completed while any container is still running, or if one has failed.
+        if self.reason == "Completed" {
+            match first_failure {
+                _ if any_running && condition_is_true(pod, "Ready") => self.reason = "Running".to_owned(),
+                Some(failure) => self.reason = exit_reason(failure),
+                None if any_running => self.reason = "NotReady".to_owned(),
+                None => {}
+            }
         }
     }
 
@@ -242,6 +250,21 @@ mod tests {
             "containerStatuses": [{"name": "a", "restartCount": 4, "state": {"waiting": {"reason": "CrashLoopBackOff"}}},
                                   {"name": "b", "ready": true, "state": {"running": {}}}]}});
         assert_eq!(summary_cells(pod), ("2/3".into(), "CrashLoopBackOff".into(), "4".into()));
+    }
+
+    #[test]
+    fn a_completed_container_does_not_hide_a_failed_one() {
+        let exited = |code: i32, reason: &str| json!({"state": {"terminated": {"exitCode": code, "reason": reason}}});
+        let running = json!({"ready": true, "state": {"running": {}}});
+        for (second, third, ready, want) in [
+            (exited(137, "OOMKilled"), exited(1, "Error"), "False", "OOMKilled"),
+            (exited(3, ""), running.clone(), "False", "ExitCode:3"),
+            (exited(1, "Error"), running, "True", "Running"),
+        ] {
+            let pod = json!({"spec": spec(), "status": {"conditions": [{"type": "Ready", "status": ready}],
+                "containerStatuses": [exited(0, "Completed"), second, third]}});
+            assert_eq!(summary_cells(pod).1, want);
+        }
     }
 
     #[test]
