@@ -99,3 +99,21 @@ async fn openapi_describes_enums_and_delete_responses() {
     let content = &delete_response(&v3, pods)["content"]["application/json"];
     assert_eq!(content["schema"]["$ref"], "#/components/schemas/io.k8s.api.core.v1.Pod");
 }
+
+#[tokio::test]
+async fn only_some_groups_require_qualified_finalizers() {
+    let server = start().await;
+    let object = json!({"metadata": {"name": "a", "finalizers": ["cleanup.example.com"]}});
+    for (collection, is_rejected) in [
+        ("rbac.authorization.k8s.io/v1/clusterroles", true),
+        ("coordination.k8s.io/v1/namespaces/default/leases", false),
+        ("node.k8s.io/v1/runtimeclasses", false),
+        ("admissionregistration.k8s.io/v1/mutatingwebhookconfigurations", false),
+        ("admissionregistration.k8s.io/v1/validatingadmissionpolicies", false),
+        ("admissionregistration.k8s.io/v1/mutatingadmissionpolicybindings", false),
+    ] {
+        let response = server.post(&format!("/apis/{collection}"), &object).await;
+        assert!([201, 422].contains(&response.code), "{collection}: {}", response.code);
+        assert_eq!(response.message().contains("metadata.finalizers"), is_rejected, "{collection}");
+    }
+}

@@ -31,6 +31,7 @@ const POLICY: Hooks<Policy> = Hooks {
     }),
     warnings: Some(|new, _| reserved_names::warnings(new)),
     update_passes: &[Pass::MetadataCreate],
+    allow_any_finalizer: true,
     ..Hooks::NONE
 };
 pub const VALIDATING: Hooks<Policy> = Hooks { table: Some(VALIDATING_TABLE), ..POLICY };
@@ -44,6 +45,7 @@ pub const BINDING: Hooks<Binding> = Hooks {
     warnings: Some(|new, _| reserved_names::warnings(new)),
     table: Some(BINDING_TABLE),
     update_passes: &[Pass::MetadataCreate],
+    allow_any_finalizer: true,
     ..Hooks::NONE
 };
 

@@ -27,6 +27,7 @@ pub const VALIDATING: Hooks<Configuration> = Hooks {
     warnings: Some(|new, _| reserved_names::warnings(new)),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate],
+    allow_any_finalizer: true,
     ..Hooks::NONE
 };
 pub const MUTATING: Hooks<Configuration> = Hooks { default: Some(default_mutating), ..VALIDATING };

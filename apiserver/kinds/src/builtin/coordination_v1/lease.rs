@@ -9,6 +9,7 @@ pub const HOOKS: Hooks<Lease> = Hooks {
     validate_create: Some(|lease, _| validate(lease)),
     validate_update: Some(|new, _, _| validate(new)),
     table: Some(TABLE),
+    allow_any_finalizer: true,
     ..Hooks::NONE
 };
 

@@ -19,6 +19,7 @@ pub const HOOKS: Hooks<RuntimeClass> = Hooks {
     validate_update: Some(|new, old, _| validate_update(new, old)),
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
     table: Some(TABLE),
+    allow_any_finalizer: true,
     ..Hooks::NONE
 };
 
