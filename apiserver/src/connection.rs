@@ -238,10 +238,11 @@ async fn serve_http1(
         shared_drain.requested.notify_one();
         let (app, peer, session) = (app.clone(), peer.clone(), session.clone());
         async move {
-            let mut response = app.handle(peer, request.map(Payload::from_http1)).await;
+            let (request, is_reusable) = Payload::from_http1(request);
+            let mut response = app.handle(peer, request).await;
             if response.status() == StatusCode::SWITCHING_PROTOCOLS {
                 *session.lock() = Some(std::mem::replace(response.body_mut(), Body::empty()));
-            } else if app.stopping.load(Ordering::Acquire) {
+            } else if !is_reusable.await || app.stopping.load(Ordering::Acquire) {
                 // HTTP/1.1 has no GOAWAY. Closing without notice would lose a request that is being sent.
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }

@@ -152,6 +152,25 @@ async fn timeouts_end_responses_that_are_not_read() {
 }
 
 #[tokio::test]
+async fn an_early_rejection_keeps_an_http1_connection_or_announces_its_end() {
+    let server = Fixture::start().await;
+    let post = |headers: &str| {
+        format!(
+            "POST {LIST} HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer wrong\r\nContent-Length: 500000\r\n{headers}\r\n"
+        )
+    };
+    let requests = [post(""), "x".repeat(500_000), post("Expect: 100-continue\r\n")].concat();
+    let (mut stream, mut responses) = (server.connect(b"http/1.1").await, Vec::new());
+    stream.write_all(requests.as_bytes()).await.unwrap();
+    stream.flush().await.unwrap();
+    let _ = stream.read_to_end(&mut responses).await;
+    let responses = String::from_utf8(responses).unwrap();
+    let closes: Vec<_> =
+        responses.split("HTTP/1.1 401").skip(1).map(|text| text.contains("connection: close")).collect();
+    assert_eq!(closes, [false, true], "{responses}");
+}
+
+#[tokio::test]
 async fn a_request_body_that_never_ends_times_out() {
     let server = Fixture::start().await;
     let headers = "Content-Type: application/json\r\nContent-Length: 100\r\n";

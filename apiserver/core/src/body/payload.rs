@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use axum::extract::FromRequest;
 use bytes::Bytes;
+use http::header::EXPECT;
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use tokio::sync::oneshot;
 
 use crate::status::ApiError;
 
@@ -30,13 +32,15 @@ impl<S: Sync + Send> FromRequest<S> for Payload {
     }
 }
 
-/// An HTTP/2 request body that is drained if it is dropped unread.
+/// A request body that is drained if it is dropped unread.
 ///
-/// When a request is rejected without reading its body (403, 404, 405), dropping the body resets the stream, and a
-/// client that is still sending (curl) may miss the response.
+/// When a request is rejected without reading its body (403, 404, 429), dropping the body resets the HTTP/2 stream or
+/// closes the HTTP/1.1 connection, and a client that is still sending may miss the response.
 struct DrainOnDrop {
     incoming: Option<Incoming>,
     polled: bool,
+    /// Takes over an unread HTTP/1.1 body. Otherwise a task drains it.
+    unread: Option<oneshot::Sender<Incoming>>,
 }
 
 impl http_body::Body for DrainOnDrop {
@@ -58,28 +62,46 @@ const DISCARD_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl Drop for DrainOnDrop {
     fn drop(&mut self) {
-        let Some(mut incoming) = self.incoming.take().filter(|_| !self.polled) else { return };
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move {
-                let _ = tokio::time::timeout(DISCARD_TIME_MAX, discard(&mut incoming, 0)).await;
-            });
+        let Some(incoming) = self.incoming.take().filter(|_| !self.polled) else { return };
+        if let Some(unread) = self.unread.take() {
+            let _ = unread.send(incoming);
+        } else if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(drain(incoming));
         }
     }
+}
+
+/// Returns whether the body has ended within the limits.
+async fn drain(mut incoming: Incoming) -> bool {
+    tokio::time::timeout(DISCARD_TIME_MAX, discard(&mut incoming, 0)).await.unwrap_or(false)
 }
 
 /// Maximum size of a request body, as in kube-apiserver.
 pub const REQUEST_BYTES_MAX: usize = 3 * 1024 * 1024;
 
 impl Payload {
-    pub fn from_http1(incoming: Incoming) -> Self {
-        Payload(axum::body::Body::new(incoming))
+    /// Also returns a future to await before responding. Like Go's server, it drains a body that nobody has read, and
+    /// resolves to false if the connection cannot take another request.
+    pub fn from_http1(request: http::Request<Incoming>) -> (http::Request<Self>, impl Future<Output = bool>) {
+        // Such a client sends no body unless it is read.
+        let expects_continue = request.headers().contains_key(EXPECT);
+        let (sender, mut unread) = oneshot::channel();
+        let is_reusable = async move {
+            let Ok(incoming) = unread.try_recv() else { return true };
+            !expects_continue && drain(incoming).await
+        };
+        (request.map(|incoming| Payload::from_network(incoming, Some(sender))), is_reusable)
     }
 
     pub fn from_http2(incoming: Incoming) -> Self {
+        Payload::from_network(incoming, None)
+    }
+
+    fn from_network(incoming: Incoming, unread: Option<oneshot::Sender<Incoming>>) -> Self {
         if http_body::Body::is_end_stream(&incoming) {
             return Payload(axum::body::Body::empty());
         }
-        Payload(axum::body::Body::new(DrainOnDrop { incoming: Some(incoming), polled: false }))
+        Payload(axum::body::Body::new(DrainOnDrop { incoming: Some(incoming), polled: false, unread }))
     }
 
     /// Reads the whole body. Fails with 413 as soon as it is known to be too large.
@@ -119,13 +141,15 @@ impl Payload {
 const DISCARD_BYTES_MAX: usize = 1024 * 1024;
 
 /// Drains a body, because an HTTP/1.1 client that is still sending when the connection closes misses the response. The
-/// bytes are bounded here; the caller bounds the time.
-async fn discard(incoming: &mut (impl http_body::Body<Data = Bytes> + Unpin), limit: usize) {
+/// bytes are bounded here; the caller bounds the time. Returns whether the body has ended.
+async fn discard(incoming: &mut (impl http_body::Body<Data = Bytes> + Unpin), limit: usize) -> bool {
     let mut remaining = limit + DISCARD_BYTES_MAX;
-    while let Some(Ok(frame)) = incoming.frame().await {
+    while let Some(frame) = incoming.frame().await {
+        let Ok(frame) = frame else { return false };
         remaining = remaining.saturating_sub(frame.data_ref().map_or(0, |d| d.len()));
         if remaining == 0 {
-            return;
+            return false;
         }
     }
+    true
 }
