@@ -38,7 +38,7 @@ async fn list(server: &Server, query: &str) -> Value {
 }
 
 fn items(list: &Value) -> Vec<Value> {
-    list["items"].as_array().unwrap().iter().cloned().collect()
+    list["items"].as_array().unwrap().to_vec()
 }
 
 fn rows_read(server: &Server) -> usize {
