@@ -1,11 +1,20 @@
 """The shipped haproxy configuration, in front of mock front-ends."""
-import http.client, http.server, re, shutil, ssl, threading, unittest
+
+import http.client
+import http.server
+import re
+import shutil
+import ssl
+import threading
+import unittest
 from pathlib import Path
+
 from support import ROOT, Case, issue, run, until
 
 
 class FrontEnd(http.server.ThreadingHTTPServer):
     """Responds with its address, and with `status`."""
+
     status = 200
 
     def __init__(self, host: str, certificate: Path) -> None:
@@ -53,11 +62,21 @@ class LoadBalancer(Case):
         self.front_ends = {host: FrontEnd(host, self.dir / "server") for host in ("127.0.0.2", "127.0.0.3")}
         for front_end in self.front_ends.values():
             self.addCleanup(front_end.stop_listening)
-        servers = "".join(f"server {host} {host}:6443\nserver unready-{host} {host}:6443 backup no-check\n" for host in self.front_ends)
+        servers = "".join(
+            f"server {host} {host}:6443\nserver unready-{host} {host}:6443 backup no-check\n"
+            for host in self.front_ends
+        )
         config = self.dir / "haproxy.cfg"
         template = (ROOT / "deploy/local/haproxy.cfg.in").read_text().replace("@PORT@", "6443")
         config.write_text(re.sub("@SERVERS@(.*\n)", lambda line: servers.replace("\n", line[1]), template))
-        haproxy = self.start(shutil.which("prlimit"), "--nofile=1024", shutil.which("haproxy") or "/usr/sbin/haproxy", "-db", "-f", config)
+        haproxy = self.start(
+            shutil.which("prlimit"),
+            "--nofile=1024",
+            shutil.which("haproxy") or "/usr/sbin/haproxy",
+            "-db",
+            "-f",
+            config,
+        )
         self.wait_for(haproxy, "https://127.0.0.1:6443")
         self.connection = connect()
         self.addCleanup(self.connection.close)
