@@ -126,6 +126,17 @@ impl Fixture {
         is_found()
     }
 
+    /// Lets the workload run, and then restarts the front-ends, so that its history is only available from the store.
+    fn restart_front_ends(&self) -> Result<()> {
+        std::thread::sleep(SHORT_LOAD);
+        for name in self.cluster.front_ends() {
+            self.cluster.kill(&name)?;
+            self.cluster.start_node(&name)?;
+            self.cluster.wait_ready(&name)?;
+        }
+        Ok(())
+    }
+
     fn idle(&self) -> IdleCluster<'_> {
         IdleCluster { cluster: &self.cluster, api: &self.api, recorder: &self.recorder, runtime: &self.runtime }
     }
@@ -134,16 +145,17 @@ impl Fixture {
 fn tampered_proxy(tampering: Tampering, expected: &str, seed: u64) -> Result<Vec<String>> {
     let (fixture, proxies) = Fixture::start(1, Some(tampering))?;
     let mut load = fixture.load(seed)?;
+    if tampering == Tampering::IgnoreRevision {
+        fixture.restart_front_ends()?;
+    }
     proxies.iter().for_each(FaultyProxy::arm);
-    if tampering == Tampering::LostHistory {
-        std::thread::sleep(SHORT_LOAD);
-        // After the restart, history is only available from the store.
-        for name in fixture.cluster.front_ends() {
-            fixture.cluster.kill(&name)?;
-            fixture.cluster.start_node(&name)?;
-            fixture.cluster.wait_ready(&name)?;
+    match tampering {
+        Tampering::IgnoreRevision => fixture.runtime.block_on(load.list_first_revision(seed)),
+        Tampering::LostHistory => {
+            fixture.restart_front_ends()?;
+            load.add_late_watcher(&fixture.runtime, seed);
         }
-        load.add_late_watcher(&fixture.runtime, seed);
+        _ => {}
     }
     if !fixture.wait_for_violation(expected) {
         fixture.runtime.block_on(load.finish())?;

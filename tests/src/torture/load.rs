@@ -133,6 +133,11 @@ impl Load {
         self.register_watchers.push(runtime.spawn(watcher.run(self.until.subscribe())));
     }
 
+    /// Lists the registers at the workload's first revision.
+    pub async fn list_first_revision(&self, seed: u64) {
+        lists::run_at(&self.api, &self.registers, self.start_revision, seed).await;
+    }
+
     /// Stops the workload on a recovered cluster, runs all checks and returns the remaining registers.
     ///
     /// # Errors

@@ -43,6 +43,15 @@ pub async fn run<K: Kind>(api: Api, history: Arc<History<K>>, seed: u64, stop: w
     }
 }
 
+/// Lists at `revision` several times, because a request may fail on a connection to a restarted front-end.
+pub async fn run_at<K: Kind>(api: &Api, history: &History<K>, revision: u64, seed: u64) {
+    let mut rng = StdRng::seed_from_u64(seed);
+    for _ in 0..20 {
+        list(api, history, ListMode::Exact(revision), &mut rng).await;
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
 async fn list<K: Kind>(api: &Api, history: &History<K>, mode: ListMode, rng: &mut StdRng) {
     let recorder = &history.recorder;
     let floor = recorder.newest_revision();
