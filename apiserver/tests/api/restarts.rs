@@ -60,7 +60,7 @@ async fn one_watch_of_a_connection_ends_after_its_goaway_and_before_the_others()
     let connection = connect(&pki, running.address).await;
     let watches = join_all((0..WATCHES).map(|_| watch(connection.clone()))).await;
 
-    // A paused clock stands still while a blocking task runs.
+    // A paused clock does not advance while a blocking task runs.
     let (release, released) = std::sync::mpsc::channel::<()>();
     tokio::task::spawn_blocking(move || released.recv());
     tokio::time::pause();
