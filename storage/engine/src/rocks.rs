@@ -263,6 +263,8 @@ mod tests {
                 let mut batch = engine.batch();
                 batch.put(&number.to_be_bytes(), &value(number));
                 engine.write(batch).unwrap();
+                // A flush that starts late merges two memtables into one file.
+                engine.db.wait_for_compact(&Default::default()).unwrap();
             }
             engine.flush().unwrap();
             engine.db.live_files().unwrap().len()
