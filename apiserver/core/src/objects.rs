@@ -105,11 +105,6 @@ impl<'a> ObjectStorage<'a> {
         self.resource.key(namespace, name)
     }
 
-    /// Whether [`ObjectStorage::response_json`] can use the encoded object as it is.
-    pub fn responds_as_encoded(&self) -> bool {
-        self.is_storage_version() && !self.request.kind.has_status_by_default()
-    }
-
     /// Whether stored objects can be served without conversion or defaulting.
     pub fn reads_as_stored(&self) -> bool {
         self.is_storage_version() && !self.request.kind.is_revised()
@@ -167,7 +162,7 @@ impl<'a> ObjectStorage<'a> {
         encoded: &EncodedObject,
         revision: u64,
     ) -> Result<Bytes, ApiError> {
-        if self.responds_as_encoded() {
+        if self.is_storage_version() && !self.request.kind.has_status_by_default() {
             return Ok(if revision == 0 {
                 Bytes::copy_from_slice(&encoded.json)
             } else {

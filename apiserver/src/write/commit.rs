@@ -15,7 +15,6 @@ use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Namespace;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
-use kuorum_schema::value::name;
 
 use super::{Draft, WriteIntent, WriteResult};
 use crate::services;
@@ -109,10 +108,6 @@ impl<'a> Draft<'a> {
         let old = self.old.map(|old| &*old.object);
         self.objects.enforce_size_limit(&mut self.object, encoded, old, self.write.manager.is_none()).await?;
         transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
-        if old.is_none() && self.objects.responds_as_encoded() {
-            // Only the metadata is read again. Freed now, the rest is still in the CPU's caches for the next request.
-            self.object.as_object_mut().into_iter().for_each(|object| object.retain(|key, _| *key == name::METADATA));
-        }
         let revision = transaction.commit(request).await?;
         let descriptor = &request.kind.descriptor;
         if let Some(old) = self.old.filter(|_| (descriptor.group, descriptor.plural) == csr_metrics::RESOURCE) {
