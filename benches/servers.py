@@ -129,7 +129,7 @@ class Server:
         """Starts the successor of the first process."""
         with command.log.open("a") as log:
             started = subprocess.Popen(command.words, cwd=command.directory, env={**os.environ, **environment},
-                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
         self.pids[0] = started.pid
         return started
 

@@ -83,7 +83,8 @@ class Simulation:
     """Leaving `stack` ends every process that this starts. No wait for an outcome takes more than `cap` seconds."""
 
     def __init__(self, stack: ExitStack, server: Server, flags: list[str], cap: float) -> None:
-        command = [str(LOAD), "kubelets", "--phases", *flags]
+        # With RUST_BACKTRACE set, each of a storm's many errors would capture a backtrace.
+        command = ["env", "RUST_LIB_BACKTRACE=0", str(LOAD), "kubelets", "--phases", *flags]
         self.stack, self.server, self.cap = stack, server, cap
         self.client = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
         stack.callback(self.client.kill)

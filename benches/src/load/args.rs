@@ -77,6 +77,10 @@ pub struct Args {
     /// Each node of `kubelets` also has a kube-proxy, with its own connection and four watches.
     #[arg(long)]
     pub kube_proxy: bool,
+    /// All clients of `kubelets` share a source address, as behind a NAT gateway. Otherwise each has its own, if the
+    /// server is in 127.0.0.0/8.
+    #[arg(long)]
+    pub one_address: bool,
     /// The server's client CA (PEM), to issue certificates to the clients of `kubelets`. As kubeadm does, it then binds
     /// the group kubeadm:cluster-admins to cluster-admin. Without it, they act as the kubeconfig's user.
     #[arg(long, requires = "ca_key")]

@@ -14,6 +14,8 @@ mod heartbeat;
 mod identity;
 mod kubelet;
 mod late;
+mod machine;
+mod pacing;
 mod phase;
 mod reflector;
 mod rest;
@@ -64,7 +66,7 @@ pub async fn run(
     let ca = ca.map(|(cert, key)| ClientCa::read(cert, key)).transpose()?;
     let cluster = Arc::new(Cluster::new(run)?);
     let statistics = Arc::new(Statistics::new(cluster.nodes, cluster.populate(run, clients).await?));
-    let users = Users { target: target.clone(), ca, statistics: statistics.clone() };
+    let users = Users { target: target.clone(), ca, one_address: run.args.one_address, statistics: statistics.clone() };
     users.grant_permissions(client, &cluster).await?;
     let agent = if run.args.phases { Some(users.agent(client, &cluster).await?) } else { None };
     let (pod_bytes, populated) = (client.get(&cluster.pod(0)).await?, began.elapsed());
@@ -108,11 +110,12 @@ async fn start_control_plane(client: &Client, cluster: &Cluster, users: &Users) 
 async fn start_kubelets(run: &Run, cluster: &Arc<Cluster>, users: &Users) -> Result<(Vec<Kubelet>, Vec<Heartbeat>)> {
     run.progress.reset();
     run.progress.set_message("starting kubelets");
-    let proxy = run.args.kube_proxy.then(|| users.named(Role::KubeProxy, "system:kube-proxy", None)).transpose()?;
     let start = async |node| {
         let name = cluster.node_name(node);
         let rest = users.named(Role::Kubelet, &format!("system:node:{name}"), Some("system:nodes"))?;
-        let start = Kubelet::start(cluster.clone(), node, rest, proxy.as_ref().map(Rest::new_process));
+        let proxy = run.args.kube_proxy.then(|| users.named(Role::KubeProxy, "system:kube-proxy", None)).transpose()?;
+        let proxy = proxy.map(|proxy| Rest { transport: proxy.transport.new_process_on(rest.transport.machine) });
+        let start = Kubelet::start(cluster.clone(), node, rest, proxy);
         let result = timeout(START_TIMEOUT, start).await.with_context(|| users.statistics.watch_failure());
         run.progress.inc(1);
         result.flatten().with_context(|| format!("{name} did not start"))

@@ -10,6 +10,7 @@ use rustls_pki_types::PrivatePkcs8KeyDer;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
+use super::machine::Machine;
 use super::phase::Role;
 use super::rest::Rest;
 use super::statistics::Statistics;
@@ -25,6 +26,8 @@ const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 pub struct Users {
     pub target: Target,
     pub ca: Option<ClientCa>,
+    /// Whether all clients share a source address, as behind a NAT gateway.
+    pub one_address: bool,
     pub statistics: Arc<Statistics>,
 }
 
@@ -66,7 +69,8 @@ impl Users {
     }
 
     fn client(&self, target: Target, role: Role) -> Rest {
-        Rest { transport: Transport::new(target, role, self.statistics.clone()) }
+        let machine = if self.one_address { Machine::default() } else { Machine::separate() };
+        Rest { transport: Transport::new(target, role, machine, self.statistics.clone()) }
     }
 }
 

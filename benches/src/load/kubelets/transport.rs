@@ -13,11 +13,12 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
 
 use super::failure::Failure;
+use super::machine::Machine;
+use super::pacing::{WATCH_DIALS, WATCH_REQUESTS};
 use super::phase::{Count, Role};
 use super::statistics::Statistics;
 use crate::load::client::{Client, tls_handshake};
@@ -34,19 +35,31 @@ static NODE_DIALS: Semaphore = Semaphore::const_new(8192);
 pub struct Transport {
     target: Target,
     role: Role,
+    pub machine: Machine,
     pub statistics: Arc<Statistics>,
     connection: Mutex<Option<Client>>,
     connected: Notify,
 }
 
 impl Transport {
-    pub fn new(target: Target, role: Role, statistics: Arc<Statistics>) -> Arc<Self> {
-        Arc::new(Transport { target, role, statistics, connection: Mutex::default(), connected: Notify::new() })
+    pub fn new(target: Target, role: Role, machine: Machine, statistics: Arc<Statistics>) -> Arc<Self> {
+        Arc::new(Transport {
+            target,
+            role,
+            machine,
+            statistics,
+            connection: Mutex::default(),
+            connected: Notify::new(),
+        })
     }
 
     /// Returns the transport of another process of the same user.
     pub fn new_process(&self) -> Arc<Self> {
-        Transport::new(self.target.clone(), self.role, self.statistics.clone())
+        self.new_process_on(self.machine)
+    }
+
+    pub fn new_process_on(&self, machine: Machine) -> Arc<Self> {
+        Transport::new(self.target.clone(), self.role, machine, self.statistics.clone())
     }
 
     pub fn add(&self, count: Count, amount: u64) {
@@ -57,8 +70,13 @@ impl Transport {
         let content_type = if method == Method::PATCH { "application/strategic-merge-patch+json" } else { MEDIA_TYPE };
         self.add(Count::Requests, 1);
         let mut retries = 0..UNPROCESSED_RETRIES_MAX;
+        let is_paced = self.is_node() && path.contains("watch=true");
         loop {
-            match self.connection().await?.send(method.clone(), path, content_type, body.clone()).await {
+            if is_paced {
+                self.connect(true).await?;
+                WATCH_REQUESTS.wait().await;
+            }
+            match self.connect(is_paced).await?.send(method.clone(), path, content_type, body.clone()).await {
                 Err(error) if Failure::of(&error) == Failure::Unprocessed && retries.next().is_some() => {}
                 result => return result,
             }
@@ -66,12 +84,27 @@ impl Transport {
     }
 
     pub async fn connection(self: &Arc<Self>) -> Result<Client> {
+        self.connect(false).await
+    }
+
+    fn is_node(&self) -> bool {
+        matches!(self.role, Role::Kubelet | Role::KubeProxy)
+    }
+
+    async fn connect(self: &Arc<Self>, is_paced: bool) -> Result<Client> {
         let connected = self.connected.notified();
         if let Some(connection) = self.usable_connection() {
             return Ok(connection);
         }
         // A dial outlives its request.
-        let dial = tokio::spawn(self.clone().dial());
+        let this = self.clone();
+        let dial = tokio::spawn(async move {
+            if is_paced {
+                WATCH_DIALS.wait().await;
+            }
+            // Boxed, so that a waiting dial is small.
+            Box::pin(this.dial()).await
+        });
         tokio::select! {
             result = dial => result??,
             () = connected => {}
@@ -86,9 +119,8 @@ impl Transport {
     async fn dial(self: Arc<Self>) -> Result<()> {
         self.add(Count::Dials, 1);
         let connect = async {
-            let is_node = matches!(self.role, Role::Kubelet | Role::KubeProxy);
-            let permit = if is_node { Some(NODE_DIALS.acquire().await?) } else { None };
-            anyhow::Ok((permit, TcpStream::connect(&self.target.authority).await?))
+            let permit = if self.is_node() { Some(NODE_DIALS.acquire().await?) } else { None };
+            anyhow::Ok((permit, self.machine.connect(&self.target.authority).await?))
         };
         let (_permit, tcp) = timeout(DIAL_TIMEOUT, connect).await.context("dial")??;
         let tls = timeout(HANDSHAKE_TIMEOUT, tls_handshake(&self.target, tcp)).await.context("TLS handshake")??;
