@@ -7,6 +7,7 @@ import shutil
 import ssl
 import threading
 import unittest
+from contextlib import closing, suppress
 from pathlib import Path
 
 from support import ROOT, Case, issue, run, until
@@ -43,16 +44,22 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
 
 
-def connect() -> http.client.HTTPSConnection:
+def connect(source: str = "127.0.0.1") -> http.client.HTTPSConnection:
     tls = ssl._create_unverified_context()
     tls.set_alpn_protocols(["h2", "http/1.1"])
-    return http.client.HTTPSConnection("127.0.0.1", 6443, context=tls, timeout=60)
+    return http.client.HTTPSConnection("127.0.0.1", 6443, context=tls, timeout=60, source_address=(source, 0))
 
 
 def responder(connection: http.client.HTTPSConnection) -> str:
     connection.request("GET", "/")
     with connection.getresponse() as response:
         return response.reason
+
+
+def is_served(source: str) -> bool:
+    with closing(connect(source)) as connection, suppress(ConnectionError, ssl.SSLError):
+        return bool(responder(connection))
+    return False
 
 
 class LoadBalancer(Case):
@@ -68,6 +75,8 @@ class LoadBalancer(Case):
         )
         config = self.dir / "haproxy.cfg"
         template = (ROOT / "deploy/local/haproxy.cfg.in").read_text().replace("@PORT@", "6443")
+        # Any rate is a storm and no machine is forgotten, so that no result depends on the speed of this one.
+        template = template.replace("fe_sess_rate gt 500", "always_true").replace("expire 900ms", "expire 1h")
         config.write_text(re.sub("@SERVERS@(.*\n)", lambda line: servers.replace("\n", line[1]), template))
         haproxy = self.start(
             shutil.which("prlimit"),
@@ -96,6 +105,11 @@ class LoadBalancer(Case):
             connection = connect()
             self.addCleanup(connection.close)
             self.assertEqual(responder(connection), self.other.host)
+
+    def test_a_storm_from_many_machines_gives_each_one_of_32_connections(self) -> None:
+        self.assertTrue(all(is_served("127.0.1.1") for _ in range(3)), "one address may be a NAT gateway")
+        self.assertTrue(all(is_served(f"127.0.2.{machine}") for machine in range(1, 25)))
+        self.assertEqual([dial for dial in range(34) if is_served("127.0.3.1")], [0, 32])
 
     def test_connections_to_an_unreachable_front_end_are_closed(self) -> None:
         route = "blackhole", self.used.host, "table", "local"
