@@ -37,7 +37,7 @@ pub struct ServingOptions {
     #[arg(help_heading = "Serving")]
     pub shutdown_send_retry_after: bool,
     /// Longest time over which connections and their watches are closed at shutdown; 0 closes all at once. Defaults to
-    /// 1m0s if another front-end is ready to take the clients, and otherwise to 0.
+    /// 1m20s if another front-end is ready to take the clients, and otherwise to 0.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Serving")]
     pub shutdown_watch_termination_grace_period: Option<Duration>,
     /// Bind the port with SO_REUSEPORT. A second front-end on the port then loads while the first one serves, and gets

@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The time between two connections, if the grace period allows. A kubelet costs its next front-end about half of it.
-const INTERVAL: Duration = Duration::from_millis(10);
+/// The time between two connections, if the grace period allows. A kubelet costs its next front-end about a third of it.
+const INTERVAL: Duration = Duration::from_millis(20);
 /// Bounds of the time that a client has to reconnect. client-go lists again after an empty watch of less than a second.
 const RECONNECT_MIN: Duration = Duration::from_secs(1);
 const RECONNECT_MAX: Duration = Duration::from_secs(5);
@@ -147,8 +147,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_drain_takes_as_long_as_its_connections_need_within_the_grace_period() {
         assert_eq!(schedule(3, 0).await, [(0, 0); 3]);
-        assert_eq!(schedule(3, 60).await, [(20, 1020), (0, 1000), (10, 1010)]);
-        assert_eq!(schedule(5000, 60).await[..2], [(49_990, 54_990), (0, 5000)]);
+        assert_eq!(schedule(3, 60).await, [(40, 1040), (0, 1000), (20, 1020)]);
+        assert_eq!(schedule(3500, 80).await[..2], [(69_980, 74_980), (0, 5000)]);
         assert_eq!(schedule(5000, 15).await[..2], [(9998, 14_998), (0, 5000)]);
     }
 }

@@ -9,9 +9,11 @@ use kuorum_apiserver_core::app::health;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::{Request, Response};
 use kuorum_apiserver_core::overload::fairness::{Classification, queue_deadline};
+use kuorum_apiserver_core::overload::priority::Priority;
 use kuorum_apiserver_core::overload::transfer::{Postponed, Transfer, TransferGuard};
 use kuorum_apiserver_core::overload::{Overloaded, Permit, SeatRequest};
 use kuorum_apiserver_core::response::respond;
+use kuorum_auth::authz::node::NODES;
 use kuorum_fairness::Reason;
 use kuorum_fairness::flow_metrics::FlowMetrics;
 use kuorum_schema::Verb;
@@ -63,6 +65,10 @@ impl<N: Stage<Request>> Overload<N> {
 async fn admit(request: &Request) -> Result<(Permit<'_>, Option<Classification>), Overloaded> {
     let (app, parts, info, user, deadline) =
         (&request.app, request.parts(), request.info(), &request.user, request.deadline);
+    // After a restart, the watches of all nodes would fill the fair queues ahead of their statuses.
+    if info.verb == Verb::Watch && user.is_in(NODES) && !app.shedding.pace_watch(queue_deadline(deadline)).await {
+        return Err(Overloaded { retry_after_seconds: 1 });
+    }
     let work = |seats_max, metrics: &FlowMetrics| work::estimate(request, seats_max, metrics);
     let acquired = app.overload.acquire(&SeatRequest { parts, info, user, deadline, work: &work }).await;
     if let Some(classified) = &acquired.classification {
@@ -128,8 +134,11 @@ fn hold_while_sending(
 /// Builds a 429 in plain text, as kube-apiserver does.
 fn too_many_requests(request: &Request, overloaded: Overloaded) -> Response {
     request.mark_terminated();
-    let turn = request.app.shedding.retry_after_seconds(request.priority());
+    let priority = request.priority();
+    let turn = request.app.shedding.retry_after_seconds(priority);
+    // A level's backoff reaches 32 s, which is longer than a kubelet or a leader waits.
+    let seconds = if priority == Priority::Workload { turn.max(overloaded.retry_after_seconds) } else { turn };
     let mut response = respond::text(StatusCode::TOO_MANY_REQUESTS, "Too many requests, please try again later.\n");
-    response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(overloaded.retry_after_seconds.max(turn)));
+    response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(seconds));
     response
 }

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::connection::{self, Connections, Drain, Handshakes};
 
 /// The default of `--shutdown-watch-termination-grace-period`. systemd kills a service after 90 s.
-const GRACE_PERIOD: Duration = Duration::from_secs(60);
+const GRACE_PERIOD: Duration = Duration::from_secs(80);
 /// Extra time, beyond `--request-timeout`, for in-flight requests during the drain.
 const REQUEST_GRACE: Duration = Duration::from_secs(5);
 /// Time for the TCP handshakes that began before a successor listened, and for HTTP/1.1 clients to move to it.

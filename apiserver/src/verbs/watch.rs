@@ -90,6 +90,7 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
                 timeout: Box::pin(sleep_until(end)),
                 drain: drained(request),
                 schema: Box::pin(custom::schema_changed(request.app.clone(), request.kind.clone())),
+                shares_write: true,
                 ended: false,
             };
             gzip::response(request, events)
@@ -192,6 +193,8 @@ struct EventStream {
     drain: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// Resolves when the CRD's schema has changed. The watch then ends, and the client reconnects.
     schema: Pin<Box<dyn Future<Output = ()> + Send>>,
+    /// Whether the last output was headers or a bookmark, which the watches of a connection tend to send together.
+    shares_write: bool,
     ended: bool,
 }
 
@@ -200,6 +203,11 @@ impl Stream for EventStream {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let this = &mut *self;
+        if std::mem::take(&mut this.shares_write) {
+            // That output has just woken the connection's task, which tokio would run next, to write it alone. Another
+            // task takes that place (the LIFO slot), and moves the connection behind its other watches.
+            tokio::spawn(async {});
+        }
         if this.ended || this.is_overdue() {
             return Poll::Ready(None);
         }
@@ -233,22 +241,28 @@ impl Stream for EventStream {
             if this.drain.as_mut().poll(cx).is_ready() {
                 this.ended = true;
                 // With a last bookmark, the next front-end need not read up to a minute of history for this client.
-                let revision = this.watcher.synced_revision().filter(|_| this.bookmarks.is_some());
-                return Poll::Ready(revision.map(|revision| this.encoder.bookmark(revision, false)));
+                return Poll::Ready(this.bookmark());
             }
             if this.timeout.as_mut().poll(cx).is_ready() || this.schema.as_mut().poll(cx).is_ready() {
                 this.ended = true;
                 return Poll::Ready(None);
             }
             ready!(this.bookmarks.as_mut().map_or(Poll::Pending, |timer| timer.poll_tick(cx)));
-            if let Some(revision) = this.watcher.synced_revision() {
-                return Poll::Ready(Some(this.encoder.bookmark(revision, false)));
+            if let Some(bookmark) = this.bookmark() {
+                return Poll::Ready(Some(bookmark));
             }
         }
     }
 }
 
 impl EventStream {
+    /// Returns a bookmark, if the client allows them and no event is pending.
+    fn bookmark(&mut self) -> Option<Bytes> {
+        let revision = self.watcher.synced_revision().filter(|_| self.bookmarks.is_some())?;
+        self.shares_write = true;
+        Some(self.encoder.bookmark(revision, false))
+    }
+
     /// Whether the watch must end despite pending events. For a lagging client the stream is never idle, so the timer
     /// is never polled.
     fn is_overdue(&mut self) -> bool {

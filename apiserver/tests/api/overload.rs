@@ -121,6 +121,7 @@ async fn queueing_delay_sheds_the_lowest_priority_first() {
         let responses = join_all(requests.map(|(user, path)| open(&server, user, path))).await;
         assert_eq!(responses.iter().map(Response::status).collect::<Vec<_>>(), codes, "{millis} ms");
     }
+    assert_eq!(open(&server, NODE, "/api/v1/nodes").await.status(), 200, "it would hold a seat of the Leases");
     // A short burst only delays requests.
     let recovery = async {
         sleep(Duration::from_secs(1)).await;

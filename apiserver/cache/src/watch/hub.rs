@@ -16,6 +16,10 @@ use crate::node_index::node_field;
 use crate::object::Field;
 use crate::observer::Change;
 
+/// Half of a worker's run queue. tokio moves an overflow to a slower queue, together with unrelated tasks.
+const WAKEUPS_AT_ONCE: usize = 128;
+const WAKEUPS_PER_STEP: usize = 32;
+
 /// Distributes one resource's events to its watchers. Lock order: hub, then bucket.
 pub(crate) struct Hub {
     node_field: Option<usize>,
@@ -80,7 +84,7 @@ impl Hub {
             }
             recent.evict(|event| buckets.for_each_matching(event, |bucket| bucket.evict_through(event.revision())));
         }
-        woken.into_iter().for_each(Waker::wake);
+        wake(woken);
     }
 
     /// Restarts at `revision`, discarding all events. Every watch ends with `reason`.
@@ -147,13 +151,26 @@ impl Hub {
     }
 }
 
+/// Wakes many watchers in steps. Every node watches Services, and no request should wait behind all of those.
+fn wake(watchers: Vec<Waker>) {
+    if watchers.len() <= WAKEUPS_AT_ONCE {
+        return watchers.into_iter().for_each(Waker::wake);
+    }
+    tokio::spawn(async move {
+        for step in watchers.chunks(WAKEUPS_PER_STEP) {
+            step.iter().for_each(Waker::wake_by_ref);
+            tokio::task::yield_now().await;
+        }
+    });
+}
+
 /// Wakes a bucket's watchers later.
 fn schedule_wakeup(bucket: Arc<Bucket>, due: Instant) {
     tokio::spawn(async move {
         tokio::time::sleep_until(due).await;
         let mut woken = Vec::new();
         bucket.take_waiting(Instant::now(), &mut woken);
-        woken.into_iter().for_each(Waker::wake);
+        wake(woken);
     });
 }
 

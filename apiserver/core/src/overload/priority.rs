@@ -24,7 +24,9 @@ impl Priority {
     pub fn of(user: &User, info: &RequestInfo<'_>) -> Self {
         let renews_lease = (info.group, info.resource) == ("coordination.k8s.io", "leases")
             && matches!(info.verb, Verb::Get | Verb::Create | Verb::Update | Verb::Patch);
-        if is_administrator(user) || (renews_lease && user.is_in(AUTHENTICATED)) {
+        // These share the level `node-high` with the Leases, whose seats they would hold during a pause.
+        let concerns_node = (info.group, info.resource) == ("", "nodes") && user.is_in(NODES);
+        if is_administrator(user) || concerns_node || (renews_lease && user.is_in(AUTHENTICATED)) {
             Priority::Critical
         } else if user.is_in(NODES)
             || user.is_in("system:serviceaccounts:kube-system")

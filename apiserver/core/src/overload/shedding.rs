@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use super::priority::Priority;
@@ -15,9 +15,11 @@ use super::priority::Priority;
 const WORKLOAD_DELAY_MAX: Duration = Duration::from_millis(75);
 const SYSTEM_DELAY_MAX: Duration = Duration::from_millis(150);
 const PAUSE_MAX: Duration = Duration::from_secs(3);
-/// The rate at which rejected requests are told to return. Starting that many watches takes about a third of a core.
-const RETRIES_PER_CORE_SECOND: u32 = 1500;
+/// The rate at which rejected requests are told to return. Starting that many watches takes about a quarter of a core.
+const RETRIES_PER_CORE_SECOND: u32 = 750;
 pub const RETRY_AFTER_SECONDS_MAX: u32 = 30;
+/// So many watches of nodes start in one pass through a worker's run queue.
+const WATCH_STARTS_PER_CORE: usize = 8;
 
 pub struct Shedding {
     /// The lowest priority that executes.
@@ -25,6 +27,7 @@ pub struct Shedding {
     /// For each priority that is shed, when the last rejected request is due to return.
     last_retry: [Mutex<Instant>; 2],
     retry_interval: Duration,
+    watch_starts: Semaphore,
 }
 
 impl Shedding {
@@ -33,6 +36,7 @@ impl Shedding {
             admitted: watch::Sender::default(),
             last_retry: [Instant::now(); 2].map(Mutex::new),
             retry_interval: Duration::from_secs(1) / RETRIES_PER_CORE_SECOND / cores as u32,
+            watch_starts: Semaphore::new(WATCH_STARTS_PER_CORE * cores),
         }
     }
 
@@ -61,6 +65,16 @@ impl Shedding {
         is_admitted
     }
 
+    /// Lets a burst of watches start with the CPU time that other requests leave. Returns false at the deadline.
+    pub async fn pace_watch(&self, deadline: Instant) -> bool {
+        let Ok(_turn) = tokio::time::timeout_at(deadline, self.watch_starts.acquire()).await else {
+            metrics::counter!("kuorum_shed_requests_total").increment(1);
+            return false;
+        };
+        tokio::task::yield_now().await;
+        true
+    }
+
     /// Returns the `Retry-After` for a rejected request. Each gets a later turn than the one before, so that a burst
     /// returns at a rate that the server can handle.
     pub fn retry_after_seconds(&self, priority: Priority) -> u32 {
@@ -79,6 +93,17 @@ impl Shedding {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn another_request_overtakes_a_burst_of_watches() {
+        let (shedding, deadline) = (std::sync::Arc::new(Shedding::new(1)), Instant::now() + Duration::from_secs(600));
+        let start =
+            |shedding: std::sync::Arc<Shedding>| tokio::spawn(async move { shedding.pace_watch(deadline).await });
+        let watches: Vec<_> = std::iter::repeat_n(shedding, 1000).map(start).collect();
+        tokio::spawn(tokio::task::yield_now()).await.unwrap();
+        assert!(watches.iter().filter(|watch| watch.is_finished()).count() < 100);
+        assert!(futures_util::future::join_all(watches).await.into_iter().all(Result::unwrap));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_burst_of_rejections_returns_at_an_even_rate() {

@@ -22,7 +22,6 @@ pub(super) struct BookmarkTimer {
     first_turn: Instant,
     end: Instant,
     sleep: Pin<Box<Sleep>>,
-    has_ticked: bool,
 }
 
 impl BookmarkTimer {
@@ -31,17 +30,11 @@ impl BookmarkTimer {
         let mut hasher = DefaultHasher::new();
         peer.hash(&mut hasher);
         let first_turn = *ORIGIN + Duration::from_millis(hasher.finish() % INTERVAL.as_millis() as u64);
-        BookmarkTimer { first_turn, end, sleep: Box::pin(sleep_until(next_due(first_turn, end))), has_ticked: false }
+        BookmarkTimer { first_turn, end, sleep: Box::pin(sleep_until(next_due(first_turn, end))) }
     }
 
     pub fn poll_tick(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if std::mem::take(&mut self.has_ticked) {
-            // The bookmark has just woken the connection's task, which tokio would run next, to write it alone. Another
-            // task takes that place (the LIFO slot), and moves the connection behind its other watches.
-            tokio::spawn(async {});
-        }
         ready!(self.sleep.as_mut().poll(cx));
-        self.has_ticked = true;
         self.sleep.as_mut().reset(next_due(self.first_turn, self.end));
         Poll::Ready(())
     }
