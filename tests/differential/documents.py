@@ -1,0 +1,28 @@
+"""JSON documents, and paths into them."""
+
+import json
+from typing import Any
+
+Json = Any
+Path = list[str | int]
+
+
+def members(value: Json) -> list[tuple[Any, Json]]:
+    """Returns the members of an object in the order of their keys, or the items of an array with their indexes."""
+    if isinstance(value, dict):
+        return sorted(value.items())
+    return list(enumerate(value)) if isinstance(value, list) else []
+
+
+def dig(value: Json, path: Path) -> Json:
+    """Returns the part at a path, or None."""
+    try:
+        for key in path:
+            value = value[key]
+    except (LookupError, TypeError):
+        return None
+    return value
+
+
+def compact(value: Json) -> str:
+    return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
