@@ -23,6 +23,8 @@ SOURCES = [
 ]
 NAME = re.compile(r'^\s*(\w+)\s+(?:featuregate\.)?Feature\s*=\s*"(\w+)"', re.MULTILINE)
 HISTORY = re.compile(r"^\s*(?:\w+\.)?(\w+): +\{\n((?:\s*\{Version:.*\n)+)", re.MULTILINE)
+# Before 1.35, client-go declares only the present state of its gates.
+UNVERSIONED = re.compile(r"^\s*(\w+): +(\{Default:.*)", re.MULTILINE)
 REQUIREMENTS = re.compile(r"^\t(?:\w+\.)?(\w+): +\{([\w.(), ]+)\},", re.MULTILINE)
 SETTING = re.compile(r'(\w+): (?:version\.MustParse\("1\.|featuregate\.)?(\w+)')
 
@@ -35,7 +37,7 @@ def cell(history: str, release: int) -> str:
     """The last entry of a gate's history that applies to a server that can be rolled back by one release."""
     entries = [dict(SETTING.findall(line)) for line in history.splitlines()]
     entries = [
-        e for e in entries if int(e["Version"]) <= release and int(e.get("MinCompatibilityVersion", 0)) < release
+        e for e in entries if int(e.get("Version", 0)) <= release and int(e.get("MinCompatibilityVersion", 0)) < release
     ]
     if not entries:
         return "-"
@@ -54,7 +56,7 @@ def update(table: str, checkout: Path, release: str) -> str:
         row.pop(release, None)
     requirements = dict(REQUIREMENTS.findall(source))
     later = [column for number, column in releases.items() if number > minor(release)]
-    for constant, history in HISTORY.findall(source):
+    for constant, history in UNVERSIONED.findall(source) + HISTORY.findall(source):
         name = names.get(constant, constant)
         row = rows.setdefault(name, {"gate": name, "kuorum": "always off"})
         row[release] = cell(history, minor(release))

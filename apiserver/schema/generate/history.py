@@ -64,9 +64,13 @@ def cell(key: str, value: str) -> list[str]:
     return [f"{key}={value}"] if value else []
 
 
+def type_names(table: str) -> list[str]:
+    return [line.split("\t")[1] for line in table.splitlines() if line[0] in SEPARATORS]
+
+
 def read(table: str, release: str) -> Types:
     """The types that a table has for one release."""
-    names = [line.split("\t")[1] for line in table.splitlines() if line[0] in SEPARATORS]
+    names = type_names(table)
     types: Types = {}
     for line in re.sub(r"#(\d+)", lambda position: f"#({names[int(position[1])]})", table).splitlines():
         tag, name, *cells = line.split("\t")
@@ -115,9 +119,10 @@ def type_lines(
     return lines
 
 
-def write(releases: dict[str, Types], gates_of: Callable[[str, str, str], str]) -> str:
-    # New types go last, so that few references change.
-    names = list(dict.fromkeys(name for types in releases.values() for name in types))
+def write(releases: dict[str, Types], order: list[str], gates_of: Callable[[str, str, str], str]) -> str:
+    # Types keep their `order` and new ones go last, so that few references change.
+    present = dict.fromkeys(name for types in releases.values() for name in types)
+    names = [name for name in dict.fromkeys([*order, *present]) if name in present]
     lines = []
     for name in names:
         versions = {release: types[name] for release, types in releases.items() if name in types}
@@ -137,7 +142,11 @@ def supported() -> list[str]:
 
 def merge(table: str, added: dict[str, str]) -> str:
     """Returns `table` with the tables of single releases in `added`, each of which replaces what it had of that release."""
-    switchable = {gate for gate, _, _, *specs in rows(TABLE) if any(s != "-" and "on locked" not in s for s in specs)}
+    switchable = {
+        gate
+        for gate, support, _, *specs in rows(TABLE)
+        if support != "always on" and any(spec != "-" and "on locked" not in spec for spec in specs)
+    }
     corrections = {field: gates for field, gates in rows(HERE / "field_gates.tsv")}
 
     def gates_of(definition: str, field: str, marked: str) -> str:
@@ -145,7 +154,8 @@ def merge(table: str, added: dict[str, str]) -> str:
         gates = corrections.get(f"{group}.{name}.{field}", marked)
         return ",".join(gate for gate in gates.split(",") if gate in switchable)
 
-    return write({release: read(added.get(release, table), release) for release in supported()}, gates_of)
+    releases = {release: read(added.get(release, table), release) for release in supported()}
+    return write(releases, type_names(table), gates_of)
 
 
 def main() -> None:

@@ -84,8 +84,8 @@ def main() -> None:
     if not re.fullmatch(r"1\.\d+\.\d+", options.version):
         parser.error(f"{options.version!r} is not a patch release, such as 1.38.0")
     release, supported = options.version.rpartition(".")[0], history.supported()
-    if release not in supported and gates.minor(release) != gates.minor(supported[-1]) + 1:
-        parser.error(f"the catalog has {', '.join(supported)}, and only the next release can be added")
+    if not gates.minor(supported[0]) - 1 <= gates.minor(release) <= gates.minor(supported[-1]) + 1:
+        parser.error(f"the catalog has {', '.join(supported)}, and only an adjacent release can be added")
     with tempfile.TemporaryDirectory() as directory:
         work = Path(directory)
         checkout = options.kubernetes or clone(options.version, work / "kubernetes")
@@ -103,7 +103,8 @@ def main() -> None:
         gates.TABLE.write_text(gates.update(gates.TABLE.read_text(), checkout, options.version))
         history.TYPES.write_text(history.merge(history.TYPES.read_text(), {release: (work / "types.tsv").read_text()}))
         print(report(release))
-        run(sys.executable, HERE / "old_versions.py", "--go", checkout / STAGING)
+        if release == history.supported()[-1]:
+            run(sys.executable, HERE / "old_versions.py", "--go", checkout / STAGING)
 
 
 if __name__ == "__main__":

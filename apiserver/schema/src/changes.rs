@@ -17,6 +17,40 @@ impl Features {
 }
 
 impl Change {
+    /// The table of Pods shows the reason of a failed container in place of `Completed`.
+    pub const FAILED_CONTAINER_IN_POD_STATUS: Self = Self(Release::new(35));
+    /// The table of ServiceAccounts no longer counts their Secrets.
+    pub const NO_SECRETS_COLUMN: Self = Self(Release::new(35));
+    /// The updates of several kinds no longer run the validation of a create twice, which repeated its errors.
+    pub const SINGLE_UPDATE_VALIDATION: Self = Self(Release::new(35));
+    /// Of a ReplicationController or DeviceClass, only the generated name is validated, and not `generateName`.
+    pub const UNCHECKED_GENERATE_NAME: Self = Self(Release::new(35));
+    /// Restart rules of an init container need a restart policy, and decide whether it may start again.
+    pub const INIT_CONTAINER_RESTART_RULES: Self = Self(Release::new(35));
+    /// A resize checks pod-level resources after the rest of the Pod, and keeps the errors that it has found.
+    pub const RESIZE_CHECK_ORDER: Self = Self(Release::new(35));
+    /// An empty driver name, an ambiguous device request and an oversized list in a device API each get only one error.
+    pub const SHORT_CIRCUIT_VALIDATION: Self = Self(Release::new(35));
+    /// The shared counters of a pool are in other ResourceSlices than its devices.
+    pub const SEPARATE_COUNTER_SLICES: Self = Self(Release::new(35));
+    /// An eviction that a disruption budget forbids quotes the budget's condition.
+    pub const DETAILED_BUDGET_CAUSE: Self = Self(Release::new(35));
+    /// An init container that is not a sidecar may not have the resize policy `RestartContainer`.
+    pub const INIT_CONTAINER_RESIZE_POLICY: Self = Self(Release::new(36));
+    /// The table of IngressClasses marks the default one.
+    pub const DEFAULT_INGRESS_CLASS_MARK: Self = Self(Release::new(36));
+    /// The table of Nodes shows the architecture after the kernel version.
+    pub const NODE_ARCHITECTURE_COLUMN: Self = Self(Release::new(36));
+    /// An object metric with an average value gets no zero `value` when it is written through `autoscaling/v1`.
+    pub const OPTIONAL_OBJECT_METRIC_VALUE: Self = Self(Release::new(36));
+    /// The names of a VolumeAttachment's attacher and volume are validated with its spec, so on updates too.
+    pub const ATTACHER_CHECKED_ON_UPDATE: Self = Self(Release::new(36));
+    /// An invalid key of a device's map is reported at the map, and a device's attribute values are counted.
+    pub const DEVICE_MAP_VALIDATION: Self = Self(Release::new(36));
+    /// A write to the status of a custom resource or ServiceCIDR owns no metadata, and one to that of a CRD may.
+    pub const STATUS_RESETS_METADATA: Self = Self(Release::new(36));
+    /// The admission plugin PodResizeValidator exists.
+    pub const POD_RESIZE_VALIDATOR: Self = Self(Release::new(36));
     /// NamespaceLifecycle admits updates in a namespace that no longer exists.
     pub const UPDATES_NEED_NO_NAMESPACE: Self = Self(Release::new(37));
     /// The syntax of a patch is checked first, with other messages.

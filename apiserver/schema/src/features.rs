@@ -22,6 +22,8 @@ pub struct UnsupportedRelease(String);
 impl Release {
     pub const OLDEST: Release = Release(OLDEST_MINOR);
     pub const LATEST: Release = Release(LATEST_MINOR);
+    /// The release that is assumed where none is known, as for a cluster whose store records none.
+    pub const BASELINE: Release = Release(36);
 
     /// Returns the release `1.<minor>`, for tables. Parse what comes from outside, which checks that it is supported.
     pub const fn new(minor: u8) -> Release {
@@ -231,10 +233,10 @@ impl Features {
 }
 
 impl Default for Features {
-    /// The defaults of [`Release::OLDEST`].
+    /// The defaults of [`Release::BASELINE`].
     fn default() -> Features {
-        static OLDEST: LazyLock<Features> = LazyLock::new(|| Features::defaults(Release::OLDEST));
-        *OLDEST
+        static BASELINE: LazyLock<Features> = LazyLock::new(|| Features::defaults(Release::BASELINE));
+        *BASELINE
     }
 }
 
@@ -264,7 +266,7 @@ mod tests {
             assert!(release.tag().starts_with(&format!("v{release}.")));
         }
         assert!("hpaScaleToZero".parse::<Gate>().is_err());
-        for text in ["1.35", "1.999", "2.36", "1.036", "1.+36", "36", ""] {
+        for text in ["1.33", "1.999", "2.36", "1.036", "1.+36", "36", ""] {
             assert!(text.parse::<Release>().is_err(), "{text}");
         }
     }

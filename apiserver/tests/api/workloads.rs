@@ -49,7 +49,7 @@ async fn binding_copies_labels_and_clears_the_nomination_only_with_the_gates() {
 async fn declared_features_are_stored_and_required_only_with_the_gate() {
     // The gate takes the resizing of init containers off with it, so validation rejects what admission would have.
     for (enabled, code) in [(false, 422), (true, 403)] {
-        let server = start(Release::OLDEST, &["NodeDeclaredFeatures"], enabled).await;
+        let server = start(Release::BASELINE, &["NodeDeclaredFeatures"], enabled).await;
         let status = json!({"allocatable": {"cpu": "8"}, "declaredFeatures": ["Other"]});
         let node = server.post("/api/v1/nodes", &json!({"metadata": {"name": "n"}, "status": status})).await.is(201);
         assert_eq!(node.json()["status"]["declaredFeatures"].is_array(), enabled);
@@ -111,7 +111,7 @@ async fn v1_annotations_count_as_spec_or_status_for_the_generation() {
 
 #[tokio::test]
 async fn v1_annotations_do_not_smuggle_disabled_fields() {
-    let server = start(Release::OLDEST, &["HPAConfigurableTolerance"], false).await;
+    let server = start(Release::BASELINE, &["HPAConfigurableTolerance"], false).await;
     let rules = json!({"Tolerance": "0.5", "Policies": [{"Type": "Pods", "Value": 1, "PeriodSeconds": 60}]});
     server.post(V1, &autoscaler(json!({(BEHAVIOR): json!({"ScaleUp": rules}).to_string()}))).await.is(201);
     let conditions = json!([{"type": "AbleToScale", "status": "True", "observedGeneration": 1}]);

@@ -18,7 +18,7 @@ fn positions(gate: Gate) -> [Features; 2] {
 }
 
 fn releases() -> [Features; 2] {
-    [Release::OLDEST, Release::LATEST].map(Features::defaults)
+    [Release::BASELINE, Release::LATEST].map(Features::defaults)
 }
 
 fn write(mut object: Value, old: Option<&Value>, subresource: &str, features: Features) -> Outcome {

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use crate::features::{Gate, Releases};
+use crate::features::{Gate, Release, Releases};
 use crate::model::{
     AnyKind, Field, GroupVersionKind, History, List, ListType, Map, MapType, Node, Object, Omit, PatchStrategy,
     ProtoPath, ScalarKind, Schema, Text, TypeRef, Union,
@@ -183,8 +183,10 @@ fn parse_field(catalog: &Catalog, line: &'static str) -> Field {
     let cell = |index: usize| cells.get(index).copied().unwrap_or_default();
     let extras = Extras::parse(cells.get(5..).unwrap_or_default());
     let flags = cell(3);
-    // A release that lacks a field must not print its zero value.
-    let omits_zero = flags.contains('z') || (cell(0) == "F" && extras.releases.is_some());
+    // A release that lacks a field must not print its zero value. Those before the baseline lack no stable field that
+    // has one to print.
+    let is_lacking = |releases: Releases| !(releases.contains(Release::BASELINE) && releases.contains(Release::LATEST));
+    let omits_zero = flags.contains('z') || (cell(0) == "F" && extras.releases.is_some_and(is_lacking));
     Field {
         key: Key::of_field(cell(1)),
         schema: parse_ref(catalog, cell(2), &extras),

@@ -162,7 +162,7 @@ fn every_kind_round_trips_through_prost() {
         let schema = crate::catalog().kind(group, version, name).unwrap();
         for _ in 0..20 {
             let mut value = generator.value(&schema, 0);
-            crate::gated::drop_unknown(&mut value, &schema, &Value::Null, Release::OLDEST);
+            crate::gated::drop_unknown(&mut value, &schema, &Value::Null, Release::BASELINE);
             remove_newer_fields(&mut value);
             let object = crate::codec::decode_value(&value, &schema).unwrap().value;
             let mut message = Vec::new();
