@@ -156,9 +156,8 @@ fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let failed = |e: rustls::pki_types::pem::Error| Error::File { path: path.into(), message: e.to_string() };
-    let chain: Vec<_> =
-        CertificateDer::pem_file_iter(path).map_err(failed)?.collect::<Result<_, _>>().map_err(failed)?;
+    let pem = std::fs::read(path).map_err(|e| Error::File { path: path.into(), message: e.to_string() })?;
+    let chain = kuorum_certificates::pem::certificates(&pem);
     if chain.is_empty() {
         return Err(Error::File { path: path.into(), message: "no certificate".into() });
     }

@@ -6,23 +6,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use futures_util::future::BoxFuture;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::{Object, Resource};
+use kuorum_certificates::{pem, summarize};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::batch_v1::{Job, JobCondition};
 use kuorum_schema::api::certificates_v1::CertificateSigningRequest;
 use kuorum_schema::time::Timestamp;
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
 
 use super::queue::Queue;
 use super::{Controller, collection_path};
@@ -167,10 +163,8 @@ fn csr_expiry(request: &Value) -> Option<i64> {
 
 /// Returns the `notAfter` of the first certificate in a base64-encoded PEM bundle.
 fn certificate_not_after(certificate: &str) -> Option<i64> {
-    let pem = STANDARD.decode(certificate).ok()?;
-    let certificate = CertificateDer::from_pem_slice(&pem).ok()?;
-    let (_, parsed) = x509_parser::parse_x509_certificate(&certificate).ok()?;
-    Some(parsed.validity().not_after.timestamp())
+    let blocks = pem::blocks(&pem::decoded(certificate));
+    Some(summarize(&blocks.first()?.bytes).ok()?.not_after)
 }
 
 fn job_expiry(job: &Value) -> Option<i64> {
@@ -184,6 +178,8 @@ fn job_expiry(job: &Value) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
     use kuorum_schema::json;
 
     use super::*;

@@ -9,6 +9,7 @@ use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
 use kuorum_apiserver_core::tls::ClientCa;
+use kuorum_certificates::{pem, summarize};
 use kuorum_schema::api::core_v1::ConfigMap;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::{Value, json, object};
@@ -118,24 +119,14 @@ fn desired_data(app: &App) -> BTreeMap<String, String> {
 /// Returns the union of two CA bundles, without expired certificates. Front-ends have different files during a CA
 /// rotation.
 fn merge_bundles(before: &str, local: &str, now: i64) -> String {
-    const END: &str = "-----END CERTIFICATE-----";
-    let certificates = |text: &str| -> Vec<String> {
-        let parts = text.split_inclusive(END).filter_map(|part| part.find("-----BEGIN").map(|start| &part[start..]));
-        parts.filter(|part| part.ends_with(END)).map(|part| format!("{}\n", part.trim())).collect()
-    };
-    let mut all = certificates(before);
-    for certificate in certificates(local) {
+    let mut all = pem::certificates(before.as_bytes());
+    for certificate in pem::certificates(local.as_bytes()) {
         if !all.contains(&certificate) {
             all.push(certificate);
         }
     }
-    all.retain(|certificate| not_after(certificate).is_none_or(|at| at + EXPIRY_SLACK_SECONDS > now));
-    all.concat()
-}
-
-fn not_after(certificate: &str) -> Option<i64> {
-    let (_, pem) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()).ok()?;
-    Some(pem.parse_x509().ok()?.validity().not_after.timestamp())
+    all.retain(|der| !summarize(der).is_ok_and(|certificate| certificate.not_after + EXPIRY_SLACK_SECONDS <= now));
+    pem::encode_certificates(&all)
 }
 
 /// Returns the union of two JSON lists of names.
@@ -160,6 +151,7 @@ mod tests {
         let (a, b) = (certificate("AAAA"), certificate("BBBB"));
         assert_eq!(merge_bundles("", &a, 0), a);
         assert_eq!(merge_bundles(&a, &format!("# comment\n{b}{a}"), 0), format!("{a}{b}"));
+        assert_eq!(merge_bundles(&certificate("!"), &format!("{}\n{b}", &a[..30]), 0), b);
         assert_eq!(merge_lists(r#"["x"]"#, r#"["y","x"]"#), r#"["x","y"]"#);
     }
 

@@ -75,7 +75,7 @@ impl TrustSource {
         };
         let roots = match ca {
             _ if *skip_verify => None,
-            Some(pem) => Some(Arc::new(Roots::from_pem(&pem.read()?)?)),
+            Some(pem) => Some(Arc::new(Roots::from_pem_lossy(&pem.read()?)?)),
             None => Some(Roots::system()),
         };
         let identity = match identity {

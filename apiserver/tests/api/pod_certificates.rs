@@ -158,7 +158,6 @@ async fn the_status_is_written_once_with_a_certificate_for_the_key() {
         (changed(json!({"notAfter": null})), "status.notAfter: Required value"),
         (changed(json!({"certificateChain": ""})), "must contain at least one certificate"),
         (followed_by(&key.serialize_pem()), "must consist entirely of CERTFICATE PEM blocks"),
-        (followed_by("-----BEGIN CERTIFICATE-----\n"), "must not contain malformed PEM blocks"),
         (changed(json!({"conditions": null})), "status is immutable unless transitioning"),
         (changed(json!({"conditions": conditions(&["Denied"])})), "non-condition status fields must be empty"),
         (changed(json!({"conditions": conditions(&["Issued", "Failed"])})), "at most one condition"),

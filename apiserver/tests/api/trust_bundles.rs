@@ -62,13 +62,13 @@ async fn a_bundle_has_distinct_ca_certificates() {
         (one.replacen('\n', "\nKey: value\n\n", 1), "entry 0 has PEM block headers"),
         (one.replacen('\n', "\nAAAA\n", 1), "entry 0 does not parse as X.509"),
         (format!("{one}{other}{one}"), "duplicate trust anchor (indices [0 2])"),
-        (format!("{one}{}", other.replacen('\n', "\n!\n", 1)), "must not contain malformed PEM blocks"),
         (format!("{one}{}", "#".repeat(1 << 20)), "Too long: may not be more than 1048576 bytes"),
     ] {
         let message = server.post(BUNDLES, &bundle("roots", "", &text)).await.is(422).message();
         assert!(message.ends_with(expected), "{message}");
     }
-    server.post(BUNDLES, &bundle("roots", "", &format!("# old\n{one}\n# new\n{other}"))).await.is(201);
+    let damaged = one.replacen('\n', "\n!\n", 1);
+    server.post(BUNDLES, &bundle("roots", "", &format!("# old\n{one}{damaged}\n# new\n{other}"))).await.is(201);
     let change = |text: &str| json!({"spec": {"trustBundle": text}});
     server.patch(&format!("{BUNDLES}/roots"), MERGE, &change("")).await.is(422);
     server.patch(&format!("{BUNDLES}/roots"), MERGE, &change(&other)).await.is(200);

@@ -71,7 +71,7 @@ impl Credentials {
             std::fs::read(path).with_context(|| format!("read {} (see --cacert, --cert, --key)", path.display()))
         };
         Ok(ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(read(&self.cacert)?))
+            .ca_certificate(Certificate::from_pem(kuorum_certificates::pem::clean_bundle(&read(&self.cacert)?)))
             .identity(Identity::from_pem(read(&self.cert)?, read(&self.key)?)))
     }
 }

@@ -18,8 +18,6 @@ use crate::pem;
 pub enum IdentityError {
     #[error("no certificate")]
     Empty,
-    #[error("certificate: {0}")]
-    Pem(String),
     #[error("private key: {0}")]
     PrivateKey(String),
     #[error(transparent)]
@@ -37,7 +35,7 @@ pub type Identity = Arc<CertifiedKey>;
 ///
 /// Fails if either cannot be parsed, or if the key does not match the certificate.
 pub fn identity(chain: &[u8], key: &[u8]) -> Result<Identity, IdentityError> {
-    let chain = pem::certificates(chain).map_err(IdentityError::Pem)?;
+    let chain = pem::certificates(chain);
     let key = pem::private_key(key).map_err(IdentityError::PrivateKey)?;
     let leaf = Certificate::parse(chain.first().ok_or(IdentityError::Empty)?)?;
     let provider: CryptoProvider = rustls::crypto::ring::default_provider();

@@ -1,36 +1,49 @@
-//! PEM parsing. [`sections`] reads the server's files and fails on a malformed section. [`blocks`] reads fields of API
-//! objects and skips malformed blocks, like Go's `pem.Decode`.
+//! PEM parsing. Like Go's `pem.Decode`, it skips malformed blocks, so one damaged certificate does not disable a bundle.
+//! [`blocks`] reads fields of API objects, and [`sections`] reads the server's files.
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use rustls_pki_types::pem::{PemObject, SectionKind};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-/// Returns all sections of a known kind, skipping any text between them.
+/// Go's `base64.StdEncoding`, which ignores the unused bits of the last character.
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
+/// The bytes that fill a line of 64 characters.
+const LINE_BYTES: usize = 48;
+
+/// Returns the blocks of a file that are of a known kind and have no headers.
 ///
-/// # Errors
-///
-/// Fails if a section is unterminated or is not valid base64.
-pub fn sections(pem: &[u8]) -> Result<Vec<(SectionKind, Vec<u8>)>, String> {
-    let all = <(SectionKind, Vec<u8>)>::pem_slice_iter(&separate_sections(pem)).collect::<Result<Vec<_>, _>>();
-    all.map_err(|error| error.to_string())
+/// Unlike Go, it accepts any line ending, and the result of `cat a.pem b.pem` where the first file lacks its last
+/// newline. Those blocks would otherwise be skipped silently.
+pub fn sections(pem: &[u8]) -> impl Iterator<Item = (SectionKind, Vec<u8>)> + use<> {
+    let text = String::from_utf8_lossy(pem).replace('\r', "\n").replace("----------BEGIN ", "-----\n-----BEGIN ");
+    let plain = blocks(&text).into_iter().filter(|block| !block.headers);
+    plain.filter_map(|block| Some((SectionKind::try_from(block.label.as_bytes()).ok()?, block.bytes)))
 }
 
-/// Inserts the newline that is missing after `cat a.pem b.pem` if the first file has no trailing newline. The second
-/// section would otherwise be skipped silently.
-fn separate_sections(pem: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(pem.len() + 1);
-    for (offset, byte) in pem.iter().enumerate() {
-        if *byte == b'-' && pem[offset..].starts_with(b"-----BEGIN ") && pem[..offset].ends_with(b"-----") {
-            out.push(b'\n');
+/// Returns the certificates of a file, without parsing them.
+pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
+    sections(pem).filter_map(|(kind, der)| CertificateDer::from_pem(kind, der)).collect()
+}
+
+/// Encodes certificates as a bundle.
+pub fn encode_certificates(certificates: &[CertificateDer<'_>]) -> String {
+    let mut out = String::new();
+    for der in certificates {
+        out.push_str("-----BEGIN CERTIFICATE-----\n");
+        for line in der.chunks(LINE_BYTES) {
+            BASE64.encode_string(line, &mut out);
+            out.push('\n');
         }
-        out.push(*byte);
+        out.push_str("-----END CERTIFICATE-----\n");
     }
     out
 }
 
-pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    Ok(sections(pem)?.into_iter().filter_map(|(kind, der)| CertificateDer::from_pem(kind, der)).collect())
+/// Returns a bundle without its malformed blocks, for libraries that would reject all of it.
+pub fn clean_bundle(pem: &[u8]) -> String {
+    encode_certificates(&certificates(pem))
 }
 
 /// Returns the first private key.
@@ -40,12 +53,12 @@ pub(crate) fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> 
     if pem.windows(ENCRYPTED.len()).any(|part| part == ENCRYPTED) {
         return Err("is encrypted, and a server cannot ask for the passphrase".to_owned());
     }
-    let key = sections(pem)?.into_iter().find_map(|(kind, der)| PrivateKeyDer::from_pem(kind, der));
+    let key = sections(pem).find_map(|(kind, der)| PrivateKeyDer::from_pem(kind, der));
     key.ok_or_else(|| "not found in the file".to_owned())
 }
 
-/// What Go's parser ignores at the ends of a line.
-const BLANKS: [char; 3] = [' ', '\t', '\r'];
+/// What Go's parser ignores at the end of a line.
+const BLANKS: [char; 2] = [' ', '\t'];
 
 /// A decoded PEM block.
 pub struct Block {
@@ -56,39 +69,41 @@ pub struct Block {
 
 /// Decodes a base64 `[]byte` field as text.
 pub fn decoded(base64: &str) -> String {
-    STANDARD.decode(base64).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
+    BASE64.decode(base64).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
 }
 
 /// Returns the PEM blocks in order, ignoring other text. An END line pairs with the nearest BEGIN line before it, so
 /// unmatched BEGIN lines add no cost.
+///
+/// Go programs read the fields that are validated with this function, so it must find exactly the blocks that they find.
 pub fn blocks(text: &str) -> Vec<Block> {
     let mut blocks = Vec::new();
     let mut rest = text;
-    while let Some((before, behind)) = rest.split_once("-----END ") {
+    while let Some((before, behind)) = rest.split_once("\n-----END ") {
         rest = behind;
-        let Some((_, block)) = before.rsplit_once("-----BEGIN ") else { continue };
-        let Some((label, inside)) = block.split_once("-----") else { continue };
-        let is_end = behind.strip_prefix(label).is_some_and(|behind| behind.starts_with("-----"));
-        if !is_end || label.contains('\n') {
-            continue;
-        }
-        let lines = || inside.lines().map(|line| line.trim_matches(BLANKS)).filter(|line| !line.is_empty());
-        let headers = lines().any(|line| line.contains(':'));
-        let encoded: String = lines().filter(|line| !line.contains(':')).collect();
-        if let Ok(bytes) = STANDARD.decode(encoded) {
-            blocks.push(Block { label: label.to_owned(), headers, bytes });
+        if let Some(block) = last_block(before, behind.lines().next().unwrap_or_default()) {
+            blocks.push(block);
+            rest = behind.split_once('\n').map_or("", |(_, next)| next);
         }
     }
     blocks
 }
 
-/// Whether every PEM parser finds the same `blocks` in `text`. Parsers differ in the malformed blocks that they skip, so
-/// each BEGIN and END marker must belong to one of the blocks, and have a line to itself.
-pub fn is_unambiguous(text: &str, blocks: &[Block]) -> bool {
-    let markers = text.lines().filter(|line| line.contains("-----BEGIN ") || line.contains("-----END "));
-    let expected =
-        blocks.iter().flat_map(|block| ["BEGIN", "END"].map(|end| format!("-----{end} {}-----", block.label)));
-    expected.eq(markers.map(|line| line.trim_end_matches(BLANKS)))
+/// Decodes the block at the end of `text`. `trailer` is the rest of its END line.
+fn last_block(text: &str, trailer: &str) -> Option<Block> {
+    let (before, block) = text.rsplit_once("-----BEGIN ")?;
+    let mut lines = block.split('\n').map(|line| line.strip_suffix('\r').unwrap_or(line)).peekable();
+    let label = lines.next()?.trim_end_matches(BLANKS).strip_suffix("-----")?;
+    let starts_line = before.is_empty() || before.ends_with('\n');
+    if !starts_line || trailer.trim_end_matches(BLANKS).strip_suffix("-----")? != label {
+        return None;
+    }
+    let headers = std::iter::from_fn(|| lines.next_if(|line| line.contains(':'))).count() > 0;
+    if headers && lines.peek().is_none() {
+        return None;
+    }
+    let encoded: String = lines.flat_map(|line| line.split([' ', '\t', '\r'])).collect();
+    Some(Block { label: label.to_owned(), headers, bytes: BASE64.decode(encoded).ok()? })
 }
 
 #[cfg(test)]
@@ -107,18 +122,23 @@ mod tests {
     }
 
     #[test]
-    fn text_is_ambiguous_if_a_parser_could_skip_or_find_a_block() {
+    fn the_blocks_that_go_skips_are_skipped() {
         let block = "-----BEGIN A-----\nAQID\n-----END A-----";
         for (text, expected) in [
-            (format!("# comment\n{block}\n\n{block}"), true),
-            (format!("{block} \n").replace('\n', "\r\n"), true),
-            (format!(" {block}"), false),
-            (format!("{block}{block}"), false),
-            (format!("{block}x"), false),
-            (format!("{}\n{block}", block.replace("AQ", "AQ ")), false),
-            (format!("{block}\n-----BEGIN A-----\n"), false),
+            (format!("# comment\n{block}\n\n{block}"), 2),
+            (format!("{block} \n").replace('\n', "\r\n"), 1),
+            (format!(" {block}"), 0),
+            (format!("{block}{block}"), 0),
+            (format!("{block}x"), 0),
+            (format!("\n-----END {block}"), 1),
+            (block.replace("AQ", "AQ \t"), 1),
+            (block.replace("AQID", "AR=="), 1),
+            (block.replace("AQID", "AQI"), 0),
+            (block.replace("AQID\n", ""), 1),
+            (block.replace("AQID", "K: v"), 0),
+            (block.replace("AQID", "AQID\nK: v"), 0),
         ] {
-            assert_eq!(is_unambiguous(&text, &blocks(&text)), expected, "{text:?}");
+            assert_eq!(blocks(&text).len(), expected, "{text:?}");
         }
     }
 
@@ -129,15 +149,17 @@ mod tests {
         for text in [
             format!("{one}\n{other}\n"),
             format!("{one}{other}"),
+            format!("{one}\n{}\n{other}", one.replace("AAAA", "A!")),
+            format!("{0}\n{one}\n{other}\n{0}", &one[..30]),
             format!("{one}  \r\n\r\n{other}").replace('\n', "\r\n"),
             format!("Bag Attributes\n    friendlyName: a\n{one}\n# the old one\n{other}\n"),
             format!("{one}\n-----BEGIN EC PARAMETERS-----\nCCCC\n-----END EC PARAMETERS-----\n{other}"),
         ] {
-            let found = certificates(text.as_bytes()).unwrap();
+            let found = certificates(text.as_bytes());
+            assert_eq!(clean_bundle(text.as_bytes()), format!("{one}\n{}\n", other.replace("B\nB", "BB")));
             assert_eq!(found, [CertificateDer::from(vec![0; 3]), vec![4, 16, 65].into()], "{text:?}");
         }
-        assert!(certificates(b"").unwrap().is_empty());
-        assert!(certificates(&one.as_bytes()[..40]).is_err(), "a certificate without an end");
+        assert!(certificates(b"").is_empty());
         let key = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
         assert_eq!(private_key(format!("{one}{key}").as_bytes()).unwrap().secret_der(), [0; 3]);
         for text in [key.replace("PRIVATE", "ENCRYPTED PRIVATE"), key.replace("AAAA", "Proc-Type: 4,ENCRYPTED\n\nAAAA")]

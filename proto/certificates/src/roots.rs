@@ -18,8 +18,6 @@ const SUBJECTS_BYTES_MAX: usize = 60_000;
 pub enum BundleError {
     #[error("no certificate in the CA bundle")]
     Empty,
-    #[error("CA bundle: {0}")]
-    Pem(String),
     /// `number` is 1-based.
     #[error("CA bundle, certificate {number}: {reason}")]
     Certificate { number: usize, reason: VerificationError },
@@ -30,13 +28,28 @@ pub enum BundleError {
 pub struct Roots(Vec<Certificate>);
 
 impl Roots {
-    /// Parses a PEM bundle.
+    /// Parses a PEM bundle. Upstream: `NewPoolFromBytes`.
     ///
     /// # Errors
     ///
     /// Fails if the bundle has no certificates or one that cannot be parsed.
     pub fn from_pem(pem: &[u8]) -> Result<Self, BundleError> {
-        Self::from_der(&pem::certificates(pem).map_err(BundleError::Pem)?)
+        Self::from_der(&pem::certificates(pem))
+    }
+
+    /// Parses a PEM bundle and skips the certificates that cannot be parsed, as clients do. Upstream: `rootCertPool`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no certificate remains.
+    pub fn from_pem_lossy(pem: &[u8]) -> Result<Self, BundleError> {
+        let all = pem::certificates(pem);
+        let roots = Self::parsable(&all);
+        if roots.0.is_empty() { Self::from_der(&all) } else { Ok(roots) }
+    }
+
+    fn parsable(all: &[CertificateDer<'_>]) -> Self {
+        Roots(all.iter().filter_map(|der| Certificate::parse(der).ok()).collect())
     }
 
     /// Parses DER certificates.
@@ -55,11 +68,7 @@ impl Roots {
     /// Returns the system roots, loaded once. Certificates that cannot be parsed are skipped.
     pub fn system() -> Arc<Self> {
         static SYSTEM: OnceLock<Arc<Roots>> = OnceLock::new();
-        let read = || {
-            let all = rustls_native_certs::load_native_certs().certs;
-            Arc::new(Roots(all.iter().filter_map(|der| Certificate::parse(der).ok()).collect()))
-        };
-        SYSTEM.get_or_init(read).clone()
+        SYSTEM.get_or_init(|| Arc::new(Self::parsable(&rustls_native_certs::load_native_certs().certs))).clone()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Certificate> {

@@ -20,8 +20,6 @@ use super::sign::SigningKey;
 pub enum KeyError {
     #[error("data does not contain any valid RSA or ECDSA public keys")]
     None,
-    #[error("not a PEM file: {0}")]
-    Pem(String),
     #[error("{0}")]
     Unusable(String),
 }
@@ -267,24 +265,32 @@ fn verify_p521(point: &[u8], message: &[u8], signature: &[u8]) -> Option<()> {
     key.verify(message, &signature).ok()
 }
 
-/// Returns every public key in a PEM file, from public keys, certificates and private keys.
+/// Returns every public key in a PEM file, from public keys, certificates and private keys. A block that is unusable is
+/// an error only if there is no other key. Upstream: `ParsePublicKeysPEM`.
 pub fn keys_in_pem(pem: &[u8]) -> Result<Vec<PublicKey>, KeyError> {
-    let mut keys = Vec::new();
-    for (kind, der) in sections(pem).map_err(KeyError::Pem)? {
-        let malformed = |e: x509_parser::nom::Err<x509_parser::error::X509Error>| KeyError::Unusable(e.to_string());
-        match kind {
-            SectionKind::PublicKey => {
-                keys.push(PublicKey::from_spki(&SubjectPublicKeyInfo::from_der(&der).map_err(malformed)?.1)?);
+    let (mut keys, mut failure) = (Vec::new(), KeyError::None);
+    for (kind, der) in sections(pem) {
+        match key_in_section(kind, &der) {
+            Ok(key) => keys.extend(key),
+            Err(error) => {
+                tracing::warn!(%error, "skipping a key in a PEM file");
+                failure = error;
             }
-            SectionKind::Certificate => {
-                let certificate = X509Certificate::from_der(&der).map_err(malformed)?.1;
-                keys.push(PublicKey::from_spki(certificate.public_key())?);
-            }
-            SectionKind::RsaPrivateKey | SectionKind::EcPrivateKey | SectionKind::PrivateKey => {
-                keys.push(SigningKey::from_der(kind, &der)?.public().clone());
-            }
-            _ => {}
         }
     }
-    if keys.is_empty() { Err(KeyError::None) } else { Ok(keys) }
+    if keys.is_empty() { Err(failure) } else { Ok(keys) }
+}
+
+fn key_in_section(kind: SectionKind, der: &[u8]) -> Result<Option<PublicKey>, KeyError> {
+    let malformed = |e: x509_parser::nom::Err<x509_parser::error::X509Error>| KeyError::Unusable(e.to_string());
+    Ok(Some(match kind {
+        SectionKind::PublicKey => PublicKey::from_spki(&SubjectPublicKeyInfo::from_der(der).map_err(malformed)?.1)?,
+        SectionKind::Certificate => {
+            PublicKey::from_spki(X509Certificate::from_der(der).map_err(malformed)?.1.public_key())?
+        }
+        SectionKind::RsaPrivateKey | SectionKind::EcPrivateKey | SectionKind::PrivateKey => {
+            SigningKey::from_der(kind, der)?.public().clone()
+        }
+        _ => return Ok(None),
+    }))
 }

@@ -32,7 +32,7 @@ impl SigningKey {
     /// Parses the first private key in a PEM file: RSA (2048 to 4096 bits) or ECDSA (P-256, P-384, P-521), in PKCS#8,
     /// PKCS#1 or SEC 1 format.
     pub fn from_pem(pem: &[u8]) -> Result<Self, KeyError> {
-        for (kind, der) in sections(pem).map_err(KeyError::Pem)? {
+        for (kind, der) in sections(pem) {
             if matches!(kind, SectionKind::RsaPrivateKey | SectionKind::EcPrivateKey | SectionKind::PrivateKey) {
                 return Self::from_der(kind, &der);
             }

@@ -131,6 +131,12 @@ fn concatenated_pem_blocks_are_both_parsed() {
 }
 
 #[test]
+fn damaged_keys_beside_a_good_one_are_skipped() {
+    let file = [P256.replace("MIG", "!"), P256.replace("MIG", "MIH"), RSA_PUBLIC.to_owned()].concat();
+    assert_eq!(keys_in_pem(file.as_bytes()).unwrap().len(), 1);
+}
+
+#[test]
 fn invalid_and_unsupported_keys_are_reported() {
     assert!(matches!(keys_in_pem(b"hello"), Err(KeyError::None)));
     assert!(SigningKey::from_pem(RSA_PUBLIC.as_bytes()).is_err());

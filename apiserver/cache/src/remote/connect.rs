@@ -90,9 +90,9 @@ impl Connect for TlsFiles {
             let read = async |path: &PathBuf| {
                 tokio::fs::read(path).await.map_err(|source| ConnectError::File { path: path.clone(), source })
             };
+            let ca = kuorum_certificates::pem::clean_bundle(&read(&self.ca).await?);
             let identity = Identity::from_pem(read(&self.cert).await?, read(&self.key).await?);
-            let tls =
-                ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(&self.ca).await?)).identity(identity);
+            let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca)).identity(identity);
             let mut tcp = HttpConnector::new();
             tcp.enforce_http(false);
             tcp.set_nodelay(true);

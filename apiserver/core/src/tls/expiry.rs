@@ -8,7 +8,6 @@ use kuorum_apiserver_options::Config;
 use kuorum_certificates::expiry::Expiry;
 use kuorum_certificates::pem;
 use parking_lot::Mutex;
-use rustls_pki_types::pem::SectionKind;
 
 use super::{Certificates, read};
 use crate::clock::unix_now;
@@ -53,9 +52,7 @@ impl Expiries {
 }
 
 fn read_expiry(path: &Path) -> Option<Expiry> {
-    let sections = pem::sections(&read(path).ok()?).ok()?;
-    let certificates = sections.into_iter().filter(|(kind, _)| *kind == SectionKind::Certificate);
-    Expiry::of(path, certificates.map(|(_, der)| der))
+    Expiry::of(path, pem::certificates(&read(path).ok()?))
 }
 
 fn log(expiry: &Expiry, now: i64) {

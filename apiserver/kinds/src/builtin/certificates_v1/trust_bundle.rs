@@ -93,9 +93,6 @@ fn anchor_errors(text: &str) -> Vec<String> {
     if !errors.is_empty() {
         return errors;
     }
-    if !pem::is_unambiguous(text, &blocks) {
-        return vec!["must not contain malformed PEM blocks".to_owned()];
-    }
     let mut positions: HashMap<&[u8], Vec<String>> = HashMap::new();
     for (i, block) in blocks.iter().enumerate() {
         positions.entry(&block.bytes).or_default().push(i.to_string());

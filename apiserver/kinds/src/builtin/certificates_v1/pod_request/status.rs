@@ -108,7 +108,7 @@ fn validate_issued(request: &Request, now: &str, errors: &mut Errors) -> Result<
         }
         summarize(&block.bytes).map_err(|_| invalid("intermediate certificate does not parse as valid X.509"))?;
     }
-    if pem::is_unambiguous(chain, &blocks) { Ok(()) } else { Err(invalid("must not contain malformed PEM blocks")) }
+    Ok(())
 }
 
 fn validate_names(leaf: &Summary, errors: &mut Errors) {
