@@ -1,4 +1,4 @@
-//! The table printer for the `autoscaling/v1` Scale subresource.
+//! The table printers for the `autoscaling/v1` Scale subresource.
 
 use kuorum_schema::api::autoscaling_v1::Scale;
 
@@ -7,6 +7,7 @@ use crate::table::{self, AGE, Column, NAME, TablePrinter};
 const SPEC: &str = "io.k8s.api.autoscaling.v1.ScaleSpec";
 const STATUS: &str = "io.k8s.api.autoscaling.v1.ScaleStatus";
 
+/// The printer for built-in kinds. Upstream: `printScale`.
 pub const TABLE: TablePrinter = TablePrinter::new(
     &[
         Column { format: "", ..NAME },
@@ -22,5 +23,21 @@ pub const TABLE: TablePrinter = TablePrinter::new(
             scale.status().replicas().into(),
             table::age(scale, now),
         ]
+    },
+);
+
+/// The printer for custom resources. Upstream: `getScaleColumnsForVersion`.
+pub const CUSTOM_TABLE: TablePrinter = TablePrinter::new(
+    &[
+        NAME,
+        table::column("Desired", "integer", "Number of desired replicas"),
+        table::column("Available", "integer", "Number of actual replicas"),
+        Column { kind: "date", ..AGE },
+    ],
+    |scale, now| {
+        let scale = Scale::of(scale);
+        // Upstream reads the cells from the JSON, which omits a desired count of zero.
+        let desired = Some(scale.spec().replicas()).filter(|replicas| *replicas != 0);
+        vec![table::name(scale), desired.into(), scale.status().replicas().into(), table::age(scale, now)]
     },
 );

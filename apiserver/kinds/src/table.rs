@@ -91,9 +91,13 @@ pub struct ColumnDefinition<'a> {
     pub priority: i32,
 }
 
+/// Go's zero time, which stands for an unset one.
+pub const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
+
 /// The printer for kinds that define no columns.
 pub const DEFAULT: TablePrinter = TablePrinter::new(&[NAME, CREATED_AT], |object, _| {
-    vec![name(object), object_meta(object).creation_timestamp().into()]
+    let created = object_meta(object).creation_timestamp();
+    vec![name(object), if created.is_empty() { ZERO_TIME } else { created }.into()]
 });
 
 /// For kinds whose only columns are their name and age.
@@ -126,6 +130,11 @@ pub fn name(object: &Value) -> Value {
     object_meta(object).name().into()
 }
 
+/// The name of a class, with a mark if it is the default one.
+pub fn class_name(class: &Value, is_default: bool) -> Value {
+    if is_default { format!("{} (default)", object_meta(class).name()).into() } else { name(class) }
+}
+
 /// The time since the object's creation.
 pub fn age(object: &Value, now_unix: i64) -> Value {
     since(object_meta(object).creation_timestamp(), now_unix).into()
@@ -141,7 +150,7 @@ pub fn since(timestamp: &str, now_unix: i64) -> String {
 
 /// Seconds since 1970 of an RFC 3339 timestamp; `None` where it is unset.
 pub fn unix_seconds(timestamp: &str) -> Option<i64> {
-    if timestamp.is_empty() { None } else { Timestamp::parse(timestamp).ok().map(|t| t.seconds) }
+    if matches!(timestamp, "" | ZERO_TIME) { None } else { Timestamp::parse(timestamp).ok().map(|t| t.seconds) }
 }
 
 /// Formats a map as `a=1,b=2`, or `<none>` if it is empty.
@@ -167,10 +176,18 @@ pub fn join<'a>(list: impl Iterator<Item = &'a str>) -> String {
     out
 }
 
-/// A label selector in kubectl's notation, `<none>` if it selects all or is unset.
+/// A label selector in kubectl's notation, `<none>` if it selects all or is unset. Upstream: `FormatLabelSelector`.
 pub fn label_selector(selector: &LabelSelector) -> String {
-    let selector = crate::label_selector::to_string(selector);
-    if selector.is_empty() { "<none>".to_owned() } else { selector }
+    match valid_selector(selector) {
+        Some(text) if text.is_empty() => "<none>".to_owned(),
+        Some(text) => text,
+        None => "<error>".to_owned(),
+    }
+}
+
+/// A label selector in kubectl's notation, or `None` if it is invalid, as that of an old object may be.
+pub fn valid_selector(selector: &LabelSelector) -> Option<String> {
+    crate::label_selector::is_valid(selector).then(|| crate::label_selector::to_string(selector))
 }
 
 /// An int-or-string (or any scalar) as text.
@@ -212,3 +229,6 @@ pub fn format_bool(value: &Value) -> Value {
 pub fn quantity(value: &Value) -> String {
     crate::quantities::quantity(value).map_or_else(|| "0".to_owned(), |q| q.to_string())
 }
+
+#[cfg(test)]
+mod tests;

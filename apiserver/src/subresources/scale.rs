@@ -49,7 +49,7 @@ pub async fn handle(
     verb: Verb,
     payload: Payload,
 ) -> Result<Response, ApiError> {
-    let kind = scale_kind()?;
+    let kind = scale_kind(request.kind)?;
     if verb == Verb::Get {
         let objects = ObjectStorage::new(request)?;
         let current = objects.decode(crate::verbs::get::find(&objects).await?)?;
@@ -263,11 +263,12 @@ fn scale_response(
 }
 
 /// Builds the Scale kind, which is not in the registry because it is not a resource.
-fn scale_kind() -> Result<Arc<Kind>, ApiError> {
+fn scale_kind(parent: &Kind) -> Result<Arc<Kind>, ApiError> {
     let schema = kuorum_schema::catalog()
         .kind("autoscaling", "v1", "Scale")
         .ok_or_else(|| ApiError::internal("the catalog has no autoscaling/v1 Scale"))?;
-    let hooks = Hooks { table: Some(kuorum_kinds::scale::TABLE), ..Hooks::NONE };
+    let table = if parent.custom.is_some() { kuorum_kinds::scale::CUSTOM_TABLE } else { kuorum_kinds::scale::TABLE };
+    let hooks = Hooks { table: Some(table), ..Hooks::NONE };
     let descriptor = ResourceDescriptor {
         group: "autoscaling",
         version: "v1",

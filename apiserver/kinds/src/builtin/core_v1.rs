@@ -23,6 +23,7 @@ mod service_account;
 mod storage;
 
 use kuorum_schema::Verb;
+use kuorum_schema::features::Release;
 
 use crate::descriptor::{
     Backend, CREATE_GET, DefaultDelete, Deletion, GET_PATCH_UPDATE, PROXY_VERBS, ResourceDescriptor, Subresource,
@@ -125,6 +126,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         ],
         fields: node::FIELDS,
         hooks: untyped!(node::HOOKS),
+        changes: &[(Release::new(36), node::print_architecture)],
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -261,6 +263,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
             role: SubresourceRole::Action,
         }],
         hooks: untyped!(service_account::HOOKS),
+        changes: &[(Release::new(35), service_account::drop_secrets_column)],
         ..NAMESPACED
     },
     ResourceDescriptor {

@@ -101,9 +101,11 @@ impl PrinterColumn {
                 None => (number.as_f64().unwrap_or_default() as i64).into(),
             },
             ("number", Value::Number(_)) | ("boolean", Value::Bool(_)) => value.clone(),
+            ("date", Value::String(text)) if matches!(text.as_str(), "" | "null" | table::ZERO_TIME) => {
+                "<unknown>".into()
+            }
             ("date", Value::String(text)) => match Timestamp::parse(text) {
                 Ok(then) => human_duration(now_unix - then.seconds).into(),
-                Err(_) if matches!(text.as_str(), "" | "null") => "<unknown>".into(),
                 Err(_) => "<invalid>".into(),
             },
             _ => Value::Null,
@@ -133,7 +135,7 @@ mod tests {
     #[test]
     fn cells_by_type() {
         let object = json!({"s": "x", "i": 3, "f": 2.5, "b": true, "l": [1, "a"], "t": "1970-01-01T00:00:10Z", "n": null,
-                "h": {"a": "<b>"}});
+                "h": {"a": "<b>"}, "z": table::ZERO_TIME});
         for (kind, path, cell) in [
             ("string", ".s", json!("x")),
             ("string", ".i", json!("3")),
@@ -150,6 +152,7 @@ mod tests {
             ("number", ".f", json!(2.5)),
             ("boolean", ".b", json!(true)),
             ("date", ".t", json!("30s")),
+            ("date", ".z", json!("<unknown>")),
             ("date", ".s", json!("<invalid>")),
             ("string", ".none", json!(null)),
         ] {

@@ -58,7 +58,7 @@ fn format_availability(service: &APIService) -> String {
     let condition = service.status().conditions().iter().find(|c| c.r#type() == "Available");
     match condition {
         None => "Unknown".to_owned(),
-        Some(c) if c.status() == "True" => "True".to_owned(),
+        Some(c) if c.status() == "True" || c.reason().is_empty() => c.status().to_owned(),
         Some(c) => format!("{} ({})", c.status(), c.reason()),
     }
 }

@@ -41,8 +41,8 @@ fn format_controller(object: &ControllerRevision) -> String {
     };
     let kind = owner.kind().to_lowercase();
     match owner.api_version().split_once('/') {
-        Some((group, _)) => format!("{kind}.{group}/{}", owner.name()),
-        None => format!("{kind}/{}", owner.name()),
+        Some((group, _)) if !group.is_empty() => format!("{kind}.{}/{}", group.to_lowercase(), owner.name()),
+        _ => format!("{kind}/{}", owner.name()),
     }
 }
 

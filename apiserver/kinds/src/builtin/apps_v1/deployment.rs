@@ -57,7 +57,7 @@ const TABLE: TablePrinter<Deployment> = TablePrinter::new(
             table::age(deployment, now),
             names,
             images,
-            table::label_selector(deployment.spec().selector()).into(),
+            table::valid_selector(deployment.spec().selector()).as_deref().unwrap_or("<invalid>").into(),
         ]
     },
 );

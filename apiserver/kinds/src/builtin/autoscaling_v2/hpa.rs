@@ -61,6 +61,17 @@ fn cells(hpa: &Hpa, now: i64) -> Vec<Value> {
     ]
 }
 
+/// Whether `status` has the source that `spec` names, even if that holds no value.
+fn is_reported(spec: &MetricSpec, status: &MetricStatus) -> bool {
+    match spec.r#type() {
+        "External" => status.external().is_object(),
+        "Pods" => status.pods().is_object(),
+        "Object" => status.object().is_object(),
+        "Resource" => status.resource().is_object(),
+        _ => status.container_resource().is_object(),
+    }
+}
+
 /// Upstream: `formatHPAMetrics`.
 fn format_metrics(hpa: &Hpa) -> String {
     let specs = hpa.spec().metrics();
@@ -94,10 +105,13 @@ fn format_metric(spec: &MetricSpec, status: &MetricStatus) -> String {
         }
         _ => return "<unknown type>".to_owned(),
     };
-    let format_value = |value: &Value| if value.is_null() { "<unknown>".to_owned() } else { table::quantity(value) };
-    let average = target.average_value().is_some();
+    let format_value = |value: &Value| if value.is_null() { "<nil>".to_owned() } else { table::quantity(value) };
+    let average = target.average_value().is_some() || spec.r#type() == "Pods";
+    let is_marked = average && matches!(spec.r#type(), "External" | "Object");
     let key = if average { MetricTarget::AVERAGE_VALUE } else { MetricTarget::VALUE };
-    let values = format!("{}/{}", format_value(&current[key]), format_value(&target[key]));
+    let is_unknown = !is_reported(spec, status) || is_marked && current[key].is_null();
+    let measured = if is_unknown { "<unknown>".to_owned() } else { format_value(&current[key]) };
+    let values = format!("{measured}/{}", format_value(&target[key]));
     match name {
         Some(name) if average => format!("{name}: {values}"),
         Some(name) => {
@@ -105,7 +119,7 @@ fn format_metric(spec: &MetricSpec, status: &MetricStatus) -> String {
             let now = percent(current.average_utilization(), "<unknown>");
             format!("{name}: {now}/{}", percent(target.average_utilization(), "<auto>"))
         }
-        None if average && spec.r#type() != "Pods" => format!("{values} (avg)"),
+        None if is_marked => format!("{values} (avg)"),
         None => values,
     }
 }

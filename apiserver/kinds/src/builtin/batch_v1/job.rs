@@ -62,7 +62,9 @@ const TABLE: TablePrinter<Job> = TablePrinter::new(
 );
 
 fn format_status(job: &Job) -> &'static str {
-    let has = |kind| job_status::is_condition_true(job, kind);
+    let has = |kind: &str| {
+        job.status().conditions().iter().find(|c| c.r#type() == kind).is_some_and(|c| c.status() == "True")
+    };
     match () {
         () if has("Complete") => "Complete",
         () if has("Failed") => "Failed",

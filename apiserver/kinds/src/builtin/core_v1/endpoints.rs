@@ -49,7 +49,7 @@ fn format_endpoints(endpoints: &Endpoints) -> String {
             );
         }
     }
-    if all.is_empty() {
+    if endpoints.subsets().is_empty() {
         return "<none>".to_owned();
     }
     table::abbreviated(all.iter().map(String::as_str), TABLE_ADDRESSES_MAX)

@@ -79,7 +79,6 @@ fn format_source(event: &Event) -> String {
         or(event.source().host(), event.reporting_instance()),
     ) {
         (component, "") => component.to_owned(),
-        ("", instance) => instance.to_owned(),
         (component, instance) => format!("{component}, {instance}"),
     }
 }

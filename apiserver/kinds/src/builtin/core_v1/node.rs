@@ -9,7 +9,7 @@ use kuorum_schema::features::Features;
 use kuorum_schema::names;
 
 use super::node_annotations;
-use crate::descriptor::SelectableField;
+use crate::descriptor::{ResourceDescriptor, SelectableField};
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::internal;
@@ -52,16 +52,23 @@ const TABLE: TablePrinter<Node> = TablePrinter::new(
         table::field("Kernel-Version", "string", INFO, "kernelVersion").wide(),
         table::field("Container-Runtime", "string", INFO, "containerRuntimeVersion").wide(),
     ],
-    cells,
+    |node, now| cells(node, "", now),
 );
 
+/// Adds the architecture to the kernel version in tables.
+pub fn print_architecture(descriptor: &mut ResourceDescriptor) {
+    descriptor.hooks.table = Some(TablePrinter::new(TABLE.columns, |node, now| {
+        let node = Node::of(node);
+        cells(node, node.status().node_info().architecture(), now)
+    }));
+}
+
 /// Upstream: `printNode`.
-fn cells(node: &Node, now: i64) -> Vec<Value> {
+fn cells(node: &Node, architecture: &str, now: i64) -> Vec<Value> {
     let info = node.status().node_info();
     let or_unknown = |value: &str| if value.is_empty() { "<unknown>".to_owned() } else { value.to_owned() };
     let mut kernel = or_unknown(info.kernel_version());
-    let architecture = info.architecture();
-    if !info.kernel_version().is_empty() && !architecture.is_empty() {
+    if !architecture.is_empty() {
         kernel = format!("{kernel} ({architecture})");
     }
     vec![
@@ -112,7 +119,7 @@ fn format_roles(node: &Node) -> String {
 
 fn format_address(node: &Node, kind: &str) -> Value {
     let address = node.status().addresses().iter().find(|a| a.r#type() == kind);
-    table::or_none(address.map_or("", |a| a.address()))
+    address.map_or("<none>", |a| a.address()).into()
 }
 
 fn default(node: &mut Node) {

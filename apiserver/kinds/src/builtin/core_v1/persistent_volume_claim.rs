@@ -55,7 +55,7 @@ fn cells(claim: &PersistentVolumeClaim, now: i64) -> Vec<Value> {
         if bound { table::quantity(capacity).into() } else { "".into() },
         if bound { storage::format_access_modes(claim.status().access_modes()).into() } else { "".into() },
         storage::class(claim).into(),
-        table::or_unset(claim.spec().volume_attributes_class_name().unwrap_or_default()),
+        claim.spec().volume_attributes_class_name().unwrap_or("<unset>").into(),
         table::age(claim, now),
         table::or_unset(claim.spec().volume_mode().unwrap_or_default()),
     ]

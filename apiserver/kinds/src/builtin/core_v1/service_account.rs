@@ -1,19 +1,31 @@
-//! Strategy hooks and warnings for ServiceAccount.
+//! Strategy hooks, warnings and table printer for ServiceAccount.
 
 use kuorum_schema::api::core_v1::{ObjectReference, ServiceAccount};
 
+use crate::descriptor::ResourceDescriptor;
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
-use crate::table;
+use crate::table::{self, AGE, NAME, TablePrinter};
 
 pub const HOOKS: Hooks<ServiceAccount> = Hooks {
     prepare_create: Some(|account, _| clean_secret_references(account)),
     prepare_update: Some(|new, _, _| clean_secret_references(new)),
-    table: Some(table::name_and_age()),
+    table: Some(TABLE),
     warnings: Some(warnings),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
     ..Hooks::NONE
 };
+
+const TABLE: TablePrinter<ServiceAccount> = TablePrinter::new(
+    &[NAME, table::field("Secrets", "string", "io.k8s.api.core.v1.ServiceAccount", "secrets"), AGE],
+    |account, now| vec![table::name(account), account.secrets().len().into(), table::age(account, now)],
+);
+
+/// Removes the number of Secrets from tables.
+pub fn drop_secrets_column(descriptor: &mut ResourceDescriptor) {
+    descriptor.hooks.table =
+        Some(TablePrinter::new(&[NAME, AGE], |account, now| vec![table::name(account), table::age(account, now)]));
+}
 
 /// Deprecated annotation that restricts an account's pods to the Secrets that it lists.
 const MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";

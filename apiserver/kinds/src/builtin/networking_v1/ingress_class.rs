@@ -1,8 +1,10 @@
 //! Defaulting, validation and table printer for IngressClass.
 
+use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::TypedLocalObjectReference;
 use kuorum_schema::api::networking_v1::{IngressClass, IngressClassParametersReference, IngressClassSpec};
 
+use crate::descriptor::ResourceDescriptor;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
@@ -26,15 +28,27 @@ const TABLE: TablePrinter<IngressClass> = TablePrinter::new(
         table::column("Parameters", "string", "A reference to a resource with additional parameters"),
         AGE,
     ],
-    |class, now| {
-        vec![
-            table::name(class),
-            class.spec().controller().into(),
-            format_parameters(class).into(),
-            table::age(class, now),
-        ]
-    },
+    |class, now| cells(class, false, now),
 );
+
+/// Marks the default class in tables.
+pub fn print_default(descriptor: &mut ResourceDescriptor) {
+    descriptor.hooks.table = Some(TablePrinter::new(TABLE.columns, |class, now| {
+        let class = IngressClass::of(class);
+        let annotation = class.metadata().annotations().get("ingressclass.kubernetes.io/is-default-class");
+        cells(class, annotation == Some("true"), now)
+    }));
+}
+
+/// Upstream: `printIngressClass`.
+fn cells(class: &IngressClass, is_default: bool, now: i64) -> Vec<Value> {
+    vec![
+        table::class_name(class, is_default),
+        class.spec().controller().into(),
+        format_parameters(class).into(),
+        table::age(class, now),
+    ]
+}
 
 fn format_parameters(class: &IngressClass) -> String {
     let reference = class.spec().parameters();

@@ -31,14 +31,14 @@ fn format_parent(address: &IPAddress) -> String {
     if !reference.is_object() {
         return "<none>".to_owned();
     }
-    let mut rendered = reference.resource().to_owned();
-    for part in [reference.group()].into_iter().filter(|p| !p.is_empty()) {
-        rendered = format!("{rendered}.{part}");
+    let resource = match reference.group() {
+        "" => reference.resource().to_lowercase(),
+        group => format!("{}.{group}", reference.resource()).to_lowercase(),
+    };
+    match reference.namespace() {
+        "" => format!("{resource}/{}", reference.name()),
+        namespace => format!("{resource}/{namespace}/{}", reference.name()),
     }
-    for part in [reference.namespace(), reference.name()].into_iter().filter(|p| !p.is_empty()) {
-        rendered = format!("{rendered}/{part}");
-    }
-    rendered
 }
 
 /// Upstream: `validateIPAddressParentReference`.

@@ -40,10 +40,8 @@ const TABLE: TablePrinter<StorageClass> = TablePrinter::new(
     ],
     |class, now| {
         let or = |value: Option<&str>, default: &str| value.filter(|value| !value.is_empty()).unwrap_or(default).into();
-        let name = class.metadata().name();
-        let name = if is_default(class) { format!("{name} (default)") } else { name.to_owned() };
         vec![
-            name.into(),
+            table::class_name(class, is_default(class)),
             class.provisioner().into(),
             or(class.reclaim_policy(), "Delete"),
             or(class.volume_binding_mode(), "Immediate"),

@@ -1,6 +1,6 @@
 //! The table printer for Pod. The STATUS column shows the most significant container state. Upstream: `printPod`.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::api::core_v1::{Container, ContainerStateTerminated, ContainerStatus, Pod, PodCondition, PodIP};
 use kuorum_schema::api::meta_v1::TableRowCondition;
@@ -79,9 +79,10 @@ fn format_readiness_gates(pod: &Pod) -> Value {
     if gates.is_empty() {
         return "<none>".into();
     }
-    let fulfilled: HashSet<&str> =
-        pod.status().conditions().iter().filter(|c| c.status() == "True").map(PodCondition::r#type).collect();
-    let met = gates.iter().filter(|gate| fulfilled.contains(gate.condition_type())).count();
+    // The first condition of each type counts.
+    let statuses: HashMap<&str, &str> =
+        pod.status().conditions().iter().rev().map(|c| (c.r#type(), c.status())).collect();
+    let met = gates.iter().filter(|gate| statuses.get(gate.condition_type()) == Some(&"True")).count();
     format!("{met}/{}", gates.len()).into()
 }
 
@@ -89,8 +90,12 @@ fn sidecars(pod: &Pod) -> HashSet<&str> {
     pod.spec().init_containers().iter().filter(|c| c.restart_policy() == Some("Always")).map(Container::name).collect()
 }
 
-fn condition_is_true(pod: &Pod, kind: &str) -> bool {
-    pod.status().conditions().iter().any(|c| c.r#type() == kind && c.status() == "True")
+fn is_ready(pod: &Pod) -> bool {
+    pod.status().conditions().iter().any(|c| c.r#type() == "Ready" && c.status() == "True")
+}
+
+fn is_initialized(pod: &Pod) -> bool {
+    pod.status().conditions().iter().find(|c| c.r#type() == "Initialized").is_some_and(|c| c.status() == "True")
 }
 
 struct PodSummary {
@@ -120,9 +125,9 @@ impl PodSummary {
         if pod.status().conditions().iter().any(gated) {
             summary.reason = "SchedulingGated".to_owned();
         }
-        let initializing = summary.scan_init_containers(pod);
-        if !initializing || condition_is_true(pod, "Initialized") {
-            summary.scan_containers(pod);
+        let unfinished = summary.scan_init_containers(pod);
+        if unfinished.is_none() || is_initialized(pod) {
+            summary.scan_containers(pod, unfinished);
         }
         if pod.metadata().deletion_timestamp().is_some() {
             if pod.status().reason() == "NodeLost" {
@@ -134,9 +139,9 @@ impl PodSummary {
         summary
     }
 
-    /// Returns whether an init container is still running or has failed. In that case `restarts` covers all init
-    /// containers.
-    fn scan_init_containers(&mut self, pod: &Pod) -> bool {
+    /// Returns the position of the first init container that is still running or has failed. `restarts` covers the init
+    /// containers up to that one.
+    fn scan_init_containers(&mut self, pod: &Pod) -> Option<usize> {
         let declared = pod.spec().init_containers();
         let sidecars = sidecars(pod);
         self.containers += declared.iter().filter(|c| c.restart_policy() == Some("Always")).count();
@@ -158,16 +163,17 @@ impl PodSummary {
             } else {
                 format!("Init:{i}/{}", declared.len())
             };
-            return true;
+            return Some(i);
         }
-        false
+        None
     }
 
-    fn scan_containers(&mut self, pod: &Pod) {
+    fn scan_containers(&mut self, pod: &Pod, unfinished_init: Option<usize>) {
         // From here on only the restarts of sidecars and main containers count.
         (self.restarts, self.last_restart) = (0, None);
         let sidecars = sidecars(pod);
-        for status in pod.status().init_container_statuses() {
+        for status in pod.status().init_container_statuses().iter().take(unfinished_init.map_or(usize::MAX, |i| i + 1))
+        {
             if sidecars.contains(status.name()) {
                 self.count_restarts(status);
             }
@@ -192,7 +198,7 @@ impl PodSummary {
         // The pod is not completed while any container is still running, or if one has failed.
         if self.reason == "Completed" {
             match first_failure {
-                _ if any_running && condition_is_true(pod, "Ready") => self.reason = "Running".to_owned(),
+                _ if any_running && is_ready(pod) => self.reason = "Running".to_owned(),
                 Some(failure) => self.reason = exit_reason(failure),
                 None if any_running => self.reason = "NotReady".to_owned(),
                 None => {}
