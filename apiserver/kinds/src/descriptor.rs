@@ -148,6 +148,8 @@ pub struct ResourceDescriptor {
     pub return_deleted_object: bool,
     /// The warning sent with every request for the kind.
     pub deprecation: Option<&'static str>,
+    /// The first release that sends `deprecation`. Upstream: `IsDeprecated`.
+    pub deprecated_since: Release,
     /// Builds the error message for a field selector that uses none of `fields`.
     pub unknown_field_error: fn(field: &str) -> String,
     pub hooks: Hooks,
@@ -203,6 +205,7 @@ impl ResourceDescriptor {
         default_delete_warning: None,
         return_deleted_object: false,
         deprecation: None,
+        deprecated_since: Release::OLDEST,
         unknown_field_error: |field| format!("field label not supported: {field}"),
         hooks: Hooks::NONE,
         adapt: None,
@@ -221,6 +224,7 @@ impl ResourceDescriptor {
         for (_, change) in self.changes.iter().filter(|(since, _)| *since <= features.release()) {
             change(&mut self);
         }
+        self.deprecation = self.deprecation.filter(|_| self.deprecated_since <= features.release());
         if let Some(adapt) = self.adapt {
             adapt(&mut self, features);
         }

@@ -9,24 +9,20 @@ use crate::descriptor::ResourceDescriptor;
 pub const KINDS: &[ResourceDescriptor] = &[
     ResourceDescriptor {
         until: Some(Release::new(39)),
-        changes: &[(Release::new(37), |policies| {
-            policies.hash_version = None;
-            policies.deprecation = Some(
-                "admissionregistration.k8s.io/v1beta1 MutatingAdmissionPolicy is deprecated in v1.37+, unavailable in \
-                 v1.40+; use admissionregistration.k8s.io/v1 MutatingAdmissionPolicy",
-            );
-        })],
+        deprecated_since: Release::new(37),
+        deprecation: Some(
+            "admissionregistration.k8s.io/v1beta1 MutatingAdmissionPolicy is deprecated in v1.37+, unavailable in \
+             v1.40+; use admissionregistration.k8s.io/v1 MutatingAdmissionPolicy",
+        ),
         ..MUTATING_POLICY.in_version("v1beta1")
     },
     ResourceDescriptor {
         until: Some(Release::new(39)),
-        changes: &[(Release::new(37), |bindings| {
-            bindings.hash_version = None;
-            bindings.deprecation = Some(
-                "admissionregistration.k8s.io/v1beta1 MutatingAdmissionPolicyBinding is deprecated in v1.37+, \
-                 unavailable in v1.40+; use admissionregistration.k8s.io/v1 MutatingAdmissionPolicyBinding",
-            );
-        })],
+        deprecated_since: Release::new(37),
+        deprecation: Some(
+            "admissionregistration.k8s.io/v1beta1 MutatingAdmissionPolicyBinding is deprecated in v1.37+, \
+             unavailable in v1.40+; use admissionregistration.k8s.io/v1 MutatingAdmissionPolicyBinding",
+        ),
         ..MUTATING_BINDING.in_version("v1beta1")
     },
 ];

@@ -9,21 +9,20 @@ use crate::hooks::Hooks;
 
 pub const KINDS: &[ResourceDescriptor] = &[
     ResourceDescriptor {
-        changes: &[(Release::new(37), |descriptor| {
-            descriptor.deprecation = Some(
-                "certificates.k8s.io/v1beta1 ClusterTrustBundle is deprecated in v1.37+, unavailable in v1.40+; use \
-                 certificates.k8s.io/v1 ClusterTrustBundle",
-            );
-        })],
+        deprecated_since: Release::new(37),
+        deprecation: Some(
+            "certificates.k8s.io/v1beta1 ClusterTrustBundle is deprecated in v1.37+, unavailable in v1.40+; use \
+             certificates.k8s.io/v1 ClusterTrustBundle",
+        ),
         ..TRUST_BUNDLE.in_version("v1beta1")
     },
     ResourceDescriptor {
-        changes: &[(Release::new(37), |descriptor| {
-            descriptor.deprecation = Some(
-                "certificates.k8s.io/v1beta1 PodCertificateRequest is deprecated in v1.37+, unavailable in v1.40+; use \
-                 certificates.k8s.io/v1 PodCertificateRequest",
-            );
-        })],
+        deprecated_since: Release::new(37),
+        deprecation: Some(
+            "certificates.k8s.io/v1beta1 PodCertificateRequest is deprecated in v1.37+, unavailable in v1.40+; use \
+             certificates.k8s.io/v1 PodCertificateRequest",
+        ),
+        since: Release::new(35),
         hooks: Hooks {
             from_storage: Some(legacy_key::to_fields),
             to_storage: Some(legacy_key::to_annotations),

@@ -62,7 +62,12 @@ pub const KINDS: &[ResourceDescriptor] = &[
 ];
 
 const fn deprecated(v1: ResourceDescriptor, warning: &'static str) -> ResourceDescriptor {
-    ResourceDescriptor { until: Some(Release::new(37)), deprecation: Some(warning), ..v1.in_version(VERSION) }
+    ResourceDescriptor {
+        until: Some(Release::new(37)),
+        deprecation: Some(warning),
+        deprecated_since: Release::new(35),
+        ..v1.in_version(VERSION)
+    }
 }
 
 /// Converts the fields of a ResourceSlice, ResourceClaim or ResourceClaimTemplate to those of v1.

@@ -9,7 +9,12 @@ const VERSION: &str = "v1beta2";
 
 pub const KINDS: &[ResourceDescriptor] = &[
     deprecated(CLASS, "resource.k8s.io/v1beta2 DeviceClass is deprecated in v1.36+, unavailable in v1.39+"),
-    ResourceDescriptor { until: Some(Release::new(41)), unconditional_update: true, ..TAINT_RULE.in_version(VERSION) },
+    ResourceDescriptor {
+        since: Release::new(36),
+        until: Some(Release::new(41)),
+        unconditional_update: true,
+        ..TAINT_RULE.in_version(VERSION)
+    },
     deprecated(CLAIM, "resource.k8s.io/v1beta2 ResourceClaim is deprecated in v1.36+, unavailable in v1.39+"),
     deprecated(
         TEMPLATE,
@@ -22,5 +27,10 @@ pub const KINDS: &[ResourceDescriptor] = &[
 ];
 
 const fn deprecated(v1: ResourceDescriptor, warning: &'static str) -> ResourceDescriptor {
-    ResourceDescriptor { until: Some(Release::new(38)), deprecation: Some(warning), ..v1.in_version(VERSION) }
+    ResourceDescriptor {
+        until: Some(Release::new(38)),
+        deprecation: Some(warning),
+        deprecated_since: Release::new(36),
+        ..v1.in_version(VERSION)
+    }
 }

@@ -7,6 +7,8 @@ pub mod storage_class;
 mod volume_attachment;
 mod volume_attributes_class;
 
+use kuorum_schema::features::Release;
+
 use kuorum_schema::api::Entries;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
@@ -72,6 +74,8 @@ pub const KINDS: &[ResourceDescriptor] = &[
         singular: "volumeattributesclass",
         return_deleted_object: true,
         short_names: &["vac"],
+        hash_version: Some("v1beta1"),
+        changes: &[(Release::new(36), |classes| classes.hash_version = None)],
         hooks: untyped!(volume_attributes_class::HOOKS),
         ..CLUSTER
     },

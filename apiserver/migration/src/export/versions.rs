@@ -1,7 +1,7 @@
 //! The API version in which an object is exported.
 //!
 //! Front-ends store a kind as v1 even if their release has only its beta version, and kube-apiserver of that release
-//! cannot read v1. Such a kind is exported in the beta version, which every supported release reads.
+//! cannot read v1. Such a kind is exported in the beta version, which every release that serves it reads.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -15,9 +15,8 @@ use kuorum_schema::features::Release;
 /// The version to export, by the prefix of the resource in the store.
 static OLDER_VERSIONS: LazyLock<HashMap<String, Arc<Kind>>> = LazyLock::new(|| {
     let registry = Registry::builtin().expect("the catalog has every built-in kind");
-    let is_always_readable = |kind: &Kind| Release::all().all(|release| kind.descriptor.exists_in(release));
-    let older =
-        registry.iter().filter(|kind| is_always_readable(kind) && !is_always_readable(registry.storage_of(kind)));
+    let predates_v1 = |kind: &Kind| kind.descriptor.since < registry.storage_of(kind).descriptor.since;
+    let older = registry.iter().filter(|kind| predates_v1(kind) && kind.descriptor.exists_in(Release::LATEST));
     older.map(|kind| (kind.storage_prefix.clone(), kind.clone())).collect()
 });
 
