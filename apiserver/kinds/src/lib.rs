@@ -9,6 +9,7 @@
 // Validation errors, and the paths in them.
 pub mod field;
 pub mod path;
+pub mod wording;
 
 // Rules and helpers for values that many kinds have.
 pub mod conditions;

@@ -19,6 +19,7 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::hooks::Context;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
+use kuorum_kinds::wording;
 use kuorum_schema::Value;
 use kuorum_schema::Verb;
 use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata};
@@ -160,7 +161,8 @@ impl<'a> Draft<'a> {
     /// Runs the kind's validation and adds its warnings.
     pub fn validate(&self) -> Result<(), ApiError> {
         let (request, object, old, time) = (self.write.request, &self.object, self.old_value(), now());
-        let errors = match old {
+        let release = request.app.features().release();
+        let mut errors = match old {
             None => request.kind.validate_create(object, &self.context(&time)),
             Some(old) => request.kind.validate_update(object, old, &self.context(&time)),
         };
@@ -169,12 +171,14 @@ impl<'a> Draft<'a> {
                 .kind
                 .warnings(object, old, self.write.subresource, &errors)
                 .into_iter()
+                .filter_map(|warning| wording::reword_warning(warning, release))
                 .for_each(|warning| request.warnings.add(warning));
         }
         if errors.is_empty() {
             return Ok(());
         }
         let (group, ..) = request.kind.descriptor.storage_kind();
+        wording::reword_errors(&mut errors, group, release);
         Err(ApiError::invalid(group, request.kind.name_in_errors(object), object_meta(object).name(), &errors))
     }
 
