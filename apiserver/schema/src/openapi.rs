@@ -6,6 +6,7 @@ mod custom;
 mod definitions;
 mod descriptions;
 mod document;
+mod extensions;
 mod gnostic;
 mod operations;
 mod render;

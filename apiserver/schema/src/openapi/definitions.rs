@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{Map as JsonMap, Value, json};
 
-use super::OpenApiVersion;
 use super::descriptions::{self, Descriptions};
+use super::{OpenApiVersion, extensions};
 use crate::catalog::catalog;
 use crate::features::{Features, Gate};
 use crate::model::{AnyKind, Field, List, MapType, Node, Object, Omit, ScalarKind, Schema};
@@ -22,7 +22,7 @@ pub(super) struct Definitions<'d> {
     pub(super) dialect: OpenApiVersion,
     /// Whether the document contains only custom resources.
     custom: bool,
-    features: Features,
+    pub(super) features: Features,
     pub(super) descriptions: &'d Descriptions,
     done: BTreeMap<String, Value>,
     pending: BTreeSet<String>,
@@ -114,6 +114,9 @@ impl<'d> Definitions<'d> {
         if !kinds.is_empty() {
             schema.insert("x-kubernetes-group-version-kind", kinds.into());
         }
+        if let Some(unions) = extensions::unions(object) {
+            schema.insert("x-kubernetes-unions", unions);
+        }
         if object.map_type() == MapType::Atomic {
             schema.insert("x-kubernetes-map-type", "atomic".into());
         }
@@ -132,6 +135,7 @@ impl<'d> Definitions<'d> {
         {
             keywords.insert("default", default);
         }
+        extensions::add_list_type(definition, field.name(), &mut keywords);
         let strategy = field.patch_strategy().as_str();
         if !strategy.is_empty() {
             keywords.insert("x-kubernetes-patch-strategy", strategy.into());

@@ -1,6 +1,6 @@
 //! Descriptions of the built-in types and their fields, from `catalog/descriptions.json`.
 //!
-//! That file is generated from the `k8s-openapi` crate, for the oldest release that kuorum serves. A type that became
+//! That file is generated from the `k8s-openapi` crate, for the baseline release. A type that became
 //! stable later is described as its beta version was, and a later field by its feature gate.
 
 use std::collections::HashMap;

@@ -96,7 +96,7 @@ fn write_resource(
 ) {
     define_custom(resource, definitions);
     let tag = operations::tag(&resource.group, &resource.version);
-    for path in operations::paths(resource) {
+    for path in operations::paths(resource, definitions.features.release()) {
         writer.write_path(&path.path, &path_item(&path, &tag, definitions, dialect));
     }
 }

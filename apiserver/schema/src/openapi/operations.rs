@@ -5,6 +5,8 @@ use std::fmt::Write;
 use super::definitions::META;
 use super::{Resource, Subresource};
 use crate::Verb;
+use crate::catalog::catalog;
+use crate::features::Release;
 
 /// A parameter of a path or an operation.
 #[derive(Clone, Copy)]
@@ -79,6 +81,51 @@ const DELETE: [Parameter; 5] = [
     ),
 ];
 
+const CONTAINER: Parameter = query("container", "string", "The container. May be omitted if the pod has only one.");
+const COMMAND: Parameter = query("command", "string", "The program, and when repeated its arguments. No shell runs.");
+const PORTS: Parameter = query("ports", "integer", "The ports to forward. A WebSocket request must name them.");
+const PROXY_PATH: Parameter = query("path", "string", "The path to request from the target.");
+const ATTACH: [Parameter; 5] = [
+    CONTAINER,
+    query("stderr", "boolean", "Stream the standard error."),
+    query("stdin", "boolean", "Stream the standard input."),
+    query("stdout", "boolean", "Stream the standard output."),
+    query("tty", "boolean", "Allocate a terminal."),
+];
+const LOG: [Parameter; 10] = [
+    CONTAINER,
+    query("follow", "boolean", "Keep streaming as the log grows."),
+    query("insecureSkipTLSVerifyBackend", "boolean", "Do not verify the kubelet's serving certificate."),
+    query("limitBytes", "integer", "Stop after about this many bytes."),
+    PRETTY,
+    query("previous", "boolean", "Read the log of the container's previous run."),
+    query("sinceSeconds", "integer", "Start this many seconds ago."),
+    query("stream", "string", "The output to read: 'All' (the default), 'Stdout' or 'Stderr'."),
+    query("tailLines", "integer", "Start this many lines before the end."),
+    query("timestamps", "boolean", "Start each line with its time."),
+];
+
+/// Returns the query parameters that all operations of a subresource share.
+fn subresource_options(name: &str) -> Vec<Parameter> {
+    match name {
+        "attach" => ATTACH.to_vec(),
+        "exec" => ATTACH.into_iter().chain([COMMAND]).collect(),
+        "log" => LOG.to_vec(),
+        "portforward" => vec![PORTS],
+        "proxy" => vec![PROXY_PATH],
+        _ => vec![PRETTY],
+    }
+}
+
+/// Returns the methods of a subresource that is proxied to a node or a pod, and none for any other.
+fn connect_methods(name: &str) -> &'static [&'static str] {
+    match name {
+        "attach" | "exec" | "portforward" => &["get", "post"],
+        "proxy" => &["get", "put", "post", "delete", "options", "head", "patch"],
+        _ => &[],
+    }
+}
+
 /// The body of a request.
 pub(super) enum Body {
     /// A definition name, and whether the body is required.
@@ -151,7 +198,7 @@ pub(super) fn tag(group: &str, version: &str) -> String {
     tag
 }
 
-fn capitalize(part: &str, out: &mut String) {
+pub(super) fn capitalize(part: &str, out: &mut String) {
     let mut characters = part.chars();
     out.extend(characters.next().map(|first| first.to_ascii_uppercase()));
     out.push_str(characters.as_str());
@@ -162,8 +209,22 @@ pub(super) fn base_path(group: &str, version: &str) -> String {
     if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") }
 }
 
-/// Returns the paths of a resource.
-pub(super) fn paths(resource: &Resource) -> Vec<Path> {
+/// Returns the paths of a resource, without the list options that `release` lacks.
+pub(super) fn paths(resource: &Resource, release: Release) -> Vec<Path> {
+    let options = catalog().definition(&format!("{META}ListOptions"));
+    let exists = |parameter: &Parameter| {
+        let field = options.as_ref().and_then(|options| options.field(parameter.name));
+        field.is_none_or(|field| field.releases().contains(release))
+    };
+    let mut paths = latest_paths(resource);
+    for path in &mut paths {
+        path.parameters.retain(exists);
+        path.operations.iter_mut().for_each(|operation| operation.parameters.retain(exists));
+    }
+    paths
+}
+
+fn latest_paths(resource: &Resource) -> Vec<Path> {
     let builder = Builder { resource, title: title(&resource.group, &resource.version) };
     let base = base_path(&resource.group, &resource.version);
     let plural = &resource.plural;
@@ -335,62 +396,57 @@ impl Builder<'_> {
     }
 
     fn subresource(&self, path: String, subresource: &Subresource, suffix: &str) -> Path {
-        let kind = &self.resource.kind;
         let name = &subresource.name;
         let mut title = String::new();
         capitalize(name, &mut title);
         title.push_str(suffix);
-        // exec, attach, portforward and proxy are connect subresources, whose kind is an options type.
-        let connects = subresource.kind.ends_with("Options") && name != "log";
+        let mut operations: Vec<Operation> = match connect_methods(name) {
+            [] => {
+                subresource.verbs.iter().filter_map(|verb| self.subresource_verb(*verb, subresource, &title)).collect()
+            }
+            methods => methods.iter().map(|method| self.connect(method, name, &title)).collect(),
+        };
+        for operation in &mut operations {
+            operation.kind = (subresource.group.clone(), subresource.version.clone(), subresource.kind.clone());
+        }
+        let mut parameters = vec![NAME];
+        parameters.extend(self.resource.namespaced.then_some(NAMESPACE));
+        parameters.extend((!suffix.is_empty()).then_some(SUBPATH));
+        parameters.extend(subresource_options(name));
+        parameters.sort_by_key(|parameter| parameter.name);
+        Path { path, parameters, operations }
+    }
+
+    fn subresource_verb(&self, verb: Verb, subresource: &Subresource, title: &str) -> Option<Operation> {
+        let (kind, name) = (&self.resource.kind, &subresource.name);
         let definition = super::definition_of(&subresource.group, &subresource.version, &subresource.kind)
             .unwrap_or_else(|| self.resource.definition());
-        let mut operations = Vec::new();
-        for verb in &subresource.verbs {
-            let mut operation = match *verb {
-                Verb::Get if !connects => {
-                    let text = format!("read {name} of the specified {kind}");
-                    let mut get = self.operation("get", "get", self.id("read", &title), text);
-                    get.parameters = self.get_parameters();
-                    get
-                }
-                Verb::Create if !connects => {
-                    let text = format!("create {name} of a {kind}");
-                    let mut create = self.operation("post", "post", self.id("create", &title), text);
-                    create.parameters = WRITE.to_vec();
-                    create.body = Some(Body::Object(definition.clone(), true));
-                    create.codes = &[201, 202];
-                    create
-                }
-                Verb::Update if !connects => {
-                    let text = format!("replace {name} of the specified {kind}");
-                    self.put(self.id("replace", &title), text, definition.clone())
-                }
-                Verb::Patch if !connects => {
-                    let text = format!("partially update {name} of the specified {kind}");
-                    self.patch(self.id("patch", &title), text)
-                }
-                connecting => {
-                    let (method, word) = match connecting {
-                        Verb::Get => ("get", "Get"),
-                        Verb::Create => ("post", "Post"),
-                        Verb::Update => ("put", "Put"),
-                        Verb::Patch => ("patch", "Patch"),
-                        Verb::Delete => ("delete", "Delete"),
-                        _ => continue,
-                    };
-                    let id = self.id("connect", &title).replacen(&self.title, &format!("{}{word}", self.title), 1);
-                    let text = format!("connect {} requests to {name} of {kind}", word.to_ascii_uppercase());
-                    self.operation(method, "connect", id, text)
-                }
-            };
-            operation.kind = (subresource.group.clone(), subresource.version.clone(), subresource.kind.clone());
-            operation.response =
-                if connects || name == "log" { ResponseBody::Stream } else { ResponseBody::Object(definition.clone()) };
-            operations.push(operation);
-        }
-        let mut parameters = self.path_parameters(true);
-        parameters.extend((!suffix.is_empty()).then_some(SUBPATH));
-        Path { path, parameters, operations }
+        let text = |action| format!("{action} {name} of the specified {kind}");
+        let operation = match verb {
+            Verb::Get => Operation {
+                parameters: self.get_parameters(),
+                ..self.operation("get", "get", self.id("read", title), text("read"))
+            },
+            Verb::Create => Operation {
+                parameters: WRITE.to_vec(),
+                body: Some(Body::Object(definition.clone(), true)),
+                codes: &[201, 202],
+                ..self.operation("post", "post", self.id("create", title), format!("create {name} of a {kind}"))
+            },
+            Verb::Update => self.put(self.id("replace", title), text("replace"), definition.clone()),
+            Verb::Patch => self.patch(self.id("patch", title), text("partially update")),
+            _ => return None,
+        };
+        let response = if name == "log" { ResponseBody::Stream } else { ResponseBody::Object(definition) };
+        Some(Operation { response, ..operation })
+    }
+
+    fn connect(&self, method: &'static str, name: &str, title: &str) -> Operation {
+        let mut with_method = self.title.clone();
+        capitalize(method, &mut with_method);
+        let id = self.id("connect", title).replacen(&self.title, &with_method, 1);
+        let text = format!("connect {} requests to {name} of {}", method.to_ascii_uppercase(), self.resource.kind);
+        Operation { response: ResponseBody::Stream, ..self.operation(method, "connect", id, text) }
     }
 
     /// Describes a deprecated `/watch/` path.

@@ -10,6 +10,8 @@ const PATH: Fields = &[
     ("put", 3, FieldEncoding::Message(operation)),
     ("post", 4, FieldEncoding::Message(operation)),
     ("delete", 5, FieldEncoding::Message(operation)),
+    ("options", 6, FieldEncoding::Message(operation)),
+    ("head", 7, FieldEncoding::Message(operation)),
     ("patch", 8, FieldEncoding::Message(operation)),
     ("parameters", 9, FieldEncoding::Messages(parameter)),
 ];

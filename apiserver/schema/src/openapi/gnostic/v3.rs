@@ -10,6 +10,8 @@ const PATH: Fields = &[
     ("put", 5, FieldEncoding::Message(operation)),
     ("post", 6, FieldEncoding::Message(operation)),
     ("delete", 7, FieldEncoding::Message(operation)),
+    ("options", 8, FieldEncoding::Message(operation)),
+    ("head", 9, FieldEncoding::Message(operation)),
     ("patch", 10, FieldEncoding::Message(operation)),
     ("parameters", 13, FieldEncoding::Messages(parameter)),
 ];
