@@ -45,7 +45,7 @@ impl Scope<'_> {
             self.kinds.iter().map(|(name, kind, schema)| (*name, Ty::from_schema(schema, &|| (*kind).to_owned()))),
         );
         if let Some(Variables(fields)) = self.variables {
-            all.push(("variables", Ty::Fields(fields.clone())));
+            all.push(("variables", Ty::Fields("kubernetes.variables", fields.clone())));
         }
         all
     }
@@ -53,13 +53,14 @@ impl Scope<'_> {
 
 /// Type-checks an expression and returns its result type, or the compilation error.
 pub fn check(source: &str, scope: &Scope) -> Result<Type, String> {
-    let (parsed, checked) = compile(source, scope.variables(), Extensions::Mutations)?;
-    Ok(checked.types[parsed.root.id].to_public())
+    check_type(source, scope, &[])
 }
 
 /// Like [`check`], but also requires one of the `expected` result types, unless that list is empty.
 pub fn check_type(source: &str, scope: &Scope, expected: &[Type]) -> Result<Type, String> {
-    let actual = check(source, scope)?;
+    let (parsed, checked) = compile(source, scope.variables(), Extensions::Mutations)?;
+    let inferred = &checked.types[parsed.root.id];
+    let actual = inferred.to_public();
     if expected.is_empty() || expected.iter().any(|expected| actual.satisfies(expected)) {
         return Ok(actual);
     }
@@ -70,6 +71,8 @@ pub fn check_type(source: &str, scope: &Scope, expected: &[Type]) -> Result<Type
             format!("one of [{}]", names.join(" "))
         }
     };
+    // These two stand for several inferred types.
+    let actual = if matches!(actual, Type::Dyn | Type::Map) { inferred.to_string() } else { actual.to_string() };
     Err(format!("must evaluate to {formatted} but got {actual}"))
 }
 

@@ -81,7 +81,7 @@ impl<'a> Estimator<'a> {
                     return cost;
                 }
                 let has_fields = match self.type_of(&select.operand) {
-                    Ty::Map(_) | Ty::Object(..) | Ty::Fields(_) | Ty::Message(_) => true,
+                    Ty::Map(_) | Ty::Object(..) | Ty::Fields(..) | Ty::Message(_) => true,
                     Ty::Library(name) => !name.starts_with("net."),
                     _ => false,
                 };

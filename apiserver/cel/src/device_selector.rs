@@ -40,7 +40,7 @@ fn device(consumable_capacity: bool) -> Ty {
     if consumable_capacity {
         fields.insert("allowMultipleAllocations".to_owned(), Type::Bool);
     }
-    Ty::Fields(Arc::new(fields))
+    Ty::Fields("kubernetes.DRADevice", Arc::new(fields))
 }
 
 /// Returns the size limit at a path within `device`. Upstream knows none for a domain or capacity that is selected as a

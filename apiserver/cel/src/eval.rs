@@ -5,6 +5,7 @@
 
 mod comprehension;
 mod cost;
+mod mismatch;
 mod operators;
 mod plan;
 #[cfg(test)]
@@ -16,10 +17,10 @@ pub(crate) use self::plan::Plan;
 use crate::ast::{Call, Expr, ListItem, Literal, MapEntry, Node, Struct, operators as names};
 use crate::authorizer::AuthorizationCheck;
 use crate::budget::{Budget, ITEM_STEPS};
-use crate::declarations::Cost;
 use crate::error::Error;
 use crate::functions::{self, format_value};
 use crate::patterns::Patterns;
+use crate::types::Ty;
 use crate::value::{Entries, EvalResult, Map, Text, Value};
 
 const LIST_COST: u64 = 10;
@@ -87,6 +88,9 @@ impl<'a, 'e> Evaluator<'a, 'e> {
             Ok(value) if value.depth() > VALUE_DEPTH_MAX => return Err(too_deep()),
             // Bytes are decoded or copied when they are read, and errors are copied in each iteration of a loop.
             Ok(bytes @ Value::Bytes(_)) => self.budget.spend_steps(bytes.bytes() / 8)?,
+            Ok(Value::Invalid(reason)) => {
+                return self.budget.spend_steps(reason.len() as u64).and(Err(Error::new(&**reason)));
+            }
             Err(Error::Evaluation(reason)) => self.budget.spend_steps(reason.len() as u64 / 8)?,
             _ => {}
         }
@@ -284,12 +288,13 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         for arg in &call.args {
             args.push(self.eval(arg)?);
         }
-        self.apply(&call.function, self.plan.costs[node.id], target.as_ref(), &args)
+        self.apply(&call.function, node.id, target.as_ref(), &args)
     }
 
     /// Calls a function or an operator on values. Not inlined, to keep its locals out of the recursive frames.
     #[inline(never)]
-    fn apply(&self, function: &str, cost: Cost, target: Option<&Value<'a>>, args: &[Value<'a>]) -> EvalResult<'a> {
+    fn apply(&self, function: &str, id: usize, target: Option<&Value<'a>>, args: &[Value<'a>]) -> EvalResult<'a> {
+        let cost = self.plan.costs[id];
         let all: Vec<&Value<'a>> = target.into_iter().chain(args).collect();
         self.budget.spend_steps(all.iter().map(|value| value.read_steps()).sum())?;
         // Charge in advance where possible, so that a call that is too expensive is never made.
@@ -304,6 +309,9 @@ impl<'a, 'e> Evaluator<'a, 'e> {
             (Some(Value::Authorizer(check)), [Value::String(verb)]) if function == "check" => {
                 self.resolver.ok_or_else(Error::no_overload)?.check(check, verb)
             }
+            (Some(Value::List(list)), []) if function == "sum" && list.len() == 0 => {
+                Ok(zero(self.plan.sum_types.get(&id)))
+            }
             _ => functions::call(&functions::FunctionCall {
                 function,
                 target,
@@ -314,6 +322,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         };
         self.spend(result.as_ref().map_or(0, |result| cost::result_cost(cost, result)))?;
         result
+            .map_err(|error| if error == Error::no_overload() { mismatch::no_overload(function, &all) } else { error })
     }
 
     /// Evaluates `&&` or `||`. A decisive operand wins, even over an error in the other.
@@ -361,6 +370,16 @@ fn unwrap_optional_element<'a>(
                 format_value(&value)
             )))
         }
+    }
+}
+
+/// Returns the sum of no items of a type.
+fn zero<'a>(ty: Option<&Ty>) -> Value<'a> {
+    match ty {
+        Some(Ty::Uint) => Value::Uint(0),
+        Some(Ty::Double) => Value::Double(0.0),
+        Some(Ty::Duration) => Value::Duration(0),
+        _ => Value::Int(0),
     }
 }
 

@@ -117,7 +117,8 @@ fn format_truncated(value: &Value<'_>, bytes_left: usize) -> String {
             };
             format!("{{{}}}", format_elements(map.entries(), bytes_left, entry))
         }
-        Value::Time(time) => time::format_timestamp(*time),
+        Value::Time(time, offset) => time::format_timestamp(*time, *offset),
+        Value::Invalid(reason) => reason.to_string(),
         Value::Duration(nanos) => time::format_duration(*nanos),
         Value::Type(name) => (*name).to_owned(),
         Value::Optional(None) => "optional.none()".to_owned(),

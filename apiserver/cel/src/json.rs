@@ -36,7 +36,7 @@ impl Value<'_> {
             Value::Double(value) => kuorum_schema::Number::from_f64(*value).ok_or_else(no_json)?.into(),
             Value::String(text) => (**text).into(),
             Value::Bytes(bytes) => STANDARD.encode(bytes).into(),
-            Value::Time(_) | Value::Duration(_) => crate::functions::format_value(self).into(),
+            Value::Time(..) | Value::Duration(_) => crate::functions::format_value(self).into(),
             Value::Optional(Some(value)) => value.json_at(expected_type, bytes, depth + 1)?,
             Value::List(items) => {
                 items.iter().map(|item| item.json_at(expected_type, bytes, depth + 1)).collect::<Result<_, _>>()?

@@ -77,9 +77,28 @@ fn detailed_syntax_error(source: &str) -> Option<String> {
     if source.len() > EXPLAINED_BYTES_MAX || brackets > DEPTH_MAX || punctuation > PUNCTUATION_MAX {
         return None;
     }
-    let mut errors = cel::parser::Parser::default().enable_optional_syntax(true).parse(source).err()?;
-    errors.errors.truncate(EXPLAINED_ERRORS_MAX);
-    Some(errors.to_string().replace("\n| ", "\n | "))
+    let errors = cel::parser::Parser::default().enable_optional_syntax(true).parse(source).err()?.errors;
+    let errors = errors.iter().take(EXPLAINED_ERRORS_MAX);
+    let lines: Vec<String> =
+        errors.map(|error| format_error(source, byte_offset(source, error.pos), &reword(&error.msg))).collect();
+    Some(lines.join("\n"))
+}
+
+/// Converts a line and a column in characters, which both count from one.
+fn byte_offset(source: &str, (line, column): (isize, isize)) -> usize {
+    let [line, column] = [line, column].map(|number| usize::try_from(number - 1).unwrap_or(0));
+    let start: usize = source.split_inclusive('\n').take(line).map(str::len).sum();
+    source[start..].char_indices().nth(column).map_or(source.len(), |(at, _)| start + at)
+}
+
+/// cel-go has its own message for a keyword in place of a field name.
+fn reword(message: &str) -> String {
+    match message.strip_prefix("Syntax error: no viable alternative at input '.") {
+        Some(keyword @ ("true'" | "false'" | "null'")) => {
+            format!("Syntax error: mismatched input '{keyword} expecting IDENTIFIER")
+        }
+        _ => message.to_owned(),
+    }
 }
 
 /// Formats `ERROR: <input>:1:5: …` with the source line and a caret under the position.
@@ -90,7 +109,7 @@ pub fn format_error(source: &str, offset: usize, message: &str) -> String {
     let column = before[start..].chars().count();
     let snippet = source[start..].split('\n').next().unwrap_or_default().replace('\t', " ");
     let head = format!("ERROR: <input>:{}:{}: {message}", line + 1, column + 1);
-    if snippet.len() > SNIPPET_BYTES_MAX {
+    if source.is_empty() || snippet.len() > SNIPPET_BYTES_MAX {
         return head;
     }
     let wide = |c: Option<char>| c.is_some_and(|c| !c.is_ascii());

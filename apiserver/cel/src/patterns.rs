@@ -35,6 +35,11 @@ pub(crate) fn compile(source: &str, budget: &Budget) -> Result<Regex, Error> {
     Err(Error::new(pattern::check(source).err().unwrap_or_default()))
 }
 
+/// Rejects what only the `regex` crate accepts. The literals of stored expressions are exempt, so that they keep working.
+fn check_syntax(source: &str) -> Result<(), Error> {
+    pattern::check_syntax(source).map_err(|error| Error::new(error.to_string()))
+}
+
 /// The patterns that are literals. Each is compiled on first use, because compiling takes a hundred times as long as
 /// parsing the expression and many are never used.
 pub(crate) struct LiteralPatterns {
@@ -62,7 +67,7 @@ impl LiteralPatterns {
 
     /// Compiles all patterns and returns the first error.
     pub fn first_error(&self) -> Option<Error> {
-        self.by_source.keys().find_map(|source| self.get(source)?.clone().err())
+        self.by_source.keys().find_map(|source| check_syntax(source).err().or_else(|| self.get(source)?.clone().err()))
     }
 
     fn get(&self, source: &str) -> Option<&Result<Regex, Error>> {
@@ -94,7 +99,9 @@ impl<'p> Patterns<'p> {
         }
         let mut computed = self.computed.borrow_mut();
         if !computed.contains_key(source) {
-            computed.insert(source.to_owned(), compile(source, budget)?);
+            let regex = compile(source, budget)?;
+            check_syntax(source)?;
+            computed.insert(source.to_owned(), regex);
         }
         Ok(search(&computed[source]))
     }

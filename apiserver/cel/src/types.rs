@@ -9,6 +9,7 @@ use std::fmt;
 use std::sync::Arc;
 
 pub(crate) use self::names::{TYPES, is_type, type_named};
+pub(crate) use self::public::AUTHORIZER;
 pub use self::public::Type;
 use crate::schema::{Kind, Schema};
 
@@ -42,7 +43,7 @@ pub enum Ty {
     /// equal fields.
     Object(Arc<Schema>, Arc<str>),
     /// An object with explicitly declared fields.
-    Fields(Arc<BTreeMap<String, Type>>),
+    Fields(&'static str, Arc<BTreeMap<String, Type>>),
     /// A message that the expression constructs. Its fields are not checked here.
     Message(&'static str),
 }
@@ -73,9 +74,10 @@ impl Ty {
             Type::Timestamp => Ty::Timestamp,
             Type::Duration => Ty::Duration,
             Type::Quantity => Ty::Library("kubernetes.Quantity"),
+            Type::Authorizer => Ty::Library(AUTHORIZER),
             Type::Map => Ty::map(Ty::String, Ty::Error),
             Type::MapOf(value) => Ty::map(Ty::String, Ty::from_declared(value)),
-            Type::Fields(fields) => Ty::Fields(fields.clone()),
+            Type::Fields(name, fields) => Ty::Fields(name, fields.clone()),
             Type::Object => Ty::Message("Object"),
             Type::Patch => Ty::Message("JSONPatch"),
             Type::List(item) => Ty::list(Ty::from_declared(item)),
@@ -122,7 +124,7 @@ impl Ty {
                 (Ty::String, value) => Type::MapOf(Box::new(value.to_public())),
                 _ => Type::Map,
             },
-            Ty::Fields(fields) => Type::Fields(fields.clone()),
+            Ty::Fields(name, fields) => Type::Fields(name, fields.clone()),
             Ty::Message("Object") => Type::Object,
             Ty::Message("JSONPatch") => Type::Patch,
             Ty::Message(_) => Type::Unchecked,
@@ -147,7 +149,7 @@ impl Ty {
                 | Ty::Optional(_)
                 | Ty::Library(_)
                 | Ty::Object(..)
-                | Ty::Fields(_)
+                | Ty::Fields(..)
                 | Ty::Message(_)
         )
     }
@@ -162,7 +164,7 @@ impl Ty {
             (Ty::Param(a), Ty::Param(b)) => a == b,
             (Ty::Library(a), Ty::Library(b)) | (Ty::Message(a), Ty::Message(b)) => a == b,
             (Ty::Object(a, _), Ty::Object(b, _)) => Arc::ptr_eq(a, b),
-            (Ty::Fields(a), Ty::Fields(b)) => a == b,
+            (Ty::Fields(a, _), Ty::Fields(b, _)) => a == b,
             _ => std::mem::discriminant(self) == std::mem::discriminant(other) && !self.has_payload(),
         }
     }
@@ -177,7 +179,7 @@ impl Ty {
                 | Ty::Param(_)
                 | Ty::Library(_)
                 | Ty::Object(..)
-                | Ty::Fields(_)
+                | Ty::Fields(..)
                 | Ty::Message(_)
         )
     }
@@ -246,9 +248,8 @@ impl fmt::Display for Ty {
             Ty::Optional(value) => return write!(f, "optional_type({value})"),
             Ty::TypeOf(ty) => return write!(f, "type({ty})"),
             Ty::Param(param) => return write!(f, "_var{param}"),
-            Ty::Library(name) | Ty::Message(name) => name,
+            Ty::Library(name) | Ty::Message(name) | Ty::Fields(name, _) => name,
             Ty::Object(_, type_name) => type_name,
-            Ty::Fields(_) => "object",
         })
     }
 }

@@ -5,16 +5,15 @@ pub(crate) mod cidr;
 mod entries;
 pub(crate) mod equality;
 pub(crate) mod semver;
+pub(crate) mod typed;
 
 use std::cmp::Ordering;
 use std::net::IpAddr;
 use std::ops::Deref;
 use std::rc::Rc;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use kuorum_schema::quantity::Quantity;
-use kuorum_schema::time::{Timestamp, parse_duration};
+use kuorum_schema::time::Timestamp;
 use kuorum_schema::url::Url;
 use kuorum_schema::{Map as JsonMap, Value as Json};
 
@@ -45,7 +44,8 @@ pub enum Value<'a> {
     Bytes(Rc<[u8]>),
     List(List<'a>),
     Map(Map<'a>),
-    Time(Timestamp),
+    /// With its offset in seconds east of UTC, which only printing uses.
+    Time(Timestamp, i32),
     /// In nanoseconds.
     Duration(i64),
     Type(&'static str),
@@ -64,6 +64,8 @@ pub enum Value<'a> {
     /// `authorizer`, or an authorization check under construction.
     Authorizer(Rc<AuthorizationCheck>),
     Decision(&'a Decision),
+    /// JSON that does not fit its schema. Reading it fails with this message.
+    Invalid(Rc<str>),
 }
 
 /// A borrowed or shared string.
@@ -97,31 +99,6 @@ pub enum Map<'a> {
 }
 
 impl<'a> Value<'a> {
-    /// Wraps JSON as a value of type `schema`. A value that does not match keeps its JSON type.
-    pub fn from_json(json: &'a Json, schema: &'a Schema) -> Value<'a> {
-        match (json, &schema.kind) {
-            (Json::Null, _) => Value::Null,
-            (Json::Bool(value), _) => Value::Bool(*value),
-            (Json::Number(number), Kind::Double) => Value::Double(number.as_f64().unwrap_or_default()),
-            (Json::Number(number), kind) => match (number.as_i64(), number.as_f64().unwrap_or_default()) {
-                (Some(number), _) => Value::Int(number),
-                // `1.0` is a whole number, too.
-                (None, number) if *kind == Kind::Int && number.fract() == 0.0 => Value::Int(number as i64),
-                (None, number) => Value::Double(number),
-            },
-            (Json::String(text), kind) => typed_text(text, kind).unwrap_or(Value::String(Text::Borrowed(text))),
-            (Json::Array(items), kind) => {
-                let (schema, kind) = match kind {
-                    Kind::List(items, kind) => (&**items, kind),
-                    _ => (&DYNAMIC, &ListKind::Atomic),
-                };
-                Value::List(List::Json { items, schema, kind })
-            }
-            (Json::Object(members), Kind::Object(_) | Kind::Map(_)) => Value::Map(Map::Json { members, schema }),
-            (Json::Object(members), _) => Value::Map(Map::Json { members, schema: &DYNAMIC }),
-        }
-    }
-
     /// JSON without a schema.
     pub fn dynamic(json: &'a Json) -> Value<'a> {
         Value::from_json(json, &DYNAMIC)
@@ -152,7 +129,7 @@ impl<'a> Value<'a> {
             Value::Bytes(_) => "bytes",
             Value::List(_) => "list",
             Value::Map(_) => "map",
-            Value::Time(_) => "google.protobuf.Timestamp",
+            Value::Time(..) => "google.protobuf.Timestamp",
             Value::Duration(_) => "google.protobuf.Duration",
             Value::Type(_) => "type",
             Value::Optional(_) => "optional_type",
@@ -166,6 +143,7 @@ impl<'a> Value<'a> {
             Value::Variables => "kubernetes.variables",
             Value::Authorizer(_) => "kubernetes.authorization.Authorizer",
             Value::Decision(_) => "kubernetes.authorization.Decision",
+            Value::Invalid(_) => "error",
         }
     }
 
@@ -197,6 +175,7 @@ impl<'a> Value<'a> {
         let bytes = match self {
             Value::String(text) => text.len(),
             Value::Bytes(bytes) => bytes.len(),
+            Value::Invalid(reason) => reason.len(),
             Value::Url(url) => url.size(),
             Value::Semver(version) => version.bytes(),
             Value::Authorizer(check) => check.bytes(),
@@ -222,7 +201,7 @@ impl<'a> Value<'a> {
             (Value::Bool(a), Value::Bool(b)) => Some(a.cmp(b)),
             (Value::String(a), Value::String(b)) => Some((**a).cmp(&**b)),
             (Value::Bytes(a), Value::Bytes(b)) => Some(a.cmp(b)),
-            (Value::Time(a), Value::Time(b)) => Some(a.cmp(b)),
+            (Value::Time(a, _), Value::Time(b, _)) => Some(a.cmp(b)),
             (Value::Duration(a), Value::Duration(b)) => Some(a.cmp(b)),
             (Value::Quantity(a), Value::Quantity(b)) => Some(a.cmp(b)),
             (Value::Ip(a), Value::Ip(b)) => Some(a.cmp(b)),
@@ -238,6 +217,11 @@ impl<'a> Value<'a> {
             Value::Double(value) => Some(*value),
             _ => None,
         }
+    }
+
+    /// Turns [`Value::Invalid`] into its error.
+    pub(crate) fn valid(self) -> EvalResult<'a> {
+        if let Value::Invalid(reason) = &self { Err(Error::new(&**reason)) } else { Ok(self) }
     }
 
     pub(crate) fn as_text(&self) -> Result<&str, Error> {
@@ -261,26 +245,6 @@ impl<'a> Value<'a> {
     pub fn as_str(&self) -> Option<&str> {
         self.as_text().ok()
     }
-}
-
-/// Converts a string whose schema format gives it another type.
-fn typed_text<'a>(text: &str, kind: &Kind) -> Option<Value<'a>> {
-    Some(match kind {
-        Kind::Bytes => Value::Bytes(STANDARD.decode(text).ok()?.into()),
-        Kind::Time => Value::Time(Timestamp::parse(text).ok()?),
-        Kind::Date => Value::Time(Timestamp::parse(&format!("{text}T00:00:00Z")).ok()?),
-        Kind::Duration => Value::Duration(parse_duration_nanos(text)?),
-        _ => return None,
-    })
-}
-
-/// A Go duration, which may be negative.
-pub(crate) fn parse_duration_nanos(text: &str) -> Option<i64> {
-    let (sign, digits) = match text.strip_prefix('-') {
-        Some(rest) => (-1, rest),
-        None => (1, text.strip_prefix('+').unwrap_or(text)),
-    };
-    i64::try_from(parse_duration(digits).ok()?.as_nanos()).ok().map(|nanos| sign * nanos)
 }
 
 impl<'a> List<'a> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::ast::{Call, Comprehension, Expr, Literal, Node, Select, operators};
 use crate::declarations::{self, Extensions, Overload};
 use crate::schema::{Kind, field_by_cel_name};
-use crate::types::{Ty, Unifier, type_named};
+use crate::types::{AUTHORIZER, Ty, Unifier, type_named};
 
 /// The results of type checking, indexed by node ID.
 #[derive(Debug)]
@@ -175,7 +175,7 @@ impl<'a> Checker<'a> {
                     None => undefined(self),
                 }
             }
-            Ty::Fields(fields) => match fields.get(field) {
+            Ty::Fields(_, fields) => match fields.get(field) {
                 Some(ty) => Ty::from_declared(ty),
                 None => undefined(self),
             },
@@ -184,7 +184,11 @@ impl<'a> Checker<'a> {
                 Ty::Dyn
             }
             Ty::Dyn | Ty::Any | Ty::Message(_) => Ty::Dyn,
-            Ty::Error => Ty::Error,
+            Ty::Error if self.errors.is_empty() => Ty::Error,
+            Ty::Error => Ty::Dyn,
+            Ty::Library(AUTHORIZER) if field == "requestResource" => {
+                Ty::Library("kubernetes.authorization.ResourceCheck")
+            }
             // cel-go treats these as message types without a descriptor.
             Ty::Library(name) if !name.starts_with("net.") => {
                 self.report(offset, format!("unexpected failed resolution of '{name}'"))

@@ -1,5 +1,7 @@
 //! Compile-time validation of literals that are well-typed but would fail at runtime. Mirrors cel-go's AST validators.
 
+use kuorum_schema::formats::parse_go_duration;
+use kuorum_schema::pattern::check_syntax;
 use kuorum_schema::time::Timestamp;
 
 use super::infer::{CheckError, CheckedTypes};
@@ -8,7 +10,7 @@ use crate::budget::Budget;
 use crate::functions::format::{self, Clause};
 use crate::patterns;
 use crate::types::Ty;
-use crate::value::{TIMESTAMP_RANGE, parse_duration_nanos};
+use crate::value::TIMESTAMP_RANGE;
 
 /// Validates the literals of a well-typed expression. `budget` limits the compilation of its regular expressions.
 pub fn validate(root: &Node, checked: &CheckedTypes, budget: &Budget) -> Vec<CheckError> {
@@ -33,9 +35,9 @@ fn is_valid(function: &str, argument: &Node, budget: &Budget) -> bool {
         _ => return true,
     };
     match function {
-        "duration" => parse_duration_nanos(text).is_some(),
+        "duration" => parse_go_duration(text).is_some(),
         "timestamp" => Timestamp::parse(text).is_ok_and(|time| TIMESTAMP_RANGE.contains(&time.seconds)),
-        "matches" => patterns::compile(text, budget).is_ok(),
+        "matches" => check_syntax(text).is_ok() && patterns::compile(text, budget).is_ok(),
         _ => true,
     }
 }
@@ -105,7 +107,7 @@ fn validate_format_argument(verb: char, value: &Node, checked: &CheckedTypes) ->
     let ty = &checked.types[value.id];
     let fits = match (verb, ty) {
         (_, Ty::Dyn) => true,
-        ('s', Ty::Optional(_) | Ty::Library(_) | Ty::Object(..) | Ty::Fields(_) | Ty::Message(_) | Ty::Any) => false,
+        ('s', Ty::Optional(_) | Ty::Library(_) | Ty::Object(..) | Ty::Fields(..) | Ty::Message(_) | Ty::Any) => false,
         ('s', _) => {
             let mut result = Ok(());
             if matches!(value.expr, Expr::List(_) | Expr::Map(_)) {
@@ -145,6 +147,6 @@ fn type_name(ty: &Ty) -> &str {
         Ty::TypeOf(_) => "type",
         Ty::Library(name) | Ty::Message(name) => name,
         Ty::Object(_, name) => name,
-        Ty::Fields(_) => "object",
+        Ty::Fields(..) => "object",
     }
 }

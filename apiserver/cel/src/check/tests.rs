@@ -20,6 +20,8 @@ fn expressions_have_types() {
         ("'%s has %d'.format(['a', 1]) != ''", ""),
         ("variables.a == 1", ""),
         ("string(variables.a) == 'x'", ""),
+        ("object.?a", "must evaluate to bool but got optional_type(dyn)"),
+        ("variables", "must evaluate to bool but got kubernetes.variables"),
         ("1", "must evaluate to bool but got int"),
         ("'a' + 'b'", "must evaluate to bool but got string"),
         ("[1,2].map(x, x)", "must evaluate to bool but got list(int)"),
@@ -50,6 +52,7 @@ fn errors_point_at_the_source() {
         ("variables.zz == 1", "ERROR: <input>:1:10: undefined field 'zz'\n | variables.zz == 1\n | .........^"),
         ("variables.a == 'x'", "ERROR: <input>:1:13: found no matching overload for '_==_' applied to '(int, string)'"),
         ("1 in [1, 'a']", "ERROR: <input>:1:10: expected type 'int' but found 'string'"),
+        ("'a'.matches('a*+')", "ERROR: <input>:1:13: invalid matches argument"),
         ("has(object)", "ERROR: <input>:1:5: invalid argument to has() macro\n | has(object)\n | ....^"),
     ] {
         let error = check_error(source, &[Type::Bool]);

@@ -152,7 +152,7 @@ fn items<'a, 'r>(
         Value::List(list) if both => Ok(Box::new((0..).map(Value::Int).zip(list.iter().map(Some)))),
         Value::List(list) => Ok(Box::new(list.iter().map(|item| (item, None)))),
         Value::Map(map) => Ok(Box::new(map.entries().map(move |(key, value)| (key, both.then_some(value))))),
-        _ => Err(Error::no_overload()),
+        _ => Err(super::mismatch::not_iterable(range)),
     }
 }
 

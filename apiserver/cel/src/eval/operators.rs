@@ -47,7 +47,8 @@ pub(super) fn negate<'a>(value: &Value<'a>) -> EvalResult<'a> {
 /// Looks up a field, map entry or list item, like cel-go's `refQualify`. Returns `None` if it is absent.
 pub(super) fn lookup<'a>(value: &Value<'a>, key: &Value<'a>, budget: &Budget) -> Result<Option<Value<'a>>, Error> {
     match value {
-        Value::Map(map) | Value::Struct(_, map) => map.get(key, budget),
+        Value::Map(map) | Value::Struct(_, map) => map.get(key, budget)?.map(Value::valid).transpose(),
+        Value::Invalid(reason) => Err(Error::new(&**reason)),
         Value::List(list) => Ok(usize::try_from(list_index(key)?).ok().and_then(|at| list.get(at))),
         Value::Optional(Some(inner)) => lookup(inner, key, budget),
         // Other values have no fields. For example, `oldObject` is null on create.
@@ -121,15 +122,15 @@ fn arithmetic<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>, budget: &Budget)
             };
             result.map(Value::Duration).ok_or_else(|| overflow("integer"))
         }
-        (Value::Time(time), Value::Duration(by)) | (Value::Duration(by), Value::Time(time))
+        (Value::Time(time, offset), Value::Duration(by)) | (Value::Duration(by), Value::Time(time, offset))
             if operator == operators::ADD =>
         {
-            add_duration(*time, *by)
+            add_duration(*time, *offset, *by)
         }
-        (Value::Time(time), Value::Duration(by)) if operator == operators::SUBTRACT => {
-            add_duration(*time, by.saturating_neg())
+        (Value::Time(time, offset), Value::Duration(by)) if operator == operators::SUBTRACT => {
+            add_duration(*time, *offset, by.saturating_neg())
         }
-        (Value::Time(a), Value::Time(b)) if operator == operators::SUBTRACT => {
+        (Value::Time(a, _), Value::Time(b, _)) if operator == operators::SUBTRACT => {
             let nanos = |time: &Timestamp| i128::from(time.seconds) * 1_000_000_000 + i128::from(time.nanos);
             i64::try_from(nanos(a) - nanos(b)).map(Value::Duration).map_err(|_| overflow("integer"))
         }
@@ -137,10 +138,10 @@ fn arithmetic<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>, budget: &Budget)
     }
 }
 
-fn add_duration<'a>(time: Timestamp, by: i64) -> EvalResult<'a> {
+fn add_duration<'a>(time: Timestamp, offset: i32, by: i64) -> EvalResult<'a> {
     let nanos = i64::from(time.nanos) + by % 1_000_000_000;
     let seconds = time.seconds.checked_add(by / 1_000_000_000 + nanos.div_euclid(1_000_000_000));
     let seconds =
         seconds.filter(|seconds| TIMESTAMP_RANGE.contains(seconds)).ok_or_else(|| Error::new("timestamp overflow"))?;
-    Ok(Value::Time(Timestamp { seconds, nanos: nanos.rem_euclid(1_000_000_000) as u32 }))
+    Ok(Value::Time(Timestamp { seconds, nanos: nanos.rem_euclid(1_000_000_000) as u32 }, offset))
 }

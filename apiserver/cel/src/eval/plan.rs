@@ -1,6 +1,6 @@
 //! What the evaluator needs to know about an expression, worked out once for all its evaluations.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use crate::ast::{Expr, Node};
 use crate::check::infer::CheckedTypes;
@@ -18,6 +18,8 @@ pub(crate) struct Plan {
     pub constant: Vec<bool>,
     /// The expression's literal regular expressions.
     pub patterns: LiteralPatterns,
+    /// The result type of each call of `sum`, by node ID. An empty list does not show it.
+    pub sum_types: HashMap<usize, Ty>,
 }
 
 impl Plan {
@@ -26,7 +28,13 @@ impl Plan {
         mark_constants(&parsed.root, checked, &comprehension_variables(&parsed.root), &mut constant);
         let patterns = LiteralPatterns::collect(&parsed.root);
         let costs = checked.calls.iter().map(|overloads| Cost::at_runtime(overloads)).collect();
-        Plan { root: parsed.root, costs, constant, patterns }
+        let mut sum_types = HashMap::new();
+        parsed.root.visit(&mut |node| {
+            if matches!(&node.expr, Expr::Call(call) if call.function == "sum") {
+                sum_types.insert(node.id, checked.types[node.id].clone());
+            }
+        });
+        Plan { root: parsed.root, costs, constant, patterns, sum_types }
     }
 }
 

@@ -229,7 +229,7 @@ fn format_element(value: &Value<'_>) -> Result<String, String> {
         Value::Bytes(_) => format!("b{}", gofmt::quote(&format_value(value))),
         Value::Double(number) if number.is_finite() => format!("{number:.DEFAULT_PRECISION$}"),
         Value::Double(_) => gofmt::quote(&format_value(value)),
-        Value::Time(_) => format!("timestamp({})", gofmt::quote(&format_value(value))),
+        Value::Time(..) => format!("timestamp({})", gofmt::quote(&format_value(value))),
         Value::Duration(_) => format!("duration({})", gofmt::quote(&format_value(value))),
         Value::List(list) => {
             let items: Vec<String> = list.iter().map(|item| format_element(&item)).collect::<Result<_, _>>()?;

@@ -85,7 +85,7 @@ fn optional_method<'a>(value: Option<&Value<'a>>, function: &str, arguments: &[V
 fn list_method<'a>(list: &List<'a>, function: &str, arguments: &[Value<'a>], budget: &Budget) -> EvalResult<'a> {
     let index = |index: Option<usize>| Ok(Value::Int(index.map_or(-1, |index| index as i64)));
     if function != "slice" {
-        list.iter().try_for_each(|item| budget.spend_steps(item.read_steps()))?;
+        list.iter().try_for_each(|item| budget.spend_steps(item.valid()?.read_steps()))?;
     }
     match (function, arguments) {
         ("join", rest) => join(list, rest.first(), budget),

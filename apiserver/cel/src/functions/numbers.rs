@@ -46,7 +46,7 @@ fn to_int<'a>(value: &Value<'a>) -> EvalResult<'a> {
         Value::Double(number) if number.abs() < i64::MAX as f64 => Ok(Value::Int(*number as i64)),
         Value::Double(_) => Err(overflow()),
         Value::String(text) => text.parse().map(Value::Int).map_err(|_| conversion_error("int")),
-        Value::Time(time) => Ok(Value::Int(time.seconds)),
+        Value::Time(time, _) => Ok(Value::Int(time.seconds)),
         Value::Duration(nanos) => Ok(Value::Int(*nanos)),
         _ => Err(Error::no_overload()),
     }

@@ -98,7 +98,7 @@ fn convert<'a>(value: &Value<'a>) -> EvalResult<'a> {
         | Value::Int(_)
         | Value::Uint(_)
         | Value::Double(_)
-        | Value::Time(_)
+        | Value::Time(..)
         | Value::Duration(_)
         | Value::Url(_)
         | Value::Ip(_)
@@ -147,14 +147,16 @@ fn index_of<'a>(function: &str, text: &str, part: &str, from: &[Value<'a>]) -> E
 
 fn substring<'a>(text: &str, start: i64, end: &[Value<'a>]) -> EvalResult<'a> {
     let length = text.chars().count() as i64;
-    let end = end.first().map_or(Ok(length), Value::as_int)?;
+    let end = match end.first().map(Value::as_int).transpose()? {
+        Some(end) if start > end => {
+            return Err(Error::new(format!("invalid substring range. start: {start}, end: {end}")));
+        }
+        end => end.unwrap_or(length),
+    };
     for at in [start, end] {
         if !(0..=length).contains(&at) {
             return Err(Error::new(format!("index out of range: {at}")));
         }
-    }
-    if start > end {
-        return Err(Error::new(format!("invalid substring range. start: {start}, end: {end}")));
     }
     Ok(Value::text(text.chars().skip(start as usize).take((end - start) as usize).collect::<String>()))
 }

@@ -1,12 +1,14 @@
 //! Timestamp and duration functions.
 
+use kuorum_schema::formats::parse_go_duration;
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::time_zones;
 
 use super::FunctionCall;
 use super::numbers::conversion_error;
 use crate::error::Error;
-use crate::value::{EvalResult, TIMESTAMP_RANGE, Value, parse_duration_nanos};
+use crate::value::typed::utc_offset;
+use crate::value::{EvalResult, TIMESTAMP_RANGE, Value};
 
 const SECOND: i64 = 1_000_000_000;
 const DAY_SECONDS: i64 = 86_400;
@@ -14,14 +16,16 @@ const DAY_SECONDS: i64 = 86_400;
 pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
     match (call.target, call.function, call.arguments) {
         (None, "timestamp", [Value::String(text)]) => Some(
-            Timestamp::parse(text).map_err(|_| conversion_error("google.protobuf.Timestamp")).and_then(within_range),
+            Timestamp::parse(text)
+                .map_err(|_| conversion_error("google.protobuf.Timestamp"))
+                .and_then(|time| within_range(time, utc_offset(text).unwrap_or(0))),
         ),
-        (None, "timestamp", [Value::Int(seconds)]) => Some(within_range(Timestamp { seconds: *seconds, nanos: 0 })),
-        (None, "timestamp", [Value::Time(_)]) | (None, "duration", [Value::Duration(_)]) => {
+        (None, "timestamp", [Value::Int(seconds)]) => Some(within_range(Timestamp { seconds: *seconds, nanos: 0 }, 0)),
+        (None, "timestamp", [Value::Time(..)]) | (None, "duration", [Value::Duration(_)]) => {
             call.arguments.first().cloned().map(Ok)
         }
         (None, "duration", [Value::String(text)]) => {
-            let parsed = parse_duration_nanos(text).map(Value::Duration);
+            let parsed = parse_go_duration(text).map(Value::Duration);
             Some(parsed.ok_or_else(|| conversion_error("google.protobuf.Duration")))
         }
         (Some(Value::Duration(nanos)), function, []) => Some(Ok(Value::Int(match function {
@@ -31,13 +35,17 @@ pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
             "getMilliseconds" => nanos / 1_000_000,
             _ => return None,
         }))),
-        (Some(Value::Time(time)), function, zone) => component(*time, function, zone),
+        (Some(Value::Time(time, _)), function, zone) => component(*time, function, zone),
         _ => None,
     }
 }
 
-fn within_range<'a>(time: Timestamp) -> EvalResult<'a> {
-    if TIMESTAMP_RANGE.contains(&time.seconds) { Ok(Value::Time(time)) } else { Err(Error::new("timestamp overflow")) }
+fn within_range<'a>(time: Timestamp, offset: i32) -> EvalResult<'a> {
+    if TIMESTAMP_RANGE.contains(&time.seconds) {
+        Ok(Value::Time(time, offset))
+    } else {
+        Err(Error::new("timestamp overflow"))
+    }
 }
 
 /// Returns a calendar or clock component of a timestamp, in UTC or in the given zone.
@@ -86,13 +94,14 @@ fn parse_fixed_offset(zone: &str) -> Option<i64> {
 }
 
 /// Formats as RFC 3339, without trailing zeros in the fraction.
-pub(super) fn format_timestamp(time: Timestamp) -> String {
-    let whole = time.to_rfc3339();
-    if time.nanos == 0 {
-        return whole;
-    }
-    let digits = format!("{:09}", time.nanos);
-    format!("{}.{}Z", whole.trim_end_matches('Z'), digits.trim_end_matches('0'))
+pub(super) fn format_timestamp(time: Timestamp, offset: i32) -> String {
+    let local = Timestamp { seconds: time.seconds + i64::from(offset), ..time }.to_rfc3339();
+    let fraction = format!(".{:09}", time.nanos);
+    let zone = match offset.abs() / 60 {
+        0 => "Z".to_owned(),
+        minutes => format!("{}{:02}:{:02}", if offset < 0 { '-' } else { '+' }, minutes / 60, minutes % 60),
+    };
+    format!("{}{}{zone}", local.trim_end_matches('Z'), fraction.trim_end_matches(['0', '.']))
 }
 
 /// Formats a duration in seconds: `90s`, `1.5s`.

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+pub(crate) const AUTHORIZER: &str = "kubernetes.authorization.Authorizer";
+
 /// The static type of a variable or of an expression's result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Type {
@@ -17,11 +19,12 @@ pub enum Type {
     Timestamp,
     Duration,
     Quantity,
+    Authorizer,
     Map,
     /// A map from strings to values of one type.
     MapOf(Box<Type>),
-    /// An object with a fixed set of fields.
-    Fields(Arc<BTreeMap<String, Type>>),
+    /// An object with a fixed set of fields, and the name of its type.
+    Fields(&'static str, Arc<BTreeMap<String, Type>>),
     /// The `Object` type of a mutating policy's apply configuration.
     Object,
     /// The `JSONPatch` type of a mutating policy.
@@ -45,12 +48,13 @@ impl fmt::Display for Type {
             Type::String => "string",
             Type::Bytes => "bytes",
             Type::Null => "null_type",
-            Type::Timestamp => "timestamp",
-            Type::Duration => "duration",
+            Type::Timestamp => "google.protobuf.Timestamp",
+            Type::Duration => "google.protobuf.Duration",
             Type::Quantity => "kubernetes.Quantity",
             Type::Map => "map",
             Type::MapOf(value) => return write!(f, "map(string, {value})"),
-            Type::Fields(_) => "object",
+            Type::Fields(name, _) => name,
+            Type::Authorizer => AUTHORIZER,
             Type::Object => "Object",
             Type::Patch => "JSONPatch",
             Type::List(item) => return write!(f, "list({item})"),

@@ -42,6 +42,7 @@ impl<'a> Value<'a> {
             (Value::Map(a), Value::Map(b)) | (Value::Struct(_, a), Value::Struct(_, b)) => a.equals(b, budget)?,
             (Value::Type(a), Value::Type(b)) | (Value::Format(a), Value::Format(b)) => a == b,
             (Value::Optional(Some(a)), Value::Optional(Some(b))) => a.equals(b, budget)?,
+            (Value::Invalid(reason), _) => return Err(Error::new(&**reason)),
             (Value::Url(a), Value::Url(b)) => a == b,
             (Value::Cidr(a), Value::Cidr(b)) => a == b,
             _ => self.compare(other) == Some(Ordering::Equal),
@@ -56,7 +57,7 @@ impl<'a> Value<'a> {
         Ok(match self {
             Value::String(text) => HASHER.hash_one(&**text),
             Value::Bytes(bytes) => HASHER.hash_one(bytes),
-            Value::Time(time) => HASHER.hash_one(time.seconds),
+            Value::Time(time, _) => HASHER.hash_one(time.seconds),
             Value::Duration(nanos) => HASHER.hash_one(nanos),
             Value::Optional(Some(value)) => value.fingerprint(budget)?,
             Value::List(list) => list.iter().try_fold(0, add)?,

@@ -17,12 +17,12 @@ pub fn typed(with_authorizer: bool) -> &'static [(&'static str, Type)] {
 }
 
 static TYPED: LazyLock<[(&str, Type); 3]> = LazyLock::new(|| {
-    [("request", request_type()), ("namespaceObject", namespace_type()), ("authorizer", Type::Unchecked)]
+    [("request", request_type()), ("namespaceObject", namespace_type()), ("authorizer", Type::Authorizer)]
 });
 
-fn object_type<const N: usize>(fields: [(&str, Type); N]) -> Type {
+fn object_type<const N: usize>(name: &'static str, fields: [(&str, Type); N]) -> Type {
     let fields: BTreeMap<String, Type> = fields.into_iter().map(|(name, kind)| (name.to_owned(), kind)).collect();
-    Type::Fields(Arc::new(fields))
+    Type::Fields(name, Arc::new(fields))
 }
 
 fn string_list() -> Type {
@@ -36,57 +36,80 @@ fn map_of(values: Type) -> Type {
 /// The type of `request`: an AdmissionRequest without its objects. Upstream: `BuildRequestType`.
 fn request_type() -> Type {
     let group_version_and =
-        |last: &'static str| object_type([("group", Type::String), ("version", Type::String), (last, Type::String)]);
-    let user = object_type([
-        ("username", Type::String),
-        ("uid", Type::String),
-        ("groups", string_list()),
-        ("extra", map_of(string_list())),
-    ]);
-    object_type([
-        ("kind", group_version_and("kind")),
-        ("resource", group_version_and("resource")),
-        ("subResource", Type::String),
-        ("requestKind", group_version_and("kind")),
-        ("requestResource", group_version_and("resource")),
-        ("requestSubResource", Type::String),
-        ("name", Type::String),
-        ("namespace", Type::String),
-        ("operation", Type::String),
-        ("userInfo", user),
-        ("dryRun", Type::Bool),
-        ("options", Type::Dyn),
-    ])
+        |name, last| object_type(name, [("group", Type::String), ("version", Type::String), (last, Type::String)]);
+    let kind = group_version_and("kubernetes.GroupVersionKind", "kind");
+    let resource = group_version_and("kubernetes.GroupVersionResource", "resource");
+    let user = object_type(
+        "kubernetes.UserInfo",
+        [
+            ("username", Type::String),
+            ("uid", Type::String),
+            ("groups", string_list()),
+            ("extra", map_of(string_list())),
+        ],
+    );
+    object_type(
+        "kubernetes.AdmissionRequest",
+        [
+            ("kind", kind.clone()),
+            ("resource", resource.clone()),
+            ("subResource", Type::String),
+            ("requestKind", kind),
+            ("requestResource", resource),
+            ("requestSubResource", Type::String),
+            ("name", Type::String),
+            ("namespace", Type::String),
+            ("operation", Type::String),
+            ("userInfo", user),
+            ("dryRun", Type::Bool),
+            ("options", Type::Dyn),
+        ],
+    )
 }
 
 /// The type of `namespaceObject`. Upstream: `BuildNamespaceType`.
 fn namespace_type() -> Type {
-    let condition = object_type([
-        ("status", Type::String),
-        ("type", Type::String),
-        ("lastTransitionTime", Type::Timestamp),
-        ("message", Type::String),
-        ("reason", Type::String),
-    ]);
-    let metadata = object_type([
-        ("name", Type::String),
-        ("generateName", Type::String),
-        ("namespace", Type::String),
-        ("labels", map_of(Type::String)),
-        ("annotations", map_of(Type::String)),
-        ("UID", Type::String),
-        ("creationTimestamp", Type::Timestamp),
-        ("deletionGracePeriodSeconds", Type::Int),
-        ("deletionTimestamp", Type::Timestamp),
-        ("generation", Type::Int),
-        ("resourceVersion", Type::String),
-        ("finalizers", string_list()),
-    ]);
-    object_type([
-        ("metadata", metadata),
-        ("spec", object_type([("finalizers", string_list())])),
-        ("status", object_type([("conditions", Type::List(Box::new(condition))), ("phase", Type::String)])),
-    ])
+    let condition = object_type(
+        "kubernetes.NamespaceCondition",
+        [
+            ("status", Type::String),
+            ("type", Type::String),
+            ("lastTransitionTime", Type::Timestamp),
+            ("message", Type::String),
+            ("reason", Type::String),
+        ],
+    );
+    let metadata = object_type(
+        "kubernetes.NamespaceMetadata",
+        [
+            ("name", Type::String),
+            ("generateName", Type::String),
+            ("namespace", Type::String),
+            ("labels", map_of(Type::String)),
+            ("annotations", map_of(Type::String)),
+            ("UID", Type::String),
+            ("creationTimestamp", Type::Timestamp),
+            ("deletionGracePeriodSeconds", Type::Int),
+            ("deletionTimestamp", Type::Timestamp),
+            ("generation", Type::Int),
+            ("resourceVersion", Type::String),
+            ("finalizers", string_list()),
+        ],
+    );
+    object_type(
+        "kubernetes.Namespace",
+        [
+            ("metadata", metadata),
+            ("spec", object_type("kubernetes.NamespaceSpec", [("finalizers", string_list())])),
+            (
+                "status",
+                object_type(
+                    "kubernetes.NamespaceStatus",
+                    [("conditions", Type::List(Box::new(condition))), ("phase", Type::String)],
+                ),
+            ),
+        ],
+    )
 }
 
 #[cfg(test)]
@@ -107,6 +130,8 @@ mod tests {
             ("request.operations == 'CREATE'", true, "undefined field 'operations'"),
             ("request.dryRun == 'yes'", true, "'_==_' applied to '(bool, string)'"),
             ("namespaceObject.metadata.name", true, "must evaluate to bool but got string"),
+            ("authorizer.requestResource.check('get')", true, "but got kubernetes.authorization.Decision"),
+            ("request.kind == 'Pod'", true, "(kubernetes.GroupVersionKind, string)"),
             ("params.on == true", true, "undeclared reference to 'params'"),
         ] {
             let scope = Scope { names: untyped(false), typed: typed(with_authorizer), ..Scope::default() };
