@@ -3,11 +3,16 @@
 //! A custom resource is not decoded into a Go struct. Mistyped values are kept for validation to report, explicit zeros
 //! are kept, `null` is kept only in nullable fields, and fields are encoded in name order.
 
+mod embedded;
+
 use std::collections::HashSet;
 use std::sync::Arc;
 
 use crate::Value;
 
+pub(crate) use self::embedded::metadata_error;
+pub use self::embedded::{MalformedField, coerce};
+use self::embedded::{OBJECT_META, decode_metadata};
 use crate::catalog::catalog;
 use crate::features::Releases;
 use crate::model::{
@@ -16,8 +21,10 @@ use crate::model::{
 };
 use crate::value::Key;
 
-/// The OpenAPI definition name of `ObjectMeta`.
-const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
+const PRESERVE_UNKNOWN_FIELDS: &str = "x-kubernetes-preserve-unknown-fields";
+
+/// The Go type that marks `x-kubernetes-int-or-string`. Unlike other untyped values, it preserves no fields.
+pub(crate) const INT_OR_STRING: &str = "intstr.IntOrString";
 
 /// Compiles a custom resource's `openAPIV3Schema` and adds `apiVersion`, `kind` and `metadata`.
 ///
@@ -25,6 +32,8 @@ const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
 /// (patterns, limits, CEL rules) stay in the JSON for the validator.
 pub fn compile(group: &str, version: &str, kind: &str, open_api_v3_schema: &Value) -> Arc<Schema> {
     let mut object = compile_object(open_api_v3_schema, true);
+    // Only in an embedded resource does a null type or metadata differ from an absent one.
+    object.fields.iter_mut().for_each(|field| field.keeps_null &= !is_object_field(&field.key));
     object.kinds = Box::new([GroupVersionKind {
         group: group.to_owned().into(),
         version: version.to_owned().into(),
@@ -72,7 +81,7 @@ pub fn apply_defaults(value: &mut Value, schema: &Schema) {
 
 /// A default reduced to the fields of `ObjectMeta`; `None` if their types are wrong.
 fn as_metadata(value: &Value) -> Option<Value> {
-    prune(value, &*catalog().definition(OBJECT_META)?).ok()
+    decode_metadata(value).ok()
 }
 
 fn apply_element_defaults(value: &mut Value, null: &Option<Value>, schema: &Schema) {
@@ -87,9 +96,26 @@ fn apply_element_defaults(value: &mut Value, null: &Option<Value>, schema: &Sche
 /// # Errors
 /// The metadata is not a valid `ObjectMeta`.
 pub fn prune(value: &Value, schema: &Schema) -> Result<Value, crate::codec::DecodeError> {
+    Ok(decode_again(value, schema)?.value)
+}
+
+/// Like [`prune`], but drops malformed metadata. A stored field may hold anything from before its schema made it an
+/// embedded resource.
+pub fn prune_stored(value: &mut Value, schema: &Schema) {
+    let mut decoded = decode_again(value, schema);
+    if !decoded.as_ref().is_ok_and(|decoded| decoded.malformed.is_none()) {
+        coerce(value, schema, "");
+        decoded = decode_again(value, schema);
+    }
+    if let Ok(decoded) = decoded {
+        *value = decoded.value;
+    }
+}
+
+fn decode_again(value: &Value, schema: &Schema) -> Result<crate::codec::Decoded, crate::codec::DecodeError> {
     // Stored metadata needs no pruning, because its type is the same in every schema.
     let pruned_already = crate::json!({"metadata": value["metadata"]});
-    Ok(crate::codec::decode_modified(value, schema, &pruned_already)?.value)
+    crate::codec::decode_modified(value, schema, &pruned_already)
 }
 
 /// Copies the nulls that decoding pruned from `sent` back into `decoded`. Server-side apply keeps them so that
@@ -118,6 +144,16 @@ pub fn restore_nulls(sent: &Value, decoded: &mut Value, schema: &Schema) {
     }
 }
 
+/// Returns whether the modified parts of a custom resource have a `null`, which [`restore_nulls`] may have put there.
+pub fn has_new_null(value: &Value) -> bool {
+    match value {
+        _ if value.is_stored() => false,
+        Value::Object(members) => members.values().any(has_new_null),
+        Value::Array(items) => items.iter().any(has_new_null),
+        _ => value.is_null(),
+    }
+}
+
 fn restore_member(name: &str, sent: &Value, decoded: &mut crate::Map, schema: &Schema) {
     match decoded.get_mut(name) {
         Some(decoded) => restore_nulls(sent, decoded, schema),
@@ -141,6 +177,7 @@ fn compile_object(json: &Value, resource: bool) -> Object {
         // The types of these fields are fixed. Only their defaults come from the CRD.
         let builtin_field = |name: &str, schema: Arc<Schema>, typed: fn(&Value) -> Option<Value>| Field {
             default: default_of(&json["properties"][name]).as_ref().and_then(typed),
+            keeps_null: json["properties"][name].is_null(),
             ..compile_field(name, TypeRef::Inline(schema), &Value::Null, false)
         };
         let text = |name| builtin_field(name, scalar(ScalarKind::String), |value| value.as_str().map(Value::from));
@@ -152,7 +189,7 @@ fn compile_object(json: &Value, resource: bool) -> Object {
     let mut object = Object::new(Text::Borrowed(""), fields.into());
     object.custom = true;
     object.map_type = map_type(json);
-    object.preserve_unknown_fields = json["x-kubernetes-preserve-unknown-fields"] == true;
+    object.preserve_unknown_fields = json[PRESERVE_UNKNOWN_FIELDS] == true || json["additionalProperties"] == true;
     object.embedded_resource = resource;
     let metadata = &json["properties"]["metadata"];
     object.metadata_defaults = (resource && has_inner_default(metadata)).then(|| compile_value(metadata));
@@ -188,9 +225,11 @@ fn compile_field(name: &str, schema: TypeRef, json: &Value, required: bool) -> F
     }
 }
 
-fn compile_value(json: &Value) -> Arc<Schema> {
+/// Compiles a part of an `openAPIV3Schema`.
+pub fn compile_value(json: &Value) -> Arc<Schema> {
     if json["x-kubernetes-int-or-string"] == true {
-        return any();
+        let go_type = Text::Borrowed(INT_OR_STRING);
+        return Arc::new(Schema { node: Node::Any(AnyKind::Json), go_type, enum_values: Box::default() });
     }
     let node = match json["type"].as_str() {
         Some("object") => match &json["additionalProperties"] {
@@ -202,7 +241,7 @@ fn compile_value(json: &Value) -> Arc<Schema> {
                     && null_replacement(&json["additionalProperties"]).is_none(),
                 null_value: null_replacement(&json["additionalProperties"]),
             }),
-            Value::Bool(true) => Node::Map(Map {
+            Value::Bool(true) if json["properties"].is_null() => Node::Map(Map {
                 values: TypeRef::Inline(any()),
                 map_type: map_type(json),
                 pointer_values: true,
@@ -212,7 +251,7 @@ fn compile_value(json: &Value) -> Arc<Schema> {
             _ => Node::Object(compile_object(json, json["x-kubernetes-embedded-resource"] == true)),
         },
         Some("array") => Node::List(List {
-            items: TypeRef::Inline(compile_value(&json["items"])),
+            items: TypeRef::Inline(compile_items(json)),
             list_type: json["x-kubernetes-list-type"].as_str().and_then(ListType::from_name),
             map_keys: strings(&json["x-kubernetes-list-map-keys"]).map(|key| key.to_owned().into()).collect(),
             pointer_items: true,
@@ -228,6 +267,16 @@ fn compile_value(json: &Value) -> Arc<Schema> {
     };
     let enum_values = strings(&json["enum"]).map(|value| (value.to_owned().into(), Releases::ALL)).collect();
     Arc::new(Schema { node, go_type: Text::Borrowed("interface {}"), enum_values })
+}
+
+/// A list that preserves unknown fields preserves those of its items.
+fn compile_items(list: &Value) -> Arc<Schema> {
+    if list[PRESERVE_UNKNOWN_FIELDS] != true || !list["items"].is_object() {
+        return compile_value(&list["items"]);
+    }
+    let mut items = list["items"].clone();
+    items[PRESERVE_UNKNOWN_FIELDS] = true.into();
+    compile_value(&items)
 }
 
 fn is_nullable(json: &Value) -> bool {
@@ -330,10 +379,9 @@ mod tests {
             "size": null, "set": null, "labels": {"a": null, "b": "c"}, "free": {"x": null}, "template": {"metadata": null}}});
         let schema = widget();
         let mut decoded = prune(&sent, &schema).unwrap();
-        assert_eq!(decoded["spec"], json!({"labels": {"b": "c"}, "free": {"x": null}, "template": {}}));
+        assert_eq!(decoded["spec"], json!({"labels": {"b": "c"}, "free": {"x": null}, "template": {"metadata": {}}}));
         restore_nulls(&sent, &mut decoded, &schema);
-        let spec =
-            json!({"size": null, "set": null, "labels": {"a": null, "b": "c"}, "free": {"x": null}, "template": {}});
+        let spec = json!({"size": null, "set": null, "labels": {"a": null, "b": "c"}, "free": {"x": null}, "template": {"metadata": {}}});
         assert_eq!(decoded, json!({"metadata": {}, "spec": spec}));
     }
 
@@ -364,5 +412,24 @@ mod tests {
             spliced.insert_str(at, r#""resourceVersion":"7","#);
             assert_eq!(spliced, format!(r#"{{"kind":"Widget","metadata":{expected}}}"#));
         }
+    }
+
+    #[test]
+    fn malformed_embedded_metadata_is_rejected_when_sent_and_dropped_when_stored() {
+        let mut object = json!({"spec": {"template": {"kind": 1, "metadata": {"labels": 7, "name": "n", "x": 1}}}});
+        let error = decode_json(object.to_string().as_bytes(), &widget()).unwrap_err().to_string();
+        assert!(error.starts_with(r#"spec.template.metadata: Invalid value: {"labels":7,"#), "{error}");
+        assert!(error.ends_with("field ObjectMeta.labels of type map[string]string"), "{error}");
+        prune_stored(&mut object, &widget());
+        assert_eq!(object["spec"], json!({"template": {"metadata": {"name": "n"}}}));
+    }
+
+    #[test]
+    fn lists_pass_preservation_on_and_int_or_string_has_none() {
+        let schema = compile_value(&json!({"type": "object", "properties": {
+            "list": {"type": "array", "items": {"type": "object"}, "x-kubernetes-preserve-unknown-fields": true},
+            "port": {"x-kubernetes-int-or-string": true}}}));
+        let pruned = prune(&json!({"list": [{"a": 1}], "port": {"a": 1}}), &schema).unwrap();
+        assert_eq!(pruned, json!({"list": [{"a": 1}], "port": {}}));
     }
 }

@@ -1,7 +1,14 @@
 //! The OpenAPI string formats that kube-apiserver validates in custom resources. Mirrors kube-openapi's `strfmt`.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+mod duration;
+mod email;
 
+use std::net::Ipv6Addr;
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+pub use self::duration::{parse_duration, parse_go_duration};
 use crate::{names, time, url::Url};
 
 /// Returns whether a string has a given format.
@@ -11,10 +18,10 @@ pub type FormatValidator = fn(&str) -> bool;
 pub fn validator(format: &str) -> Option<FormatValidator> {
     Some(match format.replace('-', "").as_str() {
         "bsonobjectid" => |text| text.len() == 24 && is_hex(text),
-        "uri" => |text| Url::parse(text).is_ok(),
-        "email" => is_email,
+        "uri" => |text| text == "*" || Url::parse(text).is_ok(),
+        "email" => email::is_email,
         "hostname" => is_hostname,
-        "ipv4" => |text| text.parse::<Ipv4Addr>().is_ok(),
+        "ipv4" => |text| text.contains('.') && names::ip::parse_ip_sloppy(text).is_some(),
         "ipv6" => |text| text.parse::<Ipv6Addr>().is_ok(),
         "cidr" => |text| names::ip::parse_cidr_sloppy(text).is_some(),
         "mac" => is_mac,
@@ -35,9 +42,7 @@ pub fn validator(format: &str) -> Option<FormatValidator> {
         "byte" => is_base64,
         "password" => |_| true,
         "date" => is_date,
-        "duration" => {
-            |text| time::parse_duration(text.strip_prefix('-').unwrap_or(text)).is_ok() || is_long_duration(text)
-        }
+        "duration" => |text| parse_duration(text).is_some(),
         "datetime" => is_date_time,
         "k8sshortname" => names::is_dns1123_label,
         "k8slongname" => names::is_dns1123_subdomain,
@@ -49,46 +54,28 @@ fn is_hex(text: &str) -> bool {
     text.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
-/// Accepts `a@b` and `Name <a@b>`.
-fn is_email(text: &str) -> bool {
-    let text = text.trim();
-    let address = match (text.rfind('<'), text.strip_suffix('>')) {
-        (Some(at), Some(inner)) => inner.get(at + 1..).unwrap_or_default(),
-        _ => text,
-    };
-    let is_valid = |part: &str| {
-        !part.is_empty()
-            && !part.starts_with('.')
-            && !part.ends_with('.')
-            && !part.contains("..")
-            && part.chars().all(|c| !c.is_whitespace() && !c.is_control() && !r#"()<>[]:;@\,""#.contains(c))
-    };
-    address.rsplit_once('@').is_some_and(|(local, domain)| is_valid(local) && is_valid(domain))
-}
-
-/// Accepts labels of letters, digits and inner dashes. If there are several, the last must have at least two
-/// characters.
+/// Accepts labels of letters, digits, symbols and inner dashes, followed by a top-level domain of letters. A name
+/// without dots may have a dash only as its second character.
 fn is_hostname(text: &str) -> bool {
     const HOSTNAME_BYTES_MAX: usize = 255;
     const LABEL_BYTES_MAX: usize = 63;
-    let is_valid = |label: &str| {
-        !label.is_empty()
-            && label.len() <= LABEL_BYTES_MAX
-            && !label.starts_with('-')
-            && !label.ends_with('-')
-            && label.chars().all(|c| c.is_alphanumeric() || c == '-')
-    };
-    let last = text.rsplit('.').next().unwrap_or_default();
-    text.len() <= HOSTNAME_BYTES_MAX && text.split('.').all(is_valid) && (last.len() > 1 || last.len() == text.len())
+    static SHAPE: LazyLock<Regex> = LazyLock::new(|| {
+        let c = r"[0-9\pL\pS]";
+        Regex::new(&format!(r"^(?:{c}-?{c}*|(?:{c}(?:-*{c})*\.)+\pL\pL+)$")).expect("the pattern is valid")
+    });
+    text.len() <= HOSTNAME_BYTES_MAX
+        && text.split('.').all(|label| label.len() <= LABEL_BYTES_MAX)
+        && SHAPE.is_match(text)
 }
 
-/// Accepts 6, 8 or 20 bytes, as hex pairs separated by colons or dashes, or as groups of four separated by dots.
+/// Accepts 6, 8 or 20 bytes in hex: as pairs separated by colons or dashes, as groups of four separated by dots, or
+/// without separators.
 fn is_mac(text: &str) -> bool {
     let (separator, digits) = match text.as_bytes() {
         [_, _, b':', ..] => (':', 2),
         [_, _, b'-', ..] => ('-', 2),
         [_, _, _, _, b'.', ..] => ('.', 4),
-        _ => return false,
+        _ => (':', text.len()),
     };
     let parts: Vec<&str> = text.split(separator).collect();
     matches!(parts.len() * digits, 12 | 16 | 40) && parts.iter().all(|part| part.len() == digits && is_hex(part))
@@ -118,12 +105,12 @@ fn is_variant(digit: u8) -> bool {
     matches!(digit.to_ascii_lowercase(), b'8' | b'9' | b'a' | b'b')
 }
 
-fn digits_without(text: &str, ignored: [char; 2]) -> Vec<u8> {
-    text.chars().filter(|c| !ignored.contains(c)).map(|c| u8::try_from(c).unwrap_or(0)).collect()
+fn isbn_digits(text: &str) -> Vec<u8> {
+    text.bytes().filter(|byte| *byte != b'-' && !byte.is_ascii_whitespace()).collect()
 }
 
 fn is_isbn10(text: &str) -> bool {
-    let digits = digits_without(text, ['-', ' ']);
+    let digits = isbn_digits(text);
     let value = |(at, byte): (usize, &u8)| match byte {
         b'0'..=b'9' => Some(u32::from(byte - b'0')),
         b'X' if at == 9 => Some(10),
@@ -135,7 +122,7 @@ fn is_isbn10(text: &str) -> bool {
 }
 
 fn is_isbn13(text: &str) -> bool {
-    let digits = digits_without(text, ['-', ' ']);
+    let digits = isbn_digits(text);
     digits.len() == 13
         && digits.iter().all(u8::is_ascii_digit)
         && digits
@@ -146,10 +133,17 @@ fn is_isbn13(text: &str) -> bool {
             .is_multiple_of(10)
 }
 
-/// Checks the length, the first digit and the Luhn checksum. Non-digits are ignored.
+/// Checks the issuer's prefix, the length and the Luhn checksum. Non-digits are ignored.
 fn is_credit_card(text: &str) -> bool {
     let digits: Vec<u32> = text.chars().filter_map(|c| c.to_digit(10)).collect();
-    if !matches!(digits.len(), 13..=16) {
+    let is_issued = matches!(
+        (digits.len(), digits.as_slice()),
+        (13 | 16, [4, ..])
+            | (14, [3, 0, 0..=5, ..] | [3, 6 | 8, ..])
+            | (15, [3, 4 | 7, ..] | [2, 1, 3, 1, ..] | [1, 8, 0, 0, ..])
+            | (16, [5, 1..=5, ..] | [6, 0, 1, 1, ..] | [3 | 6, 5, ..])
+    );
+    if !is_issued {
         return false;
     }
     let sum: u32 = digits
@@ -161,20 +155,23 @@ fn is_credit_card(text: &str) -> bool {
             _ => (digit * 2) % 10 + (digit * 2) / 10,
         })
         .sum();
-    matches!(digits[0], 1..=6) && sum.is_multiple_of(10)
+    sum.is_multiple_of(10)
 }
 
-/// `123-45-6789`; the dashes may be spaces, or missing.
+/// Accepts `123-45-6789`. The dashes may be spaces.
 fn is_social_security_number(text: &str) -> bool {
-    let digits = digits_without(text, ['-', ' ']);
-    let separators = text.len() - digits.len();
-    digits.len() == 9 && digits.iter().all(u8::is_ascii_digit) && (separators == 0 || text.len() == 11)
+    has_shape(&text.replace(' ', "-"), "000-00-0000")
+}
+
+/// Returns whether `text` equals `shape`, in which a zero stands for any digit.
+fn has_shape(text: &str, shape: &str) -> bool {
+    text.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte }).eq(shape.bytes())
 }
 
 fn is_rgb_color(text: &str) -> bool {
     let inner = text.strip_prefix("rgb(").and_then(|rest| rest.strip_suffix(')'));
-    let parts: Vec<&str> = inner.unwrap_or_default().split(',').map(str::trim).collect();
-    parts.len() == 3 && parts.iter().all(|part| part.parse::<u8>().is_ok())
+    let parts: Vec<&str> = inner.unwrap_or_default().split(',').map(str::trim_ascii).collect();
+    parts.len() == 3 && parts.iter().all(|part| part.parse::<u8>().is_ok_and(|level| level.to_string() == *part))
 }
 
 fn is_base64(text: &str) -> bool {
@@ -189,20 +186,18 @@ fn is_date(text: &str) -> bool {
     text.len() == 10 && time::Timestamp::parse(&format!("{text}T00:00:00Z")).is_ok()
 }
 
+/// Accepts more than RFC 3339: lower case, any offset, any character before the fraction, and anything after a second `T`.
 fn is_date_time(text: &str) -> bool {
-    // The letters may be lower case.
-    let text = text.to_ascii_uppercase();
-    text.len() >= 20 && time::Timestamp::parse(&text).is_ok()
-}
-
-/// Accepts a number and a unit that is abbreviated or spelled out: `22 ns`, `3 days`.
-fn is_long_duration(text: &str) -> bool {
-    const SHORT: [&str; 10] = ["ns", "us", "µs", "ms", "s", "m", "h", "hr", "d", "w"];
-    // Prefixes of unit names: `sec` matches `second` and `seconds`.
-    const WORDS: [&str; 8] = ["nano", "micro", "milli", "sec", "min", "hour", "day", "week"];
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let unit = text[digits..].trim().to_lowercase();
-    digits > 0 && (SHORT.contains(&&*unit) || WORDS.iter().any(|word| unit.starts_with(word)))
+    let mut parts = text.split(['T', 't']);
+    let date = parts.next().unwrap_or_default();
+    let Some((clock, rest)) = parts.next().and_then(|time| time.split_at_checked(8)) else { return false };
+    let before_offset = || rest.rsplit_once(['+', '-']).filter(|(_, offset)| has_shape(offset, "00:00"));
+    let Some(fraction) = rest.strip_suffix(['Z', 'z']).or_else(|| Some(before_offset()?.0)) else { return false };
+    let digits = fraction.strip_prefix(|c| c != '\n').filter(|digits| !digits.is_empty());
+    is_date(date)
+        && has_shape(clock, "00:00:00")
+        && clock.split(':').zip(["23", "59", "59"]).all(|(number, max)| number <= max)
+        && (fraction.is_empty() || digits.is_some_and(|digits| digits.bytes().all(|byte| byte.is_ascii_digit())))
 }
 
 #[cfg(test)]
@@ -220,6 +215,18 @@ mod tests {
             ("email", &["a@b", "Some One <a.b@c.org>"], &["nope", "@b", "a@", "a b@c"]),
             ("hostname", &["a", "example.com", "1.example.com", "a-b.io"], &["bad_host", "", "a..b", "-a", "a.b"]),
             ("ipv4", &["10.0.0.1"], &["::1", "10.0.0", "10.0.0.256"]),
+            ("ipv4", &["::ffff:10.0.0.1", "010.0.0.1"], &["::ffff:a00:1"]),
+            ("email", &["\"a b\"@c", "a@[10.0.0.1]", "a@b (c (d))", "team: a@b;"], &["a,b <c@d>", "a@b (", "a@b\n"]),
+            ("hostname", &["a-", "a+b", "é.example"], &["ab-c", "10.0.0.10", "a.b1"]),
+            ("mac", &["00005e005301"], &["00005e00530"]),
+            ("creditcard", &["3400 000000 00009"], &["1000 0000 0000 0008"]),
+            ("rgbcolor", &[], &["rgb(01,0,0)", "rgb(+1,0,0)"]),
+            ("date-time", &["2024-01-01T00:00:00+99:99"], &["2024-01-01T0:00:00.0Z", "2024-01-01T24:00:00Z"]),
+            (
+                "uri",
+                &["*", "db://a:1,b:2", "http://[::1]"],
+                &["http://a b@c", "http://[a]", "http://%41", "http://a:1:2"],
+            ),
             ("ipv6", &["::1"], &["10.0.0.1"]),
             ("cidr", &["10.0.0.0/8", "::/0"], &["10.0.0.0", "10.0.0.0/33"]),
             ("mac", &["00:00:5e:00:53:01", "0000.5e00.5301"], &["00:00:5e:00:53", "x"]),
@@ -227,7 +234,7 @@ mod tests {
             ("uuid4", &["f47ac10b-58cc-4372-a567-0e02b2c3d479"], &["f47ac10b-58cc-3372-a567-0e02b2c3d479"]),
             ("isbn", &["0321751043", "978-0321751041"], &["0321751044", "978-0321751042"]),
             ("creditcard", &["4012 8888 8888 1881"], &["4012 8888 8888 1882", "1"]),
-            ("ssn", &["123-45-6789", "123456789"], &["12-45-6789", "123-45-678a"]),
+            ("ssn", &["123-45-6789", "123 45 6789"], &["123456789", "12-45-6789", "123-45-678a"]),
             ("hexcolor", &["#FFFFFF", "abc"], &["#FFFF", "#GGGGGG"]),
             ("rgbcolor", &["rgb(255, 0,1)"], &["rgb(256,0,1)", "rgb(1,2)"]),
             ("byte", &["aGk="], &["***", "", "aGk", "a==="]),

@@ -3,7 +3,11 @@
 //! The `regex` crate's syntax is nearly the same, and the differences are translated. In Go, `\d`, `\w`, `\s` and `\b`
 //! are ASCII-only, character classes have no set operators, and a brace that does not start a repetition is a literal.
 
+mod syntax;
+
 use regex::{Regex, RegexBuilder};
+
+pub use self::syntax::{SyntaxError, check_syntax};
 
 /// Compiles a pattern.
 ///
@@ -24,30 +28,12 @@ pub fn compile_within(pattern: &str, bytes: usize) -> Result<Regex, regex::Error
 /// Checks that a pattern is valid in Go.
 ///
 /// # Errors
-/// Go's message for the common mistakes, and the `regex` crate's otherwise.
+/// Go's message for a syntax error, and the `regex` crate's otherwise.
 pub fn check(pattern: &str) -> Result<(), String> {
+    check_syntax(pattern).map_err(|error| error.to_string())?;
     let Err(error) = compile(pattern) else { return Ok(()) };
     let message = error.to_string();
-    let from = |mark: &str| pattern.rfind(mark).map_or(pattern, |at| &pattern[at..]);
-    let translations = [
-        ("unclosed character class", "missing closing ]", from("[")),
-        ("unclosed group", "missing closing )", pattern),
-        ("unopened group", "unexpected )", pattern),
-        ("repetition operator missing expression", "missing argument to repetition operator", from("*")),
-        ("look-around", "invalid or unsupported Perl syntax", from("(?")),
-        ("incomplete escape sequence", "trailing backslash at end of expression", ""),
-        ("unrecognized escape sequence", "invalid escape sequence", from("\\")),
-    ];
-    let translation = translations.into_iter().find(|(regex_message, ..)| message.contains(regex_message));
-    Err(match translation {
-        Some((_, go_message, part)) => format!("error parsing regexp: {go_message}: `{part}`"),
-        None => {
-            format!(
-                "error parsing regexp: {}",
-                message.lines().last().unwrap_or_default().trim_start_matches("error: ")
-            )
-        }
-    })
+    Err(format!("error parsing regexp: {}", message.lines().last().unwrap_or_default().trim_start_matches("error: ")))
 }
 
 fn translate(pattern: &str) -> String {
@@ -57,7 +43,7 @@ fn translate(pattern: &str) -> String {
         let consumed = match c {
             '\\' => translate_escape(rest, false, &mut out),
             '[' => translate_class(rest, &mut out),
-            '{' if !is_repetition(&rest[1..]) => push_literal(c, &mut out),
+            '{' if syntax::counts(rest).is_none() => push_literal(c, &mut out),
             _ => {
                 out.push(c);
                 c.len_utf8()
@@ -66,13 +52,6 @@ fn translate(pattern: &str) -> String {
         rest = &rest[consumed..];
     }
     out
-}
-
-/// Whether `2}`, `2,}` or `2,3}` follows.
-fn is_repetition(rest: &str) -> bool {
-    let end = rest.find(|c: char| !c.is_ascii_digit() && c != ',').unwrap_or(rest.len());
-    let (least, most) = rest[..end].split_once(',').unwrap_or((&rest[..end], ""));
-    rest[end..].starts_with('}') && !least.is_empty() && !most.contains(',')
 }
 
 fn push_literal(c: char, out: &mut String) -> usize {
@@ -197,6 +176,7 @@ mod tests {
             (r"(?i)^ä\w\B.$", "ÄAB", true),
         ] {
             let compiled = compile(pattern).unwrap_or_else(|reason| panic!("{pattern}: {reason}"));
+            check_syntax(pattern).unwrap();
             assert_eq!(compiled.is_match(text), matches, "{pattern} {text}");
         }
     }
@@ -206,6 +186,18 @@ mod tests {
         assert_eq!(check("^a$"), Ok(()));
         for (pattern, reason) in [
             ("a[", "missing closing ]: `[`"),
+            ("b?+c", "invalid nested repetition operator: `?+`"),
+            ("b{2}{3}", "invalid nested repetition operator: `{2}{3}`"),
+            ("b{1001}", "invalid repeat count: `{1001}`"),
+            ("(b{40}|c){30}", "invalid repeat count: `{30}`"),
+            ("(+b)", "missing argument to repetition operator: `+`"),
+            ("[9-0]", "invalid character class range: `9-0`"),
+            ("[[:vowel:]]", "invalid character class range: `[:vowel:]`"),
+            ("^(?!b)c", "invalid or unsupported Perl syntax: `(?!`"),
+            ("(?P<b c>d)", "invalid named capture: `(?P<b c>`"),
+            (r"\u00e9", r"invalid escape sequence: `\u`"),
+            (r"(b)\1", r"invalid escape sequence: `\1`"),
+            ("b)", "unexpected ): `b)`"),
             ("(a", "missing closing ): `(a`"),
             ("*", "missing argument to repetition operator: `*`"),
         ] {
