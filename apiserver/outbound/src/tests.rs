@@ -114,6 +114,21 @@ async fn self_signed_certificate_is_trusted_when_configured_as_ca() {
     assert!(error.to_string().contains("certificate"), "{error}");
 }
 
+#[tokio::test]
+async fn damaged_certificates_beside_the_ca_are_skipped() {
+    let server = TestServer::start_self_signed(MockResponses::default()).await;
+    server.responses.set("/review", 200, json!({}));
+    let client = |pem: String| {
+        Client::from_kubeconfig(&Kubeconfig {
+            certificate_authority: Some(Pem::Text(pem.into())),
+            ..kubeconfig(&server)
+        })
+    };
+    let damaged = ["\n!\n", "\nAAAA\n"].map(|line| server.ca_pem.replacen('\n', line, 1)).concat();
+    post(&client(format!("{damaged}{}", server.ca_pem)).unwrap()).await.unwrap();
+    assert!(client(damaged).is_err());
+}
+
 /// Starts a proxy on loopback. Returns its URL and the request heads that it receives.
 async fn start_proxy() -> (String, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();

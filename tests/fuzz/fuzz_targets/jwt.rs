@@ -27,7 +27,7 @@ fn seeds() {
     let of_key = |(signer, key): (&SigningKey, &str)| {
         let token = signer.sign(&claims()).expect("the test keys can sign");
         let parts: Vec<_> = token.split('.').flat_map(|part| URL_SAFE_NO_PAD.decode(part)).collect();
-        let (_, der) = pem::sections(key.as_bytes()).expect("the test keys are PEM").remove(0);
+        let (_, der) = pem::sections(key.as_bytes()).next().expect("the test keys are PEM");
         [parts.join(&SEPARATOR), token.into(), signer.public().jwk().to_string().into(), der, key.into()]
     };
     add_generated_seeds("jwt", SIGNERS.iter().zip(KEYS).flat_map(of_key));
