@@ -21,7 +21,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use http::header::CONNECTION;
-use http::{HeaderValue, Request, StatusCode};
+use http::{HeaderMap, HeaderValue, Request, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
@@ -82,6 +82,9 @@ const CANCELLED_FACTOR: usize = 4;
 const STREAM_ERRORS_MIN: usize = 1024;
 /// How long a connection that never opened a stream may delay shutdown.
 const UNUSED_CONNECTION_GRACE: Duration = Duration::from_secs(5);
+/// How long a socket with unread data stays open after its last response, as in Go. Closing it sends a reset, which
+/// discards whatever the client has not read yet.
+const RESET_DELAY: Duration = Duration::from_millis(500);
 
 /// Serves a connection until it ends, or until it is drained and its requests have finished.
 pub async fn serve(app: Arc<App>, socket: TcpStream, address: SocketAddr, tls: Arc<Handshakes>, drain: Arc<Drain>) {
@@ -217,6 +220,14 @@ fn http2_builder(streams: Streams, streams_max: u32) -> http2::Builder<Streams> 
     builder
 }
 
+/// What remains to be done after the last response of an HTTP/1.1 connection.
+enum Epilogue {
+    /// The body of a 101, which drives the upgraded connection.
+    Upgrade(Body),
+    /// The client may still be sending its request.
+    Linger,
+}
+
 async fn serve_http1(
     app: Arc<App>,
     stream: TlsStream<TcpStream>,
@@ -232,19 +243,21 @@ async fn serve_http1(
         .max_buf_size(HTTP1_BUFFER_BYTES)
         .max_header_size(HEADER_BYTES_MAX as usize)
         .max_headers(HTTP1_HEADERS_MAX);
-    let upgraded = Arc::new(Mutex::new(None));
-    let (session, shared_drain) = (upgraded.clone(), drain.clone());
+    let epilogue = Arc::new(Mutex::new(None));
+    let (shared_epilogue, shared_drain) = (epilogue.clone(), drain.clone());
     let service = service_fn(move |request: Request<Incoming>| {
         shared_drain.requested.notify_one();
-        let (app, peer, session) = (app.clone(), peer.clone(), session.clone());
+        let (app, peer, epilogue) = (app.clone(), peer.clone(), shared_epilogue.clone());
         async move {
             let (request, is_reusable) = Payload::from_http1(request);
             let mut response = app.handle(peer, request).await;
             if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-                *session.lock() = Some(std::mem::replace(response.body_mut(), Body::empty()));
-            } else if !is_reusable.await || app.stopping.load(Ordering::Acquire) {
-                // HTTP/1.1 has no GOAWAY. Closing without notice would lose a request that is being sent.
-                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                *epilogue.lock() = Some(Epilogue::Upgrade(std::mem::replace(response.body_mut(), Body::empty())));
+            } else if !is_reusable.await {
+                *epilogue.lock() = Some(Epilogue::Linger);
+                announce_close(response.headers_mut());
+            } else if app.stopping.load(Ordering::Acquire) {
+                announce_close(response.headers_mut());
             }
             Ok::<_, Infallible>(outgoing::track(&app, response))
         }
@@ -259,10 +272,22 @@ async fn serve_http1(
             flusher.drive(connection.as_mut()).await?;
         }
     }
-    drop((connection, flusher));
-    // After a 101, the response body drives the upgraded connection.
-    let Some(session) = upgraded.lock().take() else { return Ok(()) };
-    // That body has no bytes and cannot fail.
-    let _ = session.collect().await;
+    drop(connection);
+    let epilogue = epilogue.lock().take();
+    match epilogue {
+        Some(Epilogue::Upgrade(session)) => {
+            drop(flusher);
+            // That body has no bytes and cannot fail.
+            let _ = session.collect().await;
+        }
+        // The flusher keeps the socket open.
+        Some(Epilogue::Linger) => tokio::time::sleep(RESET_DELAY).await,
+        None => {}
+    }
     Ok(())
+}
+
+/// HTTP/1.1 has no GOAWAY. Closing without notice would lose a request that is being sent.
+fn announce_close(headers: &mut HeaderMap) {
+    headers.insert(CONNECTION, HeaderValue::from_static("close"));
 }

@@ -171,6 +171,26 @@ async fn an_early_rejection_keeps_an_http1_connection_or_announces_its_end() {
 }
 
 #[tokio::test]
+async fn a_body_that_was_read_in_part_ends_an_http1_connection_with_notice() {
+    let server = Fixture::start().await;
+    let post = |query: &str, chunks: &str| {
+        format!(
+            "POST {LIST}{query} HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer admin-token\r\n\
+             Content-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n{chunks}"
+        )
+    };
+    let requests = [post("", "2\r\n{}\r\n0\r\n\r\n"), post("?timeout=200ms", "2\r\n{")].concat();
+    let (mut stream, mut responses) = (server.connect(b"http/1.1").await, Vec::new());
+    stream.write_all(requests.as_bytes()).await.unwrap();
+    stream.flush().await.unwrap();
+    let _ = stream.read_to_end(&mut responses).await;
+    let responses = String::from_utf8(responses).unwrap();
+    let ends: Vec<_> =
+        responses.split("HTTP/1.1 ").skip(1).map(|text| (&text[..3], text.contains("connection: close"))).collect();
+    assert_eq!(ends, [("422", false), ("504", true)], "{responses}");
+}
+
+#[tokio::test]
 async fn a_request_body_that_never_ends_times_out() {
     let server = Fixture::start().await;
     let headers = "Content-Type: application/json\r\nContent-Length: 100\r\n";

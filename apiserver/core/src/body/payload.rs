@@ -39,8 +39,8 @@ impl<S: Sync + Send> FromRequest<S> for Payload {
 struct DrainOnDrop {
     incoming: Option<Incoming>,
     polled: bool,
-    /// Takes over an unread HTTP/1.1 body. Otherwise a task drains it.
-    unread: Option<oneshot::Sender<Incoming>>,
+    /// Takes over an unread HTTP/1.1 body, and gets `None` for one that was read in part. Otherwise a task drains it.
+    unread: Option<oneshot::Sender<Option<Incoming>>>,
 }
 
 impl http_body::Body for DrainOnDrop {
@@ -49,7 +49,11 @@ impl http_body::Body for DrainOnDrop {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         self.polled = true;
-        self.incoming.as_mut().map_or(Poll::Ready(None), |incoming| Pin::new(incoming).poll_frame(cx))
+        let frame = self.incoming.as_mut().map_or(Poll::Ready(None), |incoming| Pin::new(incoming).poll_frame(cx));
+        if matches!(frame, Poll::Ready(None)) {
+            self.incoming = None;
+        }
+        frame
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -62,10 +66,12 @@ const DISCARD_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl Drop for DrainOnDrop {
     fn drop(&mut self) {
-        let Some(incoming) = self.incoming.take().filter(|_| !self.polled) else { return };
+        let Some(incoming) = self.incoming.take().filter(|body| !http_body::Body::is_end_stream(body)) else { return };
         if let Some(unread) = self.unread.take() {
-            let _ = unread.send(incoming);
-        } else if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            let _ = unread.send((!self.polled).then_some(incoming));
+        } else if !self.polled
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
             runtime.spawn(drain(incoming));
         }
     }
@@ -87,8 +93,11 @@ impl Payload {
         let expects_continue = request.headers().contains_key(EXPECT);
         let (sender, mut unread) = oneshot::channel();
         let is_reusable = async move {
-            let Ok(incoming) = unread.try_recv() else { return true };
-            !expects_continue && drain(incoming).await
+            match unread.try_recv() {
+                Ok(Some(incoming)) => !expects_continue && drain(incoming).await,
+                Ok(None) => false,
+                Err(_) => true,
+            }
         };
         (request.map(|incoming| Payload::from_network(incoming, Some(sender))), is_reusable)
     }
@@ -97,7 +106,7 @@ impl Payload {
         Payload::from_network(incoming, None)
     }
 
-    fn from_network(incoming: Incoming, unread: Option<oneshot::Sender<Incoming>>) -> Self {
+    fn from_network(incoming: Incoming, unread: Option<oneshot::Sender<Option<Incoming>>>) -> Self {
         if http_body::Body::is_end_stream(&incoming) {
             return Payload(axum::body::Body::empty());
         }
