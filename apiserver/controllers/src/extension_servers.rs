@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use http::Method;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::app::extensions::Extension;
-use kuorum_apiserver_core::backends::extension::{ExtensionEndpoint, JSON, resolve};
+use kuorum_apiserver_core::backends::extension::{ExtensionEndpoint, resolve};
 use kuorum_apiserver_core::backends::service::{SERVICE_NAME, ServiceRef, ready_endpoints};
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::tasks::supervise;
@@ -156,7 +156,8 @@ impl AvailabilityChecker {
 
     async fn probe<'a>(&self, server: ExtensionEndpoint<'a>) -> Result<HealthyReplica<'a>, String> {
         let (group, version) = self.extension.group_version();
-        let resource_list = server.send(Method::GET, &format!("/apis/{group}/{version}"), JSON).await?;
+        // Like upstream, it sends no `Accept`. A server with only aggregated discovery responds 406 to plain JSON.
+        let resource_list = server.send(Method::GET, &format!("/apis/{group}/{version}"), "").await?;
         Ok(HealthyReplica { server, resource_list })
     }
 }

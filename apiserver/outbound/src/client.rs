@@ -292,7 +292,7 @@ impl Client {
         Err(CallError::BadResponse(format!("stopped after {REDIRECTS_MAX} redirects")))
     }
 
-    /// Sends one request and buffers the response, whatever its status.
+    /// Sends one request and buffers the response, whatever its status. An empty `Accept` is not sent.
     pub async fn call(
         &self,
         method: Method,
@@ -301,7 +301,9 @@ impl Client {
         body: Bytes,
     ) -> Result<Response<Bytes>, CallError> {
         const JSON: HeaderValue = HeaderValue::from_static("application/json");
-        headers.entry(ACCEPT).or_insert(HeaderValue::from_static("application/json, */*"));
+        if headers.entry(ACCEPT).or_insert(HeaderValue::from_static("application/json, */*")).is_empty() {
+            headers.remove(ACCEPT);
+        }
         if !body.is_empty() {
             headers.entry(CONTENT_TYPE).or_insert(JSON);
         }

@@ -32,6 +32,7 @@ mod empty_structs;
 mod encryption;
 mod endpoint_reconciler;
 mod every_kind;
+mod extension_discovery;
 mod fairness;
 mod formats;
 mod garbage_collection;

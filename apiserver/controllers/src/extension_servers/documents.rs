@@ -17,7 +17,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{AvailabilityChecker, HealthyReplica};
 
-const ACCEPT_AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+/// The two versions have the same fields.
+const ACCEPT_AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,\
+                                 application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList";
 
 impl AvailabilityChecker {
     /// Refreshes discovery. Without a healthy replica, the previous data is kept and marked stale.
