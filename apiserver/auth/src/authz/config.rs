@@ -110,7 +110,7 @@ pub fn chain(modes: &[Mode], shared: &AuthorizerState) -> Result<Chain, SetupErr
                     path: webhook.kubeconfig.clone(),
                     errors: vec![e.to_string()],
                 })?;
-                Box::new(Webhook::new(client, webhook.settings, conditions))
+                Box::new(Webhook::new(webhook.name.clone(), client, webhook.settings, conditions))
             }
         };
         let name = match mode {

@@ -1,6 +1,8 @@
 //! The webhook authorizer, which sends SubjectAccessReviews to an external server and caches its decisions.
 
-use std::time::Duration;
+mod evaluation;
+
+use std::time::{Duration, Instant};
 
 use kuorum_cel::identity::{CelError, Program, Variable};
 use kuorum_outbound::{Backoff, Client, ResponseCache};
@@ -12,6 +14,7 @@ use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, json};
 
 use super::decision::{Authorizer, Decision, Denial, MaybeDecision, Reason, RuleList};
+use evaluation::Evaluation;
 
 /// Maximum number of cached decisions per webhook.
 const CACHE_SIZE: usize = 8192;
@@ -56,6 +59,8 @@ impl Default for Settings {
 
 /// The authorizer of `--authorization-mode=Webhook`, or of a `Webhook` entry in a configuration file.
 pub struct Webhook {
+    /// The name in the configuration file, which labels the metrics.
+    name: String,
     client: Client,
     settings: Settings,
     /// The match conditions. The webhook is called only if all are true.
@@ -64,8 +69,8 @@ pub struct Webhook {
 }
 
 impl Webhook {
-    pub fn new(client: Client, settings: Settings, conditions: Vec<Program>) -> Self {
-        Webhook { client, settings, conditions, cache: ResponseCache::new(CACHE_SIZE) }
+    pub fn new(name: String, client: Client, settings: Settings, conditions: Vec<Program>) -> Self {
+        Webhook { name, client, settings, conditions, cache: ResponseCache::new(CACHE_SIZE) }
     }
 
     /// Compiles a match condition, whose `request` variable is the SubjectAccessReview spec.
@@ -91,7 +96,10 @@ impl Webhook {
             "spec": self.to_configured_version(spec),
             "status": {"allowed": false},
         });
-        let status = match self.client.review(&review, self.settings.timeout, self.settings.backoff).await {
+        let evaluation = Evaluation::start(&self.name);
+        let result = self.client.review(&review, self.settings.timeout, self.settings.backoff).await;
+        evaluation.finish(result.as_ref().err(), self.settings.failure_policy == FailurePolicy::NoOpinion);
+        let status = match result {
             Ok(status) => status,
             Err(error) => {
                 tracing::warn!(%error, "authorization webhook failed; applying its failure policy");
@@ -112,16 +120,17 @@ impl Webhook {
         if self.conditions.is_empty() {
             return Ok(true);
         }
-        let request = with_empty_fields(spec);
+        let (request, started) = (with_empty_fields(spec), Instant::now());
         let mut failure = None;
-        for condition in &self.conditions {
-            match condition.evaluate_condition(&request) {
-                Ok(true) => {}
-                Ok(false) => return Ok(false),
-                Err(error) => failure = failure.or(Some(error)),
+        let is_excluded = self.conditions.iter().any(|condition| match condition.evaluate_condition(&request) {
+            Ok(matches) => !matches,
+            Err(error) => {
+                failure.get_or_insert(error);
+                false
             }
-        }
-        failure.map_or(Ok(true), Err)
+        });
+        evaluation::record_match(&self.name, started.elapsed(), is_excluded, failure.is_some());
+        if is_excluded { Ok(false) } else { failure.map_or(Ok(true), Err) }
     }
 
     fn apply_failure_policy(&self, error: String) -> Decision {

@@ -21,12 +21,20 @@ const CERTIFICATE_LIFETIMES: &[f64] = &[
 ];
 /// Buckets for admission policies, in seconds.
 const POLICY_DURATIONS: &[f64] = &[0.000_000_5, 0.001, 0.01, 0.1, 1.0];
+/// Buckets for authorization webhooks and for their match conditions, in seconds.
+const AUTHORIZER_DURATIONS: &[f64] = &[0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+const MATCH_DURATIONS: &[f64] = &[0.001, 0.005, 0.01, 0.025, 0.1, 0.2, 0.25];
+/// Buckets for calls to the external signer, in seconds.
+const SIGNER_DURATIONS: &[f64] = &[0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
 
 /// Returns the upper bounds of a histogram's buckets, in ascending order.
 pub fn for_metric(name: &str) -> &'static [f64] {
     match name {
         "apiserver_response_sizes" => SIZES,
         "authentication_duration_seconds" | "authorization_duration_seconds" => AUTH_DURATIONS,
+        "apiserver_authorization_webhook_duration_seconds" => AUTHORIZER_DURATIONS,
+        "apiserver_authorization_match_condition_evaluation_seconds" => MATCH_DURATIONS,
+        "apiserver_externaljwt_request_duration_seconds" => SIGNER_DURATIONS,
         "apiserver_client_certificate_expiration_seconds" => CERTIFICATE_LIFETIMES,
         "apiserver_admission_step_admission_duration_seconds"
         | "apiserver_admission_controller_admission_duration_seconds" => ADMISSION_DURATIONS,

@@ -4,11 +4,12 @@
 //! unknown key ID.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kuorum_schema::Value;
+use metrics::{counter, gauge, histogram};
 use serde::Deserialize;
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
@@ -68,6 +69,29 @@ fn invalid_response<T>(reason: impl Into<String>) -> Result<T, SignerError> {
     Err(SignerError::InvalidResponse(reason.into()))
 }
 
+/// Awaits an RPC, and records its duration.
+async fn call<T>(method: &str, rpc: impl Future<Output = tonic::Result<tonic::Response<T>>>) -> Result<T, SignerError> {
+    let started = Instant::now();
+    let result = match tokio::time::timeout(TIMEOUT, rpc).await {
+        Ok(response) => response.map(tonic::Response::into_inner).map_err(SignerError::from),
+        Err(_) => Err(SignerError::Timeout(TIMEOUT)),
+    };
+    let labels = [("method", format!("/v1.ExternalJWTSigner/{method}")), ("code", code(&result))];
+    histogram!("apiserver_externaljwt_request_duration_seconds", &labels).record(started.elapsed());
+    result
+}
+
+/// Returns the `code` label of a result, as grpc-go spells it. Upstream: `getErrorCode`.
+fn code<T>(result: &Result<T, SignerError>) -> String {
+    match result {
+        Ok(_) => "OK".to_owned(),
+        Err(SignerError::Call(status)) if status.code() == tonic::Code::Cancelled => "Canceled".to_owned(),
+        Err(SignerError::Call(status)) => format!("{:?}", status.code()),
+        Err(SignerError::Timeout(_)) => "DeadlineExceeded".to_owned(),
+        Err(SignerError::InvalidResponse(_)) => "unknown-non-grpc".to_owned(),
+    }
+}
+
 /// A client of the external signer.
 pub struct ExternalSigner {
     client: ExternalJwtSignerClient<Channel>,
@@ -108,8 +132,7 @@ impl ExternalSigner {
     }
 
     async fn try_connect(&self) -> Result<i64, SignerError> {
-        let result = tokio::time::timeout(TIMEOUT, self.client.clone().metadata(proto::MetadataRequest {})).await;
-        let metadata = result.map_err(|_| SignerError::Timeout(TIMEOUT))??.into_inner();
+        let metadata = call("Metadata", self.client.clone().metadata(proto::MetadataRequest {})).await?;
         let expiration_seconds_max = metadata.max_token_expiration_seconds;
         if expiration_seconds_max < EXPIRATION_SECONDS_MIN {
             return invalid_response(format!(
@@ -127,10 +150,15 @@ impl ExternalSigner {
 
     /// Signs `claims` and returns the token.
     pub async fn sign(&self, claims: &Value) -> Result<String, SignerError> {
+        let result = self.try_sign(claims).await;
+        counter!("apiserver_externaljwt_sign_request_total", "code" => code(&result)).increment(1);
+        result
+    }
+
+    async fn try_sign(&self, claims: &Value) -> Result<String, SignerError> {
         let payload = base64url(claims.to_string().as_bytes());
         let request = proto::SignJwtRequest { claims: payload.clone() };
-        let result = tokio::time::timeout(TIMEOUT, self.client.clone().sign(request)).await;
-        let response = result.map_err(|_| SignerError::Timeout(TIMEOUT))??.into_inner();
+        let response = call("Sign", self.client.clone().sign(request)).await?;
         let id = key_id(&response.header)?;
         if !self.is_known(&id) {
             self.fetch_unless_started_after(Instant::now()).await?;
@@ -195,8 +223,16 @@ impl ExternalSigner {
 
     async fn fetch(&self, fetched: &mut LastFetch) -> Result<(), SignerError> {
         (fetched.started, fetched.succeeded) = (Instant::now(), false);
-        let result = tokio::time::timeout(TIMEOUT, self.client.clone().fetch_keys(proto::FetchKeysRequest {})).await;
-        let response = result.map_err(|_| SignerError::Timeout(TIMEOUT))??.into_inner();
+        let result = self.replace_keys().await;
+        counter!("apiserver_externaljwt_fetch_keys_request_total", "code" => code(&result)).increment(1);
+        (fetched.next_refresh, fetched.succeeded) = (fetched.started + result?, true);
+        gauge!("apiserver_externaljwt_fetch_keys_success_timestamp").set(UNIX_EPOCH.elapsed().unwrap_or_default());
+        Ok(())
+    }
+
+    /// Replaces the keys with the signer's, and returns the time until the next refresh.
+    async fn replace_keys(&self) -> Result<Duration, SignerError> {
+        let response = call("FetchKeys", self.client.clone().fetch_keys(proto::FetchKeysRequest {})).await?;
         let Some(refresh) = u64::try_from(response.refresh_hint_seconds).ok().filter(|seconds| *seconds > 0) else {
             return invalid_response(format!("found invalid refresh hint ({}s)", response.refresh_hint_seconds));
         };
@@ -204,9 +240,10 @@ impl ExternalSigner {
             return invalid_response("found no keys");
         }
         self.keys.replace(response.keys.into_iter().map(parse_key).collect::<Result<_, _>>()?);
-        fetched.next_refresh = fetched.started + Duration::from_secs(refresh.min(REFRESH_SECONDS_MAX));
-        fetched.succeeded = true;
-        Ok(())
+        if let Some(proto::Timestamp { seconds, nanos }) = response.data_timestamp {
+            gauge!("apiserver_externaljwt_fetch_keys_data_timestamp").set(seconds as f64 + f64::from(nanos) / 1e9);
+        }
+        Ok(Duration::from_secs(refresh.min(REFRESH_SECONDS_MAX)))
     }
 }
 

@@ -51,7 +51,7 @@ impl MockWebhook {
     fn webhook(&self, settings: Settings, conditions: &[&str]) -> Webhook {
         let client = Client::new(&self.url, None).unwrap();
         let conditions = conditions.iter().map(|c| Webhook::compile_condition(c).unwrap()).collect();
-        Webhook::new(client, settings, conditions)
+        Webhook::new("mock".to_owned(), client, settings, conditions)
     }
 
     fn respond_with(&self, status: Value) {
@@ -189,8 +189,34 @@ async fn a_minimal_server_is_understood() {
     server.responses.set_text("/review", 201, "status: {allowed: true, denied: null, reason: fine}".to_owned());
     let roots = kuorum_certificates::Roots::from_pem(server.ca_pem.as_bytes()).unwrap();
     let client = Client::new(&format!("{}/review/", server.url), Some(roots.into())).unwrap();
-    let webhook = Webhook::new(client, Settings { version: "v1", ..Settings::default() }, Vec::new());
+    let webhook =
+        Webhook::new("mock".to_owned(), client, Settings { version: "v1", ..Settings::default() }, Vec::new());
     let decision = authorize(&webhook, &Attributes::for_path(&user(), "get", "/metrics")).await;
     assert!(matches!(decision, Decision::Allow(reason) if reason.to_string() == "fine"));
     assert_eq!(server.responses.requests()[0].body["spec"]["user"], "alice");
+}
+
+#[tokio::test]
+async fn calls_and_match_conditions_are_counted() {
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    let mock = MockWebhook::start().await;
+    let webhook = mock.webhook(Settings::default(), &["int(request.user) > 0"]);
+    let allowed = json!({"allowed": true});
+    // The last decision comes from the cache.
+    for (name, status) in [("0", &allowed), ("x", &allowed), ("1", &Value::Null), ("1", &allowed), ("1", &allowed)] {
+        *mock.status.lock() = status.clone();
+        let _ = webhook.decide(&Attributes::path(&User::new(name, &[]), "get", "/")).await;
+    }
+    drop(Evaluation::start("mock"));
+    let text = recorder.handle().render();
+    for series in [
+        r#"match_condition_exclusions_total{type="Webhook",name="mock"}"#,
+        r#"match_condition_evaluation_errors_total{type="Webhook",name="mock"}"#,
+        r#"webhook_evaluations_fail_open_total{name="mock",result="error"}"#,
+        r#"webhook_evaluations_total{name="mock",result="success"}"#,
+        r#"webhook_duration_seconds_count{name="mock",result="canceled"}"#,
+    ] {
+        assert!(text.contains(&format!("apiserver_authorization_{series} 1\n")), "{series} in {text}");
+    }
 }

@@ -68,7 +68,8 @@ impl ExternalJwtSigner for MockSigner {
     ) -> Result<Response<proto::FetchKeysResponse>, Status> {
         self.0.fetches.fetch_add(1, Ordering::Relaxed);
         let keys = self.0.keys.lock().iter().map(|(key, _)| key.clone()).collect();
-        Ok(Response::new(proto::FetchKeysResponse { keys, refresh_hint_seconds: 3600 }))
+        let data_timestamp = Some(proto::Timestamp { seconds: 7, nanos: 500_000_000 });
+        Ok(Response::new(proto::FetchKeysResponse { keys, data_timestamp, refresh_hint_seconds: 3600 }))
     }
 
     async fn metadata(&self, _: Request<proto::MetadataRequest>) -> Result<Response<proto::MetadataResponse>, Status> {
@@ -78,6 +79,8 @@ impl ExternalJwtSigner for MockSigner {
 
 #[tokio::test]
 async fn externally_signed_tokens_verify_locally() {
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let _recording = metrics::set_default_local_recorder(&recorder);
     let (signer, directory) = (MockSigner::default(), tempfile::tempdir().unwrap());
     signer.rotate("one", false);
     let socket = directory.path().join("signer.sock");
@@ -127,4 +130,14 @@ async fn externally_signed_tokens_verify_locally() {
     signer.0.keys.lock()[0].0.key.clear();
     let error = external.sign(&json!({})).await.unwrap_err().to_string();
     assert!(error.contains("while parsing external public keys"), "{error}");
+
+    let text = recorder.handle().render();
+    for sample in [
+        "fetch_keys_data_timestamp 7.5",
+        r#"fetch_keys_request_total{code="unknown-non-grpc"} 1"#,
+        r#"sign_request_total{code="OK"} 2"#,
+        r#"request_duration_seconds_count{method="/v1.ExternalJWTSigner/Sign",code="OK"} 4"#,
+    ] {
+        assert!(text.contains(&format!("apiserver_externaljwt_{sample}\n")), "{sample} in {text}");
+    }
 }
