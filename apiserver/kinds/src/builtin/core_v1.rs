@@ -23,7 +23,6 @@ mod service_account;
 mod storage;
 
 use kuorum_schema::Verb;
-use kuorum_schema::features::Release;
 
 use crate::descriptor::{
     Backend, CREATE_GET, DefaultDelete, Deletion, GET_PATCH_UPDATE, PROXY_VERBS, ResourceDescriptor, Subresource,
@@ -126,7 +125,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         ],
         fields: node::FIELDS,
         hooks: untyped!(node::HOOKS),
-        changes: &[(Release::new(36), node::print_architecture)],
+        adapt: Some(node::adapt),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -263,7 +262,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
             role: SubresourceRole::Action,
         }],
         hooks: untyped!(service_account::HOOKS),
-        changes: &[(Release::new(35), service_account::drop_secrets_column)],
+        adapt: Some(service_account::adapt),
         ..NAMESPACED
     },
     ResourceDescriptor {

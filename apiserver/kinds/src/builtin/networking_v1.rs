@@ -6,8 +6,6 @@ mod ip_address;
 mod network_policy;
 mod service_cidr;
 
-use kuorum_schema::features::Release;
-
 use crate::descriptor::{ResourceDescriptor, Subresource};
 use crate::hooks::untyped;
 
@@ -23,7 +21,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         singular: "ingressclass",
         generation: true,
         hooks: untyped!(ingress_class::HOOKS),
-        changes: &[(Release::new(36), ingress_class::print_default)],
+        adapt: Some(ingress_class::adapt),
         ..CLUSTER
     },
     ResourceDescriptor {

@@ -90,10 +90,12 @@ fn a_custom_resource_that_is_scaled_to_zero_has_no_desired_count() {
 
 #[test]
 fn printers_follow_the_release() {
+    let exited = |code: i32, reason: &str| json!({"state": {"terminated": {"exitCode": code, "reason": reason}}});
     let annotations = json!({"ingressclass.kubernetes.io/is-default-class": "true"});
     let object = json!({"metadata": {"name": "a", "annotations": annotations}, "secrets": [{"name": "s"}],
-        "status": {"nodeInfo": {"architecture": "arm64"}}});
+        "status": {"nodeInfo": {"architecture": "arm64"}, "containerStatuses": [exited(0, "Completed"), exited(1, "Error")]}});
     for (minor, kind, column, before, after) in [
+        (35, "Pod", "Status", json!("Completed"), Some(json!("Error"))),
         (35, "ServiceAccount", "Secrets", json!(1), None),
         (36, "IngressClass", "Name", json!("a"), Some(json!("a (default)"))),
         (36, "Node", "Kernel-Version", json!("<unknown>"), Some(json!("<unknown> (arm64)"))),

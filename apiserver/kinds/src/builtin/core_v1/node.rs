@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Node, NodeSwapStatus, Taint};
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::names;
 
@@ -55,12 +56,14 @@ const TABLE: TablePrinter<Node> = TablePrinter::new(
     |node, now| cells(node, "", now),
 );
 
-/// Adds the architecture to the kernel version in tables.
-pub fn print_architecture(descriptor: &mut ResourceDescriptor) {
-    descriptor.hooks.table = Some(TablePrinter::new(TABLE.columns, |node, now| {
-        let node = Node::of(node);
-        cells(node, node.status().node_info().architecture(), now)
-    }));
+/// Adds the architecture to the kernel version in tables, in the releases that do.
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if features.has(Change::NODE_ARCHITECTURE_COLUMN) {
+        descriptor.hooks.table = Some(TablePrinter::new(TABLE.columns, |node, now| {
+            let node = Node::of(node);
+            cells(node, node.status().node_info().architecture(), now)
+        }));
+    }
 }
 
 /// Upstream: `printNode`.

@@ -79,6 +79,7 @@ fn node_name(pod: &Value) -> String {
 }
 
 pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    table::adapt(descriptor, features);
     // With the fix, `prepare::create` defaults the pod-level resources.
     if !features.enabled(Gate::PodLevelResources) || features.enabled(Gate::PodLevelResourcesFixDefaulting) {
         descriptor.hooks.default_spec = Some(|pod| default_except_pod_level(Pod::of_mut(pod)));

@@ -1,6 +1,8 @@
 //! Strategy hooks, warnings and table printer for ServiceAccount.
 
 use kuorum_schema::api::core_v1::{ObjectReference, ServiceAccount};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 
 use crate::descriptor::ResourceDescriptor;
 use crate::hooks::Hooks;
@@ -21,10 +23,12 @@ const TABLE: TablePrinter<ServiceAccount> = TablePrinter::new(
     |account, now| vec![table::name(account), account.secrets().len().into(), table::age(account, now)],
 );
 
-/// Removes the number of Secrets from tables.
-pub fn drop_secrets_column(descriptor: &mut ResourceDescriptor) {
-    descriptor.hooks.table =
-        Some(TablePrinter::new(&[NAME, AGE], |account, now| vec![table::name(account), table::age(account, now)]));
+/// Removes the number of Secrets from tables, in the releases that do.
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if features.has(Change::NO_SECRETS_COLUMN) {
+        descriptor.hooks.table =
+            Some(TablePrinter::new(&[NAME, AGE], |account, now| vec![table::name(account), table::age(account, now)]));
+    }
 }
 
 /// Deprecated annotation that restricts an account's pods to the Secrets that it lists.

@@ -3,6 +3,8 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::TypedLocalObjectReference;
 use kuorum_schema::api::networking_v1::{IngressClass, IngressClassParametersReference, IngressClassSpec};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 
 use crate::descriptor::ResourceDescriptor;
 use crate::field::{Errors, FieldError};
@@ -31,13 +33,15 @@ const TABLE: TablePrinter<IngressClass> = TablePrinter::new(
     |class, now| cells(class, false, now),
 );
 
-/// Marks the default class in tables.
-pub fn print_default(descriptor: &mut ResourceDescriptor) {
-    descriptor.hooks.table = Some(TablePrinter::new(TABLE.columns, |class, now| {
-        let class = IngressClass::of(class);
-        let annotation = class.metadata().annotations().get("ingressclass.kubernetes.io/is-default-class");
-        cells(class, annotation == Some("true"), now)
-    }));
+/// Marks the default class in tables, in the releases that do.
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if features.has(Change::DEFAULT_INGRESS_CLASS_MARK) {
+        descriptor.hooks.table = Some(TablePrinter::new(TABLE.columns, |class, now| {
+            let class = IngressClass::of(class);
+            let annotation = class.metadata().annotations().get("ingressclass.kubernetes.io/is-default-class");
+            cells(class, annotation == Some("true"), now)
+        }));
+    }
 }
 
 /// Upstream: `printIngressClass`.

@@ -4,8 +4,11 @@ use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::api::core_v1::{Container, ContainerStateTerminated, ContainerStatus, Pod, PodCondition, PodIP};
 use kuorum_schema::api::meta_v1::TableRowCondition;
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::{Value, json, object};
 
+use crate::descriptor::ResourceDescriptor;
 use crate::table::{self, AGE, NAME, TablePrinter, or_none, unix_seconds};
 
 const SPEC: &str = "io.k8s.api.core.v1.PodSpec";
@@ -33,8 +36,21 @@ pub const TABLE: TablePrinter<Pod> = TablePrinter {
     repeats_columns: false,
 };
 
+/// In older releases, a completed container hides the failure of a later one.
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if !features.has(Change::FAILED_CONTAINER_IN_POD_STATUS)
+        && let Some(printer) = &mut descriptor.hooks.table
+    {
+        printer.cells = |pod, now| row(Pod::of(pod), false, now);
+    }
+}
+
 fn cells(pod: &Pod, now: i64) -> Vec<Value> {
-    let summary = PodSummary::new(pod);
+    row(pod, true, now)
+}
+
+fn row(pod: &Pod, shows_failure: bool, now: i64) -> Vec<Value> {
+    let summary = PodSummary::new(pod, shows_failure);
     let restarts = match (summary.restarts, summary.last_restart) {
         (0, _) | (_, None) => summary.restarts.to_string(),
         (count, Some(restarted_at)) => {
@@ -108,7 +124,7 @@ struct PodSummary {
 }
 
 impl PodSummary {
-    fn new(pod: &Pod) -> PodSummary {
+    fn new(pod: &Pod, shows_failure: bool) -> PodSummary {
         let phase = pod.status().phase();
         let mut summary = PodSummary {
             ready: 0,
@@ -127,7 +143,7 @@ impl PodSummary {
         }
         let unfinished = summary.scan_init_containers(pod);
         if unfinished.is_none() || is_initialized(pod) {
-            summary.scan_containers(pod, unfinished);
+            summary.scan_containers(pod, unfinished, shows_failure);
         }
         if pod.metadata().deletion_timestamp().is_some() {
             if pod.status().reason() == "NodeLost" {
@@ -168,7 +184,7 @@ impl PodSummary {
         None
     }
 
-    fn scan_containers(&mut self, pod: &Pod, unfinished_init: Option<usize>) {
+    fn scan_containers(&mut self, pod: &Pod, unfinished_init: Option<usize>, shows_failure: bool) {
         // From here on only the restarts of sidecars and main containers count.
         (self.restarts, self.last_restart) = (0, None);
         let sidecars = sidecars(pod);
@@ -187,7 +203,7 @@ impl PodSummary {
                 self.reason = waiting.to_owned();
             } else if terminated.is_object() {
                 self.reason = exit_reason(terminated);
-                if terminated.exit_code() != 0 {
+                if shows_failure && terminated.exit_code() != 0 {
                     first_failure = Some(terminated);
                 }
             } else if status.ready() && status.state().running().is_object() {
