@@ -206,7 +206,7 @@ async fn calls_and_match_conditions_are_counted() {
     // The last decision comes from the cache.
     for (name, status) in [("0", &allowed), ("x", &allowed), ("1", &Value::Null), ("1", &allowed), ("1", &allowed)] {
         *mock.status.lock() = status.clone();
-        let _ = webhook.decide(&Attributes::path(&User::new(name, &[]), "get", "/")).await;
+        let _ = webhook.decide(&Attributes::for_path(&User::new(name, &[]), "get", "/")).await;
     }
     drop(Evaluation::start("mock"));
     let text = recorder.handle().render();
