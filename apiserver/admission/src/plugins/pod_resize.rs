@@ -5,6 +5,7 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::pod_template::resources::quantity;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, Node, Pod, ResourceRequirements};
+use kuorum_schema::changes::Change;
 
 use crate::lister::{Lister, check_with_fresh_retry};
 use crate::{AdmissionFuture, Operation, Plugin, Review, resource_list};
@@ -26,7 +27,9 @@ impl Plugin for PodResizeValidator {
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
         let (pod, old) = (Pod::of(object?), Pod::of(old?));
-        if !changes_bound_pod(review, pod, &["resize"]) {
+        if !changes_bound_pod(review, pod, &["resize"])
+            || !review.request.app.features().has(Change::POD_RESIZE_VALIDATOR)
+        {
             return None;
         }
         // The generation increases whenever the spec changes.

@@ -7,9 +7,8 @@ pub mod storage_class;
 mod volume_attachment;
 mod volume_attributes_class;
 
-use kuorum_schema::features::Release;
-
 use kuorum_schema::api::Entries;
+use kuorum_schema::features::Release;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
 use crate::field::{Errors, FieldError};

@@ -3,7 +3,7 @@
 # name in kube-system. `aggregates` is the label that selects what an aggregated role is made of, `aggregateTo` the
 # aggregated roles that a role is a part of. `when` limits a role, with its binding, or a rule: to a `gate` that is on,
 # and to the releases from `since` to `until`. The rules of gates that kuorum does not implement are left out.
-# `system:monitoring` keeps /flagz and /statusz while their gates are off, since the paths are then not served.
+# From 1.36 on, `system:monitoring` keeps /flagz and /statusz while their gates are off. The paths are then not served.
 
 clusterRoles:
 - name: admin
@@ -33,9 +33,13 @@ clusterRoles:
   - {verbs: [create], groups: [""], resources: [pods/eviction]}
   - {verbs: [create, delete, deletecollection, patch, update], groups: [""], resources: [configmaps,
      persistentvolumeclaims, replicationcontrollers, replicationcontrollers/scale, secrets, serviceaccounts, services,
-     services/proxy]}
+     services/proxy], when: {since: "1.35"}}
+  - {verbs: [create, delete, deletecollection, patch, update], groups: [""], resources: [configmaps, events,
+     persistentvolumeclaims, replicationcontrollers, replicationcontrollers/scale, secrets, serviceaccounts, services,
+     services/proxy], when: {until: "1.34"}}
   - {verbs: [create], groups: [""], resources: [serviceaccounts/token]}
-  - {verbs: [create, delete, deletecollection, patch, update], groups: ["", events.k8s.io], resources: [events]}
+  - {verbs: [create, delete, deletecollection, patch, update], groups: ["", events.k8s.io], resources: [events],
+     when: {since: "1.35"}}
   - {verbs: [create, delete, deletecollection, patch, update], groups: [apps], resources: [daemonsets, deployments,
      deployments/rollback, deployments/scale, replicasets, replicasets/scale, statefulsets, statefulsets/scale]}
   - {verbs: [create, delete, deletecollection, patch, update], groups: [autoscaling],
@@ -58,9 +62,11 @@ clusterRoles:
      persistentvolumeclaims/status, pods, replicationcontrollers, replicationcontrollers/scale, serviceaccounts,
      services, services/status]}
   - {verbs: [get, list, watch], groups: [""], resources: [bindings, limitranges, namespaces/status, pods/log,
-     pods/status, replicationcontrollers/status, resourcequotas, resourcequotas/status]}
+     pods/status, replicationcontrollers/status, resourcequotas, resourcequotas/status], when: {since: "1.35"}}
+  - {verbs: [get, list, watch], groups: [""], resources: [bindings, events, limitranges, namespaces/status, pods/log,
+     pods/status, replicationcontrollers/status, resourcequotas, resourcequotas/status], when: {until: "1.34"}}
   - {verbs: [get, list, watch], groups: [""], resources: [namespaces]}
-  - {verbs: [get, list, watch], groups: ["", events.k8s.io], resources: [events]}
+  - {verbs: [get, list, watch], groups: ["", events.k8s.io], resources: [events], when: {since: "1.35"}}
   - {verbs: [get, list, watch], groups: [discovery.k8s.io], resources: [endpointslices]}
   - {verbs: [get, list, watch], groups: [apps], resources: [controllerrevisions, daemonsets, daemonsets/status,
      deployments, deployments/scale, deployments/status, replicasets, replicasets/scale, replicasets/status,
@@ -184,8 +190,12 @@ clusterRoles:
   subjects: [Group/system:monitoring]
   rules:
   - {verbs: [get], urls: [/flagz, /healthz, /healthz/*, /livez, /livez/*, /metrics, /metrics/slis, /readyz, /readyz/*,
-     /statusz]}
+     /statusz], when: {since: "1.36"}}
+  - {verbs: [get], urls: [/healthz, /healthz/*, /livez, /livez/*, /metrics, /metrics/slis, /readyz, /readyz/*],
+     when: {until: "1.35"}}
   - {verbs: [get], groups: [""], resources: [nodes/metrics]}
+  - {verbs: [get], urls: [/flagz], when: {gate: ComponentFlagz, until: "1.35"}}
+  - {verbs: [get], urls: [/statusz], when: {gate: ComponentStatusz, until: "1.35"}}
 - name: system:node
   subjects: []
   rules:
@@ -195,7 +205,8 @@ clusterRoles:
   - {verbs: [create, get, list, watch], groups: [""], resources: [nodes]}
   - {verbs: [patch, update], groups: [""], resources: [nodes/status]}
   - {verbs: [patch, update], groups: [""], resources: [nodes]}
-  - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+  - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events], when: {since: "1.35"}}
+  - {verbs: [create, patch, update], groups: [""], resources: [events], when: {until: "1.34"}}
   - {verbs: [get, list, watch], groups: [""], resources: [pods]}
   - {verbs: [create, delete], groups: [""], resources: [pods]}
   - {verbs: [patch, update], groups: [""], resources: [pods/status]}
@@ -439,7 +450,7 @@ controllerRoles:
 - name: pvc-protection-controller
   rules:
   - {verbs: [get, list, update, watch], groups: [""], resources: [persistentvolumeclaims]}
-  - {verbs: [update], groups: [""], resources: [persistentvolumeclaims/status]}
+  - {verbs: [update], groups: [""], resources: [persistentvolumeclaims/status], when: {since: "1.36"}}
   - {verbs: [get, list, watch], groups: [""], resources: [pods]}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
 - name: replicaset-controller
@@ -513,16 +524,19 @@ controllerRoles:
   - {verbs: [create, delete, get, patch, update], groups: [""], resources: [pods]}
   - {verbs: [create, delete, get, list, patch, update, watch], groups: [apps], resources: [controllerrevisions]}
   - {verbs: [create, get, list, watch], groups: [""], resources: [persistentvolumeclaims]}
+  - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events], when: {until: "1.34"}}
   - {verbs: [delete, update], groups: [""], resources: [persistentvolumeclaims]}
   - {verbs: [update], groups: [""], resources: [pods/finalizers]}
-  - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+  - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events], when: {since: "1.35"}}
 - name: storage-version-migrator-controller
   when: {gate: StorageVersionMigrator}
   rules:
   - {verbs: [create, list, patch], groups: ["*"], resources: ["*"], when: {until: "1.36"}}
   - {verbs: [list, patch], groups: ["*"], resources: ["*"], when: {since: "1.37"}}
-  - {verbs: [get], groups: [apiextensions.k8s.io], resources: [customresourcedefinitions]}
-  - {verbs: [patch], groups: [apiextensions.k8s.io], resources: [customresourcedefinitions/status]}
+  - {verbs: [get], groups: [apiextensions.k8s.io], resources: [customresourcedefinitions],
+     when: {since: "1.36"}}
+  - {verbs: [patch], groups: [apiextensions.k8s.io], resources: [customresourcedefinitions/status],
+     when: {since: "1.36"}}
   - {verbs: [update], groups: [storagemigration.k8s.io], resources: [storageversionmigrations/status]}
 - name: ttl-after-finished-controller
   rules:
@@ -559,11 +573,17 @@ roles:
 - name: system::leader-locking-kube-controller-manager
   namespace: kube-system
   rules:
+  - {verbs: [watch], groups: [""], resources: [configmaps], when: {until: "1.34"}}
+  - {verbs: [get, update], groups: [""], resources: [configmaps], names: [kube-controller-manager],
+     when: {until: "1.34"}}
   - {verbs: [create, get, list, update, watch], groups: [coordination.k8s.io], resources: [leases]}
   - {verbs: [create, get, list, update, watch], groups: [coordination.k8s.io], resources: [leasecandidates]}
 - name: system::leader-locking-kube-scheduler
   namespace: kube-system
   rules:
+  - {verbs: [watch], groups: [""], resources: [configmaps], when: {until: "1.34"}}
+  - {verbs: [get, update], groups: [""], resources: [configmaps], names: [kube-scheduler],
+     when: {until: "1.34"}}
   - {verbs: [create, get, list, update, watch], groups: [coordination.k8s.io], resources: [leases]}
   - {verbs: [create, get, list, update, watch], groups: [coordination.k8s.io], resources: [leasecandidates]}
 - name: system:controller:bootstrap-signer
