@@ -8,16 +8,38 @@ use kuorum_schema::features::{Release, UnsupportedRelease};
 use crate::backend::MemberState;
 use crate::value;
 
-/// The release of a cluster without the key: one that an earlier kuorum created, or that was imported from etcd.
-pub const UNRECORDED: &str = "1.36";
-
 const FIELD: &str = "emulatedVersion";
+const INFERRED_FIELD: &str = "inferred";
 /// What precedes the place of the resourceVersion in a value.
 const HEAD: &str = r#"{"metadata":{"#;
 
-/// Returns the release that the key's object names, or that of a cluster without the key.
-pub fn parse(object: Option<&Value>) -> Result<Release, UnsupportedRelease> {
-    object.map_or(UNRECORDED, |object| object[FIELD].as_str().unwrap_or_default()).parse()
+/// What the store says about a cluster's release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClusterVersion {
+    pub release: Release,
+    /// An import has inferred the release from etcd's data, so the operator may know better.
+    pub is_inferred: bool,
+}
+
+impl ClusterVersion {
+    /// Parses the key's object. A cluster without the key serves the baseline.
+    pub fn parse(object: Option<&Value>) -> Result<Self, UnsupportedRelease> {
+        let Some(object) = object else { return Ok(Self { release: Release::BASELINE, is_inferred: false }) };
+        let release = object[FIELD].as_str().unwrap_or_default().parse()?;
+        Ok(Self { release, is_inferred: object[INFERRED_FIELD].as_bool() == Some(true) })
+    }
+
+    /// Checks that a raise to `requested` skips no release. From an inferred one it may, and gets a warning.
+    pub fn check_step(self, requested: Release) -> Result<Option<String>, String> {
+        let (release, next) = (self.release, self.release.next());
+        if requested <= next {
+            Ok(None)
+        } else if self.is_inferred {
+            Ok(Some(format!("the imported cluster seems to be of Kubernetes {release}, so {requested} skips {next}")))
+        } else {
+            Err(format!("a cluster is raised one release at a time, so raise it to {next} first"))
+        }
+    }
 }
 
 /// Parses a release, which may follow the name of the component as in `kube=1.36`. Upstream's flag is a list with an
@@ -31,8 +53,17 @@ pub fn parse_flag(text: &str) -> Result<Release, UnsupportedRelease> {
 
 /// Returns the value of one of the keys that name a release.
 pub fn stored_value(key: &str, release: Release) -> Bytes {
+    pack(key, release, "")
+}
+
+/// Like [`stored_value`], for a release that an import has inferred.
+pub fn inferred_value(key: &str, release: Release) -> Bytes {
+    pack(key, release, &format!(r#","{INFERRED_FIELD}":true"#))
+}
+
+fn pack(key: &str, release: Release, more_members: &str) -> Bytes {
     let name = key.rsplit('/').next().unwrap_or(key);
-    let json = format!(r#"{HEAD}"name":"{name}"}},"{FIELD}":"{release}"}}"#);
+    let json = format!(r#"{HEAD}"name":"{name}"}},"{FIELD}":"{release}"{more_members}}}"#);
     value::pack(json.as_bytes(), HEAD.len() as u32)
 }
 

@@ -1,6 +1,7 @@
 //! Converts what kube-apiserver has stored in etcd to the records of kuorum's store.
 
 mod allocations;
+mod release;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use crate::object::Decoder;
 use crate::parallel::convert_in_order;
 use crate::report::{Reason, Report};
 use allocations::Allocations;
+use release::Evidence;
 
 /// The paths of kube-apiserver's own state. Front-ends keep theirs in other keys.
 const SERVER_STATE: [(&str, Reason); 5] = [
@@ -66,7 +68,20 @@ impl Import<'_> {
             convert_in_order(source.records(b""), |record| converter.convert(record), consume)?;
         }
         allocations.write(&decoder, &mut output)?;
+        self.release_evidence(&options, &mut decoder)?.write(&mut output)?;
         output.finish()
+    }
+
+    fn release_evidence(&self, options: &Options, decoder: &mut Decoder) -> Result<Evidence, Error> {
+        let mut evidence = Evidence::default();
+        let roles = ("rbac.authorization.k8s.io", "clusterroles");
+        self.read_ahead(options, decoder, roles, "system:", |_, role| evidence.observe_role(role))?;
+        self.read_ahead(options, decoder, ("", "configmaps"), "kube-system/kubeadm-config", |_, config_map| {
+            if object_meta(config_map).name() == "kubeadm-config" {
+                evidence.observe_kubeadm_config(config_map);
+            }
+        })?;
+        Ok(evidence)
     }
 
     /// Returns the number of each overridden resource's source. The main source is 0.
@@ -106,7 +121,7 @@ impl Import<'_> {
         Ok(custom_resources)
     }
 
-    /// Visits the objects whose names start with `name`. Unreadable ones are reported later, when they are converted.
+    /// Visits the objects whose names start with `name`. Unreadable ones are reported when they are converted.
     fn read_ahead(
         &self,
         options: &Options,

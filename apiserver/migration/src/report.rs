@@ -20,6 +20,8 @@ pub struct Report {
     /// The highest revision of the sources.
     pub revision: u64,
     pub prefix: String,
+    /// The release that an imported cluster will serve, if its data shows one.
+    pub kubernetes_version: Option<String>,
     /// By name, such as `pods` or `deployments.apps`.
     pub resources: BTreeMap<String, ResourceCounts>,
     /// The node ports that an import has marked as allocated.

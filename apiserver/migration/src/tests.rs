@@ -357,3 +357,34 @@ async fn an_unreadable_value_stops_the_import_or_is_reported() {
         assert!(matches!(&report.unreadable[..], [value] if value.key == key && value.cause.contains(cause)));
     }
 }
+
+#[test]
+fn the_release_is_the_lower_of_what_the_bootstrap_roles_and_kubeadm_show() {
+    for (event_group, kubeadm, expected) in [
+        (None, None, None),
+        (Some(""), None, Some("1.34")),
+        (Some("events.k8s.io"), None, Some("1.35")),
+        (Some("events.k8s.io"), Some("v1.34.3"), Some("1.34")),
+        (None, Some("v1.30.1"), Some("1.34")),
+        (None, Some("v1.37.0"), Some("1.37")),
+        (None, Some("stable"), None),
+    ] {
+        let mut etcd = Store::default().with("/registry/minions/n", core("Node", "n"));
+        if let Some(group) = event_group {
+            let rules = json!({"rules": [{"apiGroups": ["", group], "resources": ["events", "pods"]}]});
+            let role = object("rbac.authorization.k8s.io/v1", "ClusterRole", "system:aggregate-to-view", rules);
+            etcd = etcd.with("/registry/clusterroles/system:aggregate-to-view", role);
+        }
+        if let Some(version) = kubeadm {
+            let text = format!("kind: ClusterConfiguration\nkubernetesVersion: {version}\n");
+            let config = object("v1", "ConfigMap", "kubeadm-config", json!({"data": {"ClusterConfiguration": text}}));
+            etcd = etcd.with("/registry/configmaps/kube-system/kubeadm-config", config);
+        }
+        let (store, report) = etcd.imported(options("/registry")).unwrap();
+        assert_eq!(report.kubernetes_version.as_deref(), expected, "{event_group:?} {kubeadm:?}");
+        if expected.is_some() {
+            assert_eq!(store.object("/registry/kuorum/cluster/version")["emulatedVersion"].as_str(), expected);
+        }
+        assert_eq!(store.exported(options("/registry")).unwrap().0.keys(), etcd.keys());
+    }
+}

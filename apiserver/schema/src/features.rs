@@ -35,6 +35,16 @@ impl Release {
         (OLDEST_MINOR..=LATEST_MINOR).map(Release)
     }
 
+    /// Returns the release that follows, or the latest one.
+    pub fn next(self) -> Release {
+        Release(self.0.saturating_add(1).min(LATEST_MINOR))
+    }
+
+    /// Returns the supported release that is nearest to `1.<minor>`.
+    pub fn nearest(minor: u32) -> Release {
+        Release::all().find(|release| u32::from(release.0) >= minor).unwrap_or(Release::LATEST)
+    }
+
     pub const fn minor(self) -> u8 {
         self.0
     }

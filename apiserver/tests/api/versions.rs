@@ -3,6 +3,7 @@
 use kuorum_apiserver_controllers::bootstrap;
 use kuorum_apiserver_core::app::release;
 use kuorum_apiserver_options::Config;
+use kuorum_cache::kubernetes_version::inferred_value;
 use kuorum_cache::{Store, Txn, VERSION_GUARD_KEY};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::features::Release;
@@ -11,6 +12,8 @@ use tokio::time::Instant;
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TIMEOUT, config_map, emulating, without_service_accounts};
 
+const V1_34: Release = Release::new(34);
+const V1_35: Release = Release::new(35);
 const V1_36: Release = Release::new(36);
 const V1_37: Release = Release::new(37);
 const VERSION_KEY: &str = "/registry/kuorum/cluster/version";
@@ -97,6 +100,61 @@ async fn a_cluster_from_before_the_key_stays_at_1_36_without_a_write() {
     assert_eq!(minor(&restarted).await, "36");
     assert_eq!(first.store.memory_backend().unwrap().keys(VERSION_KEY), [""; 0]);
     assert_eq!(minor(&join(&first, emulating(V1_37)).await).await, "37");
+}
+
+#[tokio::test]
+async fn a_cluster_is_raised_one_release_at_a_time() {
+    let first = Server::with_config(emulating(V1_34)).await;
+    let skipping = Server::on_store(emulating(V1_36), first.store.clone());
+    assert!(exit_reason(&skipping).await.contains("raise it to 1.35 first"));
+    assert_eq!(minor(&join(&first, emulating(V1_35)).await).await, "35");
+}
+
+#[tokio::test]
+async fn an_imported_cluster_serves_the_inferred_release_unless_the_flag_corrects_it() {
+    for (inferred, emulated_version, expected) in
+        [(V1_34, None, "34"), (V1_34, Some(V1_36), "36"), (V1_34, Some(V1_37), "37"), (V1_37, Some(V1_36), "36")]
+    {
+        let store = Store::memory();
+        commit(&store, Txn::new().put(VERSION_KEY, inferred_value(VERSION_KEY, inferred))).await;
+        let server = Server::on_store(Config { emulated_version, ..without_service_accounts() }, store);
+        assert_eq!(minor(&server).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_cluster_follows_the_upgrades_of_kubeadm_up_to_the_baseline() {
+    let first = Server::with_config(emulating(V1_34)).await;
+    for (reported, served) in [("v1.36.0", V1_34), ("v1.35.1", V1_35), ("v1.36.0", V1_36), ("v1.37.0", V1_36)] {
+        let config = Config { reported_version: reported.parse().ok(), ..without_service_accounts() };
+        assert_eq!(join(&first, config).await.app.features().release(), served, "{reported}");
+    }
+}
+
+#[tokio::test]
+async fn messages_and_deprecations_follow_the_release() {
+    for (release, message, is_deprecated) in [(V1_34, "a qualified name", false), (V1_35, "a valid label key", true)] {
+        let server = Server::with_config(with_apis(emulating(release), "resource.k8s.io/v1beta1=true")).await;
+        let invalid = json!({"metadata": {"name": "a", "labels": {"a/b/c": ""}}});
+        let status = server.post(CONFIG_MAPS, &invalid).await.is(422).json();
+        assert!(status["message"].as_str().unwrap().contains(message), "{status}");
+        let classes = server.get("/apis/resource.k8s.io/v1beta1/deviceclasses").await;
+        assert_eq!((classes.code, classes.headers.contains_key("warning")), (200, is_deprecated));
+        server.get("/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies").await.is(404);
+    }
+}
+
+#[tokio::test]
+async fn openapi_has_unions_and_the_options_of_the_release() {
+    let server = Server::with_config(emulating(V1_34)).await;
+    let document = server.get("/openapi/v3/api/v1").await.is(200).json();
+    let pods = |rest: &str| &document["paths"][format!("/api/v1/namespaces/{{namespace}}/pods{rest}").as_str()];
+    let takes = |item: &Value, name: &str| item["parameters"].as_array().unwrap().iter().any(|one| one["name"] == name);
+    assert!(takes(pods("/{name}/exec"), "command") && takes(pods("/{name}/log"), "tailLines"));
+    assert!(!takes(&pods("")["get"], "shardSelector"));
+    assert_eq!(pods("/{name}/proxy")["head"]["operationId"], "connectCoreV1HeadNamespacedPodProxy");
+    let profile = &document["components"]["schemas"]["io.k8s.api.core.v1.SeccompProfile"];
+    assert_eq!(profile["x-kubernetes-unions"][0]["fields-to-discriminateBy"]["localhostProfile"], "LocalhostProfile");
 }
 
 #[tokio::test]

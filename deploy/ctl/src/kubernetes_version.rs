@@ -2,7 +2,8 @@
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, Subcommand};
-use kuorum_cache::{MemberState, kubernetes_version};
+use kuorum_cache::MemberState;
+use kuorum_cache::kubernetes_version::{self, ClusterVersion};
 use kuorum_proto::Prefix;
 use kuorum_proto::kubernetes_version::{VERSION_GUARD_KEY, VERSION_KEY};
 use kuorum_proto::v1::kubernetes_version_client::KubernetesVersionClient;
@@ -33,11 +34,11 @@ pub(super) struct KubernetesVersionArgs {
 enum Command {
     /// Show the cluster's Kubernetes version, and what prevents a raise
     Show,
-    /// Raise the version. Only a restore lowers it again
+    /// Raise the version by one release. Only a restore lowers it again
     ///
     /// Each front-end serves the new version from its next start.
     Raise {
-        /// The new version, such as 1.37. Defaults to the latest that this kuorum serves
+        /// The new version, such as 1.37. Defaults to the next one
         #[arg(id = "kubernetes_version", value_name = "VERSION", value_parser = kubernetes_version::parse_flag)]
         version: Option<Release>,
     },
@@ -61,24 +62,25 @@ pub(super) async fn run(args: KubernetesVersionArgs, connection: &ConnectionArgs
     };
     match args.command {
         Command::Show => show(&cluster, client, out).await,
-        Command::Raise { version } => raise(&cluster, version.unwrap_or(Release::LATEST), client, out).await,
+        Command::Raise { version } => raise(&cluster, version, client, out).await,
     }
 }
 
 async fn show(cluster: &Cluster, client: &Client, out: Output) -> Result<()> {
-    let ((version, _), latest) = (cluster.version().await?, Release::LATEST);
-    let obstacles = if version < latest { cluster.obstacles(client, latest).await? } else { Vec::new() };
+    let version = cluster.version().await?.0.release;
+    let (next, latest) = (version.next(), Release::LATEST);
+    let obstacles = if version < latest { cluster.obstacles(client, next).await? } else { Vec::new() };
     match out {
         Output::Json => print_json(&json!({
             "kubernetesVersion": version.to_string(), "latestKubernetesVersion": latest.to_string(), "obstacles": obstacles,
         })),
         Output::Table if version == latest => println!("The cluster serves Kubernetes {version}."),
         Output::Table if obstacles.is_empty() => {
-            println!("The cluster serves Kubernetes {version}, and can be raised to {latest}.")
+            println!("The cluster serves Kubernetes {version}, and can be raised to {next}.")
         }
         Output::Table => {
             println!(
-                "The cluster serves Kubernetes {version}, and cannot be raised to {latest}: {}",
+                "The cluster serves Kubernetes {version}, and cannot be raised to {next}: {}",
                 obstacles.join("; ")
             );
         }
@@ -86,12 +88,18 @@ async fn show(cluster: &Cluster, client: &Client, out: Output) -> Result<()> {
     Ok(())
 }
 
-async fn raise(cluster: &Cluster, version: Release, client: &Client, out: Output) -> Result<()> {
-    let (previous, mod_revision) = cluster.version().await?;
+async fn raise(cluster: &Cluster, version: Option<Release>, client: &Client, out: Output) -> Result<()> {
+    let (stored, mod_revision) = cluster.version().await?;
+    let previous = stored.release;
+    let version = version.unwrap_or(previous.next());
     ensure!(version >= previous, "the cluster serves Kubernetes {previous}, and cannot be lowered to {version}");
     if version > previous {
+        let refusal = |why: String| anyhow!("cannot raise the cluster from Kubernetes {previous} to {version}: {why}");
+        if let Some(warning) = stored.check_step(version).map_err(refusal)? {
+            eprintln!("Warning: {warning}");
+        }
         let obstacles = cluster.obstacles(client, version).await?.join("; ");
-        ensure!(obstacles.is_empty(), "cannot raise the cluster from Kubernetes {previous} to {version}: {obstacles}");
+        ensure!(obstacles.is_empty(), refusal(obstacles));
         cluster.write(version, mod_revision).await?;
     }
     match out {
@@ -110,12 +118,12 @@ async fn raise(cluster: &Cluster, version: Release, client: &Client, out: Output
 
 impl Cluster {
     /// Returns the version, and the revision of its key or 0.
-    async fn version(&self) -> Result<(Release, u64)> {
+    async fn version(&self) -> Result<(ClusterVersion, u64)> {
         let namespace = self.get(NAMESPACE_KEY).await?;
         namespace.with_context(|| format!("no cluster has the prefix {} (see --etcd-prefix)", self.prefix))?;
-        let Some(key) = self.get(VERSION_KEY).await? else { return Ok((kubernetes_version::parse(None)?, 0)) };
+        let Some(key) = self.get(VERSION_KEY).await? else { return Ok((ClusterVersion::parse(None)?, 0)) };
         let (_, json) = kuorum_cache::value::unpack(&key.value)?;
-        Ok((kubernetes_version::parse(Some(&serde_json::from_slice(json)?))?, key.mod_revision))
+        Ok((ClusterVersion::parse(Some(&serde_json::from_slice(json)?))?, key.mod_revision))
     }
 
     async fn get(&self, key: &str) -> Result<Option<KeyValue>> {

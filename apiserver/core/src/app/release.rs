@@ -1,22 +1,20 @@
 //! The release of Kubernetes that the cluster serves, which is a key in the store.
 //!
-//! The first front-end of a new cluster writes the key, and `kuorum ctl` or a higher `--emulated-version` raises it. Only a
-//! restore lowers it, and the flag does not undo that.
+//! An import or the first front-end of a new cluster writes the key, and `kuorum ctl` or a higher `--emulated-version`
+//! raises it. A restore lowers it, and the flag does not undo that.
 //!
 //! A front-end serves the release that it found at its start. That stays safe after a raise to a release
 //! that it knows, because a disabled field is kept in objects that already have it. Builds of kuorum
 //! that do not read the key are kept away by the members, which look for [`VERSION_GUARD_KEY`].
 
-use std::cmp::Ordering;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use kuorum_cache::kubernetes_version::{ClusterVersion, obstacles, stored_value};
 use kuorum_cache::{
-    CommitOutcome, Expect, MemberState, Object, Observer, Resource, ResourceSpec, StoreError, Txn, VERSION_GUARD_KEY,
+    CommitOutcome, Expect, Object, Observer, Resource, ResourceSpec, StoreError, Txn, VERSION_GUARD_KEY,
 };
-use kuorum_schema::Value;
 use kuorum_schema::features::{Release, UnsupportedRelease};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -30,10 +28,6 @@ const KEY: &str = "/registry/kuorum/cluster/version";
 /// Written by a front-end that has seen a restore lower the release, and deleted by `kuorum ctl` with the next raise.
 const ROLLBACK_NAME: &str = "rollback";
 const ROLLBACK_KEY: &str = "/registry/kuorum/cluster/rollback";
-const FIELD: &str = "emulatedVersion";
-
-/// The release of a cluster without the key: one that an earlier kuorum created, or that was imported from etcd.
-const UNRECORDED: &str = "1.36";
 
 const NAMESPACES: &str = "/registry/core/namespaces/";
 /// The first object that a front-end of any release writes.
@@ -110,48 +104,79 @@ impl VersionKey<'_> {
         }
     }
 
-    /// Returns the release to serve, after raising the cluster to `--emulated-version` if that is higher.
+    /// Returns the release to serve, after changing the cluster's to the one that the flags ask for.
     async fn join(&self) -> Result<Release, ReleaseError> {
-        let requested = self.app.config.emulated_version;
+        let flag = self.app.config.emulated_version;
         loop {
-            let (cluster, unchanged) = self.read_or_create(requested.unwrap_or(Release::LATEST)).await?;
-            let requested = requested.unwrap_or(cluster);
-            match requested.cmp(&cluster) {
-                Ordering::Less => return Err(ReleaseError::Lower { cluster, requested }),
-                Ordering::Equal => return Ok(cluster),
-                Ordering::Greater if self.keys.get("", ROLLBACK_NAME).is_some() => {
-                    return Err(ReleaseError::RolledBack { cluster, requested });
+            let (cluster, unchanged) = self.read_or_create(flag.unwrap_or(Release::LATEST)).await?;
+            let requested = flag.unwrap_or_else(|| cluster.release.max(self.reported_release()));
+            if requested == cluster.release {
+                return Ok(requested);
+            }
+            if requested < cluster.release {
+                self.lower(cluster, unchanged, requested).await?;
+                continue;
+            }
+            match self.raise(cluster, unchanged, requested).await {
+                Err(error @ (ReleaseError::Raise { .. } | ReleaseError::RolledBack { .. })) if flag.is_none() => {
+                    tracing::warn!(%error, "the cluster's Kubernetes version stays below --reported-version");
+                    return Ok(cluster.release);
                 }
-                Ordering::Greater => {
-                    let obstacles = self.obstacles(requested).await;
-                    if !obstacles.is_empty() {
-                        return Err(ReleaseError::Raise { cluster, requested, obstacles: obstacles.join("; ") });
-                    }
-                    // An old front-end that was cut off is refused its session, but not its transactions. It never
-                    // learns the new epoch, so those fail too.
-                    let txn = epoch_key::bump().expect(KEY, unchanged).expect(ROLLBACK_KEY, Expect::Absent);
-                    if self.write(txn, requested).await? {
-                        tracing::info!(from = %cluster, to = %requested, "raised the cluster's Kubernetes version");
-                    }
-                }
+                result => result?,
             }
         }
     }
 
-    async fn obstacles(&self, requested: Release) -> Vec<String> {
-        obstacles(&self.app.store.members().await, self.app.config.etcd_prefix.as_str(), requested)
+    /// Returns the release that kubeadm's other components need. Up to the baseline, `kubeadm upgrade` takes no step
+    /// of the operator's.
+    fn reported_release(&self) -> Release {
+        let reported = self.app.config.reported_version;
+        reported.map_or(Release::OLDEST, |reported| Release::nearest(reported.minor).min(Release::BASELINE))
+    }
+
+    /// Corrects a release that an import has inferred: any imported cluster may be started at the baseline.
+    async fn lower(&self, from: ClusterVersion, unchanged: Expect, requested: Release) -> Result<(), ReleaseError> {
+        let cluster = from.release;
+        if !from.is_inferred || requested < Release::BASELINE {
+            return Err(ReleaseError::Lower { cluster, requested });
+        }
+        tracing::warn!(%cluster, %requested, "--emulated-version is below the version that the import found");
+        self.write(Txn::new().expect(KEY, unchanged), requested).await?;
+        Ok(())
+    }
+
+    async fn raise(&self, from: ClusterVersion, unchanged: Expect, requested: Release) -> Result<(), ReleaseError> {
+        let cluster = from.release;
+        if self.keys.get("", ROLLBACK_NAME).is_some() {
+            return Err(ReleaseError::RolledBack { cluster, requested });
+        }
+        let refusal = |obstacles| ReleaseError::Raise { cluster, requested, obstacles };
+        if let Some(warning) = from.check_step(requested).map_err(refusal)? {
+            tracing::warn!("{warning}");
+        }
+        let obstacles = obstacles(&self.app.store.members().await, self.app.config.etcd_prefix.as_str(), requested);
+        if !obstacles.is_empty() {
+            return Err(refusal(obstacles.join("; ")));
+        }
+        // An old front-end that was cut off is refused its session, but not its transactions. It never learns the new
+        // epoch, so those fail too.
+        let txn = epoch_key::bump().expect(KEY, unchanged).expect(ROLLBACK_KEY, Expect::Absent);
+        if self.write(txn, requested).await? {
+            tracing::info!(from = %cluster, to = %requested, "raised the cluster's Kubernetes version");
+        }
+        Ok(())
     }
 
     /// Fails if this front-end may no longer serve the cluster, after a restore or a raise by a newer kuorum.
     async fn check(&self) -> Result<(), ReleaseError> {
         let served = self.app.features().release();
-        if self.cached()?.0 == served {
+        if self.cached()?.0.release == served {
             return Ok(());
         }
         // A reload replaces the resources one at a time.
         self.app.store.wait_ready().await;
         self.app.store.fence(Instant::now() + TIMEOUT).await?;
-        let (cluster, unchanged) = self.read_or_create(served).await?;
+        let (ClusterVersion { release: cluster, .. }, unchanged) = self.read_or_create(served).await?;
         if cluster > served {
             tracing::warn!(%cluster, %served, "the cluster's Kubernetes version was raised; restart this front-end");
         }
@@ -179,7 +204,7 @@ impl VersionKey<'_> {
 
     /// Returns the cluster's release, and the precondition that it is unchanged. An empty cluster gets `initial`.
     /// Nothing is written to an existing one, so that a front-end also starts on a store that is full.
-    async fn read_or_create(&self, initial: Release) -> Result<(Release, Expect), ReleaseError> {
+    async fn read_or_create(&self, initial: Release) -> Result<(ClusterVersion, Expect), ReleaseError> {
         let namespaces = self.app.store.resource(NAMESPACES).map(|namespaces| namespaces.snapshot());
         let written = namespaces.and_then(|namespaces| namespaces.iter().next().map(|first| first.revision()));
         match written {
@@ -194,14 +219,14 @@ impl VersionKey<'_> {
         self.cached()
     }
 
-    fn cached(&self) -> Result<(Release, Expect), ReleaseError> {
-        let Some(key) = self.keys.get("", NAME) else { return Ok((parse(None)?, Expect::Absent)) };
-        Ok((parse(Some(&key.value()))?, Expect::ModRevision(key.revision())))
+    fn cached(&self) -> Result<(ClusterVersion, Expect), ReleaseError> {
+        let Some(key) = self.keys.get("", NAME) else { return Ok((ClusterVersion::parse(None)?, Expect::Absent)) };
+        Ok((ClusterVersion::parse(Some(&key.value()))?, Expect::ModRevision(key.revision())))
     }
 
     /// Commits `txn` with the key. Returns whether the preconditions held.
     async fn write(&self, txn: Txn, release: Release) -> Result<bool, StoreError> {
-        let guard = (release.to_string() != UNRECORDED).then(|| format!("/registry/{VERSION_GUARD_KEY}"));
+        let guard = (release != Release::BASELINE).then(|| format!("/registry/{VERSION_GUARD_KEY}"));
         let put = |txn: Txn, key: String| txn.put(key.clone(), stored_value(&key, release));
         self.commit([KEY.to_owned()].into_iter().chain(guard).fold(txn, put)).await
     }
@@ -225,43 +250,6 @@ impl VersionKey<'_> {
     }
 }
 
-/// Returns the release that the key's object names, or that of a cluster without the key.
-pub fn parse(object: Option<&Value>) -> Result<Release, UnsupportedRelease> {
-    object.map_or(UNRECORDED, |object| object[FIELD].as_str().unwrap_or_default()).parse()
-}
-
-/// Returns the value of one of the keys that name a release.
-pub fn stored_value(key: &str, release: Release) -> Bytes {
-    const HEAD: &str = r#"{"metadata":{"#;
-    let name = key.rsplit('/').next().unwrap_or(key);
-    let json = format!(r#"{HEAD}"name":"{name}"}},"{FIELD}":"{release}"}}"#);
-    kuorum_cache::value::pack(json.as_bytes(), HEAD.len() as u32)
-}
-
-/// Returns what stands in the way of a raise: front-ends of the cluster with this `prefix` that cannot serve
-/// `requested`, and members that would not keep such a front-end away.
-pub fn obstacles(members: &[MemberState], prefix: &str, requested: Release) -> Vec<String> {
-    let mut obstacles = Vec::new();
-    for MemberState { name, status, .. } in members {
-        match status {
-            Err(error) => obstacles.push(format!("member {name} does not respond ({error})")),
-            Ok(status) if !status.guards_kubernetes_version => {
-                obstacles
-                    .push(format!("member {name} runs an earlier build ({}) and must be upgraded", status.version));
-            }
-            Ok(status) => {
-                let own = status.front_ends.iter().filter(|front_end| front_end.prefix == prefix);
-                for old in own.filter(|front_end| front_end.kubernetes_minor < u32::from(requested.minor())) {
-                    let (name, version) = (&old.name, &old.version);
-                    obstacles
-                        .push(format!("front-end {name:?} runs an earlier build ({version}) and must be upgraded"));
-                }
-            }
-        }
-    }
-    obstacles
-}
-
 /// Signals each change of the key.
 #[derive(Default)]
 struct Changes(Notify);
@@ -273,37 +261,5 @@ impl Observer for Changes {
 
     fn changed(&self, _: Option<&Arc<Object>>, _: Option<&Arc<Object>>) {
         self.0.notify_one();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A member with one front-end, which serves `/registry/` and announces `kubernetes_minor`.
-    fn member(guards: bool, kubernetes_minor: u32) -> MemberState {
-        let mut member = MemberState { name: "a".to_owned(), is_voter: true, status: Ok(Default::default()) };
-        let status = member.status.as_mut().unwrap();
-        status.guards_kubernetes_version = guards;
-        status.front_ends.push(Default::default());
-        status.front_ends[0].kubernetes_minor = kubernetes_minor;
-        status.front_ends[0].prefix = "/registry/".to_owned();
-        member
-    }
-
-    #[test]
-    fn old_front_ends_of_the_cluster_and_members_that_may_hide_them_prevent_a_raise() {
-        let silent = MemberState { status: Err("timeout".to_owned()), ..member(true, 37) };
-        for (member, prefix, expected) in [
-            (member(true, 37), "/registry/", None),
-            (member(true, 0), "/registry/", Some("front-end")),
-            (member(true, 36), "/registry/", Some("front-end")),
-            (member(true, 0), "/other/", None),
-            (member(false, 37), "/registry/", Some("member")),
-            (silent, "/registry/", Some("member")),
-        ] {
-            let obstacles = obstacles(&[member], prefix, Release::new(37));
-            assert_eq!(obstacles.first().and_then(|text| text.split(' ').next()), expected, "{obstacles:?}");
-        }
     }
 }

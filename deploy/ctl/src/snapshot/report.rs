@@ -82,6 +82,7 @@ fn details(report: &Report) -> String {
             lines.push(format!("{label}: {count}"));
         }
     }
+    lines.extend(report.kubernetes_version.iter().map(|version| format!("Kubernetes version to serve: {version}")));
     lines.extend(group_lines("Kept as they are", &report.kept));
     lines.extend(group_lines("Left out", &report.left_out));
     if !report.unreadable.is_empty() {
