@@ -6,8 +6,8 @@ mod errors;
 
 use std::borrow::Cow;
 
-use kuorum_schema::Value;
-use kuorum_schema::patch::gofmt::quote;
+use kuorum_schema::patch::gofmt::{self, quote};
+use kuorum_schema::{Value, codec};
 
 pub use errors::Errors;
 
@@ -72,6 +72,11 @@ impl FieldError {
         Self::with_summary(ErrorKind::Invalid, field, &format!("Invalid value: {}", format_value(value)), detail)
     }
 
+    /// Like [`FieldError::invalid`], for a string of a named type or behind a pointer. See [`as_json`].
+    pub fn invalid_named(field: impl Into<String>, value: &Value, detail: &str) -> Self {
+        Self::invalid_rendered(field, &as_json(value), detail)
+    }
+
     /// Like [`FieldError::invalid`], for a value whose type the schema does not allow.
     pub fn type_invalid(field: impl Into<String>, value: &Value, detail: &str) -> Self {
         Self::with_summary(ErrorKind::TypeInvalid, field, &format!("Invalid value: {}", format_value(value)), detail)
@@ -115,21 +120,20 @@ impl FieldError {
         Self::with_summary(ErrorKind::NotFound, field, &format!("Not found: {}", format_value(value)), detail)
     }
 
+    /// Rejects a value of an enumeration, which is a named type in Go. See [`as_json`].
     pub fn not_supported(field: impl Into<String>, value: &Value, supported: &[&str]) -> Self {
-        let list: Vec<String> = supported.iter().map(|s| format!("{s:?}")).collect();
-        let detail = if list.is_empty() { String::new() } else { format!("supported values: {}", list.join(", ")) };
-        Self::with_summary(
-            ErrorKind::NotSupported,
-            field,
-            &format!("Unsupported value: {}", format_value(value)),
-            &detail,
-        )
+        Self::not_supported_rendered(field, &as_json(value), supported)
+    }
+
+    /// Like [`FieldError::not_supported`], for a plain `string`.
+    pub fn not_supported_plain(field: impl Into<String>, value: &Value, supported: &[&str]) -> Self {
+        Self::not_supported_rendered(field, &format_value(value), supported)
     }
 
     /// Like [`FieldError::not_supported`], for a value that is already rendered.
     pub fn not_supported_rendered(field: impl Into<String>, rendered: &str, supported: &[&str]) -> Self {
         let list: Vec<String> = supported.iter().map(|s| format!("{s:?}")).collect();
-        let detail = format!("supported values: {}", list.join(", "));
+        let detail = if list.is_empty() { String::new() } else { format!("supported values: {}", list.join(", ")) };
         Self::with_summary(ErrorKind::NotSupported, field, &format!("Unsupported value: {rendered}"), &detail)
     }
 
@@ -162,9 +166,17 @@ impl FieldError {
 fn format_value(value: &Value) -> String {
     match value {
         Value::String(s) => quote(s),
-        Value::Null => "null".to_owned(),
-        other => other.to_string(),
+        Value::Number(_) => gofmt::format_value(value),
+        _ => as_json(value),
     }
+}
+
+/// Formats a value as Go's `json.Marshal` does, which escapes `<`. That is also how a message shows a string of a named
+/// type, or a pointer to one.
+pub fn as_json(value: &Value) -> String {
+    let mut json = Vec::new();
+    codec::print(value, &mut json);
+    String::from_utf8(json).unwrap_or_default()
 }
 
 /// The default name rule: an RFC 1123 subdomain of at most 253 characters. Upstream: `NameIsDNSSubdomain`.

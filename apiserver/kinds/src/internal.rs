@@ -11,6 +11,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::value::Name;
 
+use crate::field::as_json;
 use crate::metadata::object_meta;
 
 /// A Go struct, with its fields in order.
@@ -112,15 +113,7 @@ impl Printer {
 
     /// Writes a string with the HTML escaping of Go's encoder.
     fn write_string(&mut self, text: &str) {
-        let json = Value::from(text).to_string();
-        for c in json.chars() {
-            match c {
-                '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
-                    let _ = write!(self.out, "\\u{:04x}", c as u32);
-                }
-                c => self.out.push(c),
-            }
-        }
+        self.out.push_str(&as_json(&text.into()));
     }
 
     fn write_value(&mut self, kind: &GoType, value: &Value, parent: &Value) {
@@ -178,7 +171,7 @@ impl Printer {
             let value = match field.wire.split_at_checked(1) {
                 Some(("^", key)) => &parent[key],
                 Some(("?", form)) => select_form(form, object),
-                _ => &object[&field.wire],
+                _ => object.as_sent(&field.wire),
             };
             if field.omit_empty && !object[&field.wire].is_set() {
                 continue;

@@ -145,10 +145,7 @@ pub fn int_or_percent_value(value: &Value) -> i64 {
     }
 }
 
-/// Renders a string map as Go's JSON, or `null` if it is empty.
+/// Renders a string map as Go's JSON, or `null` if it is nil.
 pub fn render_labels(labels: &Value) -> String {
-    match labels.as_object() {
-        Some(map) if !map.is_empty() => labels.to_string(),
-        _ => "null".to_owned(),
-    }
+    crate::field::as_json(labels)
 }

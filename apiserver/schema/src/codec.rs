@@ -3,7 +3,7 @@
 //! Decoded objects are canonical: a field is present if and only if it is set in Go's sense (an explicit zero in a
 //! non-pointer field counts as unset). Two objects are therefore equal exactly when kube-apiserver considers them
 //! equal. A few empty lists are kept because defaulting or validation distinguishes them from nil; they are never
-//! encoded.
+//! encoded. [`Value::as_sent`] reveals the others.
 
 mod decode;
 pub(crate) mod document;
@@ -11,6 +11,7 @@ mod encode;
 pub(crate) mod fields_v1;
 mod print;
 mod scalar;
+mod serialized;
 pub(crate) mod shallow;
 pub mod stored;
 mod type_error;
@@ -27,12 +28,14 @@ pub use crate::model::depth::{BUILT_IN_DEPTH_MAX, CUSTOM_DEPTH_MAX, DOCUMENT_DEP
 pub(crate) use crate::model::depth::{depth, depth_max, too_deep};
 pub(crate) use crate::model::unset::{set_field, zero_value};
 use crate::model::{AnyKind, Node, Schema};
+use decode::MapKeys;
 pub(crate) use decode::whole_or_float;
 pub(crate) use encode::is_omitted_when_unset;
 pub use encode::{encode, encode_stored};
 pub use print::{Indenter, pretty, print, print_verbatim};
 pub(crate) use print::{copy_stored, print_number, print_string as print_text, print_with};
 pub(crate) use scalar::canonicalize_quantity;
+pub use serialized::serialized;
 
 /// Maximum number of strict decoding errors kept per document, as in Go.
 pub const STRICT_ERRORS_MAX: usize = 100;
@@ -94,7 +97,7 @@ pub fn decode_json(json: &[u8], schema: &Schema) -> Result<Decoded, DecodeError>
 /// Like [`decode_json`], for a new version of the stored object `old`. A list or map whose text is unchanged is not
 /// decoded, but shared with `old`.
 pub fn decode_update(json: &[u8], schema: &Schema, old: &Value) -> Result<Decoded, DecodeError> {
-    decode::decode(&to_utf8(json), json, schema, old)
+    decode::decode(&to_utf8(json), json, schema, old, MapKeys::Named)
 }
 
 /// Decodes a JSON document of any type.
@@ -117,10 +120,11 @@ pub fn decode_value(value: &Value, schema: &Schema) -> Result<Decoded, DecodeErr
 }
 
 /// Like [`decode_value`], for a modified copy of the stored object `old`. Only the modified parts are decoded.
+/// As in upstream's `FromUnstructured`, the paths of unknown fields lack the keys of maps.
 pub fn decode_modified(value: &Value, schema: &Schema, old: &Value) -> Result<Decoded, DecodeError> {
     let mut json = Vec::with_capacity(4096);
     print_verbatim(value, &mut json);
-    decode_update(&json, schema, old)
+    decode::decode(&to_utf8(&json), &json, schema, old, MapKeys::Omitted)
 }
 
 /// Returns the body excerpt for "the object provided is unrecognized" errors: the first 30 bytes, as text for a JSON

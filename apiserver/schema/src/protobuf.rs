@@ -383,7 +383,6 @@ fn number_value(number: u64, schema: &Schema) -> Value {
 /// Returns the default for a map entry without a value.
 fn zero_value(schema: &Schema) -> Value {
     match schema.node() {
-        Node::Scalar(ScalarKind::Bytes) => Value::from(""),
         Node::List(_) => Value::Array(Default::default()),
         _ => codec::zero_value(schema),
     }

@@ -4,7 +4,7 @@
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::Pod;
+use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::api::node_v1;
 
 use crate::lister::{Lister, check_with_fresh_retry};
@@ -46,7 +46,7 @@ impl Plugin for RuntimeClass {
         _old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
         let creates = review.creates("", "Pod");
-        let is_relevant = |pod: &&Pod| class_name(pod).is_some() || pod.spec().overhead().raw().is_object();
+        let is_relevant = |pod: &&Pod| class_name(pod).is_some() || pod.spec().as_sent(PodSpec::OVERHEAD).is_object();
         let pod = object.map(Pod::of).filter(|pod| creates && is_relevant(pod))?;
         check_with_fresh_retry(review.request, move || {
             let class = get_class(review.request, pod)?;
@@ -105,7 +105,7 @@ fn validate_overhead(pod: &Pod, class: Option<&node_v1::RuntimeClass>) -> Result
     if class.is_none() && class_name(pod).is_some() {
         return Err(not_found(pod));
     }
-    let from_pod = pod.spec().overhead().raw();
+    let from_pod = pod.spec().as_sent(PodSpec::OVERHEAD);
     match class.map(|c| c.overhead()).filter(|o| o.is_object()) {
         Some(overhead) if !resource_lists_equal(overhead.pod_fixed().raw(), from_pod) => {
             Err(OVERHEAD_MISMATCH.to_owned())

@@ -16,13 +16,27 @@ use crate::json_text::reader::{NotJson, Reader};
 use crate::json_text::scan;
 use crate::model::depth::{MANAGED_FIELDS_LEVELS, depth_max, too_deep};
 use crate::model::lazy::untyped_number;
-use crate::model::unset::{set_field, zero_value};
+use crate::model::unset::{is_dropped_empty, set_field, zero_value};
 use crate::model::{AnyKind, Field, Node, Object, ScalarKind, Schema, TypeRef, Union};
 use crate::value::{Map, Members, Number, Value};
 
+/// Whether the path of an unknown field has the keys of the maps around it.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum MapKeys {
+    Named,
+    Omitted,
+}
+
 /// Decodes `text`, which is `original` with invalid UTF-8 replaced. Unchanged parts are shared with `old`.
-pub(super) fn decode(text: &str, original: &[u8], schema: &Schema, old: &Value) -> Result<Decoded, DecodeError> {
+pub(super) fn decode(
+    text: &str,
+    original: &[u8],
+    schema: &Schema,
+    old: &Value,
+    map_keys: MapKeys,
+) -> Result<Decoded, DecodeError> {
     let mut decoder = Decoder {
+        map_keys,
         reader: Reader::new(text),
         path: SmallVec::new(),
         depth: 0,
@@ -62,7 +76,7 @@ pub(super) fn decode(text: &str, original: &[u8], schema: &Schema, old: &Value) 
     let mut mismatch = decoder.type_error.map(|error| error.to_string()).unwrap_or_default();
     if schema.as_object().is_some_and(|object| object.custom) {
         // Go decodes the metadata of a custom resource separately.
-        mismatch = mismatch.replacen("field ObjectMeta.metadata.", "field ObjectMeta.", 1);
+        mismatch = crate::custom::metadata_error(text, schema).unwrap_or(mismatch);
     }
     Err(fatal.unwrap_or(DecodeError::Type(mismatch)))
 }
@@ -98,6 +112,7 @@ struct Decoder<'s, 't> {
     /// Total size of the strict errors so far, including dropped duplicates.
     strict_bytes: usize,
     record_strict: bool,
+    map_keys: MapKeys,
     /// Set inside a custom resource, where values of the wrong type are kept.
     lenient: bool,
     /// The first type mismatch. Decoding continues after it.
@@ -141,6 +156,7 @@ impl<'s, 't> Decoder<'s, 't> {
                 self.depth_max -= MANAGED_FIELDS_LEVELS;
                 fields.map(Some)
             }
+            Node::Any(_) if *schema.go_type == *crate::custom::INT_OR_STRING => self.decode_mistyped_value().map(Some),
             Node::Any(_) => self.decode_any().map(Some),
             Node::Union(union) => self.decode_union(union),
         }
@@ -165,7 +181,7 @@ impl<'s, 't> Decoder<'s, 't> {
         self.enter_container()?;
         let lenient = std::mem::replace(&mut self.lenient, object.custom);
         let mut seen: SmallVec<[u64; 2]> = SmallVec::from_elem(0, object.fields.len().div_ceil(64));
-        let mut members = Members::for_fields(object.fields.len());
+        let (mut members, mut empty) = (Members::for_fields(object.fields.len()), Members::default());
         let mut pruned = Vec::new();
         let mut expected = 0;
         let mut first = true;
@@ -200,15 +216,18 @@ impl<'s, 't> Decoder<'s, 't> {
             self.path.push(PathSegment::Field(field, schema));
             let value = self.decode_value(field.schema(), &old[&field.key])?;
             self.path.pop();
-            if let Some(value) = value.as_ref().filter(|_| object.embedded_resource) {
-                self.check_resource_field(field.name(), value);
+            let mut value = if field.keeps_null { value.or(Some(Value::Null)) } else { value };
+            if let Some(value) = value.as_mut().filter(|_| object.embedded_resource) {
+                self.coerce_resource_field(field.name(), value);
             }
-            let value = if field.keeps_null { value.or(Some(Value::Null)) } else { value };
+            if let Some(value) = value.as_ref().filter(|value| is_dropped_empty(field, value)) {
+                empty.insert(field.key.clone(), value.clone());
+            }
             set_field(&mut members, field, value, repeated);
         }
         self.lenient = lenient;
         self.depth -= 1;
-        Ok(Some(Value::Object(members.into())))
+        Ok(Some(Value::Object(Map::with_empty(members, empty))))
     }
 
     fn decode_list(
@@ -454,7 +473,9 @@ impl<'s, 't> Decoder<'s, 't> {
     /// Skips a value of the wrong type and records the mismatch. In a custom resource, the value is kept.
     fn wrong_type(&mut self, schema: &Schema) -> ValueResult {
         if self.lenient {
-            return self.decode_mistyped_value().map(Some);
+            // Metadata and preserved fields are exempt from pruning.
+            let is_exempt = schema.as_object().is_some_and(|object| object.preserve_unknown_fields || !object.custom);
+            return if is_exempt { self.decode_any() } else { self.decode_mistyped_value() }.map(Some);
         }
         let json_type = json_type_name(self.reader.peek()).ok_or(FatalError::NotJson)?;
         self.reader.skip(self.depth)?;

@@ -574,3 +574,14 @@ fn bytes_may_be_a_list_of_numbers() {
         assert_eq!(decode(list).unwrap_err().to_string(), expected);
     }
 }
+
+#[test]
+fn empty_fields_are_visible_only_as_sent() {
+    let schema = crate::catalog().definition("io.k8s.api.core.v1.Container").unwrap();
+    let decode = |json: &str| decode_json(json.as_bytes(), &schema).unwrap().value;
+    let empty = decode(r#"{"args": [], "resources": {"limits": {}}}"#);
+    let nil = decode(r#"{"args": null, "resources": {}, "image": ""}"#);
+    assert_eq!(empty, nil);
+    assert!(empty.as_sent("args").is_array() && empty.as_sent("resources").as_sent("limits").is_object());
+    assert!(empty.has_sent_empty() && !nil.has_sent_empty());
+}

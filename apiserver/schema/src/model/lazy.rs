@@ -20,6 +20,11 @@ pub(crate) fn read(document: &Arc<Document>, schema: Type<'_>) -> Result<Value, 
     Ok(Value::Object(Parser::whole(document).members(schema, 0)?.into()))
 }
 
+/// Parses all of any JSON document. Each list and map keeps its text until it is modified.
+pub(crate) fn read_verbatim(json: &str) -> Result<Value, NotJson> {
+    Parser { is_verbatim: true, ..Parser::whole(&Document::new(json)) }.value(None, 0)
+}
+
 /// The JSON of a list or map within a stored object.
 #[derive(Clone)]
 pub(crate) struct Source {
@@ -50,6 +55,11 @@ impl Source {
     /// Returns whether the value is exactly its text, zero values included.
     pub fn is_untyped(&self) -> bool {
         self.schema.is_none()
+    }
+
+    /// Returns the same text without its type.
+    pub fn untyped(&self) -> Source {
+        Source { document: self.document.clone(), schema: None, ..*self }
     }
 
     pub fn members(&self) -> Members {
@@ -89,6 +99,8 @@ pub(crate) struct Parser<'d> {
     document: &'d Arc<Document>,
     /// The position of the reader's text in the document.
     offset: usize,
+    /// See [`read_verbatim`].
+    is_verbatim: bool,
     pub reader: Reader<'d>,
 }
 
@@ -97,6 +109,7 @@ impl<'d> Parser<'d> {
         Parser {
             document,
             offset: range.start,
+            is_verbatim: false,
             reader: Reader::new(document.own_text().get(range).unwrap_or_default()),
         }
     }
@@ -120,6 +133,9 @@ impl<'d> Parser<'d> {
         if depth > DOCUMENT_DEPTH_MAX {
             return Err(NotJson);
         }
+        if self.is_verbatim {
+            return self.verbatim_container(open, depth);
+        }
         if self.reader.rest().starts_with(PLACEHOLDER)
             && let Some(interned) = self.document.interned_at(self.offset + self.reader.position())
         {
@@ -132,6 +148,17 @@ impl<'d> Parser<'d> {
             (None, b'{') => Value::Object(self.members(schema, depth)?.into()),
             (None, _) => Value::Array(self.items(schema, depth)?.into()),
         })
+    }
+
+    #[cold]
+    fn verbatim_container(&mut self, open: u8, depth: usize) -> Result<Value, NotJson> {
+        let start = self.reader.position() as u32;
+        let value = match open {
+            b'{' => Value::Object(self.members(None, depth)?.into()),
+            _ => Value::Array(self.items(None, depth)?.into()),
+        };
+        let end = self.reader.position() as u32;
+        Ok(value.with_source(Source { document: self.document.clone(), start, end, depth: 0, schema: None }))
     }
 
     /// Skips a list or map and returns its text, unless it is too deep or may turn out to be empty.
@@ -157,7 +184,8 @@ impl<'d> Parser<'d> {
             Some(Node::Map(map)) => Some(map.values()),
             _ => None,
         };
-        let mut members = Members::for_fields(self.reader.rest().len() / MEMBER_BYTES_TYPICAL);
+        let mut members =
+            Members::for_fields(if self.is_verbatim { 0 } else { self.reader.rest().len() / MEMBER_BYTES_TYPICAL });
         while self.reader.next_element(b'}', members.len() == 0)? {
             let key = self.reader.key()?;
             members.insert(Key::from(&*key), self.value(values, depth + 1)?);

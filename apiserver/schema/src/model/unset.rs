@@ -7,7 +7,8 @@ use crate::value::{Map, Members, Value};
 pub(crate) fn zero_value(schema: &Schema) -> Value {
     match &schema.node {
         Node::Object(_) => Value::Object(Map::new()),
-        Node::Scalar(ScalarKind::String) => "".into(),
+        // Nil bytes come back empty from upstream's storage.
+        Node::Scalar(ScalarKind::String | ScalarKind::Bytes) => "".into(),
         Node::Scalar(ScalarKind::Bool) => Value::Bool(false),
         Node::Scalar(ScalarKind::Int32 | ScalarKind::Int64 | ScalarKind::Float64) | Node::IntOrString => {
             Value::Number(0.into())
@@ -50,6 +51,12 @@ pub(crate) fn is_kept_empty(field: &Field, value: &Value) -> bool {
 /// Returns whether decoding keeps `value` in the field.
 pub(crate) fn is_kept(field: &Field, value: &Value) -> bool {
     !is_unset(field, value) || is_kept_empty(field, value) || field.is_omitted_empty_list(value)
+}
+
+/// Returns whether decoding drops `value` although it is not nil in Go, or has a field that is not.
+pub(crate) fn is_dropped_empty(field: &Field, value: &Value) -> bool {
+    let can_be_nil = || matches!(field.schema().node, Node::List(_) | Node::Map(_) | Node::Scalar(ScalarKind::Bytes));
+    !value.is_set() && !is_kept(field, value) && (can_be_nil() || value.has_sent_empty())
 }
 
 /// Stores a field's value. A repeated struct or map is merged into the earlier value, as in Go.

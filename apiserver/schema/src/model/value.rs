@@ -60,6 +60,27 @@ impl Value {
         self.get(name).unwrap_or(&NULL)
     }
 
+    /// Like indexing, but a list, map or byte string that the request sent empty is returned instead of `Null`. Go tells
+    /// those from nil until the object is stored. They take no part in equality, iteration or encoding.
+    pub fn as_sent(&self, key: impl AsKey) -> &Value {
+        let empty = || Some(self.as_object()?.0.empty_members()?.get(&key)?.1);
+        self.get(&key).or_else(empty).unwrap_or(&NULL)
+    }
+
+    /// Returns whether [`Value::as_sent`] reveals a field at any depth. For Go's `reflect.DeepEqual`, the value then
+    /// differs from every stored one.
+    pub fn has_sent_empty(&self) -> bool {
+        match self {
+            _ if self.is_stored() => false,
+            Value::Object(members) => {
+                let mut empty = members.0.empty_members().into_iter().flat_map(Members::iter);
+                empty.any(|(key, _)| !members.contains_key(key)) || members.values().any(Value::has_sent_empty)
+            }
+            Value::Array(items) => items.iter().any(Value::has_sent_empty),
+            _ => false,
+        }
+    }
+
     /// Sets a field of a built-in type, or removes it if `value` is `Null`.
     pub fn set_member(&mut self, name: Name, value: Value) {
         if !value.is_null() {
@@ -115,6 +136,15 @@ impl Value {
             Value::Array(items) => items.0.source(),
             Value::Object(members) => members.0.source(),
             _ => None,
+        }
+    }
+
+    /// Attaches to a list or map the text from which it was parsed.
+    pub(crate) fn with_source(self, source: Source) -> Value {
+        match self {
+            Value::Array(items) => Value::Array(Array(items.0.with_source(source))),
+            Value::Object(members) => Value::Object(Map(members.0.with_source(source))),
+            scalar => scalar,
         }
     }
 

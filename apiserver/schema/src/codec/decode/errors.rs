@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::{Decoder, PathSegment};
+use super::{Decoder, MapKeys, PathSegment};
 use crate::codec::STRICT_ERRORS_MAX;
 use crate::codec::type_error::{Mismatch, TypeError};
 use crate::codec::type_meta::json_type_name;
@@ -30,8 +30,9 @@ impl StrictError {
 
 impl Decoder<'_, '_> {
     /// Checks the type of a field that every resource has. Upstream: `objectmeta.Coerce`.
-    pub(super) fn check_resource_field(&mut self, name: &str, value: &Value) {
+    pub(super) fn coerce_resource_field(&mut self, name: &str, value: &mut Value) {
         let detail = match name {
+            "metadata" if value.is_null() => return *value = Value::Object(crate::Map::new()),
             _ if self.malformed.is_some() => return,
             "apiVersion" | "kind" if !value.is_string() => "must be a string".to_owned(),
             "metadata" if !value.is_object() => {
@@ -98,6 +99,7 @@ impl Decoder<'_, '_> {
         for step in &self.path {
             match step {
                 PathSegment::Field(field, _) => name(&mut path, field.name()),
+                PathSegment::Key(_) if self.map_keys == MapKeys::Omitted => {}
                 PathSegment::Key(key) => name(&mut path, key),
                 // Writing to a String cannot fail.
                 PathSegment::Index(index) => drop(write!(path, "[{index}]")),

@@ -21,6 +21,16 @@ impl Map {
         Map(Shared::stored(source))
     }
 
+    /// Builds a struct whose fields in `empty` are visible only to [`Value::as_sent`].
+    pub(crate) fn with_empty(members: Members, empty: Members) -> Self {
+        Map(Shared::with_empty(members, empty))
+    }
+
+    /// Forgets the text of a stored map, so that it is printed in the order of its keys.
+    pub(crate) fn forget_text(&mut self) {
+        self.0.get_mut();
+    }
+
     pub fn len(&self) -> usize {
         self.0.get().len()
     }

@@ -17,7 +17,8 @@ pub(super) struct Shared<T>(Option<Arc<Node<T>>>);
 
 #[derive(Clone)]
 enum Node<T> {
-    Built(T),
+    /// The contents, and beside them the members that are empty but not nil. See [`Value::as_sent`](super::Value::as_sent).
+    Built(T, Option<Box<T>>),
     /// An unmodified part of a stored object. It is never empty.
     Stored(Source, OnceLock<T>),
 }
@@ -26,7 +27,23 @@ impl<T: Contents> Shared<T> {
     pub const EMPTY: Self = Shared(None);
 
     pub fn built(contents: T) -> Self {
-        Shared((!contents.is_empty()).then(|| Arc::new(Node::Built(contents))))
+        Shared((!contents.is_empty()).then(|| Arc::new(Node::Built(contents, None))))
+    }
+
+    pub fn with_empty(contents: T, empty: T) -> Self {
+        if empty.is_empty() {
+            return Self::built(contents);
+        }
+        Shared(Some(Arc::new(Node::Built(contents, Some(Box::new(empty))))))
+    }
+
+    pub fn empty_members(&self) -> Option<&T> {
+        if let Some(Node::Built(_, empty)) = self.0.as_deref() { empty.as_deref() } else { None }
+    }
+
+    /// Attaches the text from which the contents were parsed.
+    pub fn with_source(self, source: Source) -> Self {
+        Shared((!self.is_empty()).then(|| Arc::new(Node::Stored(source, self.into_inner().into()))))
     }
 
     pub fn stored(source: Source) -> Self {
@@ -37,7 +54,7 @@ impl<T: Contents> Shared<T> {
     pub fn get(&self) -> &T {
         match self.0.as_deref() {
             None => T::empty(),
-            Some(Node::Built(contents)) => contents,
+            Some(Node::Built(contents, _)) => contents,
             Some(Node::Stored(source, contents)) => contents.get_or_init(|| T::parse(source)),
         }
     }
@@ -48,7 +65,7 @@ impl<T: Contents> Shared<T> {
             // Parse before copying, so that the original and the copy have the same children.
             self.get();
         }
-        Arc::make_mut(self.0.get_or_insert_with(|| Arc::new(Node::Built(T::default())))).built()
+        Arc::make_mut(self.0.get_or_insert_with(|| Arc::new(Node::Built(T::default(), None)))).built()
     }
 
     pub fn into_inner(mut self) -> T {
@@ -75,9 +92,9 @@ impl<T: Contents> Shared<T> {
 impl<T: Contents> Node<T> {
     fn built(&mut self) -> &mut T {
         match self {
-            Node::Built(contents) => contents,
+            Node::Built(contents, _) => contents,
             Node::Stored(source, contents) => {
-                *self = Node::Built(contents.take().unwrap_or_else(|| T::parse(source)));
+                *self = Node::Built(contents.take().unwrap_or_else(|| T::parse(source)), None);
                 self.built()
             }
         }
