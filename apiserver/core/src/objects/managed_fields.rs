@@ -125,7 +125,7 @@ impl<'a> FieldManager<'a> {
             api_version: &kind.api_version,
             kind: kind.descriptor.kind,
             subresource: self.subresource,
-            reset: reset::reset_fields(kind, self.subresource),
+            reset: reset::reset_fields(kind, self.subresource, self.served.registry.features()),
             versions: &RegistryVersions { registry: &self.served.registry, request: self.request, kind },
             now: &self.now,
         })

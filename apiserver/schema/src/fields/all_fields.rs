@@ -6,8 +6,8 @@
 use smallvec::SmallVec;
 
 use super::relation::{
-    FieldPosition, Relation, TypeUse, always_printed, deduced, is_omitted_empty_list, item_key, item_type, member_type,
-    zero_value,
+    FieldPosition, Form, Relation, TypeUse, always_printed, deduced, is_omitted_empty_list, item_key, item_type,
+    member_type, zero_value,
 };
 use super::set::SetNode;
 use crate::codec::fields_v1::sort_by_element;
@@ -32,8 +32,9 @@ pub(super) fn all_fields(
     position: FieldPosition,
     value: &Value,
     order: ItemOrder,
+    form: Form,
 ) -> (SetNode, bool) {
-    let mut printer = Printer { out: Vec::new(), order, every_item_has_a_key: true };
+    let mut printer = Printer { out: Vec::new(), order, form, every_item_has_a_key: true };
     if value.is_object() || value.is_array() {
         printer.out.reserve(1024);
         printer.print_node(typed, position, value);
@@ -57,6 +58,7 @@ fn is_member(position: FieldPosition) -> bool {
 struct Printer {
     out: Vec<u8>,
     order: ItemOrder,
+    form: Form,
     every_item_has_a_key: bool,
 }
 
@@ -86,10 +88,13 @@ impl Printer {
 
     fn print_fields(&mut self, object: &Object, position: FieldPosition, members: &Map) {
         let mut fields = SmallVec::<[(&Key, TypeUse<'_>, &Value); 16]>::new();
-        for (name, value) in members.iter().filter(|(name, value)| !is_omitted_empty_list(object, name, value)) {
+        let is_decoded = self.form == Form::Decoded;
+        for (name, value) in
+            members.iter().filter(|(name, value)| !(is_decoded && is_omitted_empty_list(object, name, value)))
+        {
             fields.push((name, member_type(object, name), value));
         }
-        for field in always_printed(object).filter(|field| !members.contains_key(&field.key)) {
+        for field in always_printed(object).filter(|field| is_decoded && !members.contains_key(&field.key)) {
             let at = fields.partition_point(|(name, ..)| **name < field.key);
             fields.insert(at, (&field.key, TypeUse::from_field(field), zero_value(field)));
         }

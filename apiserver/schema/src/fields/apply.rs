@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::Value;
 use thiserror::Error;
 
-use super::compare::{Comparison, compare};
+use super::compare::{Comparison, compare_serialized};
 use super::managed::{Conflicts, ManagedFields, ManagedFieldsEntry, Operation};
 use super::merge::{clear_nulled, merge, remove, with_named_fields};
 use super::relation::TypeUse;
@@ -77,6 +77,13 @@ enum ApplyOutcome {
     Conflicts(ConflictSets),
 }
 
+/// The object that is applied to, without its managed fields.
+struct Live {
+    decoded: Value,
+    /// The configuration is merged into this form and compared with it, so its spelling of zero values matters.
+    serialized: Value,
+}
+
 impl FieldTracker<'_> {
     /// Rejects a configuration with a field that `release` lacks, unless `live` already uses such fields.
     ///
@@ -120,9 +127,9 @@ impl Apply<'_> {
         if managed_fields_of(config).is_array() {
             return Err(ApplyError::BadRequest("metadata.managedFields must be nil".to_owned()));
         }
-        let base = self.base(live)?;
+        let base = self.base(live);
         if managed.entries.is_empty() {
-            managed = self.tracker.before_first_apply(&base);
+            managed = self.tracker.before_first_apply(&base.decoded);
         }
         self.tracker.validate_config(config, None)?;
         let mut merged = match self.try_apply(&base, config, managed.clone(), self.force)? {
@@ -137,21 +144,16 @@ impl Apply<'_> {
         Ok(merged)
     }
 
-    /// Returns the live object without managed fields, or an empty object. The object is decoded first, because the
-    /// stored form includes the zero values of unset fields and cannot be compared as a whole.
-    fn base(&self, live: Option<&Value>) -> Result<Value, ApplyError> {
-        let Some(live) = live else { return Ok(self.tracker.empty_object()) };
-        let decoded = codec::decode_modified(live, self.tracker.schema, live).map_err(|reason| {
-            ApplyError::Internal(format!("failed to convert live object to proper version: {reason}"))
-        })?;
-        let mut base = decoded.value;
-        take_managed_fields(&mut base);
-        Ok(base)
+    /// Returns the live object, or an empty one.
+    fn base(&self, live: Option<&Value>) -> Live {
+        let mut decoded = live.cloned().unwrap_or_else(|| self.tracker.empty_object());
+        take_managed_fields(&mut decoded);
+        Live { serialized: codec::serialized(&decoded, self.tracker.schema), decoded }
     }
 
     fn try_apply(
         &self,
-        live: &Value,
+        live: &Live,
         config: &Value,
         mut managed: ManagedFields,
         force: bool,
@@ -162,7 +164,7 @@ impl Apply<'_> {
         tracker.reset.filter(&mut applier.set);
         let last = managed.take(&applier);
         applier.time = last.as_ref().and_then(|entry| entry.time.clone());
-        let merged = merge(tracker.schema, live, config);
+        let merged = merge(tracker.schema, &live.serialized, config);
         // In the common case the applier still sets all of its previous fields, so there is nothing to prune.
         let keeps =
             |last: &ManagedFieldsEntry| last.api_version == applier.api_version && applier.set.is_superset(&last.set);
@@ -171,9 +173,13 @@ impl Apply<'_> {
             _ => merged,
         };
         // Controllers often reapply an unchanged configuration, which needs no comparison or decoding.
-        let unchanged = merged == *live;
-        let comparison = if unchanged { Comparison::default() } else { tracker.compare(live, &merged) };
-        let mut others = VersionedComparisons::new(tracker, live, &merged, &comparison);
+        let unchanged = merged == live.serialized;
+        let comparison = if unchanged || managed.entries.is_empty() {
+            Comparison::default()
+        } else {
+            tracker.without_reset_fields(compare_serialized(tracker.schema, &live.serialized, &merged))
+        };
+        let mut others = VersionedComparisons::new(tracker, &live.serialized, &merged, &comparison);
         let mut conflicts = ConflictSets::new();
         managed.entries.retain_mut(|entry| {
             let Some(comparison) = others.in_version(&entry.api_version) else { return false };
@@ -191,8 +197,8 @@ impl Apply<'_> {
         if !conflicts.is_empty() {
             return Ok(ApplyOutcome::Conflicts(conflicts));
         }
-        let mut object = if unchanged { merged } else { self.decode(merged, live, config)? };
-        if &object != live {
+        let mut object = if unchanged { live.decoded.clone() } else { self.decode(merged, &live.decoded, config)? };
+        if !unchanged {
             applier.time = Some(tracker.now.to_owned());
         }
         if !applier.set.is_empty() {
@@ -206,7 +212,13 @@ impl Apply<'_> {
     /// Decodes the merged object like a request body.
     fn decode(&self, mut merged: Value, live: &Value, config: &Value) -> Result<Value, ApplyError> {
         let schema = self.tracker.schema;
-        let decoded = strategic::convert(&mut merged, schema, live).map_err(|reason| {
+        let decoded = if is_custom(schema) {
+            // A custom resource has no Go type to convert to. Validation rejects a number that does not fit.
+            codec::decode_modified(&merged, schema, live).map_err(|error| error.to_string())
+        } else {
+            strategic::convert(&mut merged, schema, live)
+        };
+        let decoded = decoded.map_err(|reason| {
             let kind = format_gvk(self.tracker.api_version, self.tracker.kind);
             ApplyError::Internal(format!(
                 "failed to convert new object ({}) to proper version: unable to convert unstructured object to {kind}: {reason}",
@@ -287,13 +299,13 @@ impl Apply<'_> {
     /// Ignores conflicts on fields that kubectl set with client-side apply. Upstream: `lastAppliedManager`.
     fn upgrade_from_client_side_apply(
         &self,
-        live: &Value,
+        live: &Live,
         config: &Value,
         managed: ManagedFields,
         mut conflicts: ConflictSets,
     ) -> Result<Value, ApplyError> {
         let rejected = |conflicts: ConflictSets| Err(ApplyError::Conflicts(Conflicts::new(conflicts)));
-        let Some(allowed) = (self.manager == KUBECTL).then(|| self.last_applied(live)).flatten() else {
+        let Some(allowed) = (self.manager == KUBECTL).then(|| self.last_applied(&live.serialized)).flatten() else {
             return rejected(conflicts);
         };
         conflicts.retain_mut(|(_, set)| {
@@ -318,7 +330,7 @@ impl Apply<'_> {
             return None;
         }
         let mut set = to_field_set(schema, &last);
-        let comparison = compare(schema, &last, live);
+        let comparison = compare_serialized(schema, &last, live);
         set.subtract(&comparison.changed);
         set.subtract(&comparison.removed);
         Some(set)

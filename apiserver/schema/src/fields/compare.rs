@@ -8,7 +8,8 @@ use crate::{Map, Value};
 
 use super::all_fields::{ItemOrder, all_fields};
 use super::relation::{
-    FieldPosition, Relation, TypeUse, deduced, is_omitted_empty_list, item_key, item_type, member_or_zero, member_type,
+    FieldPosition, Form, Relation, TypeUse, deduced, is_omitted_empty_list, item_key, item_type, member_or_zero,
+    member_type,
 };
 use super::set::{FieldSet, SetNode};
 use super::tracker::is_custom;
@@ -34,13 +35,18 @@ impl Comparison {
 /// Compares two objects of a type. Absent fields that Go always prints count as present, with their zero values.
 /// Items of keyed lists and sets that have no key count as absent.
 pub fn compare(schema: &Schema, old: &Value, new: &Value) -> Comparison {
-    compare_checking_keys(schema, old, new).0
+    compare_checking_keys(schema, Form::Decoded, old, new).0
+}
+
+/// Like [`compare`], for objects in [`Form::Serialized`].
+pub(super) fn compare_serialized(schema: &Schema, old: &Value, new: &Value) -> Comparison {
+    compare_checking_keys(schema, Form::Serialized, old, new).0
 }
 
 /// Like [`compare`], but also returns whether every visited list item has a key.
-pub(super) fn compare_checking_keys(schema: &Schema, old: &Value, new: &Value) -> (Comparison, bool) {
+pub(super) fn compare_checking_keys(schema: &Schema, form: Form, old: &Value, new: &Value) -> (Comparison, bool) {
     let order = if is_custom(schema) { ItemOrder::ByText } else { ItemOrder::ByElement };
-    let walker = CompareWalker { order, every_item_has_a_key: Cell::new(true) };
+    let walker = CompareWalker { order, form, every_item_has_a_key: Cell::new(true) };
     let diff = walker.compare_values(TypeUse::new(schema), FieldPosition::Root, old, new);
     let changed = FieldSet::from_tree(diff.changed.children);
     let comparison = Comparison { changed, removed: FieldSet::from_tree(diff.removed.children) };
@@ -49,6 +55,7 @@ pub(super) fn compare_checking_keys(schema: &Schema, old: &Value, new: &Value) -
 
 struct CompareWalker {
     order: ItemOrder,
+    form: Form,
     every_item_has_a_key: Cell<bool>,
 }
 
@@ -168,8 +175,9 @@ impl CompareWalker {
                 self.compare_maps(deduced(), members(old), members(new))
             }
             Relation::Deduced if old.is_object() != new.is_object() => {
-                // The value changed its type. The entries of the side that is a map count individually as well.
-                let mut diff = Diff::leaf(true);
+                // The value changed its type. The entries of the side that is a map count individually as well, and
+                // only they count if the other side is null.
+                let mut diff = Diff::leaf(!(old.is_null() || new.is_null()) || (is_empty(old) && is_empty(new)));
                 diff.removed.children = self.all_fields(typed, FieldPosition::Other, old).into_children();
                 diff.changed.children = self.all_fields(typed, FieldPosition::Other, new).into_children();
                 diff
@@ -187,7 +195,10 @@ impl CompareWalker {
                 return;
             }
             let typed = member_type(object, name);
-            let (before, after) = (serialized_member(object, name, before), serialized_member(object, name, after));
+            let (before, after) = match self.form {
+                Form::Decoded => (serialized_member(object, name, before), serialized_member(object, name, after)),
+                Form::Serialized => (before, after),
+            };
             let child = self.compare_optional(typed, position.child(name), before, after);
             diff.add_child(child, || field_key(name));
         });
@@ -278,7 +289,7 @@ impl CompareWalker {
 
     /// Returns all fields of a value that exists in only one version.
     fn all_fields(&self, typed: TypeUse<'_>, position: FieldPosition, value: &Value) -> SetNode {
-        let (node, every_item_has_a_key) = all_fields(typed, position, value, self.order);
+        let (node, every_item_has_a_key) = all_fields(typed, position, value, self.order, self.form);
         self.every_item_has_a_key.set(self.every_item_has_a_key.get() && every_item_has_a_key);
         node
     }

@@ -48,12 +48,7 @@ impl ManagedFieldsEntry {
     }
 
     pub(super) fn owner(&self) -> (Operation, &str, &str, &str) {
-        self.owner_in(&self.api_version)
-    }
-
-    /// Returns the identity that this entry's manager would have in `api_version`.
-    pub(super) fn owner_in<'a>(&'a self, api_version: &'a str) -> (Operation, &'a str, &'a str, &'a str) {
-        let version = if self.operation == Operation::Apply { "" } else { api_version };
+        let version = if self.operation == Operation::Apply { "" } else { self.api_version.as_str() };
         (self.operation, &self.manager, &self.subresource, version)
     }
 

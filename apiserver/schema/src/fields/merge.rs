@@ -30,7 +30,9 @@ fn merge_values(typed: TypeUse<'_>, live: &Value, config: &Value) -> Value {
         (Relation::Map(values), Value::Object(_) | Value::Null, Value::Object(_) | Value::Null) => {
             merge_maps(live, config, |_| TypeUse::new(values))
         }
-        (Relation::Deduced, Value::Object(_), Value::Object(_)) => merge_maps(live, config, |_| deduced()),
+        (Relation::Deduced, Value::Object(_), Value::Object(_) | Value::Null) => {
+            merge_maps(live, config, |_| deduced())
+        }
         (Relation::Set | Relation::Keyed(_), Value::Array(_) | Value::Null, Value::Array(_) | Value::Null) => {
             merge_lists(relation, live, config)
         }

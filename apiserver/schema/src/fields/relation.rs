@@ -96,6 +96,15 @@ pub(super) fn item_type(relation: Relation<'_>) -> TypeUse<'_> {
     }
 }
 
+/// How a value represents the unset fields of its structs.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Form {
+    /// They are absent, and those that Go serializes count as present with their zero values.
+    Decoded,
+    /// The value has exactly the members that count, as an apply configuration and [`codec::serialized`] do.
+    Serialized,
+}
+
 /// Returns the zero value that Go serializes for an unset field.
 pub(super) fn zero_value(field: &Field) -> &'static Value {
     static NULL: Value = Value::Null;

@@ -47,12 +47,14 @@ impl ScaleHandler<'_> {
             entry.set = FieldSet::from_paths(&[&REPLICAS]);
             true
         });
-        // Managers that differ only by version are distinguished again in `from_scale`.
         managed.encode()
     }
 
     /// Returns the parent's `managedFields` after a write left the Scale with `scale`. Upstream:
     /// `ScaleHandler.ToParent`.
+    ///
+    /// The API version is part of an updater's identity, so upstream does not recognize one that still owns the
+    /// replicas. They move to an entry without a time, which the next write drops if the manager has another.
     pub fn from_scale(&self, scale: &Value) -> Option<Value> {
         let mut parent = ManagedFields::decode_stored(self.managed.clone()).unwrap_or_default();
         let scale = ManagedFields::decode_stored(scale.clone()).unwrap_or_default();
@@ -64,10 +66,9 @@ impl ScaleHandler<'_> {
             if !owns {
                 return true;
             }
-            if added.remove(&owner_key(entry.owner_in(SCALE))).is_some() {
+            if added.remove(&owner_key(entry.owner())).is_some() {
                 return true;
             }
-            // Another manager has taken over the replicas.
             if let Some(path) = (self.replicas)(&entry.api_version) {
                 let path: Vec<&str> = path.iter().map(String::as_str).collect();
                 entry.set.subtract(&FieldSet::from_paths(&[&path]));
@@ -76,15 +77,15 @@ impl ScaleHandler<'_> {
         });
         let path = (self.replicas)(self.api_version).unwrap_or_default();
         let path: Vec<&str> = path.iter().map(String::as_str).collect();
-        // Upstream looks up the timestamp among the parent's managers, so a new manager gets none.
-        let appliers = parent.entries.iter().filter(|applier| applier.operation == Operation::Apply);
-        let times: HashMap<_, _> = appliers.map(|applier| (owner_key(applier.owner()), applier.time.clone())).collect();
-        for mut entry in added.into_values().filter(|entry| entry.set.has_field(&REPLICAS)).cloned() {
-            entry.time = times.get(&owner_key(entry.owner())).cloned().flatten();
-            self.api_version.clone_into(&mut entry.api_version);
-            entry.set = FieldSet::from_paths(&[&path]);
-            parent.entries.push(entry);
-        }
+        let moved =
+            added.into_values().filter(|entry| entry.set.has_field(&REPLICAS)).map(|entry| ManagedFieldsEntry {
+                api_version: self.api_version.to_owned(),
+                time: None,
+                set: FieldSet::from_paths(&[&path]),
+                ..entry.clone()
+            });
+        // Of a manager's two entries, the later one survives. That must be the one with its other fields.
+        parent.entries.splice(..0, moved);
         parent.encode()
     }
 }

@@ -8,6 +8,7 @@ use crate::{Map, Value};
 use super::apply::ApplyError;
 use super::compare::{Comparison, compare, compare_checking_keys};
 use super::managed::{ManagedFields, ManagedFieldsEntry, Operation, is_reset};
+use super::relation::Form;
 use super::set::FieldSet;
 use super::{apply, validate};
 use crate::model::Schema;
@@ -90,7 +91,7 @@ impl FieldTracker<'_> {
         }
         let empty = self.empty_object();
         let live = live.unwrap_or(&empty);
-        let (comparison, comparable) = compare_checking_keys(self.schema, live, new);
+        let (comparison, comparable) = compare_checking_keys(self.schema, Form::Decoded, live, new);
         if !comparable {
             // Items without a key cannot be compared, so the managed fields stay unchanged.
             set_managed_fields(new, (!stored.is_null()).then(|| stored.clone()));
@@ -184,15 +185,11 @@ impl FieldTracker<'_> {
     /// Assigns all fields of an untracked object to the `before-first-apply` manager.
     pub(super) fn before_first_apply(&self, live: &Value) -> ManagedFields {
         let empty = self.empty_object();
-        self.record_changes(&empty, live, self.compare(&empty, live), ManagedFields::default(), BEFORE_FIRST_APPLY)
+        let comparison = self.without_reset_fields(compare(self.schema, &empty, live));
+        self.record_changes(&empty, live, comparison, ManagedFields::default(), BEFORE_FIRST_APPLY)
     }
 
-    /// Compares two objects in the request's version, ignoring reset fields.
-    pub(super) fn compare(&self, old: &Value, new: &Value) -> Comparison {
-        self.without_reset_fields(compare(self.schema, old, new))
-    }
-
-    fn without_reset_fields(&self, mut comparison: Comparison) -> Comparison {
+    pub(super) fn without_reset_fields(&self, mut comparison: Comparison) -> Comparison {
         self.reset.filter(&mut comparison.changed);
         self.reset.filter(&mut comparison.removed);
         comparison
@@ -245,7 +242,9 @@ impl<'t> VersionedComparisons<'t> {
         let (new, _) = versions.convert(self.new, api_version)?;
         self.schema_mismatch |=
             is_custom(&schema) && !(validate::conforms(&schema, &old) && validate::conforms(&schema, &new));
-        Some(self.tracker.without_reset_fields(compare(&schema, &old, &new)))
+        let comparison = compare(&schema, &old, &new);
+        // Upstream declares the reset fields of a custom resource only for the version of the request.
+        Some(if is_custom(&schema) { comparison } else { self.tracker.without_reset_fields(comparison) })
     }
 }
 

@@ -1,6 +1,8 @@
 //! The fields that a request resets, and whose ownership it therefore does not take. Upstream: `GetResetFields`.
 
 use kuorum_kinds::kind::Kind;
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::fields::ResetFields;
 
 /// Paths of field names.
@@ -27,15 +29,24 @@ const EXCEPTIONS: &[(&str, &str, &str, Paths)] = &[
     ("resource.k8s.io", "devicetaintrules", "status", &[SPEC, METADATA]),
     ("resource.k8s.io", "resourceclaims", "status", &[SPEC, METADATA]),
     ("storage.k8s.io", "volumeattachments", "status", &[SPEC, METADATA]),
+    ("storagemigration.k8s.io", "storageversionmigrations", "status", &[SPEC, METADATA]),
+];
+
+/// The exceptions that take precedence before [`Change::STATUS_RESETS_METADATA`].
+const EARLIER_EXCEPTIONS: &[(&str, &str, &str, Paths)] = &[
+    ("apiextensions.k8s.io", "customresourcedefinitions", "status", &[SPEC, METADATA]),
+    ("networking.k8s.io", "servicecidrs", "", &[]),
+    ("networking.k8s.io", "servicecidrs", "status", &[]),
 ];
 
 /// Returns the reset fields: usually `status` for the main resource, and `spec` for `/status`.
-pub fn reset_fields(kind: &Kind, subresource: &str) -> ResetFields<'static> {
-    let descriptor = &kind.descriptor;
-    if kind.is_unstructured() && subresource == "status" {
+pub fn reset_fields(kind: &Kind, subresource: &str, features: Features) -> ResetFields<'static> {
+    let (descriptor, resets_metadata) = (&kind.descriptor, features.has(Change::STATUS_RESETS_METADATA));
+    if kind.is_unstructured() && subresource == "status" && resets_metadata {
         return ResetFields::Fields(&[SPEC, METADATA]);
     }
-    let exception = EXCEPTIONS.iter().find(|(group, plural, sub, _)| {
+    let earlier = EARLIER_EXCEPTIONS.iter().filter(|_| !resets_metadata);
+    let exception = earlier.chain(EXCEPTIONS).find(|(group, plural, sub, _)| {
         *group == descriptor.group && *plural == descriptor.plural && *sub == subresource
     });
     match (exception, subresource) {

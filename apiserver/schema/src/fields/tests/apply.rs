@@ -244,3 +244,43 @@ fn kubectl_upgrades_from_client_side_apply() {
     conflict(applied(Some(&by_client(2, 2)), &config, "other", false));
     conflict(applied(Some(&by_client(3, 2)), &config, "kubectl", false));
 }
+
+#[test]
+fn an_atomic_list_is_compared_as_a_client_reads_it() {
+    let schema = catalog().kind("discovery.k8s.io", "v1", "EndpointSlice").unwrap();
+    let tracker = tracker(&schema, "discovery.k8s.io/v1", "EndpointSlice", NOW);
+    let slice =
+        |endpoint: Value| json!({"apiVersion": tracker.api_version, "kind": tracker.kind, "endpoints": [endpoint]});
+    let (written, read) = (slice(json!({"addresses": ["a"]})), slice(json!({"addresses": ["a"], "conditions": {}})));
+    let live = tracker.apply(None, &written, "one", false).unwrap();
+    assert_eq!(owners(&tracker.apply(Some(&live), &read, "two", false).unwrap()).len(), 2);
+    assert!(conflict(tracker.apply(Some(&live), &written, "two", false)).ends_with(".endpoints"));
+}
+
+#[test]
+fn a_zero_value_is_a_change_unless_go_serializes_it() {
+    let live = applied(None, &web(json!({"replicas": 1})), "one", false).unwrap();
+    for (spec, has_time) in [(json!({"paused": false}), true), (json!({"strategy": {}}), false)] {
+        let object = applied(Some(&live), &web(spec), "another", false).unwrap();
+        assert_eq!(managed_fields_of(&object)[0]["time"].is_string(), has_time, "{object}");
+    }
+}
+
+#[test]
+fn fields_that_a_new_struct_omits_do_not_conflict() {
+    let with_os = |os: Value| web(json!({"template": {"spec": {"os": os}}}));
+    let mut live = applied(None, &with_os(json!({"name": "linux"})), "one", false).unwrap();
+    // The server drops the field, but its owner stays.
+    live["spec"] = json!({});
+    assert!(applied(Some(&live), &with_os(json!({})), "two", false).is_ok());
+}
+
+#[test]
+fn numbers_of_a_custom_resource_are_left_to_validation() {
+    let properties = json!({"type": "object", "properties": {"size": {"type": "integer"}}});
+    let schema = crate::custom::compile("x.io", "v1", "Thing", &properties);
+    for size in [json!(1.5), json!(1e21)] {
+        let config = json!({"apiVersion": "x.io/v1", "kind": "Thing", "size": size});
+        assert_eq!(tracker(&schema, "x.io/v1", "Thing", NOW).apply(None, &config, "one", false).unwrap()["size"], size);
+    }
+}

@@ -140,6 +140,22 @@ fn scale_subresource_tracks_replicas_ownership() {
 }
 
 #[test]
+fn an_unchanged_scale_splits_the_entry_of_an_updater() {
+    let (schema, mut live) = (deployment(), web(json!({"replicas": 2, "paused": true})));
+    let tracker = tracker(&schema, "apps/v1", "Deployment", NOW);
+    tracker.update(None, &mut live, "one");
+    let replicas = |_: &str| Some(vec!["spec".to_owned(), "replicas".to_owned()]);
+    let handler = ScaleHandler { managed: managed_fields_of(&live), api_version: "apps/v1", replicas: &replicas };
+    let managed = handler.from_scale(&handler.to_scale().unwrap());
+    set_managed_fields(&mut live, managed);
+    let rest = r#"one Update {"f:spec":{"f:paused":{}}}"#;
+    assert_eq!(owners(&live), [r#"one Update {"f:spec":{"f:replicas":{}}}"#, rest]);
+    let mut next = live.clone();
+    tracker.update(Some(&live), &mut next, "two");
+    assert_eq!(owners(&next), [rest]);
+}
+
+#[test]
 fn comparison_can_ignore_timestamps() {
     let entry = |time: &str| json!([{"manager": "m", "time": time, "fieldsV1": {"f:a": {}}}]);
     assert!(equal_ignoring_timestamps(&entry(NOW), &entry(LATER)));
