@@ -124,7 +124,7 @@ impl<'a> ObjectStorage<'a> {
         Ok(CurrentObject { value: value.map_err(|e| unreadable(&object, &e))?, object })
     }
 
-    /// Returns the object as clients see it, including the zero values that Go serializes. Patches apply to this form.
+    /// Returns the object as clients see it, including the zero values that Go serializes.
     pub fn as_serialized(&self, object: &Object) -> Result<Value, ApiError> {
         // An object that was written in a version with another schema may lack defaults.
         let is_complete = self.request.kind.custom.as_ref().is_none_or(|version| version.has_one_schema());

@@ -127,8 +127,6 @@ impl Kind {
         }
         if let Some(meta) = PartialObjectMetadata::of_mut(object).metadata_mut().existing() {
             meta.self_link_mut().remove();
-            meta.deletion_timestamp_mut().remove();
-            meta.deletion_grace_period_seconds_mut().remove();
         }
         self.drop_disabled(object, None, context.features);
         if let Some(prepare) = self.descriptor.hooks.prepare_create {

@@ -294,7 +294,7 @@ pub fn finalizer_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 /// Requires an unqualified finalizer to be a standard one. Upstream: `validateKubeFinalizerName`.
-pub(crate) fn validate_standard_finalizers(meta: &ObjectMeta, errors: &mut Errors) {
+pub fn validate_standard_finalizers(meta: &ObjectMeta, errors: &mut Errors) {
     let field = Path::new("metadata.finalizers");
     for (i, name) in meta.finalizers().iter().enumerate() {
         if !name.contains('/') && !STANDARD_FINALIZERS.contains(&name) {

@@ -10,7 +10,6 @@ mod numbers;
 pub mod strategic;
 
 pub use crate::gofmt;
-pub use display::{TouchedPaths, format_patched};
 pub use json::JsonPatch;
 pub use merge::MergePatch;
 pub use strategic::StrategicPatch;

@@ -7,7 +7,9 @@ use http::StatusCode;
 use kuorum_apiserver_admission::Chain;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
-use kuorum_apiserver_core::objects::identity::{check_name, ensure_namespace_matches, uid_of};
+use kuorum_apiserver_core::objects::identity::{
+    DUPLICATE_OWNERS, check_name, dedup_owner_references, ensure_namespace_matches, uid_of,
+};
 use kuorum_apiserver_core::objects::managed_fields::{self, FieldManager};
 use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage, decode};
 use kuorum_apiserver_core::request::options::{WriteOperation, WriteOptions};
@@ -15,10 +17,11 @@ use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::custom;
 use kuorum_kinds::descriptor::ResourceDescriptor;
-use kuorum_kinds::field::FieldError;
+use kuorum_kinds::field::{Errors, FieldError, name_is_dns_subdomain};
 use kuorum_kinds::hooks::Hooks;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::metadata::{object_meta, object_meta_mut};
+use kuorum_kinds::metadata::{self, object_meta, object_meta_mut};
+use kuorum_kinds::path::Path;
 use kuorum_schema::api::autoscaling_v1::{Scale, ScaleSpec, ScaleStatus};
 use kuorum_schema::api::meta_v1::{LabelSelector, ObjectMeta};
 use kuorum_schema::fields::{ScaleHandler, managed_fields_of, set_managed_fields, take_managed_fields};
@@ -31,6 +34,9 @@ use crate::write::{SubresourceView, Write, WriteIntent, WriteResult};
 
 /// The subresource name in `managedFields`.
 const SUBRESOURCE: &str = "scale";
+
+/// What a patch sees of a custom resource that has no replica count. A write must replace it.
+const ABSENT_REPLICAS: i64 = i32::MIN as i64;
 
 const SCALE_VIEW: SubresourceView = SubresourceView {
     kind: ("autoscaling", "v1", "Scale"),
@@ -80,6 +86,7 @@ pub async fn handle(
         })?;
         ensure_namespace_matches(request, &mut scale)?;
         check_name(request, &scale)?;
+        dedup_owner_references(request, &mut scale, DUPLICATE_OWNERS);
         (ScaleBody::Scale(scale), options)
     };
     let changed = update_replicas(request, admission, &kind, &body, &options).await?;
@@ -108,7 +115,7 @@ impl ScaleBody {
             ScaleBody::Patch(PatchBody::Apply(config)) => {
                 return config.apply(request, &field_manager, Some(current), options);
             }
-            ScaleBody::Patch(PatchBody::Patch(patch)) => patch::apply(request, patch, current, current, kind, options)?,
+            ScaleBody::Patch(PatchBody::Patch(patch)) => patch::apply(request, patch, current, kind, options)?,
             ScaleBody::Scale(scale) => scale.clone(),
         };
         field_manager.update(Some(current), &mut scale, &managed_fields::manager_name(request.headers, options));
@@ -161,6 +168,9 @@ fn with_scale_handler<T>(
 /// Builds the Scale of an object, with the managers of its replicas.
 fn to_managed_scale(request: &ResourceRequest<'_>, object: &Value) -> Value {
     let mut scale = to_scale(request.kind, object);
+    if request.kind.scale_paths().is_some_and(|paths| paths.replicas.get(object).is_none()) {
+        scale[SPEC][REPLICAS] = ABSENT_REPLICAS.into();
+    }
     set_managed_fields(&mut scale, with_scale_handler(request, object, |handler| handler.to_scale()));
     scale
 }
@@ -168,12 +178,20 @@ fn to_managed_scale(request: &ResourceRequest<'_>, object: &Value) -> Value {
 /// Validates a Scale, and returns `current` with its replicas and their managers.
 fn to_parent(request: &ResourceRequest<'_>, scale: &Value, current: &Value) -> Result<Value, ApiError> {
     let replicas = Scale::of(scale).spec().replicas();
-    // For a custom resource, its schema validates the replica count.
-    if replicas < 0 && request.kind.scale_paths().is_none() {
-        let error = FieldError::invalid("spec.replicas", &replicas.into(), "must be greater than or equal to 0");
-        return Err(ApiError::invalid("autoscaling", "Scale", request.info.name(), &[error]));
+    match request.kind.scale_paths() {
+        None => {
+            validate(request, scale)?;
+            check_uid(request, scale, current)?;
+        }
+        Some(paths) if replicas == ABSENT_REPLICAS => {
+            return Err(ApiError::bad_request(format!(
+                "the spec replicas field \"{}\" cannot be empty",
+                paths.replicas
+            )));
+        }
+        // The schema of a custom resource validates the replica count.
+        Some(_) => {}
     }
-    check_uid(request, scale, current)?;
     let managed_fields = with_scale_handler(request, current, |handler| handler.from_scale(managed_fields_of(scale)));
     let mut object = current.clone();
     set_replicas(request.kind, replicas, &mut object);
@@ -185,6 +203,22 @@ fn to_parent(request: &ResourceRequest<'_>, scale: &Value, current: &Value) -> R
         object_meta_mut(&mut object).resource_version_mut().set(version);
     }
     Ok(object)
+}
+
+/// Upstream: `ValidateScale`.
+fn validate(request: &ResourceRequest<'_>, scale: &Value) -> Result<(), ApiError> {
+    let (meta, mut errors) = (object_meta(scale), Errors::new());
+    metadata::validate_at(meta, &Path::METADATA, true, name_is_dns_subdomain, request.app.features(), &mut errors);
+    metadata::validate_standard_finalizers(meta, &mut errors);
+    let replicas = Scale::of(scale).spec().replicas();
+    if replicas < 0 {
+        errors.push(FieldError::invalid("spec.replicas", &replicas.into(), "must be greater than or equal to 0"));
+    }
+    if errors.is_empty() {
+        Ok(())
+    } else {
+        Err(ApiError::invalid("autoscaling", "Scale", request.info.name(), &errors))
+    }
 }
 
 /// Treats the UID in a patched Scale as a precondition.

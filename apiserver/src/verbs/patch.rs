@@ -1,12 +1,13 @@
 //! PATCH: JSON Patch, JSON merge patch, strategic merge patch and server-side apply, each to the newest version of the
 //! object.
 
+use bytes::Bytes;
 use kuorum_apiserver_admission::Chain;
 use kuorum_apiserver_core::audit;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
 use kuorum_apiserver_core::objects::identity::{check_name, ensure_namespace_matches};
-use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage, decode, managed_fields};
+use kuorum_apiserver_core::objects::{CurrentObject, decode, managed_fields};
 use kuorum_apiserver_core::request::negotiate::Format;
 use kuorum_apiserver_core::request::options::{FieldValidation, WriteOperation, WriteOptions};
 use kuorum_apiserver_core::response::api_response;
@@ -15,8 +16,8 @@ use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
 use kuorum_schema::changes::Change;
-use kuorum_schema::gated;
-use kuorum_schema::patch::{JsonPatch, MergePatch, PatchError, StrategicPatch, format_patched, strategic};
+use kuorum_schema::patch::{JsonPatch, MergePatch, PatchError, StrategicPatch, strategic};
+use kuorum_schema::{codec, gated};
 use serde::de::IgnoredAny;
 
 use super::apply::ApplyConfiguration;
@@ -30,7 +31,8 @@ pub enum PatchBody {
 
 /// A patch that edits the stored object.
 pub enum Patch {
-    Json(JsonPatch),
+    /// Error messages quote the values of the patch from its text.
+    Json(JsonPatch, Bytes),
     Merge(MergePatch),
     Strategic(StrategicPatch),
 }
@@ -73,16 +75,13 @@ pub async fn patch(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
             Write { manager: Some(&manager), ..Write::new(request, admission, &options, WriteIntent::Update) }
         }
     };
-    let objects = ObjectStorage::new(request)?;
     let decode = |current: Option<&CurrentObject>| {
         let mut object = match (&patch, current) {
             (PatchBody::Apply(config), current) => {
                 config.apply_to_current(request, write.subresource, current, &options)?
             }
             (_, None) => return Err(ApiError::no_such_path()),
-            (PatchBody::Patch(patch), Some(current)) => {
-                apply(request, patch, &objects.as_serialized(&current.object)?, &current.value, request.kind, &options)?
-            }
+            (PatchBody::Patch(patch), Some(current)) => apply(request, patch, &current.value, request.kind, &options)?,
         };
         ensure_namespace_matches(request, &mut object)?;
         check_name(request, &object)?;
@@ -110,7 +109,7 @@ pub async fn read_patch(
         patch_error(error)
     };
     let patch = match kind {
-        PatchType::Json => PatchBody::Patch(Patch::Json(JsonPatch::decode(&body).map_err(rejection)?)),
+        PatchType::Json => PatchBody::Patch(Patch::Json(JsonPatch::decode(&body).map_err(rejection)?, body.clone())),
         PatchType::Merge => PatchBody::Patch(Patch::Merge(MergePatch::decode(&body).map_err(rejection)?)),
         PatchType::Strategic => PatchBody::Patch(Patch::Strategic(StrategicPatch::decode(&body).map_err(rejection)?)),
         PatchType::Apply(Format::Cbor) => PatchBody::Apply(ApplyConfiguration::decode_cbor(request, &body)?),
@@ -119,41 +118,47 @@ pub async fn read_patch(
     Ok((patch, options))
 }
 
+impl Patch {
+    /// Returns what an error message shows: the patched object, or for a strategic merge the patch itself.
+    fn format(&self, object: &Value, kind: &Kind) -> String {
+        let json = match self {
+            Patch::Json(patch, text) => patch.format_patched(text, object, &kind.schema),
+            Patch::Merge(patch) => patch.format_patched(object, &kind.schema),
+            Patch::Strategic(patch) => return patch.to_go_string(object, &kind.schema),
+        };
+        String::from_utf8(json.unwrap_or_default()).unwrap_or_default()
+    }
+}
+
 /// Applies a patch to an object of a kind and decodes the result by the rules of a request body. The result shares its
-/// unchanged parts with `decoded`, the same object without zero values.
+/// unchanged parts with `old`.
 pub fn apply(
     request: &ResourceRequest<'_>,
     patch: &Patch,
-    object: &Value,
-    decoded: &Value,
+    old: &Value,
     kind: &Kind,
     options: &WriteOptions,
 ) -> Result<Value, ApiError> {
     let schema = &kind.schema;
-    let old = decoded;
+    let object = codec::serialized(old, schema);
     let (mut patched, mut strict_errors) = match patch {
-        Patch::Json(p) => (p.apply(object.clone()).map_err(patch_error)?, p.strict_errors.clone()),
+        Patch::Json(p, _) => (p.apply(object.clone()).map_err(patch_error)?, p.strict_errors.clone()),
         Patch::Merge(p) => (p.apply(object.clone()).map_err(patch_error)?, p.strict_errors.clone()),
         Patch::Strategic(p) => (p.apply(object.clone(), schema).map_err(patch_error)?, p.strict_errors.clone()),
     };
+    let decode_json = |patched: &Value, json: Vec<u8>| {
+        let decode = |json: &[u8]| decode::patched(&request.app.kinds.load().registry, patched, json, kind, old);
+        // Which error comes first depends on the order of the keys in upstream's text.
+        decode(&json).map_err(|error| decode(patch.format(&object, kind).as_bytes()).err().unwrap_or(error))
+    };
     let decoded = match patch {
         // A strategic merge keeps the object's type, even if the patch names another.
-        Patch::Strategic(_) => strategic::convert(&mut patched, schema, decoded),
-        Patch::Json(p) => {
-            decode::patched(&request.app.kinds.load().registry, &patched, &p.print(&patched), kind, decoded)
-        }
-        Patch::Merge(p) => {
-            decode::patched(&request.app.kinds.load().registry, &patched, &p.print(&patched), kind, decoded)
-        }
-    };
-    // Error messages show the patched object, or for a strategic merge the patch itself, formatted as in Go.
-    let formatted = || match patch {
-        Patch::Strategic(p) => p.to_go_string(),
-        Patch::Json(p) => format_patched(object, &patched, schema, &p.touched_paths()),
-        Patch::Merge(p) => format_patched(object, &patched, schema, &p.touched_paths()),
+        Patch::Strategic(_) => strategic::convert(&mut patched, schema, old),
+        Patch::Json(p, _) => decode_json(&patched, p.print(&patched)),
+        Patch::Merge(p) => decode_json(&patched, p.print(&patched)),
     };
     let invalid = |message: &str| {
-        let error = FieldError::invalid("patch", &formatted().into(), message);
+        let error = FieldError::invalid("patch", &patch.format(&object, kind).into(), message);
         ApiError::invalid("", "", "", &[error])
     };
     let mut decoded = decoded.map_err(|message| invalid(&message))?;

@@ -7,13 +7,14 @@ use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::custom;
 use kuorum_apiserver_core::objects::retry::Observed;
 use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason, Transaction};
-use kuorum_apiserver_core::objects::{CurrentObject, EncodedObject, managed_fields, set_resource_version};
+use kuorum_apiserver_core::objects::{CurrentObject, EncodedObject, managed_fields};
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::{Object, Txn};
 use kuorum_kinds::descriptor::Deletion;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Namespace;
+use kuorum_schema::custom::{has_new_null, prune};
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 
 use super::{Draft, WriteIntent, WriteResult};
@@ -54,17 +55,16 @@ impl<'a> Draft<'a> {
     }
 
     /// Rejects a `resourceVersion` on create, and adds the CRD precondition for custom resources.
-    pub fn add_preconditions(&mut self, transaction: &mut Transaction) -> Result<(), ApiError> {
-        if self.old.is_none() {
-            // kube-apiserver ignores a non-numeric version, and any version in a dry run.
-            if !self.write.options.dry_run
-                && object_meta(&self.object).resource_version().parse::<u64>().is_ok_and(|version| version != 0)
-            {
-                return Err(ApiError::plain_500("resourceVersion should not be set on objects to be created"));
-            }
-            set_resource_version(&mut self.object, 0);
+    pub fn add_preconditions(&self, transaction: &mut Transaction) -> Result<(), ApiError> {
+        if self.write.intent == WriteIntent::Create && !self.write.options.dry_run && self.sent_revision() != 0 {
+            return Err(ApiError::plain_500("resourceVersion should not be set on objects to be created"));
         }
         custom::add_crd_precondition(self.write.request, transaction)
+    }
+
+    /// Returns the `resourceVersion` of a new object, which a dry run repeats. One that is not a number counts as 0.
+    fn sent_revision(&self) -> u64 {
+        object_meta(&self.object).resource_version().parse().unwrap_or(0)
     }
 
     /// Adds the object's cluster IPs, node ports and quota usage to the transaction.
@@ -81,6 +81,7 @@ impl<'a> Draft<'a> {
         observed: &Observed<'_>,
         transaction: Transaction,
     ) -> Result<WriteResult, AttemptError> {
+        self.prune_applied_nulls()?;
         let mut encoded = self.encode().await?;
         // A no-op update is not written, so the `resourceVersion` does not change.
         let unchanged = self.old.is_some_and(|old| self.objects.is_unchanged(&encoded, &old.object));
@@ -101,6 +102,15 @@ impl<'a> Draft<'a> {
             }
             revision => self.to_result(&encoded, revision?).await,
         }
+    }
+
+    /// An apply shows its nulls to validation, which accepts them where the schema has no type. They are not stored.
+    fn prune_applied_nulls(&mut self) -> Result<(), ApiError> {
+        let kind = self.write.request.kind;
+        if self.write.manager.is_none() && kind.is_unstructured() && has_new_null(&self.object) {
+            self.object = prune(&self.object, &kind.schema).map_err(ApiError::internal)?;
+        }
+        Ok(())
     }
 
     async fn store(&mut self, encoded: &mut EncodedObject, mut transaction: Transaction) -> Result<u64, AttemptError> {
@@ -129,7 +139,7 @@ impl<'a> Draft<'a> {
             }
         }
         custom::add_crd_precondition(self.write.request, &mut Transaction::default())?;
-        Ok(observed.revision().unwrap_or(0))
+        Ok(observed.revision().unwrap_or_else(|| self.sent_revision()))
     }
 
     /// Encodes the object for storage. The `managedFields` timestamps only advance if something else has changed.

@@ -39,9 +39,6 @@ impl<'a> Draft<'a> {
     ) -> Self {
         let (schema, release) = (&write.request.kind.schema, write.request.app.features().release());
         gated::drop_unknown(&mut object, schema, old.map_or(&Value::Null, |old| &old.value), release);
-        if old.is_none() && write.intent != WriteIntent::Create {
-            set_resource_version(&mut object, 0);
-        }
         Draft {
             had_labels: !object_meta(&object).labels().is_empty(),
             generated_name: false,
@@ -61,7 +58,7 @@ impl<'a> Draft<'a> {
     /// Records the field manager as the owner of the changed fields.
     pub fn update_managed_fields(&mut self) {
         let Some(manager) = self.write.manager else { return };
-        if self.old.is_none() {
+        if self.write.intent == WriteIntent::Create {
             self.drop_server_fields();
         }
         FieldManager::new(self.write.request, self.write.subresource).update(
@@ -227,6 +224,7 @@ impl<'a> Draft<'a> {
         review
     }
 
+    /// Upstream: `WipeObjectMetaSystemFields`, which a PUT or an apply that creates the object does not call.
     fn drop_server_fields(&mut self) {
         let Some(meta) = PartialObjectMetadata::of_mut(&mut self.object).metadata_mut().existing() else { return };
         for name in [

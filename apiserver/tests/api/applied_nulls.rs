@@ -35,3 +35,13 @@ async fn null_clears_a_pointer_within_a_list() {
     let cleared = apply(Value::Null).await.is(200).json();
     assert!(cleared["template"]["spec"]["containers"][0]["lifecycle"]["preStop"].is_null(), "{cleared}");
 }
+
+#[tokio::test]
+async fn null_is_pruned_where_the_schema_has_no_type() {
+    const PATH: &str = "/apis/example.com/v1/namespaces/default/widgets/w?fieldManager=test";
+    let server = Server::start().await;
+    let properties = json!({"any": {"x-kubernetes-preserve-unknown-fields": true}, "text": {"type": "string"}});
+    create_crd(&server, &widget_crd(json!({"type": "object", "properties": properties}))).await;
+    assert_eq!(server.patch(PATH, APPLY, &widget("w", json!({"any": null}))).await.is(201).json()["spec"], json!({}));
+    server.patch(PATH, APPLY, &widget("w", json!({"text": null}))).await.is(422);
+}

@@ -12,6 +12,7 @@ mod miscellaneous;
 mod owners;
 mod quantities;
 mod sizes;
+mod system_fields;
 mod type_errors;
 
 use kuorum_schema::features::Release;

@@ -171,6 +171,9 @@ impl Replay<'_> {
         if kind.descriptor.scope == Scope::Namespaced {
             meta["namespace"] = target.namespace.as_str().into();
         }
+        for wiped in ["deletionTimestamp", "deletionGracePeriodSeconds"] {
+            meta.as_object_mut().and_then(|members| members.remove(wiped));
+        }
         if meta["generateName"].is_string() && meta["name"].is_null() {
             let name = step.response["metadata"]["name"].as_str().unwrap_or("").to_owned();
             meta["name"] = name.replace("<rand>", "bcdfg").into();

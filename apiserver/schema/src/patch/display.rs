@@ -1,132 +1,72 @@
-//! Formats a patched document for error messages as upstream's library does. That library parses only the objects and
-//! lists that a patch touches. It prints those with sorted keys and everything else unchanged.
+//! Prints a patched document for error messages as upstream's library does.
+//!
+//! That library parses only the objects on a patch's paths, and prints those with sorted keys. Everything else keeps
+//! the text that it has in the object or in the patch. The patch is therefore applied once more, to values that
+//! remember their text.
 
-use std::collections::BTreeMap;
+use super::{JsonPatch, MergePatch};
+use crate::model::{Schema, lazy};
+use crate::{Value, codec};
 
-use crate::Value;
-
-use super::numbers::NumberLiterals;
-use crate::codec;
-use crate::model::{Node, Schema};
-
-/// The tree of containers that a patch touches.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TouchedPaths {
-    children: BTreeMap<String, TouchedPaths>,
-    /// The patch's number literals. Set only at the root.
-    numbers: NumberLiterals,
+impl JsonPatch {
+    /// Returns the JSON of `object` after this patch, which was decoded from `text`.
+    pub fn format_patched(&self, text: &[u8], object: &Value, schema: &Schema) -> Option<Vec<u8>> {
+        let patch = self.with_values_of(&verbatim(&compact(text))?);
+        Some(self.print(&patch.apply(encoded(object, schema)?).ok()?))
+    }
 }
 
-impl TouchedPaths {
-    pub(super) fn with_numbers(numbers: &NumberLiterals) -> Self {
-        TouchedPaths { children: BTreeMap::new(), numbers: numbers.clone() }
+impl MergePatch {
+    /// Returns the JSON of `object` after this patch.
+    pub fn format_patched(&self, object: &Value, schema: &Schema) -> Option<Vec<u8>> {
+        Some(self.print(&self.apply(encoded(object, schema)?).ok()?))
     }
+}
 
-    /// Marks all containers on the way to the last segment of a path.
-    pub(super) fn add_path<'s>(&mut self, steps: impl Iterator<Item = &'s str>) {
-        let mut node = self;
-        // No document is deeper than this, and dropping the tree recurses. A path that its operation ignores can have
-        // any length.
-        let mut steps = steps.take(super::PATCH_DEPTH_MAX + 1).peekable();
-        while let Some(step) = steps.next() {
-            if steps.peek().is_none() {
-                return;
-            }
-            node = node.children.entry(step.to_owned()).or_default();
+fn encoded(object: &Value, schema: &Schema) -> Option<Value> {
+    let mut json = Vec::new();
+    codec::encode(object, schema, &mut json);
+    verbatim(&json)
+}
+
+fn verbatim(json: &[u8]) -> Option<Value> {
+    lazy::read_verbatim(&codec::to_utf8(json)).ok()
+}
+
+/// Removes the space between tokens and escapes HTML, as Go does with raw JSON.
+fn compact(json: &[u8]) -> Vec<u8> {
+    let (mut out, mut in_string, mut is_escaped) = (Vec::with_capacity(json.len()), false, false);
+    for &byte in json {
+        in_string ^= byte == b'"' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+        match byte {
+            b'<' | b'>' | b'&' => out.extend(format!("\\u{byte:04x}").bytes()),
+            _ if in_string || !byte.is_ascii_whitespace() => out.push(byte),
+            _ => {}
         }
     }
-
-    /// Marks one member as touched and returns its subtree.
-    pub(super) fn member(&mut self, name: &str) -> &mut TouchedPaths {
-        self.children.entry(name.to_owned()).or_default()
-    }
-}
-
-/// Formats `patched`, the result of patching `before`, an object of type `schema`.
-pub fn format_patched(before: &Value, patched: &Value, schema: &Schema, touched: &TouchedPaths) -> String {
-    let mut out = Vec::new();
-    Writer { numbers: &touched.numbers }.write(Some(before), patched, Some(schema), Some(touched), &mut out);
-    String::from_utf8(out).unwrap_or_default()
-}
-
-struct Writer<'p> {
-    numbers: &'p NumberLiterals,
-}
-
-impl Writer<'_> {
-    fn write(
-        &self,
-        before: Option<&Value>,
-        value: &Value,
-        schema: Option<&Schema>,
-        touched: Option<&TouchedPaths>,
-        out: &mut Vec<u8>,
-    ) {
-        match (touched, value) {
-            (Some(touched), Value::Object(members)) => {
-                out.push(b'{');
-                for (at, (name, value)) in members.iter().enumerate() {
-                    if at > 0 {
-                        out.push(b',');
-                    }
-                    codec::print_text(name, out);
-                    out.push(b':');
-                    let before = before.and_then(|before| before.get(name));
-                    self.write(before, value, child_schema(schema, name), touched.children.get(name.as_str()), out);
-                }
-                out.push(b'}');
-            }
-            (Some(touched), Value::Array(items)) => {
-                out.push(b'[');
-                for (at, item) in items.iter().enumerate() {
-                    if at > 0 {
-                        out.push(b',');
-                    }
-                    let before = before.and_then(|before| before.as_array()?.get(at));
-                    self.write(before, item, child_schema(schema, ""), touched.children.get(&at.to_string()), out);
-                }
-                out.push(b']');
-            }
-            _ => match schema {
-                // Values from the patch are printed as they were sent.
-                Some(schema) if before == Some(value) => codec::encode(value, schema, out),
-                _ => self.numbers.print(value, out),
-            },
-        }
-    }
-}
-
-fn child_schema<'s>(schema: Option<&'s Schema>, name: &str) -> Option<&'s Schema> {
-    match schema?.node() {
-        Node::Object(object) => object.field(name).map(|field| &**field.schema()),
-        Node::Map(map) => Some(map.values()),
-        Node::List(list) => Some(list.items()),
-        _ => None,
-    }
+    out
 }
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::json;
 
-    use super::*;
-    use crate::patch::{JsonPatch, MergePatch};
-
     #[test]
-    fn only_touched_objects_are_sorted() {
-        let schema = crate::catalog().kind("", "v1", "ConfigMap").unwrap();
-        let before = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a", "labels": {"x": "y"}, "uid": "u"}, "data": {"k": "v"}});
-        let patch = JsonPatch::decode(br#"[{"op": "add", "path": "/data/k", "value": 5}]"#).unwrap();
-        let patched = patch.apply(before.clone()).unwrap();
+    fn only_the_objects_on_a_path_are_sorted() {
+        let schema = crate::catalog().kind("", "v1", "Endpoints").unwrap();
+        let object = json!({"metadata": {"name": "a", "generation": 1}, "subsets": [{"addresses": [{"ip": "i", "hostname": "h"}]}]});
+        let text = br#"[{"op": "add", "path": "/subsets/0/addresses/0", "value": {"z": "< \" ", "a": 1.0}}]"#;
+        let printed = JsonPatch::decode(text).unwrap().format_patched(text, &object, &schema).unwrap();
         assert_eq!(
-            format_patched(&before, &patched, &schema, &patch.touched_paths()),
-            r#"{"apiVersion":"v1","data":{"k":5},"kind":"ConfigMap","metadata":{"name":"a","uid":"u","labels":{"x":"y"}}}"#
+            String::from_utf8(printed).unwrap(),
+            r#"{"metadata":{"name":"a","generation":1},"subsets":[{"addresses":[{"z":"\u003c \" ","a":1.0},{"ip":"i","hostname":"h"}]}]}"#
         );
-        let patch = MergePatch::decode(br#"{"metadata": {"labels": {"x": {"b": 1}}}}"#).unwrap();
-        let patched = patch.apply(before.clone()).unwrap();
+        let patch = MergePatch::decode(br#"{"metadata": {"uid": null}, "x": {"z": 1, "a": 2}}"#).unwrap();
         assert_eq!(
-            format_patched(&before, &patched, &schema, &patch.touched_paths()),
-            r#"{"apiVersion":"v1","data":{"k":"v"},"kind":"ConfigMap","metadata":{"labels":{"x":{"b":1}},"name":"a","uid":"u"}}"#
+            String::from_utf8(patch.format_patched(&object, &schema).unwrap()).unwrap(),
+            r#"{"metadata":{"generation":1,"name":"a"},"subsets":[{"addresses":[{"ip":"i","hostname":"h"}]}],"x":{"a":2,"z":1}}"#
         );
     }
 }

@@ -7,7 +7,7 @@
 use crate::{Map, Value};
 
 use super::numbers::NumberLiterals;
-use super::{PATCH_DEPTH_MAX, PatchError, TouchedPaths};
+use super::{PATCH_DEPTH_MAX, PatchError};
 use crate::codec::document;
 use crate::codec::{depth, too_deep};
 use crate::gofmt::json_kind;
@@ -123,15 +123,13 @@ impl JsonPatch {
         self.operations.is_empty()
     }
 
-    /// Returns the paths that the operations touch.
-    pub fn touched_paths(&self) -> TouchedPaths {
-        let mut touched = TouchedPaths::with_numbers(&self.numbers);
-        for path in self.operations.iter().flat_map(|operation| operation.path.iter().chain(&operation.from)) {
-            let steps: Vec<String> =
-                path.trim_start_matches('/').split('/').map(|s| s.replace("~1", "/").replace("~0", "~")).collect();
-            touched.add_path(steps.iter().map(String::as_str));
+    /// Returns a copy whose values come from `operations`, another reading of the same patch.
+    pub(super) fn with_values_of(&self, operations: &Value) -> Self {
+        let mut patch = self.clone();
+        for (index, operation) in patch.operations.iter_mut().enumerate() {
+            operation.value = operations[index]["value"].clone();
         }
-        touched
+        patch
     }
 
     /// Serializes the patched document.
@@ -330,8 +328,10 @@ fn find_parent<'d>(doc: &'d mut Value, path: &str) -> Result<(&'d mut Value, Str
         .ok_or_else(missing)?;
         last = segment;
     }
-    if !matches!(container, Value::Object(_) | Value::Array(_)) {
-        return Err(missing());
+    match container {
+        Value::Object(fields) => fields.forget_text(),
+        Value::Array(_) => {}
+        _ => return Err(missing()),
     }
     Ok((container, unescape(last)))
 }

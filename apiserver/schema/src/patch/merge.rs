@@ -6,7 +6,7 @@
 use crate::{Map, Value};
 
 use super::numbers::NumberLiterals;
-use super::{PATCH_DEPTH_MAX, PatchError, TouchedPaths};
+use super::{PATCH_DEPTH_MAX, PatchError};
 use crate::codec::document;
 use crate::gofmt::json_kind;
 
@@ -48,20 +48,6 @@ impl MergePatch {
         self.fields.is_empty()
     }
 
-    /// Returns the paths that the patch touches.
-    pub fn touched_paths(&self) -> TouchedPaths {
-        fn collect(touched: &mut TouchedPaths, fields: &Map) {
-            for (name, value) in fields {
-                if let Value::Object(fields) = value {
-                    collect(touched.member(name), fields);
-                }
-            }
-        }
-        let mut touched = TouchedPaths::with_numbers(&self.numbers);
-        collect(&mut touched, &self.fields);
-        touched
-    }
-
     /// Serializes the patched document.
     pub fn print(&self, patched: &Value) -> Vec<u8> {
         let mut json = Vec::with_capacity(1024);
@@ -83,6 +69,7 @@ impl MergePatch {
 /// Merges `patch` into `doc`, descending at most `levels` levels.
 fn merge(doc: &mut Map, patch: &Map, levels: usize) -> Result<(), PatchError> {
     let levels = levels.checked_sub(1).ok_or_else(too_deep)?;
+    doc.forget_text();
     for (name, value) in patch {
         if value.is_null() {
             doc.remove(name);

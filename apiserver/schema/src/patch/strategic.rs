@@ -7,6 +7,7 @@
 
 mod lists;
 mod lookup;
+mod remainder;
 mod restore;
 
 use std::collections::HashSet;
@@ -72,9 +73,9 @@ impl StrategicPatch {
         Ok(Value::Object(fields))
     }
 
-    /// Formats the patch for "patch: Invalid value" errors: `map[spec:map[replicas:three]]`.
-    pub fn to_go_string(&self) -> String {
-        gofmt::format_map(&self.fields)
+    /// Formats the patch of `doc` for "patch: Invalid value" errors: `map[spec:map[replicas:three]]`.
+    pub fn to_go_string(&self, doc: &Value, schema: &Schema) -> String {
+        gofmt::format_map(&remainder::of_map(doc, &self.fields, schema))
     }
 }
 

@@ -155,14 +155,6 @@ fn excessive_list_shifting_is_rejected() {
 }
 
 #[test]
-fn an_ignored_path_of_any_length_does_not_overflow_the_stack() {
-    let patch = json!([{"op": "add", "path": "/a", "value": 1, "from": "/a".repeat(500_000)}]);
-    let truncated = json!([{"op": "add", "path": "/a", "value": 1, "from": "/a".repeat(1000)}]);
-    let touched = |patch: Value| JsonPatch::decode(patch.to_string().as_bytes()).unwrap().touched_paths();
-    assert_eq!(touched(patch), touched(truncated));
-}
-
-#[test]
 fn moves_respect_the_depth_limit() {
     let mut operations = vec![json!({"op": "add", "path": "/a", "value": {}})];
     for _ in 0..PATCH_DEPTH_MAX {

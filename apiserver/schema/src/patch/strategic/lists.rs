@@ -215,7 +215,7 @@ fn interleave(
 }
 
 /// Maps each item's identity to the index of its first occurrence.
-fn first_indices(items: &[Value], key: &str) -> HashMap<Value, usize> {
+pub(super) fn first_indices(items: &[Value], key: &str) -> HashMap<Value, usize> {
     let mut indices = HashMap::with_capacity(items.len());
     for (at, item) in items.iter().enumerate() {
         if let Some(id) = identity(item, key) {

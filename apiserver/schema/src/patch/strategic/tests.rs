@@ -250,8 +250,27 @@ fn malformed_patches() {
     assert!(StrategicPatch::decode(b"null").unwrap().is_empty());
     let patch = StrategicPatch::decode(br#"{"data":{"k":"1","k":"2"},"nothing":1}"#).unwrap();
     assert_eq!(patch.strict_errors, [r#"duplicate field "data.k""#]);
-    assert_eq!(patch.to_go_string(), "map[data:map[k:2] nothing:1]");
+    assert_eq!(patch.to_go_string(&Value::Null, &deployment()), "map[data:map[k:2] nothing:1]");
     assert!(StrategicPatch::decode(("{\"a\":".repeat(300) + "1" + &"}".repeat(300)).as_bytes()).is_err());
+}
+
+#[test]
+fn messages_show_a_patch_without_what_the_merge_consumed() {
+    let item =
+        json!({"name": "a", "image": null, "$setElementOrder/env": [], "env": [], "lifecycle": {"preStop": null}});
+    let patch = json!({"spec": {"$retainKeys": ["containers"], "containers": [item, {"name": "c", "image": null}]}});
+    let patch = StrategicPatch::decode(patch.to_string().as_bytes()).unwrap();
+    assert_eq!(
+        patch.to_go_string(&json!({"spec": two_containers()}), &kind("", "v1", "Pod")),
+        "map[spec:map[containers:[map[image:<nil> lifecycle:map[] name:a] map[image:<nil> name:c]]]]"
+    );
+}
+
+#[test]
+fn the_path_of_an_unknown_field_lacks_map_keys() {
+    let mut slice = json!({"spec": {"devices": [{"attributes": {"model": {"x": 1}}}]}});
+    let decoded = convert(&mut slice, &kind("resource.k8s.io", "v1", "ResourceSlice"), &Value::Null).unwrap();
+    assert_eq!(decoded.strict_errors, [r#"unknown field "spec.devices[0].attributes.x""#]);
 }
 
 #[test]
