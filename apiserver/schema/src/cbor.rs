@@ -3,12 +3,15 @@
 //! Strings are encoded as byte strings, so that readers need not validate UTF-8. A byte string tagged for base64
 //! corresponds to a Go `[]byte` and to base64 text in JSON.
 
-use crate::{Map, Number, Value};
+use std::sync::Arc;
+
+use crate::{Map, Number, Value, catalog};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use ciborium::Value as Cbor;
 
 use crate::codec::{DOCUMENT_DEPTH_MAX, DecodeError, too_deep};
+use crate::model::{Node, ScalarKind, Schema};
 use crate::time::Timestamp;
 
 /// The tag "self-described CBOR", which every body begins with.
@@ -16,32 +19,48 @@ const MAGIC: &[u8] = &[0xd9, 0xd9, 0xf7];
 /// The major types of lists and maps, in the first byte of their encoding.
 const LIST: u8 = 4 << 5;
 const MAP: u8 = 5 << 5;
+/// The tag "expected conversion to base64".
+const BASE64: u64 = 22;
 
-/// Appends the CBOR encoding of `value` to `out`.
+/// Appends the CBOR encoding of an object, a list or a watch event to `out`.
 pub fn encode(value: &Value, out: &mut Vec<u8>) {
     out.extend_from_slice(MAGIC);
-    encode_item(value, out);
+    match value.as_object().filter(|members| members.contains_key("object") && !members.contains_key("kind")) {
+        Some(event) => {
+            encode_length(MAP, event.len(), out);
+            encode_members(event, out);
+        }
+        None => encode_item(value, built_in_type(value).as_deref(), out),
+    }
+}
+
+/// Returns the built-in type that an object or a list names. Only such types have fields of bytes.
+pub fn built_in_type(object: &Value) -> Option<Arc<Schema>> {
+    let api_version = object["apiVersion"].as_str()?;
+    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+    catalog().kind(group, version, object["kind"].as_str()?)
 }
 
 /// Appends a value that is part of a document.
-pub fn encode_item(value: &Value, out: &mut Vec<u8>) {
+pub fn encode_item(value: &Value, schema: Option<&Schema>, out: &mut Vec<u8>) {
     // Writing to memory does not fail.
-    let _ = ciborium::into_writer(&from_json(value), out);
+    let _ = ciborium::into_writer(&from_json(value, schema), out);
+}
+
+fn encode_members(members: &Map, out: &mut Vec<u8>) {
+    for (name, value) in members {
+        encode_item(&Value::from(&**name), None, out);
+        encode_item(value, built_in_type(value).as_deref(), out);
+    }
 }
 
 /// Encodes a document whose member `key` is a list of `len` items, between the members `before` and `after`. Returns
 /// the bytes that precede the items and those that follow them.
 pub fn around_list(before: &Map, key: &str, len: usize, after: &Map) -> (Vec<u8>, Vec<u8>) {
-    let encode_members = |members: &Map, out: &mut Vec<u8>| {
-        for (name, value) in members {
-            encode_item(&Value::from(&**name), out);
-            encode_item(value, out);
-        }
-    };
     let (mut head, mut tail) = (MAGIC.to_vec(), Vec::new());
     encode_length(MAP, before.len() + 1 + after.len(), &mut head);
     encode_members(before, &mut head);
-    encode_item(&key.into(), &mut head);
+    encode_item(&key.into(), None, &mut head);
     encode_length(LIST, len, &mut head);
     encode_members(after, &mut tail);
     (head, tail)
@@ -50,12 +69,56 @@ pub fn around_list(before: &Map, key: &str, len: usize, after: &Map) -> (Vec<u8>
 /// A length is encoded like an unsigned integer, whose major type is 0.
 fn encode_length(major_type: u8, len: usize, out: &mut Vec<u8>) {
     let start = out.len();
-    encode_item(&len.into(), out);
+    encode_item(&len.into(), None, out);
     out[start] |= major_type;
 }
 
 /// Decodes a CBOR document into a JSON value.
 pub fn decode(body: &[u8]) -> Result<Value, DecodeError> {
+    to_json(parse(body)?)
+}
+
+/// Like [`decode`], but rejects a text string where `schema` has bytes, which JSON could no longer tell.
+pub fn decode_as(body: &[u8], schema: &Schema) -> Result<Value, DecodeError> {
+    let document = parse(body)?;
+    for (name, value) in members(&document) {
+        if has_text_for_bytes(value, child_type(Some(schema), name)) {
+            let field = format!("Go struct field {}.{name} of type []uint8", schema.go_type());
+            return Err(DecodeError::Type(format!("cbor: cannot unmarshal UTF-8 text string into {field}")));
+        }
+    }
+    to_json(document)
+}
+
+fn has_text_for_bytes(value: &Cbor, schema: Option<&Schema>) -> bool {
+    match value {
+        Cbor::Text(_) => is_bytes(schema),
+        Cbor::Array(items) => items.iter().any(|item| has_text_for_bytes(item, child_type(schema, ""))),
+        _ => members(value).any(|(name, value)| has_text_for_bytes(value, child_type(schema, name))),
+    }
+}
+
+/// Returns the members of a map, which may have a tag.
+fn members(value: &Cbor) -> impl Iterator<Item = (&str, &Cbor)> {
+    let entries = value.as_tag().map_or(value, |(_, content)| content).as_map().into_iter().flatten();
+    entries.filter_map(|(name, value)| Some((name.as_text().or_else(|| str::from_utf8(name.as_bytes()?).ok())?, value)))
+}
+
+/// Returns the type of the member `name`, or of any item of a list.
+fn child_type<'s>(schema: Option<&'s Schema>, name: &str) -> Option<&'s Schema> {
+    match schema?.node() {
+        Node::Object(object) => Some(object.field(name)?.schema()),
+        Node::Map(map) => Some(map.values()),
+        Node::List(list) => Some(list.items()),
+        _ => None,
+    }
+}
+
+fn is_bytes(schema: Option<&Schema>) -> bool {
+    matches!(schema.map(Schema::node), Some(Node::Scalar(ScalarKind::Bytes)))
+}
+
+fn parse(body: &[u8]) -> Result<Cbor, DecodeError> {
     let mut rest = body;
     let read = ciborium::de::from_reader_with_recursion_limit(&mut rest, DOCUMENT_DEPTH_MAX);
     let value = read.map_err(|error| match error {
@@ -70,7 +133,7 @@ pub fn decode(body: &[u8]) -> Result<Value, DecodeError> {
             "cbor: {extra_bytes} bytes of extraneous data starting at index {offset}"
         )));
     }
-    to_json(value)
+    Ok(value)
 }
 
 /// Returns the length in bytes of the first item, or `None` if the item is malformed.
@@ -80,7 +143,7 @@ pub fn first_item_len(items: &[u8]) -> Option<usize> {
     Some(items.len() - rest.len())
 }
 
-fn from_json(value: &Value) -> Cbor {
+fn from_json(value: &Value, schema: Option<&Schema>) -> Cbor {
     let text = |text: &str| Cbor::Bytes(text.as_bytes().to_vec());
     match value {
         Value::Null => Cbor::Null,
@@ -90,11 +153,14 @@ fn from_json(value: &Value) -> Cbor {
             (None, Some(number)) => Cbor::Integer(number.into()),
             _ => Cbor::Float(number.as_f64().unwrap_or_default()),
         },
+        Value::String(value) if is_bytes(schema) => STANDARD
+            .decode(value.as_str())
+            .map_or_else(|_| text(value), |bytes| Cbor::Tag(BASE64, Box::new(Cbor::Bytes(bytes)))),
         Value::String(value) => text(value),
-        Value::Array(items) => Cbor::Array(items.iter().map(from_json).collect()),
-        Value::Object(members) => {
-            Cbor::Map(members.iter().map(|(name, value)| (text(name), from_json(value))).collect())
-        }
+        Value::Array(items) => Cbor::Array(items.iter().map(|item| from_json(item, child_type(schema, ""))).collect()),
+        Value::Object(members) => Cbor::Map(
+            members.iter().map(|(name, value)| (text(name), from_json(value, child_type(schema, name)))).collect(),
+        ),
     }
 }
 
@@ -142,7 +208,7 @@ fn tagged_to_json(tag: u64, content: Cbor) -> Result<Value, DecodeError> {
         (2 | 3, _) => Err(syntax_error("cbor: bignums are not supported")),
         // The "expected later encoding" tags select the text encoding of the bytes.
         (21, Cbor::Bytes(bytes)) => Ok(Value::from(URL_SAFE_NO_PAD.encode(bytes))),
-        (22, Cbor::Bytes(bytes)) => Ok(Value::from(STANDARD.encode(bytes))),
+        (BASE64, Cbor::Bytes(bytes)) => Ok(Value::from(STANDARD.encode(bytes))),
         (_, content) => to_json(content),
     }
 }
@@ -168,6 +234,25 @@ mod tests {
         encode(&json!({"a": [1, -1, 1.5, null, true, "é"]}), &mut out);
         let want = b"\xd9\xd9\xf7\xa1\x41a\x86\x01\x20\xf9\x3e\x00\xf6\xf5\x42\xc3\xa9";
         assert_eq!(out, want);
+    }
+
+    #[test]
+    fn fields_of_bytes_are_tagged() {
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "data": {"k": "AP8="}});
+        for (value, is_tagged) in [
+            (json!({"type": "ADDED", "object": secret}), true),
+            (json!({"apiVersion": "v1", "kind": "SecretList", "items": [{"data": secret["data"]}]}), true),
+            (json!({"apiVersion": "example.com/v1", "kind": "Box", "object": secret}), false),
+            (secret.clone(), true),
+        ] {
+            let mut out = Vec::new();
+            encode(&value, &mut out);
+            assert_eq!(out.windows(4).any(|bytes| bytes == b"\xd6\x42\x00\xff"), is_tagged, "{value}");
+            assert_eq!(decode(&out).unwrap(), value);
+        }
+        let schema = built_in_type(&secret).unwrap();
+        assert!(decode_as(b"\xa1\x64data\xa1\x61k\x44AP8=", &schema).is_ok());
+        assert!(decode_as(b"\xa1\x64data\xa1\x61k\x64AP8=", &schema).is_err());
     }
 
     #[test]

@@ -258,6 +258,9 @@ pub fn patched(registry: &Registry, object: &Value, text: &[u8], kind: &Kind, ol
         return well_formed(decode(expected.schema));
     }
     let type_meta = PartialObjectMetadata::of(object);
+    if type_meta.api_version().is_empty() {
+        return Ok(as_internal_type(object));
+    }
     let gvk = resolve_gvk(type_meta.api_version(), type_meta.kind(), expected);
     let Some(gvk) = gvk.filter(|gvk| *gvk != (expected.group, expected.version, expected.kind)) else {
         return decode(expected.schema).map_err(|e| e.to_string());
@@ -270,6 +273,16 @@ pub fn patched(registry: &Registry, object: &Value, text: &[u8], kind: &Kind, ol
     version.to_storage(&mut decoded.value);
     kind.from_storage(&mut decoded.value);
     Ok(decoded)
+}
+
+/// Upstream decodes a patched object without an `apiVersion` into its internal type, whose fields have other names.
+fn as_internal_type(object: &Value) -> Decoded {
+    let keys = object.as_object().into_iter().flat_map(|members| members.keys());
+    let unknown = keys.filter(|key| **key != name::API_VERSION && **key != name::KIND).take(codec::STRICT_ERRORS_MAX);
+    Decoded {
+        strict_errors: unknown.map(|key| format!("unknown field {:?}", key.as_str())).collect(),
+        ..Decoded::default()
+    }
 }
 
 /// Rejects a body in another version of the kind, after warning about its unknown fields.
@@ -300,7 +313,7 @@ fn wrong_version_error(
 fn decode(body: &[u8], format: Format, schema: &Schema, old: &Value) -> Result<Decoded, DecodeError> {
     match format {
         Format::Json => codec::decode_update(body, schema, old),
-        Format::Cbor => codec::decode_value(&cbor::decode(body)?, schema),
+        Format::Cbor => codec::decode_value(&cbor::decode_as(body, schema)?, schema),
         Format::Protobuf => {
             // Protobuf reports no unknown or duplicate fields.
             let value = protobuf::decode_update(protobuf::decode_envelope(body)?.raw, schema, old)?;

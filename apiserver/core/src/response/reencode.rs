@@ -73,12 +73,14 @@ impl<I: Iterator<Item = Vec<u8>> + Send + 'static> List<I> {
     pub fn into_cbor(self) -> Body {
         let [before, after] = self.other_members();
         let (head, tail) = cbor::around_list(&before, self.items_key, self.len, &after);
+        let schema =
+            cbor::built_in_type(&parse_own(&self.envelope)).and_then(|list| list.at_path(&[self.items_key, "*"]));
         let (mut head, mut items, mut tail) = (Some(head), self.items, Some(tail));
         body(move |out| {
             if let Some(head) = head.take() {
                 out.extend(head);
             } else if let Some(item) = items.next() {
-                cbor::encode_item(&parse_own(&item), out);
+                cbor::encode_item(&parse_own(&item), schema.as_deref(), out);
             } else {
                 out.extend(tail.take()?);
             }
