@@ -48,7 +48,7 @@ class Kubeadm(Case):
             self.install(node)
             more = KUBEADM_ETCD.format(address).split() if node == "cp-2" else []
             patched = ["--reported-version", REPLACED] if node == "cp-2" else []
-            pods += [self.pod(node, "etcd", *more), self.pod(node, "kube-apiserver", *patched)]
+            pods += [self.pod(node, "etcd", *more), self.pod(node, "kube-apiserver", "--emulated-version=1.34", *patched)]
         for process, probes in pods:
             for url in probes:
                 self.wait_for(process, url)
@@ -63,7 +63,9 @@ class Kubeadm(Case):
         ask("cp-1", "super-admin", f"create -f {self.dir}/cp-1/etc/kubernetes/manifests --dry-run=client --validate=strict")
         ask("cp-1", "super-admin", "create secret generic kept")
         ask("cp-2", "scheduler", "get nodes")
-        self.assertIn('"v1.34.3+kuorum.', ask("cp-2", "scheduler", "get --raw /version"))
+        version = ask("cp-2", "scheduler", "get --raw /version")
+        self.assertIn('"v1.34.3+kuorum.', version)
+        self.assertIn('"emulationMinor": "34"', version)
         self.assertIn("Forbidden", ask("cp-2", "scheduler", "get secrets", code=1))
         endpoints = "get endpointslice kubernetes -o jsonpath={..addresses[*]}"
         until("three endpoints", lambda: ask("cp-3", "super-admin", endpoints).split() == list(NODES.values()))

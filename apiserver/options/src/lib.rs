@@ -59,8 +59,8 @@ pub struct Config {
     /// Host name to use in URLs for clients outside the cluster.
     #[arg(long, default_value = "", help_heading = "Serving")]
     pub external_hostname: String,
-    /// Kubernetes release that /version reports, such as v1.34.3, or an image with that tag. For kubeadm's upgrades;
-    /// the API that is served stays the same.
+    /// Kubernetes release that /version reports, such as v1.34.3, or an image with that tag. For kubeadm's upgrades.
+    /// The API that is served stays the same, except that a cluster below 1.36 is raised with it, up to 1.36.
     #[arg(long, value_name = "VERSION", help_heading = "Serving")]
     pub reported_version: Option<reported_version::ReportedVersion>,
 
@@ -180,8 +180,8 @@ pub struct Config {
     #[command(flatten)]
     pub observability: ObservabilityOptions,
 
-    /// Kubernetes release to serve, such as 1.36. Defaults to the cluster's, which for a new cluster is the latest. A
-    /// higher release raises the cluster's for good, and a lower one is rejected.
+    /// Kubernetes release to serve, such as 1.36. Defaults to the cluster's, which for a new cluster is the latest. The
+    /// next release raises the cluster's for good, and a lower one is rejected.
     #[arg(long, value_name = "VERSION", value_parser = features::parse_release, help_heading = "APIs and features")]
     pub emulated_version: Option<Release>,
     /// Comma-separated `Name=true` or `Name=false` pairs. AllAlpha and AllBeta stand for all gates of that stage. A gate

@@ -262,7 +262,7 @@ async fn the_directory_must_be_absolute_and_readable() {
 async fn the_gate_allows_manifests_and_reserves_their_names() {
     let directory = Directory::new(POLICIES, &no_secrets("no"));
     let (path, [policy, _]) = (format!("{ADMISSION}/validatingadmissionpolicies"), no_secrets("no"));
-    for release in Release::all() {
+    for release in Release::all().filter(|release| *release >= Release::new(36)) {
         let gate = |enabled: bool| vec![format!("ManifestBasedAdmissionControlConfig={enabled}")];
         let error = start_error(Config { feature_gates: gate(false), ..directory.config(release) });
         assert!(error.contains("requires the ManifestBasedAdmissionControlConfig feature gate"), "{error}");
