@@ -184,6 +184,13 @@ pub fn name_is_dns_subdomain(name: &str, prefix: bool) -> Vec<String> {
     kuorum_schema::names::validate_dns1123_subdomain(&if prefix { mask_trailing_dash(name) } else { name.into() })
 }
 
+/// Like [`name_is_dns_subdomain`], for kinds with declarative validation. It counts bytes, and accepts every prefix.
+/// Upstream: `LongName`.
+pub fn name_is_long_name(name: &str, prefix: bool) -> Vec<String> {
+    let messages = if prefix { Vec::new() } else { name_is_dns_subdomain(name, false) };
+    messages.iter().map(|message| message.replace("253 characters", "253 bytes")).collect()
+}
+
 /// The name rule for hosts and namespaces: one RFC 1123 label. Upstream: `NameIsDNSLabel`.
 pub fn name_is_dns_label(name: &str, prefix: bool) -> Vec<String> {
     kuorum_schema::names::validate_dns1123_label(&if prefix { mask_trailing_dash(name) } else { name.into() })

@@ -22,7 +22,7 @@ use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::metadata::{self, Pass};
 use crate::path::Path;
-use crate::pod_template::{self, restart_rules};
+use crate::pod_template::{self, gated_fields};
 use crate::table::{self, ColumnDefinition, TablePrinter};
 use crate::{descriptions, equality};
 
@@ -168,7 +168,10 @@ impl Kind {
     /// Drops the fields of gates that are off, unless `old` uses them.
     fn drop_disabled(&self, object: &mut Value, old: Option<&Value>, features: Features) {
         if self.custom.is_none() {
-            restart_rules::drop_from_template(object, self.descriptor.hooks.pod_template, old, features);
+            // A Pod has the fields of a template at its root.
+            let template =
+                if self.descriptor.kind == "Pod" { Some(&[][..]) } else { self.descriptor.hooks.pod_template };
+            gated_fields::drop_from_template(object, template, old, features);
             gated::drop_disabled(object, &self.schema, old.unwrap_or(&Value::Null), features);
         }
     }
@@ -187,8 +190,10 @@ impl Kind {
         if let Some(validate) = hooks.validate_create {
             errors.append(&mut validate(object, context));
         }
-        if !hooks.validates_create_metadata && errors.is_empty() {
-            metadata::validate_generic(object, namespaced, context.features, &mut errors);
+        match (errors.is_empty(), hooks.validates_create_metadata) {
+            (true, true) => metadata::validate_generic_names(object, &mut errors),
+            (true, false) => metadata::validate_generic(object, namespaced, context.features, &mut errors),
+            (false, _) => {}
         }
         errors
     }
@@ -208,9 +213,8 @@ impl Kind {
         }
         // The kind's own passes repeat the metadata errors, as upstream does, and kubectl prints them all.
         let passes = match context.subresource {
-            "" => hooks.update_passes,
-            "status" => hooks.status_passes,
-            _ => &[Pass::MetadataUpdate],
+            "status" | "finalize" | "binding" => hooks.status_passes,
+            _ => hooks.update_passes,
         };
         let last: &[Pass] = if passes.contains(&Pass::ObjectUpdate) { &[] } else { &[Pass::ObjectUpdate] };
         for pass in passes.iter().chain(last) {

@@ -87,19 +87,39 @@ pub fn is_valid(selector: &LabelSelector) -> bool {
 
 /// Validates the selector at `field`. Upstream: `ValidateLabelSelector`.
 pub fn validate(selector: &LabelSelector, field: &Path, errors: &mut Errors) {
+    validate_with(selector, false, field, errors);
+}
+
+/// Returns whether an expression has a value that no label can have. Early releases accepted those, so updates of such
+/// an object tolerate them. Upstream: `LabelSelectorHasInvalidLabelValue`.
+pub fn has_invalid_value(selector: &LabelSelector) -> bool {
+    let mut values = selector.match_expressions().iter().flat_map(LabelSelectorRequirement::values);
+    values.any(|value| !kuorum_schema::names::validate_label_value(value).is_empty())
+}
+
+/// Like [`validate`], but the values of expressions are not validated if `any_value` is set.
+pub fn validate_with(selector: &LabelSelector, any_value: bool, field: &Path, errors: &mut Errors) {
     crate::metadata::validate_labels(selector.match_labels().raw(), &field.child(LabelSelector::MATCH_LABELS), errors);
     let list = field.child(LabelSelector::MATCH_EXPRESSIONS);
     for (i, expression) in selector.match_expressions().iter().enumerate() {
         let field_path = list.index(i);
         if !validate_value_count(expression, &field_path, errors) {
-            let rendered = &expression[LabelSelectorRequirement::OPERATOR];
+            let rendered = &expression.operator().into();
             errors.push(FieldError::invalid(
                 field_path.child(LabelSelectorRequirement::OPERATOR),
                 rendered,
                 "not a valid selector operator",
             ));
         }
-        validate_key_and_values(expression, &field_path, errors);
+        if any_value {
+            crate::metadata::validate_label_name(
+                expression.key(),
+                &field_path.child(LabelSelectorRequirement::KEY),
+                errors,
+            );
+        } else {
+            validate_key_and_values(expression, &field_path, errors);
+        }
     }
 }
 

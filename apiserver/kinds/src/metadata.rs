@@ -8,11 +8,12 @@ use kuorum_schema::api::Items;
 use kuorum_schema::api::meta_v1::{ManagedFieldsEntry, ObjectMeta, OwnerReference, PartialObjectMetadata};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
-use kuorum_schema::value::ToValue;
+use kuorum_schema::patch::gofmt::quote;
+use kuorum_schema::value::{Name, ToValue};
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::validators::one_of;
+use crate::validators::{invalid_each, one_of};
 
 /// Maximum total size of annotation keys and values, which keeps watch caches small. Upstream:
 /// `TotalAnnotationSizeLimitB`.
@@ -64,14 +65,20 @@ pub fn mistyped_type_meta(object: &Value) -> Option<&str> {
 
 /// The generic metadata validation that applies to every stored object, whatever its kind.
 pub fn validate_generic(object: &Value, namespaced: bool, features: Features, errors: &mut Errors) {
-    let rule: NameRule = |name, prefix| {
-        if prefix {
-            kuorum_schema::names::validate_path_segment_prefix(name)
-        } else {
-            kuorum_schema::names::validate_path_segment_name(name)
-        }
-    };
-    validate_at(object_meta(object), &Path::METADATA, namespaced, rule, features, errors);
+    validate_at(object_meta(object), &Path::METADATA, namespaced, name_is_path_segment, features, errors);
+}
+
+/// The part of [`validate_generic`] that can still fail after the kind's own validation of the metadata has passed.
+pub fn validate_generic_names(object: &Value, errors: &mut Errors) {
+    validate_names(object_meta(object), &Path::METADATA, name_is_path_segment, errors);
+}
+
+fn name_is_path_segment(name: &str, prefix: bool) -> Vec<String> {
+    if prefix {
+        kuorum_schema::names::validate_path_segment_prefix(name)
+    } else {
+        kuorum_schema::names::validate_path_segment_name(name)
+    }
 }
 
 /// Validates the metadata at `field` as on create. Upstream: `ValidateObjectMetaAccessor`.
@@ -83,20 +90,7 @@ pub fn validate_at(
     features: Features,
     errors: &mut Errors,
 ) {
-    let prefix = meta.generate_name();
-    if !prefix.is_empty() {
-        for msg in name_rule(prefix, true) {
-            errors.push(FieldError::invalid(field.child(ObjectMeta::GENERATE_NAME), &prefix.into(), &msg));
-        }
-    }
-    let name = meta.name();
-    if name.is_empty() {
-        errors.push(FieldError::required(field.child(ObjectMeta::NAME), "name or generateName is required"));
-    } else {
-        for msg in name_rule(name, false) {
-            errors.push(FieldError::invalid(field.child(ObjectMeta::NAME), &name.into(), &msg));
-        }
-    }
+    validate_names(meta, field, name_rule, errors);
     let namespace = meta.namespace();
     if namespaced {
         if namespace.is_empty() {
@@ -122,6 +116,49 @@ pub fn validate_at(
     validate_owner_references(meta.owner_references(), &field.child(ObjectMeta::OWNER_REFERENCES), features, errors);
     validate_finalizers(meta.finalizers(), &field.child(ObjectMeta::FINALIZERS), errors);
     validate_managed_fields(meta.managed_fields(), &field.child(ObjectMeta::MANAGED_FIELDS), features, errors);
+}
+
+fn validate_names(meta: &ObjectMeta, field: &Path, rule: NameRule, errors: &mut Errors) {
+    let (prefix, name) = (meta.generate_name(), meta.name());
+    if !prefix.is_empty() {
+        invalid_each(field.child(ObjectMeta::GENERATE_NAME), prefix, rule(prefix, true), errors);
+    }
+    if name.is_empty() {
+        errors.push(FieldError::required(field.child(ObjectMeta::NAME), "name or generateName is required"));
+    } else {
+        invalid_each(field.child(ObjectMeta::NAME), name, rule(name, false), errors);
+    }
+}
+
+/// The metadata fields forbidden in a claim template, in Go struct order, with their names in error paths (`uID` is
+/// upstream's).
+const NOT_FOR_TEMPLATES: [(Name, &str); 13] = [
+    (ObjectMeta::NAME, "name"),
+    (ObjectMeta::GENERATE_NAME, "generateName"),
+    (ObjectMeta::NAMESPACE, "namespace"),
+    (ObjectMeta::SELF_LINK, "selfLink"),
+    (ObjectMeta::UID, "uID"),
+    (ObjectMeta::RESOURCE_VERSION, "resourceVersion"),
+    (ObjectMeta::GENERATION, "generation"),
+    (ObjectMeta::CREATION_TIMESTAMP, "creationTimestamp"),
+    (ObjectMeta::DELETION_TIMESTAMP, "deletionTimestamp"),
+    (ObjectMeta::DELETION_GRACE_PERIOD_SECONDS, "deletionGracePeriodSeconds"),
+    (ObjectMeta::OWNER_REFERENCES, "ownerReferences"),
+    (ObjectMeta::FINALIZERS, "finalizers"),
+    (ObjectMeta::MANAGED_FIELDS, "managedFields"),
+];
+
+/// Allows only labels and annotations in the template of a claim. Upstream: `ValidateTemplateObjectMeta`.
+pub fn validate_template(meta: &ObjectMeta, field: &Path, errors: &mut Errors) {
+    validate_annotations(meta.annotations().raw(), &field.child(ObjectMeta::ANNOTATIONS), errors);
+    validate_labels(meta.labels().raw(), &field.child(ObjectMeta::LABELS), errors);
+    for (key, path_name) in NOT_FOR_TEMPLATES {
+        let value = &meta[key];
+        let is_zero = value.is_null() || *value == "" || (key == ObjectMeta::GENERATION && *value == 0);
+        if !is_zero {
+            errors.push(FieldError::forbidden(field.child(path_name), "cannot be set"));
+        }
+    }
 }
 
 /// Validates the metadata of an object that replaces `old`. Upstream: `ValidateObjectMetaAccessorUpdate`.
@@ -348,7 +385,8 @@ fn validate_no_new_finalizers(new: &ObjectMeta, old: &ObjectMeta, errors: &mut E
     let mut added: Vec<&str> = new.finalizers().iter().filter(|f| !before.contains(f)).collect();
     if !added.is_empty() {
         added.sort_unstable();
-        let list: Vec<String> = added.iter().map(|f| format!("{f:?}")).collect();
+        added.dedup();
+        let list: Vec<String> = added.into_iter().map(quote).collect();
         let detail = format!(
             "no new finalizers can be added if the object is being deleted, found new finalizers []string{{{}}}",
             list.join(", ")

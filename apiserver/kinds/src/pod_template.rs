@@ -2,9 +2,9 @@
 
 pub mod claim_spec;
 pub mod defaults;
+pub mod gated_fields;
 pub mod image;
 pub mod resources;
-pub mod restart_rules;
 pub mod validate;
 pub mod volumes;
 pub mod warnings;

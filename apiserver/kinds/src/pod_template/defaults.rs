@@ -103,7 +103,8 @@ fn default_container(container: &mut Container) {
     }
 }
 
-fn default_requirements(requirements: &mut ResourceRequirements) {
+/// Rounds the requests and limits.
+pub fn default_requirements(requirements: &mut ResourceRequirements) {
     resources::round_up(requirements.limits_mut().raw());
     resources::round_up(requirements.requests_mut().raw());
 }

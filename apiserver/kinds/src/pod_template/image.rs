@@ -1,5 +1,8 @@
 //! Minimal parsing of image references, enough to default the pull policy.
 
+/// The maximum length of a repository's path, without the registry.
+const PATH_BYTES_MAX: usize = 255;
+
 /// The default of `imagePullPolicy`: `Always` for the tag `latest` (also implied), else `IfNotPresent`.
 pub fn default_pull_policy(image: &str) -> &'static str {
     match parse(image) {
@@ -20,20 +23,24 @@ fn parse(image: &str) -> Option<Reference<'_>> {
         Some((image, digest)) => (image, Some(digest)),
         None => (image, None),
     };
+    // An image ID is not a reference.
+    if digest.is_none() && image.len() == 64 && is_lower_hex(image) {
+        return None;
+    }
     let (domain, rest) = match image.split_once('/') {
-        Some((first, rest)) if is_host(first) => (Some(first), rest),
-        _ => (None, image),
+        Some((first, rest)) if is_host(first) && is_domain(first) => (first, rest),
+        _ => ("docker.io", image),
     };
     let (path, tag) = match rest.split_once(':') {
         Some((path, tag)) => (path, Some(tag)),
         None => (rest, None),
     };
-    let valid = domain.is_none_or(is_domain)
+    let is_official = matches!(domain, "docker.io" | "index.docker.io") && !path.contains('/');
+    let implied_prefix = if is_official { "library/" } else { "" };
+    let valid = implied_prefix.len() + path.len() <= PATH_BYTES_MAX
         && path.split('/').all(is_path_part)
         && tag.is_none_or(is_tag)
-        && digest.is_none_or(is_digest)
-        // A bare 64-digit hex string is an image ID, not a reference.
-        && !(image.len() == 64 && is_lower_hex(image));
+        && digest.is_none_or(is_digest);
     valid.then_some(Reference { tag, has_digest: digest.is_some() })
 }
 
@@ -44,7 +51,9 @@ fn is_host(first: &str) -> bool {
 
 fn is_domain(domain: &str) -> bool {
     let (host_is_valid, port) = match domain.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-        Some((address, port)) => (address.bytes().all(|b| b.is_ascii_hexdigit() || b == b':'), port),
+        Some((address, port)) => {
+            (!address.is_empty() && address.bytes().all(|b| b.is_ascii_hexdigit() || b == b':'), port)
+        }
         None => {
             let (host, port) = domain.split_at(domain.find(':').unwrap_or(domain.len()));
             (host.split('.').all(is_host_part), port)

@@ -166,6 +166,14 @@ fn raise_to(total: &mut BTreeMap<String, Quantity>, floor: &BTreeMap<String, Qua
     }
 }
 
+/// Returns the QoS class in the status, or computes it if there is none. Upstream: `GetPodQOS`.
+pub fn reported_qos_class(pod: &Pod, features: Features) -> &str {
+    match pod.status().qos_class() {
+        "" => qos_class(pod, features),
+        class => class,
+    }
+}
+
 /// Returns a pod's QoS class: `Guaranteed`, `Burstable` or `BestEffort`. Upstream: `ComputePodQOS`.
 pub fn qos_class(pod: &Pod, features: Features) -> &'static str {
     let spec = pod.spec();

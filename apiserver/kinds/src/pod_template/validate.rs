@@ -16,8 +16,9 @@ pub mod volumes;
 mod windows;
 
 pub use options::Options;
-pub use scheduling::validate_tolerations;
+pub use scheduling::{validate_node_selector_update, validate_tolerations};
 
+use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashMap};
 
 use kuorum_schema::Value;
@@ -43,7 +44,7 @@ const HOSTNAME_BYTES_MAX: usize = 64;
 
 /// Validates pod overhead. Upstream: `validateOverhead`.
 pub fn validate_overhead(list: &Value, path: &Path, errors: &mut Errors) {
-    resource_lists::validate_overhead(list, path, errors);
+    resource_lists::validate_overhead(list, None, path, errors);
 }
 
 /// Validates a resource name, with the stricter container rules if `for_container` is set.
@@ -72,7 +73,7 @@ pub fn validate_quantity(name: &str, value: &Value, path: &Path, errors: &mut Er
 
 /// Upstream: `ValidateNodeSelector`.
 pub fn validate_node_selector(selector: &NodeSelector, path: &Path, errors: &mut Errors) {
-    scheduling::validate_node_selector(selector, path, errors);
+    validate_node_selector_update(selector, NodeSelector::of(&Value::Null), path, errors);
 }
 
 /// A pod spec under validation, with the lookups that its validators share.
@@ -86,6 +87,8 @@ pub(super) struct PodSpecContext<'a> {
     /// Whether this is a Pod rather than a template.
     pub is_pod: bool,
     pub options: &'a Options<'a>,
+    /// Whether the old spec has a fraction of a huge page. It is computed only if this one has.
+    pub had_partial_huge_pages: OnceCell<bool>,
 }
 
 /// Validates a Pod's annotations and spec, on create and update. Upstream: `validatePodMetadataAndSpec`.
@@ -132,8 +135,8 @@ fn validate_pod_spec(
         errors.push(FieldError::required(path.child(PodSpec::TERMINATION_GRACE_PERIOD_SECONDS), ""));
     }
     let name = if is_pod { meta.name() } else { "" };
-    let requires_image = is_pod || options.requires_image_reference();
-    let volumes = volumes::validate(spec.volumes(), name, requires_image, &path.child(PodSpec::VOLUMES), errors);
+    let rules = volumes::Rules::new(is_pod, options);
+    let volumes = volumes::validate(spec.volumes(), name, rules, &path.child(PodSpec::VOLUMES), errors);
     let pod = PodSpecContext {
         spec,
         volumes,
@@ -141,6 +144,7 @@ fn validate_pod_spec(
         grace_period_seconds: spec.termination_grace_period_seconds().unwrap_or(30),
         is_pod,
         options,
+        had_partial_huge_pages: OnceCell::new(),
     };
     let is_static = is_pod && annotations::is_mirror(meta);
     resource_lists::validate_pod_claims(
@@ -159,12 +163,17 @@ fn validate_pod_spec(
     required_one_of(spec, PodSpec::DNS_POLICY, &dns_policies, path, errors);
     metadata::validate_labels(spec.node_selector().raw(), &path.child(PodSpec::NODE_SELECTOR), errors);
     security::validate_pod_context(&pod, path, errors);
-    scheduling::validate_affinity(spec.affinity(), &path.child(PodSpec::AFFINITY), errors);
+    scheduling::validate_affinity(
+        spec.affinity(),
+        options.old.spec().affinity(),
+        &path.child(PodSpec::AFFINITY),
+        errors,
+    );
     validate_dns_config(spec, options.features, path, errors);
     validate_readiness_gates(spec, path, errors);
     scheduling::validate_gates(spec, path, errors);
     scheduling::validate_spread_constraints(&pod, path, errors);
-    windows::validate_windows_host_process(spec, path, errors);
+    windows::validate_windows_host_process(spec, options, path, errors);
     security::validate_host_users(&pod, path, errors);
     validate_hostname_override(spec, path, errors);
     validate_names_and_deadline(spec, path, errors);
@@ -184,7 +193,7 @@ fn validate_pod_spec(
         required_one_of(spec, PodSpec::PREEMPTION_POLICY, &["PreemptLowerPriority", "Never"], path, errors);
     }
     if !spec.overhead().is_empty() {
-        resource_lists::validate_overhead(spec.overhead().raw(), &path.child(PodSpec::OVERHEAD), errors);
+        resource_lists::validate_overhead(spec.overhead().raw(), Some(&pod), &path.child(PodSpec::OVERHEAD), errors);
     }
     security::validate_os(spec, path, errors);
     env::validate_file_key_volumes(spec, path, errors);

@@ -2,7 +2,7 @@
 
 use kuorum_schema::api::core_v1::{DownwardAPIVolumeFile, PersistentVolumeClaimSpec, ProjectedVolumeSource, Volume};
 
-use super::image;
+use super::{image, resources};
 
 /// `0644`, the mode of projected files.
 const FILE_MODE: i64 = 0o644;
@@ -30,9 +30,8 @@ pub fn default(volume: &mut Volume) {
     }
     if let Some(source) = volume.ephemeral_mut().existing()
         && let Some(template) = source.volume_claim_template_mut().existing()
-        && let Some(spec) = template.spec_mut().existing()
     {
-        default_claim_spec(spec);
+        default_claim_spec(template.spec_mut().or_insert());
     }
     if let Some(source) = volume.image_mut().existing() {
         let policy = image::default_pull_policy(source.reference());
@@ -69,6 +68,10 @@ pub fn default_persistent_sources(volume: &mut Volume) {
 /// Upstream: `SetDefaults_PersistentVolumeClaimSpec`.
 pub fn default_claim_spec(spec: &mut PersistentVolumeClaimSpec) {
     spec.volume_mode_mut().set_default("Filesystem");
+    if let Some(sizes) = spec.resources_mut().existing() {
+        resources::round_up(sizes.limits_mut().raw());
+        resources::round_up(sizes.requests_mut().raw());
+    }
 }
 
 fn default_projected(projected: &mut ProjectedVolumeSource) {

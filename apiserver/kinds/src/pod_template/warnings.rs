@@ -13,6 +13,7 @@ use kuorum_schema::api::core_v1::{
 };
 use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata};
 use kuorum_schema::names;
+use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::value::Name;
 
 use super::resources::quantity;
@@ -195,7 +196,7 @@ fn warn_duplicates<'a>(names: impl Iterator<Item = &'a str>, key: &str, path: &P
     let mut seen: HashSet<&str> = HashSet::new();
     for (i, name) in names.enumerate() {
         if !seen.insert(name) {
-            warnings.push(format!("{}: duplicate {key} {name:?}", path.index(i).child(key)));
+            warnings.push(format!("{}: duplicate {key} {}", path.index(i).child(key), quote(name)));
         }
     }
 }

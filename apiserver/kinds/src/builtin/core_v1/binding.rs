@@ -6,7 +6,6 @@ use kuorum_schema::features::Features;
 use kuorum_schema::names;
 
 use crate::field::{Errors, FieldError};
-use crate::path::Path;
 use crate::pod_template::validate::{Options, annotations};
 
 /// Upstream: `ValidatePodBinding`.
@@ -30,10 +29,7 @@ pub fn validate(binding: &Binding, features: Features) -> Errors {
 pub fn validate_bound_pod(new: &Pod, old: &Pod, features: Features) -> Errors {
     let mut errors = Errors::new();
     if new.metadata().annotations() != old.metadata().annotations() {
-        let (options, path) =
-            (Options::for_update(features, PodTemplateSpec::of(old)), Path::new("metadata.annotations"));
-        annotations::validate_update(new, old, &mut errors);
-        annotations::validate(new.metadata(), new.spec(), &options, &path, &mut errors);
+        annotations::validate_update(new, &Options::for_update(features, PodTemplateSpec::of(old)), &mut errors);
     }
     errors
 }

@@ -8,7 +8,7 @@ mod tests;
 mod validate;
 
 use kuorum_schema::api::Items;
-use kuorum_schema::api::core_v1::{Pod, PodIP, PodStatus};
+use kuorum_schema::api::core_v1::{ContainerStatus, Pod, PodIP, PodStatus};
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::{Value, json, object};
 
@@ -22,6 +22,8 @@ pub const HOOKS: Hooks<Pod> = Hooks {
     default: Some(default_metadata),
     default_spec: Some(default_spec),
     default_status: Some(default_status),
+    // `prepare::create` replaces the status, except for the QoS class.
+    keeps_status: true,
     prepare_create: Some(prepare::create),
     prepare_update: Some(prepare::update),
     validate_create: Some(validate::create),
@@ -94,21 +96,50 @@ fn default_metadata(pod: &mut Pod) {
 
 /// Upstream: `SetDefaults_Pod`.
 fn default_spec(pod: &mut Pod) {
+    // Upstream adds up the containers' resources before it rounds them.
+    if let Some(spec) = pod.spec_mut().existing().filter(|spec| resources::has_pod_level(spec)) {
+        resources::default_requests_from_limits(spec);
+        resources::default_pod_level(spec);
+    }
     default_except_pod_level(pod);
-    resources::default_pod_level(pod.spec_mut().or_insert());
 }
 
 fn default_except_pod_level(pod: &mut Pod) {
     let spec = pod.spec_mut().or_insert();
     defaults::default_pod_spec(spec);
+    if spec.termination_grace_period_seconds().is_some_and(|seconds| seconds < 0) {
+        spec.termination_grace_period_seconds_mut().set(1);
+    }
     spec.enable_service_links_mut().set_default(true);
     resources::default_requests_from_limits(spec);
     defaults::default_host_ports(spec);
 }
 
-/// Mirrors `status.podIP` and the first of `status.podIPs`. If they differ, `podIP` wins.
 fn default_status(pod: &mut Pod) {
     let Some(status) = pod.status_mut().existing() else { return };
+    mirror_pod_ip(status);
+    // The pod reports its resources in the same two fields as a container.
+    round_resources(ContainerStatus::of_mut(status));
+    for list in
+        [PodStatus::INIT_CONTAINER_STATUSES, PodStatus::CONTAINER_STATUSES, PodStatus::EPHEMERAL_CONTAINER_STATUSES]
+    {
+        let changed = status.get_mut(list).filter(|list| !list.is_stored()).and_then(Value::as_array_mut);
+        changed.into_iter().flatten().map(ContainerStatus::of_mut).for_each(round_resources);
+    }
+}
+
+fn round_resources(status: &mut ContainerStatus) {
+    if status.is_stored() {
+        return;
+    }
+    resources::round_up(status.allocated_resources_mut().raw());
+    if let Some(requirements) = status.resources_mut().existing().filter(|requirements| !requirements.is_stored()) {
+        defaults::default_requirements(requirements);
+    }
+}
+
+/// Mirrors `status.podIP` and the first of `status.podIPs`. If they differ, `podIP` wins.
+fn mirror_pod_ip(status: &mut PodStatus) {
     match (status.pod_ip(), status.pod_ips().first().map(PodIP::ip)) {
         ("", Some(first)) => {
             let first = Value::from(first);

@@ -2,11 +2,12 @@
 
 use std::cell::LazyCell;
 
-use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Container, Pod, PodSpec, SeccompProfile};
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::features::Gate;
+use kuorum_schema::patch::gofmt::quote;
+use kuorum_schema::{Value, codec};
 
 use super::volumes::validate_local_descending_path;
 use super::{Options, scheduling};
@@ -35,17 +36,14 @@ pub fn validate(meta: &ObjectMeta, spec: &PodSpec, options: &Options, path: &Pat
         errors.push(FieldError::invalid(path.key(MIRROR), &value.into(), detail));
     }
     if let Some(list) = annotations.get(TOLERATIONS).filter(|list| !list.is_empty()) {
-        match serde_json::from_str::<Vec<Value>>(list) {
-            Ok(list) => {
-                let list = Value::from(list);
-                scheduling::validate_tolerations(
-                    Items::of(&list),
-                    options.allows_comparisons(),
-                    &path.child(TOLERATIONS),
-                    errors,
-                )
-            }
-            Err(error) => errors.push(FieldError::invalid(path, &TOLERATIONS.into(), &error.to_string())),
+        match parse_tolerations(list) {
+            Ok(list) => scheduling::validate_tolerations(
+                Items::of(&list),
+                options.allows_comparisons(),
+                &path.child(TOLERATIONS),
+                errors,
+            ),
+            Err(error) => errors.push(FieldError::invalid(path, &TOLERATIONS.into(), &error)),
         }
     }
     if let Some(value) = annotations.get(DELETION_COST)
@@ -68,10 +66,24 @@ pub fn validate(meta: &ObjectMeta, spec: &PodSpec, options: &Options, path: &Pat
             errors.push(FieldError::invalid(path.key(key), &name.into(), "container not found"));
         }
         if !matches!(profile, "" | "runtime/default" | "unconfined") && !profile.starts_with("localhost/") {
-            let detail = format!("invalid AppArmor profile name: {profile:?}");
+            let detail = format!("invalid AppArmor profile name: {}", quote(profile));
             errors.push(FieldError::invalid(path.key(key), &profile.into(), &detail));
         }
     }
+}
+
+/// Parses the list in the legacy annotation, with the errors of Go's decoder.
+fn parse_tolerations(text: &str) -> Result<Value, String> {
+    let check = |text: &str, go_type: &str| {
+        codec::check_object(text.as_bytes()).map_err(|cause| cause.replace("map[string]interface {}", go_type))
+    };
+    let list = codec::parse(text.as_bytes()).unwrap_or_default();
+    match &list {
+        Value::Array(items) => items.iter().try_for_each(|item| check(&item.to_string(), "core.Toleration"))?,
+        Value::Object(_) => return Err("json: cannot unmarshal object into Go value of type []core.Toleration".into()),
+        _ => check(text, "[]core.Toleration")?,
+    }
+    Ok(list)
 }
 
 /// Matches a 32-bit integer without a plus sign or leading zeros.
@@ -154,9 +166,10 @@ fn validate_profile_match(
     }
 }
 
-/// Forbids changes to annotations that can be set only on create. Upstream: `ValidatePodSpecificAnnotationUpdates`.
-pub fn validate_update(new: &Pod, old: &Pod, errors: &mut Errors) {
-    let (new, old) = (new.metadata().annotations(), old.metadata().annotations());
+/// Validates the annotations, of which some can be set only on create. Upstream:
+/// `ValidatePodSpecificAnnotationUpdates`.
+pub fn validate_update(pod: &Pod, options: &Options, errors: &mut Errors) {
+    let (new, old) = (pod.metadata().annotations(), options.old.metadata().annotations());
     let path = Path::new("metadata.annotations");
     for (key, _) in old.iter().filter(|(key, before)| new.get(key) != Some(*before)) {
         forbid_change(key, "may not remove or update", &path, errors);
@@ -164,6 +177,7 @@ pub fn validate_update(new: &Pod, old: &Pod, errors: &mut Errors) {
     for key in new.keys().filter(|key| !old.contains_key(key)) {
         forbid_change(key, "may not add", &path, errors);
     }
+    validate(pod.metadata(), pod.spec(), options, &path, errors);
 }
 
 fn forbid_change(key: &str, verb: &str, path: &Path, errors: &mut Errors) {

@@ -7,6 +7,7 @@ use kuorum_schema::api::core_v1::{
     Container, ContainerPort, ContainerResizePolicy, ContainerRestartRule, ContainerRestartRuleOnExitCodes,
     EphemeralContainer, Lifecycle, LifecycleHandler, PodSpec,
 };
+use kuorum_schema::changes::Change;
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
 
@@ -64,6 +65,10 @@ fn validate_init_and_ephemeral<'a>(
     errors: &mut Errors,
 ) {
     let list = path.child(PodSpec::INIT_CONTAINERS);
+    let may_restart_on_resize = LazyCell::new(|| {
+        !pod.options.features.has(Change::INIT_CONTAINER_RESIZE_POLICY)
+            || restarts_init_container_on_resize(pod.options.old.spec())
+    });
     for (i, item) in pod.spec.init_containers().iter().enumerate() {
         let field = list.index(i);
         validate_container(pod, item, &field, errors);
@@ -88,7 +93,7 @@ fn validate_init_and_ephemeral<'a>(
             }
             let policies = field.child(Container::RESIZE_POLICY);
             for (j, policy) in item.resize_policy().iter().enumerate() {
-                if policy.restart_policy() == "RestartContainer" {
+                if policy.restart_policy() == "RestartContainer" && !*may_restart_on_resize {
                     let detail = "must not be set to 'RestartContainer' for non-sidecar initContainers";
                     let field_path = policies.index(j);
                     errors.push(FieldError::invalid(
@@ -106,6 +111,12 @@ fn validate_init_and_ephemeral<'a>(
     for (i, item) in pod.spec.ephemeral_containers().iter().enumerate() {
         validate_ephemeral_container(pod, Container::of(item), names, &targets, &field.index(i), errors);
     }
+}
+
+/// Upstream: `hasRestartContainerForNonSidecarInitContainer`.
+fn restarts_init_container_on_resize(spec: &PodSpec) -> bool {
+    let finite = spec.init_containers().iter().filter(|container| container.restart_policy() != Some("Always"));
+    finite.flat_map(Container::resize_policy).any(|policy| policy.restart_policy() == "RestartContainer")
 }
 
 fn validate_unique_name<'a>(item: &'a Container, names: &mut HashSet<&'a str>, field: &Path, errors: &mut Errors) {
@@ -158,7 +169,7 @@ fn validate_container(pod: &PodSpecContext, item: &Container, field: &Path, erro
     mounts::validate_volume_mounts(pod, item, field, errors);
     mounts::validate_volume_devices(pod, item, field, errors);
     required_one_of(item, Container::IMAGE_PULL_POLICY, &["Always", "IfNotPresent", "Never"], field, errors);
-    resource_lists::validate_requirements(item.resources(), &pod.claims, &field.child(Container::RESOURCES), errors);
+    resource_lists::validate_requirements(item.resources(), pod, &field.child(Container::RESOURCES), errors);
     validate_resize_policy(pod, item, field, errors);
     security::validate_container_context(pod, item, field, errors);
 }
@@ -280,6 +291,7 @@ fn validate_resize_policy(pod: &PodSpecContext, item: &Container, field: &Path, 
 fn validate_init_restart_policy(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
     let has_rules = !item.restart_policy_rules().is_empty();
     match item.restart_policy() {
+        None if !pod.options.features.has(Change::INIT_CONTAINER_RESTART_RULES) => {}
         None if has_rules => {
             errors.push(FieldError::required(field.child(Container::RESTART_POLICY), RULES_WITHOUT_POLICY))
         }

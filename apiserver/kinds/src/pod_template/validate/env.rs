@@ -171,7 +171,8 @@ pub fn validate_field_ref(reference: &ObjectFieldSelector, allowed: &[&str], fie
         match map {
             "metadata.labels" => invalid_each(*field, key, names::validate_qualified_name(key), errors),
             "metadata.annotations" => {
-                invalid_each(*field, key, names::validate_qualified_name(&key.to_lowercase()), errors);
+                let key = key.to_lowercase();
+                invalid_each(*field, &key, names::validate_qualified_name(&key), errors);
             }
             _ => errors.push(convert(format!("field label does not support subscript: {path}"))),
         }

@@ -1,6 +1,6 @@
 //! Validation of a container's volume mounts and block devices.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::api::core_v1::{Container, VolumeDevice, VolumeMount};
 
@@ -13,8 +13,8 @@ use crate::validators::one_of;
 pub fn validate_volume_mounts(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
     let list = field.child(Container::VOLUME_MOUNTS);
     let mut paths: HashSet<&str> = HashSet::new();
-    let (device_names, device_paths): (HashSet<&str>, HashSet<&str>) =
-        item.volume_devices().iter().map(|device| (device.name(), device.device_path())).unzip();
+    let (device_names, device_paths) =
+        names_and_paths(item.volume_devices().iter().map(|device| (device.name(), device.device_path())));
     for (i, mount) in item.volume_mounts().iter().enumerate() {
         let field = list.index(i);
         let name = mount.name();
@@ -70,7 +70,7 @@ fn validate_mount_options(item: &Container, mount: &VolumeMount, field: &Path, e
                 if !mount.read_only() {
                     errors.push(FieldError::forbidden(field_path, "may only be specified when readOnly is true"));
                 }
-                if !matches!(mount.mount_propagation().unwrap_or_default(), "" | "None") {
+                if !matches!(mount.mount_propagation(), None | Some("None")) {
                     let detail = "may only be specified when mountPropagation is None or not specified";
                     errors.push(FieldError::forbidden(field_path, detail));
                 }
@@ -89,8 +89,8 @@ pub fn validate_volume_devices(pod: &PodSpecContext, item: &Container, field: &P
         return;
     }
     let field = field.child(Container::VOLUME_DEVICES);
-    let (mount_names, mount_paths): (HashSet<&str>, HashSet<&str>) =
-        item.volume_mounts().iter().map(|mount| (mount.name(), mount.mount_path())).unzip();
+    let (mount_names, mount_paths) =
+        names_and_paths(item.volume_mounts().iter().map(|mount| (mount.name(), mount.mount_path())));
     let (mut names, mut paths): (HashSet<&str>, HashSet<&str>) = Default::default();
     for (i, device) in item.volume_devices().iter().enumerate() {
         let field = field.index(i);
@@ -128,4 +128,9 @@ pub fn validate_volume_devices(pod: &PodSpecContext, item: &Container, field: &P
             errors.push(at_path("must not already exist as a path in volumeMounts"));
         }
     }
+}
+
+/// Returns the volumes and paths of mounts or devices. Upstream keeps only the last path of each volume.
+fn names_and_paths<'a>(uses: impl Iterator<Item = (&'a str, &'a str)>) -> (HashSet<&'a str>, HashSet<&'a str>) {
+    uses.collect::<HashMap<_, _>>().into_iter().unzip()
 }

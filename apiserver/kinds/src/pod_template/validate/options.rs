@@ -2,19 +2,24 @@
 //!
 //! An object that uses a feature must stay updatable after the gate is turned off. Each question reads the old object
 //! only when it is asked, and only if the gate does not decide it.
+//!
+//! Likewise, a rule that early releases lacked does not apply if the old object breaks it. Those rules read
+//! [`Options::old`] themselves.
 
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, PodSpec, PodTemplateSpec};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
 
-use crate::pod_template::all_containers;
+use crate::pod_template::{all_containers, gated_fields};
 
 #[derive(Clone, Copy)]
 pub struct Options<'a> {
     pub features: Features,
+    /// Whether the cluster's policy rules out privileged and HostProcess containers.
+    pub forbids_privileged: bool,
     /// The pod or template before the update, or null on create.
-    pub(super) old: &'a PodTemplateSpec,
+    pub old: &'a PodTemplateSpec,
 }
 
 impl<'a> Options<'a> {
@@ -24,7 +29,7 @@ impl<'a> Options<'a> {
 
     /// A Pod can stand in for `old`, because it has the fields of a template.
     pub fn for_update(features: Features, old: &'a PodTemplateSpec) -> Self {
-        Options { features, old }
+        Options { features, forbids_privileged: false, old }
     }
 
     fn allows(&self, gate: Gate, is_used: fn(&PodSpec) -> bool) -> bool {
@@ -36,6 +41,11 @@ impl<'a> Options<'a> {
         self.allows(Gate::TaintTolerationComparisonOperators, |old| {
             old.tolerations().iter().any(|toleration| matches!(toleration.operator(), "Lt" | "Gt"))
         })
+    }
+
+    /// Whether containers other than sidecars may have a restart policy.
+    pub fn allows_restart_rules(&self) -> bool {
+        self.allows(Gate::ContainerRestartRules, gated_fields::has_restart_rules)
     }
 
     pub(super) fn allows_env_files(&self) -> bool {

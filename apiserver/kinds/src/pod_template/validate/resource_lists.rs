@@ -11,6 +11,7 @@ use kuorum_schema::quantity::Quantity;
 use super::PodSpecContext;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
+use crate::pod_template::all_containers;
 use crate::pod_template::resources::{aggregate, is_pod_level, parse_quantity};
 use crate::resource_names::{is_integer_resource, is_standard};
 use crate::validators::invalid_each;
@@ -38,20 +39,15 @@ pub fn is_overcommitable(name: &str) -> bool {
 type NameRule = fn(&str, &Path, &mut Errors);
 
 /// Upstream: `ValidateContainerResourceRequirements`.
-pub fn validate_requirements(
-    resources: &ResourceRequirements,
-    claim_names: &BTreeSet<&str>,
-    path: &Path,
-    errors: &mut Errors,
-) {
-    validate_requirements_with(validate_container_resource_name, resources, claim_names, path, errors);
+pub fn validate_requirements(resources: &ResourceRequirements, pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
+    validate_requirements_with(validate_container_resource_name, resources, Some(pod), path, errors);
 }
 
-/// Upstream: `validateResourceRequirements`.
+/// `pod` is `None` for the overhead of a RuntimeClass. Upstream: `validateResourceRequirements`.
 fn validate_requirements_with(
     name_rule: NameRule,
     resources: &ResourceRequirements,
-    claim_names: &BTreeSet<&str>,
+    pod: Option<&PodSpecContext>,
     path: &Path,
     errors: &mut Errors,
 ) {
@@ -67,7 +63,7 @@ fn validate_requirements_with(
         let value = parse_quantity(value);
         name_rule(name, &limits_path.key(name), errors);
         validate_quantity(name, value, &limits_path.key(name), errors);
-        validate_huge_page_multiple(name, value, &limits_path, errors);
+        validate_huge_page_multiple(name, value, pod, &limits_path, errors);
         huge_pages |= name.starts_with("hugepages-");
         cpu_or_memory |= name == "cpu" || name == "memory";
     }
@@ -92,14 +88,16 @@ fn validate_requirements_with(
             }
             _ => {}
         }
-        validate_huge_page_multiple(name, value, &requests_path, errors);
+        validate_huge_page_multiple(name, value, pod, &requests_path, errors);
         huge_pages |= name.starts_with("hugepages-");
         cpu_or_memory |= name == "cpu" || name == "memory";
     }
     if huge_pages && !cpu_or_memory {
         errors.push(FieldError::forbidden(path, "HugePages require cpu or memory"));
     }
-    validate_container_claims(resources.claims(), claim_names, &path.child(ResourceRequirements::CLAIMS), errors);
+    if let Some(pod) = pod {
+        validate_container_claims(resources.claims(), &pod.claims, &path.child(ResourceRequirements::CLAIMS), errors);
+    }
 }
 
 /// Upstream: `validateResourceName`.
@@ -146,23 +144,48 @@ pub fn validate_quantity(name: &str, value: Option<Quantity>, path: &Path, error
     }
 }
 
-fn validate_huge_page_multiple(name: &str, value: Option<Quantity>, path: &Path, errors: &mut Errors) {
-    let Some(size) = name.strip_prefix("hugepages-") else { return };
-    let Some(requested) = value else { return };
-    // An unparsable page size has no valid multiples.
-    let page = parse_quantity(size).map_or(0, |page| page.value());
-    if page <= 0 || requested.value() % page != 0 {
-        let rendered = requested.to_string();
-        let detail = format!("{rendered} is not positive integer multiple of {name}");
-        errors.push(FieldError::invalid(path.key(name), &rendered.into(), &detail));
+fn validate_huge_page_multiple(
+    name: &str,
+    value: Option<Quantity>,
+    pod: Option<&PodSpecContext>,
+    path: &Path,
+    errors: &mut Errors,
+) {
+    let Some(requested) = value.filter(|value| is_partial_huge_page(name, *value)) else { return };
+    if !pod
+        .is_some_and(|pod| *pod.had_partial_huge_pages.get_or_init(|| has_partial_huge_pages(pod.options.old.spec())))
+    {
+        let detail = format!("{requested} is not positive integer multiple of {name}");
+        errors.push(FieldError::invalid(path.key(name), &requested.to_string().into(), &detail));
     }
 }
 
+/// A page size that is not a positive integer has no valid multiples.
+fn is_partial_huge_page(name: &str, requested: Quantity) -> bool {
+    let Some(size) = name.strip_prefix("hugepages-") else { return false };
+    let page = parse_quantity(size).filter(|page| page.milli_value() % 1000 == 0).map_or(0, |page| page.value());
+    page <= 0 || requested.value() % page != 0
+}
+
+/// Upstream: `usesIndivisibleHugePagesValues`.
+fn has_partial_huge_pages(spec: &PodSpec) -> bool {
+    let lists = all_containers(spec)
+        .flat_map(|(.., container)| [container.resources().limits(), container.resources().requests()]);
+    let mut sizes = lists.chain([spec.overhead()]).flat_map(|list| list.iter());
+    sizes.any(|(name, size)| parse_quantity(size).is_some_and(|size| is_partial_huge_page(name, size)))
+}
+
 /// Validates pod overhead as a list of limits.
-pub fn validate_overhead(list: &Value, path: &Path, errors: &mut Errors) {
+pub fn validate_overhead(list: &Value, pod: Option<&PodSpecContext>, path: &Path, errors: &mut Errors) {
     let mut resources = Value::Null;
     ResourceRequirements::of_mut(&mut resources).limits_mut().set(list.clone());
-    validate_requirements(ResourceRequirements::of(&resources), &BTreeSet::new(), path, errors);
+    validate_requirements_with(
+        validate_container_resource_name,
+        ResourceRequirements::of(&resources),
+        pod,
+        path,
+        errors,
+    );
 }
 
 /// Upstream: `validateResourceClaimNames`.
@@ -263,7 +286,7 @@ pub fn validate_pod_level(pod: &PodSpecContext, path: &Path, errors: &mut Errors
         let detail = "claims may not be set for Resources at pod-level";
         errors.push(FieldError::forbidden(path.child(ResourceRequirements::CLAIMS), detail));
     }
-    validate_requirements_with(validate_pod_resource_name, resources, &pod.claims, &path, errors);
+    validate_requirements_with(validate_pod_resource_name, resources, Some(pod), &path, errors);
     for list in [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS] {
         // Container limits may add up to more than the pod's, except for huge pages, which cannot be overcommitted.
         let counts = |name: &str| list == ResourceRequirements::REQUESTS || name.starts_with("hugepages-");

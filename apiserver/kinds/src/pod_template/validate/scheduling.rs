@@ -11,6 +11,7 @@ use kuorum_schema::api::core_v1::{
 use kuorum_schema::features::Gate;
 use kuorum_schema::messages::abbreviate;
 use kuorum_schema::names;
+use kuorum_schema::patch::gofmt::quote;
 
 use super::{Options, PodSpecContext};
 use crate::field::{Errors, FieldError};
@@ -23,12 +24,13 @@ const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
 /// Upstream: `validateAffinity`.
-pub fn validate_affinity(affinity: &Affinity, path: &Path, errors: &mut Errors) {
+pub fn validate_affinity(affinity: &Affinity, old: &Affinity, path: &Path, errors: &mut Errors) {
     let node = affinity.node_affinity();
     if node.is_object() {
         let path = path.child(Affinity::NODE_AFFINITY);
         if let Some(selector) = node.required_during_scheduling_ignored_during_execution().present() {
-            validate_node_selector(selector, &path.child(REQUIRED), errors);
+            let old = old.node_affinity().required_during_scheduling_ignored_during_execution();
+            validate_node_selector_update(selector, old, &path.child(REQUIRED), errors);
         }
         for (i, term) in node.preferred_during_scheduling_ignored_during_execution().iter().enumerate() {
             let path = path.child(PREFERRED);
@@ -43,12 +45,13 @@ pub fn validate_affinity(affinity: &Affinity, path: &Path, errors: &mut Errors) 
             );
         }
     }
+    let any_value = has_invalid_pod_selector(old);
     for kind in [Affinity::POD_AFFINITY, Affinity::POD_ANTI_AFFINITY] {
         let rules = PodAffinity::of(&affinity[kind]);
         let path = path.child(kind);
         let required = path.child(REQUIRED);
         for (i, term) in rules.required_during_scheduling_ignored_during_execution().iter().enumerate() {
-            validate_pod_affinity_term(term, &required.index(i), errors);
+            validate_pod_affinity_term(term, any_value, &required.index(i), errors);
         }
         let preferred = path.child(PREFERRED);
         for (i, weighted) in rules.preferred_during_scheduling_ignored_during_execution().iter().enumerate() {
@@ -56,11 +59,24 @@ pub fn validate_affinity(affinity: &Affinity, path: &Path, errors: &mut Errors) 
             validate_weight(weighted.weight(), &path, errors);
             validate_pod_affinity_term(
                 weighted.pod_affinity_term(),
+                any_value,
                 &path.child(WeightedPodAffinityTerm::POD_AFFINITY_TERM),
                 errors,
             );
         }
     }
+}
+
+/// Upstream: `hasInvalidLabelValueInAffinitySelector`.
+fn has_invalid_pod_selector(affinity: &Affinity) -> bool {
+    let terms =
+        [affinity.pod_affinity(), PodAffinity::of(affinity.pod_anti_affinity())].into_iter().flat_map(|rules| {
+            let preferred = rules.preferred_during_scheduling_ignored_during_execution().iter();
+            preferred
+                .map(WeightedPodAffinityTerm::pod_affinity_term)
+                .chain(rules.required_during_scheduling_ignored_during_execution())
+        });
+    terms.flat_map(|term| [term.label_selector(), term.namespace_selector()]).any(label_selector::has_invalid_value)
 }
 
 fn validate_weight(weight: i64, path: &Path, errors: &mut Errors) {
@@ -69,15 +85,19 @@ fn validate_weight(weight: i64, path: &Path, errors: &mut Errors) {
     }
 }
 
-/// Requires at least one term. Upstream: `ValidateNodeSelector`.
-pub fn validate_node_selector(selector: &NodeSelector, path: &Path, errors: &mut Errors) {
+/// Requires at least one term, and valid label values unless `old` has an invalid one. Upstream: `ValidateNodeSelector`.
+pub fn validate_node_selector_update(selector: &NodeSelector, old: &NodeSelector, path: &Path, errors: &mut Errors) {
+    let old_requirements = old.node_selector_terms().iter().flat_map(NodeSelectorTerm::match_expressions);
+    let any_value = old_requirements
+        .flat_map(NodeSelectorRequirement::values)
+        .any(|value| !names::validate_label_value(value).is_empty());
     let terms = selector.node_selector_terms();
     let path = path.child(NodeSelector::NODE_SELECTOR_TERMS);
     if terms.is_empty() {
         errors.push(FieldError::required(path, "must have at least one node selector term"));
     }
     for (i, term) in terms.iter().enumerate() {
-        validate_node_selector_term(term, false, &path.index(i), errors);
+        validate_node_selector_term(term, any_value, &path.index(i), errors);
     }
 }
 
@@ -165,11 +185,11 @@ fn validate_node_field_requirement(requirement: &NodeSelectorRequirement, path: 
 }
 
 /// Upstream: `validatePodAffinityTerm`.
-fn validate_pod_affinity_term(term: &PodAffinityTerm, path: &Path, errors: &mut Errors) {
+fn validate_pod_affinity_term(term: &PodAffinityTerm, any_value: bool, path: &Path, errors: &mut Errors) {
     for (key, selector) in [("labelSelector", term.label_selector()), ("namespaceSelector", term.namespace_selector())]
     {
         if selector.is_object() {
-            label_selector::validate(selector, &path.child(key), errors);
+            label_selector::validate_with(selector, any_value, &path.child(key), errors);
         }
     }
     for name in term.namespaces() {
@@ -283,7 +303,7 @@ fn validate_compared_value(value: &str, path: Path, errors: &mut Errors) {
     if let Err(error) = value.parse::<i64>() {
         let overflows = matches!(error.kind(), IntErrorKind::PosOverflow | IntErrorKind::NegOverflow);
         let cause = if overflows { "value out of range" } else { "invalid syntax" };
-        let detail = format!("strconv.ParseInt: parsing {:?}: {cause}", abbreviate(value));
+        let detail = format!("strconv.ParseInt: parsing {}: {cause}", quote(&abbreviate(value)));
         errors.push(FieldError::invalid(path, &value.into(), &detail));
     }
 }
@@ -310,6 +330,8 @@ pub fn validate_spread_constraints(pod: &PodSpecContext, path: &Path, errors: &m
         return;
     }
     let validate_keys = spread_keys_rule(pod.options);
+    let old = pod.options.old.spec().topology_spread_constraints();
+    let had_valid_selectors = old.iter().map(TopologySpreadConstraint::label_selector).all(label_selector::is_valid);
     let pairs = constraints.iter().map(|c| (c.topology_key(), c.when_unsatisfiable()));
     let last: HashMap<(&str, &str), usize> = pairs.clone().zip(0..).collect();
     for (i, (constraint, pair)) in constraints.iter().zip(pairs).enumerate() {
@@ -352,7 +374,7 @@ pub fn validate_spread_constraints(pod: &PodSpecContext, path: &Path, errors: &m
             optional_one_of(constraint, key, &["Honor", "Ignore"], &path, errors);
         }
         validate_keys(PodAffinityTerm::of(constraint), &path, errors);
-        if constraint.label_selector().is_object() {
+        if had_valid_selectors {
             label_selector::validate(
                 constraint.label_selector(),
                 &path.child(TopologySpreadConstraint::LABEL_SELECTOR),

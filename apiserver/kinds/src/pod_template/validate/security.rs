@@ -1,5 +1,6 @@
 //! Validation of pod and container security contexts, and of OS-specific fields.
 
+use std::cell::LazyCell;
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
@@ -127,7 +128,7 @@ pub fn validate_pod_context(pod: &PodSpecContext, path: &Path, errors: &mut Erro
         let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
         errors.push(FieldError::invalid(path.child(PodSpec::SHARE_PROCESS_NAMESPACE), &true.into(), detail));
     }
-    validate_sysctls(pod.spec, context, &path, errors);
+    validate_sysctls(pod, context, &path, errors);
     optional_one_of(context, PodSecurityContext::FS_GROUP_CHANGE_POLICY, &["Always", "OnRootMismatch"], &path, errors);
     validate_seccomp(context.seccomp_profile(), &path, errors);
     windows::validate_windows_options(context.windows_options(), &path, errors);
@@ -141,9 +142,13 @@ pub fn validate_pod_context(pod: &PodSpecContext, path: &Path, errors: &mut Erro
 }
 
 /// Upstream: `validateSysctls`.
-fn validate_sysctls(spec: &PodSpec, context: &PodSecurityContext, path: &Path, errors: &mut Errors) {
+fn validate_sysctls(pod: &PodSpecContext, context: &PodSecurityContext, path: &Path, errors: &mut Errors) {
     let path = path.child(PodSecurityContext::SYSCTLS);
     let mut seen = HashSet::new();
+    let had_host_sysctl = LazyCell::new(|| {
+        let old = pod.options.old.spec();
+        old.security_context().sysctls().iter().any(|sysctl| host_namespace_of(sysctl.name(), old).is_some())
+    });
     for (i, sysctl) in context.sysctls().iter().enumerate() {
         let field_path = path.index(i);
         let field_path = field_path.child(Sysctl::NAME);
@@ -163,25 +168,29 @@ fn validate_sysctls(spec: &PodSpec, context: &PodSecurityContext, path: &Path, e
             errors.push(FieldError::duplicate(field_path, &name.into()));
         }
         seen.insert(name);
-        let dotted = name.replace('/', ".");
-        let shared = [
-            ("hostNetwork", spec.host_network() && dotted.starts_with("net.")),
-            ("hostIPC", spec.host_ipc() && is_ipc_sysctl(&dotted)),
-        ];
-        for (key, is_shared) in shared {
-            if is_shared {
-                let detail = format!("may not be specified when '{key}' is true");
-                errors.push(FieldError::invalid(field_path, &name.into(), &detail));
-            }
+        if let Some(key) = host_namespace_of(name, pod.spec).filter(|_| !*had_host_sysctl) {
+            errors.push(FieldError::invalid(
+                field_path,
+                &name.into(),
+                &format!("may not be specified when '{key}' is true"),
+            ));
         }
     }
 }
 
-fn is_ipc_sysctl(name: &str) -> bool {
-    name.starts_with("kernel.shm")
-        || name.starts_with("kernel.msg")
-        || name == "kernel.sem"
-        || name.starts_with("fs.mqueue.")
+/// Returns the field by which `spec` shares the sysctl's namespace with the host. Upstream: `ValidateHostSysctl`.
+fn host_namespace_of(sysctl: &str, spec: &PodSpec) -> Option<Name> {
+    const IPC: [&str; 10] =
+        ["sem", "shm", "shmall", "shmmax", "shmmni", "shm_rmid_forced", "msg", "msgmax", "msgmnb", "msgmni"];
+    // The first separator decides whether a name is written with dots or with slashes.
+    let separator = sysctl.chars().find(|c| matches!(c, '.' | '/'))?;
+    let mut parts = sysctl.split('*').next()?.split(separator);
+    match (parts.next()?, parts.next()?, parts.next()) {
+        ("net", ..) if spec.host_network() => Some(PodSpec::HOST_NETWORK),
+        ("fs", "mqueue", Some(_)) if spec.host_ipc() => Some(PodSpec::HOST_IPC),
+        ("kernel", name, None) if spec.host_ipc() && IPC.contains(&name) => Some(PodSpec::HOST_IPC),
+        _ => None,
+    }
 }
 
 /// Upstream: `ValidateSecurityContext`.
@@ -191,6 +200,9 @@ pub fn validate_container_context(pod: &PodSpecContext, container: &Container, f
         return;
     }
     let path = field.child(Container::SECURITY_CONTEXT);
+    if pod.options.forbids_privileged && context.privileged() == Some(true) {
+        errors.push(FieldError::forbidden(path.child(SecurityContext::PRIVILEGED), "disallowed by cluster policy"));
+    }
     validate_user_ids(context, &[SecurityContext::RUN_AS_USER, SecurityContext::RUN_AS_GROUP], &path, errors);
     if let Some(kind) = context.proc_mount() {
         if !matches!(kind, "Default" | "Unmasked") {
@@ -217,7 +229,9 @@ fn validate_privilege_escalation(context: &SecurityContext, options: &Options, p
     }
     if context.capabilities().add().contains("CAP_SYS_ADMIN") && !options.allows_sys_admin_without_escalation() {
         let detail = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
-        errors.push(FieldError::invalid_rendered(path, &internal::render("SecurityContext", context), detail));
+        let rendered = internal::render("SecurityContext", context);
+        let added = context.capabilities().add().iter().filter(|name| *name == "CAP_SYS_ADMIN");
+        errors.extend(added.map(|_| FieldError::invalid_rendered(path, &rendered, detail)));
     }
 }
 
@@ -234,6 +248,12 @@ pub fn validate_host_users(pod: &PodSpecContext, path: &Path, errors: &mut Error
         if is_shared {
             errors.push(FieldError::forbidden(path.child(path_name), "when `hostUsers` is false"));
         }
+    }
+    let old = pod.options.old.spec();
+    if old.host_users() == Some(false)
+        && all_containers(old).any(|(.., container)| !container.volume_devices().is_empty())
+    {
+        return;
     }
     // Block devices do not support ID mapping.
     for (list, i, _) in all_containers(spec).filter(|(.., container)| !container.volume_devices().is_empty()) {

@@ -17,11 +17,11 @@ use kuorum_schema::api::core_v1::{
     RBDVolumeSource, ScaleIOVolumeSource, SecretVolumeSource, StorageOSVolumeSource, Volume,
     VsphereVirtualDiskVolumeSource,
 };
-use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::names;
+use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::value::Name;
 
-use super::{validate_optional_name, validate_required_name};
+use super::{Options, validate_optional_name, validate_required_name};
 use crate::field::{Errors, FieldError};
 use crate::metadata;
 use crate::path::Path;
@@ -29,14 +29,37 @@ use crate::pod_template::claim_spec;
 use crate::pod_template::resources::parse_quantity;
 use crate::validators::{invalid_each, one_of, optional_one_of, required};
 
+/// The rules for volumes that depend on the old object.
+#[derive(Clone, Copy)]
+pub struct Rules {
+    /// Whether an image volume must have a reference.
+    requires_image: bool,
+    /// Whether the path of a projected token may lead out of its volume.
+    any_token_path: bool,
+}
+
+impl Rules {
+    pub fn new(is_pod: bool, options: &Options) -> Self {
+        Rules {
+            requires_image: is_pod || options.requires_image_reference(),
+            any_token_path: options
+                .old
+                .spec()
+                .volumes()
+                .iter()
+                .map(Volume::projected)
+                .any(files::has_invalid_token_path),
+        }
+    }
+}
+
 /// Validates all volumes, whose names must be unique, and returns the valid ones by name. Upstream: `ValidateVolumes`.
 ///
 /// `pod` is the pod's name, which prefixes the claim names of ephemeral volumes. It is empty for a template.
-/// `requires_image` is whether an image volume must have a reference.
 pub fn validate<'a>(
     volumes: Items<'a, &'a Volume>,
     pod: &str,
-    requires_image: bool,
+    rules: Rules,
     path: &Path,
     errors: &mut Errors,
 ) -> HashMap<&'a str, &'a Volume> {
@@ -47,7 +70,7 @@ pub fn validate<'a>(
         let path = path.index(i);
         let before = errors.len();
         let name = volume.name();
-        validate_sources(volume, pod, requires_image, &path, errors);
+        validate_sources(volume, pod, rules, &path, errors);
         validate_required_name(path.child(Volume::NAME), name, names::validate_dns1123_label, errors);
         if seen.contains_key(name) {
             errors.push(FieldError::duplicate(path.child(Volume::NAME), &name.into()));
@@ -100,7 +123,7 @@ const SOURCES: [Name; 30] = [
 ];
 
 /// Upstream: `validateVolumeSource`.
-fn validate_sources(volume: &Volume, pod: &str, requires_image: bool, path: &Path, errors: &mut Errors) {
+fn validate_sources(volume: &Volume, pod: &str, rules: Rules, path: &Path, errors: &mut Errors) {
     let name = volume.name();
     let mut count = 0;
     for key in SOURCES.into_iter().filter(|key| !volume[key].is_null()) {
@@ -115,10 +138,13 @@ fn validate_sources(volume: &Volume, pod: &str, requires_image: bool, path: &Pat
             errors.push(FieldError::forbidden(path.child(conflict_name), "may not specify more than 1 volume type"));
         } else {
             let path = path.child(if key == Volume::GCE_PERSISTENT_DISK { "persistentDisk" } else { key.as_str() });
-            if key == Volume::IMAGE && requires_image {
+            if key == Volume::IMAGE && rules.requires_image {
                 required(volume.image(), ImageVolumeSource::REFERENCE, &path, errors);
             }
-            validate_source(key, volume, &path, errors);
+            match key {
+                Volume::PROJECTED => files::validate_projected(volume.projected(), rules.any_token_path, &path, errors),
+                _ => validate_source(key, volume, &path, errors),
+            }
         }
         match key {
             Volume::ISCSI if devices::initiator_too_long(volume.iscsi(), name) => {
@@ -127,7 +153,7 @@ fn validate_sources(volume: &Volume, pod: &str, requires_image: bool, path: &Pat
             Volume::EPHEMERAL if count == 1 && !pod.is_empty() && !name.is_empty() => {
                 let claim = format!("{pod}-{name}");
                 for msg in names::validate_dns1123_subdomain(&claim) {
-                    let detail = format!("PVC name {claim:?}: {msg}");
+                    let detail = format!("PVC name {}: {msg}", quote(&claim));
                     errors.push(FieldError::invalid(path.child(Volume::NAME), &name.into(), &detail));
                 }
             }
@@ -188,7 +214,6 @@ pub fn validate_source(kind: Name, volume: &Volume, path: &Path, errors: &mut Er
             }
             validate_secret_ref(source.secret_ref(), &path.child(StorageOSVolumeSource::SECRET_REF), errors);
         }
-        Volume::PROJECTED => files::validate_projected(volume.projected(), path, errors),
         Volume::CSI => {
             validate_csi_driver_name(volume.csi().driver(), path.child(CSIVolumeSource::DRIVER), errors);
             let secret = volume.csi().node_publish_secret_ref();
@@ -278,24 +303,6 @@ fn validate_host_path(source: &HostPathVolumeSource, path: &Path, errors: &mut E
     optional_one_of(source, HostPathVolumeSource::TYPE, &supported, path, errors);
 }
 
-/// The metadata fields forbidden in a claim template, in Go struct order, with their names in error paths (`uID` is
-/// upstream's).
-const NOT_FOR_TEMPLATES: [(Name, &str); 13] = [
-    (ObjectMeta::NAME, "name"),
-    (ObjectMeta::GENERATE_NAME, "generateName"),
-    (ObjectMeta::NAMESPACE, "namespace"),
-    (ObjectMeta::SELF_LINK, "selfLink"),
-    (ObjectMeta::UID, "uID"),
-    (ObjectMeta::RESOURCE_VERSION, "resourceVersion"),
-    (ObjectMeta::GENERATION, "generation"),
-    (ObjectMeta::CREATION_TIMESTAMP, "creationTimestamp"),
-    (ObjectMeta::DELETION_TIMESTAMP, "deletionTimestamp"),
-    (ObjectMeta::DELETION_GRACE_PERIOD_SECONDS, "deletionGracePeriodSeconds"),
-    (ObjectMeta::OWNER_REFERENCES, "ownerReferences"),
-    (ObjectMeta::FINALIZERS, "finalizers"),
-    (ObjectMeta::MANAGED_FIELDS, "managedFields"),
-];
-
 /// Upstream: `validateEphemeralVolumeSource`.
 fn validate_ephemeral(source: &EphemeralVolumeSource, path: &Path, errors: &mut Errors) {
     let template = source.volume_claim_template();
@@ -304,14 +311,6 @@ fn validate_ephemeral(source: &EphemeralVolumeSource, path: &Path, errors: &mut 
         errors.push(FieldError::required(path, ""));
         return;
     }
-    let meta = template.metadata();
-    let field_path = path.child(PersistentVolumeClaimTemplate::METADATA);
-    metadata::validate_annotations(meta.annotations().raw(), &field_path.child(ObjectMeta::ANNOTATIONS), errors);
-    metadata::validate_labels(meta.labels().raw(), &field_path.child(ObjectMeta::LABELS), errors);
-    for (key, path_name) in NOT_FOR_TEMPLATES {
-        if meta[key].is_set() && meta[key] != 0 {
-            errors.push(FieldError::forbidden(field_path.child(path_name), "cannot be set"));
-        }
-    }
+    metadata::validate_template(template.metadata(), &path.child(PersistentVolumeClaimTemplate::METADATA), errors);
     claim_spec::validate(template.spec(), &path.child(PersistentVolumeClaimTemplate::SPEC), errors);
 }

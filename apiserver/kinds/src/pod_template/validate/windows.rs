@@ -5,6 +5,7 @@ use kuorum_schema::api::core_v1::{PodSecurityContext, PodSpec, SecurityContext, 
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
 
+use super::Options;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::pod_template::all_containers;
@@ -120,7 +121,7 @@ fn is_windows_dns_name(name: &str) -> bool {
 
 /// HostProcess containers require `hostNetwork` and cannot be mixed with others. Upstream:
 /// `validateWindowsHostProcessPod`.
-pub fn validate_windows_host_process(spec: &PodSpec, path: &Path, errors: &mut Errors) {
+pub fn validate_windows_host_process(spec: &PodSpec, options: &Options, path: &Path, errors: &mut Errors) {
     let pod_value = spec.security_context().windows_options().host_process();
     let (mut all, mut host) = (0, 0);
     for (list, i, container) in all_containers(spec) {
@@ -146,6 +147,9 @@ pub fn validate_windows_host_process(spec: &PodSpec, path: &Path, errors: &mut E
         let detail = "hostNetwork must be true if pod contains any hostProcess containers";
         errors.push(FieldError::invalid(path.child(PodSpec::HOST_NETWORK), &false.into(), detail));
     }
+    if options.forbids_privileged {
+        errors.push(FieldError::forbidden(path, "hostProcess containers are disallowed by cluster policy"));
+    }
 }
 
 /// Upstream: `validateWindows`.
@@ -163,7 +167,7 @@ pub fn validate_windows(spec: &PodSpec, path: &Path, errors: &mut Errors) {
         };
         let set = match value {
             Value::Bool(false) if matches!(key, PodSpec::HOST_PID | PodSpec::HOST_IPC) => false,
-            Value::Array(list) => !list.is_empty(),
+            Value::Array(list) if key == PodSecurityContext::SYSCTLS => !list.is_empty(),
             other => !other.is_null(),
         };
         if set {

@@ -7,6 +7,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{DownwardAPIVolumeFile, KeyToPath, Volume, VolumeProjection};
 use kuorum_schema::messages::abbreviate;
+use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::value::Name;
 
 use super::WARNINGS_MAX;
@@ -94,8 +95,8 @@ impl<'a> FileTree<'a> {
 impl File<'_> {
     fn describe(&self) -> String {
         match self.source.as_str() {
-            "" => format!("{:?}", abbreviate(self.path)),
-            source => format!("{:?} ({source})", abbreviate(self.path)),
+            "" => format!("{}", quoted(self.path)),
+            source => format!("{} ({source})", quoted(self.path)),
         }
     }
 }
@@ -121,21 +122,18 @@ pub fn warnings(volumes: Items<&Volume>, path: &Path, warnings: &mut Vec<String>
 /// Warns about files with the same path, or whose path is another file's directory. Upstream:
 /// `warningsForOverlappingVirtualPaths`.
 fn warn_overlapping_paths<'a>(volume: &'a Volume, warnings: &mut Vec<String>) {
-    let name = abbreviate(volume.name());
+    let name = quoted(volume.name());
     let mut warn = |origin: String, paths: &mut dyn Iterator<Item = &'a str>| {
-        let mut tree = FileTree::new(format!("volume {name:?} ({origin})"));
+        let mut tree = FileTree::new(format!("volume {name} ({origin})"));
         paths.for_each(|path| tree.add(File { path, source: String::new() }, warnings));
     };
     // A single file overlaps with nothing, and most volumes list none.
     let (config_map, secret, downward) = (volume.config_map(), volume.secret(), volume.downward_api());
     if config_map.items().len() > 1 {
-        warn(
-            format!("ConfigMap {:?}", abbreviate(config_map.name())),
-            &mut config_map.items().iter().map(KeyToPath::path),
-        );
+        warn(format!("ConfigMap {}", quoted(config_map.name())), &mut config_map.items().iter().map(KeyToPath::path));
     }
     if secret.items().len() > 1 {
-        warn(format!("Secret {:?}", abbreviate(secret.secret_name())), &mut secret.items().iter().map(KeyToPath::path));
+        warn(format!("Secret {}", quoted(secret.secret_name())), &mut secret.items().iter().map(KeyToPath::path));
     }
     if downward.items().len() > 1 {
         warn("DownwardAPI".to_owned(), &mut downward.items().iter().map(DownwardAPIVolumeFile::path));
@@ -143,7 +141,7 @@ fn warn_overlapping_paths<'a>(volume: &'a Volume, warnings: &mut Vec<String>) {
     if volume.projected().sources().is_empty() {
         return;
     }
-    let mut tree = FileTree::new(format!("volume {name:?} (Projected)"));
+    let mut tree = FileTree::new(format!("volume {name} (Projected)"));
     for source in volume.projected().sources() {
         if source.as_object().is_none_or(|source| source.values().all(Value::is_null)) {
             warnings.push(format!("{} has no sources provided", tree.volume_label));
@@ -160,19 +158,16 @@ fn projected_files<'a>(source: &'a VolumeProjection) -> Vec<File<'a>> {
     };
     let (config_map, secret, downward) = (source.config_map(), source.secret(), source.downward_api());
     if config_map.items().raw().is_array() {
-        listed(
-            &mut config_map.items().iter().map(KeyToPath::path),
-            &format!("ConfigMap {:?}", abbreviate(config_map.name())),
-        )
+        listed(&mut config_map.items().iter().map(KeyToPath::path), &format!("ConfigMap {}", quoted(config_map.name())))
     } else if secret.items().raw().is_array() {
-        listed(&mut secret.items().iter().map(KeyToPath::path), &format!("Secret {:?}", abbreviate(secret.name())))
+        listed(&mut secret.items().iter().map(KeyToPath::path), &format!("Secret {}", quoted(secret.name())))
     } else if downward.items().raw().is_array() {
         listed(&mut downward.items().iter().map(DownwardAPIVolumeFile::path), "DownwardAPI")
     } else if let Some(token) = source.service_account_token().present() {
         listed(&mut once(token.path()), "ServiceAccountToken")
     } else if let Some(bundle) = source.cluster_trust_bundle().present() {
         let name = bundle.name().or(bundle.signer_name()).unwrap_or_default();
-        listed(&mut once(bundle.path()), &format!("ClusterTrustBundle {:?}", abbreviate(name)))
+        listed(&mut once(bundle.path()), &format!("ClusterTrustBundle {}", quoted(name)))
     } else {
         let certificate = source.pod_certificate();
         let files = [
@@ -183,4 +178,8 @@ fn projected_files<'a>(source: &'a VolumeProjection) -> Vec<File<'a>> {
         let given = files.into_iter().filter(|(path, _)| !path.is_empty());
         given.map(|(path, origin)| File { path, source: origin.to_owned() }).collect()
     }
+}
+
+fn quoted(text: &str) -> String {
+    quote(&abbreviate(text))
 }

@@ -15,19 +15,15 @@ use kuorum_schema::{json, object};
 use super::app_armor;
 use crate::hooks::Context;
 use crate::metadata;
-use crate::pod_template::{container_list, container_list_mut, resources, restart_rules};
+use crate::pod_template::{container_list, container_list_mut, resources};
 
 /// Upstream: `PrepareForCreate`.
 pub fn create(pod: &mut Pod, context: &Context) {
     let features = context.features;
-    if let Some(spec) = pod.spec_mut().existing() {
-        restart_rules::drop_from_spec(spec, None, features);
-        clamp_grace_period(spec);
-        if features.enabled(Gate::PodLevelResourcesFixDefaulting) {
-            resources::complete_pod_level(spec);
-        }
+    if features.enabled(Gate::PodLevelResourcesFixDefaulting) {
+        resources::complete_pod_level(pod.spec_mut().or_insert());
     }
-    let mut status = object!(PodStatus { PHASE: "Pending", QOS_CLASS: resources::qos_class(pod, features) });
+    let mut status = object!(PodStatus { PHASE: "Pending", QOS_CLASS: resources::reported_qos_class(pod, features) });
     if !pod.spec().scheduling_gates().is_empty() {
         status[PodStatus::CONDITIONS] = json!([object!(PodCondition {
             TYPE: "PodScheduled",
@@ -43,29 +39,16 @@ pub fn create(pod: &mut Pod, context: &Context) {
     app_armor::copy_annotations_to_fields(pod);
 }
 
-/// Replaces a negative grace period with one second.
-fn clamp_grace_period(spec: &mut PodSpec) {
-    if spec.termination_grace_period_seconds().is_some_and(|seconds| seconds < 0) {
-        spec.termination_grace_period_seconds_mut().set(1);
-    }
-}
-
 /// Upstream: `PrepareForUpdate` of the pod strategy and of its subresource strategies.
 pub fn update(new: &mut Pod, old: &Pod, context: &Context) {
     let features = context.features;
     match context.subresource {
-        "" => {
-            if let Some(spec) = new.spec_mut().existing() {
-                restart_rules::drop_from_spec(spec, Some(old.spec()), features);
-                clamp_grace_period(spec);
-                // A client that does not know pod-level resources omits them.
-                if features.enabled(Gate::PodLevelResourcesFixDefaulting)
-                    && spec.resources().is_null()
-                    && !old.spec().resources().is_null()
-                {
-                    spec.resources_mut().copy_from(old.spec());
-                }
-            }
+        // A client that does not know pod-level resources omits them.
+        "" if features.enabled(Gate::PodLevelResourcesFixDefaulting)
+            && new.spec().resources().is_null()
+            && !old.spec().resources().is_null() =>
+        {
+            new.spec_mut().or_insert().resources_mut().copy_from(old.spec());
         }
         "status" => {
             let meta = new.metadata_mut().or_insert();
@@ -80,9 +63,7 @@ pub fn update(new: &mut Pod, old: &Pod, context: &Context) {
         "ephemeralcontainers" => {
             let requested = new.spec().to_value();
             restore_from_old(new, old);
-            let spec = new.spec_mut().or_insert();
-            spec.ephemeral_containers_mut().copy_from(&requested);
-            restart_rules::drop_from_spec(spec, Some(old.spec()), features);
+            new.spec_mut().or_insert().ephemeral_containers_mut().copy_from(&requested);
         }
         "resize" => drop_non_resize_updates(new, old, features),
         _ => {}
@@ -99,10 +80,13 @@ fn keep_observed_generations(status: &mut PodStatus, old: &PodStatus) {
     {
         return;
     }
-    let previous: HashMap<&str, i64> =
-        old.conditions().iter().rev().map(|condition| (condition.r#type(), condition.observed_generation())).collect();
+    // Conditions of the same type are paired in their order.
+    let mut previous: HashMap<&str, Vec<i64>> = HashMap::new();
+    for condition in old.conditions().iter().rev() {
+        previous.entry(condition.r#type()).or_default().push(condition.observed_generation());
+    }
     for condition in status.conditions_mut().items() {
-        if let Some(&generation) = previous.get(condition.r#type())
+        if let Some(generation) = previous.get_mut(condition.r#type()).and_then(Vec::pop)
             && generation != 0
         {
             condition.observed_generation_mut().set_default(generation);
@@ -122,16 +106,17 @@ fn restore_from_old(new: &mut Pod, old: &Pod) {
 /// Added, removed or reordered containers are left for validation to reject.
 fn drop_non_resize_updates(new: &mut Pod, old: &Pod, features: Features) {
     const LISTS: [Name; 2] = [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS];
-    for list in LISTS {
-        let names = |spec| container_list(spec, list).iter().map(Container::name);
-        if !names(new.spec()).eq(names(old.spec())) {
-            return;
-        }
+    if LISTS.iter().any(|list| container_list(new.spec(), *list).len() != container_list(old.spec(), *list).len()) {
+        return;
     }
     let requested = new.spec().to_value();
     restore_from_old(new, old);
     let Some(spec) = new.spec_mut().existing() else { return };
     for list in LISTS {
+        let names = |spec| container_list(spec, list).iter().map(Container::name);
+        if !names(PodSpec::of(&requested)).eq(names(old.spec())) {
+            spec.set_member(list, requested[list].clone());
+        }
         for (container, requested) in container_list_mut(spec, list).zip(container_list(PodSpec::of(&requested), list))
         {
             container.resources_mut().copy_from(requested);

@@ -53,7 +53,7 @@ fn format_diff(kind: &'static str, before: &Value, after: &Value) -> String {
 /// Ephemeral containers can be added but not changed or removed. Upstream: `ValidatePodEphemeralContainersUpdate`.
 fn validate_ephemeral_update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     template::validate_pod(new, options, errors);
-    template::annotations::validate_update(new, old, errors);
+    template::annotations::validate_update(new, options, errors);
     if template::annotations::is_mirror(old.metadata()) {
         *errors = FieldError::forbidden("[]", "static pods do not support ephemeral containers").into();
         return;

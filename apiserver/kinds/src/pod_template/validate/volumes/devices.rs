@@ -77,19 +77,27 @@ fn validate_iscsi_name(name: &str, wrong_kind: &str, path: Path, errors: &mut Er
     errors.push(FieldError::invalid(path, &name.into(), detail));
 }
 
-/// Matches names such as `iqn.2001-04.com.example:storage.disk2`.
+/// Matches names that end like `iqn.2001-04.com.example:storage.disk2`. Upstream's pattern allows any text in front.
 fn is_iqn(name: &str) -> bool {
-    let Some((date, rest)) = name.strip_prefix("iqn.").and_then(|rest| rest.split_at_checked(7)) else { return false };
-    let dated = date.bytes().enumerate().all(|(i, b)| if i == 4 { b == b'-' } else { b.is_ascii_digit() });
-    let Some((authority, unit)) = rest.strip_prefix('.').and_then(|rest| rest.split_once(':')) else { return false };
-    let plain = |b: u8| b.is_ascii_alphanumeric() || b == b'-' || b == b'.';
     let special = |c: char| matches!(c, ',' | ';' | '*' | '&' | '$' | '|') || c.is_ascii_whitespace();
-    dated && !authority.is_empty() && authority.bytes().all(plain) && !unit.is_empty() && !unit.contains(special)
+    let tail = name.rsplit(special).next().unwrap_or_default();
+    // An authority needs a colon and at least one more character behind it.
+    let mut parts = tail.split_inclusive(':').rev().skip(1);
+    parts.any(|part| ends_with_authority(part.trim_end_matches(':')))
+}
+
+/// Matches text that ends like `iqn.2001-04.com.example`.
+fn ends_with_authority(text: &str) -> bool {
+    const START: &[u8] = b"iqn.0000-00.";
+    let plain = text.rsplit(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '.').next().unwrap_or_default();
+    let fits = |(byte, expected): (&u8, &u8)| byte == expected || (*expected == b'0' && byte.is_ascii_digit());
+    plain.as_bytes().windows(START.len() + 1).any(|window| window.iter().zip(START).all(fits))
 }
 
 /// Matches names such as `eui.02004567A425678D`: a prefix, any separator and `digits` alphanumeric characters.
 fn is_numbered(name: &str, digits: usize) -> bool {
-    name.get(4..).is_some_and(|rest| rest.len() == digits && rest.bytes().all(|b| b.is_ascii_alphanumeric()))
+    let number = name.get(3..).and_then(|rest| rest.strip_prefix(|separator: char| separator != '\n'));
+    number.is_some_and(|rest| rest.len() == digits && rest.bytes().all(|b| b.is_ascii_alphanumeric()))
 }
 
 /// Upstream: `validateFlockerVolumeSource`.
@@ -199,7 +207,7 @@ pub fn validate_azure_disk(source: &AzureDiskVolumeSource, path: &Path, errors: 
 
 /// Returns whether Go's `net.SplitHostPort` accepts `pair`.
 fn is_host_port(pair: &str) -> bool {
-    let Some((host, _)) = pair.rsplit_once(':') else { return false };
+    let Some((host, _)) = pair.rsplit_once(':').filter(|(_, port)| !port.contains(['[', ']'])) else { return false };
     match host.strip_prefix('[') {
         Some(address) => address.strip_suffix(']').is_some_and(|inner| !inner.contains(['[', ']'])),
         None => !host.contains([':', '[', ']']),

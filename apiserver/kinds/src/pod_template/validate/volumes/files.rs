@@ -110,7 +110,7 @@ pub fn validate_downward_api(source: &DownwardAPIVolumeSource, path: &Path, erro
 
 /// Requires one type per projection and distinct file paths. Upstream: `validateProjectedVolumeSource`,
 /// `validateProjectionSources`.
-pub fn validate_projected(source: &ProjectedVolumeSource, path: &Path, errors: &mut Errors) {
+pub fn validate_projected(source: &ProjectedVolumeSource, any_token_path: bool, path: &Path, errors: &mut Errors) {
     validate_file_mode(source.default_mode(), path.child(ProjectedVolumeSource::DEFAULT_MODE), errors);
     let mut paths: HashSet<&str> = HashSet::new();
     let list = path.child(ProjectedVolumeSource::SOURCES);
@@ -147,7 +147,7 @@ pub fn validate_projected(source: &ProjectedVolumeSource, path: &Path, errors: &
                     }
                 }
                 VolumeProjection::SERVICE_ACCOUNT_TOKEN => {
-                    validate_token(part.service_account_token(), &projection_path, path, errors)
+                    validate_token(part.service_account_token(), any_token_path, &projection_path, path, errors)
                 }
                 VolumeProjection::POD_CERTIFICATE => {
                     validate_certificate(part.pod_certificate(), &projection_path, errors);
@@ -275,7 +275,22 @@ fn validate_certificate_files<'a>(
     }
 }
 
-fn validate_token(source: &ServiceAccountTokenProjection, path: &Path, projected: &Path, errors: &mut Errors) {
+/// Upstream: `hasNonLocalProjectedTokenPath`.
+pub fn has_invalid_token_path(source: &ProjectedVolumeSource) -> bool {
+    let mut errors = Errors::new();
+    for part in source.sources() {
+        validate_local_file_path(part.service_account_token().path(), Path::SPEC, &mut errors);
+    }
+    !errors.is_empty()
+}
+
+fn validate_token(
+    source: &ServiceAccountTokenProjection,
+    any_path: bool,
+    path: &Path,
+    projected: &Path,
+    errors: &mut Errors,
+) {
     let seconds = source.expiration_seconds().unwrap_or(0);
     let field_path = path.child(ServiceAccountTokenProjection::EXPIRATION_SECONDS);
     if seconds < TOKEN_SECONDS_MIN {
@@ -293,7 +308,7 @@ fn validate_token(source: &ServiceAccountTokenProjection, path: &Path, projected
     }
     if source.path().is_empty() {
         errors.push(FieldError::required(projected.child(ServiceAccountTokenProjection::PATH), ""));
-    } else {
+    } else if !any_path {
         validate_local_file_path(source.path(), projected.child(ServiceAccountTokenProjection::PATH), errors);
     }
 }

@@ -4,6 +4,7 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::Entries;
 use kuorum_schema::api::core_v1::{Container, ContainerResizePolicy, Pod, PodSpec, ResourceRequirements};
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::Gate;
 use kuorum_schema::value::{Name, ToValue};
 
@@ -12,7 +13,7 @@ use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::pod_template::container_list;
-use crate::pod_template::resources::{has_pod_level, qos_class};
+use crate::pod_template::resources::{has_pod_level, qos_class, reported_qos_class};
 
 const LISTS: [Name; 2] = [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS];
 const RESIZABLE: [&str; 2] = ["cpu", "memory"];
@@ -22,21 +23,12 @@ const POD_LEVEL_DISABLED: &str = "resize of pods with pod-level resources is for
 
 /// Upstream: `ValidatePodResize`.
 pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
+    if let Some(pods) = unresizable_kind(new, old, options) {
+        return errors.push(FieldError::forbidden("[]", &format!("{pods} cannot be resized")));
+    }
     template::validate_pod(new, options, errors);
-    if template::annotations::is_mirror(old.metadata()) {
-        *errors = FieldError::forbidden("[]", "static pods cannot be resized").into();
-        return;
-    }
-    if old.spec().os().name() == "windows" {
-        *errors = FieldError::forbidden("[]", "windows pods cannot be resized").into();
-        return;
-    }
     let path = Path::SPEC;
-    let class = match old.status().qos_class() {
-        "" => qos_class(old, options.features),
-        class => class,
-    };
-    if class != qos_class(new, options.features) {
+    if reported_qos_class(old, options.features) != qos_class(new, options.features) {
         let rendered = new.status().qos_class().into();
         let detail = "Pod QOS Class may not change as a result of resizing";
         errors.push(FieldError::invalid(path, &rendered, detail));
@@ -106,6 +98,17 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     }
 }
 
+/// Names the kind of pod if it can never be resized.
+fn unresizable_kind(new: &Pod, old: &Pod, options: &Options) -> Option<&'static str> {
+    if !options.features.has(Change::RESIZE_CHECK_ORDER) && (has_pod_level(new.spec()) || has_pod_level(old.spec())) {
+        Some("pods with pod-level resources")
+    } else if template::annotations::is_mirror(old.metadata()) {
+        Some("static pods")
+    } else {
+        (old.spec().os().name() == "windows").then_some("windows pods")
+    }
+}
+
 /// Validates a pod-level resize, then resets the pod-level resources in `spec` to their old values.
 fn validate_pod_level_resize(spec: &mut PodSpec, before: &PodSpec, path: &Path, errors: &mut Errors) {
     let (new, old) = (spec.resources(), before.resources());
@@ -163,7 +166,12 @@ fn has_removed_resources(new: &ResourceRequirements, old: &ResourceRequirements,
 /// Whether the container differs from `old` in anything but CPU and memory.
 fn changes_more_than_sizes(container: &Container, old: &Container) -> bool {
     let mut rest = container.to_value();
-    Container::of_mut(&mut rest).resources_mut().set(restore_cpu_and_memory(container.resources(), old.resources()));
+    let mut resources = restore_cpu_and_memory(container.resources(), old.resources());
+    // Upstream always ignores the new claims, so it also rejects every resize of a container that keeps its own.
+    if old.resources().claims().is_empty() {
+        ResourceRequirements::of_mut(&mut resources).claims_mut().remove();
+    }
+    Container::of_mut(&mut rest).resources_mut().set(resources);
     !equal(Container::of(&rest), old)
 }
 

@@ -42,8 +42,7 @@ fn container_statuses(status: &PodStatus, list: Name) -> Items<'_, &ContainerSta
 /// Each rule reads the spec only if the status has something to check against it, so that the spec of a typical update
 /// stays unparsed. Upstream: `ValidatePodStatusUpdate`.
 pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
-    template::annotations::validate_update(new, old, errors);
-    template::annotations::validate(new.metadata(), new.spec(), options, &Path::new("metadata.annotations"), errors);
+    template::annotations::validate_update(new, options, errors);
     let (status, before) = (new.status(), old.status());
     validate_conditions(status, errors);
     if !new.spec().is_shared_with(old.spec()) && new.spec().node_name() != old.spec().node_name() {
@@ -71,7 +70,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
         ));
     }
     for (list, containers) in STATUSES {
-        validate_state_transitions(status, before, list, containers, old.spec(), errors);
+        validate_state_transitions(status, before, list, containers, options, errors);
     }
     validate_claim_statuses(status, new.spec(), errors);
     validate_extended_claim_status(status.extended_resource_claim_status(), new.spec(), errors);
@@ -112,27 +111,44 @@ fn validate_state_transitions(
     before: &PodStatus,
     list: Name,
     containers: Name,
-    spec: &PodSpec,
+    options: &Options,
     errors: &mut Errors,
 ) {
-    let ephemeral = containers == PodSpec::EPHEMERAL_CONTAINERS;
-    let path = Path::STATUS.child(list);
-    let alive = LazyCell::new(|| {
-        let alive = container_statuses(status, list).iter().filter(|new| new.state().terminated().is_null());
-        alive.map(ContainerStatus::name).collect::<HashSet<_>>()
-    });
+    let (spec, path) = (options.old.spec(), Path::STATUS.child(list));
+    let alive = LazyCell::new(|| count_not_terminated(container_statuses(status, list)));
     let declared = LazyCell::new(|| containers_by_name(spec, &[containers]));
     let restarts_all = LazyCell::new(|| can_restart_all_containers(spec));
+    let follows_rules = LazyCell::new(|| {
+        options.allows_restart_rules()
+            && (containers == PodSpec::CONTAINERS || options.features.has(Change::INIT_CONTAINER_RESTART_RULES))
+    });
     for (i, old) in container_statuses(before, list).iter().enumerate() {
         let Some(terminated) = old.state().terminated().present() else { continue };
-        let restarts = |container: &&Container| should_restart(container, spec, terminated.exit_code());
-        if alive.contains(old.name())
-            && (ephemeral || !(*restarts_all || declared.get(old.name()).is_some_and(restarts)))
-        {
+        let Some(&count) = alive.get(old.name()) else { continue };
+        let (container, code) = (declared.get(old.name()), terminated.exit_code());
+        let (may_restart, count) = if containers == PodSpec::EPHEMERAL_CONTAINERS {
+            (false, count)
+        } else if *follows_rules {
+            (*restarts_all || container.is_some_and(|container| should_restart(container, spec, code)), 1)
+        } else {
+            let is_sidecar = container.is_some_and(|container| container.restart_policy() == Some("Always"));
+            (is_sidecar || policy_restarts(spec.restart_policy(), code), count)
+        };
+        if !may_restart {
             let detail = "may not be transitioned to non-terminated state";
-            errors.push(FieldError::forbidden(path.index(i).child(ContainerStatus::STATE), detail));
+            errors
+                .extend((0..count).map(|_| FieldError::forbidden(path.index(i).child(ContainerStatus::STATE), detail)));
         }
     }
+}
+
+/// Counts by name, because nothing keeps a status from listing a container twice.
+fn count_not_terminated<'a>(statuses: Items<'a, &'a ContainerStatus>) -> HashMap<&'a str, usize> {
+    let mut counts = HashMap::new();
+    for status in statuses.iter().filter(|status| status.state().terminated().is_null()) {
+        *counts.entry(status.name()).or_default() += 1;
+    }
+    counts
 }
 
 /// Returns whether any container has a `RestartAllContainers` rule.
@@ -160,11 +176,11 @@ fn should_restart(container: &Container, spec: &PodSpec, exit_code: i64) -> bool
     if !container_policy.is_empty() && container.restart_policy_rules().iter().any(applies) {
         return true;
     }
-    match if container_policy.is_empty() { spec.restart_policy() } else { container_policy } {
-        "Always" => true,
-        "OnFailure" => exit_code != 0,
-        _ => false,
-    }
+    policy_restarts(container.restart_policy().unwrap_or(spec.restart_policy()), exit_code)
+}
+
+fn policy_restarts(policy: &str, exit_code: i64) -> bool {
+    policy == "Always" || (policy == "OnFailure" && exit_code != 0)
 }
 
 /// Upstream: `validatePodExtendedResourceClaimStatus`.
@@ -255,14 +271,15 @@ fn validate_claim_statuses(status: &PodStatus, spec: &PodSpec, errors: &mut Erro
     }
 }
 
-/// Requires valid addresses in `podIPs` or `hostIPs`, at most one per IP family. An unchanged list is not revalidated,
+/// Requires valid addresses in `podIPs` or `hostIPs`, at most one per IP family. An old address is not revalidated,
 /// because it may predate strict validation. Upstream: `validatePodIPs`, `validateHostIPs`.
 fn validate_ips(status: &PodStatus, before: &PodStatus, key: Name, features: Features, errors: &mut Errors) {
     if status[key] == before[key] {
         return;
     }
     let (list, path) = (Items::<&PodIP>::of(&status[key]), Path::STATUS.child(key));
-    for (i, ip) in list.iter().enumerate() {
+    let is_new = |ip: &PodIP| Items::<&PodIP>::of(&before[key]).iter().all(|old| old.ip() != ip.ip());
+    for (i, ip) in list.iter().enumerate().filter(|(_, ip)| is_new(ip)) {
         validate_legacy_ip(path.index(i), ip.ip(), features, errors);
     }
     if list.len() > 1 {
@@ -290,7 +307,7 @@ fn validate_dual_stack(list: Items<&PodIP>, path: &Path, errors: &mut Errors) {
             }
         }
     }
-    if families != [true, false] && families != [false, true] {
+    if list.len() > 2 || (families != [true, false] && families != [false, true]) {
         let rendered = internal::render_list("PodIP", list.raw());
         let detail = "may specify no more than one IP for each IP family";
         errors.push(FieldError::invalid_rendered(path, &rendered, detail));

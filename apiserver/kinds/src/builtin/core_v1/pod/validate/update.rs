@@ -1,7 +1,7 @@
 //! Validation of pod spec updates. An update may change images, shorten the deadline, add tolerations and remove
 //! scheduling gates. A gated pod may also narrow its node constraints.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{
@@ -24,8 +24,7 @@ const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 /// Upstream: `ValidatePodUpdate`.
 pub fn validate_pod_update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     template::validate_pod(new, options, errors);
-    template::annotations::validate_update(new, old, errors);
-    template::annotations::validate(new.metadata(), new.spec(), options, &Path::new("metadata.annotations"), errors);
+    template::annotations::validate_update(new, options, errors);
     let path = Path::SPEC;
     let (after, before) = (new.spec(), old.spec());
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
@@ -121,9 +120,10 @@ fn validate_only_added_tolerations<'a>(
 fn validate_only_deleted_gates(after: &PodSpec, before: &PodSpec, path: &Path, errors: &mut Errors) {
     let path = path.child(PodSpec::SCHEDULING_GATES);
     let old_gates: HashSet<&str> = before.scheduling_gates().iter().map(PodSchedulingGate::name).collect();
-    for (i, gate) in after.scheduling_gates().iter().enumerate() {
-        let name = gate.name();
-        if !old_gates.contains(name) {
+    let gates = after.scheduling_gates().iter().map(PodSchedulingGate::name).zip(0..);
+    let last: HashMap<&str, usize> = gates.clone().collect();
+    for (name, i) in gates {
+        if !old_gates.contains(name) && last.get(name) == Some(&i) {
             let detail = format!("only deletion is allowed, but found new scheduling gate '{name}'");
             errors.push(FieldError::forbidden(path.index(i).child(PodSchedulingGate::NAME), &detail));
         }
@@ -132,6 +132,9 @@ fn validate_only_deleted_gates(after: &PodSpec, before: &PodSpec, path: &Path, e
 
 /// Resets the mutable fields to their old values so that the remainder can be compared.
 fn reset_mutable_fields(spec: &mut PodSpec, before: &PodSpec) {
+    if spec.init_containers().is_empty() {
+        spec.init_containers_mut().remove();
+    }
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
         for (container, old) in container_list_mut(spec, list).zip(container_list(before, list)) {
             container.image_mut().copy_from(old);
@@ -195,6 +198,8 @@ fn only_additions(after: &NodeSelectorTerm, before: &NodeSelectorTerm) -> bool {
     let is_empty = |term: &NodeSelectorTerm| term.match_expressions().is_empty() && term.match_fields().is_empty();
     // An empty term matches nothing; with requirements it would match something.
     (!is_empty(before) || is_empty(after))
-        && after.match_expressions().as_slice().starts_with(before.match_expressions().as_slice())
-        && after.match_fields().as_slice().starts_with(before.match_fields().as_slice())
+        && [NodeSelectorTerm::match_expressions, NodeSelectorTerm::match_fields].iter().all(|list| {
+            list(after).len() >= list(before).len()
+                && list(after).iter().zip(list(before)).all(|(new, old)| equal(new, old))
+        })
 }

@@ -1,25 +1,47 @@
-//! Drops container restart policies and rules while `ContainerRestartRules` is off. The catalog cannot express this,
-//! because sidecars use the same field and keep it.
+//! Drops the gated parts of a pod spec that the catalog cannot express: sidecars keep their restart policy, and an
+//! image volume takes its mounts with it.
+
+use std::collections::HashSet;
 
 use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::{Container, PodSpec, PodTemplateSpec};
+use kuorum_schema::api::core_v1::{Container, PodSpec, PodTemplateSpec, Volume};
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::Name;
 
 use super::{CONTAINER_LISTS, all_containers, container_list_mut};
 
-/// Applies [`drop_from_spec`] to the pod template at `path`, if there is one.
+/// Drops the disabled parts of the pod template at `path`, if there is one, unless `old` uses them.
 pub fn drop_from_template(object: &mut Value, path: Option<&[Name]>, old: Option<&Value>, features: Features) {
-    let Some(path) = path.filter(|_| !features.enabled(Gate::ContainerRestartRules)) else { return };
+    let all_enabled = features.enabled(Gate::ContainerRestartRules) && features.enabled(Gate::ImageVolume);
+    let Some(path) = path.filter(|path| !all_enabled && !super::at(object, path).spec().is_stored()) else { return };
     let template = path.iter().try_fold(object, |value, name| value.get_mut(name));
     if let Some(spec) = template.and_then(|template| PodTemplateSpec::of_mut(template).spec_mut().existing()) {
-        drop_from_spec(spec, old.map(|old| super::at(old, path).spec()), features);
+        let old = old.map(|old| super::at(old, path).spec());
+        drop_restart_rules(spec, old, features);
+        drop_image_volumes(spec, old, features);
     }
 }
 
-/// Drops the fields unless the gate is on or `old` uses them. Upstream: `dropContainerRestartRules`.
-pub fn drop_from_spec(spec: &mut PodSpec, old: Option<&PodSpec>, features: Features) {
-    if features.enabled(Gate::ContainerRestartRules) || !are_used(spec) || old.is_some_and(are_used) {
+/// Upstream: `dropImageVolumes`.
+fn drop_image_volumes(spec: &mut PodSpec, old: Option<&PodSpec>, features: Features) {
+    let is_image = |volume: &Volume| volume.image().is_object();
+    let has_images = |spec: &PodSpec| spec.volumes().iter().any(is_image);
+    if features.enabled(Gate::ImageVolume) || !has_images(spec) || old.is_some_and(has_images) {
+        return;
+    }
+    let images = spec.volumes().iter().filter(|volume| is_image(volume));
+    let names: HashSet<String> = images.map(|volume| volume.name().to_owned()).collect();
+    spec.volumes_mut().retain(|volume| !is_image(volume));
+    for list in CONTAINER_LISTS {
+        for container in container_list_mut(spec, list) {
+            container.volume_mounts_mut().retain(|mount| !names.contains(mount.name()));
+        }
+    }
+}
+
+/// Upstream: `dropContainerRestartRules`.
+fn drop_restart_rules(spec: &mut PodSpec, old: Option<&PodSpec>, features: Features) {
+    if features.enabled(Gate::ContainerRestartRules) || !has_restart_rules(spec) || old.is_some_and(has_restart_rules) {
         return;
     }
     for list in CONTAINER_LISTS {
@@ -32,7 +54,7 @@ pub fn drop_from_spec(spec: &mut PodSpec, old: Option<&PodSpec>, features: Featu
     }
 }
 
-fn are_used(spec: &PodSpec) -> bool {
+pub(super) fn has_restart_rules(spec: &PodSpec) -> bool {
     all_containers(spec)
         .any(|(list, _, container)| has_gated_policy(list, container) || !container.restart_policy_rules().is_empty())
 }
