@@ -61,7 +61,7 @@ impl Catalog {
 
     pub(crate) fn by_number(&self, number: u16) -> &Arc<Schema> {
         let number = usize::from(number);
-        self.built[number].get_or_init(|| Arc::new(parse_type(self, self.sources[number])))
+        self.built[number].get_or_init(|| Arc::new(parse_type(self, self.sources[number], &Extras::default())))
     }
 
     /// Builds the index of type offsets without parsing any type.
@@ -102,12 +102,12 @@ impl Catalog {
     }
 }
 
-fn parse_type(catalog: &Catalog, source: &'static str) -> Schema {
+fn parse_type(catalog: &Catalog, source: &'static str, extras: &Extras) -> Schema {
     let mut lines = source.lines();
     let head: Vec<&'static str> = lines.next().unwrap_or_default().split('\t').collect();
     let cell = |index: usize| head.get(index).copied().unwrap_or_default();
     if cell(0) == "N" {
-        let (node, _) = parse_node(catalog, cell(3), &Extras::default());
+        let (node, _) = parse_node(catalog, cell(3), extras);
         let enum_values = listed(cell(4), '|').map(|(value, releases)| (Text::Borrowed(value), releases)).collect();
         return Schema { node, go_type: Text::Borrowed(cell(2)), enum_values };
     }
@@ -217,7 +217,12 @@ fn parse_field(catalog: &Catalog, line: &'static str) -> Field {
 
 fn parse_ref(catalog: &Catalog, token: &'static str, extras: &Extras) -> TypeRef {
     if let Some(number) = token.strip_prefix('#') {
-        return TypeRef::Catalog(number.parse().unwrap_or_default());
+        let number: u16 = number.parse().unwrap_or_default();
+        return match extras.list_type {
+            // The field, not the named list, declares how the items merge.
+            Some(_) => TypeRef::Inline(Arc::new(parse_type(catalog, catalog.sources[usize::from(number)], extras))),
+            None => TypeRef::Catalog(number),
+        };
     }
     let named = |name| catalog.definition(name).or_else(|| self::catalog().definition(name));
     if let Some(schema) = token.strip_prefix('@').and_then(named) {

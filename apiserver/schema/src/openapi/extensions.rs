@@ -33,16 +33,9 @@ pub(super) fn unions(object: &Object) -> Option<Value> {
     Some(json!([union]))
 }
 
-/// Adds the list type of a field that is not declared as a plain list: bytes, and a named list inside an atomic one.
+/// Adds the list type of a field of bytes, which the catalog does not treat as a list.
 pub(super) fn add_list_type(definition: &str, field: &str, keywords: &mut JsonMap) {
-    match (definition.rsplit('.').next(), field) {
-        (Some("APIServiceSpec"), "caBundle") => {
-            keywords.insert("x-kubernetes-list-type", "atomic".into());
-        }
-        (Some("JSONSchemaProps"), "x-kubernetes-validations") => {
-            keywords.insert("x-kubernetes-list-type", "map".into());
-            keywords.insert("x-kubernetes-list-map-keys", json!(["rule"]));
-        }
-        _ => {}
+    if definition.ends_with(".APIServiceSpec") && field == "caBundle" {
+        keywords.insert("x-kubernetes-list-type", "atomic".into());
     }
 }

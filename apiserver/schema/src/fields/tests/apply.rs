@@ -284,3 +284,12 @@ fn numbers_of_a_custom_resource_are_left_to_validation() {
         assert_eq!(tracker(&schema, "x.io/v1", "Thing", NOW).apply(None, &config, "one", false).unwrap()["size"], size);
     }
 }
+
+#[test]
+fn a_crd_is_checked_against_its_published_schema() {
+    let schema = catalog().kind("apiextensions.k8s.io", "v1", "CustomResourceDefinition").unwrap();
+    let check = |version: Value| validate(&schema, &json!({"spec": {"versions": [version]}}));
+    assert_eq!(check(json!({"subresources": {"status": {"anything": 1}}})), Ok(()));
+    let rules = json!({"x-kubernetes-validations": [{"rule": "true"}, {"rule": "true"}]});
+    assert!(check(json!({"schema": {"openAPIV3Schema": rules}})).unwrap_err().contains("duplicate entries"));
+}
