@@ -1,6 +1,7 @@
 """JSON documents, and paths into them."""
 
 import json
+import pathlib
 from typing import Any
 
 Json = Any
@@ -26,3 +27,14 @@ def dig(value: Json, path: Path) -> Json:
 
 def compact(value: Json) -> str:
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
+
+
+def clone(value: Json) -> Json:
+    """Returns a deep copy, several times faster than `copy.deepcopy` does."""
+    return json.loads(json.dumps(value))
+
+
+def load(name: str) -> Json:
+    """Reads a file in `data/`. One that has a document on each line becomes a list."""
+    text = (pathlib.Path(__file__).parent / "data" / name).read_bytes()
+    return [json.loads(line) for line in text.splitlines()] if name.endswith(".jsonl") else json.loads(text)
