@@ -10,6 +10,7 @@ pub(crate) mod document;
 mod encode;
 pub(crate) mod fields_v1;
 mod print;
+pub(crate) mod raw;
 mod scalar;
 mod serialized;
 pub(crate) mod shallow;

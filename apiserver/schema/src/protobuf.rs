@@ -470,7 +470,8 @@ fn decode_raw_json(bytes: &[u8], kind: AnyKind, context: &mut Context<'_>) -> Re
             {
                 return Ok(fields);
             }
-            return codec::parse(json).map_err(|e| DecodeError::Syntax(format!("raw {kind:?}: {e}")));
+            let value = codec::parse(json).map_err(|e| DecodeError::Syntax(format!("raw {kind:?}: {e}")))?;
+            return Ok(if kind == AnyKind::RawExtension { codec::raw::keep_text(value, json) } else { value });
         }
     }
     Ok(Value::Null)

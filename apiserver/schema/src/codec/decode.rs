@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use self::errors::StrictError;
 use super::type_error::TypeError;
 use super::type_meta::json_type_name;
-use super::{DecodeError, Decoded, STRICT_ERRORS_MAX, scalar};
+use super::{DecodeError, Decoded, STRICT_ERRORS_MAX, raw, scalar};
 use crate::json_text::reader::{NotJson, Reader};
 use crate::json_text::scan;
 use crate::model::depth::{MANAGED_FIELDS_LEVELS, depth_max, too_deep};
@@ -157,6 +157,11 @@ impl<'s, 't> Decoder<'s, 't> {
                 fields.map(Some)
             }
             Node::Any(_) if *schema.go_type == *crate::custom::INT_OR_STRING => self.decode_mistyped_value().map(Some),
+            Node::Any(AnyKind::RawExtension) => {
+                let start = self.reader.position();
+                let value = self.decode_any()?;
+                Ok(Some(raw::keep_text(value, self.reader.since(start).as_bytes())))
+            }
             Node::Any(_) => self.decode_any().map(Some),
             Node::Union(union) => self.decode_union(union),
         }

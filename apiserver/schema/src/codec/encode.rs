@@ -59,7 +59,7 @@ struct Encoder<'o> {
 impl Encoder<'_> {
     fn encode_value(&mut self, value: &Value, schema: &Schema) {
         if let Some(source) = value.source()
-            && (source.has_type(schema) || matches!(schema.node, Node::Any(AnyKind::FieldsV1)))
+            && (source.has_type(schema) || matches!(schema.node, Node::Any(AnyKind::FieldsV1 | AnyKind::RawExtension)))
         {
             return source.text().write(self.out);
         }

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use crate::{Map, Value};
 
-use super::compare::is_empty;
+use super::compare::{equal, is_empty};
 use super::relation::{Relation, TypeUse, deduced, item_key, member_type};
 use super::set::{FieldSet, Tree, is_member, set_member};
 use crate::codec::fields_v1::element::field_key;
@@ -46,7 +46,7 @@ fn merge_maps<'s>(live: &Value, config: &Value, typed: impl Fn(&Key) -> TypeUse<
         let before = live.get(name);
         let value = before.map_or_else(|| value.clone(), |before| merge_values(typed(name), before, value));
         // A map that the configuration does not change stays shared with the live object.
-        if before != Some(&value) {
+        if !before.is_some_and(|before| equal(before, &value)) {
             members.insert(name, value);
         }
     }

@@ -37,7 +37,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// Wraps the JSON of a non-empty map that this crate has printed.
+    /// Wraps the compact, valid JSON of a non-empty list or map.
     pub fn printed(json: String) -> Self {
         let end = json.len() as u32;
         Source { document: Document::new(json), start: 0, end, depth: 0, schema: None }

@@ -5,6 +5,7 @@
 //! remember their text.
 
 use super::{JsonPatch, MergePatch};
+use crate::codec::raw::compact;
 use crate::model::{Schema, lazy};
 use crate::{Value, codec};
 
@@ -31,21 +32,6 @@ fn encoded(object: &Value, schema: &Schema) -> Option<Value> {
 
 fn verbatim(json: &[u8]) -> Option<Value> {
     lazy::read_verbatim(&codec::to_utf8(json)).ok()
-}
-
-/// Removes the space between tokens and escapes HTML, as Go does with raw JSON.
-fn compact(json: &[u8]) -> Vec<u8> {
-    let (mut out, mut in_string, mut is_escaped) = (Vec::with_capacity(json.len()), false, false);
-    for &byte in json {
-        in_string ^= byte == b'"' && !is_escaped;
-        is_escaped = byte == b'\\' && !is_escaped;
-        match byte {
-            b'<' | b'>' | b'&' => out.extend(format!("\\u{byte:04x}").bytes()),
-            _ if in_string || !byte.is_ascii_whitespace() => out.push(byte),
-            _ => {}
-        }
-    }
-    out
 }
 
 #[cfg(test)]

@@ -1,0 +1,49 @@
+//! Raw JSON, which Go stores without parsing it. Controllers compare the data of a ControllerRevision byte by byte.
+
+use super::{document, print};
+use crate::Value;
+use crate::model::lazy::Source;
+
+/// Makes a list or map remember `json`, from which it was decoded, if printing it would give another text.
+pub(crate) fn keep_text(value: Value, json: &[u8]) -> Value {
+    let (json, mut printed) = (compact(json), Vec::with_capacity(json.len()));
+    print(&value, &mut printed);
+    // Every reader of the stored text must see the value that was validated.
+    let is_unambiguous = || document::parse_strictly(&json).is_some_and(|parsed| parsed.duplicates.is_empty());
+    if printed == json || !is_unambiguous() {
+        return value;
+    }
+    value.with_source(Source::printed(String::from_utf8_lossy(&json).into_owned()))
+}
+
+/// Removes the space between tokens and escapes HTML, as Go does with raw JSON.
+pub(crate) fn compact(json: &[u8]) -> Vec<u8> {
+    let (mut out, mut in_string, mut is_escaped) = (Vec::with_capacity(json.len()), false, false);
+    for &byte in json {
+        in_string ^= byte == b'"' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+        match byte {
+            b'<' | b'>' | b'&' => out.extend(format!("\\u{byte:04x}").bytes()),
+            _ if in_string || !byte.is_ascii_whitespace() => out.push(byte),
+            _ => {}
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{catalog, codec, protobuf};
+
+    #[test]
+    fn raw_json_keeps_its_keys_and_numbers() {
+        let schema = catalog().kind("apps", "v1", "ControllerRevision").unwrap();
+        for (sent, expected) in [(r#"{"z": 1.0, "a": 1}"#, r#"{"z":1.0,"a":1}"#), (r#"{"a":1,"a":2}"#, r#"{"a":2}"#)] {
+            let revision = codec::decode_json(format!(r#"{{"data":{sent}}}"#).as_bytes(), &schema).unwrap().value;
+            let (mut message, mut json) = (Vec::new(), Vec::new());
+            protobuf::encode(&revision, &schema, &mut message);
+            codec::encode(&protobuf::decode(&message, &schema).unwrap(), &schema, &mut json);
+            assert!(String::from_utf8(json).unwrap().contains(expected), "{sent}");
+        }
+    }
+}
