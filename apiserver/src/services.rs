@@ -32,7 +32,7 @@ pub async fn allocate(
         return Ok(());
     }
     let families: Vec<&str> = request.app.service_ranges.addresses.iter().map(IpRange::family).collect();
-    let errors = resolve_address_fields(service, old, &families);
+    let errors = resolve_address_fields(service, old, &families, request.app.features());
     if !errors.is_empty() {
         return Err(invalid(service, &errors));
     }

@@ -6,7 +6,7 @@
 pub mod columns;
 pub mod fields;
 pub mod interner;
-mod json_path;
+pub(crate) mod json_path;
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};

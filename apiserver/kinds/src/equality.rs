@@ -21,6 +21,13 @@ pub fn equal_field<T: Struct>(a: &T, b: &T, name: Name) -> bool {
     equal_member(T::catalog_type(), a, b, name)
 }
 
+/// Like [`equal_field`], but an empty list or map in the request differs from the nil one of the stored object.
+/// Upstream: `reflect.DeepEqual`.
+pub fn identical_field<T: Struct>(new: &T, stored: &T, name: Name) -> bool {
+    let sent = new.as_sent(name);
+    equal_field(new, stored, name) && sent.is_null() == stored[name].is_null() && !sent.has_sent_empty()
+}
+
 /// Compares two objects as the kind that they name. Of a custom resource, only the metadata has a Go type.
 pub fn equal_objects(a: &Value, b: &Value) -> bool {
     let object = PartialObjectMetadata::of(a);

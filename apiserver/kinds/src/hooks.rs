@@ -10,6 +10,7 @@ pub(crate) mod cast;
 use std::collections::BTreeMap;
 
 use kuorum_schema::Value;
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::value::{Name, name};
 
@@ -64,8 +65,14 @@ pub struct Hooks<T = Value> {
     pub prepare_update: Option<fn(&mut T, &T, &Context)>,
     /// Whether a create request's status is kept (Node).
     pub keeps_status: bool,
-    /// The `metadata.generation` of a new object. 0 leaves it unset until the first change.
-    pub first_generation: i64,
+    /// Whether an update of the main resource also writes the status.
+    pub updates_status: bool,
+    /// Whether a create request's `metadata.generation` is kept (CSIDriver). Otherwise it starts at 1.
+    pub keeps_generation: bool,
+    /// Whether a field bumps the generation even if its gate is off, so that it is dropped (ResourceSlice).
+    pub dropped_fields_bump_generation: bool,
+    /// Whether a generated name is `generateName` and a random suffix, as for every kind but IPAddress.
+    pub generates_name_suffix: bool,
     /// Returns whether `(new, old)` bumps `metadata.generation`. The default compares `spec`. Used only if the
     /// descriptor sets `generation`.
     pub desired_state_changed: Option<fn(&T, &T) -> bool>,
@@ -88,6 +95,8 @@ pub struct Hooks<T = Value> {
     /// The kind's validation passes on update, which follow the generic metadata validation. [`Pass::ObjectUpdate`]
     /// runs last if it is not listed.
     pub update_passes: &'static [Pass],
+    /// The change before which the whole validation of a create precedes `update_passes`.
+    pub validates_twice_until: Option<Change>,
     /// The validation passes of a status update.
     pub status_passes: &'static [Pass],
     /// The namespace label that sets [`Context::namespace_permits`], if validation needs one.
@@ -122,7 +131,10 @@ impl<T> Hooks<T> {
         prepare_create: None,
         prepare_update: None,
         keeps_status: false,
-        first_generation: 1,
+        updates_status: false,
+        keeps_generation: false,
+        dropped_fields_bump_generation: false,
+        generates_name_suffix: true,
         desired_state_changed: None,
         validate_first: None,
         validate_create: None,
@@ -133,6 +145,7 @@ impl<T> Hooks<T> {
         name_used_in: None,
         validates_create_metadata: true,
         update_passes: &[Pass::MetadataUpdate],
+        validates_twice_until: None,
         status_passes: &[Pass::MetadataUpdate],
         namespace_label: None,
         allow_any_finalizer: false,

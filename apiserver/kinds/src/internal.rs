@@ -53,6 +53,11 @@ pub fn render(name: &'static str, object: &Value) -> String {
     print(name, object, None)
 }
 
+/// Like [`render`], for a struct that is not behind a pointer, and so has zero values if it is unset.
+pub fn render_struct(name: &'static str, object: &Value) -> String {
+    if object.is_null() { render(name, &kuorum_schema::json!({})) } else { render(name, object) }
+}
+
 /// Like [`render`], but indented by one space as with `json.MarshalIndent`.
 pub fn render_indented(name: &'static str, object: &Value) -> String {
     print(name, object, Some(0))

@@ -132,8 +132,8 @@ impl Kind {
         if let Some(prepare) = self.descriptor.hooks.prepare_create {
             prepare(object, context);
         }
-        if self.descriptor.generation {
-            set_generation(object, self.descriptor.hooks.first_generation);
+        if self.descriptor.generation && !self.descriptor.hooks.keeps_generation {
+            metadata::object_meta_mut(object).generation_mut().set(1);
         }
     }
 
@@ -143,25 +143,32 @@ impl Kind {
         if self.custom.is_some() {
             return crd_version::prepare_update(&self.descriptor, new, old, context);
         }
-        let old_generation = metadata::object_meta(old).generation();
+        let hooks = &self.descriptor.hooks;
         metadata::prepare_update(new, old);
         match context.subresource {
             "status" => keep_all_but_status(new, old),
-            "" if self.descriptor.has_status() => new.set_member(STATUS, old[STATUS].clone()),
+            "" if self.descriptor.has_status() && !hooks.updates_status => new.set_member(STATUS, old[STATUS].clone()),
             _ => {}
         }
-        self.drop_disabled(new, Some(old), context.features);
-        if let Some(prepare) = self.descriptor.hooks.prepare_update {
+        if !hooks.dropped_fields_bump_generation {
+            self.drop_disabled(new, Some(old), context.features);
+        }
+        if let Some(prepare) = hooks.prepare_update {
             prepare(new, old, context);
         }
         self.default(new);
         // Neither binding a pod to a node, nor an annotation that is written with a status, changes the desired state.
         if self.descriptor.generation && !matches!(context.subresource, "binding" | "status") {
-            let changed = match self.descriptor.hooks.desired_state_changed {
+            let changed = match hooks.desired_state_changed {
                 Some(changed) => changed(new, old),
                 None => !equality::equal_member(&self.schema, new, old, SPEC),
             };
-            set_generation(new, old_generation + i64::from(changed));
+            if changed {
+                metadata::bump_generation(new, old);
+            }
+        }
+        if hooks.dropped_fields_bump_generation {
+            self.drop_disabled(new, Some(old), context.features);
         }
     }
 
@@ -217,7 +224,10 @@ impl Kind {
             _ => hooks.update_passes,
         };
         let last: &[Pass] = if passes.contains(&Pass::ObjectUpdate) { &[] } else { &[Pass::ObjectUpdate] };
-        for pass in passes.iter().chain(last) {
+        let repeats = context.subresource.is_empty()
+            && hooks.validates_twice_until.is_some_and(|change| !context.features.has(change));
+        let first: &[Pass] = if repeats { &[Pass::MetadataCreate, Pass::ObjectCreate] } else { &[] };
+        for pass in first.iter().chain(passes).chain(last) {
             match pass {
                 Pass::MetadataCreate => self.validate_metadata(new, context.features, &mut errors),
                 Pass::MetadataUpdate => {
@@ -347,10 +357,6 @@ impl Kind {
     fn printer(&self) -> TablePrinter {
         self.descriptor.hooks.table.unwrap_or(table::DEFAULT)
     }
-}
-
-fn set_generation(object: &mut Value, generation: i64) {
-    metadata::object_meta_mut(object).generation_mut().set((generation != 0).then_some(generation));
 }
 
 /// A write to `status` changes status and metadata only.

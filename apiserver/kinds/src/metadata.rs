@@ -413,6 +413,11 @@ pub fn prepare_update(new: &mut Value, old: &Value) {
     meta.self_link_mut().remove();
 }
 
+/// Gives `new` the generation after that of `old`. The client chooses the first one of some kinds, so it may wrap.
+pub fn bump_generation(new: &mut Value, old: &Value) {
+    object_meta_mut(new).generation_mut().set(object_meta(old).generation().wrapping_add(1));
+}
+
 /// Restores labels, annotations, owners and finalizers on a status update. Upstream: `ResetObjectMetaForStatus`.
 pub fn reset_for_status(new: &mut Value, old: &Value) {
     let (meta, before) = (object_meta_mut(new), object_meta(old));

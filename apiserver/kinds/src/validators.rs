@@ -70,6 +70,14 @@ pub fn one_of(object: &Value, key: impl AsKey, allowed: &[&str], path: &Path, er
     }
 }
 
+/// Like [`one_of`], for a field that is a plain `string` in Go, and so is quoted differently.
+pub fn plain_one_of(object: &Value, key: impl AsKey, allowed: &[&str], path: &Path, errors: &mut Errors) {
+    let value = object[&key].as_str().unwrap_or_default();
+    if !allowed.contains(&value) {
+        errors.push(FieldError::not_supported_plain(path.child(key.text()), &value.into(), allowed));
+    }
+}
+
 /// Like [`one_of`], but reports an unset field as "Required value".
 pub fn required_one_of(object: &Value, key: impl AsKey, allowed: &[&str], path: &Path, errors: &mut Errors) {
     if object[&key].as_str().is_none_or(str::is_empty) {

@@ -49,6 +49,8 @@ impl Change {
     pub const DEVICE_MAP_VALIDATION: Self = Self(Release::new(36));
     /// A write to the status of a custom resource or ServiceCIDR owns no metadata, and one to that of a CRD may.
     pub const STATUS_RESETS_METADATA: Self = Self(Release::new(36));
+    /// Like [`Self::SINGLE_UPDATE_VALIDATION`], for CSINodes and NetworkPolicies.
+    pub const MORE_SINGLE_UPDATE_VALIDATION: Self = Self(Release::new(36));
     /// The admission plugin PodResizeValidator exists.
     pub const POD_RESIZE_VALIDATOR: Self = Self(Release::new(36));
     /// NamespaceLifecycle admits updates in a namespace that no longer exists.
@@ -72,6 +74,9 @@ impl Change {
     pub const BOUNDED_NAMES_IN_CEL_COST: Self = Self(Release::new(37));
     /// The values of a capacity range with a step must be between 0 and 2^63 - 1.
     pub const BOUNDED_CAPACITY_RANGES: Self = Self(Release::new(37));
+    /// The name of a device's attribute has at most one slash. Tolerations are limited in number, and validated in
+    /// allocation results too. A default outside its capacity range is reported at `default`.
+    pub const STRICT_DEVICE_VALIDATION: Self = Self(Release::new(37));
     /// A node may request a pod certificate only from a signer that the pod mounts, unless it is authorized.
     pub const POD_CERTIFICATE_SIGNER_RESTRICTION: Self = Self(Release::new(37));
     /// The error for a token audience that a node may not request no longer mentions the pod.

@@ -1,6 +1,8 @@
-//! Parses and prints absolute URLs and absolute paths like Go's `net/url`.
+//! Parses and prints URLs like Go's `net/url`.
 
 use std::fmt;
+
+use kuorum_go_syntax::quote;
 
 /// The parts of a URL. Two URLs are equal if they print alike.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -10,15 +12,15 @@ pub struct Url {
     /// What follows the scheme if it has no slash, as in `mailto:a@b`.
     opaque: String,
     /// The text before the `@`.
-    user: Option<String>,
+    pub user: Option<String>,
     /// With its port and the brackets of an IPv6 address.
     pub host: String,
     /// Percent-encoded. Upstream: `EscapedPath`.
     pub path: String,
     /// The text after the `?`.
-    query: Option<String>,
+    pub query: Option<String>,
     /// Percent-encoded.
-    fragment: String,
+    pub fragment: String,
 }
 
 /// The punctuation that Go does not escape in a path, and in a fragment.
@@ -34,7 +36,7 @@ impl Url {
     /// # Errors
     /// Go's message for an invalid URL.
     pub fn parse(text: &str) -> Result<Url, String> {
-        Self::parse_parts(text, false).map_err(|reason| format!("parse {text:?}: {reason}"))
+        Self::parse_parts(text, false).map_err(|reason| parse_error(text, &reason))
     }
 
     /// Accepts what [`Self::parse`] does, but knows fragments and `//host`. Upstream: `ParseRequestURI`, then `Parse`.
@@ -43,25 +45,40 @@ impl Url {
     /// Go's message for an invalid URL.
     pub fn parse_reference(text: &str) -> Result<Url, String> {
         Self::parse(text)?;
+        Self::parse_relative(text)
+    }
+
+    /// Like [`Self::parse_reference`], but also accepts a relative path. Upstream: `Parse`.
+    ///
+    /// # Errors
+    /// Go's message for an invalid URL.
+    pub fn parse_relative(text: &str) -> Result<Url, String> {
         let (rest, fragment) = text.split_once('#').unwrap_or((text, ""));
-        let parsed = Self::parse_parts(rest, true)
-            .and_then(|url| Ok(Url { fragment: escaped(fragment, FRAGMENT_PUNCTUATION)?, ..url }));
-        parsed.map_err(|reason| format!("parse {text:?}: {reason}"))
+        let url = Self::parse_parts(rest, true).map_err(|reason| parse_error(rest, &reason))?;
+        let fragment = escaped(fragment, FRAGMENT_PUNCTUATION).map_err(|reason| parse_error(text, &reason))?;
+        Ok(Url { fragment, ..url })
     }
 
     fn parse_parts(text: &str, is_reference: bool) -> Result<Url, String> {
         if text.bytes().any(|b| b < 0x20 || b == 0x7f) {
             return Err("net/url: invalid control character in URL".into());
         }
-        if text.is_empty() {
+        if text.is_empty() && !is_reference {
             return Err("empty url".into());
         }
         let (scheme, rest) = split_scheme(text).ok_or("missing protocol scheme")?;
         let (rest, query) = rest.split_once('?').map_or((rest, None), |(rest, query)| (rest, Some(query.to_owned())));
         let mut url = Url { scheme: scheme.to_ascii_lowercase(), query, ..Url::default() };
         if !rest.starts_with('/') {
-            url.opaque = rest.to_owned();
-            return if scheme.is_empty() { Err("invalid URI for request".into()) } else { Ok(url) };
+            if !scheme.is_empty() {
+                return Ok(Url { opaque: rest.to_owned(), ..url });
+            }
+            if !is_reference {
+                return Err("invalid URI for request".into());
+            }
+            if rest.split('/').next().is_some_and(|segment| segment.contains(':')) {
+                return Err("first path segment in URL cannot contain colon".into());
+            }
         }
         let may_have_host = !scheme.is_empty() || (is_reference && !rest.starts_with("///"));
         let path = match rest.strip_prefix("//").filter(|_| may_have_host) {
@@ -69,7 +86,8 @@ impl Url {
                 let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
                 let (user, host) =
                     authority.rsplit_once('@').map_or((None, authority), |(user, host)| (Some(user), host));
-                check_host(host)?;
+                check_host(host, &url.scheme)?;
+                user.map_or(Ok(()), check_user)?;
                 (url.user, url.host) = (user.map(str::to_owned), host.to_owned());
                 path
             }
@@ -89,7 +107,7 @@ impl Url {
     pub fn hostname(&self) -> &str {
         match self.host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             Some((address, _)) => address,
-            None => self.host.split_once(':').map_or(&self.host, |(name, _)| name),
+            None => self.host.rsplit_once(':').map_or(&self.host, |(name, _)| name),
         }
     }
 
@@ -141,28 +159,56 @@ fn split_scheme(text: &str) -> Option<(&str, &str)> {
     Some(("", text))
 }
 
-fn check_host(host: &str) -> Result<(), String> {
-    if let Some(bad) = host.chars().find(|c| c.is_whitespace() || r#""<>\^`{|}"#.contains(*c)) {
+/// Upstream: `parseHost`.
+fn check_host(host: &str, scheme: &str) -> Result<(), String> {
+    let (name, port) = match host.rfind('[') {
+        Some(0) => host[1..].rsplit_once(']').ok_or("missing ']' in host")?,
+        Some(_) => return Err("invalid IP-literal".into()),
+        // The URLs of some databases list several hosts, each with a port.
+        None if !matches!(scheme, "http" | "https") => host.split_at(host.rfind(':').unwrap_or(host.len())),
+        None => host.split_at(host.find(':').unwrap_or(host.len())),
+    };
+    if !(port.is_empty() || port.strip_prefix(':').is_some_and(|port| port.bytes().all(|b| b.is_ascii_digit()))) {
+        return Err(format!("invalid port {port:?} after host"));
+    }
+    check_escapes(name, |byte| byte == b'%' || !byte.is_ascii())?;
+    if let Some(bad) = name.chars().find(|c| r" #\^`{|}".contains(*c)) {
         return Err(format!("invalid character {:?} in host name", bad.to_string()));
     }
-    let port = if host.starts_with('[') {
-        let Some((_, after)) = host.rsplit_once(']') else { return Err("missing ']' in host".to_owned()) };
-        after
-    } else {
-        host.find(':').map_or("", |at| &host[at..])
-    };
-    let legal = port.is_empty() || port.strip_prefix(':').is_some_and(|port| port.bytes().all(|b| b.is_ascii_digit()));
-    if legal { Ok(()) } else { Err(format!("invalid port {port:?} after host")) }
+    let address = name.split_once("%25").map_or(name, |(address, _zone)| address);
+    if host.starts_with('[') && address.parse::<std::net::Ipv6Addr>().is_err() {
+        return Err("invalid IP-literal".into());
+    }
+    Ok(())
+}
+
+fn check_user(user: &str) -> Result<(), String> {
+    if !user.chars().all(|c| c.is_ascii_alphanumeric() || "-._:~!$&'()*+,;=%@".contains(c)) {
+        return Err("net/url: invalid userinfo".into());
+    }
+    check_escapes(user, |_| true)
+}
+
+/// Requires every `%` to start the escape of an allowed byte.
+fn check_escapes(text: &str, is_allowed: fn(u8) -> bool) -> Result<(), String> {
+    let mut escapes = text.match_indices('%').map(|(at, _)| text[at..].chars().take(3).collect::<String>());
+    let invalid =
+        escapes.find(|escape| !matches!(percent_decoded(escape).as_deref(), Some(&[byte]) if is_allowed(byte)));
+    invalid.map_or(Ok(()), |escape| Err(format!("invalid URL escape {escape:?}")))
 }
 
 /// Returns the text as written if that is a valid encoding, and otherwise encodes all of it again.
 fn escaped(text: &str, punctuation: &[u8]) -> Result<String, String> {
-    let decoded = percent_decoded(text).ok_or("invalid URL escape")?;
+    check_escapes(text, |_| true)?;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || punctuation.contains(&byte);
     if text.bytes().all(|byte| is_plain(byte) || TOLERATED_PUNCTUATION.contains(&byte)) {
         return Ok(text.to_owned());
     }
-    Ok(kuorum_go_syntax::percent_encode(decoded, punctuation))
+    Ok(kuorum_go_syntax::percent_encode(percent_decoded(text).unwrap_or_default(), punctuation))
+}
+
+fn parse_error(text: &str, reason: &str) -> String {
+    format!("parse {}: {reason}", quote(text))
 }
 
 fn percent_decoded(text: &str) -> Option<Vec<u8>> {

@@ -11,12 +11,15 @@ use kuorum_apiserver_core::objects::{encode_for_store, fence, managed_fields};
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_apiserver_options::ranges::{IpRange, find_free};
 use kuorum_cache::{Expect, Resource, Txn};
-use kuorum_kinds::builtin::core_v1::service::allocations::{cluster_ips, ip_address_object, parent_ref};
+use kuorum_kinds::builtin::core_v1::service::allocations::{
+    cluster_ips, ip_address_object, parent_ref, parse_cluster_ip,
+};
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::api::core_v1::{Service, ServiceSpec};
 use kuorum_schema::api::networking_v1::{IPAddress, ServiceCIDR};
+use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::{Value, json};
 
 use super::invalid;
@@ -96,13 +99,18 @@ pub fn allocate(
                 false => find_free(cidr.range.bands(), |n| Some(cidr.range.nth(n)).filter(is_free)),
             };
             let candidate = ranges.iter().find_map(|range| Some((range, next(range)?)));
-            let full = || ApiError::internal("failed to allocate a serviceIP: range is full");
+            let full = || {
+                let name = quote(Service::of(service).metadata().name());
+                ApiError::internal(format!("failed to allocate a serviceIP for Service {name}: range is full"))
+            };
             let (range, address) = candidate.ok_or_else(full)?;
             ips[index] = address.to_string();
             range
         } else {
+            let malformed = || ApiError::internal(format!("failed to parse service IP {}", quote(&ips[index])));
+            let address = parse_cluster_ip(&ips[index]).ok_or_else(malformed)?;
             let candidate =
-                if dry_run { find_range(&ips[index], &ranges) } else { check_requested(&ips[index], &ranges, is_free) };
+                if dry_run { find_range(address, &ranges) } else { check_requested(address, &ranges, is_free) };
             candidate.map_err(|reason| {
                 let detail = format!("failed to allocate IP {}: {reason}", ips[index]);
                 invalid(service, &[FieldError::invalid("spec.clusterIPs", &json!(ips), &detail)])
@@ -117,20 +125,18 @@ pub fn allocate(
 }
 
 /// Returns the range of a requested address, if the address is allocatable and free.
-fn check_requested<'a>(
-    address: &str,
-    ranges: &'a [CidrRange],
+fn check_requested(
+    address: IpAddr,
+    ranges: &[CidrRange],
     is_free: impl Fn(&IpAddr) -> bool,
-) -> Result<&'a CidrRange, String> {
+) -> Result<&CidrRange, String> {
     let cidr = find_range(address, ranges).map_err(|_| "the provided network does not match the current range")?;
-    let free = address.parse().is_ok_and(|address| is_free(&address));
-    if free { Ok(cidr) } else { Err("provided IP is already allocated".to_owned()) }
+    if is_free(&address) { Ok(cidr) } else { Err("provided IP is already allocated".to_owned()) }
 }
 
 /// Like [`check_requested`], without checking that the address is free.
-fn find_range<'a>(address: &str, ranges: &'a [CidrRange]) -> Result<&'a CidrRange, String> {
-    let allocatable = |cidr: &&CidrRange| address.parse().is_ok_and(|address| cidr.range.is_allocatable(address));
-    ranges.iter().find(allocatable).ok_or_else(|| match ranges.first() {
+fn find_range(address: IpAddr, ranges: &[CidrRange]) -> Result<&CidrRange, String> {
+    ranges.iter().find(|cidr| cidr.range.is_allocatable(address)).ok_or_else(|| match ranges.first() {
         Some(CidrRange { range, .. }) => {
             format!("the provided IP ({address}) is not in the valid range. The range of valid IPs is {range}")
         }

@@ -81,8 +81,9 @@ pub fn allocate(
     let range = request.app.service_ranges.ports;
     let mut allocator = PortAllocator { others: resource(request)?, range, allocated: BTreeSet::new(), dry_run };
     if has_external_traffic(service) {
-        let ports = Service::of(service).spec().ports();
-        let allocates = Service::of(service).spec().allocate_load_balancer_node_ports() != Some(false);
+        let spec = Service::of(service).spec();
+        let ports = spec.ports();
+        let allocates = spec.r#type() == "NodePort" || spec.allocate_load_balancer_node_ports() != Some(false);
         let chosen = match old {
             None => init_node_ports(ports, allocates, &mut allocator),
             Some(old) => {

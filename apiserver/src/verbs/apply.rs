@@ -6,6 +6,7 @@ use kuorum_apiserver_core::objects::CurrentObject;
 use kuorum_apiserver_core::objects::managed_fields::FieldManager;
 use kuorum_apiserver_core::request::options::{FieldValidation, WriteOptions};
 use kuorum_apiserver_core::status::ApiError;
+use kuorum_kinds::builtin::core_v1::service::with_unused_traffic_policy;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::changes::Change;
 use kuorum_schema::{Map, Value};
@@ -86,7 +87,11 @@ impl ApplyConfiguration {
         options: &WriteOptions,
     ) -> Result<Value, ApiError> {
         let field_manager = FieldManager::new(request, subresource);
-        let object = self.apply(request, &field_manager, current.map(|current| &current.value), options)?;
+        let live = current.map(|current| &current.value);
+        let service = live
+            .filter(|_| request.kind.descriptor.allocates)
+            .and_then(|live| with_unused_traffic_policy(live, &self.object));
+        let object = self.apply(request, &field_manager, service.as_ref().or(live), options)?;
         let uid = object_meta(&object).uid();
         if current.is_none() && !uid.is_empty() {
             let descriptor = &request.kind.descriptor;

@@ -15,7 +15,6 @@ use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::codec;
-use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 use kuorum_schema::value::name::{METADATA, SPEC, STATUS};
 use kuorum_schema::{Value, json};
 
@@ -63,23 +62,17 @@ async fn run_admission(
 
 /// Clears the system-managed metadata of a review.
 fn reset_metadata(request: &ResourceRequest<'_>, review: &mut Value) -> Result<(), ApiError> {
-    if request.kind.descriptor.group == "authorization.k8s.io" {
-        let meta = object_meta_mut(review);
-        meta.creation_timestamp_mut().remove();
-        meta.deletion_timestamp_mut().remove();
-        meta.deletion_grace_period_seconds_mut().remove();
-        meta.self_link_mut().remove();
-        meta.uid_mut().remove();
-        return ensure_namespace_matches(request, review);
-    }
-    // The other reviews discard the client's metadata, except that a TokenReview keeps `managedFields`.
-    let managed_fields = take_managed_fields(review);
-    review[METADATA] = json!({});
-    if request.kind.descriptor.kind == "TokenReview" {
-        set_managed_fields(review, managed_fields);
-    }
     if request.kind.descriptor.kind == "SelfSubjectReview" {
+        // kube-apiserver responds with a new object.
+        review[METADATA] = json!({});
         object_meta_mut(review).creation_timestamp_mut().set(now());
+        return Ok(());
     }
-    Ok(())
+    let meta = object_meta_mut(review);
+    meta.creation_timestamp_mut().remove();
+    meta.deletion_timestamp_mut().remove();
+    meta.deletion_grace_period_seconds_mut().remove();
+    meta.self_link_mut().remove();
+    meta.uid_mut().remove();
+    ensure_namespace_matches(request, review)
 }

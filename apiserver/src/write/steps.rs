@@ -126,8 +126,9 @@ impl<'a> Draft<'a> {
         if self.write.intent == WriteIntent::Create
             && let Some(name) = generate_unused_name(self.objects, &self.object)
         {
+            self.generated_name = self.write.request.kind.descriptor.hooks.generates_name_suffix;
+            let name = if self.generated_name { name } else { object_meta(&self.object).generate_name().to_owned() };
             object_meta_mut(&mut self.object).name_mut().set(name);
-            self.generated_name = true;
         }
     }
 

@@ -59,7 +59,7 @@ impl TokenChain {
     ) -> Result<(Authenticated, ObjectDependencies), AuthnError> {
         let now = unix_now();
         // Most authenticators are audience-agnostic: their tokens are valid only for the API audiences.
-        let api_audiences: Vec<String> = self.audiences.iter().filter(|a| requested.contains(a)).cloned().collect();
+        let api_audiences: Vec<String> = requested.iter().filter(|a| self.audiences.contains(a)).cloned().collect();
         let for_this_api = self.audiences.is_empty() || !api_audiences.is_empty();
         let mut errors = Errors::default();
         if for_this_api && let Some(authenticated) = self.static_tokens.get(token) {

@@ -57,6 +57,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         singular: "servicecidr",
         subresources: &[Subresource::STATUS],
         hooks: untyped!(service_cidr::HOOKS),
+        adapt: Some(service_cidr::adapt),
         ..CLUSTER
     },
 ];

@@ -36,6 +36,7 @@ pub(super) const CLASS: ResourceDescriptor = ResourceDescriptor {
     singular: "deviceclass",
     generation: true,
     hooks: untyped!(device_class::HOOKS),
+    adapt: Some(device_class::adapt),
     ..CLUSTER
 };
 
@@ -59,6 +60,7 @@ pub(super) const CLAIM: ResourceDescriptor = ResourceDescriptor {
     singular: "resourceclaim",
     subresources: &[Subresource::STATUS],
     hooks: untyped!(claim::CLAIM),
+    adapt: Some(claim::adapt),
     ..NAMESPACED
 };
 
@@ -67,6 +69,7 @@ pub(super) const TEMPLATE: ResourceDescriptor = ResourceDescriptor {
     plural: "resourceclaimtemplates",
     singular: "resourceclaimtemplate",
     hooks: untyped!(claim::TEMPLATE),
+    adapt: Some(claim::adapt),
     ..NAMESPACED
 };
 

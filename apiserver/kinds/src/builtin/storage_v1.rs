@@ -9,10 +9,13 @@ mod volume_attributes_class;
 
 use kuorum_schema::api::Entries;
 use kuorum_schema::features::Release;
+use kuorum_schema::names;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
 use crate::field::{Errors, FieldError};
 use crate::hooks::untyped;
+use crate::path::Path;
+use crate::validators::invalid_each;
 
 const NAMESPACED: ResourceDescriptor =
     ResourceDescriptor { group: "storage.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
@@ -65,6 +68,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         subresources: &[Subresource::STATUS],
         unconditional_update: false,
         hooks: untyped!(volume_attachment::HOOKS),
+        adapt: Some(volume_attachment::adapt),
         ..CLUSTER
     },
     ResourceDescriptor {
@@ -100,4 +104,13 @@ fn validate_parameters(parameters: Entries<&str>, errors: &mut Errors) {
     if bytes > PARAMETERS_BYTES_MAX {
         errors.push(FieldError::too_long("parameters", PARAMETERS_BYTES_MAX));
     }
+}
+
+/// Validates the driver of a StorageClass or VolumeAttributesClass. Upstream: `validateProvisioner`.
+fn validate_provisioner(name: &str, path: Path, errors: &mut Errors) {
+    if name.is_empty() {
+        return errors.push(FieldError::required(path, ""));
+    }
+    let name = name.to_lowercase();
+    invalid_each(path, &name, names::validate_qualified_name(&name), errors);
 }

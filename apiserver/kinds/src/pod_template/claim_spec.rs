@@ -1,12 +1,12 @@
 //! Validation and warnings for the spec of a PersistentVolumeClaim, which ephemeral volumes and StatefulSets embed.
 
+use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{PersistentVolumeClaimSpec, TypedObjectReference};
 use kuorum_schema::names;
 
 use super::resources;
 use super::warnings::warn_fractional_bytes;
-use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::label_selector;
 use crate::path::Path;
@@ -14,6 +14,17 @@ use crate::validators::{invalid_each, optional_one_of, required};
 
 /// Validates the spec of a claim or claim template. Upstream: `ValidatePersistentVolumeClaimSpec`.
 pub fn validate(spec: &PersistentVolumeClaimSpec, path: &Path, errors: &mut Errors) {
+    validate_update(spec, PersistentVolumeClaimSpec::of(&Value::Null), path, errors);
+}
+
+/// Like [`validate`], but tolerates what earlier releases allowed if `old` may have it. Upstream:
+/// `ValidationOptionsForPersistentVolumeClaim`.
+pub fn validate_update(
+    spec: &PersistentVolumeClaimSpec,
+    old: &PersistentVolumeClaimSpec,
+    path: &Path,
+    errors: &mut Errors,
+) {
     let modes = spec.access_modes();
     if modes.is_empty() {
         errors.push(FieldError::required(
@@ -22,7 +33,13 @@ pub fn validate(spec: &PersistentVolumeClaimSpec, path: &Path, errors: &mut Erro
         ));
     }
     if spec.selector().is_object() {
-        label_selector::validate(spec.selector(), &path.child(PersistentVolumeClaimSpec::SELECTOR), errors);
+        let any_value = label_selector::has_invalid_value(old.selector());
+        label_selector::validate_with(
+            spec.selector(),
+            any_value,
+            &path.child(PersistentVolumeClaimSpec::SELECTOR),
+            errors,
+        );
     }
     validate_access_modes(modes, path, errors);
     let field = path.child(PersistentVolumeClaimSpec::RESOURCES);
@@ -36,20 +53,8 @@ pub fn validate(spec: &PersistentVolumeClaimSpec, path: &Path, errors: &mut Erro
     }
     validate_class_name(spec.storage_class_name(), path.child(PersistentVolumeClaimSpec::STORAGE_CLASS_NAME), errors);
     optional_one_of(spec, PersistentVolumeClaimSpec::VOLUME_MODE, &["Block", "Filesystem"], path, errors);
-    let (source, reference) = (TypedObjectReference::of(spec.data_source()), spec.data_source_ref());
-    for (key, data_source) in [("dataSource", source), ("dataSourceRef", reference)] {
-        if data_source.is_object() {
-            validate_data_source(data_source, &path.child(key), errors);
-        }
-    }
-    if source.is_object() && reference.is_object() {
-        let msg = match reference.namespace().unwrap_or_default() {
-            "" if equal(source, reference) => None,
-            "" => Some("must match dataSourceRef"),
-            _ => Some("may not be specified when dataSourceRef.namespace is specified"),
-        };
-        errors.extend(msg.map(|detail| FieldError::invalid_rendered(path, "{}", detail)));
-    }
+    let allows_any_group = old.data_source().api_group().or(old.data_source_ref().api_group()).is_some();
+    validate_data_sources(spec, allows_any_group, path, errors);
     validate_class_name(
         spec.volume_attributes_class_name(),
         path.child(PersistentVolumeClaimSpec::VOLUME_ATTRIBUTES_CLASS_NAME),
@@ -63,8 +68,26 @@ fn validate_class_name(class: Option<&str>, path: Path, errors: &mut Errors) {
     }
 }
 
+fn validate_data_sources(spec: &PersistentVolumeClaimSpec, allows_any_group: bool, path: &Path, errors: &mut Errors) {
+    let (source, reference) = (TypedObjectReference::of(spec.data_source()), spec.data_source_ref());
+    for (key, data_source) in [("dataSource", source), ("dataSourceRef", reference)] {
+        if data_source.is_object() {
+            validate_data_source(data_source, allows_any_group, &path.child(key), errors);
+        }
+    }
+    if source.is_object() && reference.is_object() {
+        let [a, b] = [source, reference].map(|source| (source.api_group(), source.kind(), source.name()));
+        let detail = match reference.namespace().unwrap_or_default() {
+            "" if a == b => return,
+            "" => "must match dataSourceRef",
+            _ => "may not be specified when dataSourceRef.namespace is specified",
+        };
+        errors.push(FieldError::invalid_rendered(path, "{}", detail));
+    }
+}
+
 /// Upstream: `validateDataSource`, `validateDataSourceRef`.
-fn validate_data_source(source: &TypedObjectReference, path: &Path, errors: &mut Errors) {
+fn validate_data_source(source: &TypedObjectReference, allows_any_group: bool, path: &Path, errors: &mut Errors) {
     required(source, TypedObjectReference::NAME, path, errors);
     required(source, TypedObjectReference::KIND, path, errors);
     let (group, kind) = (source.api_group().unwrap_or_default(), source.kind());
@@ -73,7 +96,7 @@ fn validate_data_source(source: &TypedObjectReference, path: &Path, errors: &mut
             let detail = "must be 'PersistentVolumeClaim' when referencing the default apiGroup";
             errors.push(FieldError::invalid(path, &kind.into(), detail));
         }
-    } else {
+    } else if !allows_any_group {
         invalid_each(
             path.child(TypedObjectReference::API_GROUP),
             group,

@@ -20,6 +20,7 @@ use super::resources::quantity;
 use crate::node_labels;
 use crate::path::Path;
 use crate::pod_template::{APP_ARMOR_ANNOTATION, SECCOMP_CONTAINER, SECCOMP_POD, all_containers};
+use crate::quantities::is_fractional;
 
 /// Non-functional annotations and their warnings.
 const REMOVED_ANNOTATIONS: [(&str, &str); 3] = [
@@ -204,7 +205,7 @@ fn warn_duplicates<'a>(names: impl Iterator<Item = &'a str>, key: &str, path: &P
 /// Warns about a fractional number of bytes.
 pub fn warn_fractional_bytes(list: &Value, name: &str, path: &Path, warnings: &mut Vec<String>) {
     if let Some(size) = list.get(name).and_then(quantity)
-        && size.milli_value() % 1000 != 0
+        && is_fractional(size)
     {
         let rendered = size.to_string();
         warnings.push(format!("{}: fractional byte value {rendered:?} is invalid, must be an integer", path.key(name)));

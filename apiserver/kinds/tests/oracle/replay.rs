@@ -350,7 +350,7 @@ fn allocate(kind: &Kind, service: &mut Value, old: Option<&Value>) -> Errors {
     if kind.descriptor.kind != "Service" {
         return Errors::new();
     }
-    let errors = service::ip_families::resolve_address_fields(service, old, &["IPv4"]);
+    let errors = service::ip_families::resolve_address_fields(service, old, &["IPv4"], Default::default());
     let Some(spec) = service["spec"].as_object_mut().filter(|_| errors.is_empty()) else { return errors };
     if spec["type"] != "ExternalName" && !spec.contains_key("clusterIP") {
         spec.insert("clusterIP".to_owned(), "10.0.0.9".into());

@@ -19,11 +19,11 @@ pub fn validate_ip_strict(value: &str) -> Vec<String> {
     let Some(address) = parse_ip_sloppy(value) else {
         return error_if(true, INVALID_IP);
     };
-    if is_mapped(address) {
-        return error_if(true, "must not be an IPv4-mapped IPv6 address");
-    }
     // Only leading zeros make the standard parser reject an address that the sloppy parser accepts.
-    error_if(value.parse::<IpAddr>().is_err(), "must not have leading 0s")
+    if value.parse::<IpAddr>().is_err() {
+        return error_if(true, "must not have leading 0s");
+    }
+    error_if(is_mapped(address), "must not be an IPv4-mapped IPv6 address")
 }
 
 /// Validates an IP address in a new field, which requires the canonical form. Upstream: `IsValidIP`.
@@ -91,8 +91,7 @@ pub fn validate_cidr_strict(value: &str) -> Vec<String> {
         errors.push("must not have leading 0s in IP or prefix length".to_owned());
     } else if is_mapped(address) {
         errors.push("must not have an IPv4-mapped IPv6 address".to_owned());
-    }
-    if mask(address, prefix) != address {
+    } else if mask(address, prefix) != address {
         errors.push("must not have bits set beyond the prefix length".to_owned());
     }
     errors
@@ -124,9 +123,9 @@ pub fn ip_warning(value: &str) -> Option<String> {
 pub fn cidr_warnings(value: &str) -> Vec<String> {
     let Some((address, prefix)) = parse_cidr_sloppy(value) else { return Vec::new() };
     let mut warnings = Vec::new();
-    let network = format!("{}/{prefix}", mask(address, prefix));
+    let network = format_cidr(mask(address, prefix), prefix);
     if mask(address, prefix) != address {
-        let single = format!("{address}/{}", if address.is_ipv4() { 32 } else { 128 });
+        let single = format!("{}/{}", address.to_canonical(), if address.is_ipv4() { 32 } else { 128 });
         let text = format!("CIDR value {value:?} is ambiguous in this context (should be {network:?} or {single:?}?)");
         warnings.push(text);
     }
@@ -144,16 +143,22 @@ pub fn cidr_warnings(value: &str) -> Vec<String> {
 /// Validates a canonical interface address such as `192.168.1.5/24`. Upstream: `IsValidInterfaceAddress`.
 pub fn validate_interface_address(value: &str) -> Vec<String> {
     let Some((address, prefix)) = parse_cidr_sloppy(value) else {
-        return error_if(true, INVALID_CIDR);
+        return error_if(true, "must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)");
     };
-    let (address, prefix) = match address {
-        IpAddr::V6(v6) if is_mapped(address) && prefix >= 96 => {
-            (v6.to_ipv4_mapped().map_or(address, IpAddr::V4), prefix - 96)
-        }
-        _ => (address, prefix),
-    };
-    let canonical = format!("{address}/{prefix}");
+    let canonical = format_cidr(address, prefix);
     error_if(value != canonical, &format!("must be in canonical form ({canonical:?})"))
+}
+
+/// Prints a CIDR value as Go does, which turns an IPv4-mapped one into IPv4.
+fn format_cidr(address: IpAddr, prefix: u8) -> String {
+    let mapping_bits = if is_mapped(address) && prefix > 32 { 96 } else { 0 };
+    format!("{}/{}", address.to_canonical(), i16::from(prefix) - mapping_bits)
+}
+
+/// Returns whether a CIDR value is IPv6 and not IPv4-mapped, or `None` if it is invalid. Upstream:
+/// `IPFamilyOfCIDRString`.
+pub fn is_ipv6_cidr(value: &str) -> Option<bool> {
+    parse_cidr_sloppy(value).map(|(address, prefix)| mask(address, prefix).to_canonical().is_ipv6())
 }
 
 /// Parses an address, allowing leading zeros as old Go versions did. Zones are rejected. Upstream: `ParseIPSloppy`.

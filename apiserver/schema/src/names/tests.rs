@@ -135,6 +135,11 @@ fn addresses() {
     assert_eq!(validate_cidr_canonical("10.0.0.0/08").len(), 1);
     assert_eq!(validate_interface_address("10.0.0.01/8"), [r#"must be in canonical form ("10.0.0.1/8")"#]);
     assert!(validate_interface_address("10.0.0.1/8").is_empty());
+    assert!(validate_interface_address("10.0.0.1")[0].starts_with("must be a valid address in CIDR form"));
+    assert_eq!(validate_cidr_strict("10.0.0.01/8"), ["must not have leading 0s in IP or prefix length"]);
+    assert_eq!(validate_ip_strict("::ffff:10.0.0.01"), ["must not have leading 0s"]);
+    assert!(cidr_warnings("::ffff:10.0.0.0/104")[0].ends_with(r#"use "10.0.0.0/8""#));
+    assert_eq!(["::ffff:10.0.0.0/104", "::/0", "::"].map(ip::is_ipv6_cidr), [Some(false), Some(true), None]);
 }
 
 #[test]

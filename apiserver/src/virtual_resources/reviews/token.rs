@@ -5,11 +5,13 @@ use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_auth::authn::AuthnError;
 use kuorum_schema::api::authentication_v1::{TokenReview, TokenReviewStatus};
-use kuorum_schema::{Value, object};
+use kuorum_schema::value::ToValue;
+use kuorum_schema::{Value, json};
 
 use super::self_subject::user_info;
 
-/// Returns the status: the token's user and the audiences that it is valid for.
+/// Returns the status: the token's user and the audiences that it is valid for. As in kube-apiserver, the fields that
+/// the outcome does not set stay as they were sent.
 pub async fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Value, ApiError> {
     let token = TokenReview::of(review).spec().token();
     if token.is_empty() {
@@ -19,13 +21,23 @@ pub async fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Val
     if requested.is_empty() {
         requested = audiences(&request.app.config).to_vec();
     }
+    let mut value = TokenReview::of(review).status().present().map_or_else(|| json!({}), ToValue::to_value);
+    let status = TokenReviewStatus::of_mut(&mut value);
+    status.authenticated_mut().remove();
+    let Some(token) = as_bearer_token(token) else { return Ok(value) };
     match request.app.authenticator.tokens.review(token, &requested).await {
-        Ok(identity) => Ok(object!(TokenReviewStatus {
-            AUTHENTICATED: true,
-            USER: user_info(&identity.user),
-            AUDIENCES: identity.audiences,
-        })),
-        Err(AuthnError::Invalid(message)) => Ok(object!(TokenReviewStatus { USER: {}, ERROR: message })),
-        Err(AuthnError::Unavailable(message)) => Err(ApiError::unavailable(message, 1)),
+        Ok(identity) => {
+            status.authenticated_mut().set(true);
+            status.user_mut().set(user_info(&identity.user));
+            status.audiences_mut().set(identity.audiences);
+        }
+        Err(AuthnError::Invalid(message)) => status.error_mut().set(message),
+        Err(AuthnError::Unavailable(message)) => return Err(ApiError::unavailable(message, 1)),
     }
+    Ok(value)
+}
+
+/// kube-apiserver passes the token through an `Authorization` header, in which it ends at the first space.
+fn as_bearer_token(token: &str) -> Option<&str> {
+    token.trim_end().split(' ').next().filter(|token| !token.is_empty())
 }

@@ -31,6 +31,7 @@ const POLICY: Hooks<Policy> = Hooks {
     }),
     warnings: Some(|new, _| reserved_names::warnings(new)),
     update_passes: &[Pass::MetadataCreate],
+    status_passes: &[],
     allow_any_finalizer: true,
     ..Hooks::NONE
 };

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use kuorum_cel::check::{Scope, Type, Variables};
+use kuorum_cel::check::{Scope, Type, Variables, check_type};
 use kuorum_schema::api::Items;
 use kuorum_schema::api::admissionregistration_v1::{
     AuditAnnotation, ExpressionWarning, JSONPatch, MatchResources, MutatingAdmissionPolicySpec as MutatingSpec,
@@ -15,6 +15,7 @@ use kuorum_schema::names;
 use kuorum_schema::value::Name;
 
 use super::{rules, variables};
+use crate::crd::json_path::JsonPath;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::internal;
@@ -32,7 +33,7 @@ pub fn validate_policy(policy: &Policy, _: &Context) -> Errors {
     let mut errors = Errors::new();
     let mutating = policy.kind() == "MutatingAdmissionPolicy";
     let (spec, path) = (policy.spec(), Path::SPEC);
-    required_one_of(spec, PolicySpec::FAILURE_POLICY, &FAILURE_POLICIES, &path, &mut errors);
+    optional_one_of(spec, PolicySpec::FAILURE_POLICY, &FAILURE_POLICIES, &path, &mut errors);
     let has_params = spec.param_kind().is_object();
     if has_params {
         validate_param_kind(spec.param_kind(), &path.child(PolicySpec::PARAM_KIND), &mut errors);
@@ -58,7 +59,9 @@ pub fn validate_policy(policy: &Policy, _: &Context) -> Errors {
 
     let names = variables::untyped(has_params);
     let declared = self::validate_variables(spec.variables(), names, &path.child(PolicySpec::VARIABLES), &mut errors);
-    let scope = Scope { names, typed: variables::typed(true), variables: Some(&declared), ..Scope::default() };
+    // In a validating policy without variables, `variables` itself is undeclared.
+    let declared = (mutating || !spec.variables().is_empty()).then_some(&declared);
+    let scope = Scope { names, typed: variables::typed(true), variables: declared, ..Scope::default() };
     if mutating {
         validate_mutations(
             MutatingSpec::of(spec).mutations(),
@@ -81,7 +84,7 @@ pub fn validate_status(policy: &Policy, context: &Context) -> Errors {
     for (i, warning) in status.type_checking().expression_warnings().iter().enumerate() {
         let path = list.index(i);
         required(warning, ExpressionWarning::WARNING, &path, &mut errors);
-        required(warning, ExpressionWarning::FIELD_REF, &path, &mut errors);
+        validate_field_ref(warning.field_ref().trim(), path.child(ExpressionWarning::FIELD_REF), &mut errors);
     }
     crate::conditions::validate(
         status.conditions(),
@@ -90,6 +93,15 @@ pub fn validate_status(policy: &Policy, context: &Context) -> Errors {
         &mut errors,
     );
     errors
+}
+
+/// Upstream: `validateFieldRef`.
+fn validate_field_ref(reference: &str, path: Path, errors: &mut Errors) {
+    if reference.is_empty() {
+        errors.push(FieldError::required(path, ""));
+    } else if let Err(cause) = JsonPath::parse(reference) {
+        errors.push(FieldError::invalid(path, &reference.into(), &format!("invalid JSONPath: {cause}")));
+    }
 }
 
 /// Upstream: `validateParamKind`.
@@ -176,7 +188,9 @@ fn validate_variables(list: Items<&Variable>, names: &[&str], path: &Path, error
         }
         let scope = Scope { names, typed: variables::typed(true), variables: Some(&declared), ..Scope::default() };
         let cel_type = validate_expression_field(variable.expression(), &scope, &[], &path, errors);
-        declared.declare(name, cel_type);
+        if !variable.expression().trim().is_empty() {
+            declared.declare(name, cel_type);
+        }
     }
     declared
 }
@@ -245,15 +259,9 @@ fn validate_validations_and_annotations(policy: &Policy, scope: &Scope, path: &P
     for (i, annotation) in annotations.iter().enumerate() {
         let path = list.index(i);
         let key = annotation.key();
-        let qualified_key = format!("{}/{key}", abbreviate(policy.metadata().name()));
-        invalid_each(
-            path.child(AuditAnnotation::KEY),
-            &qualified_key,
-            names::validate_qualified_name(&qualified_key),
-            errors,
-        );
+        validate_annotation_key(policy.metadata().name(), key, path.child(AuditAnnotation::KEY), errors);
         validate_value_expression(
-            annotation.value_expression().trim(),
+            annotation.value_expression(),
             scope,
             path.child(AuditAnnotation::VALUE_EXPRESSION),
             errors,
@@ -264,14 +272,24 @@ fn validate_validations_and_annotations(policy: &Policy, scope: &Scope, path: &P
     }
 }
 
+/// An audit annotation's key has the policy's name as its prefix.
+fn validate_annotation_key(policy: &str, key: &str, path: Path, errors: &mut Errors) {
+    if policy.is_empty() {
+        return errors.push(FieldError::invalid(path, &key.into(), "requires metadata.name be non-empty"));
+    }
+    let qualified_key = format!("{}/{key}", abbreviate(policy));
+    invalid_each(path, &qualified_key, names::validate_qualified_name(&qualified_key), errors);
+}
+
 /// Validates the `valueExpression` of an audit annotation. Upstream: `validateAuditAnnotation`.
-fn validate_value_expression(source: &str, scope: &Scope, path: Path, errors: &mut Errors) {
+fn validate_value_expression(written: &str, scope: &Scope, path: Path, errors: &mut Errors) {
+    let source = written.trim();
     if source.is_empty() {
         errors.push(FieldError::required(path, "valueExpression is not specified"));
     } else if source.len() > ANNOTATION_BYTES_MAX {
         errors.push(FieldError::required(path, &format!("must not exceed {ANNOTATION_BYTES_MAX} bytes in length")));
-    } else {
-        rules::validate_expression(source, scope, &[Type::String, Type::Null], path, errors);
+    } else if let Err(detail) = check_type(source, scope, &[Type::String, Type::Null]) {
+        errors.push(FieldError::invalid(path, &written.into(), &detail));
     }
 }
 
@@ -396,7 +414,7 @@ fn validate_param_ref(reference: &ParamRef, path: &Path, errors: &mut Errors) {
             errors.push(exclusive("name"));
         }
     }
-    rules::validate_selector(reference.selector(), &path.child(ParamRef::SELECTOR), errors);
+    crate::label_selector::validate(reference.selector(), &path.child(ParamRef::SELECTOR), errors);
     match (name.is_empty(), selector) {
         (false, true) => errors.push(exclusive("selector")),
         (true, false) => errors.push(FieldError::required(path, "one of name or selector must be specified")),

@@ -1,15 +1,13 @@
-//! Validation shared by webhooks and policies: resource rules, selectors and match conditions.
+//! Validation shared by webhooks and policies: resource rules and match conditions.
 
 use std::collections::HashSet;
 
 use kuorum_cel::check::{self, Scope, Type};
 use kuorum_schema::api::Items;
 use kuorum_schema::api::admissionregistration_v1::{MatchCondition, MatchResources, RuleWithOperations};
-use kuorum_schema::api::meta_v1::LabelSelector;
 
 use super::variables;
 use crate::field::{Errors, FieldError};
-use crate::label_selector;
 use crate::path::Path;
 use crate::validators::{invalid_each, optional_one_of};
 
@@ -106,13 +104,6 @@ fn validate_resources(list: Items<&str>, path: &Path, errors: &mut Errors) {
     if list.contains("*") && has_plain_resource {
         let detail = "if '*' is present, must not specify other resources without subresources";
         errors.push(FieldError::invalid(path, list.raw(), detail));
-    }
-}
-
-/// Validates a label selector, if set.
-pub fn validate_selector(selector: &LabelSelector, path: &Path, errors: &mut Errors) {
-    if selector.is_object() {
-        label_selector::validate(selector, path, errors);
     }
 }
 

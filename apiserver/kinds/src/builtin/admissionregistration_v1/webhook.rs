@@ -5,15 +5,17 @@ use std::collections::HashSet;
 
 use kuorum_schema::api::Items;
 use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration as Configuration};
+use kuorum_schema::api::meta_v1::LabelSelector;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::{Value, json};
 
 use super::{reserved_names, rules, webhook_client};
 use crate::builtin::{authentication_v1, authorization_v1};
 use crate::descriptor::{Backend, ResourceDescriptor};
-use crate::equality::equal_field;
+use crate::equality::identical_field;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
+use crate::label_selector;
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME, TablePrinter};
@@ -21,7 +23,7 @@ use crate::validators::optional_one_of;
 
 pub const VALIDATING: Hooks<Configuration> = Hooks {
     default: Some(default_validating),
-    desired_state_changed: Some(|new, old| !equal_field(new, old, Configuration::WEBHOOKS)),
+    desired_state_changed: Some(|new, old| !identical_field(new, old, Configuration::WEBHOOKS)),
     validate_create: Some(|new, context| reserved_names::reject(new, context, validate(new, Items::of(&Value::Null)))),
     validate_update: Some(|new, old, _| validate(new, old.webhooks())),
     warnings: Some(|new, _| reserved_names::warnings(new)),
@@ -106,12 +108,14 @@ const V1BETA1_SIDE_EFFECTS: [&str; 4] = ["None", "NoneOnDryRun", "Some", "Unknow
 
 /// Upstream: `validateValidatingWebhookConfiguration`, `validateMutatingWebhookConfiguration`.
 ///
-/// v1beta1 allowed side effects and repeated names. An imported configuration whose `old` webhooks have them may keep
-/// them.
+/// v1beta1 allowed side effects, repeated names and any value in a selector. An imported configuration whose `old`
+/// webhooks have them may keep them.
 fn validate(config: &Configuration, old: Items<&MutatingWebhook>) -> Errors {
     let had_side_effects =
         old.iter().any(|webhook| !SIDE_EFFECTS.contains(&webhook.side_effects().unwrap_or_default()));
     let side_effects: &[&str] = if had_side_effects { &V1BETA1_SIDE_EFFECTS } else { &SIDE_EFFECTS };
+    let mut selectors = old.iter().flat_map(|webhook| [webhook.namespace_selector(), webhook.object_selector()]);
+    let any_value = selectors.any(label_selector::has_invalid_value);
     let had_unique_names = old.iter().map(MutatingWebhook::name).collect::<HashSet<_>>().len() == old.len();
     let mut errors = Errors::new();
     let list = Path::root(Configuration::WEBHOOKS);
@@ -119,7 +123,7 @@ fn validate(config: &Configuration, old: Items<&MutatingWebhook>) -> Errors {
     let mut seen = HashSet::new();
     for (i, webhook) in webhooks.iter().enumerate() {
         let path = list.index(i);
-        validate_webhook(webhook, side_effects, &path, &mut errors);
+        validate_webhook(webhook, side_effects, any_value, &path, &mut errors);
         let versions = webhook.admission_review_versions();
         webhook_client::validate_review_versions(
             versions,
@@ -135,7 +139,13 @@ fn validate(config: &Configuration, old: Items<&MutatingWebhook>) -> Errors {
 }
 
 /// Upstream: `validateValidatingWebhook`, `validateMutatingWebhook`.
-fn validate_webhook(webhook: &MutatingWebhook, side_effects: &[&str], path: &Path, errors: &mut Errors) {
+fn validate_webhook(
+    webhook: &MutatingWebhook,
+    side_effects: &[&str],
+    any_value: bool,
+    path: &Path,
+    errors: &mut Errors,
+) {
     let name = webhook.name();
     if name.is_empty() {
         errors.push(FieldError::required(path.child(MutatingWebhook::NAME), ""));
@@ -159,8 +169,9 @@ fn validate_webhook(webhook: &MutatingWebhook, side_effects: &[&str], path: &Pat
         let detail = "the timeout value must be between 1 and 30 seconds";
         errors.push(FieldError::invalid(path.child(MutatingWebhook::TIMEOUT_SECONDS), &seconds.into(), detail));
     }
-    rules::validate_selector(webhook.namespace_selector(), &path.child(MutatingWebhook::NAMESPACE_SELECTOR), errors);
-    rules::validate_selector(webhook.object_selector(), &path.child(MutatingWebhook::OBJECT_SELECTOR), errors);
+    for key in [MutatingWebhook::NAMESPACE_SELECTOR, MutatingWebhook::OBJECT_SELECTOR] {
+        label_selector::validate_with(LabelSelector::of(&webhook[key]), any_value, &path.child(key), errors);
+    }
     optional_one_of(webhook, MutatingWebhook::REINVOCATION_POLICY, &["IfNeeded", "Never"], path, errors);
     webhook_client::validate(webhook.client_config(), &path.child(MutatingWebhook::CLIENT_CONFIG), errors);
     rules::validate_match_conditions(

@@ -24,37 +24,27 @@ pub fn validate(client: &WebhookClientConfig, path: &Path, errors: &mut Errors) 
 
 /// Upstream: `ValidateWebhookURL`.
 fn validate_url(url: &str, path: Path, errors: &mut Errors) {
-    let (rest, fragment) = url.split_once('#').unwrap_or((url, ""));
-    // Go parses a URL without a scheme, so that case is reported below.
-    if let (true, Err(cause)) = (rest.contains("://"), Url::parse(rest)) {
-        errors.push(FieldError::required(path, &format!("url must be a valid URL: {cause}{FORMAT_HINT}")));
-        return;
-    }
-    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let (scheme, rest) = match rest.split_once(':') {
-        Some((scheme, rest)) if !scheme.contains('/') => (scheme, rest),
-        _ => ("", rest),
-    };
-    let authority = rest.strip_prefix("//").map_or("", |rest| rest.split('/').next().unwrap_or(""));
-    let (user, host) = match authority.rsplit_once('@') {
-        Some((user, host)) => (Some(user), host),
-        None => (None, authority),
+    let url = match Url::parse_relative(url) {
+        Ok(url) => url,
+        Err(cause) => {
+            return errors.push(FieldError::required(path, &format!("url must be a valid URL: {cause}{FORMAT_HINT}")));
+        }
     };
     let mut add_error = |value: &str, detail: &str| errors.push(FieldError::invalid(path, &value.into(), detail));
-    if !scheme.eq_ignore_ascii_case("https") {
-        add_error(scheme, &format!("'https' is the only allowed URL scheme{FORMAT_HINT}"));
+    if url.scheme != "https" {
+        add_error(&url.scheme, &format!("'https' is the only allowed URL scheme{FORMAT_HINT}"));
     }
-    if host.is_empty() {
-        add_error(host, &format!("host must be specified{FORMAT_HINT}"));
+    if url.host.is_empty() {
+        add_error("", &format!("host must be specified{FORMAT_HINT}"));
     }
-    if let Some(user) = user {
+    if let Some(user) = &url.user {
         add_error(user, "user information is not permitted in the URL");
     }
-    if !fragment.is_empty() {
-        add_error(fragment, "fragments are not permitted in the URL");
+    if !url.fragment.is_empty() {
+        add_error(&url.fragment, "fragments are not permitted in the URL");
     }
-    if !query.is_empty() {
-        add_error(query, "query parameters are not permitted in the URL");
+    if let Some(query) = url.query.filter(|query| !query.is_empty()) {
+        add_error(&query, "query parameters are not permitted in the URL");
     }
 }
 
@@ -86,9 +76,9 @@ fn validate_url_path(url: &str, path: Path, errors: &mut Errors) {
     if !url.starts_with('/') {
         add_error("must start with a '/'");
     }
-    // kube-apiserver drops the first character even if it is not a slash.
-    let first = url.chars().next().map_or(0, char::len_utf8);
-    let segments = url[first..].strip_suffix('/').unwrap_or(&url[first..]);
+    // kube-apiserver drops the first byte even if it is not a slash.
+    let rest = String::from_utf8_lossy(&url.as_bytes()[1..]);
+    let segments = rest.strip_suffix('/').unwrap_or(&rest);
     for (i, segment) in segments.split('/').enumerate() {
         if segment.is_empty() {
             add_error(&format!("segment[{i}] may not be empty"));

@@ -3,6 +3,8 @@
 use kuorum_schema::api::apiregistration_v1::{
     APIService, APIServiceCondition, APIServiceSpec, APIServiceStatus, ServiceReference,
 };
+use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::{json, object};
 
 use crate::field::{Errors, FieldError};
@@ -17,7 +19,11 @@ pub const HOOKS: Hooks<APIService> = Hooks {
     prepare_create: Some(prepare_create),
     prepare_update: Some(|new, old, context| {
         if context.subresource == "status" {
-            crate::metadata::reset_for_status(new, old);
+            for key in
+                [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS, ObjectMeta::FINALIZERS, ObjectMeta::OWNER_REFERENCES]
+            {
+                new.metadata_mut().or_insert().set_member(key, old.metadata()[key].clone());
+            }
         }
     }),
     validate_create: Some(|service, _| validate(service)),
@@ -27,7 +33,11 @@ pub const HOOKS: Hooks<APIService> = Hooks {
         },
     ),
     table: Some(TABLE),
-    validate_name: |name, _| kuorum_schema::names::validate_path_segment_name(name),
+    // The rule for the name depends on the spec, so `validate_first` applies it.
+    validate_name: |_, _| Vec::new(),
+    validate_first: Some(
+        |new, _, context| if context.subresource.is_empty() { validate_name(new) } else { Errors::new() },
+    ),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
     allow_any_finalizer: true,
     ..Hooks::NONE
@@ -90,18 +100,26 @@ fn prepare_create(service: &mut APIService, context: &Context) {
 const GROUP_PRIORITY_MAX: i64 = 20_000;
 const VERSION_PRIORITY_MAX: i64 = 1_000;
 
+/// Requires the name, and oddly also its prefix, to consist of the version and the group.
+fn validate_name(service: &APIService) -> Errors {
+    let (meta, mut errors) = (service.metadata(), Errors::new());
+    let expected = format!("{}.{}", service.spec().version(), service.spec().group());
+    for (field, name) in [("metadata.generateName", meta.generate_name()), ("metadata.name", meta.name())] {
+        let mut messages = kuorum_schema::names::validate_path_segment_name(name);
+        if messages.is_empty() && !name.is_empty() && name != expected {
+            messages.push(format!("must be `spec.version+\".\"+spec.group`: {}", quote(&expected)));
+        }
+        invalid_each(Path::new(field), name, messages, &mut errors);
+    }
+    errors
+}
+
 /// Upstream: `ValidateAPIService`.
 fn validate(service: &APIService) -> Errors {
     let mut errors = Errors::new();
     let spec = service.spec();
     let path = Path::SPEC;
     let (group, version) = (spec.group(), spec.version());
-    let expected = format!("{version}.{group}");
-    let name = service.metadata().name();
-    if name != expected && !name.is_empty() && kuorum_schema::names::validate_path_segment_name(name).is_empty() {
-        let detail = format!("must be `spec.version+\".\"+spec.group`: {expected:?}");
-        errors.push(FieldError::invalid("metadata.name", &name.into(), &detail));
-    }
     if group.is_empty() {
         if version != "v1" {
             let detail = "only v1 may have an empty group and it better be legacy kube";

@@ -13,14 +13,17 @@ use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::table::{self, AGE, Column, NAME, TablePrinter};
 
+const PASSES: &[Pass] = &[Pass::MetadataCreate, Pass::ObjectUpdate, Pass::MetadataUpdate];
+
 pub const HOOKS: Hooks<Csr> = Hooks {
     prepare_create: Some(prepare_create),
     prepare_update: Some(prepare_update),
     validate_create: Some(validate::create),
     validate_update: Some(validate::update),
     table: Some(TABLE),
-    validate_name: |name, _| kuorum_schema::names::validate_path_segment_name(name),
-    update_passes: &[Pass::MetadataCreate, Pass::ObjectUpdate, Pass::MetadataUpdate],
+    validate_name: |_, _| Vec::new(),
+    update_passes: PASSES,
+    status_passes: PASSES,
     ..Hooks::NONE
 };
 

@@ -49,18 +49,13 @@ const DECISIONS: [&str; 3] = ["Approved", "Denied", "Failed"];
 
 /// Upstream: `ValidateCertificateSigningRequestCreate`.
 pub fn create(csr: &Csr, _: &Context) -> Errors {
-    validate(csr, "")
-}
-
-/// `stored_certificate` is not checked again, as with upstream's `allowArbitraryCertificate`.
-fn validate(csr: &Csr, stored_certificate: &str) -> Errors {
     let mut errors = Errors::new();
     let spec = csr.spec();
     let path = Path::SPEC;
     if let Err(detail) = validate_request(spec.request()) {
         errors.push(FieldError::invalid(
             path.child(CertificateSigningRequestSpec::REQUEST),
-            &spec.request().into(),
+            spec.as_sent(CertificateSigningRequestSpec::REQUEST),
             &detail,
         ));
     }
@@ -84,6 +79,12 @@ fn validate(csr: &Csr, stored_certificate: &str) -> Errors {
             detail,
         ));
     }
+    errors
+}
+
+/// `stored_certificate` is not checked again, as with upstream's `allowArbitraryCertificate`.
+fn validate_status(csr: &Csr, stored_certificate: &str) -> Errors {
+    let mut errors = Errors::new();
     validate_conditions(csr, &mut errors);
     let issued = csr.status().certificate();
     if issued != stored_certificate
@@ -176,7 +177,8 @@ fn validate_conditions(csr: &Csr, errors: &mut Errors) {
 /// Upstream: `ValidateCertificateSigningRequestUpdate`, `ValidateCertificateSigningRequestStatusUpdate`,
 /// `ValidateCertificateSigningRequestApprovalUpdate`.
 pub fn update(new: &Csr, old: &Csr, context: &Context) -> Errors {
-    let mut errors = validate(new, old.status().certificate());
+    // An update cannot change the spec, which may have the legacy signer or the usages that v1beta1 allowed.
+    let mut errors = validate_status(new, old.status().certificate());
     let count =
         |csr: &Csr, kind: &str| csr.status().conditions().iter().filter(|condition| condition.r#type() == kind).count();
     let mut forbid = |verb: &str, kind: &str| {

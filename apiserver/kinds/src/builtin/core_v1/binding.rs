@@ -12,7 +12,11 @@ use crate::pod_template::validate::{Options, annotations};
 pub fn validate(binding: &Binding, features: Features) -> Errors {
     let (target, mut errors) = (binding.target(), Errors::new());
     if !matches!(target.kind(), "" | "Node") {
-        errors.push(FieldError::not_supported("target.kind", &target[ObjectReference::KIND], &["Node", "<empty>"]));
+        errors.push(FieldError::not_supported_plain(
+            "target.kind",
+            &target[ObjectReference::KIND],
+            &["Node", "<empty>"],
+        ));
     }
     if target.name().is_empty() {
         errors.push(FieldError::required("target.name", ""));

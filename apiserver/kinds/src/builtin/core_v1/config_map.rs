@@ -57,9 +57,9 @@ fn validate_update(new: &ConfigMap, old: &ConfigMap, _: &Context) -> Errors {
                 "field is immutable when `immutable` is set",
             ));
         }
-        for (key, is_changed) in
-            [("data", new.data() != old.data()), ("binaryData", new.binary_data() != old.binary_data())]
-        {
+        // Upstream tells an empty map from the nil one that it has stored, but defaults `data` to an empty one.
+        let is_binary_changed = new.as_sent(ConfigMap::BINARY_DATA) != old.binary_data().raw();
+        for (key, is_changed) in [("data", new.data() != old.data()), ("binaryData", is_binary_changed)] {
             if is_changed {
                 errors.push(FieldError::forbidden(key, "field is immutable when `immutable` is set"));
             }

@@ -5,6 +5,7 @@ use kuorum_schema::api::core_v1::{EndpointAddress, EndpointPort, EndpointSubset,
 use kuorum_schema::features::Features;
 
 use super::service::validate::validate_endpoint_ip;
+use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
@@ -17,7 +18,10 @@ pub const HOOKS: Hooks<Endpoints> = Hooks {
     spec_field: Endpoints::SUBSETS,
     warnings: Some(warnings),
     validate_create: Some(|endpoints, context| validate(endpoints, context.features)),
-    validate_update: Some(|new, _, context| validate(new, context.features)),
+    validate_update: Some(|new, old, context| {
+        // Stored addresses may predate strict validation.
+        if equal_field(new, old, Endpoints::SUBSETS) { Errors::new() } else { validate(new, context.features) }
+    }),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
     ..Hooks::NONE

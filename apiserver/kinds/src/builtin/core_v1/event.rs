@@ -3,6 +3,7 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Event, ObjectReference};
 use kuorum_schema::api::events_v1;
+use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::value::Name;
 
 use crate::descriptor::SelectableField;
@@ -241,18 +242,16 @@ pub fn validate_events_v1_update(new: &Event, old: &Event) -> Errors {
         }
         let after = &new[key];
         let reported_field = if key == Event::REPORTING_COMPONENT { "reportingController" } else { key.as_str() };
-        errors.push(match key {
-            Event::INVOLVED_OBJECT | Event::RELATED => {
-                let object = internal::render("ObjectReference", after);
-                FieldError::invalid_rendered(reported_field, &object, "field is immutable")
-            }
-            Event::SOURCE => {
-                let source = internal::render("EventSource", after);
-                FieldError::invalid_rendered(reported_field, &source, "field is immutable")
-            }
-            Event::COUNT => FieldError::invalid(reported_field, &new.count().into(), "field is immutable"),
-            _ => FieldError::invalid(reported_field, after, "field is immutable"),
-        });
+        let rendered = match key {
+            // These two are no pointers, so Go prints their zero values.
+            Event::INVOLVED_OBJECT => internal::render_struct("ObjectReference", after),
+            Event::SOURCE => internal::render_struct("EventSource", after),
+            Event::RELATED => internal::render("ObjectReference", after),
+            Event::COUNT => new.count().to_string(),
+            Event::FIRST_TIMESTAMP | Event::LAST_TIMESTAMP | Event::EVENT_TIME => after.to_string(),
+            _ => quote(after.as_str().unwrap_or_default()),
+        };
+        errors.push(FieldError::invalid_rendered(reported_field, &rendered, "field is immutable"));
     }
     errors
 }

@@ -13,7 +13,6 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::resources::{quantity, round_up};
 use crate::pod_template::validate::{is_overcommitable, validate_resource_name};
-use crate::validators::invalid_each;
 
 pub const HOOKS: Hooks<LimitRange> = Hooks {
     default: Some(default),
@@ -80,7 +79,11 @@ fn validate(range: &LimitRange) -> Errors {
         let kind = limit.r#type();
         let messages = kuorum_schema::names::validate_qualified_name(kind);
         let named = messages.is_empty();
-        invalid_each(path.child(LimitRangeItem::TYPE), kind, messages, &mut errors);
+        errors.extend(
+            messages
+                .iter()
+                .map(|detail| FieldError::invalid_named(path.child(LimitRangeItem::TYPE), &kind.into(), detail)),
+        );
         if named && !kind.contains('/') && !TYPES.contains(&kind) {
             let detail = "must be a standard limit type or fully qualified";
             errors.push(FieldError::invalid(path.child(LimitRangeItem::TYPE), &kind.into(), detail));
@@ -162,9 +165,12 @@ fn validate_bounds(limit: &LimitRangeItem, lists: &[Name], name: &str, path: &Pa
             add_error("less than 1");
         }
         if let (Some(min), Some(max)) = (min, max) {
-            let bound = max.milli_value() as f64 / min.milli_value() as f64;
-            if ratio.milli_value() as f64 / 1000.0 > bound {
-                add_error(&format!("greater than max/min = {bound:.6}"));
+            // Thousandths are more exact, unless they overflow.
+            let in_millis = [ratio, min, max].iter().all(|quantity| quantity.value() < i64::MAX / 1000);
+            let (scale, one) = if in_millis { (-3, 1000.0) } else { (0, 1.0) };
+            let [ratio, min, max] = [ratio, min, max].map(|quantity| quantity.scaled_value(scale) as f64);
+            if ratio / one > max / min {
+                add_error(&format!("greater than max/min = {:.6}", max / min).replace("inf", "Inf"));
             }
         }
     }

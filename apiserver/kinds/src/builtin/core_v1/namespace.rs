@@ -54,8 +54,10 @@ fn default(namespace: &mut Namespace) {
 }
 
 fn prepare_create(namespace: &mut Namespace, _: &Context) {
-    // A generated name was not yet known during defaulting.
-    set_name_label(namespace);
+    // A generated name was not yet known during defaulting. Upstream adds its label only after validation.
+    if kuorum_schema::names::validate_label_value(namespace.metadata().name()).is_empty() {
+        set_name_label(namespace);
+    }
     namespace.status_mut().set(object!(NamespaceStatus { PHASE: "Active" }));
     if !namespace.spec().finalizers().contains(FINALIZER) {
         namespace.spec_mut().or_insert().finalizers_mut().push(FINALIZER);
@@ -72,18 +74,18 @@ fn prepare_update(new: &mut Namespace, old: &Namespace, context: &Context) {
 }
 
 /// Upstream: `ValidateNamespaceStatusUpdate`, `ValidateNamespaceFinalizeUpdate`.
-fn validate_update(new: &Namespace, old: &Namespace, context: &Context) -> Errors {
+fn validate_update(new: &Namespace, _: &Namespace, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource == "status" {
         let phase = new.status().phase();
-        let deleted = old.metadata().deletion_timestamp().is_some();
+        let deleted = new.metadata().deletion_timestamp().is_some();
         let (wrong, detail) = if deleted {
             (phase != "Terminating", "may only be 'Terminating' if `deletionTimestamp` is not empty")
         } else {
             (phase != "Active", "may only be 'Active' if `deletionTimestamp` is empty")
         };
         if wrong {
-            errors.push(FieldError::invalid("status.Phase", &phase.into(), detail));
+            errors.push(FieldError::invalid_named("status.Phase", &phase.into(), detail));
         }
     }
     if context.subresource == "finalize" {

@@ -4,10 +4,11 @@ use std::collections::HashSet;
 
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
-use kuorum_schema::api::core_v1::{Node, NodeSwapStatus, Taint};
+use kuorum_schema::api::core_v1::{Node, Taint};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::names;
+use kuorum_schema::patch::gofmt::quote;
 
 use super::node_annotations;
 use crate::descriptor::{ResourceDescriptor, SelectableField};
@@ -18,7 +19,7 @@ use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::resources;
 use crate::table::{self, AGE, NAME, TablePrinter};
-use crate::validators::{non_negative, required_one_of, validate_legacy_cidr};
+use crate::validators::{required_one_of, validate_legacy_cidr};
 
 pub const HOOKS: Hooks<Node> = Hooks {
     default: Some(default),
@@ -190,12 +191,13 @@ fn validate(node: &Node, features: Features) -> Errors {
     node_annotations::validate(node, validate_taints, &mut errors);
     validate_spec_taints(node, &mut errors);
     validate_resources(node, &mut errors);
-    non_negative(
-        node.status().node_info().swap(),
-        NodeSwapStatus::CAPACITY,
-        &Path::new("metadata.nodeSwapStatus"),
-        &mut errors,
-    );
+    if let Some(capacity @ ..=0) = node.status().node_info().swap().capacity() {
+        errors.push(FieldError::invalid(
+            "metadata.nodeSwapStatus.capacity",
+            &capacity.into(),
+            "must be greater than zero",
+        ));
+    }
     validate_declared_features(node, &mut errors);
     validate_pod_cidrs(node, features, &mut errors);
     errors
@@ -204,19 +206,19 @@ fn validate(node: &Node, features: Features) -> Errors {
 /// Requires the kubelet's declared features (`MyFeature`, `MyFeature/part`) to be well-formed, unique and sorted.
 fn validate_declared_features(node: &Node, errors: &mut Errors) {
     const NAME_BYTES_MAX: usize = 253;
+    const FORMAT: &str = "must start with an UpperCamelCase segment, with subsequent segments separated by '/' (e.g., \
+                          MyFeature or MyFeature/mySubFeature), and contain only alphanumeric characters and slashes";
     let list = Path::new("status.declaredFeatures");
     let features = node.status().declared_features();
     let word = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric());
     for (i, name) in features.iter().enumerate() {
-        let detail = if name.len() > NAME_BYTES_MAX {
-            Some(format!("invalid feature name {name:?}: must be no more than {NAME_BYTES_MAX} characters"))
-        } else if !name.starts_with(|c: char| c.is_ascii_uppercase()) || !name.split('/').all(word) {
-            Some(format!(
-                "invalid feature name {name:?}: must start with an UpperCamelCase segment, with subsequent segments separated by '/' (e.g., MyFeature or MyFeature/mySubFeature), and contain only alphanumeric characters and slashes"
-            ))
+        let problem = if name.len() > NAME_BYTES_MAX {
+            Some(format!("must be no more than {NAME_BYTES_MAX} characters"))
         } else {
-            None
+            let is_valid = name.starts_with(|c: char| c.is_ascii_uppercase()) && name.split('/').all(word);
+            (!is_valid).then(|| FORMAT.to_owned())
         };
+        let detail = problem.map(|problem| format!("invalid feature name {}: {problem}", quote(name)));
         errors.extend(detail.map(|detail| FieldError::invalid(list.index(i), &name.into(), &detail)));
         let Some(next) = features.get(i + 1) else { continue };
         if name == next {
@@ -314,7 +316,7 @@ fn validate_pod_cidrs(node: &Node, features: Features, errors: &mut Errors) {
         );
         errors.push(FieldError::internal(list, &detail));
     }
-    let is_v6 = |i| cidrs.get(i).is_some_and(|c| c.contains(':'));
+    let is_v6 = |i| cidrs.get(i).and_then(names::ip::is_ipv6_cidr);
     if malformed.is_some() || cidrs.len() > 2 || is_v6(0) == is_v6(1) {
         let detail = "may specify no more than one CIDR for each IP family";
         errors.push(FieldError::invalid(list, cidrs.raw(), detail));

@@ -24,7 +24,7 @@ pub const HOOKS: Hooks<PersistentVolume> = Hooks {
     validate_create: Some(validate::create),
     validate_update: Some(validate::update),
     table: Some(TABLE),
-    update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataCreate],
+    update_passes: &[Pass::MetadataCreate],
     ..Hooks::NONE
 };
 
@@ -73,11 +73,16 @@ fn default(volume: &mut PersistentVolume) {
     let spec = volume.spec_mut().or_insert();
     spec.persistent_volume_reclaim_policy_mut().set_default("Retain");
     spec.volume_mode_mut().set_default("Filesystem");
-    resources::round_up(spec.capacity_mut().raw());
-    volumes::default_persistent_sources(Volume::of_mut(spec));
+    default_capacity_and_source(spec);
     if volume.status().phase().is_empty() {
         volume.status_mut().or_insert().phase_mut().set("Pending");
     }
+}
+
+/// Applies the defaults that the inline spec of a VolumeAttachment gets too.
+pub fn default_capacity_and_source(spec: &mut Spec) {
+    resources::round_up(spec.capacity_mut().raw());
+    volumes::default_persistent_sources(Volume::of_mut(spec));
 }
 
 fn prepare_create(volume: &mut PersistentVolume, context: &Context) {

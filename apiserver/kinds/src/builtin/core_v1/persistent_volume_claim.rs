@@ -2,7 +2,10 @@
 
 mod validate;
 
-use kuorum_schema::api::core_v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeClaimStatus};
+use kuorum_schema::api::core_v1::{
+    PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeClaimStatus, TypedObjectReference,
+};
+use kuorum_schema::changes::Change;
 use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, object};
 
@@ -22,6 +25,7 @@ pub const HOOKS: Hooks<PersistentVolumeClaim> = Hooks {
     warnings: Some(warnings),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
+    validates_twice_until: Some(Change::SINGLE_UPDATE_VALIDATION),
     ..Hooks::NONE
 };
 
@@ -90,7 +94,7 @@ fn prepare_update(new: &mut PersistentVolumeClaim, old: &PersistentVolumeClaim, 
     if context.subresource.is_empty()
         && let Some(spec) = new.spec_mut().existing()
     {
-        if old.spec().data_source_ref().namespace().unwrap_or_default().is_empty() {
+        if old.spec().data_source_ref().is_null() {
             drop_cross_namespace_source(spec);
         }
         drop_unsupported_source(spec, old.spec());
@@ -125,10 +129,11 @@ fn drop_unsupported_source(spec: &mut PersistentVolumeClaimSpec, old_spec: &Pers
 /// Mirrors `dataSource` and `dataSourceRef` unless the latter has a namespace. Upstream: `NormalizeDataSources`.
 pub fn normalize_data_sources(spec: &mut Value) {
     let spec = PersistentVolumeClaimSpec::of_mut(spec);
-    let (source, reference) = (spec.data_source().to_value(), spec.data_source_ref().to_value());
+    let (source, mut reference) = (spec.data_source().to_value(), spec.data_source_ref().to_value());
     if reference.is_null() {
         spec.data_source_ref_mut().set(source);
     } else if source.is_null() && spec.data_source_ref().namespace().unwrap_or_default().is_empty() {
+        TypedObjectReference::of_mut(&mut reference).namespace_mut().remove();
         spec.data_source_mut().set(reference);
     }
 }

@@ -1,5 +1,6 @@
 //! Defaulting, validation and table printer for ResourceQuota.
 
+use std::collections::HashSet;
 use std::iter::repeat_n;
 
 use kuorum_schema::Value;
@@ -18,6 +19,7 @@ pub const HOOKS: Hooks<ResourceQuota> = Hooks {
     default: Some(default),
     validate_create: Some(|quota, _| validate(quota)),
     validate_update: Some(validate_update),
+    warnings: Some(|quota, old| if old.is_none() { warnings(quota) } else { Vec::new() }),
     table: Some(TABLE),
     ..Hooks::NONE
 };
@@ -69,6 +71,22 @@ const SCOPES: [&str; 7] = [
     "VolumeAttributesClass",
 ];
 
+/// Warns about a quota that allows more requests of a resource than limits. Upstream: `WarningsOnCreate`.
+fn warnings(quota: &ResourceQuota) -> Vec<String> {
+    let hard = |name: &str| quota.spec().hard().get(name).and_then(resources::parse_quantity);
+    let warning = |(requests, limits): (&[&str], &str)| {
+        let (name, request) = requests.iter().find_map(|name| Some((name, hard(name)?)))?;
+        let limit = hard(limits).filter(|limit| request > *limit)?;
+        Some(format!("ResourceQuota {name} ({request}) should be less than {limits} ({limit})"))
+    };
+    let pairs: [(&[&str], &str); 3] = [
+        (&["requests.cpu", "cpu"], "limits.cpu"),
+        (&["requests.memory", "memory"], "limits.memory"),
+        (&["requests.ephemeral-storage"], "limits.ephemeral-storage"),
+    ];
+    pairs.into_iter().filter_map(warning).collect()
+}
+
 /// Upstream: `IsResourceQuotaScopeValidForResource`.
 fn is_valid_for_scope(scope: &str, resource: &str) -> bool {
     match scope {
@@ -114,14 +132,13 @@ fn validate_update(new: &ResourceQuota, old: &ResourceQuota, context: &Context) 
         return errors;
     }
     let mut errors = validate(new);
-    let sorted = |quota: &ResourceQuota| {
-        let mut scopes: Vec<&str> = quota.spec().scopes().iter().collect();
-        scopes.sort_unstable();
-        scopes.dedup();
-        scopes.join(",")
-    };
-    if sorted(new) != sorted(old) {
-        errors.push(FieldError::invalid("spec.scopes", new.spec().scopes().raw(), "field is immutable"));
+    let [after, before] = [new, old].map(|quota| quota.spec().scopes().iter().collect::<HashSet<_>>());
+    if after != before {
+        errors.push(FieldError::invalid(
+            "spec.scopes",
+            new.spec().as_sent(ResourceQuotaSpec::SCOPES),
+            "field is immutable",
+        ));
     }
     errors
 }
@@ -131,7 +148,7 @@ fn validate_resource_list(list: &Value, path: &Path, errors: &mut Errors) {
         let field_path = path.key(name);
         validate_resource_name(name, false, &field_path, errors);
         if !name.contains('/') && !is_quota_resource(name) {
-            errors.push(FieldError::invalid(
+            errors.push(FieldError::invalid_named(
                 field_path,
                 &name.as_str().into(),
                 "must be a standard resource for quota",
@@ -162,7 +179,7 @@ fn validate_scope_selector(spec: &ResourceQuotaSpec, path: &Path, errors: &mut E
         let (scope, operator) = (requirement.scope_name(), requirement.operator());
         let values = requirement.values();
         if !SCOPES.contains(&scope) {
-            errors.push(FieldError::invalid(
+            errors.push(FieldError::invalid_named(
                 field_path.child(ScopedResourceSelectorRequirement::SCOPE_NAME),
                 &scope.into(),
                 "unsupported scope",
@@ -177,7 +194,7 @@ fn validate_scope_selector(spec: &ResourceQuotaSpec, path: &Path, errors: &mut E
             && operator != "Exists"
         {
             let detail = "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity";
-            errors.push(FieldError::invalid(
+            errors.push(FieldError::invalid_named(
                 field_path.child(ScopedResourceSelectorRequirement::OPERATOR),
                 &operator.into(),
                 detail,
@@ -190,7 +207,7 @@ fn validate_scope_selector(spec: &ResourceQuotaSpec, path: &Path, errors: &mut E
             }
             "Exists" | "DoesNotExist" if !values.is_empty() => {
                 let detail = "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector";
-                errors.push(FieldError::invalid(
+                errors.push(FieldError::invalid_named(
                     field_path.child(ScopedResourceSelectorRequirement::VALUES),
                     requirement.values().raw(),
                     detail,
@@ -199,7 +216,7 @@ fn validate_scope_selector(spec: &ResourceQuotaSpec, path: &Path, errors: &mut E
             "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
             other => {
                 let detail = "not a valid selector operator";
-                errors.push(FieldError::invalid(
+                errors.push(FieldError::invalid_named(
                     field_path.child(ScopedResourceSelectorRequirement::OPERATOR),
                     &other.into(),
                     detail,
@@ -210,6 +227,6 @@ fn validate_scope_selector(spec: &ResourceQuotaSpec, path: &Path, errors: &mut E
     let scopes: Vec<&str> =
         spec.scope_selector().match_expressions().iter().map(|requirement| requirement.scope_name()).collect();
     for _ in 0..count_conflicts(&scopes) {
-        errors.push(FieldError::invalid(field_path, spec.scopes().raw(), "conflicting scopes"));
+        errors.push(FieldError::invalid(field_path, spec.as_sent(ResourceQuotaSpec::SCOPES), "conflicting scopes"));
     }
 }

@@ -2,9 +2,9 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use kuorum_certificates::pem;
+use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Secret;
 use kuorum_schema::codec;
-use kuorum_schema::{Map, Value};
 
 use super::{data, key_pair};
 use crate::descriptor::SelectableField;
@@ -16,7 +16,6 @@ use crate::table::{self, AGE, NAME, TablePrinter};
 
 pub const HOOKS: Hooks<Secret> = Hooks {
     default: Some(default),
-    prepare_update: Some(prepare_update),
     validate_create: Some(validate),
     validate_update: Some(validate_update),
     warnings: Some(warnings),
@@ -45,17 +44,9 @@ const TABLE: TablePrinter<Secret> = TablePrinter::new(
 fn default(secret: &mut Secret) {
     secret.type_mut().set_default("Opaque");
     if let Some(Value::Object(strings)) = secret.string_data_mut().remove() {
-        secret.data_mut().set_default(Map::new());
         for (key, value) in strings {
             secret.data_mut().insert(key, STANDARD.encode(value.as_str().unwrap_or("")));
         }
-    }
-}
-
-/// An omitted type keeps its old value. Validation rejects a different type.
-fn prepare_update(new: &mut Secret, old: &Secret, _: &Context) {
-    if new.r#type().is_empty() {
-        new.type_mut().copy_from(old);
     }
 }
 
@@ -131,7 +122,7 @@ fn validate_type(secret: &Secret, errors: &mut Errors) {
 fn validate_update(new: &Secret, old: &Secret, _: &Context) -> Errors {
     let mut errors = Errors::new();
     if new.r#type() != old.r#type() {
-        errors.push(FieldError::invalid(Path::root(Secret::TYPE), &new[Secret::TYPE], "field is immutable"));
+        errors.push(FieldError::invalid_named(Path::root(Secret::TYPE), &new[Secret::TYPE], "field is immutable"));
     }
     if old.immutable() == Some(true) {
         if new.immutable() != Some(true) {
@@ -140,7 +131,8 @@ fn validate_update(new: &Secret, old: &Secret, _: &Context) -> Errors {
                 "field is immutable when `immutable` is set",
             ));
         }
-        if new.data() != old.data() {
+        // Upstream tells an empty map from the nil one that it has stored.
+        if new.as_sent(Secret::DATA) != old.data().raw() {
             errors.push(FieldError::forbidden(Path::root(Secret::DATA), "field is immutable when `immutable` is set"));
         }
     }

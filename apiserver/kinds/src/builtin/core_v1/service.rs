@@ -11,6 +11,7 @@ use std::collections::HashSet;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Service, ServicePort, ServiceSpec};
+use kuorum_schema::api::meta_v1::ManagedFieldsEntry;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
@@ -143,6 +144,19 @@ pub fn drop_unused_traffic_policy(service: &mut Value) {
     {
         spec.internal_traffic_policy_mut().remove();
     }
+}
+
+/// Returns `live` as an apply must see it, if a manager owns the policy that [`drop_unused_traffic_policy`] dropped.
+/// Its value is taken to be the applied one, so that applying it again neither conflicts nor counts as a change.
+pub fn with_unused_traffic_policy(live: &Value, applied: &Value) -> Option<Value> {
+    let policy = Service::of(applied).spec().internal_traffic_policy()?;
+    let is_owner = |entry: &ManagedFieldsEntry| entry.fields_v1().to_string().contains("f:internalTrafficPolicy");
+    if needs_cluster_ip(Service::of(live)) || !Service::of(live).metadata().managed_fields().iter().any(is_owner) {
+        return None;
+    }
+    let mut live = live.clone();
+    Service::of_mut(&mut live).spec_mut().or_insert().internal_traffic_policy_mut().set(policy);
+    Some(live)
 }
 
 /// On a type change, clears the old type's fields that the update left untouched. Upstream: `dropTypeDependentFields`.

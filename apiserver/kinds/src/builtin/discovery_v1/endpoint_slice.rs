@@ -11,19 +11,15 @@ use crate::builtin::core_v1::service::validate::validate_endpoint_ip;
 use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
-use crate::metadata::{Pass, labels_equal};
+use crate::metadata::{Pass, bump_generation, labels_equal};
 use crate::path::Path;
 use crate::table::{self, AGE, NAME, TablePrinter};
-use crate::validators::{invalid_each, legacy_ip_messages, one_of, validate_immutable};
+use crate::validators::{invalid_each, legacy_ip_messages, one_of};
 
 pub const HOOKS: Hooks<EndpointSlice> = Hooks {
     default: Some(default),
-    prepare_create: Some(|slice, _| drop_topology(slice)),
-    prepare_update: Some(|new, old, _| {
-        if !equal_field(new, old, EndpointSlice::ENDPOINTS) {
-            drop_topology(new);
-        }
-    }),
+    prepare_create: Some(|slice, _| drop_topology(slice, &HashSet::new())),
+    prepare_update: Some(|new, old, _| prepare_update(new, old)),
     desired_state_changed: Some(desired_state_changed),
     warnings: Some(warnings),
     validate_create: Some(|slice, context| validate(slice, None, context.features)),
@@ -73,19 +69,33 @@ fn default(slice: &mut EndpointSlice) {
     }
 }
 
-/// Drops `deprecatedTopology`, which v1 replaces with dedicated fields. Upstream: `dropTopologyOnV1`.
-fn drop_topology(slice: &mut EndpointSlice) {
+/// Bumps the generation for changed endpoints here, because a change counts even if it is then dropped.
+fn prepare_update(new: &mut EndpointSlice, old: &EndpointSlice) {
+    if !equal_field(new, old, EndpointSlice::ENDPOINTS) {
+        bump_generation(new, old);
+        drop_topology(new, &old.endpoints().iter().filter_map(deprecated_node_name).collect());
+    }
+}
+
+fn deprecated_node_name(endpoint: &Endpoint) -> Option<&str> {
+    let name = endpoint.deprecated_topology().get("kubernetes.io/hostname")?;
+    names::validate_dns1123_subdomain(name).is_empty().then_some(name)
+}
+
+/// Drops `deprecatedTopology`, which v1 replaces with dedicated fields. A node that the stored slice already named
+/// there moves to `nodeName`. Upstream: `dropTopologyOnV1`.
+fn drop_topology(slice: &mut EndpointSlice, stored_nodes: &HashSet<&str>) {
     for endpoint in slice.endpoints_mut().items() {
+        if let Some(&node) = deprecated_node_name(endpoint).and_then(|name| stored_nodes.get(name)) {
+            endpoint.node_name_mut().set_default(node);
+        }
         endpoint.deprecated_topology_mut().remove();
     }
 }
 
-/// Any change bumps the generation, including labels, which identify the owning Service.
+/// Any other change bumps the generation, including labels, which identify the owning Service.
 fn desired_state_changed(new: &EndpointSlice, old: &EndpointSlice) -> bool {
-    new.address_type() != old.address_type()
-        || !equal_field(new, old, EndpointSlice::ENDPOINTS)
-        || !equal_field(new, old, EndpointSlice::PORTS)
-        || !labels_equal(new, old)
+    new.address_type() != old.address_type() || !equal_field(new, old, EndpointSlice::PORTS) || !labels_equal(new, old)
 }
 
 /// The label that names a slice's manager, and the built-in controllers, which write canonical addresses.
@@ -253,12 +263,10 @@ fn validate_ports(slice: &EndpointSlice, errors: &mut Errors) {
 /// Upstream: `ValidateEndpointSliceUpdate`.
 fn validate_update(new: &EndpointSlice, old: &EndpointSlice, features: Features) -> Errors {
     let mut errors = validate(new, Some(old), features);
-    validate_immutable(
-        &new[EndpointSlice::ADDRESS_TYPE],
-        &old[EndpointSlice::ADDRESS_TYPE],
-        Path::root(EndpointSlice::ADDRESS_TYPE),
-        &mut errors,
-    );
+    if new.address_type() != old.address_type() {
+        let path = Path::root(EndpointSlice::ADDRESS_TYPE);
+        errors.push(FieldError::invalid_named(path, &new.address_type().into(), "field is immutable"));
+    }
     errors
 }
 

@@ -18,10 +18,10 @@ pub fn validate(object: &FlowSchema) -> Errors {
         let path = list.index(i);
         let field_path = path.child(FlowSchemaCondition::TYPE);
         if !seen.insert(kind) {
-            errors.push(FieldError::duplicate(field_path, &condition[FlowSchemaCondition::TYPE]));
+            errors.push(FieldError::duplicate(field_path, &kind.into()));
         }
         if kind.is_empty() {
-            errors.push(FieldError::required(field_path, "must not be empty"));
+            errors.push(FieldError::required(field_path, ""));
         }
     }
     errors

@@ -26,6 +26,7 @@ pub const HOOKS: Hooks<FlowSchema> = Hooks {
     }),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate],
+    status_passes: &[],
     ..Hooks::NONE
 };
 
@@ -66,7 +67,7 @@ fn default(schema: &mut FlowSchema) {
 
 fn prepare_update(new: &mut FlowSchema, old: &FlowSchema, context: &Context) {
     if context.subresource == "status" {
-        crate::metadata::reset_for_status(new, old);
+        new.metadata_mut().copy_from(old);
     }
 }
 
@@ -93,7 +94,7 @@ fn validate(schema: &FlowSchema) -> Errors {
     }
     let method = spec.distinguisher_method();
     if method.is_object() && !matches!(method.r#type(), "ByNamespace" | "ByUser") {
-        let rendered = format!("{{\"Type\":{}}}", method[FlowDistinguisherMethod::TYPE]);
+        let rendered = crate::internal::render("FlowDistinguisherMethod", method);
         let supported = ["ByNamespace", "ByUser"];
         errors.push(FieldError::not_supported_rendered(path.child("distinguisherMethod.type"), &rendered, &supported));
     }

@@ -24,6 +24,7 @@ pub const HOOKS: Hooks<PriorityLevelConfiguration> = Hooks {
     }),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate],
+    status_passes: &[],
     ..Hooks::NONE
 };
 
@@ -84,7 +85,7 @@ fn default(level: &mut PriorityLevelConfiguration) {
 
 fn prepare_update(new: &mut PriorityLevelConfiguration, old: &PriorityLevelConfiguration, context: &Context) {
     if context.subresource == "status" {
-        crate::metadata::reset_for_status(new, old);
+        new.metadata_mut().copy_from(old);
     }
 }
 

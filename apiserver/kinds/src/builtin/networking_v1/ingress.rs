@@ -91,7 +91,7 @@ fn warnings(ingress: &Ingress, old: Option<&Ingress>) -> Vec<String> {
 /// Upstream: `ValidateIngressCreate`.
 fn validate_create(ingress: &Ingress, features: Features) -> Errors {
     let mut errors = Errors::new();
-    validate(ingress, service_name_format(Ingress::of(&Value::Null), features), &mut errors);
+    validate(ingress, Ingress::of(&Value::Null), features, &mut errors);
     let annotated = ingress.metadata().annotations().get(CLASS_ANNOTATION);
     if let (Some(annotated), Some(named)) = (annotated, ingress.spec().ingress_class_name())
         && annotated != named
@@ -109,7 +109,7 @@ fn validate_update(new: &Ingress, old: &Ingress, context: &Context) -> Errors {
         validate_ingress_status(new, old, context.features, &mut errors);
         return errors;
     }
-    validate(new, service_name_format(old, context.features), &mut errors);
+    validate(new, old, context.features, &mut errors);
     errors
 }
 
@@ -126,14 +126,17 @@ fn service_name_format(old: &Ingress, features: Features) -> NameFormat {
     if is_relaxed { names::validate_dns1123_label } else { names::validate_dns1035_label }
 }
 
-/// Upstream: `ValidateIngressSpec`.
-fn validate(ingress: &Ingress, service_name: NameFormat, errors: &mut Errors) {
+/// Secret names and the paths of wildcard hosts were once unchecked, and stay so if `old` has invalid ones. Upstream:
+/// `ValidateIngressSpec`.
+fn validate(ingress: &Ingress, old: &Ingress, features: Features, errors: &mut Errors) {
+    let service_name = service_name_format(old, features);
+    let skips_wildcard_rules = old.spec().rules().iter().any(is_invalid_wildcard_rule);
     let spec = ingress.spec();
     let path = Path::SPEC;
     let default = spec.default_backend();
     if spec.rules().is_empty() && !default.is_object() {
         let detail = "either `defaultBackend` or `rules` must be specified";
-        errors.push(FieldError::invalid(path, spec.rules().raw(), detail));
+        errors.push(FieldError::invalid(path, spec.as_sent(IngressSpec::RULES), detail));
     }
     if default.is_object() {
         validate_backend(default, service_name, &path.child(IngressSpec::DEFAULT_BACKEND), errors);
@@ -149,34 +152,52 @@ fn validate(ingress: &Ingress, service_name: NameFormat, errors: &mut Errors) {
             }
             validate_host(host, path.child(IngressRule::HOST), errors);
         }
-        let paths = path.child("http.paths");
-        let list = rule.http().paths();
-        if rule.http().is_object() && list.is_empty() {
-            errors.push(FieldError::required(paths, ""));
-        }
-        for (j, http_path) in list.iter().enumerate() {
-            validate_http_path(http_path, service_name, &paths.index(j), errors);
+        if !(skips_wildcard_rules && host.contains('*')) {
+            validate_http_paths(rule, service_name, &path, errors);
         }
     }
-    let list = path.child(IngressSpec::TLS);
-    for (i, tls) in spec.tls().iter().enumerate() {
+    validate_tls(spec.tls(), old.spec().tls(), &path.child(IngressSpec::TLS), errors);
+    if let Some(class) = spec.ingress_class_name() {
+        let messages = names::validate_dns1123_subdomain(class);
+        invalid_each(path.child(IngressSpec::INGRESS_CLASS_NAME), class, messages, errors);
+    }
+}
+
+/// Upstream: `allowInvalidWildcardHostRule`.
+fn is_invalid_wildcard_rule(rule: &IngressRule) -> bool {
+    let mut errors = Errors::new();
+    if rule.host().contains('*') {
+        validate_http_paths(rule, names::validate_dns1035_label, &Path::SPEC, &mut errors);
+    }
+    !errors.is_empty()
+}
+
+/// Upstream: `validateIngressRuleValue`.
+fn validate_http_paths(rule: &IngressRule, service_name: NameFormat, path: &Path, errors: &mut Errors) {
+    let (paths, list) = (rule.http().paths(), path.child("http.paths"));
+    if rule.http().is_object() && paths.is_empty() {
+        errors.push(FieldError::required(list, ""));
+    }
+    for (i, http_path) in paths.iter().enumerate() {
+        validate_http_path(http_path, service_name, &list.index(i), errors);
+    }
+}
+
+/// Upstream: `validateIngressTLS`.
+fn validate_tls(entries: Items<&IngressTLS>, old: Items<&IngressTLS>, list: &Path, errors: &mut Errors) {
+    let messages = |tls: &IngressTLS| match tls.secret_name() {
+        "" => Vec::new(),
+        name => names::validate_dns1123_subdomain(name),
+    };
+    let checks_secrets = old.iter().all(|tls| messages(tls).is_empty());
+    for (i, tls) in entries.iter().enumerate() {
         let path = list.index(i);
         for (j, host) in tls.hosts().iter().enumerate() {
             validate_host(host, path.child(IngressTLS::HOSTS).index(j), errors);
         }
-        let secret = tls.secret_name();
-        if !secret.is_empty() {
-            invalid_each(
-                path.child(IngressTLS::SECRET_NAME),
-                secret,
-                names::validate_dns1123_subdomain(secret),
-                errors,
-            );
+        if checks_secrets {
+            invalid_each(path.child(IngressTLS::SECRET_NAME), tls.secret_name(), messages(tls), errors);
         }
-    }
-    if let Some(class) = spec.ingress_class_name() {
-        let messages = names::validate_dns1123_subdomain(class);
-        invalid_each(path.child(IngressSpec::INGRESS_CLASS_NAME), class, messages, errors);
     }
 }
 

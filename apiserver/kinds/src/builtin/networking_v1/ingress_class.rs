@@ -12,7 +12,7 @@ use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME, TablePrinter};
-use crate::validators::{invalid_each, optional_one_of, validate_domain_prefixed_path};
+use crate::validators::{invalid_each, plain_one_of, validate_domain_prefixed_path};
 
 pub const HOOKS: Hooks<IngressClass> = Hooks {
     default: Some(default),
@@ -93,7 +93,7 @@ fn validate_parameters(reference: &IngressClassParametersReference, path: &Path,
         return;
     }
     super::ingress::validate_typed_reference(TypedLocalObjectReference::of(reference), path, errors);
-    optional_one_of(reference, IngressClassParametersReference::SCOPE, &["Cluster", "Namespace"], path, errors);
+    plain_one_of(reference, IngressClassParametersReference::SCOPE, &["Cluster", "Namespace"], path, errors);
     match (reference.scope(), reference.namespace()) {
         (Some("Namespace"), None) => {
             let detail = "`parameters.scope` is set to 'Namespace'";
@@ -119,11 +119,7 @@ fn validate_parameters(reference: &IngressClassParametersReference, path: &Path,
 fn validate_update(new: &IngressClass, old: &IngressClass) -> Errors {
     let mut errors = Errors::new();
     if new.spec().controller() != old.spec().controller() {
-        errors.push(FieldError::invalid(
-            "spec.controller",
-            &new.spec()[IngressClassSpec::CONTROLLER],
-            "field is immutable",
-        ));
+        errors.push(FieldError::invalid("spec.controller", &new.spec().controller().into(), "field is immutable"));
     }
     errors
 }

@@ -1,6 +1,5 @@
 //! Validation and table printer for IPAddress.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::networking_v1::{IPAddress, ParentReference};
 
 use crate::field::{Errors, FieldError};
@@ -17,6 +16,7 @@ pub const HOOKS: Hooks<IPAddress> = Hooks {
     table: Some(TABLE),
     // An IPAddress is named by the address.
     validate_name: |name, _| kuorum_schema::names::validate_ip_canonical(name),
+    generates_name_suffix: false,
     ..Hooks::NONE
 };
 
@@ -76,13 +76,7 @@ fn validate_update(new: &IPAddress, old: &IPAddress) -> Errors {
     let mut errors = Errors::new();
     let reference = new.spec().parent_ref();
     if !crate::equality::equal(new.spec(), old.spec()) {
-        let rendered = format!(
-            "{{\"Group\":{},\"Resource\":{},\"Namespace\":{},\"Name\":{}}}",
-            Value::from(reference.group()),
-            Value::from(reference.resource()),
-            Value::from(reference.namespace()),
-            Value::from(reference.name()),
-        );
+        let rendered = crate::internal::render("ParentReference", reference);
         errors.push(FieldError::invalid_rendered("spec.parentRef", &rendered, "field is immutable"));
     }
     errors

@@ -8,12 +8,14 @@ use kuorum_schema::api::networking_v1::{
     IPBlock, NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
     NetworkPolicySpec,
 };
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::names::cidr_warnings;
 use kuorum_schema::names::ip::{mask, parse_cidr_sloppy};
 use kuorum_schema::value::Name;
 use kuorum_schema::{Value, json};
 
+use crate::equality::identical_field;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
 use crate::label_selector;
@@ -23,10 +25,12 @@ use crate::validators::{one_of, validate_legacy_cidr, validate_port, validate_po
 
 pub const HOOKS: Hooks<NetworkPolicy> = Hooks {
     default: Some(default),
+    desired_state_changed: Some(|new, old| !identical_field(new, old, NetworkPolicy::SPEC)),
     validate_create: Some(|policy, context| validate(policy, NetworkPolicy::of(&Value::Null), context.features)),
     validate_update: Some(|new, old, context| validate(new, old, context.features)),
     warnings: Some(|policy, _| warnings(policy)),
     table: Some(TABLE),
+    validates_twice_until: Some(Change::MORE_SINGLE_UPDATE_VALIDATION),
     ..Hooks::NONE
 };
 
@@ -91,7 +95,13 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> 
             validate_legacy_cidr(path, cidr, features, errors);
         }
     };
-    label_selector::validate(spec.pod_selector(), &path.child(NetworkPolicySpec::POD_SELECTOR), &mut errors);
+    let any_value = label_selector::has_invalid_value(old.spec().pod_selector());
+    label_selector::validate_with(
+        spec.pod_selector(),
+        any_value,
+        &path.child(NetworkPolicySpec::POD_SELECTOR),
+        &mut errors,
+    );
     for (direction, peers) in DIRECTIONS {
         let list = path.child(direction);
         for (i, rule) in Items::<&NetworkPolicyIngressRule>::of(&spec[direction]).iter().enumerate() {
@@ -102,7 +112,7 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> 
             }
             let list = path.child(peers);
             for (j, entry) in Items::<&NetworkPolicyPeer>::of(&rule[peers]).iter().enumerate() {
-                validate_peer(entry, &validate_cidr, &list.index(j), &mut errors);
+                validate_peer(entry, any_value, &validate_cidr, &list.index(j), &mut errors);
             }
         }
     }
@@ -158,12 +168,12 @@ fn validate_policy_port(entry: &NetworkPolicyPort, path: &Path, errors: &mut Err
 type CidrRule<'a> = &'a dyn Fn(Path, &str, &mut Errors);
 
 /// Upstream: `ValidateNetworkPolicyPeer`.
-fn validate_peer(peer: &NetworkPolicyPeer, validate_cidr: CidrRule, path: &Path, errors: &mut Errors) {
+fn validate_peer(peer: &NetworkPolicyPeer, any_value: bool, validate_cidr: CidrRule, path: &Path, errors: &mut Errors) {
     let mut count = 0;
     for (key, selector) in [("podSelector", peer.pod_selector()), ("namespaceSelector", peer.namespace_selector())] {
         if selector.is_object() {
             count += 1;
-            label_selector::validate(selector, &path.child(key), errors);
+            label_selector::validate_with(selector, any_value, &path.child(key), errors);
         }
     }
     let block = peer.ip_block();

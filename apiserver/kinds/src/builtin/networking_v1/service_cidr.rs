@@ -1,8 +1,10 @@
 //! Validation and table printer for ServiceCIDR.
 
-use kuorum_schema::api::networking_v1::ServiceCIDR;
+use kuorum_schema::api::networking_v1::{ServiceCIDR, ServiceCIDRSpec};
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 
+use crate::descriptor::ResourceDescriptor;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::path::Path;
@@ -16,6 +18,13 @@ pub const HOOKS: Hooks<ServiceCIDR> = Hooks {
     table: Some(TABLE),
     ..Hooks::NONE
 };
+
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if !features.enabled(Gate::ServiceCIDRStatusFieldWiping) {
+        descriptor.hooks.keeps_status = true;
+        descriptor.hooks.updates_status = true;
+    }
+}
 
 const TABLE: TablePrinter<ServiceCIDR> = TablePrinter::new(
     &[NAME, table::field("CIDRs", "string", "io.k8s.api.networking.v1.ServiceCIDRSpec", "cidrs"), AGE],
@@ -42,7 +51,7 @@ fn validate(cidr: &ServiceCIDR) -> Errors {
         return errors;
     }
     if list.len() > 2 {
-        let rendered = format!("{{\"CIDRs\":{all}}}");
+        let rendered = crate::internal::render("ServiceCIDRSpec", cidr.spec());
         errors.push(FieldError::invalid_rendered(path, &rendered, "may only hold up to 2 values"));
         return errors;
     }
@@ -50,7 +59,7 @@ fn validate(cidr: &ServiceCIDR) -> Errors {
         invalid_each(path.index(i), text, names::validate_cidr_canonical(text), &mut errors);
     }
     // An invalid CIDR has no family.
-    let is_v6 = |i| list.get(i).filter(|text| names::validate_cidr(text).is_empty()).map(|text| text.contains(':'));
+    let is_v6 = |i| list.get(i).and_then(names::ip::is_ipv6_cidr);
     if is_v6(0).is_some() && is_v6(0) == is_v6(1) {
         let detail = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
         errors.push(FieldError::invalid(path, all, detail));
@@ -68,7 +77,7 @@ fn validate_update(new: &ServiceCIDR, old: &ServiceCIDR, context: &Context) -> E
     let path = Path::new("spec.cidrs");
     let grows = before.len() == 1 && after.len() == 2;
     if after.len() != before.len() && !grows {
-        errors.push(FieldError::invalid(path, new.spec().cidrs().raw(), "field is immutable"));
+        errors.push(FieldError::invalid(path, new.spec().as_sent(ServiceCIDRSpec::CIDRS), "field is immutable"));
         return errors;
     }
     for (i, (new, old)) in after.iter().zip(before).enumerate() {

@@ -1,4 +1,4 @@
-//! Defaulting, validation, warnings and table printer for RuntimeClass.
+//! Validation, warnings and table printer for RuntimeClass.
 
 use std::collections::HashSet;
 
@@ -9,11 +9,9 @@ use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::node_labels;
 use crate::path::Path;
-use crate::pod_template::resources;
 use crate::table::{self, AGE, NAME, TablePrinter};
 
 pub const HOOKS: Hooks<RuntimeClass> = Hooks {
-    default: Some(default),
     validate_create: Some(|class, _| validate(class)),
     warnings: Some(|class, _| warnings(class)),
     validate_update: Some(|new, old, _| validate_update(new, old)),
@@ -28,12 +26,6 @@ const TABLE: TablePrinter<RuntimeClass> = TablePrinter::new(
     &[NAME, table::column("Handler", "string", ""), AGE],
     |class, now| vec![table::name(class), class.handler().into(), table::age(class, now)],
 );
-
-fn default(class: &mut RuntimeClass) {
-    if let Some(overhead) = class.overhead_mut().existing() {
-        resources::round_up(overhead.pod_fixed_mut().raw());
-    }
-}
 
 /// Warns about deprecated node labels. Upstream: `GetWarningsForRuntimeClass`.
 fn warnings(class: &RuntimeClass) -> Vec<String> {
@@ -80,7 +72,7 @@ fn validate_update(new: &RuntimeClass, old: &RuntimeClass) -> Errors {
     if new.handler() != old.handler() {
         errors.push(FieldError::invalid(
             Path::root(RuntimeClass::HANDLER),
-            &new[RuntimeClass::HANDLER],
+            &new.handler().into(),
             "field is immutable",
         ));
     }

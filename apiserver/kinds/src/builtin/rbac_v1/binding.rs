@@ -2,6 +2,7 @@
 
 use kuorum_schema::Value;
 use kuorum_schema::api::rbac_v1::RoleBinding;
+use kuorum_schema::changes::Change;
 
 use super::validate;
 use crate::field::Errors;
@@ -23,6 +24,7 @@ pub const CLUSTER: Hooks<RoleBinding> = Hooks {
     table: Some(CLUSTER_TABLE),
     validate_name: super::role::validate_name,
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
+    validates_twice_until: Some(Change::SINGLE_UPDATE_VALIDATION),
     ..Hooks::NONE
 };
 

@@ -1,6 +1,7 @@
 //! Hooks for Role and ClusterRole.
 
 use kuorum_schema::api::rbac_v1::ClusterRole;
+use kuorum_schema::changes::Change;
 
 use super::validate;
 use crate::field::Errors;
@@ -11,12 +12,14 @@ pub const ROLE: Hooks<ClusterRole> = Hooks {
     validate_create: Some(|role, _| validate_role(role)),
     validate_name,
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
+    validates_twice_until: Some(Change::SINGLE_UPDATE_VALIDATION),
     ..Hooks::NONE
 };
 pub const CLUSTER: Hooks<ClusterRole> = Hooks {
     validate_create: Some(|role, _| validate_cluster_role(role)),
     validate_name,
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
+    validates_twice_until: Some(Change::SINGLE_UPDATE_VALIDATION),
     ..Hooks::NONE
 };
 

@@ -8,7 +8,7 @@ use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::label_selector;
 use crate::path::Path;
-use crate::validators::{invalid_each, one_of};
+use crate::validators::{invalid_each, plain_one_of};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
@@ -72,8 +72,8 @@ pub fn validate_aggregation_rule(role: &ClusterRole, errors: &mut Errors) {
 pub fn validate_binding(binding: &RoleBinding, kinds: &[&str], errors: &mut Errors) {
     let reference = binding.role_ref();
     let path = Path::root(RoleBinding::ROLE_REF);
-    one_of(reference, RoleRef::API_GROUP, &[GROUP], &path, errors);
-    one_of(reference, RoleRef::KIND, kinds, &path, errors);
+    plain_one_of(reference, RoleRef::API_GROUP, &[GROUP], &path, errors);
+    plain_one_of(reference, RoleRef::KIND, kinds, &path, errors);
     let name = reference.name();
     if name.is_empty() {
         errors.push(FieldError::required(path.child(RoleRef::NAME), ""));
@@ -102,22 +102,13 @@ fn validate_subject(subject: &Subject, namespaced: bool, path: &Path, errors: &m
                     errors,
                 );
             }
-            if !subject.api_group().is_empty() {
-                errors.push(FieldError::not_supported(
-                    path.child(Subject::API_GROUP),
-                    &subject.api_group().into(),
-                    &[""],
-                ));
-            }
+            plain_one_of(subject, Subject::API_GROUP, &[""], path, errors);
             if !namespaced && subject.namespace().is_empty() {
                 errors.push(FieldError::required(path.child(Subject::NAMESPACE), ""));
             }
         }
-        "User" | "Group" => one_of(subject, Subject::API_GROUP, &[GROUP], path, errors),
-        other => {
-            let supported = ["ServiceAccount", "User", "Group"];
-            errors.push(FieldError::not_supported(path.child(Subject::KIND), &other.into(), &supported));
-        }
+        "User" | "Group" => plain_one_of(subject, Subject::API_GROUP, &[GROUP], path, errors),
+        _ => plain_one_of(subject, Subject::KIND, &["ServiceAccount", "User", "Group"], path, errors),
     }
 }
 
@@ -125,12 +116,7 @@ fn validate_subject(subject: &Subject, namespaced: bool, path: &Path, errors: &m
 pub fn validate_role_ref_unchanged(new: &RoleBinding, old: &RoleBinding, errors: &mut Errors) {
     let (after, before) = (new.role_ref(), old.role_ref());
     if !equal(after, before) {
-        let rendered = format!(
-            "{{\"APIGroup\":{},\"Kind\":{},\"Name\":{}}}",
-            after[RoleRef::API_GROUP],
-            after[RoleRef::KIND],
-            after[RoleRef::NAME]
-        );
+        let rendered = crate::internal::render("RoleRef", after);
         errors.push(FieldError::invalid_rendered(
             Path::root(RoleBinding::ROLE_REF),
             &rendered,

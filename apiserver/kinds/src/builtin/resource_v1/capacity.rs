@@ -114,13 +114,16 @@ fn validate_range(
         errors.push(FieldError::required(path.child(Range::MIN), "required when validRange is defined"));
         return;
     };
+    let default_path = |bound: Name| {
+        path.child(if features.has(Change::STRICT_DEVICE_VALIDATION) { CapacityRequestPolicy::DEFAULT } else { bound })
+    };
     let over = |bound_name: &str| format!("{bound_name} is larger than capacity value: {capacity_value}");
     if min > *capacity_value {
         errors.push(invalid(path.child(Range::MIN), &min, &over("min")));
     }
     if *default < min {
         let detail = format!("default is less than min: {min}");
-        errors.push(invalid(path.child(CapacityRequestPolicy::DEFAULT), default, &detail));
+        errors.push(invalid(default_path(Range::MIN), default, &detail));
     }
     let max = bound(Range::MAX);
     if let Some(max) = &max {
@@ -133,15 +136,18 @@ fn validate_range(
         }
         if default > max {
             let detail = format!("default is more than max: {max}");
-            errors.push(invalid(path.child(CapacityRequestPolicy::DEFAULT), default, &detail));
+            errors.push(invalid(default_path(Range::MAX), default, &detail));
         }
     }
     let step = bound(Range::STEP);
     let named = [("default", Some(*default)), ("min", Some(min)), ("max", max), ("step", step)];
     let Some(scale) = step_scale(&named, features, path, errors) else { return };
-    if let Some(step) = step {
-        validate_step(&step, &min, [Some(*default), max], scale, capacity_value, &path.child(Range::STEP), errors);
+    let (Some(step), path) = (step, path.child(Range::STEP)) else { return };
+    // Earlier releases accept a negative step, and divide by a zero one.
+    if step.is_zero() || (step.sign() < 0 && features.has(Change::BOUNDED_CAPACITY_RANGES)) {
+        return errors.push(invalid(path, &step, "must be greater than zero"));
     }
+    validate_step(&step, &min, [Some(*default), max], scale, capacity_value, &path, errors);
 }
 
 fn is_fractional(candidate: &Quantity) -> bool {
@@ -186,20 +192,15 @@ fn validate_step(
     path: &Path,
     errors: &mut Errors,
 ) {
-    if step.sign() <= 0 {
-        errors.push(invalid(*path, step, "must be greater than zero"));
-        return;
-    }
-    let from_units = if scale == 0 { Quantity::from_i64 } else { Quantity::from_millis };
-    let next = from_units(min.scaled_value(scale).saturating_add(step.scaled_value(scale)), min.format());
+    let next = *min + *step;
     if next > *capacity_value {
         let detail = format!("one step {next} is larger than capacity value: {capacity_value}");
         errors.push(invalid(*path, step, &detail));
     }
     let units = |value: &Quantity| i128::from(value.scaled_value(scale));
     for candidate in candidates.iter().flatten() {
-        // A positive step below one unit is treated as one.
-        if (units(candidate) - units(min)) % units(step).max(1) != 0 {
+        // Units are rounded away from zero, so the step has at least one.
+        if (units(candidate) - units(min)) % units(step).abs().max(1) != 0 {
             let detail = format!("value is not a multiple of a given step ({step}) from ({min})");
             errors.push(invalid(*path, candidate, &detail));
         }

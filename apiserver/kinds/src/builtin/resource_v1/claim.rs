@@ -4,8 +4,11 @@ use kuorum_schema::api::Struct;
 use kuorum_schema::api::resource_v1::{
     DeviceRequest, ExactDeviceRequest, ResourceClaim, ResourceClaimSpec, ResourceClaimTemplate,
 };
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 
 use super::{claim_status, validate};
+use crate::descriptor::ResourceDescriptor;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
@@ -15,6 +18,7 @@ use crate::table::{self, AGE, NAME, TablePrinter};
 
 pub const CLAIM: Hooks<ResourceClaim> = Hooks {
     default: Some(default_claim),
+    default_status: Some(default_status),
     namespace_label: Some(ADMIN_ACCESS),
     validate_first: Some(|new, old, context| match old {
         None => validate_admin_access(new.spec(), context),
@@ -45,6 +49,13 @@ pub const TEMPLATE: Hooks<ResourceClaimTemplate> = Hooks {
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
     ..Hooks::NONE
 };
+
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if !features.has(Change::SINGLE_UPDATE_VALIDATION) {
+        descriptor.hooks.update_passes =
+            &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate, Pass::ObjectUpdate, Pass::ObjectCreate];
+    }
+}
 
 /// The namespace label that permits admin access to devices that are already in use.
 const ADMIN_ACCESS: &str = "resource.kubernetes.io/admin-access";
@@ -95,6 +106,14 @@ fn default_claim(claim: &mut ResourceClaim) {
     }
 }
 
+fn default_status(claim: &mut ResourceClaim) {
+    let allocation = claim.status_mut().existing().and_then(|status| status.allocation_mut().existing());
+    let Some(devices) = allocation.and_then(|allocation| allocation.devices_mut().existing()) else { return };
+    for toleration in devices.results_mut().items().flat_map(|result| result.tolerations_mut().items()) {
+        toleration.operator_mut().set_default("Equal");
+    }
+}
+
 fn default_template(template: &mut ResourceClaimTemplate) {
     if let Some(spec) = template.spec_mut().existing().and_then(|spec| spec.spec_mut().existing()) {
         default_claim_spec(spec);
@@ -141,7 +160,7 @@ fn validate_spec_unchanged<T: Struct>(kind: &'static str, spec: &T, old: &T) -> 
     if equal(spec, old) {
         return Errors::new();
     }
-    FieldError::invalid_rendered("spec", &crate::internal::render(kind, spec), "field is immutable").into()
+    FieldError::invalid_rendered("spec", &crate::internal::render_struct(kind, spec), "field is immutable").into()
 }
 
 fn prepare_update(new: &mut ResourceClaim, old: &ResourceClaim, context: &Context) {

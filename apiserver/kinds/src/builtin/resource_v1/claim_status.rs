@@ -9,10 +9,12 @@ use kuorum_schema::api::resource_v1::{
     DeviceRequestAllocationResult, NetworkDeviceData, ResourceClaim, ResourceClaimConsumerReference as Consumer,
     ResourceClaimStatus,
 };
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::names;
 
 use super::claim::admin_access_error;
-use super::names::{validate_driver_name, validate_pool_name};
+use super::names::{validate_driver_name, validate_pool_name, validate_uid};
 use super::validate::{
     has_request, validate_configuration, validate_list, validate_raw_extension, validate_request_ref,
     validate_request_refs, validate_set, validate_tolerations,
@@ -69,7 +71,13 @@ pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> 
         }
     } else if allocation.is_object() {
         let requests = new.spec().devices().requests();
-        self::validate_allocation(allocation, &|name: &str| has_request(requests, name), &field_path, &mut errors);
+        self::validate_allocation(
+            allocation,
+            &|name: &str| has_request(requests, name),
+            context.features,
+            &field_path,
+            &mut errors,
+        );
     }
     errors
 }
@@ -110,6 +118,7 @@ pub fn drop_deallocated_devices(new: &mut ResourceClaim, old: &ResourceClaim) {
 fn validate_allocation(
     allocation: &AllocationResult,
     request_exists: &dyn Fn(&str) -> bool,
+    features: Features,
     path: &Path,
     errors: &mut Errors,
 ) {
@@ -125,7 +134,9 @@ fn validate_allocation(
         let device = AllocatedDeviceStatus::of(result);
         validate_device_name(device, path, errors);
         validate_binding_conditions(Device::of(result), path, errors);
-        validate_tolerations(result.tolerations(), path, errors);
+        if features.has(Change::STRICT_DEVICE_VALIDATION) {
+            validate_tolerations(result.tolerations(), features, path, errors);
+        }
         validate_share_id(device, path, errors);
     });
     let (configurations, list) = (devices.config(), field_path.child(DeviceAllocationResult::CONFIG));
@@ -154,16 +165,8 @@ fn validate_device_name(device: &AllocatedDeviceStatus, path: &Path, errors: &mu
 
 /// Validates the `shareID` of a device with multiple allocations.
 fn validate_share_id(device: &AllocatedDeviceStatus, path: &Path, errors: &mut Errors) {
-    let Some(id) = device.share_id() else { return };
-    let dashes = [8, 13, 18, 23];
-    let normal = id.len() == 36
-        && id.bytes().enumerate().all(|(i, b)| match b {
-            b'-' => dashes.contains(&i),
-            _ => !dashes.contains(&i) && (b.is_ascii_digit() || (b'a'..=b'f').contains(&b)),
-        });
-    if !normal {
-        let detail = "uid must be in RFC 4122 normalized form, `xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx` with lowercase hexadecimal characters";
-        errors.push(FieldError::invalid(path.child(AllocatedDeviceStatus::SHARE_ID), &id.into(), detail));
+    if let Some(id) = device.share_id() {
+        validate_uid(id, path.child(AllocatedDeviceStatus::SHARE_ID), errors);
     }
 }
 
@@ -177,14 +180,17 @@ fn validate_device_statuses(
 ) {
     let results = allocation.devices().results().iter();
     let allocated: HashSet<[&str; 4]> = results.map(|result| device_id(AllocatedDeviceStatus::of(result))).collect();
-    // kube-apiserver's type for these names serializes as empty objects.
-    let rendered = r#"{"Driver":{},"Pool":{},"Device":{},"ShareID":{}}"#;
+    let render = |device: &AllocatedDeviceStatus| crate::internal::render("SharedDeviceID", device);
     for (i, device) in devices.iter().enumerate() {
         let path = path.index(i);
         validate_device_name(device, &path, errors);
         validate_share_id(device, &path, errors);
         if !allocated.contains(&device_id(device)) {
-            errors.push(FieldError::invalid_rendered(path, rendered, "must be an allocated device in the claim"));
+            errors.push(FieldError::invalid_rendered(
+                path,
+                &render(device),
+                "must be an allocated device in the claim",
+            ));
         }
         let (conditions, field_path) = (device.conditions(), path.child(AllocatedDeviceStatus::CONDITIONS));
         if conditions.len() > CONDITIONS_MAX {
@@ -199,7 +205,7 @@ fn validate_device_statuses(
     let mut seen: HashSet<[&str; 4]> = HashSet::new();
     for (i, device) in devices.iter().enumerate() {
         if !seen.insert(device_id(device)) {
-            errors.push(FieldError::duplicate_rendered(path.index(i), rendered));
+            errors.push(FieldError::duplicate_rendered(path.index(i), &render(device)));
         }
     }
 }
@@ -250,7 +256,7 @@ pub fn validate_binding_conditions(device: &Device, path: &Path, errors: &mut Er
         let lists = [binding, failures];
         if lists[missing].is_empty() && !lists[other].is_empty() {
             let detail = format!("{} are required to use {}", LISTS[missing], LISTS[other]);
-            errors.push(FieldError::invalid(path.child(LISTS[missing]), &Value::Null, &detail));
+            errors.push(FieldError::invalid(path.child(LISTS[missing]), device.as_sent(LISTS[missing]), &detail));
         }
     }
 }

@@ -1,10 +1,13 @@
 //! Validation of a ResourceSlice's devices and shared counters.
 
+use std::borrow::Cow;
+
 use kuorum_schema::Value;
 use kuorum_schema::api::resource_v1::{
     Counter, CounterSet, Device, DeviceAttribute, DeviceCounterConsumption, DeviceTaint, ResourceSliceSpec,
 };
-use kuorum_schema::api::{Entries, Items};
+use kuorum_schema::api::{Entries, FromValue, Items};
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::names::{validate_dns1123_label, validate_dns1123_subdomain, validate_label_value};
 use kuorum_schema::value::Name;
@@ -22,6 +25,9 @@ const DEVICES_MAX: usize = 128;
 /// The lower limit that applies if any device has taints or consumes counters.
 const ADVANCED_DEVICES_MAX: usize = 64;
 const PROPERTIES_MAX: usize = 32;
+const ATTRIBUTE_VALUES_MAX: usize = 48;
+/// The length of a domain, a slash and an identifier.
+const KEY_BYTES_MAX: usize = 63 + 1 + 32;
 const VALUE_BYTES_MAX: usize = 64;
 const TAINTS_MAX: usize = 16;
 const COUNTER_SETS_MAX: usize = 8;
@@ -63,17 +69,17 @@ fn validate_device(
         let detail = format!("the total number of attributes and capacities must not exceed {PROPERTIES_MAX}");
         errors.push(FieldError::invalid(path, &count.into(), &detail));
     }
-    let field_path = path.child(Device::ATTRIBUTES);
-    for (key, value) in device.attributes().iter() {
-        names::validate_qualified_name(key, &field_path, errors);
-        validate_attribute(value, &field_path.key(key), errors);
+    let count = device.attributes().len();
+    if count > ATTRIBUTE_VALUES_MAX && features.has(Change::DEVICE_MAP_VALIDATION) {
+        let detail = format!("the total number of attribute values must not exceed {ATTRIBUTE_VALUES_MAX}");
+        errors.push(FieldError::invalid(path, &count.into(), &detail));
     }
+    validate_properties(device.attributes(), features, &path.child(Device::ATTRIBUTES), errors, validate_attribute);
     if is_changed(Device::CAPACITY) || is_changed(Device::ALLOW_MULTIPLE_ALLOCATIONS) {
-        let (shared, field_path) = (device.allow_multiple_allocations() == Some(true), path.child(Device::CAPACITY));
-        for (key, value) in device.capacity().iter() {
-            names::validate_qualified_name(key, &field_path, errors);
-            capacity::validate(value, shared, features, &field_path.key(key), errors);
-        }
+        let (shared, map) = (device.allow_multiple_allocations() == Some(true), path.child(Device::CAPACITY));
+        validate_properties(device.capacity(), features, &map, errors, |value, path, errors| {
+            capacity::validate(value, shared, features, path, errors);
+        });
     }
     if is_changed(Device::TAINTS) {
         validate_list(device.taints(), TAINTS_MAX, &path.child(Device::TAINTS), errors, |taint, path, errors| {
@@ -87,6 +93,33 @@ fn validate_device(
     });
     validate_node_selection(device, per_device_nodes, path, errors);
     validate_binding_conditions(device, path, errors);
+}
+
+/// Validates the names of attributes or capacities, and applies `rule` to their values. Upstream: `validateMap`.
+fn validate_properties<'a, T: FromValue<'a>>(
+    properties: Entries<'a, T>,
+    features: Features,
+    path: &Path,
+    errors: &mut Errors,
+    rule: impl Fn(T, &Path, &mut Errors),
+) {
+    for (key, value) in properties.iter() {
+        let short_key = shorten(key);
+        let entry = path.key(&short_key);
+        let key_path = if features.has(Change::DEVICE_MAP_VALIDATION) { path } else { &entry };
+        names::validate_qualified_name(key, features, key_path, errors);
+        rule(value, &entry, errors);
+    }
+}
+
+/// Replaces the middle of an overlong key with dots. Upstream: `truncateIfTooLong`.
+fn shorten(key: &str) -> Cow<'_, str> {
+    if key.len() <= KEY_BYTES_MAX {
+        return key.into();
+    }
+    let (bytes, kept) = (key.as_bytes(), KEY_BYTES_MAX - "...".len());
+    let [head, tail] = [&bytes[..kept.div_ceil(2)], &bytes[key.len() - kept / 2..]].map(String::from_utf8_lossy);
+    format!("{head}...{tail}").into()
 }
 
 /// Upstream: `validateDeviceAttribute`.

@@ -1,6 +1,9 @@
-//! Validation of driver, pool, attribute and capacity names.
+//! Validation of driver, pool, attribute and capacity names, and of share IDs.
 
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::names;
+use kuorum_schema::patch::gofmt::quote;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
@@ -10,13 +13,15 @@ const IDENTIFIER_BYTES_MAX: usize = 32;
 const POOL_BYTES_MAX: usize = 253;
 
 /// Validates a name with an optional domain, which defaults to the driver's. Upstream: `validateQualifiedName`.
-pub fn validate_qualified_name(name: &str, path: &Path, errors: &mut Errors) {
+pub fn validate_qualified_name(name: &str, features: Features, path: &Path, errors: &mut Errors) {
     let Some((domain, rest)) = name.split_once('/') else {
         validate_c_identifier(name, path, errors);
         return;
     };
     if rest.contains('/') {
-        errors.push(FieldError::invalid(path, &name.into(), "must not contain more than one slash"));
+        if features.has(Change::STRICT_DEVICE_VALIDATION) {
+            errors.push(FieldError::invalid(path, &name.into(), "must not contain more than one slash"));
+        }
         return;
     }
     if domain.is_empty() {
@@ -32,8 +37,8 @@ pub fn validate_qualified_name(name: &str, path: &Path, errors: &mut Errors) {
 }
 
 /// Validates a name such as `dra.example.com/model`. Upstream: `validateFullyQualifiedName`.
-pub fn validate_fully_qualified_name(name: &str, path: &Path, errors: &mut Errors) {
-    validate_qualified_name(name, path, errors);
+pub fn validate_fully_qualified_name(name: &str, features: Features, path: &Path, errors: &mut Errors) {
+    validate_qualified_name(name, features, path, errors);
     if !name.contains('/') {
         let detail = "a fully qualified name must be a domain and a name separated by a slash";
         errors.push(FieldError::invalid(path, &name.into(), detail));
@@ -77,4 +82,32 @@ pub fn validate_pool_name(name: &str, path: &Path, errors: &mut Errors) {
             errors.push(FieldError::invalid(path, &part.into(), &msg));
         }
     }
+}
+
+/// Requires a UUID in its usual spelling. Upstream: `validateUID`.
+pub fn validate_uid(uid: &str, path: Path, errors: &mut Errors) {
+    const NOT_NORMALIZED: &str = "uid must be in RFC 4122 normalized form, `xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx` with \
+                                  lowercase hexadecimal characters";
+    if let Err(cause) = check_uuid(uid.as_bytes()) {
+        errors.push(FieldError::invalid(path, &uid.into(), &format!("error validating uid: {cause}")));
+    } else if uid.len() != 36 || uid.contains(char::is_uppercase) {
+        errors.push(FieldError::invalid(path, &uid.into(), NOT_NORMALIZED));
+    }
+}
+
+/// Accepts a UUID with or without dashes, in braces, or as a URN. Upstream: `uuid.Validate`.
+fn check_uuid(text: &[u8]) -> Result<(), String> {
+    let digits = match (text.len(), text) {
+        (32 | 36, _) => text,
+        (38, [b'{', inner @ .., b'}']) => inner,
+        (38, _) => return Err("invalid bracketed UUID format".to_owned()),
+        (45, _) if text[..9].eq_ignore_ascii_case(b"urn:uuid:") => &text[9..],
+        (45, _) => return Err(format!("invalid urn prefix: {}", quote(&String::from_utf8_lossy(&text[..9])))),
+        (length, _) => return Err(format!("invalid UUID length: {length}")),
+    };
+    let is_valid = digits.iter().enumerate().all(|(i, byte)| match (digits.len(), i) {
+        (36, 8 | 13 | 18 | 23) => *byte == b'-',
+        _ => byte.is_ascii_hexdigit(),
+    });
+    if is_valid { Ok(()) } else { Err("invalid UUID format".to_owned()) }
 }

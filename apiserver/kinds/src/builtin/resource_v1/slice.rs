@@ -2,8 +2,10 @@
 
 use kuorum_schema::api::core_v1::NodeSelector;
 use kuorum_schema::api::resource_v1::{ResourcePool, ResourceSlice, ResourceSliceSpec};
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::names::validate_dns1123_subdomain;
+use kuorum_schema::value::Name;
 
 use super::{devices, names};
 use crate::descriptor::SelectableField;
@@ -20,6 +22,7 @@ pub const HOOKS: Hooks<ResourceSlice> = Hooks {
     validate_update: Some(|new, old, context| validate(new, Some(old), context.features)),
     warnings: Some(|slice, _| warnings(slice)),
     table: Some(TABLE),
+    dropped_fields_bump_generation: true,
     ..Hooks::NONE
 };
 
@@ -93,20 +96,21 @@ fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Featur
         let detail = "must be greater than or equal to zero";
         errors.push(FieldError::invalid(field_path.child(ResourcePool::GENERATION), &pool.generation().into(), detail));
     }
-    if let Some(old) = old {
-        validate_immutable(
-            &pool[ResourcePool::NAME],
-            &old.spec().pool()[ResourcePool::NAME],
-            path.child("pool.name"),
-            &mut errors,
-        );
-        for key in [ResourceSliceSpec::DRIVER, ResourceSliceSpec::NODE_NAME] {
-            validate_immutable(&spec[key], &old.spec()[key], path.child(key), &mut errors);
+    if let Some(old) = old.map(ResourceSlice::spec) {
+        for (field, after, before) in [
+            ("pool.name", Some(pool.name()), Some(old.pool().name())),
+            ("driver", Some(spec.driver()), Some(old.driver())),
+            ("nodeName", spec.node_name(), old.node_name()),
+        ] {
+            validate_immutable(&after.into(), &before.into(), path.child(field), &mut errors);
         }
     }
     validate_node_selection(spec, &path, &mut errors);
-    let (listed, counters) = (spec.devices(), spec.shared_counters());
-    if !listed.is_empty() && !counters.is_empty() {
+    let is_sent = |key: Name| !spec.as_sent(key).is_null();
+    if is_sent(ResourceSliceSpec::DEVICES)
+        && is_sent(ResourceSliceSpec::SHARED_COUNTERS)
+        && features.has(Change::SEPARATE_COUNTER_SLICES)
+    {
         let detail = "only one of `sharedCounters` or `devices` is allowed";
         errors.push(FieldError::invalid(path, &"".into(), detail));
     }
@@ -117,7 +121,11 @@ fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Featur
         &path.child(ResourceSliceSpec::DEVICES),
         &mut errors,
     );
-    devices::validate_shared_counters(counters, &path.child(ResourceSliceSpec::SHARED_COUNTERS), &mut errors);
+    devices::validate_shared_counters(
+        spec.shared_counters(),
+        &path.child(ResourceSliceSpec::SHARED_COUNTERS),
+        &mut errors,
+    );
     errors
 }
 

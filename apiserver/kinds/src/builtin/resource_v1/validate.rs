@@ -2,13 +2,13 @@
 
 use kuorum_cel::device_selector;
 use kuorum_schema::Value;
-use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::api::resource_v1::{
     CELDeviceSelector, DeviceClaim, DeviceClass, DeviceClassSpec, DeviceConstraint, DeviceRequest, DeviceSelector,
     DeviceSubRequest, DeviceToleration, ExactDeviceRequest, OpaqueDeviceConfiguration, ResourceClaimSpec,
     ResourceClaimTemplate, ResourceClaimTemplateSpec,
 };
 use kuorum_schema::api::{FromValue, Items};
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 use kuorum_schema::value::name;
@@ -62,9 +62,8 @@ pub fn validate_set<'a, T: FromValue<'a>>(
         return;
     }
     for (i, item) in list.iter().enumerate() {
-        if let Some(key) = name(item)
-            && list[..i].iter().any(|earlier| name(earlier) == Some(key))
-        {
+        let key = name(item).unwrap_or_default();
+        if list[..i].iter().any(|earlier| name(earlier).unwrap_or_default() == key) {
             errors.push(FieldError::duplicate(path.index(i), &key.into()));
         }
     }
@@ -98,7 +97,7 @@ pub fn validate_claim_spec(spec: &ResourceClaimSpec, features: Features, path: &
             let attributes =
                 [("matchAttribute", item.match_attribute()), ("distinctAttribute", item.distinct_attribute())];
             match attributes.into_iter().find_map(|(key, attribute)| Some((key, attribute?))) {
-                Some((key, attribute)) => validate_fully_qualified_name(attribute, &path.child(key), errors),
+                Some((key, attribute)) => validate_fully_qualified_name(attribute, features, &path.child(key), errors),
                 None if !features.enabled(Gate::DRAConsumableCapacity) => {
                     errors.push(FieldError::required(path.child(DeviceConstraint::MATCH_ATTRIBUTE), ""));
                 }
@@ -119,10 +118,11 @@ pub fn validate_claim_spec(spec: &ResourceClaimSpec, features: Features, path: &
 /// Returns whether `name` is a request or a `request/subrequest` in `requests`.
 pub fn has_request(requests: Items<&DeviceRequest>, name: &str) -> bool {
     let (main, sub) = name.split_once('/').map_or((name, None), |(main, sub)| (main, Some(sub)));
+    // Of several requests with one name, the last counts.
     requests
         .iter()
-        .filter(|request| request.name() == main)
-        .any(|request| sub.is_none_or(|sub| request.first_available().iter().any(|inner| inner.name() == sub)))
+        .rfind(|request| request.name() == main)
+        .is_some_and(|request| sub.is_none_or(|sub| request.first_available().iter().any(|inner| inner.name() == sub)))
 }
 
 pub fn validate_request_refs(
@@ -138,38 +138,38 @@ pub fn validate_request_refs(
 
 /// Upstream: `validateRequestNameRef`.
 pub fn validate_request_ref(name: &str, request_exists: &dyn Fn(&str) -> bool, path: &Path, errors: &mut Errors) {
-    if name.matches('/').count() < 2 {
+    let is_well_formed = name.matches('/').count() < 2;
+    if is_well_formed {
         for part in name.split('/') {
             invalid_each(*path, part, names::validate_dns1123_label(part), errors);
         }
     }
-    if !request_exists(name) {
+    if !is_well_formed || !request_exists(name) {
         errors.push(FieldError::invalid(path, &name.into(), REFERENCE));
     }
 }
 
 /// Upstream: `validateDeviceRequest`.
 fn validate_request(request: &DeviceRequest, features: Features, path: &Path, errors: &mut Errors) {
-    let name = request.name();
+    const ONE_OF: &str = "exactly one of `exactly` or `firstAvailable` is required";
+    let (name, alternatives, exactly) = (request.name(), request.first_available(), request.exactly());
     invalid_each(path.child(DeviceRequest::NAME), name, names::validate_dns1123_label(name), errors);
-    let alternatives = request.first_available();
-    let exactly = request.exactly();
-    let detail = "exactly one of `exactly` or `firstAvailable` is required";
-    match (exactly.is_object(), alternatives.is_empty()) {
-        (false, true) => errors.push(FieldError::required(path, detail)),
-        (true, false) => {
-            let detail = format!("{detail}, but multiple fields are set");
-            errors.push(FieldError::invalid(path, &Value::Null, &detail));
+    let is_ambiguous = exactly.is_object() && !alternatives.is_empty();
+    if !is_ambiguous || !features.has(Change::SHORT_CIRCUIT_VALIDATION) {
+        let list = path.child(DeviceRequest::FIRST_AVAILABLE);
+        validate_set(alternatives, SUBREQUESTS_MAX, by_name, &list, errors, |item, path, errors| {
+            let name = item.name();
+            invalid_each(path.child(DeviceSubRequest::NAME), name, names::validate_dns1123_label(name), errors);
+            validate_exact_request(ExactDeviceRequest::of(item), features, path, errors);
+        });
+        if exactly.is_object() {
+            validate_exact_request(exactly, features, &path.child(DeviceRequest::EXACTLY), errors);
         }
-        (true, true) => validate_exact_request(exactly, features, &path.child(DeviceRequest::EXACTLY), errors),
-        (false, false) => {
-            let list = path.child(DeviceRequest::FIRST_AVAILABLE);
-            validate_set(alternatives, SUBREQUESTS_MAX, by_name, &list, errors, |item, path, errors| {
-                let name = item.name();
-                invalid_each(path.child(DeviceSubRequest::NAME), name, names::validate_dns1123_label(name), errors);
-                validate_exact_request(ExactDeviceRequest::of(item), features, path, errors);
-            });
-        }
+    }
+    if is_ambiguous {
+        errors.push(FieldError::invalid(path, &Value::Null, &format!("{ONE_OF}, but multiple fields are set")));
+    } else if !exactly.is_object() && alternatives.is_empty() {
+        errors.push(FieldError::required(path, ONE_OF));
     }
 }
 
@@ -196,14 +196,20 @@ fn validate_exact_request(request: &ExactDeviceRequest, features: Features, path
         errors.push(FieldError::invalid(path.child(ExactDeviceRequest::COUNT), &count.into(), detail));
     }
     one_of(request, ExactDeviceRequest::ALLOCATION_MODE, &["All", "ExactCount"], path, errors);
-    validate_tolerations(request.tolerations(), path, errors);
+    validate_tolerations(request.tolerations(), features, path, errors);
 }
 
 pub const EFFECTS: [&str; 3] = ["NoExecute", "NoSchedule", "None"];
 
 /// Upstream: `validateDeviceToleration`.
-pub fn validate_tolerations(tolerations: Items<&DeviceToleration>, path: &Path, errors: &mut Errors) {
-    validate_list(tolerations, TOLERATIONS_MAX, &path.child("tolerations"), errors, |item, path, errors| {
+pub fn validate_tolerations(
+    tolerations: Items<&DeviceToleration>,
+    features: Features,
+    path: &Path,
+    errors: &mut Errors,
+) {
+    let max = if features.has(Change::STRICT_DEVICE_VALIDATION) { TOLERATIONS_MAX } else { usize::MAX };
+    validate_list(tolerations, max, &path.child("tolerations"), errors, |item, path, errors| {
         let (key, value) = (item.key(), item.value());
         if !key.is_empty() {
             metadata::validate_label_name(key, &path.child(DeviceToleration::KEY), errors);
@@ -264,8 +270,8 @@ pub fn validate_configuration(opaque: &OpaqueDeviceConfiguration, path: &Path, e
 pub fn validate_raw_extension(value: &Value, path: &Path, errors: &mut Errors) {
     match value {
         Value::Null => errors.push(FieldError::required(path, "")),
-        Value::Object(_) if value.to_string().len() <= RAW_BYTES_MAX => {}
-        Value::Object(_) => errors.push(FieldError::too_long(path, RAW_BYTES_MAX)),
+        _ if value.to_string().len() > RAW_BYTES_MAX => errors.push(FieldError::too_long(path, RAW_BYTES_MAX)),
+        Value::Object(_) => {}
         _ => errors.push(FieldError::invalid(path, &"<value omitted>".into(), "must be a valid JSON object")),
     }
 }
@@ -274,14 +280,7 @@ pub fn validate_raw_extension(value: &Value, path: &Path, errors: &mut Errors) {
 pub fn validate_template(template: &ResourceClaimTemplate, features: Features) -> Errors {
     let mut errors = Errors::new();
     let (spec, path) = (template.spec(), Path::SPEC);
-    let (meta, field_path) = (spec.metadata(), path.child(ResourceClaimTemplateSpec::METADATA));
-    metadata::validate_annotations(meta.annotations().raw(), &field_path.child(ObjectMeta::ANNOTATIONS), &mut errors);
-    metadata::validate_labels(meta.labels().raw(), &field_path.child(ObjectMeta::LABELS), &mut errors);
-    for (key, value) in meta.as_object().into_iter().flatten() {
-        if *key != ObjectMeta::LABELS && *key != ObjectMeta::ANNOTATIONS && value.is_set() {
-            errors.push(FieldError::forbidden(field_path.child(key), "cannot be set"));
-        }
-    }
+    metadata::validate_template(spec.metadata(), &path.child(ResourceClaimTemplateSpec::METADATA), &mut errors);
     validate_claim_spec(spec.spec(), features, &path.child(ResourceClaimTemplateSpec::SPEC), &mut errors);
     errors
 }

@@ -95,7 +95,11 @@ fn validate_update(new: &PriorityClass, old: &PriorityClass, _: &Context) -> Err
     }
     if new.preemption_policy().unwrap_or_default() != old.preemption_policy().unwrap_or_default() {
         let rendered = &new.preemption_policy().into();
-        errors.push(FieldError::invalid(Path::root(PriorityClass::PREEMPTION_POLICY), rendered, "field is immutable"));
+        errors.push(FieldError::invalid_named(
+            Path::root(PriorityClass::PREEMPTION_POLICY),
+            rendered,
+            "field is immutable",
+        ));
     }
     errors
 }

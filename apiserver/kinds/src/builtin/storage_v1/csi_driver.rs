@@ -17,7 +17,7 @@ use crate::table::{self, AGE, NAME, TablePrinter};
 
 pub const HOOKS: Hooks<CSIDriver> = Hooks {
     default: Some(default),
-    first_generation: 0,
+    keeps_generation: true,
     desired_state_changed: Some(desired_state_changed),
     warnings: Some(warnings),
     validate_create: Some(|driver, _| validate(driver)),

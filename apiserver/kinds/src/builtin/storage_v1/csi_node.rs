@@ -3,6 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use kuorum_schema::api::storage_v1::{CSINode, CSINodeDriver, VolumeNodeResources};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Gate;
 use kuorum_schema::names;
 use kuorum_schema::value::ToValue;
 
@@ -21,6 +23,7 @@ pub const HOOKS: Hooks<CSINode> = Hooks {
     validate_update: Some(validate_update),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate],
+    validates_twice_until: Some(Change::MORE_SINGLE_UPDATE_VALIDATION),
     ..Hooks::NONE
 };
 
@@ -85,17 +88,22 @@ fn validate_update(new: &CSINode, old: &CSINode, context: &Context) -> Errors {
     let mut errors = validate(new, context);
     let immutable_part = |driver: &CSINodeDriver| {
         let mut driver = driver.to_value();
-        CSINodeDriver::of_mut(&mut driver).allocatable_mut().remove();
+        if context.features.enabled(Gate::MutableCSINodeAllocatableCount) {
+            CSINodeDriver::of_mut(&mut driver).allocatable_mut().remove();
+        }
         driver
     };
-    // Reversed, so that the first of several drivers with one name wins.
-    let drivers: HashMap<_, _> = new.spec().drivers().iter().rev().map(|driver| (driver.name(), driver)).collect();
-    for before in old.spec().drivers() {
-        if let Some(after) = drivers.get(before.name()).copied().map(immutable_part)
-            && !equal(CSINodeDriver::of(&after), CSINodeDriver::of(&immutable_part(before)))
-        {
-            let rendered = internal::render("CSINodeDriver", &after);
-            errors.push(FieldError::invalid_rendered("spec.drivers", &rendered, "field is immutable"));
+    let mut drivers: HashMap<&str, Vec<_>> = HashMap::new();
+    for driver in new.spec().drivers() {
+        drivers.entry(driver.name()).or_default().push(immutable_part(driver));
+    }
+    for driver in old.spec().drivers() {
+        let before = immutable_part(driver);
+        for after in drivers.remove(driver.name()).unwrap_or_default() {
+            if !equal(CSINodeDriver::of(&after), CSINodeDriver::of(&before)) {
+                let rendered = internal::render("CSINodeDriver", &after);
+                errors.push(FieldError::invalid_rendered("spec.drivers", &rendered, "field is immutable"));
+            }
         }
     }
     errors

@@ -78,8 +78,8 @@ fn validate_update(new: &CSIStorageCapacity, old: &CSIStorageCapacity, _: &Conte
         ));
     }
     validate_immutable(
-        &new[CSIStorageCapacity::STORAGE_CLASS_NAME],
-        &old[CSIStorageCapacity::STORAGE_CLASS_NAME],
+        &new.storage_class_name().into(),
+        &old.storage_class_name().into(),
         Path::root(CSIStorageCapacity::STORAGE_CLASS_NAME),
         &mut errors,
     );

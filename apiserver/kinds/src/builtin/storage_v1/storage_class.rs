@@ -1,6 +1,6 @@
 //! Defaulting, validation, warnings and table printer for StorageClass.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use kuorum_schema::api::core_v1::{TopologySelectorLabelRequirement, TopologySelectorTerm};
 use kuorum_schema::api::storage_v1::StorageClass;
@@ -79,14 +79,7 @@ fn warnings(class: &StorageClass, _: Option<&StorageClass>) -> Vec<String> {
 /// Upstream: `ValidateStorageClass`.
 fn validate(class: &StorageClass) -> Errors {
     let mut errors = Errors::new();
-    let root = Path::root(StorageClass::PROVISIONER);
-    if class.provisioner().is_empty() {
-        errors.push(FieldError::required(root, ""));
-    } else {
-        let name = class.provisioner();
-        let messages = kuorum_schema::names::validate_qualified_name(&name.to_lowercase());
-        crate::validators::invalid_each(root, name, messages, &mut errors);
-    }
+    super::validate_provisioner(class.provisioner(), Path::root(StorageClass::PROVISIONER), &mut errors);
     super::validate_parameters(class.parameters(), &mut errors);
     let policy = class.reclaim_policy().unwrap_or_default();
     if !policy.is_empty() && !["Delete", "Retain"].contains(&policy) {
@@ -108,22 +101,8 @@ fn validate(class: &StorageClass) -> Errors {
 fn validate_allowed_topologies(class: &StorageClass, errors: &mut Errors) {
     let list = Path::root(StorageClass::ALLOWED_TOPOLOGIES);
     let terms = class.allowed_topologies();
-    let normalize = |term: &TopologySelectorTerm| {
-        let mut labels: Vec<(String, Vec<String>)> = term
-            .match_label_expressions()
-            .iter()
-            .map(|requirement| {
-                let values = requirement.values().iter().map(str::to_owned);
-                let mut values: Vec<String> = values.collect();
-                values.sort();
-                values.dedup();
-                (requirement.key().to_owned(), values)
-            })
-            .collect();
-        labels.sort();
-        labels
-    };
-    let mut counts: HashMap<_, usize> = HashMap::new();
+    // Upstream also compares each term with as many empty ones as there are terms.
+    let mut counts = HashMap::from([(BTreeMap::new(), terms.len())]);
     for (i, term) in terms.iter().enumerate() {
         let path = list.index(i);
         let expressions_path = path.child(TopologySelectorTerm::MATCH_LABEL_EXPRESSIONS);
@@ -146,7 +125,8 @@ fn validate_allowed_topologies(class: &StorageClass, errors: &mut Errors) {
                 errors.push(FieldError::duplicate(path.child(TopologySelectorLabelRequirement::KEY), &key.into()));
             }
         }
-        let earlier = counts.entry(normalize(term)).or_default();
+        let labels = requirements.iter().map(|label| (label.key(), BTreeSet::from_iter(label.values())));
+        let earlier = counts.entry(labels.collect()).or_default();
         errors.extend((0..*earlier).map(|_| FieldError::duplicate(expressions_path, &"".into())));
         *earlier += 1;
     }
@@ -162,7 +142,12 @@ fn validate_update(new: &StorageClass, old: &StorageClass) -> Errors {
         StorageClass::VOLUME_BINDING_MODE,
     ] {
         if !equal_field(new, old, key) {
-            errors.push(FieldError::invalid(key.as_str(), &new[key], "field is immutable"));
+            errors.push(match key {
+                StorageClass::PROVISIONER => {
+                    FieldError::invalid(key.as_str(), &new.provisioner().into(), "field is immutable")
+                }
+                _ => FieldError::invalid_named(key.as_str(), new.as_sent(key), "field is immutable"),
+            });
         }
     }
     errors

@@ -1,27 +1,44 @@
 //! Validation and table printer for VolumeAttachment.
 
-use kuorum_schema::api::storage_v1::{VolumeAttachment, VolumeAttachmentStatus};
+use kuorum_schema::api::storage_v1::{
+    VolumeAttachment, VolumeAttachmentSource, VolumeAttachmentSpec, VolumeAttachmentStatus,
+};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
+use kuorum_schema::names;
 
 use crate::builtin::core_v1::persistent_volume;
+use crate::descriptor::ResourceDescriptor;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::path::Path;
+use crate::pod_template::validate::volumes::validate_csi_driver_name;
 use crate::table::{self, AGE, Column, Doc, NAME, TablePrinter};
+use crate::validators::{invalid_each, required};
 
 pub const HOOKS: Hooks<VolumeAttachment> = Hooks {
+    default: Some(default),
     prepare_update: Some(|new, old, context| {
         if context.subresource == "status" {
             crate::metadata::reset_for_status(new, old);
         }
     }),
-    validate_create: Some(|attachment, _| validate(attachment)),
-    validate_update: Some(|new, old, _| validate_update(new, old)),
+    validate_create: Some(|attachment, context| validate_create(attachment, context.features)),
+    validate_update: Some(|new, old, context| validate_update(new, old, context.features)),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate],
+    status_passes: &[Pass::MetadataCreate],
     ..Hooks::NONE
 };
+
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if !features.has(Change::SINGLE_UPDATE_VALIDATION) {
+        descriptor.hooks.update_passes = &[Pass::MetadataCreate, Pass::MetadataCreate];
+        descriptor.hooks.status_passes = descriptor.hooks.update_passes;
+    }
+}
 
 const SPEC: &str = "io.k8s.api.storage.v1.VolumeAttachmentSpec";
 
@@ -47,46 +64,68 @@ const TABLE: TablePrinter<VolumeAttachment> = TablePrinter::new(
     },
 );
 
-/// Upstream: `ValidateVolumeAttachment`.
-fn validate(attachment: &VolumeAttachment) -> Errors {
-    let mut errors = Errors::new();
-    let attacher = attachment.spec().attacher();
-    crate::pod_template::validate::volumes::validate_csi_driver_name(
-        attacher,
-        crate::path::Path::new("spec.attacher"),
-        &mut errors,
-    );
-    let source = attachment.spec().source();
-    match (source.persistent_volume_name().is_none(), source.inline_volume_spec().is_null()) {
-        (true, true) => {
-            let detail = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
-            errors.push(FieldError::required("spec.source", detail));
-        }
-        (false, false) => {
-            let detail = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
-            errors.push(FieldError::forbidden("spec.source", detail));
-        }
-        (false, true) if source.persistent_volume_name() == Some("") => {
-            let detail = "must specify non empty persistentVolumeName";
-            errors.push(FieldError::required("spec.source.persistentVolumeName", detail));
-        }
-        (false, true) => {}
-        (true, false) => persistent_volume::validate_inline_spec(
-            source.inline_volume_spec(),
-            &crate::path::Path::new("spec.source.inlineVolumeSpec"),
-            &mut errors,
-        ),
+/// Upstream: `SetObjectDefaults_VolumeAttachment`.
+fn default(attachment: &mut VolumeAttachment) {
+    if attachment.spec().source().inline_volume_spec().is_object() {
+        let source = attachment.spec_mut().or_insert().source_mut().or_insert();
+        persistent_volume::default_capacity_and_source(source.inline_volume_spec_mut().or_insert());
     }
-    let node = attachment.spec().node_name();
-    let messages = kuorum_schema::names::validate_dns1123_subdomain(node);
-    crate::validators::invalid_each(crate::path::Path::new("spec.nodeName"), node, messages, &mut errors);
-    validate_status(attachment.status(), &mut errors);
-    if let Some(volume) = source.persistent_volume_name() {
-        let messages = kuorum_schema::names::validate_dns1123_subdomain(volume);
-        let path = crate::path::Path::new("spec.source.persistentVolumeName");
-        crate::validators::invalid_each(path, volume, messages, &mut errors);
+}
+
+const ATTACHER: Path = Path::new("spec.attacher");
+const VOLUME_NAME: Path = Path::new("spec.source.persistentVolumeName");
+
+fn validate_create(attachment: &VolumeAttachment, features: Features) -> Errors {
+    let mut errors = validate(attachment, features);
+    if !features.has(Change::ATTACHER_CHECKED_ON_UPDATE) {
+        validate_csi_driver_name(attachment.spec().attacher(), ATTACHER, &mut errors);
+        validate_volume_name(attachment.spec().source(), &mut errors);
     }
     errors
+}
+
+/// Upstream: `ValidateVolumeAttachment`.
+fn validate(attachment: &VolumeAttachment, features: Features) -> Errors {
+    let mut errors = Errors::new();
+    let (spec, checks_names) = (attachment.spec(), features.has(Change::ATTACHER_CHECKED_ON_UPDATE));
+    if checks_names {
+        validate_csi_driver_name(spec.attacher(), ATTACHER, &mut errors);
+    } else {
+        required(spec, VolumeAttachmentSpec::ATTACHER, &Path::SPEC, &mut errors);
+    }
+    validate_source(spec.source(), &mut errors);
+    let node = spec.node_name();
+    invalid_each(Path::new("spec.nodeName"), node, names::validate_dns1123_subdomain(node), &mut errors);
+    validate_status(attachment.status(), &mut errors);
+    if checks_names {
+        validate_volume_name(spec.source(), &mut errors);
+    }
+    errors
+}
+
+/// Upstream: `validateVolumeAttachmentSource`.
+fn validate_source(source: &VolumeAttachmentSource, errors: &mut Errors) {
+    const ONE_OF: &str = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
+    let path = Path::new("spec.source");
+    match (source.persistent_volume_name(), source.inline_volume_spec().present()) {
+        (None, None) => errors.push(FieldError::required(path, ONE_OF)),
+        (Some(_), Some(_)) => errors.push(FieldError::forbidden(path, ONE_OF)),
+        (Some(""), None) => {
+            errors.push(FieldError::required(VOLUME_NAME, "must specify non empty persistentVolumeName"))
+        }
+        (Some(_), None) => {}
+        (None, Some(spec)) => persistent_volume::validate_inline_spec(
+            spec,
+            &path.child(VolumeAttachmentSource::INLINE_VOLUME_SPEC),
+            errors,
+        ),
+    }
+}
+
+fn validate_volume_name(source: &VolumeAttachmentSource, errors: &mut Errors) {
+    if let Some(name) = source.persistent_volume_name() {
+        invalid_each(VOLUME_NAME, name, names::validate_dns1123_subdomain(name), errors);
+    }
 }
 
 /// Size limits for the attachment metadata and for an error message.
@@ -101,7 +140,8 @@ fn validate_status(status: &VolumeAttachmentStatus, errors: &mut Errors) {
     }
     for (key, error) in [("attachError", status.attach_error()), ("detachError", status.detach_error())] {
         if error.message().len() > MESSAGE_BYTES_MAX {
-            errors.push(FieldError::too_long(format!("status.{key}.message"), MESSAGE_BYTES_MAX));
+            // kube-apiserver names the wrong limit.
+            errors.push(FieldError::too_long(format!("status.{key}.message"), METADATA_BYTES_MAX));
         }
         if let Some(code @ ..0) = error.error_code() {
             let detail = format!("must be between 0 and {}, inclusive", i32::MAX);
@@ -111,11 +151,14 @@ fn validate_status(status: &VolumeAttachmentStatus, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateVolumeAttachmentUpdate`.
-fn validate_update(new: &VolumeAttachment, old: &VolumeAttachment) -> Errors {
-    let mut errors = validate(new);
+fn validate_update(new: &VolumeAttachment, old: &VolumeAttachment, features: Features) -> Errors {
+    let mut errors = validate(new, features);
+    if !features.has(Change::SINGLE_UPDATE_VALIDATION) {
+        errors.extend(errors.clone());
+    }
     let spec = new.spec();
     if !equal(spec, old.spec()) {
-        let rendered = crate::internal::render("VolumeAttachmentSpec", spec);
+        let rendered = crate::internal::render_struct("VolumeAttachmentSpec", spec);
         errors.push(FieldError::invalid_rendered(Path::root(VolumeAttachment::SPEC), &rendered, "field is immutable"));
     }
     errors

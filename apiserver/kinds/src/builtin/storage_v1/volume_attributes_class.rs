@@ -1,6 +1,7 @@
 //! Validation and table printer for VolumeAttributesClass.
 
 use kuorum_schema::api::storage_v1::VolumeAttributesClass as Class;
+use kuorum_schema::changes::Change;
 
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
@@ -13,6 +14,7 @@ pub const HOOKS: Hooks<Class> = Hooks {
     validate_update: Some(|new, old, _| validate_update(new, old)),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataUpdate, Pass::ObjectUpdate, Pass::MetadataCreate, Pass::ObjectCreate],
+    validates_twice_until: Some(Change::SINGLE_UPDATE_VALIDATION),
     ..Hooks::NONE
 };
 
@@ -35,13 +37,7 @@ fn validate_update(new: &Class, old: &Class) -> Errors {
 /// Upstream: `ValidateVolumeAttributesClass`.
 fn validate(class: &Class) -> Errors {
     let mut errors = Errors::new();
-    let name = class.driver_name();
-    if name.is_empty() {
-        errors.push(FieldError::required(Path::root(Class::DRIVER_NAME), ""));
-    } else {
-        let messages = kuorum_schema::names::validate_qualified_name(&name.to_lowercase());
-        crate::validators::invalid_each(crate::path::Path::root(Class::DRIVER_NAME), name, messages, &mut errors);
-    }
+    super::validate_provisioner(class.driver_name(), Path::root(Class::DRIVER_NAME), &mut errors);
     super::validate_parameters(class.parameters(), &mut errors);
     if class.parameters().is_empty() {
         errors.push(FieldError::required(Path::root(Class::PARAMETERS), "must contain at least one key/value pair"));

@@ -13,6 +13,7 @@ use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::pod_template::all_containers;
 use crate::pod_template::resources::{aggregate, is_pod_level, parse_quantity};
+use crate::quantities::is_fractional;
 use crate::resource_names::{is_integer_resource, is_standard};
 use crate::validators::invalid_each;
 
@@ -139,7 +140,7 @@ pub fn validate_quantity(name: &str, value: Option<Quantity>, path: &Path, error
         errors.push(FieldError::invalid(path, &parsed.to_string().into(), detail));
     }
     let integer_only = is_extended(name) || is_integer_resource(name);
-    if integer_only && parsed.milli_value() % 1000 != 0 {
+    if integer_only && is_fractional(parsed) {
         errors.push(FieldError::invalid(path, &parsed.to_string().into(), "must be an integer"));
     }
 }

@@ -1,5 +1,6 @@
 //! Validation of PersistentVolume, which has exactly one immutable volume source.
 
+use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{
     AzureFilePersistentVolumeSource, CSIPersistentVolumeSource, CinderPersistentVolumeSource,
     GlusterfsPersistentVolumeSource, ISCSIVolumeSource, LocalVolumeSource, NodeSelectorRequirement, PersistentVolume,
@@ -10,14 +11,14 @@ use kuorum_schema::names;
 use kuorum_schema::value::{Name, ToValue};
 
 use crate::equality::{equal, equal_field};
-use crate::field::{Errors, FieldError};
+use crate::field::{Errors, FieldError, name_is_dns_subdomain};
 use crate::hooks::Context;
 use crate::node_labels;
 use crate::path::Path;
-use crate::pod_template::validate::volumes;
+use crate::pod_template::validate::{validate_node_selector_update, volumes};
 use crate::pod_template::{claim_spec, resources};
-use crate::validators::{invalid_each, optional_one_of, validate_immutable};
-use crate::{diff, internal};
+use crate::validators::{invalid_each, optional_one_of};
+use crate::{diff, internal, metadata};
 
 /// The volume sources in upstream's validation order, each with its name in field paths.
 const SOURCES: [(Name, &str); 22] = [
@@ -66,7 +67,7 @@ pub const MOUNT_OPTIONS_ANNOTATION: &str = "volume.beta.kubernetes.io/mount-opti
 /// Upstream: `ValidatePersistentVolume`.
 pub fn create(volume: &PersistentVolume, _: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(volume, &mut errors);
+    validate_spec(volume, PersistentVolume::of(&Value::Null), &mut errors);
     validate_mount_options(volume, &mut errors);
     errors
 }
@@ -75,19 +76,27 @@ pub fn create(volume: &PersistentVolume, _: &Context) -> Errors {
 pub fn update(new: &PersistentVolume, old: &PersistentVolume, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource.is_empty() {
+        validate_spec(new, old, &mut errors);
+        validate_mount_options(new, &mut errors);
         // kube-apiserver validates the whole volume a second time on update.
-        validate_spec(new, &mut errors);
+        metadata::validate_at(
+            new.metadata(),
+            &Path::METADATA,
+            false,
+            name_is_dns_subdomain,
+            context.features,
+            &mut errors,
+        );
+        metadata::validate_standard_finalizers(new.metadata(), &mut errors);
+        validate_spec(new, old, &mut errors);
         validate_immutable_fields(new, old, context.features, &mut errors);
     }
     errors
 }
 
-fn validate_spec(volume: &PersistentVolume, errors: &mut Errors) {
-    validate_spec_at(volume.spec(), volume.metadata().name(), &Path::SPEC, errors);
-}
-
 /// Upstream: `ValidatePersistentVolumeSpec`.
-fn validate_spec_at(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
+fn validate_spec(volume: &PersistentVolume, old: &PersistentVolume, errors: &mut Errors) {
+    let (spec, name, path) = (volume.spec(), volume.metadata().name(), &Path::SPEC);
     validate_access_modes(spec, path, errors);
     validate_capacity(spec, &path.child(Spec::CAPACITY), errors);
     optional_one_of(spec, Spec::PERSISTENT_VOLUME_RECLAIM_POLICY, &["Delete", "Recycle", "Retain"], path, errors);
@@ -95,12 +104,17 @@ fn validate_spec_at(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
     if affinity.is_object() {
         let field_path = path.child("nodeAffinity.required");
         if affinity.required().is_object() {
-            crate::pod_template::validate::validate_node_selector(affinity.required(), &field_path, errors);
+            validate_node_selector_update(
+                affinity.required(),
+                old.spec().node_affinity().required(),
+                &field_path,
+                errors,
+            );
         } else {
             errors.push(FieldError::required(field_path, "must specify required node constraints"));
         }
     }
-    validate_sources(spec, name, path, errors);
+    validate_sources(spec, name, affinity.is_object(), path, errors);
     let class = spec.storage_class_name();
     if !class.is_empty() {
         invalid_each(path.child(Spec::STORAGE_CLASS_NAME), class, names::validate_dns1123_subdomain(class), errors);
@@ -112,7 +126,7 @@ fn validate_spec_at(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
 /// Validates a VolumeAttachment's `inlineVolumeSpec`, which may hold only the fields that a CSI driver needs.
 pub fn validate_inline_spec(spec: &Spec, path: &Path, errors: &mut Errors) {
     let forbid = |key: Name, errors: &mut Errors| {
-        if spec[key].is_set() || spec[key].is_object() {
+        if !equal_field(spec, Spec::of(&Value::Null), key) {
             let detail = "may not be specified in the context of inline volumes";
             errors.push(FieldError::forbidden(path.child(key), detail));
         }
@@ -129,13 +143,12 @@ pub fn validate_inline_spec(spec: &Spec, path: &Path, errors: &mut Errors) {
         errors.push(FieldError::forbidden(path.child(Spec::PERSISTENT_VOLUME_RECLAIM_POLICY), detail));
     }
     forbid(Spec::NODE_AFFINITY, errors);
-    validate_sources(spec, "", path, errors);
+    validate_sources(spec, "", false, path, errors);
     forbid(Spec::STORAGE_CLASS_NAME, errors);
-    if !matches!(spec.volume_mode().unwrap_or_default(), "" | "Filesystem") {
+    if !matches!(spec.volume_mode(), None | Some("Filesystem")) {
         let detail = "may not specify volumeMode other than Filesystem in the context of inline volumes";
         errors.push(FieldError::forbidden(path.child(Spec::VOLUME_MODE), detail));
     }
-    validate_attributes_class(spec, path, errors);
 }
 
 fn validate_access_modes(spec: &Spec, path: &Path, errors: &mut Errors) {
@@ -188,7 +201,7 @@ fn validate_capacity(spec: &Spec, path: &Path, errors: &mut Errors) {
         errors.push(FieldError::required(path, ""));
     }
     if !list.contains_key("storage") || list.len() > 1 {
-        errors.push(FieldError::not_supported(path, list.raw(), &["storage"]));
+        errors.push(FieldError::not_supported(path, spec.as_sent(Spec::CAPACITY), &["storage"]));
     }
     for (name, size) in list.raw().as_object().into_iter().flatten() {
         let Some(size) = resources::quantity(size) else { continue };
@@ -203,7 +216,7 @@ fn validate_capacity(spec: &Spec, path: &Path, errors: &mut Errors) {
     }
 }
 
-fn validate_sources(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
+fn validate_sources(spec: &Spec, name: &str, has_affinity: bool, path: &Path, errors: &mut Errors) {
     let mut count = 0;
     for (source, path_name) in SOURCES {
         if !spec[source].is_object() {
@@ -231,7 +244,7 @@ fn validate_sources(spec: &Spec, name: &str, path: &Path, errors: &mut Errors) {
                         "must not contain '..'",
                     ));
                 }
-                if !spec.node_affinity().is_object() {
+                if !has_affinity {
                     let detail = "Local volume requires node affinity";
                     errors.push(FieldError::required(path.child(Spec::NODE_AFFINITY), detail));
                 }
@@ -335,7 +348,9 @@ fn validate_immutable_fields(new: &PersistentVolume, old: &PersistentVolume, fea
         let detail = format!("spec.persistentvolumesource is immutable after creation\n{changes}");
         errors.push(FieldError::forbidden("spec.persistentvolumesource", &detail));
     }
-    validate_immutable(&after.volume_mode().into(), &before.volume_mode().into(), Path::new("volumeMode"), errors);
+    if after.volume_mode() != before.volume_mode() {
+        errors.push(FieldError::invalid_named("volumeMode", &after.volume_mode().into(), "field is immutable"));
+    }
     let (affinity, old_affinity) = (after.node_affinity(), before.node_affinity());
     let is_fixed = old_affinity.is_object() && !features.enabled(Gate::MutablePVNodeAffinity);
     if is_fixed && !equal_field(after, before, Spec::NODE_AFFINITY) && !only_renamed_labels(affinity, old_affinity) {

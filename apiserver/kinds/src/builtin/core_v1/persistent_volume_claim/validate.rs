@@ -12,7 +12,7 @@ use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::path::Path;
 use crate::pod_template::{claim_spec, resources};
-use crate::validators::{invalid_each, validate_immutable};
+use crate::validators::invalid_each;
 use crate::{diff, internal};
 
 const RESIZE_STATES: [&str; 5] = [
@@ -37,7 +37,7 @@ pub fn update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, context:
         validate_status(new, &mut errors);
         return errors;
     }
-    claim_spec::validate(new.spec(), &Path::SPEC, &mut errors);
+    claim_spec::validate_update(new.spec(), old.spec(), &Path::SPEC, &mut errors);
     validate_spec_update(new, old, &mut errors);
     errors
 }
@@ -56,7 +56,7 @@ fn validate_spec_update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim
         // The class moves from the annotation to the field.
         new_spec.storage_class_name_mut().remove();
     } else {
-        if annotated != was_annotated {
+        if annotated.unwrap_or_default() != was_annotated.unwrap_or_default() {
             let rendered = annotated.unwrap_or_default().into();
             let field = format!("metadata.annotations.{CLASS_ANNOTATION}");
             errors.push(FieldError::invalid(field, &rendered, "field is immutable"));
@@ -88,7 +88,9 @@ fn validate_spec_update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim
         let detail = "field can not be less than status.capacity";
         errors.push(FieldError::forbidden("spec.resources.requests.storage", detail));
     }
-    validate_immutable(&after.volume_mode().into(), &before.volume_mode().into(), Path::new("volumeMode"), errors);
+    if after.volume_mode() != before.volume_mode() {
+        errors.push(FieldError::invalid_named("volumeMode", &after.volume_mode().into(), "field is immutable"));
+    }
     // An attributes class that is in effect can be replaced but not removed.
     let attributes = after.volume_attributes_class_name();
     let in_effect = old.status().current_volume_attributes_class_name().is_some();

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use kuorum_schema::api::core_v1::{Service, ServicePort};
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::api::networking_v1::{IPAddress, IPAddressSpec, ParentReference};
+use kuorum_schema::names::ip::parse_ip_sloppy;
 use kuorum_schema::{Value, object};
 
 /// The labels of allocated IPAddresses, as in kube-apiserver.
@@ -17,7 +18,12 @@ pub const NODE_PORTS_PREFIX: &str = "/registry/kuorum/nodeports/";
 
 /// Returns a Service's cluster IPs.
 pub fn cluster_ips(service: &Value) -> Vec<IpAddr> {
-    Service::of(service).spec().cluster_ips().iter().filter_map(|ip| ip.parse().ok()).collect()
+    Service::of(service).spec().cluster_ips().iter().filter_map(parse_cluster_ip).collect()
+}
+
+/// Parses a cluster IP. Without `StrictIPCIDRValidation` it has several spellings, which share one IPAddress.
+pub fn parse_cluster_ip(text: &str) -> Option<IpAddr> {
+    parse_ip_sloppy(text).map(|address| address.to_canonical())
 }
 
 /// Builds an IPAddress's `parentRef` for a Service.

@@ -8,6 +8,7 @@ use std::collections::{HashMap, HashSet};
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Service, ServicePort, ServiceSpec};
+use kuorum_schema::features::Features;
 
 use super::validate::addresses;
 use super::{has_external_traffic, needs_cluster_ip, needs_health_check_port};
@@ -17,12 +18,17 @@ const POLICY: &str = "spec.ipFamilyPolicy";
 
 /// Resolves the address fields of `service`, which replaces `old` if given. `families` are the cluster's IP families,
 /// primary first.
-pub fn resolve_address_fields(service: &mut Value, old: Option<&Value>, families: &[&str]) -> Errors {
+pub fn resolve_address_fields(
+    service: &mut Value,
+    old: Option<&Value>,
+    families: &[&str],
+    features: Features,
+) -> Errors {
     if let Some(old) = old {
         keep_allocated(Service::of_mut(service), Service::of(old));
     }
     normalize_cluster_ips(service, old);
-    init_ip_families(Service::of_mut(service), old.map(Service::of), families)
+    init_ip_families(Service::of_mut(service), old.map(Service::of), families, features)
 }
 
 /// Restores allocated values that an update omits, so that a client can resend its original manifest. Upstream:
@@ -92,7 +98,7 @@ pub fn normalize_cluster_ips(service: &mut Value, old: Option<&Value>) {
 }
 
 /// Upstream: `initIPFamilyFields`.
-fn init_ip_families(service: &mut Service, old: Option<&Service>, cluster: &[&str]) -> Errors {
+fn init_ip_families(service: &mut Service, old: Option<&Service>, cluster: &[&str], features: Features) -> Errors {
     let mut errors = Errors::new();
     if !needs_cluster_ip(service) || old.is_some_and(|old| is_unchanged_prefer_dual_stack(service, old)) {
         return errors;
@@ -108,7 +114,7 @@ fn init_ip_families(service: &mut Service, old: Option<&Service>, cluster: &[&st
         };
         spec.ip_family_policy_mut().set(policy);
     }
-    addresses::validate_cluster_ips(spec, old, &mut errors);
+    addresses::validate_cluster_ips(spec, old, features, &mut errors);
     if !errors.is_empty() {
         return errors;
     }
@@ -205,7 +211,7 @@ mod tests {
         let mut service = json!({"spec": spec});
         service["spec"]["type"] = service["spec"].get("type").cloned().unwrap_or_else(|| "ClusterIP".into());
         let old = old.map(|spec| json!({"spec": spec}));
-        match resolve_address_fields(&mut service, old.as_ref(), cluster).first() {
+        match resolve_address_fields(&mut service, old.as_ref(), cluster, Features::default()).first() {
             Some(error) => Err(error.full_message()),
             None => Ok(service["spec"].take()),
         }

@@ -8,7 +8,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{LoadBalancerIngress, Service, ServicePort, ServiceSpec};
 use kuorum_schema::api::{Entries, Items};
 use kuorum_schema::features::Features;
-use kuorum_schema::names;
+use kuorum_schema::{names, object};
 
 use super::{is_externally_accessible, needs_health_check_port};
 use crate::field::{Errors, FieldError};
@@ -48,7 +48,7 @@ pub fn update(new: &Service, old: &Service, context: &Context) -> Errors {
     let is_load_balancer = |service: &Service| service.spec().r#type() == "LoadBalancer";
     let class = new.spec().load_balancer_class();
     if is_load_balancer(new) && is_load_balancer(old) && class != old.spec().load_balancer_class() {
-        errors.push(FieldError::invalid("spec.loadBalancerClass", &class.into(), "may not change once set"));
+        errors.push(FieldError::invalid_named("spec.loadBalancerClass", &class.into(), "may not change once set"));
     }
     validate_load_balancer_class(new.spec(), &mut errors);
     if needs_health_check_port(old)
@@ -76,7 +76,7 @@ fn validate(service: &Service, old: Option<&Service>, features: Features, errors
     validate_ports(spec.ports(), errors);
     metadata::validate_labels(spec.selector().raw(), &Path::SPEC.child(ServiceSpec::SELECTOR), errors);
     validate_session_affinity(spec, errors);
-    addresses::validate_cluster_ips(spec, old, errors);
+    addresses::validate_cluster_ips(spec, old, features, errors);
     let old_ips: HashSet<&str> = old.into_iter().flat_map(|old| old.spec().external_ips()).collect();
     for (i, ip) in spec.external_ips().iter().enumerate() {
         let path = Path::SPEC.child(ServiceSpec::EXTERNAL_IPS);
@@ -110,7 +110,7 @@ fn validate_type_specific_fields(service: &Service, kind: &str, errors: &mut Err
     let spec = service.spec();
     if kind == "ExternalName" {
         for key in [ServiceSpec::CLUSTER_IPS, ServiceSpec::IP_FAMILIES, ServiceSpec::IP_FAMILY_POLICY] {
-            if spec[key].is_set() {
+            if spec[key].is_set() || spec[key] == "" {
                 errors.push(FieldError::forbidden(Path::SPEC.child(key), "may not be set for ExternalName services"));
             }
         }
@@ -234,11 +234,8 @@ fn validate_port_conflicts(spec: &ServiceSpec, kind: &str, errors: &mut Errors) 
     seen.clear();
     for (i, entry) in list.iter().enumerate() {
         if !seen.insert((entry.port(), entry.protocol())) {
-            let rendered = format!(
-                "{{\"Name\":\"\",\"Protocol\":{},\"AppProtocol\":null,\"Port\":{},\"TargetPort\":0,\"NodePort\":0}}",
-                entry[ServicePort::PROTOCOL],
-                entry[ServicePort::PORT],
-            );
+            let key = object!(ServicePort { PROTOCOL: entry.protocol(), PORT: entry.port() });
+            let rendered = crate::internal::render("ServicePort", &key);
             errors.push(FieldError::duplicate_rendered(path.index(i), &rendered));
         }
     }
@@ -296,7 +293,7 @@ fn validate_traffic_policies(service: &Service, errors: &mut Errors) {
         required_one_of(spec, ServiceSpec::EXTERNAL_TRAFFIC_POLICY, &["Cluster", "Local"], &Path::SPEC, errors);
     } else if !external.is_empty() {
         let detail = "may only be set for externally-accessible services";
-        errors.push(FieldError::invalid(
+        errors.push(FieldError::invalid_named(
             Path::SPEC.child(ServiceSpec::EXTERNAL_TRAFFIC_POLICY),
             &external.into(),
             detail,
@@ -314,8 +311,8 @@ fn validate_traffic_policies(service: &Service, errors: &mut Errors) {
     }
     optional_one_of(spec, ServiceSpec::INTERNAL_TRAFFIC_POLICY, &["Cluster", "Local"], &Path::SPEC, errors);
     let distributions = ["PreferClose", "PreferSameZone", "PreferSameNode"];
-    if spec.traffic_distribution().is_some() {
-        one_of(spec, ServiceSpec::TRAFFIC_DISTRIBUTION, &distributions, &Path::SPEC, errors);
+    if let Some(other) = spec.traffic_distribution().filter(|value| !distributions.contains(value)) {
+        errors.push(FieldError::not_supported_plain("spec.trafficDistribution", &other.into(), &distributions));
     }
 }
 

@@ -5,16 +5,18 @@ use std::collections::HashSet;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Service, ServiceSpec};
+use kuorum_schema::features::Features;
+use kuorum_schema::names::ip::parse_ip_sloppy;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::validators::{invalid_each, optional_one_of};
+use crate::validators::{invalid_each, legacy_ip_messages, optional_one_of};
 
 const IMMUTABLE_DETAIL: &str = "may not change once set";
 
-/// Returns `IPv4` or `IPv6` from the syntax of `ip`.
+/// Returns `IPv4` or `IPv6`. An IPv4-mapped address counts as IPv4.
 pub fn family(ip: &str) -> &'static str {
-    if ip.contains(':') { "IPv6" } else { "IPv4" }
+    if parse_ip_sloppy(ip).is_some_and(|ip| ip.to_canonical().is_ipv6()) { "IPv6" } else { "IPv4" }
 }
 
 /// Returns whether `clusterIPs` is exactly `["None"]`.
@@ -24,7 +26,7 @@ pub fn is_headless(spec: &ServiceSpec) -> bool {
 
 /// Validates the address fields independently of the cluster's configuration. Addresses in `old` are not revalidated.
 /// Upstream: `ValidateServiceClusterIPsRelatedFields`.
-pub fn validate_cluster_ips(spec: &ServiceSpec, old: Option<&Service>, errors: &mut Errors) {
+pub fn validate_cluster_ips(spec: &ServiceSpec, old: Option<&Service>, features: Features, errors: &mut Errors) {
     if spec.r#type() == "ExternalName" {
         return;
     }
@@ -65,8 +67,7 @@ pub fn validate_cluster_ips(spec: &ServiceSpec, old: Option<&Service>, errors: &
             continue;
         }
         if !old.is_some_and(|old| old.spec().cluster_ips().contains(ip)) {
-            // Strict whatever `StrictIPCIDRValidation` says, because the address names an IPAddress object.
-            let messages = kuorum_schema::names::validate_ip_strict(ip);
+            let messages = legacy_ip_messages(ip, features);
             valid &= messages.is_empty();
             invalid_each(path.index(i), ip, messages, errors);
         }
