@@ -18,6 +18,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::Value;
 use kuorum_schema::codec;
+use kuorum_schema::value::Name;
 
 use crate::app::App;
 use crate::context::{Request, ResourceRequest};
@@ -151,6 +152,22 @@ impl<'a> ObjectStorage<'a> {
                 conversion::convert_between(self.request, self.request.kind, &self.stored, object.clone()).await?;
             codec::encode_stored(&converted, &self.stored.schema, &mut json)
         };
+        Ok(EncodedObject { json, offset })
+    }
+
+    /// Like [`Self::encode`], for an object that replaces `old`. Of `spec` and `status`, only the one that is `written`
+    /// may lose what the requested version cannot express.
+    pub async fn encode_update(
+        &self,
+        object: &Value,
+        old: &Object,
+        written: Option<Name>,
+    ) -> Result<EncodedObject, ApiError> {
+        let Some(restore) = self.request.kind.descriptor.hooks.restore_stored else { return self.encode(object).await };
+        let (mut converted, mut json) = (object.clone(), Vec::new());
+        self.request.kind.to_storage(&mut converted);
+        restore(&mut converted, &old.decoded(&self.stored.schema).map_err(|e| unreadable(old, &e))?, written);
+        let offset = codec::encode_stored(&converted, &self.stored.schema, &mut json);
         Ok(EncodedObject { json, offset })
     }
 

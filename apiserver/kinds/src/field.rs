@@ -6,6 +6,7 @@ mod errors;
 
 use std::borrow::Cow;
 
+use kuorum_schema::api::Struct;
 use kuorum_schema::patch::gofmt::{self, quote};
 use kuorum_schema::{Value, codec};
 
@@ -176,6 +177,13 @@ fn format_value(value: &Value) -> String {
 pub fn as_json(value: &Value) -> String {
     let mut json = Vec::new();
     codec::print(value, &mut json);
+    String::from_utf8(json).unwrap_or_default()
+}
+
+/// Like [`as_json`], for a struct that upstream validates in its versioned type, which decides the fields' order.
+pub fn struct_as_json<T: Struct>(value: &T) -> String {
+    let mut json = Vec::new();
+    codec::encode(value, T::catalog_type(), &mut json);
     String::from_utf8(json).unwrap_or_default()
 }
 

@@ -10,12 +10,14 @@ pub(crate) mod cast;
 use std::collections::BTreeMap;
 
 use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::PodTemplateSpec;
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::value::{Name, name};
 
 use crate::field::Errors;
 use crate::metadata::Pass;
+use crate::pod_template::validate::Options;
 use crate::table::TablePrinter;
 pub(crate) use cast::untyped;
 
@@ -36,9 +38,22 @@ pub struct Context<'a> {
     pub had_labels: bool,
     /// Whether the object's namespace has [`Hooks::namespace_label`] set to `true`.
     pub namespace_permits: bool,
+    /// Whether `--allow-privileged` is false.
+    pub forbids_privileged: bool,
     /// The release that is served, and its feature gates.
     pub features: Features,
 }
+
+impl Context<'_> {
+    /// Returns the options for validating a pod or template, which replaces `old` in an update.
+    pub(crate) fn pod_options<'o>(&self, old: Option<&'o PodTemplateSpec>) -> Options<'o> {
+        let options = old.map_or(Options::for_create(self.features), |old| Options::for_update(self.features, old));
+        Options { forbids_privileged: self.forbids_privileged, ..options }
+    }
+}
+
+/// Takes `(new, old)` in the storage version, and the one of `spec` and `status` that the request may change, if any.
+pub type RestoreHook = fn(&mut Value, &Value, Option<Name>);
 
 /// Returns the `Warning` header texts for `(new, old)`.
 pub type WarningsHook<T> = fn(&T, Option<&T>) -> Vec<String>;
@@ -85,6 +100,10 @@ pub struct Hooks<T = Value> {
     pub from_storage: Option<fn(&mut Value)>,
     /// Converts in place to the storage version. Validation runs earlier, on the request's version.
     pub to_storage: Option<fn(&mut Value)>,
+    /// Follows `to_storage` in an update, and restores what this version could not express.
+    pub restore_stored: Option<RestoreHook>,
+    /// Returns why upstream cannot convert an object to its internal type, where some annotations are fields.
+    pub conversion_error: Option<fn(&T) -> Option<String>>,
     /// The fields that lead to the kind's pod template, if it has one.
     pub pod_template: Option<&'static [Name]>,
     /// Where the object's name appears in its pods, if anywhere. Used to warn about names that are not DNS labels.
@@ -141,6 +160,8 @@ impl<T> Hooks<T> {
         validate_update: None,
         from_storage: None,
         to_storage: None,
+        restore_stored: None,
+        conversion_error: None,
         pod_template: None,
         name_used_in: None,
         validates_create_metadata: true,

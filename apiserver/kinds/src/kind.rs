@@ -109,6 +109,12 @@ impl Kind {
         }
     }
 
+    /// Fails if upstream could not convert a decoded object, unless that is also true of `old`, which may be `Null`.
+    pub fn check_convertible(&self, new: &Value, old: &Value) -> Result<(), String> {
+        let Some(error_of) = self.descriptor.hooks.conversion_error else { return Ok(()) };
+        error_of(new).filter(|_| error_of(old).is_none()).map_or(Ok(()), Err)
+    }
+
     /// Applies defaults, idempotently, to an object that is about to be written.
     pub fn default(&self, object: &mut Value) {
         if self.custom.is_some() {

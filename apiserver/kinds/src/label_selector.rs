@@ -5,7 +5,7 @@ use std::fmt::Write;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::{LabelSelector, LabelSelectorRequirement};
 
-use crate::field::{Errors, FieldError};
+use crate::field::{Errors, FieldError, struct_as_json};
 use crate::path::Path;
 
 /// The selector in query notation, requirements sorted by key: `app=web,tier in (a,b),!old`.
@@ -56,26 +56,7 @@ pub fn is_empty(selector: &LabelSelector) -> bool {
 
 /// Renders the selector as Go's JSON, in struct field order, or `null` if it is unset.
 pub fn render(selector: &LabelSelector) -> String {
-    if !selector.is_object() {
-        return "null".to_owned();
-    }
-    let mut parts = Vec::new();
-    if !selector.match_labels().is_empty() {
-        parts.push(format!("\"matchLabels\":{}", selector.match_labels().raw()));
-    }
-    let expressions: Vec<String> = selector
-        .match_expressions()
-        .iter()
-        .map(|e| {
-            let values = e.values();
-            let values = if values.is_empty() { String::new() } else { format!(",\"values\":{}", e.values().raw()) };
-            format!("{{\"key\":{:?},\"operator\":{:?}{values}}}", e.key(), e.operator())
-        })
-        .collect();
-    if !expressions.is_empty() {
-        parts.push(format!("\"matchExpressions\":[{}]", expressions.join(",")));
-    }
-    format!("{{{}}}", parts.join(","))
+    selector.present().map_or_else(|| "null".to_owned(), struct_as_json)
 }
 
 /// Returns whether the selector's keys, values and operators are all valid.
@@ -105,7 +86,7 @@ pub fn validate_with(selector: &LabelSelector, any_value: bool, field: &Path, er
         let field_path = list.index(i);
         if !validate_value_count(expression, &field_path, errors) {
             let rendered = &expression.operator().into();
-            errors.push(FieldError::invalid(
+            errors.push(FieldError::invalid_named(
                 field_path.child(LabelSelectorRequirement::OPERATOR),
                 rendered,
                 "not a valid selector operator",

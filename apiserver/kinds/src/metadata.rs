@@ -11,7 +11,7 @@ use kuorum_schema::features::Features;
 use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::value::{Name, ToValue};
 
-use crate::field::{Errors, FieldError};
+use crate::field::{Errors, FieldError, struct_as_json};
 use crate::path::Path;
 use crate::validators::{invalid_each, one_of};
 
@@ -153,7 +153,7 @@ pub fn validate_template(meta: &ObjectMeta, field: &Path, errors: &mut Errors) {
     validate_annotations(meta.annotations().raw(), &field.child(ObjectMeta::ANNOTATIONS), errors);
     validate_labels(meta.labels().raw(), &field.child(ObjectMeta::LABELS), errors);
     for (key, path_name) in NOT_FOR_TEMPLATES {
-        let value = &meta[key];
+        let value = meta.as_sent(key);
         let is_zero = value.is_null() || *value == "" || (key == ObjectMeta::GENERATION && *value == 0);
         if !is_zero {
             errors.push(FieldError::forbidden(field.child(path_name), "cannot be set"));
@@ -181,7 +181,8 @@ pub fn validate_update(new: &Value, old: &Value, features: Features, errors: &mu
     ] {
         let (new, old) = (&new[key], &old[key]);
         if new != old {
-            errors.push(FieldError::invalid(format!("metadata.{key}"), new, "field is immutable"));
+            let invalid = if key == ObjectMeta::UID { FieldError::invalid_named } else { FieldError::invalid };
+            errors.push(invalid(format!("metadata.{key}"), new, "field is immutable"));
         }
     }
     validate_labels(new.labels().raw(), &Path::new("metadata.labels"), errors);
@@ -243,7 +244,7 @@ fn validate_owner_references(owners: Items<&OwnerReference>, field: &Path, featu
             match &controller {
                 Some(_) if errors.is_full() => return,
                 Some(first) => {
-                    let all: Vec<String> = owners.iter().map(render_owner).collect();
+                    let all: Vec<String> = owners.iter().map(struct_as_json).collect();
                     let detail = format!(
                         "Only one reference can have Controller set to true. Found \"true\" in references for {first} and {this}"
                     );
@@ -282,40 +283,7 @@ fn validate_owner(owner: &OwnerReference, field: &Path, features: Features, erro
     }
     if (group, version, owner.kind()) == ("", "v1", "Event") {
         let detail = "/v1, Kind=Event is disallowed from being an owner";
-        errors.push(FieldError::invalid_rendered(field, &render_owner(owner), detail));
-    }
-}
-
-/// Renders an owner reference as Go's JSON.
-fn render_owner(owner: &OwnerReference) -> String {
-    let mut parts = Vec::new();
-    for (key, always) in [
-        (OwnerReference::API_VERSION, true),
-        (OwnerReference::KIND, true),
-        (OwnerReference::NAME, true),
-        (OwnerReference::UID, true),
-        (OwnerReference::CONTROLLER, false),
-        (OwnerReference::BLOCK_OWNER_DELETION, false),
-    ] {
-        match owner.get(key) {
-            Some(value) => parts.push(format!("\"{key}\":{value}")),
-            None if always => parts.push(format!("\"{key}\":\"\"")),
-            None => {}
-        }
-    }
-    format!("{{{}}}", parts.join(","))
-}
-
-/// Upstream: `ValidateFinalizers`.
-fn validate_finalizers(finalizers: Items<&str>, field: &Path, errors: &mut Errors) {
-    for name in finalizers {
-        for msg in kuorum_schema::names::validate_qualified_name(name) {
-            errors.push(FieldError::invalid(field, &name.into(), &msg));
-        }
-    }
-    if finalizers.contains("orphan") && finalizers.contains("foregroundDeletion") {
-        let detail = "finalizer orphan and foregroundDeletion cannot be both set";
-        errors.push(FieldError::invalid(field, finalizers.raw(), detail));
+        errors.push(FieldError::invalid_rendered(field, &struct_as_json(owner), detail));
     }
 }
 

@@ -1,8 +1,12 @@
 //! Small validators that many kinds share. Each appends errors with kube-apiserver's messages.
 
+use std::num::IntErrorKind;
+
 use kuorum_schema::Value;
 use kuorum_schema::features::{Features, Gate};
+use kuorum_schema::messages::abbreviate;
 use kuorum_schema::names;
+use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::value::AsKey;
 
 use crate::field::{Errors, FieldError};
@@ -13,6 +17,11 @@ pub fn invalid_each(path: Path, value: &str, messages: Vec<String>, errors: &mut
     for msg in messages {
         errors.push(FieldError::invalid(path, &value.into(), &msg));
     }
+}
+
+/// Like [`invalid_each`], for a string of a named type or behind a pointer.
+pub fn invalid_each_named(path: Path, value: &str, messages: Vec<String>, errors: &mut Errors) {
+    errors.extend(messages.iter().map(|message| FieldError::invalid_named(path, &value.into(), message)));
 }
 
 /// Like [`invalid_each`], but joins the messages into one error.
@@ -127,7 +136,7 @@ pub fn validate_port_or_name(value: &Value, path: Path, errors: &mut Errors) {
 /// Requires a non-negative integer or percentage. Upstream: `ValidatePositiveIntOrPercent`.
 pub fn validate_int_or_percent(value: &Value, path: Path, errors: &mut Errors) {
     match value {
-        Value::String(percent) => invalid_each(path, percent, names::validate_percent(percent), errors),
+        Value::String(percent) => invalid_each_named(path, percent, names::validate_percent(percent), errors),
         Value::Number(number) if number.as_i64().is_some_and(|n| n < 0) => {
             errors.push(FieldError::invalid(path, value, "must be greater than or equal to 0"));
         }
@@ -137,23 +146,28 @@ pub fn validate_int_or_percent(value: &Value, path: Path, errors: &mut Errors) {
 
 /// Upstream: `IsNotMoreThan100Percent`.
 pub fn validate_max_100_percent(value: &Value, path: Path, errors: &mut Errors) {
-    if value.as_str().is_some_and(|text| text.ends_with('%')) && int_or_percent_value(value) > 100 {
+    if value.as_str().is_some_and(|text| names::validate_percent(text).is_empty()) && int_or_percent_value(value) > 100
+    {
         errors.push(FieldError::invalid(path, value, "must not be greater than 100%"));
     }
 }
 
 /// Returns the number in an integer or percentage, or 0. Upstream: `getIntOrPercentValue`.
 pub fn int_or_percent_value(value: &Value) -> i64 {
-    match value {
-        Value::String(text) if names::validate_percent(text).is_empty() => {
-            text.trim_end_matches('%').parse().unwrap_or(0)
-        }
-        Value::String(text) => text.parse().unwrap_or(0),
-        other => other.as_i64().unwrap_or(0),
-    }
+    let Some(text) = value.as_str() else { return value.as_i64().unwrap_or(0) };
+    let number = if names::validate_percent(text).is_empty() { text.trim_end_matches('%') } else { text };
+    number.parse::<i64>().unwrap_or_else(|error| match error.kind() {
+        IntErrorKind::PosOverflow => i64::MAX,
+        IntErrorKind::NegOverflow => i64::MIN,
+        _ => 0,
+    })
 }
 
-/// Renders a string map as Go's JSON, or `null` if it is nil.
-pub fn render_labels(labels: &Value) -> String {
-    crate::field::as_json(labels)
+/// Parses a decimal integer, with the error of Go's `strconv.ParseInt`.
+pub fn parse_int(text: &str) -> Result<i64, String> {
+    text.parse::<i64>().map_err(|error| {
+        let overflows = matches!(error.kind(), IntErrorKind::PosOverflow | IntErrorKind::NegOverflow);
+        let cause = if overflows { "value out of range" } else { "invalid syntax" };
+        format!("strconv.ParseInt: parsing {}: {cause}", quote(&abbreviate(text)))
+    })
 }

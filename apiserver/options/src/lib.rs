@@ -122,7 +122,7 @@ pub struct Config {
     #[arg(long, default_value_t = 300, allow_negative_numbers = true, help_heading = "Admission")]
     pub default_unreachable_toleration_seconds: i64,
     /// Allow privileged containers.
-    #[arg(long, value_name = "BOOL", default_value_t = false, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    #[arg(long, value_name = "BOOL", default_value_t = true, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     #[arg(help_heading = "Admission")]
     pub allow_privileged: bool,
 

@@ -83,12 +83,29 @@ pub async fn patch(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
             (_, None) => return Err(ApiError::no_such_path()),
             (PatchBody::Patch(patch), Some(current)) => apply(request, patch, &current.value, request.kind, &options)?,
         };
+        check_convertible(request, &patch, &object, current.map_or(&Value::Null, |current| &current.value))?;
         ensure_namespace_matches(request, &mut object)?;
         check_name(request, &object)?;
         Ok(object)
     };
     let written = write.run(&decode).await?;
     api_response::object(request, written.code, written.json)
+}
+
+/// Upstream converts the result of an apply or a strategic merge last, and has no status for that error.
+fn check_convertible(
+    request: &ResourceRequest<'_>,
+    patch: &PatchBody,
+    new: &Value,
+    old: &Value,
+) -> Result<(), ApiError> {
+    let Err(mut message) = request.kind.check_convertible(new, old) else { return Ok(()) };
+    if matches!(patch, PatchBody::Apply(_)) {
+        let (info, kind) = (request.info, request.kind);
+        let object = format!("{}/{}; {}, Kind={}", info.namespace, info.name(), kind.api_version, kind.descriptor.kind);
+        message = format!("failed to convert to unversioned ({object}): {message}");
+    }
+    Err(patch_error(PatchError::Internal(message)))
 }
 
 /// Reads and decodes the patch of a request, and its options.

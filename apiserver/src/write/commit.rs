@@ -16,6 +16,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Namespace;
 use kuorum_schema::custom::{has_new_null, prune};
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
+use kuorum_schema::value::name::{SPEC, STATUS};
 
 use super::{Draft, WriteIntent, WriteResult};
 use crate::services;
@@ -146,13 +147,14 @@ impl<'a> Draft<'a> {
     async fn encode(&mut self) -> Result<EncodedObject, ApiError> {
         let Some(old) = self.old else { return self.objects.encode(&self.object).await };
         let new_times = managed_fields::keep_old_timestamps(&mut self.object, &old.value);
-        let encoded = self.objects.encode(&self.object).await?;
+        let written = Some(if self.write.subresource == "status" { STATUS } else { SPEC });
+        let encoded = self.objects.encode_update(&self.object, &old.object, written).await?;
         if new_times.is_none() || encoded.equals(&old.object) {
             return Ok(encoded);
         }
         take_managed_fields(&mut self.object);
         set_managed_fields(&mut self.object, new_times);
-        self.objects.encode(&self.object).await
+        self.objects.encode_update(&self.object, &old.object, written).await
     }
 
     async fn to_result(&self, encoded: &EncodedObject, revision: u64) -> Result<WriteResult, AttemptError> {

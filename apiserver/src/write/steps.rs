@@ -253,6 +253,7 @@ impl<'a> Draft<'a> {
             extra: Some(&user.extra),
             now,
             had_labels: false,
+            forbids_privileged: !self.write.request.app.config.allow_privileged,
             features: self.write.request.app.features(),
             namespace_permits: namespace_permits(self.write.request),
         }

@@ -78,7 +78,14 @@ pub fn replacement(
     }
     let served = request.app.kinds.load();
     let expected = ExpectedKind::from_kind(request.kind);
-    typed_replacement(&served.registry, body, body_format(request)?, expected, validation, request.warnings, old)
+    let object =
+        typed_replacement(&served.registry, body, body_format(request)?, expected, validation, request.warnings, old)?;
+    request.kind.check_convertible(&object, old).map_err(|reason| {
+        let ExpectedKind { kind, version, .. } = expected;
+        ApiError::bad_request(format!("{kind} in version {version:?} cannot be handled as a {kind}: {reason}"))
+            .quoting_values(NOT_DECODED)
+    })?;
+    Ok(object)
 }
 
 /// Decodes a custom resource. The body must have a `kind`; validation later checks that it is the right one.
@@ -263,7 +270,8 @@ pub fn patched(registry: &Registry, object: &Value, text: &[u8], kind: &Kind, ol
     }
     let gvk = resolve_gvk(type_meta.api_version(), type_meta.kind(), expected);
     let Some(gvk) = gvk.filter(|gvk| *gvk != (expected.group, expected.version, expected.kind)) else {
-        return decode(expected.schema).map_err(|e| e.to_string());
+        let decoded = decode(expected.schema).map_err(|e| e.to_string())?;
+        return kind.check_convertible(&decoded.value, old).map(|()| decoded);
     };
     let version = registry.known_kind(gvk.0, gvk.1, gvk.2);
     let Some(version) = version.filter(|other| other.storage_prefix == kind.storage_prefix) else {

@@ -229,6 +229,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         generation: true,
         default_delete: DefaultDelete::Orphan,
         hooks: untyped!(replication_controller::HOOKS),
+        adapt: Some(replication_controller::adapt),
         ..NAMESPACED
     },
     ResourceDescriptor {

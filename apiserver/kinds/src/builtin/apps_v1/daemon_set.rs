@@ -8,11 +8,14 @@ use super::workload;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
+use crate::label_selector;
 use crate::path::Path;
 use crate::pod_template::defaults;
 use crate::pod_template::validate::Options;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME, TablePrinter};
-use crate::validators::{int_or_percent_value, non_negative, validate_int_or_percent, validate_max_100_percent};
+use crate::validators::{
+    int_or_percent_value, non_negative, parse_int, validate_int_or_percent, validate_max_100_percent,
+};
 
 /// Annotation that counts template changes. It carries the `templateGeneration` field of extensions/v1beta1.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
@@ -20,6 +23,7 @@ const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 pub const HOOKS: Hooks<DaemonSet> = Hooks {
     default: Some(default_template_generation),
     default_spec: Some(default_spec),
+    conversion_error: Some(|set| parse_int(set.metadata().annotations().get(TEMPLATE_GENERATION)?).err()),
     prepare_create: Some(prepare_create),
     prepare_update: Some(prepare_update),
     validate_create: Some(validate_create),
@@ -105,13 +109,13 @@ fn prepare_create(daemon_set: &mut DaemonSet, _: &Context) {
 
 fn prepare_update(new: &mut DaemonSet, old: &DaemonSet, context: &Context) {
     let changed = context.subresource.is_empty() && !equal(new.spec().template(), old.spec().template());
-    set_template_generation(new, template_generation(old) + i64::from(changed));
+    set_template_generation(new, template_generation(old).saturating_add(changed.into()));
 }
 
 /// Upstream: `ValidateDaemonSet`.
 fn validate_create(set: &DaemonSet, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(set, &Options::for_create(context.features), &mut errors);
+    validate_spec(set, false, &context.pod_options(None), &mut errors);
     errors
 }
 
@@ -136,15 +140,17 @@ fn validate_update(new: &DaemonSet, old: &DaemonSet, context: &Context) -> Error
         return errors;
     }
     workload::validate_selector_unchanged(new.spec().selector(), old.spec().selector(), &mut errors);
-    validate_spec(new, &Options::for_update(context.features, old.spec().template()), &mut errors);
+    let any_selector_value = label_selector::has_invalid_value(old.spec().selector());
+    validate_spec(new, any_selector_value, &context.pod_options(Some(old.spec().template())), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateDaemonSetSpec`.
-fn validate_spec(set: &DaemonSet, options: &Options, errors: &mut Errors) {
+fn validate_spec(set: &DaemonSet, any_selector_value: bool, options: &Options, errors: &mut Errors) {
     let spec = set.spec();
-    workload::validate_selector(spec.selector(), "daemonset", false, errors);
-    if crate::label_selector::is_valid(spec.selector()) {
+    label_selector::validate_with(spec.selector(), any_selector_value, &Path::new("spec.selector"), errors);
+    workload::validate_selector_not_empty(spec.selector(), "daemonset", errors);
+    if label_selector::is_valid(spec.selector()) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);
     }
     workload::validate_template(spec.template(), "DaemonSet", options, errors);

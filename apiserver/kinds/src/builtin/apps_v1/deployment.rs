@@ -12,16 +12,18 @@ use crate::path::Path;
 use crate::pod_template::defaults;
 use crate::pod_template::validate::Options;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME, TablePrinter};
-use crate::validators::{int_or_percent_value, non_negative, validate_int_or_percent, validate_max_100_percent};
+use crate::validators::{
+    int_or_percent_value, non_negative, parse_int, validate_int_or_percent, validate_max_100_percent,
+};
+
+/// Annotation that carries the `rollbackTo` field of extensions/v1beta1. Upstream treats it as part of the spec.
+const ROLLBACK_TO: &str = "deprecated.deployment.rollback.to";
 
 pub const HOOKS: Hooks<Deployment> = Hooks {
     default_spec: Some(default_spec),
-    prepare_update: Some(|new, old, context| {
-        // A status update cannot change a Deployment's labels.
-        if context.subresource == "status" {
-            new.metadata_mut().or_insert().labels_mut().copy_from(old.metadata());
-        }
-    }),
+    default: Some(normalize_rollback),
+    conversion_error: Some(|deployment| rollback_revision(deployment).err()),
+    prepare_update: Some(prepare_update),
     desired_state_changed: Some(desired_state_changed),
     validate_create: Some(validate_create),
     validate_update: Some(validate_update),
@@ -78,6 +80,37 @@ fn default_spec(deployment: &mut Deployment) {
     defaults::default_template(spec.template_mut().or_insert());
 }
 
+fn rollback_revision(deployment: &Deployment) -> Result<Option<i64>, String> {
+    match deployment.metadata().annotations().get(ROLLBACK_TO) {
+        None | Some("") => Ok(None),
+        Some(text) => parse_int(text)
+            .map(Some)
+            .map_err(|cause| format!("failed to parse annotation[{ROLLBACK_TO}]={text} as int64: {cause}")),
+    }
+}
+
+fn set_rollback_revision(deployment: &mut Deployment, revision: Option<i64>) {
+    let annotations = deployment.metadata_mut().or_insert().annotations_mut();
+    match revision {
+        Some(revision) => annotations.insert(ROLLBACK_TO, revision.to_string()),
+        None => drop(annotations.remove_key(ROLLBACK_TO)),
+    }
+}
+
+fn normalize_rollback(deployment: &mut Deployment) {
+    if deployment.metadata().annotations().contains_key(ROLLBACK_TO) {
+        set_rollback_revision(deployment, rollback_revision(deployment).unwrap_or_default());
+    }
+}
+
+/// A status update can change neither the labels nor the revision to roll back to.
+fn prepare_update(new: &mut Deployment, old: &Deployment, context: &Context) {
+    if context.subresource == "status" {
+        new.metadata_mut().or_insert().labels_mut().copy_from(old.metadata());
+        set_rollback_revision(new, rollback_revision(old).unwrap_or_default());
+    }
+}
+
 /// Annotation changes also bump the generation, because the controller copies annotations to ReplicaSets.
 fn desired_state_changed(new: &Deployment, old: &Deployment) -> bool {
     !equal(new.spec(), old.spec()) || new.metadata().annotations() != old.metadata().annotations()
@@ -86,7 +119,7 @@ fn desired_state_changed(new: &Deployment, old: &Deployment) -> bool {
 /// Upstream: `ValidateDeployment`.
 fn validate_create(deployment: &Deployment, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(deployment, &Options::for_create(context.features), &mut errors);
+    validate_spec(deployment, &context.pod_options(None), &mut errors);
     errors
 }
 
@@ -115,7 +148,7 @@ fn validate_update(new: &Deployment, old: &Deployment, context: &Context) -> Err
         workload::validate_collision_count(status.collision_count(), old.status().collision_count(), &mut errors);
         return errors;
     }
-    validate_spec(new, &Options::for_update(context.features, old.spec().template()), &mut errors);
+    validate_spec(new, &context.pod_options(Some(old.spec().template())), &mut errors);
     workload::validate_selector_unchanged(new.spec().selector(), old.spec().selector(), &mut errors);
     errors
 }
@@ -124,19 +157,22 @@ fn validate_update(new: &Deployment, old: &Deployment, context: &Context) -> Err
 fn validate_spec(deployment: &Deployment, options: &Options, errors: &mut Errors) {
     let spec = deployment.spec();
     non_negative(spec, DeploymentSpec::REPLICAS, &Path::SPEC, errors);
-    workload::validate_selector(spec.selector(), "deployment", true, errors);
+    workload::validate_selector(spec.selector(), "deployment", errors);
     if !workload::report_invalid_selector(spec.selector(), "invalid label selector", errors) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);
         workload::validate_template(spec.template(), "ReplicaSet", options, errors);
     }
     validate_strategy(spec.strategy(), errors);
-    for key in [
-        DeploymentSpec::MIN_READY_SECONDS,
-        DeploymentSpec::REVISION_HISTORY_LIMIT,
-        DeploymentSpec::PROGRESS_DEADLINE_SECONDS,
-    ] {
-        non_negative(spec, key, &Path::SPEC, errors);
+    non_negative(spec, DeploymentSpec::MIN_READY_SECONDS, &Path::SPEC, errors);
+    non_negative(spec, DeploymentSpec::REVISION_HISTORY_LIMIT, &Path::SPEC, errors);
+    if let Ok(Some(revision @ ..0)) = rollback_revision(deployment) {
+        errors.push(FieldError::invalid(
+            "spec.rollback.version",
+            &revision.into(),
+            "must be greater than or equal to 0",
+        ));
     }
+    non_negative(spec, DeploymentSpec::PROGRESS_DEADLINE_SECONDS, &Path::SPEC, errors);
     if let Some(deadline) = spec.progress_deadline_seconds()
         && deadline <= spec.min_ready_seconds()
     {
@@ -167,7 +203,7 @@ fn validate_strategy(strategy: &DeploymentStrategy, errors: &mut Errors) {
             validate_int_or_percent(surge, path.child(RollingUpdateDeployment::MAX_SURGE), errors);
             if int_or_percent_value(unavailable) == 0 && int_or_percent_value(surge) == 0 {
                 let detail = "may not be 0 when `maxSurge` is 0";
-                errors.push(FieldError::invalid(
+                errors.push(FieldError::invalid_named(
                     path.child(RollingUpdateDeployment::MAX_UNAVAILABLE),
                     unavailable,
                     detail,

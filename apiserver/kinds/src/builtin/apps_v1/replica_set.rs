@@ -75,7 +75,7 @@ pub fn prepare_create(set: &mut ReplicaSet, _: &Context) {
 /// Upstream: `ValidateReplicaSet`.
 fn validate_create(set: &ReplicaSet, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(set, &Options::for_create(context.features), &mut errors);
+    validate_spec(set, &context.pod_options(None), &mut errors);
     errors
 }
 
@@ -85,7 +85,7 @@ fn validate_update(new: &ReplicaSet, old: &ReplicaSet, context: &Context) -> Err
         return validate_status(new.status());
     }
     let mut errors = Errors::new();
-    validate_spec(new, &Options::for_update(context.features, old.spec().template()), &mut errors);
+    validate_spec(new, &context.pod_options(Some(old.spec().template())), &mut errors);
     workload::validate_selector_unchanged(new.spec().selector(), old.spec().selector(), &mut errors);
     errors
 }
@@ -97,8 +97,8 @@ pub fn validate_status(status: &ReplicaSetStatus) -> Errors {
         ReplicaSetStatus::FULLY_LABELED_REPLICAS,
         ReplicaSetStatus::READY_REPLICAS,
         ReplicaSetStatus::AVAILABLE_REPLICAS,
-        ReplicaSetStatus::TERMINATING_REPLICAS,
         ReplicaSetStatus::OBSERVED_GENERATION,
+        ReplicaSetStatus::TERMINATING_REPLICAS,
     ];
     let capped = [
         ReplicaSetStatus::FULLY_LABELED_REPLICAS,
@@ -116,7 +116,7 @@ fn validate_spec(set: &ReplicaSet, options: &Options, errors: &mut Errors) {
     let spec = set.spec();
     non_negative(spec, ReplicaSetSpec::REPLICAS, &Path::SPEC, errors);
     non_negative(spec, ReplicaSetSpec::MIN_READY_SECONDS, &Path::SPEC, errors);
-    workload::validate_selector(spec.selector(), "deployment", true, errors);
+    workload::validate_selector(spec.selector(), "deployment", errors);
     if !workload::report_invalid_selector(spec.selector(), "invalid label selector", errors) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);
         workload::validate_template(spec.template(), "ReplicaSet", options, errors);

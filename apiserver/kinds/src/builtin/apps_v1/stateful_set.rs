@@ -19,13 +19,17 @@ use crate::equality::{equal, equal_field};
 use crate::field::{Errors, FieldError, name_is_dns_label};
 use crate::hooks::{Context, Hooks};
 use crate::path::Path;
-use crate::pod_template::validate::{self, Options};
+use crate::pod_template::validate;
 use crate::pod_template::{claim_spec, defaults};
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME, TablePrinter};
 use crate::validators::{int_or_percent_value, non_negative, validate_int_or_percent, validate_max_100_percent};
 
 pub const HOOKS: Hooks<StatefulSet> = Hooks {
     default_spec: Some(default_spec),
+    validate_first: Some(|new, _, context| match context.subresource {
+        "status" => validate_status(new.status()),
+        _ => Errors::new(),
+    }),
     validate_create: Some(validate_create),
     validate_update: Some(validate_update),
     warnings: Some(warnings),
@@ -127,7 +131,7 @@ fn warnings(set: &StatefulSet, old: Option<&StatefulSet>) -> Vec<String> {
 /// Upstream: `ValidateStatefulSet`.
 fn validate_create(set: &StatefulSet, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(set, None, context.features, &mut errors);
+    validate_spec(set, None, context, &mut errors);
     errors
 }
 
@@ -143,29 +147,35 @@ const IMMUTABLE: [Name; 4] = [
 fn validate_update(new: &StatefulSet, old: &StatefulSet, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource == "status" {
-        let counters = [
-            StatefulSetStatus::REPLICAS,
-            StatefulSetStatus::READY_REPLICAS,
-            StatefulSetStatus::CURRENT_REPLICAS,
-            StatefulSetStatus::UPDATED_REPLICAS,
-            StatefulSetStatus::AVAILABLE_REPLICAS,
-            StatefulSetStatus::OBSERVED_GENERATION,
-            StatefulSetStatus::COLLISION_COUNT,
-        ];
-        let capped = [
-            StatefulSetStatus::READY_REPLICAS,
-            StatefulSetStatus::CURRENT_REPLICAS,
-            StatefulSetStatus::UPDATED_REPLICAS,
-            StatefulSetStatus::AVAILABLE_REPLICAS,
-        ];
         let status = new.status();
-        workload::validate_status_counters(status, &counters, &capped, &mut errors);
-        workload::validate_available_replicas(status, "status.readyReplicas", &mut errors);
         workload::validate_collision_count(status.collision_count(), old.status().collision_count(), &mut errors);
         return errors;
     }
-    validate_spec(new, Some(old), context.features, &mut errors);
+    validate_spec(new, Some(old), context, &mut errors);
     validate_immutable_fields(new.spec(), old.spec(), context.features, &mut errors);
+    errors
+}
+
+/// Upstream: `ValidateStatefulSetStatus`.
+fn validate_status(status: &StatefulSetStatus) -> Errors {
+    let mut errors = Errors::new();
+    let counters = [
+        StatefulSetStatus::REPLICAS,
+        StatefulSetStatus::READY_REPLICAS,
+        StatefulSetStatus::CURRENT_REPLICAS,
+        StatefulSetStatus::UPDATED_REPLICAS,
+        StatefulSetStatus::AVAILABLE_REPLICAS,
+        StatefulSetStatus::OBSERVED_GENERATION,
+        StatefulSetStatus::COLLISION_COUNT,
+    ];
+    let capped = [
+        StatefulSetStatus::READY_REPLICAS,
+        StatefulSetStatus::CURRENT_REPLICAS,
+        StatefulSetStatus::UPDATED_REPLICAS,
+        StatefulSetStatus::AVAILABLE_REPLICAS,
+    ];
+    workload::validate_status_counters(status, &counters, &capped, &mut errors);
+    workload::validate_available_replicas(status, "status.readyReplicas", &mut errors);
     errors
 }
 
@@ -186,21 +196,21 @@ fn validate_immutable_fields(
 
 /// `serviceName` and the claim templates are immutable, so they are validated only on create. Upstream:
 /// `ValidateStatefulSetSpec`.
-fn validate_spec(set: &StatefulSet, old: Option<&StatefulSet>, features: Features, errors: &mut Errors) {
+fn validate_spec(set: &StatefulSet, old: Option<&StatefulSet>, context: &Context, errors: &mut Errors) {
     let (spec, is_new) = (set.spec(), old.is_none());
     match spec.pod_management_policy() {
         "" => errors.push(FieldError::required(Path::SPEC.child(StatefulSetSpec::POD_MANAGEMENT_POLICY), "")),
         "OrderedReady" | "Parallel" => {}
         other => {
             let detail = "must be 'OrderedReady' or 'Parallel'";
-            errors.push(FieldError::invalid(
+            errors.push(FieldError::invalid_named(
                 Path::SPEC.child(StatefulSetSpec::POD_MANAGEMENT_POLICY),
                 &other.into(),
                 detail,
             ));
         }
     }
-    let may_recreate = features.enabled(Gate::StatefulSetRecreateStrategy)
+    let may_recreate = context.features.enabled(Gate::StatefulSetRecreateStrategy)
         || old.is_some_and(|old| old.spec().update_strategy().r#type() == "Recreate");
     validate_update_strategy(spec.update_strategy(), may_recreate, errors);
     validate_retention_policy(spec.persistent_volume_claim_retention_policy(), errors);
@@ -217,18 +227,28 @@ fn validate_spec(set: &StatefulSet, old: Option<&StatefulSet>, features: Feature
         let messages = kuorum_schema::names::validate_dns1123_label(service);
         crate::validators::invalid_each(Path::SPEC.child(StatefulSetSpec::SERVICE_NAME), service, messages, errors);
     }
-    workload::validate_selector(spec.selector(), "statefulset", true, errors);
+    workload::validate_selector(spec.selector(), "statefulset", errors);
     if !workload::report_invalid_selector(spec.selector(), "", errors) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);
-        let (template, path) = (effective_pod_template(spec), Path::SPEC.child(StatefulSetSpec::TEMPLATE));
-        let template = PodTemplateSpec::of(&template);
-        let options =
-            old.map_or(Options::for_create(features), |old| Options::for_update(features, old.spec().template()));
-        validate::validate_template(template, &options, &path, errors);
-        // kube-apiserver validates the template metadata a second time for this kind.
-        validate::validate_template_metadata(template, &options, &path, errors);
+        validate_template(spec, old.map(StatefulSet::spec), context, errors);
     }
     workload::validate_long_running(spec.template(), "StatefulSet", errors);
+}
+
+/// Upstream: `ValidatePodTemplateSpecForStatefulSet`.
+fn validate_template(spec: &StatefulSetSpec, old: Option<&StatefulSetSpec>, context: &Context, errors: &mut Errors) {
+    let (options, path) = (context.pod_options(old.map(StatefulSetSpec::template)), Path::new("spec.template"));
+    let errors_of = |spec: &StatefulSetSpec| {
+        let mut errors = Errors::new();
+        validate::validate_template(PodTemplateSpec::of(&effective_pod_template(spec)), &options, &path, &mut errors);
+        errors
+    };
+    // Early releases validated only the template's metadata, and what they stored must stay updatable.
+    let mut found = errors_of(spec);
+    if !found.is_empty() && old.is_none_or(|old| errors_of(old).is_empty()) {
+        errors.append(&mut found);
+    }
+    validate::validate_template_metadata(spec.template(), &options, &path, errors);
 }
 
 /// Returns the template as the controller uses it: without hostname and subdomain, and with a volume per claim
@@ -240,8 +260,9 @@ fn effective_pod_template(set: &StatefulSetSpec) -> Value {
     spec.subdomain_mut().remove();
     if !set.volume_claim_templates().is_empty() {
         let names = set.volume_claim_templates().iter().map(|claim| claim.metadata().name());
-        let claimed: HashSet<&str> = names.clone().collect();
+        let mut claimed = HashSet::new();
         let mut volumes: Vec<Value> = names
+            .filter(|name| claimed.insert(*name))
             .map(|name| {
                 object!(Volume {
                     NAME: name,
@@ -250,7 +271,6 @@ fn effective_pod_template(set: &StatefulSetSpec) -> Value {
             })
             .collect();
         volumes.extend(spec.volumes().iter().filter(|volume| !claimed.contains(volume.name())).map(Volume::to_value));
-        volumes.dedup_by(|a, b| Volume::of(a).name() == Volume::of(b).name());
         spec.volumes_mut().set(volumes);
     }
     template
@@ -293,7 +313,7 @@ fn validate_rolling_update(rolling: &RollingUpdateStatefulSetStrategy, errors: &
         (rolling.max_unavailable(), path.child(RollingUpdateStatefulSetStrategy::MAX_UNAVAILABLE));
     validate_int_or_percent(unavailable, path, errors);
     if !unavailable.is_null() && int_or_percent_value(unavailable) == 0 {
-        errors.push(FieldError::invalid(path, unavailable, "cannot be 0"));
+        errors.push(FieldError::invalid_named(path, unavailable, "cannot be 0"));
     }
     validate_max_100_percent(unavailable, path, errors);
 }

@@ -3,28 +3,32 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::apps_v1::ReplicaSetStatus;
 use kuorum_schema::api::core_v1::{PodSpec, PodTemplateSpec};
-use kuorum_schema::api::meta_v1::LabelSelector;
+use kuorum_schema::api::meta_v1::{LabelSelector, ObjectMeta};
 use kuorum_schema::value::Name;
 
+use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::label_selector;
 use crate::path::Path;
 use crate::pod_template::validate::{self, Options};
-use crate::validators::{non_negative, render_labels};
+use crate::validators::non_negative;
 
-/// Requires the selector to be well-formed, non-empty and, if `required`, present.
-pub fn validate_selector(selector: &LabelSelector, kind: &str, required: bool, errors: &mut Errors) {
+/// Requires the selector to be present, well-formed and non-empty.
+pub fn validate_selector(selector: &LabelSelector, kind: &str, errors: &mut Errors) {
     if !selector.is_object() {
-        if required {
-            errors.push(FieldError::required("spec.selector", ""));
-        }
-        return;
+        errors.push(FieldError::required("spec.selector", ""));
     }
-    let path = Path::SPEC.child("selector");
-    label_selector::validate(selector, &path, errors);
-    if label_selector::is_empty(selector) {
-        let detail = format!("empty selector is invalid for {kind}");
-        errors.push(FieldError::invalid_rendered(path, &label_selector::render(selector), &detail));
+    label_selector::validate(selector, &Path::new("spec.selector"), errors);
+    validate_selector_not_empty(selector, kind, errors);
+}
+
+pub fn validate_selector_not_empty(selector: &LabelSelector, kind: &str, errors: &mut Errors) {
+    if selector.is_object() && label_selector::is_empty(selector) {
+        errors.push(FieldError::invalid_rendered(
+            "spec.selector",
+            "{}",
+            &format!("empty selector is invalid for {kind}"),
+        ));
     }
 }
 
@@ -40,14 +44,14 @@ pub fn report_invalid_selector(selector: &LabelSelector, detail: &str, errors: &
 
 /// Requires the template's labels to match the selector.
 pub fn validate_template_labels(selector: &LabelSelector, template: &PodTemplateSpec, errors: &mut Errors) {
-    let labels = template.metadata().labels().raw();
-    let matched =
-        selector.is_object() && !label_selector::is_empty(selector) && label_selector::matches(selector, labels);
-    let empty = selector.is_object() && label_selector::is_empty(selector);
-    if !matched && !empty {
-        let detail = "`selector` does not match template `labels`";
-        errors.push(FieldError::invalid_rendered("spec.template.metadata.labels", &render_labels(labels), detail));
+    if !selector.is_object() || !label_selector::matches(selector, template.metadata().labels().raw()) {
+        errors.push(unselected_template(template));
     }
+}
+
+pub fn unselected_template(template: &PodTemplateSpec) -> FieldError {
+    let labels = template.metadata().as_sent(ObjectMeta::LABELS);
+    FieldError::invalid("spec.template.metadata.labels", labels, "`selector` does not match template `labels`")
 }
 
 /// Validates the pod template of a long-running workload. Upstream: `ValidatePodTemplateSpecForReplicaSet`.
@@ -71,8 +75,8 @@ pub fn validate_long_running(template: &PodTemplateSpec, kind: &str, errors: &mu
 
 /// Rejects a change of the selector.
 pub fn validate_selector_unchanged(new: &LabelSelector, old: &LabelSelector, errors: &mut Errors) {
-    if new != old {
-        let rendered = if new.is_object() { label_selector::render(new) } else { "null".to_owned() };
+    if new.is_null() != old.is_null() || !equal(new, old) {
+        let rendered = label_selector::render(new);
         errors.push(FieldError::invalid_rendered("spec.selector", &rendered, "field is immutable"));
     }
 }

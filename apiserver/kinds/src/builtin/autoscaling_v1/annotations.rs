@@ -81,11 +81,10 @@ fn selector_key(field: Name) -> &'static str {
 fn source_to_v2(field: Name, source: &Value, part: Name) -> Value {
     let prefixed = |name: &str| source[format!("{part}{name}")].clone();
     let average = if field == MetricSpec::OBJECT { source["averageValue"].clone() } else { prefixed("AverageValue") };
-    // v1 always has a current value, even if only the utilization is known.
-    let average = if !prefixed("AverageUtilization").is_null() && average == "0" { Value::Null } else { average };
     let plain = prefixed("Value");
-    // A v1 object metric always has a value, even if only the average applies.
-    let plain = if field == MetricSpec::OBJECT && !average.is_null() && plain == "0" { Value::Null } else { plain };
+    // The target of a v1 object metric always has a value, even if only the average applies.
+    let is_average = part == name::TARGET && field == MetricSpec::OBJECT && !average.is_null();
+    let plain = if is_average && plain == "0" { Value::Null } else { plain };
     let utilization = prefixed("AverageUtilization");
     let mut body = json!({});
     body[part] = json!({});

@@ -7,14 +7,16 @@ use kuorum_schema::api::autoscaling_v1::{
 use kuorum_schema::api::autoscaling_v2::{
     HorizontalPodAutoscaler as Hpa, HorizontalPodAutoscalerBehavior as Behavior, MetricSpec, MetricStatus,
 };
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
-use kuorum_schema::value::name;
+use kuorum_schema::value::{Name, name};
 use kuorum_schema::{Value, catalog, gated, json};
 
 use super::annotations;
 use super::go_json::{self, GoType};
 use crate::builtin::autoscaling_v2::{hpa as v2, validate};
 use crate::equality::equal;
+use crate::field::Errors;
 use crate::hooks::{Context, Hooks, untyped};
 
 pub const HOOKS: Hooks = Hooks {
@@ -24,12 +26,11 @@ pub const HOOKS: Hooks = Hooks {
     desired_state_changed: Some(|new, old| !equal(Hpa::of(&as_stored(new)).spec(), Hpa::of(&as_stored(old)).spec())),
     from_storage: Some(from_v2),
     to_storage: Some(to_v2),
-    validate_create: Some(|hpa, context| {
-        validate::validate_autoscaler(Hpa::of(&as_stored(hpa)), None, context.features)
-    }),
+    restore_stored: Some(restore_stored),
+    validate_create: Some(|hpa, context| validate_spec(hpa, None, context.features)),
     validate_update: Some(|new, old, context| match context.subresource {
         "status" => validate::validate_status(Hpa::of(&as_stored(new))),
-        _ => validate::validate_autoscaler(Hpa::of(&as_stored(new)), Some(Hpa::of(&as_stored(old))), context.features),
+        _ => validate_spec(new, Some(Hpa::of(&as_stored(old))), context.features),
     }),
     table: untyped!(v2::HOOKS).table,
     ..Hooks::NONE
@@ -41,6 +42,35 @@ fn as_stored(hpa: &Value) -> Value {
     let mut stored = hpa.clone();
     convert_to_v2(&mut stored);
     stored
+}
+
+fn validate_spec(hpa: &Value, old: Option<&Hpa>, features: Features) -> Errors {
+    let mut stored = as_stored(hpa);
+    if !features.has(Change::OPTIONAL_OBJECT_METRIC_VALUE) {
+        let metrics = Hpa::of_mut(&mut stored).spec_mut().or_insert().metrics_mut().items();
+        for source in metrics.filter_map(|metric| metric.object_mut().existing()) {
+            source.target_mut().or_insert().value_mut().set_default("0");
+        }
+    }
+    validate::validate_autoscaler(Hpa::of(&stored), old, features)
+}
+
+/// A round trip through v1 reorders the metrics and loses some of their values, so what the request may not change is
+/// taken from the stored object.
+fn restore_stored(new: &mut Value, old: &Value, written: Option<Name>) {
+    for part in [Hpa::SPEC, Hpa::STATUS].into_iter().filter(|part| Some(*part) != written) {
+        new.set_member(part, old[part].clone());
+    }
+    // The first utilization comes without an annotation. Its zero value stems from the one that `default` adds.
+    if Hpa::of(old).status().current_metrics().is_empty()
+        && let Some(status) = Hpa::of_mut(new).status_mut().existing()
+        && let [metric] = status.current_metrics().as_slice()
+        && let current = MetricStatus::of(metric).resource().current()
+        && let (true, Some(percent), Some("0")) =
+            (is_cpu(metric), current.average_utilization(), current.average_value())
+    {
+        status.current_metrics_mut().set(vec![annotations::cpu_metric(name::CURRENT, &percent.into())]);
+    }
 }
 
 /// Also round-trips through v2, as every read does, so that the generated annotations get a field manager.
@@ -240,8 +270,13 @@ mod tests {
             hpa["metadata"]["annotations"][annotations::CURRENT_METRICS],
             r#"[{"type":"Resource","resource":{"name":"cpu","currentAverageUtilization":55,"currentAverageValue":"0"}}]"#
         );
-        let current = &as_stored(&hpa)["status"]["currentMetrics"][0]["resource"]["current"];
-        assert_eq!(current, &json!({"averageUtilization": 55}));
+        let current_after = |old: &Value| {
+            let mut stored = as_stored(&hpa);
+            restore_stored(&mut stored, old, Some(Hpa::STATUS));
+            stored["status"]["currentMetrics"][0]["resource"]["current"].clone()
+        };
+        assert_eq!(current_after(&json!({})), json!({"averageUtilization": 55}));
+        assert_eq!(current_after(&as_stored(&hpa)), json!({"averageUtilization": 55, "averageValue": "0"}));
         let once = hpa.clone();
         default(&mut hpa);
         assert_eq!(hpa, once);

@@ -175,7 +175,7 @@ pub fn default(hpa: &mut Hpa) {
 fn default_scaling_rules(rules: &mut HPAScalingRules, policies: Value) {
     rules.select_policy_mut().set_default("Max");
     // An empty list is kept, and fails validation.
-    if rules.policies().raw().is_null() {
+    if rules.as_sent(HPAScalingRules::POLICIES).is_null() {
         rules.policies_mut().set(policies);
     }
 }

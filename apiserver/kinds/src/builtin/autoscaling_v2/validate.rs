@@ -78,7 +78,10 @@ pub fn validate_autoscaler(hpa: &Hpa, old: Option<&Hpa>, features: Features) -> 
         () => ApiGroupRule::Required,
     };
     validate_reference(target, &path.child(HorizontalPodAutoscalerSpec::SCALE_TARGET_REF), group, &mut errors);
-    validate_metrics(spec, &path.child(HorizontalPodAutoscalerSpec::METRICS), &mut errors);
+    let mut old_metrics = old.into_iter().flat_map(|old| old.spec().metrics());
+    let was_malformed = old_metrics.any(|metric| is_malformed(metric.object().described_object().api_version()));
+    let group = if was_malformed { ApiGroupRule::Any } else { ApiGroupRule::Optional };
+    validate_metrics(spec, group, &path.child(HorizontalPodAutoscalerSpec::METRICS), &mut errors);
     validate_behavior(spec.behavior(), &path.child(HorizontalPodAutoscalerSpec::BEHAVIOR), &mut errors);
     errors
 }
@@ -103,10 +106,11 @@ pub fn validate_status(hpa: &Hpa) -> Errors {
 }
 
 /// Whether a reference's `apiVersion` must include an API group.
+#[derive(Clone, Copy)]
 enum ApiGroupRule {
     Required,
     Optional,
-    /// The reference is unchanged, so any value is accepted.
+    /// Any value is accepted, because the old object may predate the rule.
     Any,
 }
 
@@ -125,7 +129,7 @@ fn validate_reference(reference: &CrossVersionObjectReference, path: &Path, grou
     if matches!(group, ApiGroupRule::Any) {
         return;
     }
-    if version.matches('/').count() > 1 {
+    if is_malformed(version) {
         let detail = format!("unexpected GroupVersion string: {version}");
         errors.push(FieldError::invalid(field_path, &version.into(), &detail));
     } else if matches!(group, ApiGroupRule::Required) && !has_group {
@@ -133,11 +137,15 @@ fn validate_reference(reference: &CrossVersionObjectReference, path: &Path, grou
     }
 }
 
+fn is_malformed(api_version: &str) -> bool {
+    api_version.matches('/').count() > 1
+}
+
 /// Upstream: `validateMetrics`.
-fn validate_metrics(spec: &HorizontalPodAutoscalerSpec, path: &Path, errors: &mut Errors) {
+fn validate_metrics(spec: &HorizontalPodAutoscalerSpec, group: ApiGroupRule, path: &Path, errors: &mut Errors) {
     let list = spec.metrics();
     for (i, metric) in list.iter().enumerate() {
-        validate_metric_spec(metric, &path.index(i), errors);
+        validate_metric_spec(metric, group, &path.index(i), errors);
     }
     let scales_to_zero = spec.min_replicas() == Some(0);
     if scales_to_zero && !list.iter().any(|m| matches!(m.r#type(), "Object" | "External")) {
@@ -147,7 +155,7 @@ fn validate_metrics(spec: &HorizontalPodAutoscalerSpec, path: &Path, errors: &mu
 }
 
 /// Upstream: `validateMetricSpec`.
-fn validate_metric_spec(metric: &MetricSpec, path: &Path, errors: &mut Errors) {
+fn validate_metric_spec(metric: &MetricSpec, group: ApiGroupRule, path: &Path, errors: &mut Errors) {
     let kind = metric.r#type();
     let unknown = || FieldError::not_supported(path.child(MetricSpec::TYPE), &kind.into(), &METRIC_TYPES);
     if kind.is_empty() {
@@ -159,7 +167,7 @@ fn validate_metric_spec(metric: &MetricSpec, path: &Path, errors: &mut Errors) {
     let present: Vec<Name> =
         METRIC_SOURCES.iter().map(|(_, field)| *field).filter(|field| metric[field].is_object()).collect();
     if let Some(first) = present.first() {
-        validate_source(&metric[first], *first, &path.child(first), errors);
+        validate_source(&metric[first], *first, group, &path.child(first), errors);
     }
     let expected = METRIC_SOURCES.iter().find(|(name, _)| *name == kind).map(|(_, field)| *field);
     match expected {
@@ -180,7 +188,7 @@ fn validate_metric_spec(metric: &MetricSpec, path: &Path, errors: &mut Errors) {
 
 /// Upstream: `validateResourceSource`, `validateContainerResourceSource`, `validatePodsSource`, `validateObjectSource`,
 /// `validateExternalSource`.
-fn validate_source(source: &Value, field: Name, path: &Path, errors: &mut Errors) {
+fn validate_source(source: &Value, field: Name, group: ApiGroupRule, path: &Path, errors: &mut Errors) {
     // Each source has a subset of the fields of an object source or a container resource source.
     let (object, resource) = (ObjectMetricSource::of(source), ContainerResourceMetricSource::of(source));
     let target = object.target();
@@ -225,7 +233,7 @@ fn validate_source(source: &Value, field: Name, path: &Path, errors: &mut Errors
         MetricSpec::PODS => {
             validate_metric_identifier(object.metric(), &path.child(ObjectMetricSource::METRIC), errors);
             validate_metric_target(target, &target_path, errors);
-            if quantity(&target[MetricTarget::AVERAGE_VALUE]).is_none_or(|q| q.sign() <= 0) {
+            if target.average_value().is_none() {
                 let detail = "must specify a positive target averageValue";
                 errors.push(FieldError::required(target_path.child(MetricTarget::AVERAGE_VALUE), detail));
             }
@@ -234,7 +242,7 @@ fn validate_source(source: &Value, field: Name, path: &Path, errors: &mut Errors
             validate_reference(
                 object.described_object(),
                 &path.child(ObjectMetricSource::DESCRIBED_OBJECT),
-                ApiGroupRule::Optional,
+                group,
                 errors,
             );
             validate_metric_identifier(object.metric(), &path.child(ObjectMetricSource::METRIC), errors);
@@ -267,7 +275,7 @@ fn validate_metric_target(target: &MetricTarget, path: &Path, errors: &mut Error
     }
     if !matches!(kind, "Utilization" | "Value" | "AverageValue") {
         let detail = "must be either Utilization, Value, or AverageValue";
-        errors.push(FieldError::invalid(path.child(MetricTarget::TYPE), &kind.into(), detail));
+        errors.push(FieldError::invalid_named(path.child(MetricTarget::TYPE), &kind.into(), detail));
     }
     for key in [MetricTarget::VALUE, MetricTarget::AVERAGE_VALUE] {
         if let Some(value) = quantity(&target[key])

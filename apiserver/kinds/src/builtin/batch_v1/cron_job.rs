@@ -1,12 +1,11 @@
 //! Defaulting, validation, warnings and table printer for CronJob.
 
 use kuorum_schema::api::batch_v1::{CronJob, CronJobSpec, JobSpec, JobTemplateSpec};
-use kuorum_schema::features::Features;
 use kuorum_schema::value::name;
 
 use super::{job, schedule, validate};
 use crate::field::{Errors, FieldError};
-use crate::hooks::Hooks;
+use crate::hooks::{Context, Hooks};
 use crate::path::Path;
 use crate::pod_template::validate::Options;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME, TablePrinter};
@@ -14,12 +13,12 @@ use crate::validators::{non_negative, required_one_of};
 
 pub const HOOKS: Hooks<CronJob> = Hooks {
     default_spec: Some(default_spec),
-    validate_create: Some(|cron, context| validate_cron(cron, None, context.features)),
+    validate_create: Some(|cron, context| validate_cron(cron, None, context)),
     // Upstream does not validate status updates.
     status_passes: &[],
     validate_update: Some(|new, old, context| match context.subresource {
         "status" => Errors::new(),
-        _ => validate_cron(new, Some(old), context.features),
+        _ => validate_cron(new, Some(old), context),
     }),
     table: Some(TABLE),
     pod_template: Some(&[name::SPEC, name::JOB_TEMPLATE, name::SPEC, name::TEMPLATE]),
@@ -77,7 +76,7 @@ fn default_spec(cron: &mut CronJob) {
 const NAME_BYTES_MAX: usize = 52;
 
 /// Upstream: `ValidateCronJobCreate`, `ValidateCronJobUpdate`.
-fn validate_cron(cron: &CronJob, old: Option<&CronJob>, features: Features) -> Errors {
+fn validate_cron(cron: &CronJob, old: Option<&CronJob>, context: &Context) -> Errors {
     let mut errors = Errors::new();
     let spec = cron.spec();
     let path = Path::SPEC;
@@ -88,7 +87,7 @@ fn validate_cron(cron: &CronJob, old: Option<&CronJob>, features: Features) -> E
     }
     required_one_of(spec, CronJobSpec::CONCURRENCY_POLICY, &["Allow", "Forbid", "Replace"], &path, &mut errors);
     let old_template = old.map(|old| old.spec().job_template().spec().template());
-    let options = old_template.map_or(Options::for_create(features), |old| Options::for_update(features, old));
+    let options = context.pod_options(old_template);
     validate_job_template(spec.job_template(), &options, &path.child(CronJobSpec::JOB_TEMPLATE), &mut errors);
     non_negative(spec, CronJobSpec::SUCCESSFUL_JOBS_HISTORY_LIMIT, &path, &mut errors);
     non_negative(spec, CronJobSpec::FAILED_JOBS_HISTORY_LIMIT, &path, &mut errors);
@@ -161,7 +160,7 @@ fn validate_job_template(template: &JobTemplateSpec, options: &Options, path: &P
 fn validate_time_zone(spec: &CronJobSpec, path: &Path, errors: &mut Errors) {
     let Some(name) = spec.time_zone() else { return };
     let mut invalid =
-        |detail: &str| errors.push(FieldError::invalid(path.child(CronJobSpec::TIME_ZONE), &name.into(), detail));
+        |detail: &str| errors.push(FieldError::invalid_named(path.child(CronJobSpec::TIME_ZONE), &name.into(), detail));
     if name.is_empty() {
         return invalid("timeZone must be nil or non-empty string");
     }

@@ -1,5 +1,7 @@
 //! Parsing of a Job's completion index lists, such as `0,2-4`.
 
+use kuorum_schema::patch::gofmt::quote;
+
 /// Validates an index list and returns the number of indexes in it. Upstream: `validateIndexesFormat`.
 pub fn count(text: &str, completions: i64) -> Result<i64, String> {
     let mut total = 0;
@@ -37,13 +39,15 @@ pub fn find_overlap(one: &str, other: &str, completions: i64) -> Option<i64> {
 /// Parses `3` or `2-4` into its first and last index. Upstream: `parseIndexInterval`.
 fn parse_interval(text: &str, completions: i64) -> Result<(i64, i64), String> {
     let index = |text: &str| -> Result<i64, String> {
-        let number: i64 = text.parse().map_err(|_| format!("cannot convert string to integer for index: {text:?}"))?;
-        if number >= completions { Err(format!("too large index: {text:?}")) } else { Ok(number) }
+        let number: i64 =
+            text.parse().map_err(|_| format!("cannot convert string to integer for index: {}", quote(text)))?;
+        if number >= completions { Err(format!("too large index: {}", quote(text))) } else { Ok(number) }
     };
     match text.split_once('-') {
         None => index(text).map(|only| (only, only)),
         Some((_, rest)) if rest.contains('-') => Err(format!(
-            "the fragment {text:?} violates the requirement that an index interval can have at most two parts separated by '-'"
+            "the fragment {} violates the requirement that an index interval can have at most two parts separated by '-'",
+            quote(text)
         )),
         Some((first, last)) => {
             let (first, last) = (index(first)?, index(last)?);

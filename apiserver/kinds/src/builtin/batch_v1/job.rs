@@ -2,16 +2,16 @@
 
 use kuorum_schema::api::batch_v1::{Job, JobSpec};
 use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::names;
 use kuorum_schema::value::ToValue;
 
 use super::{job_status, job_update, validate};
 use crate::descriptor::SelectableField;
-use crate::field::Errors;
+use crate::field::{Errors, name_is_dns_subdomain};
 use crate::hooks::{Context, Hooks};
-use crate::metadata::Pass;
+use crate::metadata;
 use crate::path::Path;
 use crate::pod_template::defaults;
-use crate::pod_template::validate::Options;
 use crate::table::{self, AGE, CONTAINERS, IMAGES, NAME, TablePrinter, unix_seconds};
 
 /// The labels that tie pods to their Job: the legacy name, which clients still select on, and the prefixed one.
@@ -22,10 +22,10 @@ pub const HOOKS: Hooks<Job> = Hooks {
     default: Some(default_labels),
     default_spec: Some(default_spec),
     prepare_create: Some(prepare_create),
-    validate_create: Some(validate_create),
+    validate_first: Some(revalidate),
+    validate_create: Some(|job, context| validate_job(job, None, context)),
     validate_update: Some(validate_update),
     table: Some(TABLE),
-    update_passes: &[Pass::MetadataCreate, Pass::MetadataUpdate],
     pod_template: Some(crate::pod_template::IN_SPEC),
     name_used_in: Some("Pod names and hostnames"),
     warnings: Some(warnings),
@@ -139,53 +139,71 @@ fn prepare_create(job: &mut Job, context: &Context) {
         for (label, value) in
             NAME_LABELS.map(|label| (label, &name)).into_iter().chain(UID_LABELS.map(|label| (label, &uid)))
         {
-            if meta.labels().get(label).is_none_or(str::is_empty) {
+            if !meta.labels().contains_key(label) {
                 meta.labels_mut().insert(label, value.as_str());
             }
         }
     };
     // A Job without its own labels inherits those of its template, including the generated ones.
-    if !context.had_labels {
+    // If the template has none either, upstream adds them after validation, so a bad name is not reported for them.
+    let is_validated = job.spec().template().metadata().as_sent(ObjectMeta::LABELS).is_object();
+    if !context.had_labels && (is_validated || names::validate_label_value(&name).is_empty()) {
         add(job.metadata_mut().or_insert());
     }
     let spec = job.spec_mut().or_insert();
     add(spec.template_mut().or_insert().metadata_mut().or_insert());
-    if spec.selector().match_labels().get(UID_LABELS[1]).is_none_or(str::is_empty) {
+    if !spec.selector().match_labels().contains_key(UID_LABELS[1]) {
         spec.selector_mut().or_insert().match_labels_mut().insert(UID_LABELS[1], uid);
     }
 }
 
-fn validate_create(job: &Job, context: &Context) -> Errors {
-    validate_job(job, true, &Options::for_create(context.features))
-}
-
-/// `prefixed` requires the `batch.kubernetes.io/` labels on the template. Upstream: `ValidateJob`.
-fn validate_job(job: &Job, prefixed: bool, options: &Options) -> Errors {
+/// Upstream: `ValidateJob`.
+fn validate_job(job: &Job, old: Option<&Job>, context: &Context) -> Errors {
+    // A Job that predates the prefixed labels cannot get them, because its template is immutable.
+    let prefixed = old.is_none_or(|old| {
+        let labels = old.spec().template().metadata().labels();
+        labels.contains_key(NAME_LABELS[1]) && labels.contains_key(UID_LABELS[1])
+    });
     let mut errors = Errors::new();
     validate::validate_generated_selector(job, prefixed, &mut errors);
-    validate_spec_and_selector(job, options, &mut errors);
+    validate_spec_and_selector(job, old, context, &mut errors);
     validate::validate_name_with_index(job, &mut errors);
     errors
 }
 
 /// Upstream: `ValidateJobSpec`.
-fn validate_spec_and_selector(job: &Job, options: &Options, errors: &mut Errors) {
-    validate::validate_job_spec(job.spec(), options, &Path::SPEC, errors);
-    validate::validate_selector(job, errors);
+fn validate_spec_and_selector(job: &Job, old: Option<&Job>, context: &Context, errors: &mut Errors) {
+    let options = context.pod_options(old.map(|old| old.spec().template()));
+    validate::validate_job_spec(job.spec(), &options, &Path::SPEC, errors);
+    validate::validate_selector(job, old, errors);
 }
 
+/// Upstream validates an updated Job like a new one first, so some errors are reported twice.
+fn revalidate(new: &Job, old: Option<&Job>, context: &Context) -> Errors {
+    let mut errors = Errors::new();
+    if old.is_some() && context.subresource.is_empty() {
+        metadata::validate_at(
+            new.metadata(),
+            &Path::METADATA,
+            true,
+            name_is_dns_subdomain,
+            context.features,
+            &mut errors,
+        );
+        metadata::validate_standard_finalizers(new.metadata(), &mut errors);
+        errors.append(&mut validate_job(new, old, context));
+    }
+    errors
+}
+
+/// Upstream: `ValidateJobUpdate`, `ValidateJobUpdateStatus`.
 fn validate_update(new: &Job, old: &Job, context: &Context) -> Errors {
     if context.subresource == "status" {
         return job_status::validate(new, old);
     }
-    // Upstream runs both `ValidateJob` and `ValidateJobUpdate`, so some errors are reported twice.
-    let labels = old.spec().template().metadata().labels();
-    let prefixed = [NAME_LABELS[1], UID_LABELS[1]].iter().all(|label| labels.contains_key(label));
-    let options = Options::for_update(context.features, old.spec().template());
-    let mut errors = validate_job(new, prefixed, &options);
-    validate_spec_and_selector(new, &options, &mut errors);
+    let mut errors = Errors::new();
+    validate_spec_and_selector(new, Some(old), context, &mut errors);
     job_update::validate(new, old, context.features, &mut errors);
-    validate::validate_name_with_index(new, &mut errors);
     errors
 }
 

@@ -161,7 +161,9 @@ impl StatusUpdate<'_> {
                 && let Err(cause) = indexes::count(text, completions)
             {
                 let detail = format!("error parsing {key}: {cause}");
-                errors.push(FieldError::invalid(Path::STATUS.child(key), &text.into(), &detail));
+                let invalid =
+                    if key == JobStatus::FAILED_INDEXES { FieldError::invalid_named } else { FieldError::invalid };
+                errors.push(invalid(Path::STATUS.child(key), &text.into(), &detail));
             }
         };
         parse(JobStatus::COMPLETED_INDEXES, completed);

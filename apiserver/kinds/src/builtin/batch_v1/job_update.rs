@@ -8,7 +8,7 @@ use kuorum_schema::value::{Name, ToValue};
 
 use super::job_status::is_condition_true;
 use crate::equality::{equal, equal_field};
-use crate::field::{Errors, FieldError};
+use crate::field::{Errors, FieldError, as_json};
 use crate::pod_template::{container_list, container_list_mut};
 use crate::validators::validate_immutable;
 
@@ -49,7 +49,7 @@ fn validate_field_unchanged(spec: &JobSpec, before: &JobSpec, key: Name, errors:
         JobSpec::SELECTOR if value.is_object() => crate::label_selector::render(spec.selector()),
         JobSpec::POD_FAILURE_POLICY => crate::internal::render("PodFailurePolicy", value),
         JobSpec::SUCCESS_POLICY => crate::internal::render("SuccessPolicy", value),
-        _ => value.to_string(),
+        _ => as_json(value),
     };
     errors.push(FieldError::invalid_rendered(format!("spec.{key}"), &rendered, "field is immutable"));
 }

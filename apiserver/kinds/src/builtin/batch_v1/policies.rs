@@ -91,8 +91,8 @@ fn validate_exit_codes(
     let values = codes.values();
     let path = path.child(PodFailurePolicyOnExitCodesRequirement::VALUES);
     if values.is_empty() {
-        // The value is reported as the client sent it, `[]` or `null`.
-        errors.push(FieldError::invalid(path, values.raw(), "at least one value is required"));
+        let sent = codes.as_sent(PodFailurePolicyOnExitCodesRequirement::VALUES);
+        errors.push(FieldError::invalid(path, sent, "at least one value is required"));
     }
     validate_max_items(EXIT_CODES_MAX, values.len(), &path, errors);
     let mut seen: HashSet<i64> = HashSet::new();

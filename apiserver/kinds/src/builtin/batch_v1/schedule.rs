@@ -1,7 +1,7 @@
 //! Validation of cron schedules (five fields, or a descriptor such as `@hourly`), with the error messages of
 //! `robfig/cron`.
 
-use std::num::IntErrorKind;
+use crate::validators;
 
 /// The bounds and names of one field.
 struct CronField {
@@ -60,7 +60,10 @@ fn strip_time_zone(schedule: &str) -> Result<&str, String> {
     let Some((zone, rest)) = rest.split_once(' ') else {
         return Err("invalid schedule format: runtime error: slice bounds out of range [:-1]".to_owned());
     };
-    if !kuorum_schema::time_zones::is_known(zone) {
+    if zone.contains("..") || zone.starts_with(['/', '\\']) {
+        return Err(format!("provided bad location {zone}: time: invalid location name"));
+    }
+    if !zone.is_empty() && !kuorum_schema::time_zones::is_known(zone) {
         return Err(format!("provided bad location {zone}: unknown time zone {zone}"));
     }
     Ok(rest.trim())
@@ -109,16 +112,9 @@ fn parse_int_or_name(text: &str, field: &CronField) -> Result<u64, String> {
 }
 
 fn parse_int(text: &str) -> Result<u64, String> {
-    let cause = match text.parse::<i64>() {
-        Ok(number) => {
-            return u64::try_from(number).map_err(|_| format!("negative number ({number}) not allowed: {text}"));
-        }
-        Err(error) if matches!(error.kind(), IntErrorKind::PosOverflow | IntErrorKind::NegOverflow) => {
-            "value out of range"
-        }
-        Err(_) => "invalid syntax",
-    };
-    Err(format!("failed to parse int from {text}: strconv.Atoi: parsing {text:?}: {cause}"))
+    let number = validators::parse_int(text)
+        .map_err(|cause| format!("failed to parse int from {text}: {}", cause.replacen("ParseInt", "Atoi", 1)))?;
+    u64::try_from(number).map_err(|_| format!("negative number ({number}) not allowed: {text}"))
 }
 
 #[cfg(test)]

@@ -6,11 +6,12 @@ use kuorum_schema::names;
 use kuorum_schema::value::Name;
 
 use super::policies;
+use crate::builtin::apps_v1::workload;
 use crate::field::{Errors, FieldError};
 use crate::label_selector;
 use crate::path::Path;
 use crate::pod_template::validate::{self, Options};
-use crate::validators::{non_negative, optional_one_of, render_labels, validate_domain_prefixed_path};
+use crate::validators::{non_negative, optional_one_of, validate_domain_prefixed_path};
 
 /// Upper bound for an indexed Job's `parallelism` and `maxFailedIndexes`, because the status lists the indexes.
 const INDEXED_MAX: i64 = 100_000;
@@ -43,9 +44,9 @@ pub fn validate_job_spec(spec: &JobSpec, options: &Options, path: &Path, errors:
         }
     }
     optional_one_of(spec, JobSpec::COMPLETION_MODE, &["NonIndexed", "Indexed"], path, errors);
-    match spec.completion_mode().unwrap_or_default() {
+    match spec.completion_mode().unwrap_or("NonIndexed") {
         "Indexed" => validate_indexed(spec, path, errors),
-        "NonIndexed" | "" => {
+        "NonIndexed" => {
             for key in [JobSpec::BACKOFF_LIMIT_PER_INDEX, JobSpec::MAX_FAILED_INDEXES] {
                 let value = &spec[key];
                 if !value.is_null() {
@@ -112,24 +113,16 @@ fn validate_restart_policy(spec: &JobSpec, path: &Path, errors: &mut Errors) {
 }
 
 /// Validates a standalone Job's selector and requires the template labels to match it.
-pub fn validate_selector(job: &Job, errors: &mut Errors) {
+pub fn validate_selector(job: &Job, old: Option<&Job>, errors: &mut Errors) {
     let selector = job.spec().selector();
     if selector.is_object() {
-        label_selector::validate(selector, &Path::new("spec.selector"), errors);
+        let any_value = old.is_some_and(|old| label_selector::has_invalid_value(old.spec().selector()));
+        label_selector::validate_with(selector, any_value, &Path::new("spec.selector"), errors);
     } else {
         errors.push(FieldError::required("spec.selector", ""));
     }
-    let labels = job.spec().template().metadata().labels().raw();
-    let matches = selector.is_object() && label_selector::matches(selector, labels);
-    if !matches && label_selector::is_valid(selector) {
-        // With a manual selector, upstream reports missing labels as an empty map.
-        let rendered = if labels.is_null() && job.spec().manual_selector() == Some(true) {
-            "{}".into()
-        } else {
-            render_labels(labels)
-        };
-        let detail = "`selector` does not match template `labels`";
-        errors.push(FieldError::invalid_rendered("spec.template.metadata.labels", &rendered, detail));
+    if label_selector::is_valid(selector) {
+        workload::validate_template_labels(selector, job.spec().template(), errors);
     }
 }
 
@@ -155,7 +148,7 @@ pub fn validate_generated_selector(job: &Job, prefixed: bool, errors: &mut Error
         match labels.get(key) {
             None => errors.push(FieldError::required(path.key(key), &detail())),
             Some(label) if label != value => {
-                errors.push(FieldError::invalid_rendered(path.key(key), &render_labels(labels), &detail()));
+                errors.push(FieldError::invalid(path.key(key), labels, &detail()));
             }
             Some(_) => {}
         }

@@ -13,8 +13,8 @@ use crate::table::{self, CONTAINERS, Column, IMAGES, NAME, TablePrinter};
 pub const HOOKS: Hooks<PodTemplate> = Hooks {
     default: Some(default),
     desired_state_changed: Some(|new, old| !equal(new.template(), old.template())),
-    validate_create: Some(|object, context| validate(object, &Options::for_create(context.features))),
-    validate_update: Some(|new, old, context| validate(new, &Options::for_update(context.features, old.template()))),
+    validate_create: Some(|object, context| validate(object, &context.pod_options(None))),
+    validate_update: Some(|new, old, context| validate(new, &context.pod_options(Some(old.template())))),
     table: Some(TABLE),
     pod_template: Some(&[PodTemplate::TEMPLATE]),
     ..Hooks::NONE

@@ -2,19 +2,22 @@
 
 use kuorum_schema::api::apps_v1::ReplicaSet;
 use kuorum_schema::api::core_v1::{ReplicationController, ReplicationControllerSpec};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::value::ToValue;
 
 use crate::builtin::apps_v1::replica_set;
 use crate::builtin::apps_v1::workload;
-use crate::descriptor::SelectableField;
-use crate::field::{Errors, FieldError};
+use crate::descriptor::{ResourceDescriptor, SelectableField};
+use crate::field::{Errors, FieldError, name_is_long_name};
 use crate::hooks::{Context, Hooks};
+use crate::metadata::Pass;
 use crate::path::Path;
-use crate::pod_template::defaults;
 use crate::pod_template::validate::Options;
+use crate::pod_template::{defaults, warnings};
 use crate::table;
 use crate::table::TablePrinter;
-use crate::validators::{non_negative, render_labels};
+use crate::validators::non_negative;
 
 pub const HOOKS: Hooks<ReplicationController> = Hooks {
     default: Some(default),
@@ -23,6 +26,9 @@ pub const HOOKS: Hooks<ReplicationController> = Hooks {
     validate_update: Some(validate_update),
     table: Some(TABLE),
     pod_template: Some(crate::pod_template::IN_SPEC),
+    // The template is reported only on create, and by `update_warnings` afterwards.
+    template_revision: Some(|_| 0),
+    warnings: Some(update_warnings),
     name_used_in: Some("Pod names and hostnames"),
     ..Hooks::NONE
 };
@@ -39,6 +45,22 @@ const TABLE: TablePrinter<ReplicationController> =
     TablePrinter::new(&replica_set::columns(SPEC, STATUS), |controller, now| {
         replica_set::cells(ReplicaSet::of(controller), now, table::labels(controller.spec().selector()))
     });
+
+pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if features.has(Change::UNCHECKED_GENERATE_NAME) {
+        descriptor.hooks.validate_name = name_is_long_name;
+    }
+    if !features.has(Change::SINGLE_UPDATE_VALIDATION) {
+        descriptor.hooks.update_passes =
+            &[Pass::MetadataCreate, Pass::ObjectUpdate, Pass::MetadataUpdate, Pass::ObjectUpdate];
+    }
+}
+
+/// Upstream swaps two arguments, and so warns about the template that an update replaces.
+fn update_warnings(new: &ReplicationController, old: Option<&ReplicationController>) -> Vec<String> {
+    let replaced = old.filter(|old| old.metadata().generation() != new.metadata().generation());
+    replaced.map_or_else(Vec::new, |old| warnings::for_template(old.spec().template(), &Path::new("spec.template")))
+}
 
 /// Upstream: `SetDefaults_ReplicationController`.
 fn default(controller: &mut ReplicationController) {
@@ -57,7 +79,7 @@ fn default(controller: &mut ReplicationController) {
 /// Upstream: `ValidateReplicationController`.
 fn validate_create(controller: &ReplicationController, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(controller, &Options::for_create(context.features), &mut errors);
+    validate_spec(controller, &context.pod_options(None), &mut errors);
     errors
 }
 
@@ -67,8 +89,28 @@ fn validate_update(new: &ReplicationController, old: &ReplicationController, con
         return replica_set::validate_status(ReplicaSet::of(new).status());
     }
     let mut errors = Errors::new();
-    validate_spec(new, &Options::for_update(context.features, old.spec().template()), &mut errors);
+    validate_spec(new, &context.pod_options(Some(old.spec().template())), &mut errors);
+    validate_non_convertible(new, old, &mut errors);
     errors
+}
+
+/// Annotations name the fields that were lost when the controller was converted from a ReplicaSet.
+fn validate_non_convertible(new: &ReplicationController, old: &ReplicationController, errors: &mut Errors) {
+    for (key, value) in old.metadata().annotations().iter() {
+        let Some((_, field)) = key.strip_prefix("non-convertible.kubernetes.io").and_then(|rest| rest.split_once('/'))
+        else {
+            continue;
+        };
+        if !field.contains("selector") {
+            errors.push(FieldError::not_found_with_detail(field, &value.into(), "unknown non-convertible field"));
+        } else if new.spec().selector() != old.spec().selector() && !errors.is_full() {
+            errors.push(FieldError::invalid(
+                "spec.selector",
+                new.spec().selector().raw(),
+                "cannot update non-convertible selector",
+            ));
+        }
+    }
 }
 
 /// Upstream: `ValidateReplicationControllerSpec`.
@@ -85,13 +127,8 @@ fn validate_spec(controller: &ReplicationController, options: &Options, errors: 
     }
     let labels = spec.template().metadata().labels();
     let matched = spec.selector().iter().all(|(key, value)| labels.get(key) == Some(value));
-    if !spec.selector().is_empty() && !matched {
-        let detail = "`selector` does not match template `labels`";
-        errors.push(FieldError::invalid_rendered(
-            "spec.template.metadata.labels",
-            &render_labels(labels.raw()),
-            detail,
-        ));
+    if !matched {
+        errors.push(workload::unselected_template(spec.template()));
     }
     workload::validate_template(spec.template(), "ReplicationController", options, errors);
 }

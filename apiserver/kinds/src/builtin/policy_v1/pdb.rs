@@ -3,25 +3,30 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::policy_v1::{PodDisruptionBudget, PodDisruptionBudgetSpec, PodDisruptionBudgetStatus};
 
-use crate::field::{Errors, FieldError};
+use crate::field::{Errors, FieldError, as_json};
 use crate::hooks::{Context, Hooks};
+use crate::label_selector;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{non_negative, optional_one_of, validate_int_or_percent, validate_max_100_percent};
 
-pub const HOOKS: Hooks<PodDisruptionBudget> =
-    Hooks {
-        validate_create: Some(|budget, _| validate(budget)),
-        validate_update: Some(|new, _, context| {
-            if context.subresource == "status" { validate_status(new, context) } else { validate(new) }
-        }),
-        table: Some(TABLE),
-        // Upstream's strategy validates only the spec.
-        validates_create_metadata: false,
-        update_passes: &[],
-        status_passes: &[],
-        ..Hooks::NONE
-    };
+pub const HOOKS: Hooks<PodDisruptionBudget> = Hooks {
+    default_spec: Some(drop_legacy_requirements),
+    validate_create: Some(|budget, _| validate(budget, false)),
+    validate_update: Some(|new, old, context| {
+        if context.subresource == "status" {
+            validate_status(new, context)
+        } else {
+            validate(new, label_selector::has_invalid_value(old.spec().selector()))
+        }
+    }),
+    table: Some(TABLE),
+    // Upstream's strategy validates only the spec.
+    validates_create_metadata: false,
+    update_passes: &[],
+    status_passes: &[],
+    ..Hooks::NONE
+};
 
 const TABLE: TablePrinter<PodDisruptionBudget> = TablePrinter::new(
     &[
@@ -50,8 +55,20 @@ const TABLE: TablePrinter<PodDisruptionBudget> = TablePrinter::new(
     },
 );
 
+/// An empty selector of policy/v1beta1 matched nothing, which v1 expresses by requiring a label that no pod has. Any
+/// other use of that label is dropped. Upstream: `StripPDBV1beta1Label`.
+fn drop_legacy_requirements(budget: &mut PodDisruptionBudget) {
+    const LABEL: &str = "pdb.kubernetes.io/deprecated-v1beta1-empty-selector-match";
+    if let Some(selector) = budget.spec_mut().existing().and_then(|spec| spec.selector_mut().existing())
+        && selector.match_expressions().iter().any(|requirement| requirement.key() == LABEL)
+        && label_selector::to_string(selector) != LABEL
+    {
+        selector.match_expressions_mut().retain(|requirement| requirement.key() != LABEL);
+    }
+}
+
 /// Upstream: `ValidatePodDisruptionBudgetSpec`.
-fn validate(budget: &PodDisruptionBudget) -> Errors {
+fn validate(budget: &PodDisruptionBudget, any_selector_value: bool) -> Errors {
     let mut errors = Errors::new();
     let spec = budget.spec();
     let path = Path::SPEC;
@@ -59,10 +76,10 @@ fn validate(budget: &PodDisruptionBudget) -> Errors {
     if both.iter().all(|(_, bound)| !bound.is_null()) {
         let rendered = format!(
             "{{\"MinAvailable\":{},\"Selector\":{},\"MaxUnavailable\":{},\"UnhealthyPodEvictionPolicy\":{}}}",
-            spec.min_available(),
-            crate::label_selector::render(spec.selector()),
-            spec.max_unavailable(),
-            Value::from(spec.unhealthy_pod_eviction_policy()),
+            as_json(spec.min_available()),
+            label_selector::render(spec.selector()),
+            as_json(spec.max_unavailable()),
+            as_json(&spec.unhealthy_pod_eviction_policy().into()),
         );
         let detail = "minAvailable and maxUnavailable cannot be both set";
         errors.push(FieldError::invalid_rendered(path, &rendered, detail));
@@ -72,7 +89,12 @@ fn validate(budget: &PodDisruptionBudget) -> Errors {
         validate_max_100_percent(bound, path.child(key), &mut errors);
     }
     if spec.selector().is_object() {
-        crate::label_selector::validate(spec.selector(), &path.child(PodDisruptionBudgetSpec::SELECTOR), &mut errors);
+        label_selector::validate_with(
+            spec.selector(),
+            any_selector_value,
+            &path.child(PodDisruptionBudgetSpec::SELECTOR),
+            &mut errors,
+        );
     }
     let policies = ["AlwaysAllow", "IfHealthyBudget"];
     optional_one_of(spec, PodDisruptionBudgetSpec::UNHEALTHY_POD_EVICTION_POLICY, &policies, &path, &mut errors);

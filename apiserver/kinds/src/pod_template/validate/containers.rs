@@ -12,7 +12,7 @@ use kuorum_schema::names;
 use kuorum_schema::value::Name;
 
 use super::{PodSpecContext, env, mounts, probes, resource_lists, security, stop_signal, validate_required_name};
-use crate::field::{Errors, FieldError};
+use crate::field::{Errors, FieldError, as_json};
 use crate::path::Path;
 use crate::pod_template::{container_list, containers_by_name};
 use crate::validators::{invalid_each, one_of, optional_one_of, required, required_one_of, validate_port};
@@ -143,7 +143,9 @@ fn validate_ephemeral_container<'a>(
     }
     for key in FORBIDDEN_IN_EPHEMERAL {
         // `resources` is not a pointer upstream, so an empty value counts as unset.
-        let given = if key == Container::RESOURCES { item[key].is_set() } else { !item[key].is_null() };
+        let value = item.as_sent(key);
+        let given =
+            if key == Container::RESOURCES { value.is_set() || value.has_sent_empty() } else { !value.is_null() };
         if given {
             errors.push(FieldError::forbidden(field.child(key), "cannot be set for an Ephemeral Container"));
         }
@@ -266,7 +268,7 @@ fn validate_resize_policy(pod: &PodSpecContext, item: &Container, field: &Path, 
     for (i, policy) in item.resize_policy().iter().enumerate() {
         let (resource, restart) = (policy.resource_name(), policy.restart_policy());
         if !seen.insert(resource) {
-            errors.push(FieldError::duplicate(field.index(i), &resource.into()));
+            errors.push(FieldError::duplicate_rendered(field.index(i), &as_json(&resource.into())));
         }
         match resource {
             "cpu" | "memory" => {}
@@ -282,7 +284,7 @@ fn validate_resize_policy(pod: &PodSpecContext, item: &Container, field: &Path, 
         }
         if never && restart != "NotRequired" {
             let detail = "must be 'NotRequired' when pod `restartPolicy` is 'Never'";
-            errors.push(FieldError::invalid(field, &restart.into(), detail));
+            errors.push(FieldError::invalid_named(field, &restart.into(), detail));
         }
     }
 }

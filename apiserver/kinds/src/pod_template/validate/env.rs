@@ -187,7 +187,7 @@ pub fn validate_field_ref(reference: &ObjectFieldSelector, allowed: &[&str], fie
     if !convertible {
         errors.push(convert(format!("field label not supported: {path}")));
     } else if !allowed.contains(&path) {
-        errors.push(FieldError::not_supported(field_path, &path.into(), allowed));
+        errors.push(FieldError::not_supported_plain(field_path, &path.into(), allowed));
     }
 }
 
@@ -212,7 +212,7 @@ pub fn validate_resource_field_ref(reference: &ResourceFieldSelector, volume: bo
     } else if resource.is_empty() {
         errors.push(FieldError::required(field.child(ResourceFieldSelector::RESOURCE), ""));
     } else if !supported.contains(&resource) && !huge {
-        errors.push(FieldError::not_supported(
+        errors.push(FieldError::not_supported_plain(
             field.child(ResourceFieldSelector::RESOURCE),
             &resource.into(),
             &supported,

@@ -15,7 +15,7 @@ use crate::pod_template::all_containers;
 use crate::pod_template::resources::{aggregate, is_pod_level, parse_quantity};
 use crate::quantities::is_fractional;
 use crate::resource_names::{is_integer_resource, is_standard};
-use crate::validators::invalid_each;
+use crate::validators::{invalid_each, invalid_each_named};
 
 const STANDARD_FOR_CONTAINERS: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 
@@ -106,9 +106,9 @@ pub fn validate_resource_name(name: &str, path: &Path, errors: &mut Errors) {
     let messages = names::validate_qualified_name(name);
     if messages.is_empty() && !name.contains('/') && !is_standard(name) {
         let detail = "must be a standard resource type or fully qualified";
-        errors.push(FieldError::invalid(path, &name.into(), detail));
+        errors.push(FieldError::invalid_named(path, &name.into(), detail));
     }
-    invalid_each(*path, name, messages, errors);
+    invalid_each_named(*path, name, messages, errors);
 }
 
 /// Upstream: `ValidateContainerResourceName`.
@@ -116,10 +116,10 @@ pub fn validate_container_resource_name(name: &str, path: &Path, errors: &mut Er
     validate_resource_name(name, path, errors);
     if !name.contains('/') {
         if !STANDARD_FOR_CONTAINERS.contains(&name) && !name.starts_with("hugepages-") {
-            errors.push(FieldError::invalid(path, &name.into(), "must be a standard resource for containers"));
+            errors.push(FieldError::invalid_named(path, &name.into(), "must be a standard resource for containers"));
         }
     } else if !is_native(name) && !is_extended(name) {
-        errors.push(FieldError::invalid(path, &name.into(), "doesn't follow extended resource name standard"));
+        errors.push(FieldError::invalid_named(path, &name.into(), "doesn't follow extended resource name standard"));
     }
 }
 
@@ -283,7 +283,7 @@ pub fn validate_pod_level(pod: &PodSpecContext, path: &Path, errors: &mut Errors
         errors.push(FieldError::forbidden(path, "may not be set for a windows pod"));
         return;
     }
-    if !resources.claims().raw().is_null() {
+    if !resources.as_sent(ResourceRequirements::CLAIMS).is_null() {
         let detail = "claims may not be set for Resources at pod-level";
         errors.push(FieldError::forbidden(path.child(ResourceRequirements::CLAIMS), detail));
     }

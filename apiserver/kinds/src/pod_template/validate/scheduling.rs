@@ -1,7 +1,6 @@
 //! Validation of affinity, tolerations, topology spread constraints and scheduling gates.
 
 use std::collections::{HashMap, HashSet};
-use std::num::IntErrorKind;
 
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{
@@ -9,14 +8,12 @@ use kuorum_schema::api::core_v1::{
     PreferredSchedulingTerm, Toleration, TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
 use kuorum_schema::features::Gate;
-use kuorum_schema::messages::abbreviate;
 use kuorum_schema::names;
-use kuorum_schema::patch::gofmt::quote;
 
 use super::{Options, PodSpecContext};
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::validators::{invalid_each, one_of, optional_one_of};
+use crate::validators::{invalid_each, one_of, optional_one_of, parse_int};
 use crate::{label_selector, metadata};
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
@@ -134,7 +131,7 @@ fn validate_node_requirement(requirement: &NodeSelectorRequirement, any_value: b
             ));
         }
         "In" | "NotIn" | "Exists" | "DoesNotExist" | "Gt" | "Lt" => {}
-        other => errors.push(FieldError::invalid(
+        other => errors.push(FieldError::invalid_named(
             path.child(NodeSelectorRequirement::OPERATOR),
             &other.into(),
             "not a valid selector operator",
@@ -159,7 +156,7 @@ fn validate_node_field_requirement(requirement: &NodeSelectorRequirement, path: 
                 errors.push(FieldError::required(path.child(NodeSelectorRequirement::VALUES), detail));
             }
         }
-        other => errors.push(FieldError::invalid(
+        other => errors.push(FieldError::invalid_named(
             path.child(NodeSelectorRequirement::OPERATOR),
             &other.into(),
             "not a valid selector operator",
@@ -258,11 +255,11 @@ pub fn validate_tolerations(list: Items<&Toleration>, comparisons: bool, path: &
         }
         if key.is_empty() && operator != "Exists" {
             let detail = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
-            errors.push(FieldError::invalid(field_path, &operator.into(), detail));
+            errors.push(FieldError::invalid_named(field_path, &operator.into(), detail));
         }
         if !toleration[Toleration::TOLERATION_SECONDS].is_null() && toleration.effect() != "NoExecute" {
             let detail = "effect must be 'NoExecute' when `tolerationSeconds` is set";
-            errors.push(FieldError::invalid(path.child(Toleration::EFFECT), &toleration.effect().into(), detail));
+            errors.push(FieldError::invalid_named(path.child(Toleration::EFFECT), &toleration.effect().into(), detail));
         }
         match operator {
             "Equal" | "" => {
@@ -300,10 +297,7 @@ fn validate_compared_value(value: &str, path: Path, errors: &mut Errors) {
             if value.is_empty() { "must be non-empty" } else { "must be a valid decimal integer in canonical form" };
         errors.push(FieldError::invalid(path, &value.into(), detail));
     }
-    if let Err(error) = value.parse::<i64>() {
-        let overflows = matches!(error.kind(), IntErrorKind::PosOverflow | IntErrorKind::NegOverflow);
-        let cause = if overflows { "value out of range" } else { "invalid syntax" };
-        let detail = format!("strconv.ParseInt: parsing {}: {cause}", quote(&abbreviate(value)));
+    if let Err(detail) = parse_int(value) {
         errors.push(FieldError::invalid(path, &value.into(), &detail));
     }
 }

@@ -87,7 +87,7 @@ fn validate_app_armor(profile: &AppArmorProfile, path: &Path, errors: &mut Error
         },
         "RuntimeDefault" | "Unconfined" => {
             if local.is_some() {
-                errors.push(FieldError::invalid(
+                errors.push(FieldError::invalid_named(
                     field_path,
                     &local.into(),
                     "can only be set when AppArmor type is Localhost",

@@ -9,7 +9,7 @@ use super::Options;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::pod_template::all_containers;
-use crate::validators::invalid_each;
+use crate::validators::invalid_each_named;
 
 /// Maximum length of the user part of `runAsUserName`.
 const WINDOWS_USER_BYTES_MAX: usize = 104;
@@ -46,7 +46,7 @@ pub fn validate_windows_options(options: &WindowsSecurityContextOptions, path: &
     }
     let path = path.child(SecurityContext::WINDOWS_OPTIONS);
     if let Some(name) = options.gmsa_credential_spec_name() {
-        invalid_each(
+        invalid_each_named(
             path.child(WindowsSecurityContextOptions::GMSA_CREDENTIAL_SPEC_NAME),
             name,
             names::validate_dns1123_subdomain(name),
@@ -60,7 +60,7 @@ pub fn validate_windows_options(options: &WindowsSecurityContextOptions, path: &
         }
         Some(spec) if spec.len() > GMSA_SPEC_KIB_MAX * 1024 => {
             let detail = format!("gmsaCredentialSpec size must be under {GMSA_SPEC_KIB_MAX} KiB");
-            errors.push(FieldError::invalid(field_path, &spec.into(), &detail));
+            errors.push(FieldError::invalid_named(field_path, &spec.into(), &detail));
         }
         _ => {}
     }
@@ -71,7 +71,7 @@ pub fn validate_windows_options(options: &WindowsSecurityContextOptions, path: &
 
 /// Validates `DOMAIN\user` or a bare user name.
 fn validate_windows_user(name: &str, path: Path, errors: &mut Errors) {
-    let mut add_error = |detail: &str| errors.push(FieldError::invalid(path, &name.into(), detail));
+    let mut add_error = |detail: &str| errors.push(FieldError::invalid_named(path, &name.into(), detail));
     let (domain, user) = match name.split_once('\\') {
         _ if name.is_empty() => return add_error("runAsUserName cannot be an empty string"),
         _ if name.bytes().any(|b| b.is_ascii_control()) => {
@@ -163,7 +163,7 @@ pub fn validate_windows(spec: &PodSpec, path: &Path, errors: &mut Errors) {
             PodSpec::HOST_USERS | PodSpec::HOST_PID | PodSpec::HOST_IPC | PodSpec::SHARE_PROCESS_NAMESPACE => {
                 (&spec[key], path)
             }
-            _ => (&context[key], &field_path),
+            _ => (context.as_sent(key), &field_path),
         };
         let set = match value {
             Value::Bool(false) if matches!(key, PodSpec::HOST_PID | PodSpec::HOST_IPC) => false,

@@ -19,7 +19,7 @@ use crate::{diff, internal};
 /// Upstream: `ValidatePodCreate`.
 pub fn create(pod: &Pod, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    template::validate_pod(pod, &Options::for_create(context.features), &mut errors);
+    template::validate_pod(pod, &context.pod_options(None), &mut errors);
     let spec = pod.spec();
     if !spec.ephemeral_containers().is_empty() {
         errors.push(FieldError::forbidden("spec.ephemeralContainers", "cannot be set on create"));
@@ -34,7 +34,7 @@ pub fn create(pod: &Pod, context: &Context) -> Errors {
 
 pub fn update(new: &Pod, old: &Pod, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    let options = Options::for_update(context.features, PodTemplateSpec::of(old));
+    let options = context.pod_options(Some(PodTemplateSpec::of(old)));
     match context.subresource {
         "" => update::validate_pod_update(new, old, &options, &mut errors),
         "status" => status::update(new, old, &options, &mut errors),

@@ -197,11 +197,11 @@ pub fn validate_azure_disk(source: &AzureDiskVolumeSource, path: &Path, errors: 
     let managed = source.kind() == Some("Managed");
     if managed && !uri.starts_with("/subscriptions/") {
         let form = ["/subscriptions/{sub-id}/resourcegroups/{group-name}/providers/microsoft.compute/disks/{disk-id}"];
-        errors.push(FieldError::not_supported(path.child(AzureDiskVolumeSource::DISK_URI), &uri.into(), &form));
+        errors.push(FieldError::not_supported_plain(path.child(AzureDiskVolumeSource::DISK_URI), &uri.into(), &form));
     }
     if !managed && !uri.starts_with("https://") {
         let form = ["https://{account-name}.blob.core.windows.net/{container-name}/{disk-name}.vhd"];
-        errors.push(FieldError::not_supported(path.child(AzureDiskVolumeSource::DISK_URI), &uri.into(), &form));
+        errors.push(FieldError::not_supported_plain(path.child(AzureDiskVolumeSource::DISK_URI), &uri.into(), &form));
     }
 }
 

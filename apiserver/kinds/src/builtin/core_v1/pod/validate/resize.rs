@@ -31,7 +31,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     if reported_qos_class(old, options.features) != qos_class(new, options.features) {
         let rendered = new.status().qos_class().into();
         let detail = "Pod QOS Class may not change as a result of resizing";
-        errors.push(FieldError::invalid(path, &rendered, detail));
+        errors.push(FieldError::invalid_named(path, &rendered, detail));
     }
     if !is_supported(old) {
         errors.push(FieldError::forbidden(path, "Pod running on node without support for resize"));

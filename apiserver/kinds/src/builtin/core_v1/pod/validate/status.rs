@@ -20,7 +20,7 @@ use crate::field::{Errors, FieldError};
 use crate::internal;
 use crate::path::Path;
 use crate::pod_template::containers_by_name;
-use crate::validators::{invalid_each, one_of, validate_legacy_ip};
+use crate::validators::{invalid_each, invalid_each_named, one_of, validate_legacy_ip};
 
 /// Maximum length of a resource health message.
 const HEALTH_MESSAGE_BYTES_MAX: usize = 1024;
@@ -63,7 +63,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     }
     validate_observed_generation(status.observed_generation(), &Path::STATUS, errors);
     if status.qos_class() != before.qos_class() {
-        errors.push(FieldError::invalid(
+        errors.push(FieldError::invalid_named(
             Path::STATUS.child(PodStatus::QOS_CLASS),
             &status.qos_class().into(),
             "field is immutable",
@@ -261,7 +261,7 @@ fn validate_claim_statuses(status: &PodStatus, spec: &PodSpec, errors: &mut Erro
             errors.push(FieldError::duplicate(field_path, &name.into()));
         }
         if let Some(claim_name) = claim.resource_claim_name() {
-            invalid_each(
+            invalid_each_named(
                 entry.child(PodResourceClaimStatus::RESOURCE_CLAIM_NAME),
                 claim_name,
                 names::validate_dns1123_subdomain(claim_name),
@@ -408,7 +408,7 @@ fn validate_requested(name: &str, container: &Container, claims: &HashSet<String
         }
     };
     if !is_requested {
-        errors.push(FieldError::invalid(path, &name.into(), detail));
+        errors.push(FieldError::invalid_named(path, &name.into(), detail));
     }
 }
 

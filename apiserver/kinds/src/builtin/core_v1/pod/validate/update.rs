@@ -156,10 +156,15 @@ fn validate_gated_update(spec: &mut PodSpec, before: &PodSpec, path: &Path, erro
     let kept = before.node_selector().iter().all(|(key, value)| spec.node_selector().get(key) == Some(value));
     if !kept {
         let detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)";
-        let rendered = crate::validators::render_labels(spec.node_selector().raw());
-        errors.push(FieldError::invalid_rendered(path.child(PodSpec::NODE_SELECTOR), &rendered, detail));
+        errors.push(FieldError::invalid(
+            path.child(PodSpec::NODE_SELECTOR),
+            spec.as_sent(PodSpec::NODE_SELECTOR),
+            detail,
+        ));
     }
-    spec.node_selector_mut().copy_from(before);
+    if !equal_field(spec, before, PodSpec::NODE_SELECTOR) {
+        spec.node_selector_mut().copy_from(before);
+    }
     if equal_field(spec.affinity(), before.affinity(), Affinity::NODE_AFFINITY) {
         return;
     }
@@ -181,7 +186,9 @@ fn validate_node_affinity_update(after: &NodeAffinity, before: &NodeAffinity, pa
     let path = required.child(NodeSelector::NODE_SELECTOR_TERMS);
     if !old.is_empty() && old.len() != new.len() {
         let detail = "no additions/deletions to non-empty NodeSelectorTerms list are allowed";
-        let rendered = internal::render_list("NodeSelectorTerm", new.raw());
+        let terms =
+            after.required_during_scheduling_ignored_during_execution().as_sent(NodeSelector::NODE_SELECTOR_TERMS);
+        let rendered = internal::render_list("NodeSelectorTerm", terms);
         errors.push(FieldError::invalid_rendered(path, &rendered, detail));
         return;
     }
