@@ -51,6 +51,8 @@ impl Change {
     pub const STATUS_RESETS_METADATA: Self = Self(Release::new(36));
     /// Like [`Self::SINGLE_UPDATE_VALIDATION`], for CSINodes and NetworkPolicies.
     pub const MORE_SINGLE_UPDATE_VALIDATION: Self = Self(Release::new(36));
+    /// Numbers in custom resources must fit their type and format, and a CRD's formats are checked on all types.
+    pub const CRD_NUMERIC_FORMATS: Self = Self(Release::new(36));
     /// The admission plugin PodResizeValidator exists.
     pub const POD_RESIZE_VALIDATOR: Self = Self(Release::new(36));
     /// NamespaceLifecycle admits updates in a namespace that no longer exists.
