@@ -15,6 +15,8 @@ pub struct Errors {
     listed: Vec<FieldError>,
     bytes: usize,
     truncated: bool,
+    /// Failures that are only warnings, because they concern an unchanged value. They are not part of the list.
+    pub ratcheted: Option<Box<Errors>>,
 }
 
 impl Errors {
