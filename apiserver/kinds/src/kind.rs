@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 use self::crd_version::CrdVersion;
 use crate::crd::ObjectSchema;
 use crate::descriptor::{ResourceDescriptor, Scope};
-use crate::field::{Errors, FieldError};
+use crate::field::Errors;
 use crate::hooks::Context;
 use crate::metadata::{self, Pass};
 use crate::path::Path;
@@ -274,7 +274,7 @@ impl Kind {
 
     /// Returns the warnings for a prepared object that is created or replaces `old`. `errors` is the result of
     /// validation.
-    pub fn warnings(&self, new: &Value, old: Option<&Value>, subresource: &str, errors: &[FieldError]) -> Vec<String> {
+    pub fn warnings(&self, new: &Value, old: Option<&Value>, subresource: &str, errors: &Errors) -> Vec<String> {
         let custom = self.custom.as_ref().map(|version| version.warnings(new, old, errors));
         let mut warnings = custom.unwrap_or_default();
         // Only custom resources get warnings when they are rejected.
