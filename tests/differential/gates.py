@@ -27,4 +27,5 @@ def flags(release: str, setting: str) -> list[str]:
     groups = (with_dependencies(name) for name, row in opposite.items() if row["kuorum"] == "works")
     names = sorted({name for group in groups if group <= switchable for name in group})
     gates = "--feature-gates=" + ",".join(f"{name}={str(setting == 'on').lower()}" for name in names)
-    return [gates, "--runtime-config=api/beta=true"] if setting == "on" else [gates]
+    # kube-apiserver does not become ready if a gate is on and its API is not.
+    return [gates, "--runtime-config=api/all=true"] if setting == "on" else [gates]

@@ -8,6 +8,7 @@ import shutil
 import socket
 import subprocess
 import tempfile
+import time
 from contextlib import ExitStack
 from pathlib import Path
 from signal import SIGKILL, SIGTERM
@@ -25,7 +26,7 @@ COMMON_FLAGS = [
 ]
 # In memory, no write waits for a disk.
 MEMORY = Path("/dev/shm")
-START_SECONDS = 180
+START_SECONDS = 120
 
 
 class Launcher(ExitStack):
@@ -89,12 +90,11 @@ class Launcher(ExitStack):
         process = self._spawn(program, *arguments, f"--secure-port={port}", *self.flags, stop=stop)
         server = Server(f"https://127.0.0.1:{port}", self.token)
 
-        def is_ready(server: Server) -> bool:
-            if process.poll() is not None:
-                raise SetupError(f"{program} has ended:\n{self._log(program).read_text()[-2000:]}")
-            return server.get("/readyz").ok
-
-        server.wait_until(f"{program} is ready", is_ready, START_SECONDS)
+        deadline = time.monotonic() + START_SECONDS
+        while not server.get("/readyz").ok:
+            if process.poll() is not None or time.monotonic() > deadline:
+                raise SetupError(f"{program} did not become ready:\n{self._log(program).read_text()[-2000:]}")
+            time.sleep(0.2)
         return server
 
     def _spawn(self, program: str, *arguments: str, stop: int = SIGKILL) -> subprocess.Popen[bytes]:

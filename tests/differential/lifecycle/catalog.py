@@ -28,7 +28,10 @@ class Catalog:
         return [each for each in load(name) if (each["apiVersion"], each["kind"]) in self.schemas.resources]
 
     def versions(self, sample: Json) -> list[str]:
-        return [version for version, kind in self.schemas.resources if kind == sample["kind"]]
+        """Leaves out alpha versions, which kuorum does not serve."""
+        return [
+            version for version, kind in self.schemas.resources if kind == sample["kind"] and "alpha" not in version
+        ]
 
     def resource(self, sample: Json, version: str = "") -> Resource:
         return self.schemas.resources[version or sample["apiVersion"], sample["kind"]]
