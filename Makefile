@@ -77,6 +77,24 @@ oracle: setup-build setup-short-tests ## Replay the recorded responses; ONLY=kin
 oracle-update: setup-build setup-short-tests ## Remove steps that now match from tests/oracle/differs.txt; adds none
 	KUORUM_ORACLE=update deploy/scripts/test --test e2e oracle:: -- --nocapture
 
+REFERENCE = $(KUORUM_TOOLS)/kubernetes/bin/kube-apiserver
+ETCD = $(KUORUM_TOOLS)/debian-etcd/usr/bin/etcd
+DIFFERENTIAL = python3 -B -m tests.differential --etcd $(ETCD) $(REFERENCE) $(BIN)
+COVERAGE := $(CARGO_TARGET_DIR)/coverage
+
+.PHONY: differential
+differential: build setup-differential ## Compare with REFERENCE, a kube-apiserver or its URL, on generated requests; docs/testing.md
+	$(DIFFERENTIAL) $(ARGS)
+
+# Differences do not fail this target.
+.PHONY: coverage
+coverage: setup-build setup-coverage ## List the rules of validation that no generated request reaches; docs/testing.md
+	RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/deploy/scripts/rustc-coverage cargo build --release --workspace --bin kuorum
+	rm -rf $(COVERAGE) && mkdir $(COVERAGE)
+	-LLVM_PROFILE_FILE=$(COVERAGE)/%p.profraw $(DIFFERENTIAL) --shrink 0 --report $(COVERAGE)/report.md \
+	  $(or $(ARGS),--gates default on --suites rules=15000 objects=2000)
+	python3 -B -m tests.differential.coverage $(BIN) $(COVERAGE)
+
 .PHONY: soak
 soak: setup-build setup-test ## Crash loop under load for SOAK_SECONDS (600)
 	KUORUM_SOAK_SECONDS=$${SOAK_SECONDS:-600} deploy/scripts/test --test e2e cluster::crash_loop -- --nocapture
@@ -121,6 +139,14 @@ setup-short-tests:
 .PHONY: setup-test
 setup-test:
 	@deploy/scripts/setup test
+
+.PHONY: setup-differential
+setup-differential:
+	@deploy/scripts/setup differential
+
+.PHONY: setup-coverage
+setup-coverage:
+	@deploy/scripts/setup coverage
 
 .PHONY: setup-check
 setup-check:

@@ -33,7 +33,8 @@ pub fn etcdutl() -> Command {
     if path.is_file() { Command::new(path) } else { etcdctl() }
 }
 
-fn program(name: &str) -> PathBuf {
+/// Returns the path of `etcd`, `etcdctl` or `etcdutl`.
+pub fn program(name: &str) -> PathBuf {
     let package = if name == "etcd" { "debian-etcd" } else { "debian-etcdctl" };
     let directory = std::env::var_os("KUORUM_ETCD").map(PathBuf::from);
     directory.unwrap_or_else(|| paths::tools().join(package).join("usr/bin")).join(name)

@@ -9,6 +9,7 @@ mod cluster;
 mod compose;
 mod corruption;
 mod deployments;
+mod differential;
 mod etcdctl;
 mod failover;
 mod fairness;

@@ -1,0 +1,36 @@
+//! Sends generated requests to kuorum and to conda-forge's kube-apiserver (`tests/differential`).
+
+use std::process::Command;
+
+use anyhow::Result;
+use kuorum_tests::{etcd, isolated, paths, script};
+
+#[test]
+fn generated_requests_get_the_responses_of_kube_apiserver() -> Result<()> {
+    let reference = paths::tools().join("kubernetes/bin/kube-apiserver");
+    if !reference.exists() {
+        println!("SKIPPED: no kube-apiserver; `deploy/scripts/setup test` installs it with micromamba");
+        return Ok(());
+    }
+    if !etcd::is_installed() {
+        return Ok(());
+    }
+    isolated::run(|| {
+        let mut command = python_module("tests.differential");
+        command.arg(reference).arg(paths::kuorum()).arg("--etcd").arg(etcd::program("etcd"));
+        // The seed fixes the requests. Repetitions rule out the races and the random orders within the reference.
+        command.args(["--seeds=1", "--confirm=5", "--suites", "objects=2500"]);
+        script::run("differential", &mut command).map(drop)
+    })
+}
+
+#[test]
+fn comparison_sees_every_difference_that_is_not_masked() -> Result<()> {
+    script::run("unittest", python_module("unittest").arg("tests.differential.test_comparison")).map(drop)
+}
+
+fn python_module(name: &str) -> Command {
+    let mut command = Command::new(paths::python());
+    command.current_dir(paths::repository()).args(["-B", "-m", name]);
+    command
+}
