@@ -14,7 +14,7 @@ Lines of the output, separated by tabs; a type is referred to by its position, `
                                                      p pointer, r required, A atomic, G granular; number of protobuf
                                                      (2.1: field 1 of the message in field 2; 0: not in the message);
                                                      ls, lk, ps, pk, df, gt: list type, map keys, patch strategy,
-                                                     merge key, default, feature gates
+                                                     merge key, default, feature gates; mk: the Go type of a map's keys
     N  definition  Go type  type  enum values        a named type that is not a struct
 
 Types: s string, b bool, i int32, l int64, d float64, y bytes, t Time, T MicroTime, q Quantity,
@@ -237,6 +237,10 @@ class Catalog:
         if schema is not None and (list_type != schema.get("x-kubernetes-list-type")
                                    or keys != sorted(schema.get("x-kubernetes-list-map-keys", []))):
             self.notes.append("%s.%s: list type differs" % (self.definition(owner), name))
+        map_key = field.go_type.removeprefix("map[").partition("]")[0]
+        if field.go_type.startswith("map[") and map_key != "string":
+            key_type = self.lookup(owner, map_key)
+            extra.append("mk=%s.%s" % (key_type.package.name, key_type.name))
         if list_type:
             extra.append("ls=" + list_type)
         if keys:

@@ -137,6 +137,7 @@ fn parse_kind((text, releases): (&'static str, Releases)) -> Option<GroupVersion
 struct Extras {
     list_type: Option<ListType>,
     map_keys: Box<[Text]>,
+    key_type: Option<&'static str>,
     patch_strategy: PatchStrategy,
     patch_merge_key: Option<Text>,
     default: Option<crate::Value>,
@@ -151,6 +152,7 @@ impl Extras {
             match key {
                 "ls" => extras.list_type = ListType::from_name(value),
                 "lk" => extras.map_keys = value.split(',').map(Text::Borrowed).collect(),
+                "mk" => extras.key_type = Some(value),
                 "ps" => extras.patch_strategy = PatchStrategy::from_tag(value),
                 "pk" => extras.patch_merge_key = Some(Text::Borrowed(value)),
                 "df" => extras.default = serde_json::from_str(value).ok(),
@@ -247,7 +249,7 @@ fn parse_node(catalog: &Catalog, token: &'static str, extras: &Extras) -> (Node,
                 TypeRef::Inline(schema) => &schema.go_type,
             };
             let star = if pointer { "*" } else { "" };
-            let prefix = if first == "[" { "[]" } else { "map[string]" };
+            let prefix = if first == "[" { "[]" } else { &format!("map[{}]", extras.key_type.unwrap_or("string")) };
             let go_type = Text::Owned(format!("{prefix}{star}{inner_name}"));
             let node = if first == "[" {
                 let map_keys = extras.map_keys.clone();
@@ -370,6 +372,8 @@ mod tests {
         assert_eq!(ports.as_list().unwrap().map_keys(), ["containerPort", "protocol"]);
         let selector = pod.at_path(&["spec"]).unwrap();
         assert_eq!(selector.field("nodeSelector").unwrap().map_type(), MapType::Atomic);
+        let device = catalog().definition("io.k8s.api.resource.v1.Device").unwrap();
+        assert_eq!(device.field("capacity").unwrap().schema().go_type(), "map[v1.QualifiedName]v1.DeviceCapacity");
         let priority = spec.schema().field("priority").unwrap();
         assert!(priority.pointer() && priority.omit() == Omit::Empty);
     }
