@@ -19,6 +19,7 @@ from .client import Server, SetupError
 COMMON_FLAGS = [
     "--bind-address=127.0.0.1",
     "--authorization-mode=Node,RBAC",
+    "--enable-admission-plugins=NodeRestriction",
     "--disable-admission-plugins=ServiceAccount",
     "--allow-privileged",
     "--service-cluster-ip-range=10.0.0.0/16",

@@ -53,7 +53,7 @@ class Subject:
 
     def current(self, version: str = "", subresource: str = "") -> Json:
         """Returns the reference's copy, or None."""
-        return self._copy(self.pair.reference, self.catalog.path(self.sample, version, subresource))
+        return self._copy(self.pair.reference, self._source(version, subresource))
 
     def run(self, steps: Iterable[Step]) -> list[Exchange]:
         """Sends steps until the stored objects may differ, and then deletes the object if a step wrote it."""
@@ -62,12 +62,24 @@ class Subject:
             done.append(exchange := self._exchange(step))
             if step.persists and (exchange.reference.ok or exchange.candidate.ok):
                 written = True
-                self._copies.clear()
+                self._remember(step, exchange)
             if exchange.diverged and (step.persists or step.verb == "get"):
                 break
         if written:
             self.pair.remove(self.catalog.path(self.sample))
         return done
+
+    def _remember(self, write: Step, exchange: Exchange) -> None:
+        """Replaces the copies with the responses to a write, which saves reading them again."""
+        self._copies.clear()
+        for server, response in zip(self.pair.servers, (exchange.reference, exchange.candidate)):
+            may_be_gone = write.verb == "delete" or dig(response.json, ["metadata", "deletionTimestamp"])
+            if response.ok and not may_be_gone:
+                self._copies[server, self._source(write.version, write.subresource)] = response.json
+
+    def _source(self, version: str, subresource: str) -> str:
+        """Returns the path of the copy for a subresource. All but the scale return the whole object."""
+        return self.catalog.path(self.sample, version, subresource if subresource == "scale" else "")
 
     def _copy(self, server: Server, path: str) -> Json:
         if (server, path) not in self._copies:
@@ -78,7 +90,8 @@ class Subject:
     def _exchange(self, step: Step) -> Exchange:
         path = self.catalog.path(self.sample, step.version, step.subresource)
         is_update = step.verb not in ("create", "delete", *READS)
-        before = {server: self._copy(server, path) if is_update else None for server in self.pair.servers}
+        source = self._source(step.version, step.subresource)
+        before = {server: self._copy(server, source) if is_update else None for server in self.pair.servers}
         requests = {server: self._request(step, path, current) for server, current in before.items()}
 
         def ask(server: Server) -> Response:
