@@ -9,7 +9,8 @@ use prost::encoding::{WireType, encode_varint, encoded_len_varint};
 
 use super::transcode::transcode;
 use super::{MAGIC, Reader, WireValue, is_wrapped_list};
-use crate::model::{Field, List, Map, Node, Object, ScalarKind, Schema, Union};
+use crate::features::Releases;
+use crate::model::{Field, List, Map, Node, Object, Omit, ScalarKind, Schema, Union};
 use crate::time::Timestamp;
 
 /// Appends the message for `value`, without an envelope. Values that do not match the schema are omitted; callers pass
@@ -179,7 +180,8 @@ fn write_group(
 
 pub(super) fn write_field(number: u32, field: &Field, value: Option<&Value>, out: &mut Vec<u8>) {
     let value = value.filter(|value| !value.is_null());
-    if value.is_none() && field.pointer() {
+    // As in JSON, a release that lacks a field must not get its zero value.
+    if value.is_none() && (field.pointer() || (field.omit() == Omit::Zero && field.releases() != Releases::ALL)) {
         return;
     }
     let schema = field.schema();

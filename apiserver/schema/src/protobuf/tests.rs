@@ -79,10 +79,6 @@ fn upstream_samples_round_trip() {
         if let Ok(object) = decode(envelope.raw, &schema) {
             let mut raw = Vec::new();
             encode(&object, &schema, &mut raw);
-            // Release 1.37 added a status to CSINode, which is written even if it is empty. Earlier clients ignore it.
-            if meta.kind == "CSINode" && object["status"].is_null() {
-                assert_eq!(raw.split_off(raw.len() - 2), nest(3, &[]));
-            }
             wrap_in_envelope(&meta.api_version, &meta.kind, &raw, &mut reencoded);
         }
         if reencoded != body {
