@@ -112,6 +112,18 @@ async fn a_token_works_on_every_front_end_until_its_account_is_deleted() {
 }
 
 #[tokio::test]
+async fn a_token_review_keeps_what_was_sent_except_the_verdict() {
+    let server = Server::with_config(with_tokens()).await;
+    for (token, error) in [("unknown", "invalid bearer token"), (" unknown", "sent")] {
+        let status = json!({"authenticated": true, "user": {"username": "sent"}, "error": "sent"});
+        let review = json!({"metadata": {"name": "a"}, "spec": {"token": token}, "status": status});
+        let review = server.post(&format!("{REVIEWS}/tokenreviews"), &review).await.is(201).json();
+        assert_eq!(review["status"], json!({"user": {"username": "sent"}, "error": error}));
+        assert_eq!(review["metadata"]["name"], "a");
+    }
+}
+
+#[tokio::test]
 async fn token_for_another_audience_is_rejected() {
     let server = Server::with_config(with_tokens()).await;
     create_service_account(&server, "bot").await;

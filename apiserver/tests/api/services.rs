@@ -1,9 +1,10 @@
 //! Allocation and release of cluster IPs and node ports.
 
 use kuorum_apiserver_options::Config;
+use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 
-use crate::harness::{MERGE, Server};
+use crate::harness::{MERGE, Server, emulating};
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 
@@ -89,6 +90,43 @@ async fn conditions_outlive_the_load_balancer() {
 }
 
 #[tokio::test]
+async fn a_dropped_traffic_policy_can_be_applied_again() {
+    let server = Server::start().await;
+    let mut service = service("a", "ExternalName");
+    service["spec"]["externalName"] = "a.example".into();
+    service["spec"]["internalTrafficPolicy"] = "Cluster".into();
+    server.post(SERVICES, &service).await.is(201);
+    let applied = server.patch(&format!("{SERVICES}/a?fieldManager=b"), "application/apply-patch+yaml", &service).await;
+    assert_eq!(applied.is(200).json()["spec"].get("internalTrafficPolicy"), None);
+}
+
+#[tokio::test]
+async fn the_spellings_of_a_cluster_ip_share_one_allocation() {
+    let feature_gates = vec!["StrictIPCIDRValidation=false".to_owned()];
+    let server = Server::with_config(Config { feature_gates, ..emulating(Release::BASELINE) }).await;
+    let create = async |name: &str, address: &str| {
+        let mut service = service(name, "ClusterIP");
+        service["spec"]["clusterIP"] = address.into();
+        server.post(SERVICES, &service).await
+    };
+    assert_eq!(create("a", "10.0.0.020").await.is(201).json()["spec"]["clusterIP"], "10.0.0.020");
+    for address in ["10.0.0.20", "::ffff:10.0.0.20"] {
+        assert!(create("b", address).await.is(422).message().ends_with("already allocated"), "{address}");
+    }
+    server.delete(&format!("{SERVICES}/a")).await.is(200);
+    create("b", "10.0.0.20").await.is(201);
+}
+
+#[tokio::test]
+async fn the_generated_name_of_an_ip_address_has_no_suffix() {
+    let (server, path) = (Server::start().await, "/apis/networking.k8s.io/v1/ipaddresses");
+    let address =
+        json!({"metadata": {"generateName": "192.0.2.1"}, "spec": {"parentRef": {"resource": "r", "name": "a"}}});
+    assert_eq!(server.post(path, &address).await.is(201).json()["metadata"]["name"], "192.0.2.1");
+    server.post(path, &address).await.is(409);
+}
+
+#[tokio::test]
 async fn full_range_is_reported() {
     let config = Config { service_cluster_ip_range: vec!["10.9.0.0/29".to_owned()], ..Config::default() };
     let server = Server::with_config(config).await;
@@ -96,7 +134,14 @@ async fn full_range_is_reported() {
     for i in 0..5 {
         server.post(SERVICES, &service(&format!("s{i}"), "ClusterIP")).await.is(201);
     }
-    assert!(server.post(SERVICES, &service("more", "ClusterIP")).await.is(500).message().contains("range is full"));
+    assert!(
+        server
+            .post(SERVICES, &service("more", "ClusterIP"))
+            .await
+            .is(500)
+            .message()
+            .ends_with("for Service \"more\": range is full")
+    );
 }
 
 const CIDRS: &str = "/apis/networking.k8s.io/v1/servicecidrs";

@@ -1,6 +1,8 @@
 //! Both positions of the feature gates of the workload, network and storage kinds, and the rules that differ between
 //! releases. Each write runs the steps of a request: defaulting, preparation and validation.
 
+mod writes;
+
 use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::{Value, json};
 
@@ -21,14 +23,18 @@ fn releases() -> [Features; 2] {
     [Release::BASELINE, Release::LATEST].map(Features::defaults)
 }
 
-fn write(mut object: Value, old: Option<&Value>, subresource: &str, features: Features) -> Outcome {
+fn kind_of(object: &Value, features: Features) -> Kind {
     let descriptor = super::GROUP_VERSIONS
         .iter()
         .flat_map(|group| group.kinds)
         .find(|kind| object["kind"] == kind.kind && object["apiVersion"].as_str() == Some(&kind.api_version()))
         .unwrap();
     let schema = kuorum_schema::catalog().kind(descriptor.group, descriptor.version, descriptor.kind).unwrap();
-    let kind = Kind::new(descriptor.under(features), schema);
+    Kind::new(descriptor.under(features), schema)
+}
+
+fn write(mut object: Value, old: Option<&Value>, subresource: &str, features: Features) -> Outcome {
+    let kind = kind_of(&object, features);
     let context = Context { subresource, features, ..Context::default() };
     kind.default(&mut object);
     let errors = if let Some(old) = old {

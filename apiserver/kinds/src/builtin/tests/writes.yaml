@@ -1,0 +1,292 @@
+# Writes at the edges of validation and strategies, and what kube-apiserver makes of them. `writes.rs` has the format.
+
+# Nodes, namespaces, quotas and configuration
+
+a swap capacity must be positive:
+  kind: v1 Node
+  write: {status: {nodeInfo: {swap: {capacity: 0}}}}
+  errors: ['metadata.nodeSwapStatus.capacity: Invalid value: 0: must be greater than zero']
+a mapped pod CIDR counts as IPv4:
+  kind: v1 Node
+  write: {spec: {podCIDRs: [10.1.0.0/16, '::ffff:10.2.0.0/112']}}
+  errors: [IPv4-mapped, one CIDR for each IP family]
+a quota may count up to the largest integer:
+  kind: v1 ResourceQuota
+  write: {spec: {hard: {pods: '9223372036854775807', secrets: 10E}}}
+a new quota warns of more requests than limits:
+  kind: v1 ResourceQuota
+  write: {spec: {hard: {cpu: '3', limits.cpu: '2', memory: 3Gi, requests.memory: 1Gi, limits.memory: 2Gi}}}
+  warnings: [ResourceQuota cpu (3) should be less than limits.cpu (2)]
+an empty scope is a change of a quota's scopes:
+  kind: v1 ResourceQuota
+  stored: {}
+  write: {spec: {scopes: ['']}}
+  errors: [unsupported scope, field is immutable]
+the ratio of huge limits is computed in whole units:
+  kind: v1 LimitRange
+  write: {spec: {limits: [{type: Pod, min: {memory: 1E}, max: {memory: 4E}, maxLimitRequestRatio: {memory: '5'}}]}}
+  errors: [greater than max/min = 4.000000]
+an immutable ConfigMap may gain empty data but no empty binary data:
+  kind: v1 ConfigMap
+  stored: {immutable: true}
+  write: {data: {}, binaryData: {}}
+  errors: ['binaryData: Forbidden']
+an immutable Secret may not gain empty data:
+  kind: v1 Secret
+  stored: {immutable: true}
+  write: {data: {}}
+  errors: ['data: Forbidden']
+the removed fields of an Event show as zero values:
+  kind: events.k8s.io/v1 Event
+  stored: {eventTime: '2024-05-06T07:08:09.000000Z', type: Normal, action: a, reason: r, note: text, regarding: {name: p},
+           reportingController: c, reportingInstance: i}
+  write: {note: null, regarding: null}
+  errors: ['involvedObject: Invalid value: {"Kind":"",', 'message: Invalid value: "":']
+the overhead of a RuntimeClass is not rounded:
+  kind: node.k8s.io/v1 RuntimeClass
+  write: {handler: h, overhead: {podFixed: {cpu: 5u}}}
+  result: {overhead: {podFixed: {cpu: 5u}}}
+
+# Storage
+
+a claim with a data source cannot move it to another namespace:
+  kind: v1 PersistentVolumeClaim
+  stored: &cloned
+    spec:
+      accessModes: [ReadWriteOnce]
+      resources: {requests: {storage: 1Gi}}
+      dataSource: {apiGroup: example.com, kind: Backup, name: b}
+      dataSourceRef: {apiGroup: example.com, kind: Backup, name: b}
+  write: {spec: {dataSourceRef: {namespace: other}}}
+  errors: [may not be specified when dataSourceRef.namespace, spec is immutable]
+the group of a data source is not checked once a claim has one:
+  kind: v1 PersistentVolumeClaim
+  stored: *cloned
+  write: {spec: {dataSource: {apiGroup: _}, dataSourceRef: {apiGroup: _, namespace: ''}}}
+  errors: [spec is immutable]
+a claim may gain an empty class annotation:
+  kind: v1 PersistentVolumeClaim
+  stored: *cloned
+  write: {metadata: {annotations: {volume.beta.kubernetes.io/storage-class: ''}}}
+  warnings: [deprecated since v1.8]
+a volume keeps an invalid value in its node affinity:
+  kind: v1 PersistentVolume
+  stored:
+    spec:
+      accessModes: [ReadWriteOnce]
+      capacity: {storage: 1Gi}
+      local: {path: /disk}
+      nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: k, operator: In, values: [a b]}]}]}}
+an empty topology term is a duplicate once for each term:
+  kind: storage.k8s.io/v1 StorageClass
+  write: {provisioner: A B, allowedTopologies: [{}, {matchLabelExpressions: [{key: k, values: [v]}]}]}
+  errors: ['provisioner: Invalid value: "a b"', '[0].matchLabelExpressions: Duplicate', '[0].matchLabelExpressions: Duplicate']
+a CSIDriver keeps the client's generation:
+  kind: storage.k8s.io/v1 CSIDriver
+  write: {metadata: {generation: 7}}
+  result: {metadata: {generation: 7}}
+every entry of a CSINode's driver is compared with the stored one:
+  kind: storage.k8s.io/v1 CSINode
+  stored: {spec: {drivers: [{name: d, nodeID: a}]}}
+  write: {spec: {drivers: [{name: d, nodeID: a}, {name: d, nodeID: b}]}}
+  errors: [Duplicate value, field is immutable]
+the allocatable volumes of a CSINode are immutable in 1.34:
+  kind: storage.k8s.io/v1 CSINode
+  release: 34
+  stored: {spec: {drivers: [{name: d, nodeID: a}]}}
+  write: {spec: {drivers: [{name: d, nodeID: a, allocatable: {count: 1}}]}}
+  errors: [field is immutable]
+an inline volume has a mode but any attributes class:
+  kind: storage.k8s.io/v1 VolumeAttachment
+  write:
+    spec:
+      attacher: d
+      nodeName: node
+      source:
+        inlineVolumeSpec: {accessModes: [ReadWriteOnce], csi: {driver: d, volumeHandle: h}, volumeMode: '', volumeAttributesClassName: ''}
+  errors: ['volumeMode: Forbidden']
+1.34 checks an attachment twice in an update but not the name of its attacher:
+  kind: storage.k8s.io/v1 VolumeAttachment
+  release: 34
+  stored: {spec: {attacher: d, nodeName: node, source: {persistentVolumeName: v}}}
+  write: {spec: {attacher: _, nodeName: _}}
+  errors: [spec.nodeName, spec.nodeName, field is immutable]
+
+# Networking
+
+an ExternalName Service may not have even an empty family policy:
+  kind: v1 Service
+  write: {spec: {type: ExternalName, externalName: a.example, ipFamilyPolicy: ''}}
+  errors: ['spec.ipFamilyPolicy: Forbidden']
+unchanged Endpoints may have ambiguous addresses:
+  kind: v1 Endpoints
+  stored:
+    metadata: {labels: {endpoints.kubernetes.io/managed-by: endpoint-controller}}
+    subsets: [{addresses: [{ip: 192.0.2.01}]}]
+  warnings: [Endpoints is deprecated]
+a dropped topology bumps the generation of an EndpointSlice:
+  kind: discovery.k8s.io/v1 EndpointSlice
+  stored: {addressType: IPv4, endpoints: [{addresses: [192.0.2.1]}]}
+  write: {endpoints: [{addresses: [192.0.2.1], deprecatedTopology: {kubernetes.io/hostname: node}}]}
+  result: {metadata: {generation: 2}, endpoints: [{deprecatedTopology: null, nodeName: null}]}
+a stored topology's node becomes the node name:
+  kind: discovery.k8s.io/v1 EndpointSlice
+  stored: {addressType: IPv4, endpoints: [{addresses: [192.0.2.1], deprecatedTopology: {kubernetes.io/hostname: node}}]}
+  write: {endpoints: [{addresses: [192.0.2.2], deprecatedTopology: {kubernetes.io/hostname: node}}]}
+  result: {endpoints: [{deprecatedTopology: null, nodeName: node}]}
+an Ingress keeps an invalid secret name and invalid paths of a wildcard host:
+  kind: networking.k8s.io/v1 Ingress
+  stored: {spec: {tls: [{secretName: _}], rules: [{host: '*.example.com', http: {}}]}}
+an Ingress cannot gain them:
+  kind: networking.k8s.io/v1 Ingress
+  stored: {spec: {rules: [{host: '*.example.com'}]}}
+  write: {spec: {tls: [{secretName: _}], rules: [{host: '*.example.com', http: {}}]}}
+  errors: ['http.paths: Required', 'secretName: Invalid']
+an empty list bumps the generation of a NetworkPolicy:
+  kind: networking.k8s.io/v1 NetworkPolicy
+  stored: {}
+  write: {spec: {ingress: []}}
+  result: {metadata: {generation: 2}}
+a NetworkPolicy keeps an invalid value in its selector:
+  kind: networking.k8s.io/v1 NetworkPolicy
+  stored: {spec: {podSelector: {matchExpressions: [{key: k, operator: In, values: [a b]}]}}}
+the removed parent of an IPAddress shows as null:
+  kind: networking.k8s.io/v1 IPAddress
+  stored: {metadata: {name: 192.0.2.9}, spec: {parentRef: {resource: r, name: p}}}
+  write: {spec: null}
+  errors: [Required value, 'Invalid value: null: field is immutable']
+an update of a ServiceCIDR writes its status in 1.34:
+  kind: networking.k8s.io/v1 ServiceCIDR
+  release: 34
+  stored: {spec: {cidrs: [192.0.2.0/24]}}
+  write: {status: {conditions: [{type: Seen}]}}
+  result: {status: {conditions: [{type: Seen}]}}
+
+# Access control, admission and aggregation
+
+a plain string is quoted and a struct is JSON:
+  kind: rbac.authorization.k8s.io/v1 RoleBinding
+  stored: {roleRef: {kind: Role, name: r}}
+  write: {roleRef: {apiGroup: <, name: null}}
+  errors: ['Unsupported value: "<"', Required value, '{"APIGroup":"\u003c","Kind":"Role","Name":""}']
+1.34 reports the errors of a Role twice in an update:
+  kind: rbac.authorization.k8s.io/v1 Role
+  release: 34
+  stored: {}
+  write: {rules: [{apiGroups: [''], resources: [pods]}]}
+  errors: [verbs, verbs]
+a missing certificate request shows as null:
+  kind: certificates.k8s.io/v1 CertificateSigningRequest
+  write: {spec: {signerName: example.com/s, usages: [any]}}
+  errors: ['spec.request: Invalid value: null']
+a stored request for the legacy signer can be denied:
+  kind: certificates.k8s.io/v1 CertificateSigningRequest
+  subresource: approval
+  stored: {spec: {signerName: kubernetes.io/legacy-unknown, usages: [any, any]}}
+  write: {status: {conditions: [{type: Denied, status: 'True'}]}}
+a write to the status of a FlowSchema ignores all metadata:
+  kind: flowcontrol.apiserver.k8s.io/v1 FlowSchema
+  subresource: status
+  stored: {spec: {priorityLevelConfiguration: {name: p}}}
+  write: {metadata: {generateName: /}, status: {conditions: [{}, {}]}}
+  errors: [Required value, 'Duplicate value: ""', Required value]
+a policy's type warning needs a JSONPath:
+  kind: admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy
+  subresource: status
+  stored: &policy
+    spec:
+      matchConstraints: {resourceRules: [{apiGroups: [g], apiVersions: [v1], operations: [CREATE], resources: [r]}]}
+      validations: [{expression: 'true'}]
+  write: {status: {typeChecking: {expressionWarnings: [{fieldRef: 'a[', warning: w}, {fieldRef: ' ', warning: w}, {fieldRef: 'a.b[0]', warning: w}]}}}
+  errors: ['invalid JSONPath: unterminated array', '[1].fieldRef: Required']
+an empty failure policy is unsupported and variables must be declared:
+  kind: admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy
+  stored: *policy
+  write: {spec: {failurePolicy: '', auditAnnotations: [{key: k, valueExpression: 'variables.a '}]}}
+  errors: ['Unsupported value: ""', '"variables.a ": compilation failed: ERROR: <input>:1:1: undeclared reference']
+the URL of a webhook is parsed even without a scheme:
+  kind: admissionregistration.k8s.io/v1 ValidatingWebhookConfiguration
+  write:
+    webhooks:
+    - {name: a.example.com, sideEffects: None, admissionReviewVersions: [v1], clientConfig: {url: '1:2'}}
+    - {name: b.example.com, sideEffects: None, admissionReviewVersions: [v1], clientConfig: {url: '5%'}}
+  errors: [first path segment in URL cannot contain colon, 'parse "5%": invalid URL escape "%"']
+an empty CA bundle bumps the generation of a webhook configuration:
+  kind: admissionregistration.k8s.io/v1 ValidatingWebhookConfiguration
+  stored: {webhooks: [{name: a.example.com, sideEffects: None, admissionReviewVersions: [v1], clientConfig: {url: 'https://a.example'}}]}
+  write: {webhooks: [{name: a.example.com, sideEffects: None, admissionReviewVersions: [v1], clientConfig: {url: 'https://a.example', caBundle: ''}}]}
+  result: {metadata: {generation: 2}}
+the name prefix of an APIService must be its name too:
+  kind: apiregistration.k8s.io/v1 APIService
+  write: {metadata: {name: v1.g, generateName: p}, spec: {group: g, version: v1, groupPriorityMinimum: 1, versionPriority: 1}}
+  errors: [metadata.generateName]
+
+# Devices
+
+an update without changes keeps the generation of a DeviceClass:
+  kind: resource.k8s.io/v1 DeviceClass
+  stored: {metadata: {generateName: _}, spec: {config: [{opaque: {driver: d, parameters: {a: 1}}}]}}
+  result: {metadata: {generation: 1}}
+a dropped attribute bumps the generation of a ResourceSlice:
+  kind: resource.k8s.io/v1 ResourceSlice
+  stored: &slice
+    spec: {driver: d, pool: {name: p, resourceSliceCount: 1}, allNodes: true, devices: [{name: a, attributes: {k: {int: 1}}}]}
+  write: {spec: {devices: [{name: a, attributes: {k: {int: 1, ints: [1]}}}]}}
+  result: {metadata: {generation: 2}, spec: {devices: [{attributes: {k: {ints: null}}}]}}
+devices exclude even an empty list of counters and may not share an empty name:
+  kind: resource.k8s.io/v1 ResourceSlice
+  stored: *slice
+  write: {spec: {driver: null, sharedCounters: [], devices: [{}, {}]}}
+  errors: [Required value, 'Invalid value: "": field is immutable', only one of, '[0].name', '[1].name', 'Duplicate value: ""']
+a default outside a capacity range is reported at the bound:
+  kind: resource.k8s.io/v1 ResourceSlice
+  stored: *slice
+  write: &ranged
+    spec:
+      devices:
+      - name: a
+        allowMultipleAllocations: true
+        capacity: {a/b/c: {value: '9', requestPolicy: {default: '1', validRange: {min: '2', step: '-1'}}}}
+  errors: [validRange.min]
+1.37 is stricter about capacities:
+  kind: resource.k8s.io/v1 ResourceSlice
+  release: 37
+  stored: *slice
+  write: *ranged
+  errors: [more than one slash, validRange.default, must be greater than zero]
+1.34 reports an invalid attribute name at its entry:
+  kind: resource.k8s.io/v1 ResourceSlice
+  release: 34
+  stored: *slice
+  write: {spec: {devices: [{name: a, attributes: {'-': {int: 1}}}]}}
+  errors: ['attributes[-]: Invalid']
+an allocation's toleration gets the default operator:
+  kind: resource.k8s.io/v1 ResourceClaim
+  subresource: status
+  stored: &claim {spec: {devices: {requests: [{name: r, exactly: {deviceClassName: c}}]}}}
+  write: {status: {allocation: {devices: {results: [{request: r, driver: d, pool: p, device: a, tolerations: [{effect: Any}]}]}}}}
+  result: {status: {allocation: {devices: {results: [{tolerations: [{operator: Equal}]}]}}}}
+the errors of a device's status name the device and the fault in its share ID:
+  kind: resource.k8s.io/v1 ResourceClaim
+  subresource: status
+  stored: *claim
+  write:
+    status:
+      devices:
+      - {driver: d, pool: p, device: a, shareID: abc}
+      - {driver: d, pool: p, device: a, shareID: 0123456789abcdef0123456789abcdef}
+  errors: ['invalid UUID length: 3', '{"Driver":"d","Pool":"p","Device":"a","ShareID":"abc"}', normalized form, must be an allocated]
+the removed spec of a claim shows as zero values:
+  kind: resource.k8s.io/v1 ResourceClaim
+  stored: *claim
+  write: {spec: null}
+  errors: ['Invalid value: {"Devices":{"Requests":null']
+1.34 also validates both halves of an ambiguous request:
+  kind: resource.k8s.io/v1 ResourceClaim
+  release: 34
+  write: {spec: {devices: {requests: [{name: r, exactly: {}, firstAvailable: [{name: s}]}]}}}
+  errors: ['firstAvailable[0].deviceClassName', exactly.deviceClassName, multiple fields are set]
+a claim template may have no UID:
+  kind: resource.k8s.io/v1 ResourceClaimTemplate
+  write: {spec: {metadata: {uid: u}}}
+  errors: ['spec.metadata.uID: Forbidden']
