@@ -121,3 +121,36 @@ async fn v1_annotations_do_not_smuggle_disabled_fields() {
     assert!(rules["policies"][0]["value"] == 1 && rules["tolerance"].is_null(), "{rules}");
     assert!(condition["type"] == "AbleToScale" && condition["observedGeneration"].is_null(), "{condition}");
 }
+
+const DAEMON_SETS: &str = "/apis/apps/v1/namespaces/default/daemonsets";
+
+fn daemon_set(spec: &Value) -> Value {
+    let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": spec});
+    json!({"metadata": {"name": "d"}, "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": template}})
+}
+
+#[tokio::test]
+async fn privileged_containers_are_rejected_if_the_flag_forbids_them() {
+    let server = Server::with_config(Config { allow_privileged: false, ..emulating(Release::LATEST) }).await;
+    for context in [json!({"privileged": true}), json!({"windowsOptions": {"hostProcess": true}})] {
+        let spec =
+            json!({"hostNetwork": true, "containers": [{"name": "c", "image": "i", "securityContext": context}]});
+        let pod = json!({"metadata": {"name": "p"}, "spec": spec});
+        for (path, object) in [(PODS, pod), (DAEMON_SETS, daemon_set(&spec))] {
+            let message = server.post(path, &object).await.is(422).message();
+            assert!(message.ends_with("disallowed by cluster policy"), "{message}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_template_generation_must_be_a_number() {
+    const KEY: &str = "deprecated.daemonset.template.generation";
+    let (server, path) = (Server::start().await, format!("{DAEMON_SETS}/d"));
+    let mut set = daemon_set(&json!({"containers": [{"name": "c", "image": "i"}]}));
+    server.post(DAEMON_SETS, &set).await.is(201);
+    set["metadata"]["annotations"] = json!({(KEY): "one"});
+    for response in [server.put(&path, &set).await.is(400), server.patch(&path, MERGE, &set).await.is(422)] {
+        assert!(response.message().ends_with(r#"parsing "one": invalid syntax"#), "{}", response.message());
+    }
+}

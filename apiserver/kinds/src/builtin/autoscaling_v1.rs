@@ -4,7 +4,6 @@ mod annotations;
 mod go_json;
 mod hpa;
 
-pub use annotations::CURRENT_METRICS;
 pub use hpa::convert_to_v2;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};

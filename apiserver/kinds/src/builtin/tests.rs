@@ -1,6 +1,8 @@
 //! Both positions of the feature gates of the workload, network and storage kinds, and the rules that differ between
 //! releases. Each write runs the steps of a request: defaulting, preparation and validation.
 
+mod pods;
+mod workloads;
 mod writes;
 
 use kuorum_schema::features::{Features, Gate, Release};

@@ -107,3 +107,19 @@ async fn conditions_without_a_time_serialize_it_as_null() {
         r#"[{"type":"AbleToScale","status":"True","lastTransitionTime":null}]"#
     );
 }
+
+#[tokio::test]
+async fn status_write_and_deletion_through_v1_leave_the_spec_alone() {
+    let server = start().await;
+    let cpu = |percent: i64| resource("cpu", json!({"type": "Utilization", "averageUtilization": percent}));
+    let metrics = json!([cpu(40), cpu(60), resource("memory", json!({"type": "AverageValue", "averageValue": "1"}))]);
+    let mut sent = autoscaler("a", json!({}), json!({"metrics": metrics}));
+    sent["metadata"]["finalizers"] = json!(["example.com/wait"]);
+    server.post(NEW, &sent).await.is(201);
+    // A JSON patch can replace only a field that exists, here with its zero value.
+    let patch = json!([{"op": "replace", "path": "/status/currentReplicas", "value": 2}]);
+    server.patch(&format!("{OLD}/a/status"), "application/json-patch+json", &patch).await.is(200);
+    server.delete(&format!("{OLD}/a")).await.is(200);
+    let stored = server.get(&format!("{NEW}/a")).await.json();
+    assert_eq!((&stored["spec"]["metrics"], &stored["status"]["currentReplicas"]), (&metrics, &json!(2)));
+}

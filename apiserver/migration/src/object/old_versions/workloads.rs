@@ -4,7 +4,7 @@ use crate::untyped::{
     child, existing, get, get_mut, int, is_set, items, items_mut, remove, set_default, set_default_if_empty,
     set_default_text, text,
 };
-use kuorum_kinds::builtin::autoscaling_v1::{CURRENT_METRICS, convert_to_v2};
+use kuorum_kinds::builtin::autoscaling_v1::convert_to_v2;
 use kuorum_schema::{Value, json};
 
 use super::annotate;
@@ -78,25 +78,12 @@ fn default_to_on_delete(workload: &mut Value) {
 
 /// Converts autoscaling/v1, whose annotations hold the fields of v2.
 pub fn autoscaler(hpa: &mut Value) {
-    let has_current_metrics = get(hpa, "metadata.annotations").get(CURRENT_METRICS).is_some();
     if let Some(spec) = child(hpa, "spec") {
         set_default(spec, "minReplicas", 1);
     }
     // The annotations may hold all that the status has.
     child(hpa, "status");
     convert_to_v2(hpa);
-    if has_current_metrics {
-        // The annotation cannot leave these values out, so kube-apiserver serves their zeros.
-        for metric in items_mut(&mut hpa["status"], "currentMetrics") {
-            for (current, field) in [
-                ("resource.current", "averageValue"),
-                ("containerResource.current", "averageValue"),
-                ("object.current", "value"),
-            ] {
-                get_mut(metric, current).into_iter().for_each(|current| set_default(current, field, "0"));
-            }
-        }
-    }
 }
 
 /// An empty selector matches no pod in policy/v1beta1, and every pod in policy/v1.
