@@ -23,11 +23,11 @@ const POLICY: Hooks<Policy> = Hooks {
         }
     }),
     validate_create: Some(|new, context| {
-        reserved_names::reject(new, context, policy_validation::validate_policy(new, context))
+        reserved_names::reject(new, context, policy_validation::validate_policy(new, None))
     }),
-    validate_update: Some(|new, _, context| match context.subresource {
+    validate_update: Some(|new, old, context| match context.subresource {
         "status" => policy_validation::validate_status(new, context),
-        _ => policy_validation::validate_policy(new, context),
+        _ => policy_validation::validate_policy(new, Some(old)),
     }),
     warnings: Some(|new, _| reserved_names::warnings(new)),
     update_passes: &[Pass::MetadataCreate],

@@ -16,6 +16,7 @@ use kuorum_schema::value::Name;
 
 use super::{rules, variables};
 use crate::crd::json_path::JsonPath;
+use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::internal;
@@ -29,7 +30,7 @@ const ANNOTATIONS_MAX: usize = 20;
 const ANNOTATION_BYTES_MAX: usize = 5 * 1024;
 
 /// Upstream: `validateValidatingAdmissionPolicySpec`, `validateMutatingAdmissionPolicySpec`.
-pub fn validate_policy(policy: &Policy, _: &Context) -> Errors {
+pub fn validate_policy(policy: &Policy, old: Option<&Policy>) -> Errors {
     let mut errors = Errors::new();
     let mutating = policy.kind() == "MutatingAdmissionPolicy";
     let (spec, path) = (policy.spec(), Path::SPEC);
@@ -50,12 +51,16 @@ pub fn validate_policy(policy: &Policy, _: &Context) -> Errors {
     } else {
         errors.push(FieldError::required(path.child(PolicySpec::MATCH_CONSTRAINTS), ""));
     }
-    rules::validate_match_conditions(
-        spec.match_conditions(),
-        has_params,
-        &path.child(PolicySpec::MATCH_CONDITIONS),
-        &mut errors,
-    );
+    // Stored conditions may have been written by a release with other CEL libraries.
+    let is_stored = |key: Name| old.is_some_and(|old| equal_field(spec, old.spec(), key));
+    if !is_stored(PolicySpec::MATCH_CONDITIONS) || !is_stored(PolicySpec::PARAM_KIND) {
+        rules::validate_match_conditions(
+            spec.match_conditions(),
+            has_params,
+            &path.child(PolicySpec::MATCH_CONDITIONS),
+            &mut errors,
+        );
+    }
 
     let names = variables::untyped(has_params);
     let declared = self::validate_variables(spec.variables(), names, &path.child(PolicySpec::VARIABLES), &mut errors);

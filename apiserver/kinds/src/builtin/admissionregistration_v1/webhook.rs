@@ -120,10 +120,17 @@ fn validate(config: &Configuration, old: Items<&MutatingWebhook>) -> Errors {
     let mut errors = Errors::new();
     let list = Path::root(Configuration::WEBHOOKS);
     let webhooks = config.webhooks();
+    // Stored conditions may have been written by a release with other CEL libraries.
+    let keeps_conditions =
+        webhooks.iter().map(MutatingWebhook::match_conditions).eq(old.iter().map(MutatingWebhook::match_conditions));
     let mut seen = HashSet::new();
     for (i, webhook) in webhooks.iter().enumerate() {
         let path = list.index(i);
         validate_webhook(webhook, side_effects, any_value, &path, &mut errors);
+        if !keeps_conditions {
+            let list = path.child(MutatingWebhook::MATCH_CONDITIONS);
+            rules::validate_match_conditions(webhook.match_conditions(), false, &list, &mut errors);
+        }
         let versions = webhook.admission_review_versions();
         webhook_client::validate_review_versions(
             versions,
@@ -174,12 +181,6 @@ fn validate_webhook(
     }
     optional_one_of(webhook, MutatingWebhook::REINVOCATION_POLICY, &["IfNeeded", "Never"], path, errors);
     webhook_client::validate(webhook.client_config(), &path.child(MutatingWebhook::CLIENT_CONFIG), errors);
-    rules::validate_match_conditions(
-        webhook.match_conditions(),
-        false,
-        &path.child(MutatingWebhook::MATCH_CONDITIONS),
-        errors,
-    );
 }
 
 #[cfg(test)]

@@ -1,9 +1,13 @@
 //! Validation and table printer for Lease.
 
+use kuorum_schema::api::coordination_v1::{Lease, LeaseSpec};
+use kuorum_schema::names;
+
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
+use crate::path::Path;
 use crate::table::{self, AGE, NAME, TablePrinter};
-use kuorum_schema::api::coordination_v1::Lease;
+use crate::validators::{invalid_each, optional_one_of};
 
 pub const HOOKS: Hooks<Lease> = Hooks {
     validate_create: Some(|lease, _| validate(lease)),
@@ -35,5 +39,20 @@ fn validate(lease: &Lease) -> Errors {
         let detail = "must be greater than or equal to 0";
         errors.push(FieldError::invalid("spec.leaseTransitions", &count.into(), detail));
     }
+    validate_strategy(spec, &mut errors);
     errors
+}
+
+/// Only an imported Lease has these fields, because their gate is always off. Upstream:
+/// `ValidateCoordinatedLeaseStrategy`, which repeats the field in the path.
+fn validate_strategy(spec: &LeaseSpec, errors: &mut Errors) {
+    let (strategy, path) = (spec.strategy().unwrap_or_default(), Path::new("spec.strategy"));
+    if strategy.contains('/') {
+        invalid_each(path.child(LeaseSpec::STRATEGY), strategy, names::validate_qualified_name(strategy), errors);
+    } else {
+        optional_one_of(spec, LeaseSpec::STRATEGY, &["OldestEmulationVersion"], &path, errors);
+    }
+    if strategy.is_empty() && spec.preferred_holder().is_some_and(|holder| !holder.is_empty()) {
+        errors.push(FieldError::forbidden("spec.preferredHolder", "may only be specified if `strategy` is defined"));
+    }
 }

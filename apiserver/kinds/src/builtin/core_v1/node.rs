@@ -1,5 +1,7 @@
 //! Defaulting, validation, strategy hooks and table printer for Node.
 
+mod config;
+
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
@@ -241,6 +243,7 @@ fn validate_update(new: &Node, old: &Node, _: &Context) -> Errors {
         errors.push(FieldError::duplicate_rendered(list.index(i), &internal::render("NodeAddress", address)));
     }
     validate_set_once_fields(new, old, &mut errors);
+    config::validate(new, &mut errors);
     validate_spec_taints(new, &mut errors);
     if new.spec().external_id() != old.spec().external_id() {
         errors.push(FieldError::forbidden("spec.externalID", "may not be updated"));

@@ -15,10 +15,10 @@ use crate::validators::{invalid_each, validate_immutable};
 use crate::{internal, label_selector};
 
 pub const HOOKS: Hooks<CSIStorageCapacity> = Hooks {
-    validate_create: Some(validate),
+    validate_create: Some(|capacity, _| validate(capacity, false)),
     validate_update: Some(validate_update),
     warnings: Some(warnings),
-    update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
+    update_passes: &[Pass::MetadataCreate, Pass::ObjectUpdate, Pass::MetadataUpdate],
     ..Hooks::NONE
 };
 
@@ -41,11 +41,11 @@ fn warnings(capacity: &CSIStorageCapacity, _: Option<&CSIStorageCapacity>) -> Ve
 }
 
 /// Upstream: `ValidateCSIStorageCapacity`.
-fn validate(capacity: &CSIStorageCapacity, _: &Context) -> Errors {
+fn validate(capacity: &CSIStorageCapacity, any_value: bool) -> Errors {
     let mut errors = Errors::new();
     let topology = capacity.node_topology();
     if topology.is_object() {
-        label_selector::validate(topology, &Path::root(CSIStorageCapacity::NODE_TOPOLOGY), &mut errors);
+        label_selector::validate_with(topology, any_value, &Path::root(CSIStorageCapacity::NODE_TOPOLOGY), &mut errors);
     }
     let class = capacity.storage_class_name();
     invalid_each(
@@ -67,7 +67,7 @@ fn validate(capacity: &CSIStorageCapacity, _: &Context) -> Errors {
 
 /// Upstream: `ValidateCSIStorageCapacityUpdate`.
 fn validate_update(new: &CSIStorageCapacity, old: &CSIStorageCapacity, _: &Context) -> Errors {
-    let mut errors = Errors::new();
+    let mut errors = validate(new, label_selector::has_invalid_value(old.node_topology()));
     let topology = new.node_topology();
     if !equal_field(new, old, CSIStorageCapacity::NODE_TOPOLOGY) {
         let rendered = internal::render("LabelSelector", topology);

@@ -290,3 +290,33 @@ a claim template may have no UID:
   kind: resource.k8s.io/v1 ResourceClaimTemplate
   write: {spec: {metadata: {uid: u}}}
   errors: ['spec.metadata.uID: Forbidden']
+
+# Objects from other releases
+
+a policy keeps match conditions that do not compile:
+  kind: admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy
+  stored: {spec: {matchConditions: [{name: m, expression: later()}]}}
+  write: *policy
+a webhook keeps match conditions that do not compile and an invalid value in a selector:
+  kind: admissionregistration.k8s.io/v1 MutatingWebhookConfiguration
+  stored:
+    webhooks:
+    - name: a.example.com
+      sideEffects: None
+      admissionReviewVersions: [v1]
+      clientConfig: {url: 'https://a.example'}
+      matchConditions: [{name: m, expression: later()}]
+      objectSelector: &invalid {matchExpressions: [{key: k, operator: In, values: [a b]}]}
+a storage capacity keeps an invalid value in its topology:
+  kind: storage.k8s.io/v1 CSIStorageCapacity
+  stored: {storageClassName: s, nodeTopology: *invalid}
+the strategy of a coordinated Lease stays valid:
+  kind: coordination.k8s.io/v1 Lease
+  stored: {spec: {strategy: example.com/s, preferredHolder: h}}
+  write: {spec: {strategy: ''}}
+  errors: ['spec.strategy.strategy: Unsupported', 'spec.preferredHolder: Forbidden']
+the dynamic configuration of a Node stays valid:
+  kind: v1 Node
+  stored: {spec: {configSource: {configMap: {namespace: a, name: b, kubeletConfigKey: c}}}, status: {config: {active: {}}}}
+  write: {spec: {configSource: {configMap: {uid: u, name: null}}}}
+  errors: [uid must not be set in spec, 'name: Required', 'status.config.active: Invalid value: {"ConfigMap":null}']
