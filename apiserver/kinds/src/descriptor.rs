@@ -156,6 +156,8 @@ pub struct ResourceDescriptor {
     /// Replaces what depends on the release or its gates in a descriptor, such as a defaulting hook or a table. It runs
     /// once, when the registry is built.
     pub adapt: Option<fn(&mut ResourceDescriptor, Features)>,
+    /// Whether image volumes get defaults. It follows their feature gate.
+    pub defaults_image_volumes: bool,
 }
 
 /// Amends a descriptor for a later release.
@@ -209,6 +211,7 @@ impl ResourceDescriptor {
         unknown_field_error: |field| format!("field label not supported: {field}"),
         hooks: Hooks::NONE,
         adapt: None,
+        defaults_image_volumes: true,
     };
 
     /// Like `NAMESPACED`, but cluster-scoped.
@@ -225,6 +228,7 @@ impl ResourceDescriptor {
             change(&mut self);
         }
         self.deprecation = self.deprecation.filter(|_| self.deprecated_since <= features.release());
+        self.defaults_image_volumes = features.enabled(Gate::ImageVolume);
         if let Some(adapt) = self.adapt {
             adapt(&mut self, features);
         }

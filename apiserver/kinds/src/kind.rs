@@ -10,8 +10,8 @@ use base64::engine::general_purpose::STANDARD;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::features::Features;
-use kuorum_schema::value::Key;
 use kuorum_schema::value::name::{API_VERSION, KIND, METADATA, SPEC, STATUS};
+use kuorum_schema::value::{Key, Name};
 use kuorum_schema::{Schema, Verb, gated};
 use sha2::{Digest, Sha256};
 
@@ -121,6 +121,19 @@ impl Kind {
             kuorum_schema::custom::apply_defaults(object, &self.schema);
         }
         self.descriptor.hooks.apply_defaults(object);
+        if let Some(path) = self.template_path().filter(|_| self.descriptor.defaults_image_volumes)
+            && let Some(spec) = pod_template::changed_spec(object, path)
+        {
+            pod_template::volumes::default_images(spec);
+        }
+    }
+
+    /// The fields that lead to the pod template, if there is one. A Pod has the fields of a template at its root.
+    fn template_path(&self) -> Option<&'static [Name]> {
+        match (self.descriptor.group, self.descriptor.kind) {
+            ("", "Pod") => Some(&[]),
+            _ => self.descriptor.hooks.pod_template,
+        }
     }
 
     /// Prepares a decoded, defaulted object for creation: clears the status, sets the generation and runs the kind's
@@ -181,10 +194,7 @@ impl Kind {
     /// Drops the fields of gates that are off, unless `old` uses them.
     fn drop_disabled(&self, object: &mut Value, old: Option<&Value>, features: Features) {
         if self.custom.is_none() {
-            // A Pod has the fields of a template at its root.
-            let template =
-                if self.descriptor.kind == "Pod" { Some(&[][..]) } else { self.descriptor.hooks.pod_template };
-            gated_fields::drop_from_template(object, template, old, features);
+            gated_fields::drop_from_template(object, self.template_path(), old, features);
             gated::drop_disabled(object, &self.schema, old.unwrap_or(&Value::Null), features);
         }
     }

@@ -24,6 +24,12 @@ pub fn at<'o>(object: &'o Value, path: &[Name]) -> &'o PodTemplateSpec {
     PodTemplateSpec::of(path.iter().fold(object, |value, name| value.member(*name)))
 }
 
+/// Returns the spec of the template at `path`, unless it is absent or still as stored.
+pub fn changed_spec<'o>(object: &'o mut Value, path: &[Name]) -> Option<&'o mut PodSpec> {
+    let mut names = path.iter().copied().chain([PodTemplateSpec::SPEC]);
+    names.try_fold(object, |value, name| value.get_mut(name).filter(|member| !member.is_stored())).map(PodSpec::of_mut)
+}
+
 /// Prefix of the per-container AppArmor annotation. The container's name follows.
 pub const APP_ARMOR_ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
 

@@ -93,6 +93,9 @@ impl Change {
     pub const STATEFUL_SET_IMMUTABLE_FIELDS: Self = Self(Release::new(37));
     /// The UID in a container's status may be any unsigned 32-bit number.
     pub const UNSIGNED_STATUS_UID: Self = Self(Release::new(37));
+    /// A resize compares the claims of a container instead of ignoring the new ones, so one that has claims can be
+    /// resized. This follows a fix that was proposed upstream after 1.36.
+    pub const RESIZE_WITH_CLAIMS: Self = Self(Release::new(37));
     /// The target of a Binding must be a valid node name.
     pub const BINDING_NODE_NAME: Self = Self(Release::new(37));
 }

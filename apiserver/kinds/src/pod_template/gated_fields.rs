@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::{Container, PodSpec, PodTemplateSpec, Volume};
+use kuorum_schema::api::core_v1::{Container, PodSpec, Volume};
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::Name;
 
@@ -12,10 +12,9 @@ use super::{CONTAINER_LISTS, all_containers, container_list_mut};
 
 /// Drops the disabled parts of the pod template at `path`, if there is one, unless `old` uses them.
 pub fn drop_from_template(object: &mut Value, path: Option<&[Name]>, old: Option<&Value>, features: Features) {
-    let all_enabled = features.enabled(Gate::ContainerRestartRules) && features.enabled(Gate::ImageVolume);
-    let Some(path) = path.filter(|path| !all_enabled && !super::at(object, path).spec().is_stored()) else { return };
-    let template = path.iter().try_fold(object, |value, name| value.get_mut(name));
-    if let Some(spec) = template.and_then(|template| PodTemplateSpec::of_mut(template).spec_mut().existing()) {
+    if let Some(path) = path
+        && let Some(spec) = super::changed_spec(object, path)
+    {
         let old = old.map(|old| super::at(old, path).spec());
         drop_restart_rules(spec, old, features);
         drop_image_volumes(spec, old, features);

@@ -1,6 +1,8 @@
 //! Defaults of volume sources, shared by pods and PersistentVolumes.
 
-use kuorum_schema::api::core_v1::{DownwardAPIVolumeFile, PersistentVolumeClaimSpec, ProjectedVolumeSource, Volume};
+use kuorum_schema::api::core_v1::{
+    DownwardAPIVolumeFile, PersistentVolumeClaimSpec, PodSpec, ProjectedVolumeSource, Volume,
+};
 
 use super::{image, resources};
 
@@ -33,11 +35,15 @@ pub fn default(volume: &mut Volume) {
     {
         default_claim_spec(template.spec_mut().or_insert());
     }
-    if let Some(source) = volume.image_mut().existing() {
+    default_persistent_sources(volume);
+}
+
+/// Defaults the pull policies of image volumes, which upstream does only while their gate is on.
+pub fn default_images(spec: &mut PodSpec) {
+    for source in spec.volumes_mut().items().filter_map(|volume| volume.image_mut().existing()) {
         let policy = image::default_pull_policy(source.reference());
         source.pull_policy_mut().set_default(policy);
     }
-    default_persistent_sources(volume);
 }
 
 /// Defaults the volume sources that PersistentVolumes also support. Their spec is cast to a volume.

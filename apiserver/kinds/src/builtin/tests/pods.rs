@@ -155,3 +155,12 @@ fn a_rejected_resize_reports_only_its_cause() {
         assert!(errors.contains(cause) && errors.lines().count() == 1, "{errors}");
     }
 }
+
+#[test]
+fn later_releases_resize_a_container_that_has_claims() {
+    let resources = json!({"requests": {"cpu": "1"}, "claims": [{"name": "gpu"}]});
+    let claims = json!([{"name": "gpu", "resourceClaimName": "gpu"}]);
+    let old = created(json!({"containers": [{"resources": resources}], "resourceClaims": claims})).unwrap();
+    let patch = json!({"spec": {"containers": [{"resources": {"requests": {"cpu": "2"}}}]}});
+    assert_eq!(releases().map(|features| update(&old, "resize", patch.clone(), features).is_ok()), [false, true]);
+}

@@ -27,7 +27,7 @@ use crate::metadata;
 use crate::path::Path;
 use crate::pod_template::claim_spec;
 use crate::pod_template::resources::parse_quantity;
-use crate::validators::{invalid_each, one_of, optional_one_of, required};
+use crate::validators::{invalid_each, optional_one_of, required, required_one_of};
 
 /// The rules for volumes that depend on the old object.
 #[derive(Clone, Copy)]
@@ -226,9 +226,13 @@ pub fn validate_source(kind: Name, volume: &Volume, path: &Path, errors: &mut Er
             );
         }
         Volume::EPHEMERAL => validate_ephemeral(volume.ephemeral(), path, errors),
-        Volume::IMAGE => {
-            one_of(volume.image(), ImageVolumeSource::PULL_POLICY, &["Always", "IfNotPresent", "Never"], path, errors)
-        }
+        Volume::IMAGE => required_one_of(
+            volume.image(),
+            ImageVolumeSource::PULL_POLICY,
+            &["Always", "IfNotPresent", "Never"],
+            path,
+            errors,
+        ),
         _ => {}
     }
 }

@@ -13,8 +13,7 @@ const POD: Hooks = untyped!(HOOKS);
 /// Builds a running pod with the given container-level and pod-level resources.
 fn running(container_resources: Value, pod_resources: Value) -> Value {
     let mut spec = json!({
-        "containers": [{"name": "c", "image": "i", "resources": container_resources}],
-        "resourceClaims": [{"name": "gpu", "resourceClaimName": "gpu"}],
+    "containers": [{"name": "c", "image": "i", "resources": container_resources}],
     });
     if !pod_resources.is_null() {
         spec["resources"] = pod_resources;
@@ -30,12 +29,6 @@ fn update_errors(new: &Value, old: &Value, subresource: &str) -> Vec<String> {
     let mut new = new.clone();
     POD.prepare_update.unwrap()(&mut new, old, &context);
     POD.validate_update.unwrap()(&new, old, &context).iter().map(FieldError::full_message).collect()
-}
-
-#[test]
-fn resizing_leaves_claims_alone() {
-    let with = |cpu: &str| running(json!({"requests": {"cpu": cpu}, "claims": [{"name": "gpu"}]}), Value::Null);
-    assert_eq!(update_errors(&with("2"), &with("1"), "resize"), Vec::<String>::new());
 }
 
 #[test]

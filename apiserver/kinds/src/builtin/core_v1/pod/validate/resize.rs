@@ -66,7 +66,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
         }
     }
     for (container, old) in after.containers().iter().zip(before.containers()) {
-        if changes_more_than_sizes(container, old) {
+        if changes_more_than_sizes(container, old, options) {
             errors.push(FieldError::forbidden(path, MUTABLE));
         }
     }
@@ -76,7 +76,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
             errors.push(FieldError::forbidden(path, "resources for non-sidecar init containers are immutable"));
             continue;
         }
-        if changes_more_than_sizes(container, old) {
+        if changes_more_than_sizes(container, old, options) {
             let detail = "only cpu and memory resources for init or sidecar containers are mutable";
             errors.push(FieldError::forbidden(field_path.index(i), detail));
         }
@@ -164,11 +164,10 @@ fn has_removed_resources(new: &ResourceRequirements, old: &ResourceRequirements,
 }
 
 /// Whether the container differs from `old` in anything but CPU and memory.
-fn changes_more_than_sizes(container: &Container, old: &Container) -> bool {
+fn changes_more_than_sizes(container: &Container, old: &Container, options: &Options) -> bool {
     let mut rest = container.to_value();
     let mut resources = restore_cpu_and_memory(container.resources(), old.resources());
-    // Upstream always ignores the new claims, so it also rejects every resize of a container that keeps its own.
-    if old.resources().claims().is_empty() {
+    if !options.features.has(Change::RESIZE_WITH_CLAIMS) {
         ResourceRequirements::of_mut(&mut resources).claims_mut().remove();
     }
     Container::of_mut(&mut rest).resources_mut().set(resources);

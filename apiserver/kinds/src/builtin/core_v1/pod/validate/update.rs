@@ -3,11 +3,12 @@
 
 use std::collections::{HashMap, HashSet};
 
-use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{
-    Affinity, Container, NodeAffinity, NodeSelector, NodeSelectorTerm, Pod, PodSchedulingGate, PodSpec, Toleration,
+    Affinity, Container, NodeAffinity, NodeSelector, NodeSelectorTerm, Pod, PodSchedulingGate, PodSpec,
+    ResourceRequirements, Toleration,
 };
 use kuorum_schema::value::{Name, ToValue};
+use kuorum_schema::{Map, Value};
 
 use super::{Options, format_diff, template};
 use crate::equality::{equal, equal_field};
@@ -132,17 +133,22 @@ fn validate_only_deleted_gates(after: &PodSpec, before: &PodSpec, path: &Path, e
 
 /// Resets the mutable fields to their old values so that the remainder can be compared.
 fn reset_mutable_fields(spec: &mut PodSpec, before: &PodSpec) {
+    // Unlike a removal, an explicit null hides from the diff that the request sent an empty list.
     if spec.init_containers().is_empty() {
-        spec.init_containers_mut().remove();
+        spec[PodSpec::INIT_CONTAINERS] = Value::Null;
+    }
+    for key in [PodSpec::ACTIVE_DEADLINE_SECONDS, PodSpec::SCHEDULING_GATES, PodSpec::TOLERATIONS] {
+        spec[key] = before[key].clone();
     }
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
         for (container, old) in container_list_mut(spec, list).zip(container_list(before, list)) {
             container.image_mut().copy_from(old);
+            // Upstream's defaulting allocates the requests even if the limits are empty, which the diff shows.
+            if container.resources().as_sent(ResourceRequirements::LIMITS).is_object() {
+                container.resources_mut().or_insert().requests_mut().set_default(Map::new());
+            }
         }
     }
-    spec.active_deadline_seconds_mut().copy_from(before);
-    spec.scheduling_gates_mut().copy_from(before);
-    spec.tolerations_mut().copy_from(before);
     if before.termination_grace_period_seconds().is_some_and(|seconds| seconds < 0)
         && spec.termination_grace_period_seconds() == Some(1)
     {
