@@ -293,9 +293,14 @@ pub fn finalizer_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     let mut names: Vec<&str> = object_meta(new).finalizers().iter().filter(|name| !before.contains(name)).collect();
     names.retain(|name| !name.contains('/') && !STANDARD_FINALIZERS.contains(name));
     names.sort_unstable();
-    let advice = "prefer a domain-qualified finalizer name including a path (/) to avoid accidental conflicts with other \
-                  finalizer writers";
-    names.into_iter().map(|name| format!("metadata.finalizers: {name:?}: {advice}")).collect()
+    let warning = |name: &str| {
+        let missing = if name.contains('.') { " including a path (/)" } else { "" };
+        format!(
+            "metadata.finalizers: {name:?}: prefer a domain-qualified finalizer name{missing} to avoid accidental \
+             conflicts with other finalizer writers"
+        )
+    };
+    names.into_iter().map(warning).collect()
 }
 
 /// Requires an unqualified finalizer to be a standard one. Upstream: `validateKubeFinalizerName`.
