@@ -46,25 +46,37 @@ impl Variable {
         let strings = || Type::List(Box::new(Type::String));
         let extra = || Type::MapOf(Box::new(strings()));
         let string_fields = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), Type::String)).collect();
-        let object = |mut fields: BTreeMap<String, Type>, others: Vec<(&str, Type)>| {
+        let object = |type_name: &'static str, mut fields: BTreeMap<String, Type>, others: Vec<(&str, Type)>| {
             fields.extend(others.into_iter().map(|(name, kind)| (name.to_owned(), kind)));
-            Type::Fields(Arc::new(fields))
+            Type::Fields(type_name, Arc::new(fields))
         };
         match self {
             Variable::Claims => Type::MapOf(Box::new(Type::ProtobufAny)),
-            Variable::User => {
-                object(string_fields(&["username", "uid"]), vec![("groups", strings()), ("extra", extra())])
-            }
+            Variable::User => object(
+                "kubernetes.UserInfo",
+                string_fields(&["username", "uid"]),
+                vec![("groups", strings()), ("extra", extra())],
+            ),
             Variable::Request => {
-                let requirement = object(string_fields(&["key", "operator"]), vec![("values", strings())]);
+                let requirement = object(
+                    "kubernetes.SelectorRequirement",
+                    string_fields(&["key", "operator"]),
+                    vec![("values", strings())],
+                );
                 let requirements = Type::List(Box::new(requirement));
-                let selector = object(string_fields(&["rawSelector"]), vec![("requirements", requirements)]);
+                let selector = object(
+                    "kubernetes.SelectorAttributes",
+                    string_fields(&["rawSelector"]),
+                    vec![("requirements", requirements)],
+                );
                 let resource = object(
+                    "kubernetes.ResourceAttributes",
                     string_fields(&["namespace", "verb", "group", "version", "resource", "subresource", "name"]),
                     vec![("fieldSelector", selector.clone()), ("labelSelector", selector)],
                 );
-                let other = object(string_fields(&["path", "verb"]), Vec::new());
+                let other = object("kubernetes.NonResourceAttributes", string_fields(&["path", "verb"]), Vec::new());
                 object(
+                    "kubernetes.SubjectAccessReviewSpec",
                     string_fields(&["user", "uid"]),
                     vec![
                         ("groups", strings()),

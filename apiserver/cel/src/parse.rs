@@ -91,8 +91,15 @@ fn byte_offset(source: &str, (line, column): (isize, isize)) -> usize {
     source[start..].char_indices().nth(column).map_or(source.len(), |(at, _)| start + at)
 }
 
-/// cel-go has its own message for a keyword in place of a field name.
+/// After a complete expression, cel-go expects only the token that ends it, and none that would continue it. It also
+/// has its own message for a keyword in place of a field name.
 fn reword(message: &str) -> String {
+    if let Some((start, expected)) =
+        message.rsplit_once(" expecting ").filter(|(_, expected)| expected.contains("'||'"))
+        && let Some(end) = ["<EOF>", "')'", "':'", "']'", "'}'"].into_iter().find(|end| expected.contains(end))
+    {
+        return format!("{start} expecting {end}");
+    }
     match message.strip_prefix("Syntax error: no viable alternative at input '.") {
         Some(keyword @ ("true'" | "false'" | "null'")) => {
             format!("Syntax error: mismatched input '{keyword} expecting IDENTIFIER")
