@@ -7,10 +7,11 @@
 use std::sync::LazyLock;
 
 use kuorum_schema::features::Release;
+use kuorum_schema::names;
 use regex::Regex;
 
 use crate::field::ErrorKind::{self, Forbidden, Invalid, Required, TooLong};
-use crate::field::FieldError;
+use crate::field::{Errors, FieldError};
 
 /// The minor release that changed an error; the API group, or `*`; a pattern for `field: message` from that release on;
 /// its replacement; and the earlier reason, if that differs.
@@ -38,6 +39,7 @@ const ERRORS: &[ErrorRow] = &[
     (35, "resource.k8s.io", r"^(status\.reservedFor\[[0-9]+\])(: Duplicate)", "$1.uid$2", None),
     (35, "resource.k8s.io", r"^(status\.devices\[[0-9]+\])(: Duplicate)", "$1.deviceID$2", None),
     (35, "resource.k8s.io", r#"Invalid value: "": (exactly one value must be specified|the (?:domain|name) must not be empty)$"#, "Required value: $1", Some(Required)),
+    (35, "resource.k8s.io", r#"\{"Driver":".*","ShareID":"[^"]*"\}"#, r#"{"Driver":{},"Pool":{},"Device":{},"ShareID":{}}"#, None),
     (35, "resource.k8s.io", "a fully qualified name must be a domain and a name separated by a slash$", "must include a domain", None),
 ];
 
@@ -62,7 +64,10 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
 });
 
 /// Words the errors of an object in `group` as `release` does.
-pub fn reword_errors(errors: &mut [FieldError], group: &str, release: Release) {
+pub fn reword_errors(errors: &mut Errors, group: &str, release: Release) {
+    if release < Release::new(35) {
+        *errors = std::mem::take(errors).into_iter().flat_map(|error| with_format_error(error, group)).collect();
+    }
     for (at, &(since, scope, _, earlier, reason)) in ERRORS.iter().enumerate() {
         if release.minor() >= since || !["*", group].contains(&scope) {
             continue;
@@ -83,6 +88,21 @@ pub fn reword_errors(errors: &mut [FieldError], group: &str, release: Release) {
     }
 }
 
+/// Before 1.35, an empty name of a CSI or DRA driver is reported as malformed too.
+fn with_format_error(error: FieldError, group: &str) -> Vec<FieldError> {
+    let field = error.field.clone();
+    let is_driver = match group {
+        "" | "apps" | "batch" => field.ends_with(".csi.driver"),
+        "resource.k8s.io" => field.ends_with(".driver"),
+        "storage.k8s.io" => {
+            field.ends_with(".csi.driver") || (field.starts_with("spec.drivers[") && field.ends_with(".name"))
+        }
+        _ => false,
+    };
+    let details = if is_driver && error.kind == Required { names::validate_dns1123_subdomain("") } else { Vec::new() };
+    [error].into_iter().chain(details.iter().map(|detail| FieldError::invalid(&field, &"".into(), detail))).collect()
+}
+
 /// Returns a warning as `release` words it, or `None` if that release does not send it.
 pub fn reword_warning(warning: String, release: Release) -> Option<String> {
     let mut later = WARNINGS.iter().filter(|(since, ..)| release.minor() < *since);
@@ -99,7 +119,7 @@ mod tests {
     use super::*;
 
     fn reworded(error: &FieldError, group: &str, minor: u8) -> FieldError {
-        let mut errors = [error.clone()];
+        let mut errors = Errors::from(error.clone());
         reword_errors(&mut errors, group, Release::new(minor));
         errors[0].clone()
     }
@@ -119,6 +139,13 @@ mod tests {
         assert_eq!(reworded(&duplicate, "resource.k8s.io", 34).field, "spec.devices[1].name");
         let long = |unit| FieldError::invalid("limits[a: b]", &"c".into(), &format!("must be no more than 63 {unit}"));
         assert_eq!(reworded(&long("bytes"), "", 34), long("characters"));
+    }
+
+    #[test]
+    fn an_empty_driver_name_is_also_malformed_in_1_34() {
+        let mut errors = Errors::from(FieldError::required("spec.csi.driver", ""));
+        reword_errors(&mut errors, "", Release::new(34));
+        assert_eq!(errors.iter().map(|error| error.kind).collect::<Vec<_>>(), [Required, Invalid]);
     }
 
     #[test]

@@ -14,6 +14,9 @@ const POOL_BYTES_MAX: usize = 253;
 
 /// Validates a name with an optional domain, which defaults to the driver's. Upstream: `validateQualifiedName`.
 pub fn validate_qualified_name(name: &str, features: Features, path: &Path, errors: &mut Errors) {
+    if name.is_empty() && !features.has(Change::SHORT_CIRCUIT_VALIDATION) {
+        return errors.push(FieldError::required(path, "name required"));
+    }
     let Some((domain, rest)) = name.split_once('/') else {
         validate_c_identifier(name, path, errors);
         return;
@@ -39,7 +42,7 @@ pub fn validate_qualified_name(name: &str, features: Features, path: &Path, erro
 /// Validates a name such as `dra.example.com/model`. Upstream: `validateFullyQualifiedName`.
 pub fn validate_fully_qualified_name(name: &str, features: Features, path: &Path, errors: &mut Errors) {
     validate_qualified_name(name, features, path, errors);
-    if !name.contains('/') {
+    if !name.contains('/') && (!name.is_empty() || features.has(Change::SHORT_CIRCUIT_VALIDATION)) {
         let detail = "a fully qualified name must be a domain and a name separated by a slash";
         errors.push(FieldError::invalid(path, &name.into(), detail));
     }
