@@ -287,6 +287,19 @@ fn validate_owner(owner: &OwnerReference, field: &Path, features: Features, erro
     }
 }
 
+/// Upstream: `ValidateFinalizers`.
+fn validate_finalizers(finalizers: Items<&str>, field: &Path, errors: &mut Errors) {
+    for name in finalizers {
+        for msg in kuorum_schema::names::validate_qualified_name(name) {
+            errors.push(FieldError::invalid(field, &name.into(), &msg));
+        }
+    }
+    if finalizers.contains("orphan") && finalizers.contains("foregroundDeletion") {
+        let detail = "finalizer orphan and foregroundDeletion cannot be both set";
+        errors.push(FieldError::invalid(field, finalizers.raw(), detail));
+    }
+}
+
 /// Warns about unqualified finalizers that were added to a custom resource.
 pub fn finalizer_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     let before: HashSet<&str> = old.into_iter().flat_map(|old| object_meta(old).finalizers()).collect();
