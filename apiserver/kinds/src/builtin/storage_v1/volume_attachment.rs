@@ -79,6 +79,9 @@ fn validate_create(attachment: &VolumeAttachment, features: Features) -> Errors 
     let mut errors = validate(attachment, features);
     if !features.has(Change::ATTACHER_CHECKED_ON_UPDATE) {
         validate_csi_driver_name(attachment.spec().attacher(), ATTACHER, &mut errors);
+        if attachment.spec().attacher().is_empty() && !features.has(Change::SHORT_CIRCUIT_VALIDATION) {
+            invalid_each(ATTACHER, "", names::validate_dns1123_subdomain(""), &mut errors);
+        }
         validate_volume_name(attachment.spec().source(), &mut errors);
     }
     errors
