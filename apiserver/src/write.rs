@@ -18,6 +18,8 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::value::Name;
 
 /// One write of the requested object.
 pub struct Write<'a> {
@@ -76,6 +78,8 @@ struct Draft<'a> {
     had_labels: bool,
     /// Whether the name came from `generateName`.
     generated_name: bool,
+    /// Whether a webhook or policy has changed the object.
+    mutated: bool,
 }
 
 impl<'a> Write<'a> {
@@ -162,4 +166,10 @@ impl<'a> Write<'a> {
         }
         Ok(old)
     }
+}
+
+/// Returns which of `labels` and `annotations` are present and empty.
+pub fn empty_metadata_maps(object: &Value) -> Vec<Name> {
+    let is_empty = |name: &Name| object_meta(object).member(*name).as_object().is_some_and(|map| map.is_empty());
+    [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS].into_iter().filter(is_empty).collect()
 }

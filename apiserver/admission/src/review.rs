@@ -128,13 +128,16 @@ impl<'a> Review<'a> {
         )
     }
 
+    /// Returns the name as kube-apiserver's admission knows it, which is empty in a deletecollection.
+    pub(super) fn requested_name(&self) -> &'a str {
+        if self.request.info.verb == kuorum_schema::Verb::DeleteCollection { "" } else { self.attributes.name }
+    }
+
     pub(super) fn name_for_errors<'o>(&self, object: &'o Value) -> &'o str
     where
         'a: 'o,
     {
-        let requested_name =
-            if self.request.info.verb == kuorum_schema::Verb::DeleteCollection { "" } else { self.name };
-        let names = [requested_name, object_meta(object).name(), object_meta(object).generate_name()];
+        let names = [self.requested_name(), object_meta(object).name(), object_meta(object).generate_name()];
         names.into_iter().find(|name| !name.is_empty()).unwrap_or("Unknown")
     }
 

@@ -7,10 +7,12 @@ use kuorum_apiserver_core::objects::managed_fields::FieldManager;
 use kuorum_apiserver_core::request::options::{FieldValidation, WriteOptions};
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::builtin::core_v1::service::with_unused_traffic_policy;
-use kuorum_kinds::metadata::object_meta;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::changes::Change;
 use kuorum_schema::{Map, Value};
 use kuorum_schema::{cbor, yaml};
+
+use crate::write::empty_metadata_maps;
 
 /// What an audit event says in place of a decoder's message, which may quote the body.
 const MALFORMED: &str = "the apply configuration is malformed";
@@ -91,7 +93,15 @@ impl ApplyConfiguration {
         let service = live
             .filter(|_| request.kind.descriptor.allocates)
             .and_then(|live| with_unused_traffic_policy(live, &self.object));
-        let object = self.apply(request, &field_manager, service.as_ref().or(live), options)?;
+        let mut object = self.apply(request, &field_manager, service.as_ref().or(live), options)?;
+        if request.kind.is_unstructured() {
+            // A mutating policy may rely on these to add a label or an annotation.
+            for name in empty_metadata_maps(&self.object) {
+                if object_meta(&object).member(name).is_null() {
+                    object_meta_mut(&mut object).set_member(name, Map::new().into());
+                }
+            }
+        }
         let uid = object_meta(&object).uid();
         if current.is_none() && !uid.is_empty() {
             let descriptor = &request.kind.descriptor;

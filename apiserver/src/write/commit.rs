@@ -11,14 +11,14 @@ use kuorum_apiserver_core::objects::{CurrentObject, EncodedObject, managed_field
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::{Object, Txn};
 use kuorum_kinds::descriptor::Deletion;
-use kuorum_kinds::metadata::object_meta;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Namespace;
 use kuorum_schema::custom::{has_new_null, prune};
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 use kuorum_schema::value::name::{SPEC, STATUS};
 
-use super::{Draft, WriteIntent, WriteResult};
+use super::{Draft, WriteIntent, WriteResult, empty_metadata_maps};
 use crate::services;
 
 impl<'a> Draft<'a> {
@@ -82,7 +82,7 @@ impl<'a> Draft<'a> {
         observed: &Observed<'_>,
         transaction: Transaction,
     ) -> Result<WriteResult, AttemptError> {
-        self.prune_applied_nulls()?;
+        self.prune_custom_resource()?;
         let mut encoded = self.encode().await?;
         // A no-op update is not written, so the `resourceVersion` does not change.
         let unchanged = self.old.is_some_and(|old| self.objects.is_unchanged(&encoded, &old.object));
@@ -105,10 +105,17 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// An apply shows its nulls to validation, which accepts them where the schema has no type. They are not stored.
-    fn prune_applied_nulls(&mut self) -> Result<(), ApiError> {
+    /// Validation and admission see the nulls and empty labels of an apply, and all that a mutation has added. These
+    /// are not stored.
+    fn prune_custom_resource(&mut self) -> Result<(), ApiError> {
         let kind = self.write.request.kind;
-        if self.write.manager.is_none() && kind.is_unstructured() && has_new_null(&self.object) {
+        if !kind.is_unstructured() {
+            return Ok(());
+        }
+        for name in empty_metadata_maps(&self.object) {
+            object_meta_mut(&mut self.object).set_member(name, Value::Null);
+        }
+        if self.mutated || self.write.manager.is_none() && has_new_null(&self.object) {
             self.object = prune(&self.object, &kind.schema).map_err(ApiError::internal)?;
         }
         Ok(())

@@ -42,6 +42,7 @@ impl<'a> Draft<'a> {
         Draft {
             had_labels: !object_meta(&object).labels().is_empty(),
             generated_name: false,
+            mutated: false,
             write,
             objects,
             object,
@@ -81,8 +82,9 @@ impl<'a> Draft<'a> {
             return admission.admit(&mut review, Some(&mut self.object), old.as_ref()).await;
         }
         admission.admit(&mut review, Some(&mut self.object), old).await?;
-        if review.is_reinvocation() {
-            // A webhook or policy has mutated the object, but may not change its namespace or name.
+        self.mutated = review.is_reinvocation();
+        if self.mutated {
+            // A webhook or policy may not change the namespace or name.
             ensure_namespace_matches(request, &mut self.object)?;
             if old.is_none() && self.write.intent != WriteIntent::Create {
                 check_name(request, &self.object)?;

@@ -12,7 +12,7 @@ const WEBHOOK_KINDS: [(&str, &str); 2] = [
 ];
 
 /// Creates the policy `p` and its binding, for everything that admission sees. `phase` is `validating` or `mutating`.
-async fn enforce(server: &Server, phase: &str, mut policy: Value, mut binding: Value) {
+pub async fn enforce(server: &Server, phase: &str, mut policy: Value, mut binding: Value) {
     policy["matchConstraints"] = json!({"resourceRules": [rule("*", "*")]});
     binding["policyName"] = json!("p");
     for (resource, spec) in [("admissionpolicies", policy), ("admissionpolicybindings", binding)] {

@@ -140,6 +140,7 @@ async fn the_audit_log_has_up_to_fifty_failures_of_policies() {
         server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
         let event: Value = serde_json::from_slice(&std::fs::read(log).unwrap()).unwrap();
         let failures = event["annotations"]["validation.policy.admission.k8s.io/validation_failure"].as_str().unwrap();
+        assert!(failures.starts_with(r#"[{"message":"#), "{failures}");
         let failures: Vec<Value> = serde_json::from_str(failures).unwrap();
         let indexes: Vec<i64> = failures.iter().map(|failure| failure["expressionIndex"].as_i64().unwrap()).collect();
         assert_eq!(indexes, (0..count).collect::<Vec<i64>>());

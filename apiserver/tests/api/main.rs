@@ -8,6 +8,7 @@ mod admission;
 mod admission_edge_cases;
 mod admission_exemptions;
 mod admission_manifests;
+mod admission_mutations;
 mod applied_nulls;
 mod audit;
 mod auth_gates;

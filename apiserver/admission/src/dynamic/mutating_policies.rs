@@ -10,7 +10,6 @@ use kuorum_cache::Resource;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{MutatingAdmissionPolicySpec, Mutation};
-use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::features::Gate;
 use kuorum_schema::fields;
 use kuorum_schema::patch::JsonPatch;
@@ -18,7 +17,7 @@ use kuorum_schema::patch::JsonPatch;
 use super::configuration::Matched;
 use super::expressions::Expression;
 use super::manifests::{Manifests, Source};
-use super::policy::{BoundPolicy, Denial, EvaluationPlan, Invocation, Policies};
+use super::policy::{BoundPolicy, Denial, EvaluationPlan, Invocation, Policies, drop_type_meta};
 use super::versioned::{VersionedRequest, VersionedRequests};
 use crate::{AdmissionFuture, Plugin, Review};
 
@@ -93,13 +92,16 @@ async fn mutate(
     object: &mut Value,
     old: Option<&Value>,
 ) -> Result<(), ApiError> {
-    let EvaluationPlan { invocations, denials } = EvaluationPlan::build(&matched, review, Some(object), old).await;
+    let EvaluationPlan { mut invocations, denials } = EvaluationPlan::build(&matched, review, Some(object), old).await;
+    for invocation in invocations.iter_mut().filter(|invocation| !invocation.has_custom_params) {
+        drop_type_meta(&mut invocation.params);
+    }
     review.policies.begin_pass(Some(object));
     let mut pass = MutationPass { object, old, versions: VersionedRequests::default(), denials, patched: false };
     for invocation in &invocations {
         let id = format!("{}/{}", invocation.binding.name, object_meta(&invocation.params).name());
-        if review.is_reinvocation() && !review.policies.should_reinvoke(&id)
-            || !pass.matches(review, invocation).await?
+        // Even a policy that is not reinvoked fails if its match conditions cannot be evaluated on the mutated object.
+        if !pass.matches(review, invocation).await? || review.is_reinvocation() && !review.policies.should_reinvoke(&id)
         {
             continue;
         }
@@ -186,9 +188,7 @@ fn json_patch(versioned: &VersionedRequest, operations: Value) -> Result<Value, 
 }
 
 fn apply_configuration(versioned: &VersionedRequest, mut configuration: Value) -> Result<Value, String> {
-    for field in [PartialObjectMetadata::API_VERSION, PartialObjectMetadata::KIND] {
-        configuration.set_member(field, Value::Null);
-    }
+    drop_type_meta(&mut configuration);
     let schema = versioned.schema.as_ref().ok_or("error applying patch: the object has no schema")?;
     fields::validate(schema, &configuration)
         .map_err(|reason| format!("error applying patch: failed to convert patch object to typed object: {reason}"))?;
@@ -197,6 +197,13 @@ fn apply_configuration(versioned: &VersionedRequest, mut configuration: Value) -
         return Err(format!(
             "error applying patch: invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {atomics}"
         ));
+    }
+    // A custom resource has not been validated yet. Unlike the configuration, it may have duplicate list items.
+    if versioned.is_unstructured
+        && let Err(reason) = fields::validate(schema, &versioned.object)
+        && !reason.contains("duplicate entries")
+    {
+        return Err(format!("error applying patch: failed to convert original object to typed object: {reason}"));
     }
     Ok(fields::merge(schema, &versioned.object, &configuration))
 }

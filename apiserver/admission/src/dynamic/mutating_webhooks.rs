@@ -61,11 +61,15 @@ impl MutatingWebhooks {
         review.webhooks.begin_pass(object.as_deref());
         for (hook, version) in hooks {
             let id = || format!("{}/{}", hook.configuration, hook.name);
-            if review.is_reinvocation() && !review.webhooks.should_reinvoke(&id()) {
+            let is_due = !review.is_reinvocation() || review.webhooks.should_reinvoke(&id());
+            // Match conditions are evaluated in both passes, and can fail on the mutated object.
+            if !is_due && hook.conditions.is_empty() {
                 continue;
             }
-            let Some(versioned) =
-                hook.request_if_matching(review, &version, &mut versions, object.as_deref(), old).await?
+            let Some(versioned) = hook
+                .request_if_matching(review, &version, &mut versions, object.as_deref(), old)
+                .await?
+                .filter(|_| is_due)
             else {
                 continue;
             };

@@ -15,7 +15,6 @@ use kuorum_schema::api::admissionregistration_v1::{
     ParamKind, ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding, Variable,
 };
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
-use kuorum_schema::fields::take_managed_fields;
 use kuorum_schema::value::ToValue;
 use serde::Deserialize;
 
@@ -73,7 +72,8 @@ pub struct Invocation<'a, R> {
     pub binding: &'a Binding,
     pub version: &'a Arc<Kind>,
     pub params: Value,
-    namespace: Value,
+    pub has_custom_params: bool,
+    pub namespace: Value,
 }
 
 /// A policy's denial of a request.
@@ -211,6 +211,7 @@ impl<'a, R> EvaluationPlan<'a, R> {
             Some(reference) => Some(param_kind(review.request, ParamKind::of(reference)).await?),
             None => None,
         };
+        let has_custom_params = kind.as_ref().is_some_and(|kind| kind.is_unstructured());
         let namespace = if policy.reads_namespace { namespace_object(review).await? } else { Value::Null };
         for binding in bound.bindings.iter().filter(|binding| binding.criteria.matching_version(review).is_some()) {
             let params = match (binding.criteria.matches_selectors(review, object, old).await, &binding.params, &kind) {
@@ -219,7 +220,14 @@ impl<'a, R> EvaluationPlan<'a, R> {
                 (Ok(true), Some(params), Some(kind)) => params.collect(review, kind).await,
                 (Ok(true), ..) => Ok(vec![Value::Null]),
             };
-            let invocation = |params| Invocation { policy, binding, version, params, namespace: namespace.clone() };
+            let invocation = |params| Invocation {
+                policy,
+                binding,
+                version,
+                params,
+                has_custom_params,
+                namespace: namespace.clone(),
+            };
             match params {
                 Ok(params) => self.invocations.extend(params.into_iter().map(invocation)),
                 Err(reason) => self.deny(policy, Some(&binding.name), format!("failed to configure binding: {reason}")),
@@ -240,8 +248,15 @@ async fn namespace_object(review: &Review<'_>) -> Result<Value, String> {
         return Ok(Value::Null);
     };
     let mut namespace = namespace.value();
-    take_managed_fields(&mut namespace);
+    drop_type_meta(&mut namespace);
     Ok(namespace)
+}
+
+/// Removes `apiVersion` and `kind`, which built-in objects lack in kube-apiserver's informers.
+pub fn drop_type_meta(object: &mut Value) {
+    for field in [PartialObjectMetadata::API_VERSION, PartialObjectMetadata::KIND] {
+        object.set_member(field, Value::Null);
+    }
 }
 
 impl<'a, R> Invocation<'a, R> {

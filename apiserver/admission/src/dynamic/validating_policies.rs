@@ -10,6 +10,7 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Resource;
 use kuorum_schema::api::admissionregistration_v1::{ValidatingAdmissionPolicySpec, Validation};
 use kuorum_schema::changes::Change;
+use kuorum_schema::fields::take_managed_fields;
 use kuorum_schema::{Value, json};
 
 use super::configuration::Matched;
@@ -124,7 +125,10 @@ async fn validate(
     object: Option<&Value>,
     old: Option<&Value>,
 ) -> Result<(), ApiError> {
-    let EvaluationPlan { invocations, denials } = EvaluationPlan::build(&matched, review, object, old).await;
+    let EvaluationPlan { mut invocations, denials } = EvaluationPlan::build(&matched, review, object, old).await;
+    for invocation in &mut invocations {
+        take_managed_fields(&mut invocation.namespace);
+    }
     let mut results =
         PolicyResults { review, denials, audited: Vec::new(), annotations: BTreeMap::new(), started: Instant::now() };
     let mut versions = VersionedRequests::default();
@@ -140,7 +144,8 @@ async fn validate(
     }
     results.annotations.into_iter().for_each(|(key, values)| review.annotate(key, values.join(", ")));
     if !results.audited.is_empty() {
-        review.annotate("validation.policy.admission.k8s.io/validation_failure", json!(results.audited).to_string());
+        let failures = format!("[{}]", results.audited.join(","));
+        review.annotate("validation.policy.admission.k8s.io/validation_failure", failures);
     }
     results.denials.first().map_or(Ok(()), |denial| Err(denial_to_error(review, object, denial)))
 }
@@ -149,8 +154,8 @@ async fn validate(
 struct PolicyResults<'a> {
     review: &'a Review<'a>,
     denials: Vec<Denial<'a>>,
-    /// The failures whose binding has the action `Audit`.
-    audited: Vec<Value>,
+    /// The failures whose binding has the action `Audit`, as JSON with kube-apiserver's order of members.
+    audited: Vec<String>,
     annotations: BTreeMap<String, Vec<String>>,
     /// When the current evaluation started.
     started: Instant,
@@ -226,10 +231,12 @@ impl<'a> PolicyResults<'a> {
                 "Audit" => {
                     let lists_all = self.review.request.app.features().has(Change::ALL_POLICY_FAILURES_AUDITED);
                     if self.audited.is_empty() || lists_all && self.audited.len() < AUDITED_FAILURES_MAX {
-                        self.audited.push(json!({
-                            "message": message, "policy": policy, "binding": binding,
-                            "expressionIndex": index, "validationActions": actions,
-                        }));
+                        let [message, policy, binding, actions] =
+                            [json!(message), json!(policy), json!(binding), json!(actions)];
+                        self.audited.push(format!(
+                            "{{\"message\":{message},\"policy\":{policy},\"binding\":{binding},\
+                             \"expressionIndex\":{index},\"validationActions\":{actions}}}"
+                        ));
                     }
                 }
                 _ => self.denials.push(invocation.denial(message.to_owned(), reason.unwrap_or("Invalid"))),

@@ -14,16 +14,19 @@ use kuorum_schema::api::admission_v1::AdmissionRequest;
 use kuorum_schema::api::authentication_v1::UserInfo;
 use kuorum_schema::api::meta_v1::{GroupVersionKind, GroupVersionResource, PartialObjectMetadata};
 use kuorum_schema::fields::{ManagedFields, managed_fields_of, set_managed_fields, take_managed_fields};
-use kuorum_schema::{Schema, Value, Verb, codec, json, object};
+use kuorum_schema::{Schema, Value, codec, json, object};
 
 use crate::{Operation, Review};
 
 /// A request and its objects in one API version. Upstream: `VersionedAttributes`.
+#[derive(Clone)]
 pub struct VersionedRequest {
     version: Arc<Kind>,
     /// `None` for the options object of a CONNECT request.
     pub schema: Option<Arc<Schema>>,
-    /// The `request` of an AdmissionReview, without uid and objects.
+    /// Whether the objects are custom resources, which are pruned only when they are converted or stored.
+    pub is_unstructured: bool,
+    /// The `request` of an AdmissionReview, with an empty uid and without objects.
     pub request: Value,
     pub object: Value,
     pub old: Value,
@@ -61,10 +64,13 @@ impl VersionedRequests {
         if versioned.normalize(&mutated) == versioned.object {
             return Ok(false);
         }
+        self.0.clear();
         restore_invalid_managed_fields(review, &mut mutated, object);
         if has_resource_kind(review) {
             versioned.version.default(&mut mutated);
             if !Arc::ptr_eq(&versioned.version, review.request.kind) {
+                // The next webhook or policy for this version sees the result without a round trip.
+                self.0.push(Arc::new(VersionedRequest { object: versioned.normalize(&mutated), ..versioned.clone() }));
                 let converted =
                     conversion::convert_between(review.request, &versioned.version, review.request.kind, mutated)
                         .await?;
@@ -73,7 +79,6 @@ impl VersionedRequests {
             review.kind.set_type_meta(&mut mutated);
         }
         *object = mutated;
-        self.0.clear();
         Ok(true)
     }
 }
@@ -94,6 +99,7 @@ impl VersionedRequest {
         let mut versioned = VersionedRequest {
             version: version.clone(),
             schema,
+            is_unstructured: has_resource_kind(review) && version.is_unstructured(),
             request: admission_request(review, version),
             object: Value::Null,
             old: Value::Null,
@@ -114,7 +120,7 @@ impl VersionedRequest {
     }
 
     fn normalize(&self, object: &Value) -> Value {
-        let Some(schema) = &self.schema else { return object.clone() };
+        let Some(schema) = self.schema.as_ref().filter(|_| !self.is_unstructured) else { return object.clone() };
         let mut text = Vec::with_capacity(1024);
         codec::encode(object, schema, &mut text);
         codec::parse(&text).unwrap_or_else(|_| object.clone())
@@ -125,7 +131,7 @@ impl VersionedRequest {
         let Some(schema) = &self.schema else { return Ok((patched, Vec::new())) };
         // A webhook that re-encodes the object with its own types may lose these. A Go type implies them.
         let original = PartialObjectMetadata::of(&self.object);
-        if patched.is_object() && (!self.version.is_unstructured() || original.kind() != self.version.descriptor.kind) {
+        if patched.is_object() && !self.is_unstructured {
             let patched = PartialObjectMetadata::of_mut(&mut patched);
             patched.api_version_mut().set_default(original.api_version());
             patched.kind_mut().set_default(original.kind());
@@ -139,8 +145,13 @@ impl VersionedRequest {
             )));
         }
         // Decode from text, because only that path enforces the nesting limit.
-        let decoded = codec::decode_json(patched.to_string().as_bytes(), schema).map_err(ApiError::internal)?;
-        Ok((decoded.value, if self.version.is_unstructured() { Vec::new() } else { decoded.strict_errors }))
+        let text = patched.to_string();
+        let decoded = codec::decode_json(text.as_bytes(), schema).map_err(ApiError::internal)?;
+        if self.is_unstructured {
+            // A part that the patch has moved must not pass for a stored one, which is already defaulted and pruned.
+            return Ok((codec::parse(text.as_bytes()).map_err(ApiError::internal)?, Vec::new()));
+        }
+        Ok((decoded.value, decoded.strict_errors))
     }
 }
 
@@ -180,7 +191,7 @@ fn admission_request(review: &Review<'_>, version: &Kind) -> Value {
     };
     let (descriptor, user) = (&version.descriptor, review.user);
     let user = object!(UserInfo { USERNAME: user.name, UID: user.uid, GROUPS: user.groups, EXTRA: user.extra });
-    omit_empty(object!(AdmissionRequest {
+    let mut request = omit_empty(object!(AdmissionRequest {
         KIND: kind(if has_resource_kind(review) {
             (descriptor.group, descriptor.version, descriptor.kind)
         } else {
@@ -191,13 +202,15 @@ fn admission_request(review: &Review<'_>, version: &Kind) -> Value {
         REQUEST_KIND: kind(review.object_kind),
         REQUEST_RESOURCE: resource(&review.kind.descriptor),
         REQUEST_SUB_RESOURCE: review.subresource,
-        NAME: if review.request.info.verb == Verb::DeleteCollection { "" } else { review.name },
+        NAME: review.requested_name(),
         NAMESPACE: review.namespace,
         OPERATION: review.operation.as_str(),
         USER_INFO: omit_empty(user),
         DRY_RUN: review.dry_run,
         OPTIONS: options(review),
-    }))
+    }));
+    request.set_member(AdmissionRequest::UID, "".into());
+    request
 }
 
 fn options(review: &Review<'_>) -> Value {

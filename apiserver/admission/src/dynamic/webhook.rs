@@ -13,6 +13,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_outbound::HostCredentials;
 use kuorum_schema::Value;
+use kuorum_schema::api::admission_v1::AdmissionRequest;
 use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration};
 use kuorum_schema::api::meta_v1::Status;
 use kuorum_schema::features::Gate;
@@ -109,7 +110,7 @@ pub struct Hook {
     pub configuration: String,
     pub name: String,
     criteria: MatchCriteria,
-    conditions: Vec<Expression>,
+    pub conditions: Vec<Expression>,
     server: Result<Webhook, String>,
     review_version: Option<&'static str>,
     timeout: Duration,
@@ -160,7 +161,8 @@ impl Hook {
             Err(cause) => ("apiserver_admission_match_condition_evaluation_errors_total", Some(cause)),
         };
         metrics::counter!(counter, &labels).increment(1);
-        error.filter(|_| !self.fails_open).map_or(Ok(None), |cause| Err(review.forbidden(cause)))
+        let Some(cause) = error.filter(|_| !self.fails_open) else { return Ok(None) };
+        Err(ApiError::forbidden(review.group, review.resource, review.requested_name(), cause))
     }
 
     /// Calls the webhook, applies its failure policy and records metrics.
@@ -291,9 +293,8 @@ fn admission_review(version: &str, uid: &str, versioned: &VersionedRequest) -> V
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
     struct AdmissionRequestBody<'a> {
-        uid: &'a str,
         #[serde(flatten)]
-        request: &'a Value,
+        request: Value,
         object: &'a Value,
         old_object: &'a Value,
     }
@@ -304,12 +305,9 @@ fn admission_review(version: &str, uid: &str, versioned: &VersionedRequest) -> V
         api_version: String,
         request: AdmissionRequestBody<'a>,
     }
-    let request = AdmissionRequestBody {
-        uid,
-        request: &versioned.request,
-        object: &versioned.object,
-        old_object: &versioned.old,
-    };
+    let mut request = versioned.request.clone();
+    request.set_member(AdmissionRequest::UID, uid.into());
+    let request = AdmissionRequestBody { request, object: &versioned.object, old_object: &versioned.old };
     serde_json::to_vec(&AdmissionReview {
         kind: "AdmissionReview",
         api_version: format!("admission.k8s.io/{version}"),
