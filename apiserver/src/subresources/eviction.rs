@@ -1,5 +1,7 @@
 //! Eviction: deletes a pod if its PodDisruptionBudget allows it. Upstream: `EvictionREST`.
 
+use std::sync::OnceLock;
+
 use http::StatusCode;
 use kuorum_apiserver_admission::{Chain, Operation, Review};
 use kuorum_apiserver_core::body::Payload;
@@ -7,7 +9,7 @@ use kuorum_apiserver_core::clock::{now, unix_now};
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
 use kuorum_apiserver_core::objects::conditions::set_condition;
 use kuorum_apiserver_core::objects::retry::{Observed, retry};
-use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason};
+use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason, Transaction};
 use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage, encode_for_store, managed_fields, store_error};
 use kuorum_apiserver_core::request::options::WriteOptions;
 use kuorum_apiserver_core::response::api_response;
@@ -59,33 +61,51 @@ pub async fn evict(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
     admission.validate(&review, Some(&object), None).await?;
     let objects = ObjectStorage::new(request)?;
     let observed = Observed::cached(&objects, objects.namespace(), request.info.name());
-    retry(observed, |observed| attempt(&objects, observed, delete_options, &options)).await?;
+    let charged_uid = OnceLock::new();
+    retry(observed, |observed| attempt(&objects, observed, delete_options, &options, &charged_uid)).await?;
     Ok(api_response::success(request, StatusCode::CREATED))
 }
 
-/// Decrements the budget and starts the pod's deletion in a single transaction.
+/// Decrements the budget and sets the pod's condition in one transaction, and then deletes the pod. If another write
+/// comes in between, `charged_uid` keeps the next attempt from decrementing the budget again.
 async fn attempt(
     objects: &ObjectStorage<'_>,
     observed: Observed<'_>,
     delete_options: &Value,
     options: &WriteOptions,
+    charged_uid: &OnceLock<String>,
 ) -> Result<(), AttemptError> {
-    let (request, mut pod) = (objects.request, observed.existing().await?);
-    let mut transaction = observed.transaction(objects.key(request.info.name()));
-    if needs_budget(Pod::of(&pod.value)) {
-        transaction.add(PreconditionReason::Budget, budget_update(request, &pod)?);
+    let (request, pod) = (objects.request, observed.existing().await?);
+    let (key, uid) = (objects.key(request.info.name()), object_meta(&pod.value).uid());
+    let mut transaction = observed.transaction(key.clone());
+    let mut charges = false;
+    if needs_budget(Pod::of(&pod.value))
+        && charged_uid.get().is_none_or(|charged| charged != uid)
+        && let Some(update) = budget_update(request, &pod)?
+    {
+        charges = true;
+        transaction.add(PreconditionReason::Budget, update);
     }
     // kube-apiserver validates the options after the budget.
     let mut delete_options = DeleteOptions::from_value(delete_options)?;
     delete_options.dry_run |= options.dry_run;
     delete::check_preconditions(request.kind, request.info.name(), &pod, &delete_options)?;
-    mark_disrupted(Pod::of_mut(&mut pod.value));
-    let decision = match decide(request.kind, &pod.value, &delete_options, unix_now()) {
-        // A pod that is terminating already still gets the condition.
-        DeleteDecision::Pending => DeleteDecision::Mark(pod.value.clone()),
-        decision => decision,
-    };
     let removal = DeleteAttempt { objects, observed: &observed, current: &pod, dry_run: delete_options.dry_run };
+    let mut disrupted = pod.value.clone();
+    mark_disrupted(Pod::of_mut(&mut disrupted));
+    let decision = decide(request.kind, &disrupted, &delete_options, unix_now());
+    let encoded = objects.encode(&disrupted).await?;
+    if !removal.dry_run && !objects.is_unchanged(&encoded, &pod.object) {
+        let revision = removal.update(&encoded, transaction).await?;
+        if charges {
+            charged_uid.get_or_init(|| uid.to_owned());
+        }
+        // A pod that is terminating already may get nothing but the condition.
+        if decision == DeleteDecision::Pending || decision == DeleteDecision::Mark(disrupted) {
+            return Ok(());
+        }
+        transaction = Transaction::for_object(key, Some(revision));
+    }
     removal.execute(decision, transaction).await.map(drop)
 }
 
@@ -108,8 +128,8 @@ fn needs_budget(pod: &Pod) -> bool {
     !matches!(pod.status().phase(), "Succeeded" | "Failed" | "Pending") && pod.metadata().deletion_timestamp().is_none()
 }
 
-/// Returns the write that decrements the budget covering the pod, or an empty transaction if none is needed.
-fn budget_update(request: &ResourceRequest<'_>, pod: &CurrentObject) -> Result<Txn, ApiError> {
+/// Returns the write that decrements the budget covering the pod, if one is needed.
+fn budget_update(request: &ResourceRequest<'_>, pod: &CurrentObject) -> Result<Option<Txn>, ApiError> {
     let (kind, budgets) = request.app.resource_named("policy", "v1", "poddisruptionbudgets")?;
     // A budget that cannot be decrypted might cover the pod.
     budgets.check_all_readable(request.info.namespace).map_err(store_error)?;
@@ -126,17 +146,17 @@ fn budget_update(request: &ResourceRequest<'_>, pod: &CurrentObject) -> Result<T
             "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.",
         ));
     }
-    let Some((object, budget)) = covering.pop() else { return Ok(Txn::new()) };
+    let Some((object, budget)) = covering.pop() else { return Ok(None) };
     let ready = Pod::of(&pod.value).status().conditions().iter().any(|c| c.r#type() == "Ready" && c.status() == "True");
     if !ready && may_evict_unhealthy(PodDisruptionBudget::of(&budget)) {
-        return Ok(Txn::new());
+        return Ok(None);
     }
     let mut decremented =
         check_and_decrement(PodDisruptionBudget::of(&budget), pod.object.name(), request.app.features())?;
     managed_fields::record_server_write(request, &kind, "status", Some(&budget), &mut decremented);
 
     let key = budgets.key(object.namespace(), object.name());
-    Ok(Txn::update(key, object.revision(), encode_for_store(&kind, &decremented)))
+    Ok(Some(Txn::update(key, object.revision(), encode_for_store(&kind, &decremented))))
 }
 
 fn covers(budget: &PodDisruptionBudget, labels: kuorum_cache::Labels<'_>) -> bool {
@@ -189,7 +209,7 @@ fn check_and_decrement(budget: &PodDisruptionBudget, pod: &str, features: Featur
     }
     let allowed = budget.status().disruptions_allowed();
     if allowed <= 0 {
-        return reject(rejection_cause(budget), false);
+        return reject(rejection_cause(budget, features), false);
     }
     let mut decremented = budget.to_value();
     let status = PodDisruptionBudget::of_mut(&mut decremented).status_mut().or_insert();
@@ -208,7 +228,7 @@ fn check_and_decrement(budget: &PodDisruptionBudget, pod: &str, features: Featur
 const DISRUPTION_ALLOWED: &str = "DisruptionAllowed";
 
 /// Explains why a budget allows no disruption.
-fn rejection_cause(budget: &PodDisruptionBudget) -> String {
+fn rejection_cause(budget: &PodDisruptionBudget, features: Features) -> String {
     let name = budget.metadata().name();
     let healthy = budget.status().current_healthy();
     let desired = budget.status().desired_healthy();
@@ -216,9 +236,10 @@ fn rejection_cause(budget: &PodDisruptionBudget) -> String {
     let failing = condition.filter(|c| c.status() == "False" && !c.message().is_empty());
     let (reason, message) = failing.map_or(("", ""), |c| (c.reason(), c.message()));
     let prefix = format!("The disruption budget {name} does not allow evicting pods currently");
+    let is_detailed = features.has(Change::DETAILED_BUDGET_CAUSE);
     match () {
-        () if reason == "SyncFailed" => format!("{prefix} because it failed sync: {message}"),
-        () if healthy <= desired => {
+        () if reason == "SyncFailed" && is_detailed => format!("{prefix} because it failed sync: {message}"),
+        () if healthy <= desired || !is_detailed => {
             format!("The disruption budget {name} needs {desired} healthy pods and has {healthy} currently")
         }
         () if failing.is_some() => format!("{prefix} ({reason}): {message}"),
@@ -265,7 +286,9 @@ mod tests {
             (budget(3, "False", "Other", ""), prefix.to_owned()),
             (budget(3, "True", "Other", "no"), prefix.to_owned()),
         ] {
-            assert_eq!(rejection_cause(PodDisruptionBudget::of(&budget)), want);
+            let cause = |release| rejection_cause(PodDisruptionBudget::of(&budget), Features::defaults(release));
+            assert_eq!(cause(Release::LATEST), want);
+            assert!(cause(Release::OLDEST).contains("needs 2 healthy pods"));
         }
     }
 }

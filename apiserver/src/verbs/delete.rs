@@ -12,13 +12,13 @@ use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
 use kuorum_apiserver_core::objects::retry::{Observed, retry};
 use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason, Transaction};
-use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage};
+use kuorum_apiserver_core::objects::{CurrentObject, EncodedObject, ObjectStorage};
 use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Txn;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
-use kuorum_schema::Value;
+use kuorum_schema::Verb;
 
 use crate::services;
 use decision::{DeleteDecision, decide};
@@ -67,7 +67,9 @@ pub async fn delete_one(
         let current = &observed.existing().await?;
         check_preconditions(request.kind, name, current, options)?;
         let decision = decide(request.kind, &current.value, options, unix_now());
-        let grace_period_seconds = decision.grace_period(request.kind).or(options.grace_period_seconds);
+        // Admission sees the effective grace period, except in a deletecollection.
+        let effective = decision.grace_period(request.kind).filter(|_| request.info.verb != Verb::DeleteCollection);
+        let grace_period_seconds = effective.or(options.grace_period_seconds);
         if decision != DeleteDecision::Pending {
             run_admission(request, admission, current, &DeleteOptions { grace_period_seconds, ..options.clone() })
                 .await?;
@@ -111,49 +113,56 @@ impl DeleteAttempt<'_> {
     ) -> Result<DeleteResult, AttemptError> {
         let (objects, current) = (self.objects, self.current);
         let still_exists = !matches!(decision, DeleteDecision::Remove(_));
-        let rendered = match decision {
+        let responds_with_object = still_exists || objects.request.kind.descriptor.return_deleted_object;
+        let object = match decision {
             DeleteDecision::Pending => {
                 self.observed.confirm().await?;
-                objects.current_response_json(current)
+                Some(objects.current_response_json(current))
             }
-            DeleteDecision::Mark(marked) => self.mark(&marked, transaction).await?.0,
-            DeleteDecision::Remove(None) => {
+            DeleteDecision::Remove(None) if !responds_with_object => {
                 self.delete_key(transaction).await?;
-                objects.current_response_json(current)
+                None
+            }
+            DeleteDecision::Remove(None) => {
+                let encoded = objects.encode(&current.value).await?;
+                let revision = self.delete_key(transaction).await?;
+                Some(objects.response_json(&current.value, &encoded, revision).await.map_err(AttemptError::Final)?)
             }
             // Watchers see a pod terminating before it is deleted, even with a grace period of zero.
-            DeleteDecision::Remove(Some(marked)) => {
-                let (rendered, revision) = self.mark(&marked, transaction).await?;
-                self.delete_key(Transaction::for_object(self.key(), Some(revision))).await?;
-                rendered
+            DeleteDecision::Mark(marked) | DeleteDecision::Remove(Some(marked)) => {
+                let encoded = objects.encode_update(&marked, &current.object, None).await?;
+                let mut revision = self.update(&encoded, transaction).await?;
+                if !still_exists {
+                    revision = self.delete_key(Transaction::for_object(self.key(), Some(revision))).await?;
+                }
+                Some(objects.response_json(&marked, &encoded, revision).await.map_err(AttemptError::Final)?)
             }
         };
-        let object = (still_exists || objects.request.kind.descriptor.return_deleted_object).then_some(rendered);
         Ok(DeleteResult { object, uid: object_meta(&current.value).uid().to_owned(), still_exists })
     }
 
-    /// Writes the object with its deletion metadata. Returns its response JSON and revision.
-    async fn mark(&self, marked: &Value, mut transaction: Transaction) -> Result<(Bytes, u64), AttemptError> {
-        let (objects, request) = (self.objects, self.objects.request);
-        let encoded = objects.encode(marked).await?;
-        let revision = if self.dry_run || objects.is_unchanged(&encoded, &self.current.object) {
-            self.observed.confirm().await?;
-            self.current.object.revision()
-        } else {
-            transaction.add(PreconditionReason::Object, objects.put(self.key(), &encoded));
-            transaction.commit(request).await?
-        };
-        Ok((objects.response_json(marked, &encoded, revision).await.map_err(AttemptError::Final)?, revision))
+    /// Writes a new state of the object, and returns its revision.
+    pub async fn update(&self, encoded: &EncodedObject, mut transaction: Transaction) -> Result<u64, AttemptError> {
+        if self.dry_run || self.objects.is_unchanged(encoded, &self.current.object) {
+            return self.confirmed_revision().await;
+        }
+        transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
+        transaction.commit(self.objects.request).await
     }
 
-    async fn delete_key(&self, mut transaction: Transaction) -> Result<(), AttemptError> {
+    /// Returns the revision of the deletion.
+    async fn delete_key(&self, mut transaction: Transaction) -> Result<u64, AttemptError> {
         let request = self.objects.request;
         if self.dry_run {
-            return self.observed.confirm().await;
+            return self.confirmed_revision().await;
         }
         transaction.add(PreconditionReason::Object, Txn::new().delete(self.key()));
         services::claim(request, None, Some(&self.current.value), &mut transaction).await?;
-        transaction.commit(request).await.map(drop)
+        transaction.commit(request).await
+    }
+
+    async fn confirmed_revision(&self) -> Result<u64, AttemptError> {
+        self.observed.confirm().await.map(|()| self.current.object.revision())
     }
 
     fn key(&self) -> String {

@@ -183,3 +183,31 @@ async fn service_proxy_only_targets_pods() {
     }
     get("s:other").await.is(503);
 }
+
+fn revision(object: &Value) -> u64 {
+    object["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap()
+}
+
+async fn pods_at(server: &Server, revision: u64) -> Value {
+    let list = server.get(&format!("{PODS}?resourceVersion={revision}&resourceVersionMatch=Exact")).await;
+    list.is(200).json()["items"].clone()
+}
+
+#[tokio::test]
+async fn an_evicted_pod_has_its_condition_before_it_terminates() {
+    let server = Server::start().await;
+    create_pod(&server, "p", "n").await;
+    server.post(&format!("{PODS}/p/eviction"), &json!({"metadata": {"name": "p"}})).await.is(201);
+    let terminating = server.get(&format!("{PODS}/p")).await.json();
+    let before = pods_at(&server, revision(&terminating) - 1).await;
+    assert_eq!(condition(&before[0], "DisruptionTarget")["status"], "True");
+    assert!(before[0]["metadata"]["deletionTimestamp"].is_null());
+}
+
+#[tokio::test]
+async fn a_deleted_pod_has_the_resource_version_of_its_deletion() {
+    let server = Server::start().await;
+    create_pod(&server, "p", "").await;
+    let deleted = server.delete(&format!("{PODS}/p")).await.is(200).json();
+    assert_eq!(pods_at(&server, revision(&deleted)).await, json!([]));
+}
