@@ -177,3 +177,44 @@ async fn a_webhook_or_policy_that_cannot_be_decrypted_denies_until_it_is_deleted
         }
     }
 }
+
+#[tokio::test]
+async fn a_deletecollection_spares_the_system_priority_classes() {
+    let (server, classes) = (Server::start().await, "/apis/scheduling.k8s.io/v1/priorityclasses");
+    server.post(classes, &json!({"metadata": {"name": "system-node-critical"}, "value": 2_000_001_000})).await;
+    server.delete(classes).await.is(403);
+    server.get(&format!("{classes}/system-node-critical")).await.is(200);
+}
+
+#[tokio::test]
+async fn webhooks_see_no_name_and_no_default_grace_period_in_a_deletecollection() {
+    let server = Server::start().await;
+    server.post(PODS, &pod("p", "1")).await.is(201);
+    unreachable_webhook(&server, "validating", rule("DELETE", "pods"), "request.options.gracePeriodSeconds != 0").await;
+    assert!(server.delete(PODS).await.is(403).message().starts_with("pods is forbidden: expression"));
+    server.delete(&format!("{PODS}/p")).await.is(200);
+}
+
+#[tokio::test]
+async fn pod_level_requests_include_the_defaults_of_a_limit_range() {
+    let server = Server::with_config(emulating(Release::new(36))).await;
+    let limits = json!([{"type": "Container", "defaultRequest": {"memory": "1Mi"}}]);
+    let range = json!({"metadata": {"name": "l"}, "spec": {"limits": limits}});
+    server.post("/api/v1/namespaces/default/limitranges", &range).await.is(201);
+    let mut limited = pod("p", "1");
+    limited["spec"]["resources"] = json!({"limits": {"cpu": "2"}});
+    assert_eq!(server.post(PODS, &limited).await.is(201).json()["spec"]["resources"]["requests"]["memory"], "1Mi");
+}
+
+#[tokio::test]
+async fn the_server_manages_the_usage_that_it_charges() {
+    let (server, quotas) = (Server::start().await, "/api/v1/namespaces/default/resourcequotas");
+    server.post(quotas, &json!({"metadata": {"name": "q"}})).await.is(201);
+    let status = json!({"status": {"hard": {"pods": "1"}, "used": {"pods": "0"}}});
+    server.patch(&format!("{quotas}/q/status"), MERGE, &status).await.is(200);
+    server.post(PODS, &pod("p", "1")).await.is(201);
+    let quota = server.get(&format!("{quotas}/q")).await.json();
+    let entries = quota["metadata"]["managedFields"].as_array().unwrap();
+    let entry = entries.iter().find(|entry| entry["manager"] == "kube-apiserver").unwrap();
+    assert_eq!(entry["fieldsV1"], json!({"f:status": {"f:used": {"f:pods": {}}}}));
+}

@@ -38,6 +38,10 @@ impl Plugin for LimitRanger {
         match LIMIT_RANGES.list_in::<Value>(review.request, review.namespace) {
             Ok(ranges) => {
                 ranges.iter().for_each(|range| set_defaults(pod, LimitRange::of(range)));
+                // Pod-level requests follow from those of the containers. kube-apiserver sets them on reading.
+                if !ranges.is_empty() && pod.spec().resources().is_object() {
+                    review.kind.default(pod);
+                }
                 None
             }
             Err(error) => Some(reject(error)),

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::objects::transaction::{PreconditionReason, Transaction};
-use kuorum_apiserver_core::objects::{encode_for_store, fence, store_error};
+use kuorum_apiserver_core::objects::{encode_for_store, fence, managed_fields, store_error};
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::{Object, Txn};
 use kuorum_kinds::descriptor::Scope as KindScope;
@@ -141,12 +141,14 @@ impl ResourceQuota {
         let (kind, quotas) = call.app.resource_named("", "v1", "resourcequotas")?;
         for (index, used) in charged {
             let Some(CachedQuota { object, value }) = stored.get_mut(index) else { continue };
+            let before = value.clone();
             core_v1::ResourceQuota::of_mut(value)
                 .status_mut()
                 .or_insert()
                 .used_mut()
                 .set(resource_list::to_json(&used));
 
+            managed_fields::record_server_write(call, &kind, "status", Some(&before), value);
             let key = quotas.key(object.namespace(), object.name());
             transaction
                 .add(PreconditionReason::Quota, Txn::update(key, object.revision(), encode_for_store(&kind, value)));
@@ -166,8 +168,10 @@ impl ResourceQuota {
         let mut cursor = quotas.snapshot().cursor(namespace, "");
         let mut stored = Vec::with_capacity(cursor.remaining());
         while let Some(object) = cursor.next_object() {
-            let value = serde_json::from_slice(&object.json())
-                .map_err(|e| ApiError::internal(format!("stored quota {} is not JSON: {e}", object.key())))?;
+            let value = object.value();
+            if value.is_null() {
+                return Err(ApiError::internal(format!("stored quota {} is not JSON", object.key())));
+            }
             stored.push(CachedQuota { object: object.clone(), value });
         }
         let parsed: Vec<Quota> = stored.iter().map(|s| Quota::parse(&s.value)).collect();
