@@ -168,23 +168,22 @@ pub async fn read_page(
     selection: &Selection,
     options: &ListOptions,
 ) -> Result<Page, ApiError> {
-    let requested = options.version()?;
     // The key prefix that continue tokens omit.
     let prefix = if resource.spec().namespaced && !request.info.namespace.is_empty() {
         format!("{}/", request.info.namespace)
     } else {
         String::new()
     };
-    // A list of a single object is never paginated.
+    // A list of a single object has one page.
     let paginates = selection.scope.key(resource.spec().namespaced).is_none();
-    let token = (paginates && !options.continue_token.is_empty())
+    let token = (!options.continue_token.is_empty())
         .then(|| ContinueToken::decode(&options.continue_token))
         .transpose()
         .map_err(|error| ApiError::bad_request(format!("invalid continue token: {error}")))?;
-    if token.is_some() && requested.is_some_and(|revision| revision > 0) {
+    if token.is_some() && !matches!(options.resource_version.as_str(), "" | "0") {
         return Err(ApiError::bad_request("specifying resource version is not allowed when using continue"));
     }
-    let revision = token.as_ref().map_or(requested, |token| token.revision);
+    let revision = token.as_ref().map_or(options.version()?, |token| token.revision);
     match revision {
         None if request.fenced => {}
         None => drop(fence(request.app, request.deadline).await?),

@@ -318,7 +318,9 @@ impl EventEncoder {
 
     /// Encodes a BOOKMARK event, whose object only has a `resourceVersion`.
     fn bookmark(&mut self, revision: u64, initial_end: bool) -> Bytes {
-        let renderer = &self.formats[0].renderer;
+        let renderer = &*self.formats[0].renderer;
+        // In a Table, the annotation that ends the initial events is in the row's object.
+        let renderer = if initial_end { &renderer.with_row_metadata() } else { renderer };
         let object = bookmark_object(renderer.kind(), revision, initial_end);
         let mut out = Vec::with_capacity(object.len() + 64);
         write_event("BOOKMARK", renderer.format(), &mut out, |out| {

@@ -316,3 +316,28 @@ async fn a_drain_ends_watches_cleanly() {
         assert_eq!(event["type"], "ADDED");
     }
 }
+
+#[tokio::test]
+async fn a_streamed_table_without_objects_marks_the_end_of_its_list() {
+    let server = Server::start().await;
+    server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
+    let mut watch = WatchStream::start(&server, "allowWatchBookmarks=true&includeObject=None", TABLE).await;
+    assert!(watch.next().await.unwrap()["object"]["rows"][0]["object"].is_null());
+    let bookmark = watch.next().await.unwrap();
+    assert_eq!(bookmark["object"]["rows"][0]["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
+}
+
+#[tokio::test]
+async fn a_continue_token_combines_with_any_field_selector() {
+    let server = Server::start().await;
+    for name in ["a", "b"] {
+        server.post(CONFIG_MAPS, &config_map(name)).await.is(201);
+    }
+    let first = server.get(&format!("{CONFIG_MAPS}?limit=1")).await.is(200).json();
+    let rest = format!("{CONFIG_MAPS}?continue={}", first["metadata"]["continue"].as_str().unwrap());
+    for (selector, expected) in [("metadata.name=a", ""), ("metadata.name=b", "b"), ("!=", "b")] {
+        let page = server.get(&format!("{rest}&fieldSelector={selector}")).await.is(200).json();
+        assert_eq!(names(&page).concat(), expected);
+    }
+    assert!(server.get(&format!("{rest}&resourceVersion=x")).await.is(400).message().ends_with("when using continue"));
+}

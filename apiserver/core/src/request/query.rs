@@ -66,10 +66,9 @@ impl<'a> Query<'a> {
         self.get(key).map(|v| v != "0" && !v.eq_ignore_ascii_case("false"))
     }
 
-    /// Parses a 64-bit integer, with the error messages of Go's strconv. An empty value counts as absent.
+    /// Parses a 64-bit integer, with the error messages of Go's strconv.
     pub fn integer(&self, key: &str) -> Result<Option<i64>, ApiError> {
-        let Some(text) = self.get(key).filter(|v| !v.is_empty()) else { return Ok(None) };
-        parse_int(text).map(Some).map_err(ApiError::bad_request)
+        self.get(key).map(parse_int).transpose().map_err(ApiError::bad_request)
     }
 }
 
@@ -168,6 +167,7 @@ mod tests {
             r#"strconv.ParseInt: parsing "99999999999999999999": value out of range"#
         );
         assert_eq!(q.integer("c").unwrap(), Some(-3));
-        assert_eq!(q.integer("d").unwrap(), None);
+        assert_eq!(q.integer("d").unwrap_err().to_string(), r#"strconv.ParseInt: parsing "": invalid syntax"#);
+        assert_eq!(q.integer("e").unwrap(), None);
     }
 }

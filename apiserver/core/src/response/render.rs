@@ -53,6 +53,15 @@ impl Renderer {
         })
     }
 
+    /// Returns a renderer whose Table rows have at least their object's metadata.
+    pub fn with_row_metadata(&self) -> Self {
+        let include = match self.include {
+            table::IncludeObject::None => table::IncludeObject::Metadata,
+            include => include,
+        };
+        Renderer { include, ..self.clone() }
+    }
+
     pub fn view(&self) -> View {
         self.view
     }

@@ -41,7 +41,8 @@ impl FieldSelector {
         let mut parts = split_terms(text);
         parts.sort_unstable();
         let mut terms = Vec::with_capacity(parts.len());
-        for part in parts.into_iter().filter(|part| !part.is_empty()) {
+        // A term with neither a field nor a value selects everything.
+        for part in parts.into_iter().filter(|part| !matches!(*part, "" | "=" | "==" | "!=")) {
             let (field, equal, value) = split_term(part)
                 .ok_or_else(|| FieldSelectorError::Term { selector: text.to_owned(), term: part.to_owned() })?;
             terms.push(Term { field: field.to_owned(), value: unescape(value)?, equal });

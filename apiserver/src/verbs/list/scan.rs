@@ -53,7 +53,7 @@ impl Scan<'_> {
     async fn in_snapshot(&self, snapshot: Snapshot) -> Result<Scanned, ApiError> {
         let Scan { request, resource, selection, ref start, limit } = *self;
         let scope = &selection.scope;
-        let (mut cursor, scoped) = match scope.key(resource.spec().namespaced) {
+        let (mut cursor, scoped) = match scope.key(resource.spec().namespaced).filter(|_| start.is_empty()) {
             Some(key) => (snapshot.cursor_for_key(&key), true),
             None => {
                 // A page that may be full is scanned, because its continue token depends on all remaining objects.
