@@ -117,7 +117,7 @@ impl NodeAuthorizer {
     /// Kubelets create tokens for their pods' service accounts, and read the accounts for image pulls and pod
     /// certificates.
     fn authorize_service_account(&self, node: &str, a: &Attributes<'_>) -> NodeDecision {
-        if a.api_verb() == Some(Verb::Get) {
+        if a.api_verb() == Some(Verb::Get) && a.subresource.is_empty() {
             let gates = [Gate::KubeletServiceAccountTokenForCredentialProviders, Gate::PodCertificateRequest];
             if !gates.into_iter().any(|gate| self.features().enabled(gate)) {
                 return not_allowed("not allowed to get service accounts");

@@ -120,9 +120,11 @@ impl Authorizer for Rbac {
     fn authorize<'a>(&'a self, attributes: &'a Attributes<'a>) -> MaybeDecision<'a> {
         let mut granted = None;
         let mut errors: Vec<String> = Vec::new();
-        self.index.read().visit(attributes.user, attributes.namespace, &mut |binding, subject, rules| {
+        let index = self.index.read();
+        index.visit(attributes.user, attributes.namespace, &mut |binding, subject, rules| {
             match rules {
                 Ok(rules) if rules.iter().any(|rule| rule.allows(attributes)) => {
+                    let subject = index.earlier_group(binding, attributes.user, subject).unwrap_or(subject);
                     granted = Some(Grant { binding: binding.clone(), subject });
                 }
                 Ok(_) => {}

@@ -12,6 +12,8 @@ use kuorum_go_syntax::{quote, quote_list};
 use kuorum_kinds::field::name_is_dns_subdomain;
 use kuorum_request::user::ANONYMOUS;
 use kuorum_schema::features::{Features, Gate};
+use kuorum_schema::messages::aggregate;
+use kuorum_schema::names::validate_domain_prefixed_path;
 use parking_lot::Mutex;
 
 use super::authorizer::Authorization;
@@ -137,12 +139,16 @@ pub async fn impersonate(
         return Ok(None);
     }
     let requested = User { name: headers.user(), uid: headers.uid(), groups: headers.groups(), extra: headers.extra() };
+    let has_modes = features.enabled(Gate::ConstrainedImpersonation);
     if requested.name.is_empty() {
         if requested == User::default() {
             return Ok(None);
         }
-        let formatted = format_user(&requested);
-        return Err(ApiError::bad_request(format!("requested {formatted} without impersonating a user name")));
+        return Err(ApiError::bad_request(if has_modes {
+            format!("requested {} without impersonating a user name", format_user(&requested))
+        } else {
+            format!("requested {} without impersonating a user", format_references(&requested))
+        }));
     }
     let last = last_modes.get(caller);
     let mut first_error = None;
@@ -150,11 +156,11 @@ pub async fn impersonate(
     let mut modes = MODES;
     modes.sort_by_key(|mode| Some(*mode) != last);
     for mode in modes {
-        let is_enabled = mode == Mode::Legacy || features.enabled(Gate::ConstrainedImpersonation);
+        let is_enabled = mode == Mode::Legacy || has_modes;
         if !is_enabled || !mode.applies(caller, &requested) {
             continue;
         }
-        match (ModeCheck { authorization, caller, requested: &requested, info, mode }).run().await {
+        match (ModeCheck { authorization, caller, requested: &requested, info, mode }).run(has_modes).await {
             Ok(user) => {
                 if last != Some(mode) {
                     last_modes.set(caller, mode);
@@ -187,7 +193,8 @@ struct ModeCheck<'a> {
 }
 
 impl ModeCheck<'_> {
-    async fn run(&self) -> Result<User, ApiError> {
+    /// Without constrained impersonation, kube-apiserver checks the UID last.
+    async fn run(&self, checks_uid_first: bool) -> Result<User, ApiError> {
         // Mask the node and pod names, so that the decision is the same for every associated node.
         let masked;
         let caller = if self.mode == Mode::AssociatedNode {
@@ -204,11 +211,15 @@ impl ModeCheck<'_> {
         let mut user = self.requested.clone();
         self.check_name(caller, &mut user).await?;
         let attributes_for = |resource| Attributes::for_resource(caller, self.mode.verb(), AUTHENTICATION, resource);
-        if !self.requested.uid.is_empty() {
-            self.authorize(&Attributes { version: "v1", name: &self.requested.uid, ..attributes_for("uids") }).await?;
+        let uid = Attributes { version: "v1", name: &self.requested.uid, ..attributes_for("uids") };
+        if !uid.name.is_empty() && checks_uid_first {
+            self.authorize(&uid).await?;
         }
         self.check_groups(caller).await?;
         self.check_extra(Attributes { version: "v1", ..attributes_for("userextras") }).await?;
+        if !uid.name.is_empty() && !checks_uid_first {
+            self.authorize(&uid).await?;
+        }
         let group = match user.name.as_str() {
             ANONYMOUS => UNAUTHENTICATED,
             _ if user.is_in(UNAUTHENTICATED) => return Ok(user),
@@ -335,15 +346,19 @@ fn validate_extra(extra: &BTreeMap<String, Vec<String>>) -> Option<String> {
 
 /// Checks that a key has the form `domain/path`, and returns the error if not.
 fn validate_domain_prefixed_key(key: &str) -> Option<String> {
-    let invalid = |message: &str| Some(format!("extra.key: Invalid value: {}: {message}", quote(key)));
-    let Some((domain, path)) = key.split_once('/').filter(|(d, p)| !d.is_empty() && !p.is_empty()) else {
-        return invalid("must be a domain-prefixed path (such as \"acme.io/foo\")");
-    };
-    if let Some(message) = name_is_dns_subdomain(domain, false).first() {
-        return invalid(message);
-    }
-    let is_valid = |c: char| c.is_ascii_alphanumeric() || "-._~%!$&'()*+,;=:@/".contains(c);
-    if path.chars().all(is_valid) { None } else { invalid("Invalid path") }
+    let describe = |(part, message): (&str, String)| format!("extra.key: Invalid value: {}: {message}", quote(part));
+    let errors: Vec<String> = validate_domain_prefixed_path(key).into_iter().map(describe).collect();
+    (!errors.is_empty()).then(|| aggregate(&errors))
+}
+
+/// Formats what is requested besides a name as Go's `%v` does a list of `ObjectReference`s.
+fn format_references(user: &User) -> String {
+    let groups = user.groups.iter().map(|group| format!("{{Group  {group}    }}"));
+    let reference = |kind: &str, name: &str, key: &str| format!("{{{kind}  {name}  {AUTHENTICATION}/v1  {key}}}");
+    let extra =
+        user.extra.iter().flat_map(|(key, values)| values.iter().map(move |value| reference("UserExtra", value, key)));
+    let uid = (!user.uid.is_empty()).then(|| reference("UID", &user.uid, ""));
+    format!("[{}]", groups.chain(extra).chain(uid).collect::<Vec<_>>().join(" "))
 }
 
 /// Formats a user as Go's `%#v` does.
@@ -408,6 +423,10 @@ mod tests {
             r#"&user.DefaultInfo{Name:"", UID:"", Groups:[]string{"g1", "g 2"}, Extra:map[string][]string{"scopes":[]string{"view"}}}"#
         );
         assert_eq!(
+            format_references(&requested),
+            "[{Group  g1    } {Group  g 2    } {UserExtra  view  authentication.k8s.io/v1  scopes}]"
+        );
+        assert_eq!(
             format_user(&User { uid: "u-1".to_owned(), ..User::default() }),
             r#"&user.DefaultInfo{Name:"", UID:"u-1", Groups:[]string(nil), Extra:map[string][]string(nil)}"#
         );
@@ -417,6 +436,7 @@ mod tests {
     fn constrained_modes_validate_extra() {
         let extra = |key: &str, value: &str| [(key.to_owned(), vec![value.to_owned()])].into();
         assert_eq!(validate_extra(&extra("ex.io/key", "v")), None);
+        assert!(validate_extra(&extra("ex.io/a@b", "v")).unwrap().contains(r#"Invalid value: "a@b": Invalid path ("#));
         for (key, value) in
             [("", "v"), ("scopes", "v"), ("ex.io/", "v"), ("Ex.io/key", "v"), ("ex.io/Key", "v"), ("ex.io/key", "")]
         {

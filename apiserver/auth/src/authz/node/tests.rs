@@ -208,7 +208,10 @@ fn node_requests_are_authorized_per_resource() {
         ),
         (["create", "", "serviceaccounts", "a", ""], Err("can only create tokens for individual service accounts")),
         (["get", "", "serviceaccounts", "a", "sa"], Ok(())),
-        (["get", "", "serviceaccounts/token", "a", "sa"], Err("cannot read subresource")),
+        (
+            ["get", "", "serviceaccounts/token", "a", "sa"],
+            Err("can only create tokens for individual service accounts"),
+        ),
         (["list", "", "serviceaccounts", "a", ""], Err("can only create tokens for individual service accounts")),
         (["get", leases, "leases", "kube-node-lease", "n1"], Ok(())),
         (["create", leases, "leases", "kube-node-lease", ""], Ok(())),

@@ -81,17 +81,17 @@ pub fn confirm_no_escalation(
     Err(text)
 }
 
-/// Merges the verbs of rules that name the same resource and have no names or URLs. Upstream: `CompactRules`.
+/// Merges the verbs of rules for the same resource and name. Upstream: `CompactRules`.
 fn compact(parts: Vec<PolicyRule>) -> Vec<PolicyRule> {
     let mut rules: Vec<PolicyRule> = Vec::new();
-    let simple = |rule: &PolicyRule| rule.names.is_empty() && rule.urls.is_empty();
     let mut indexes = std::collections::HashMap::new();
     for part in parts {
-        if !simple(&part) {
+        if !part.urls.is_empty() {
             rules.push(part);
             continue;
         }
-        let index = *indexes.entry((part.groups.clone(), part.resources.clone())).or_insert(rules.len());
+        let key = (part.groups.clone(), part.resources.clone(), part.names.clone());
+        let index = *indexes.entry(key).or_insert(rules.len());
         match rules.get_mut(index) {
             Some(rule) => rule.verbs.extend(part.verbs),
             None => rules.push(part),
@@ -136,7 +136,7 @@ mod tests {
         let user = User { name: "alice".into(), groups: vec!["dev".into(), "x".into()], ..User::default() };
         let held = rules(&[json!({"verbs": ["get", "list"], "apiGroups": [""], "resources": ["pods"]})]);
         let requested = rules(&[
-            json!({"verbs": ["get"], "apiGroups": [""], "resources": ["secrets"], "resourceNames": ["y"]}),
+            json!({"verbs": ["get", "patch"], "apiGroups": [""], "resources": ["secrets"], "resourceNames": ["y"]}),
             json!({"verbs": ["get", "delete"], "apiGroups": [""], "resources": ["pods", "secrets"]}),
             json!({"verbs": ["get"], "nonResourceURLs": ["/metrics"]}),
         ]);
@@ -145,7 +145,7 @@ mod tests {
             text,
             "user \"alice\" (groups=[\"dev\" \"x\"]) is attempting to grant RBAC permissions not currently held:\n\
              {APIGroups:[\"\"], Resources:[\"pods\"], Verbs:[\"delete\"]}\n\
-             {APIGroups:[\"\"], Resources:[\"secrets\"], ResourceNames:[\"y\"], Verbs:[\"get\"]}\n\
+             {APIGroups:[\"\"], Resources:[\"secrets\"], ResourceNames:[\"y\"], Verbs:[\"get\" \"patch\"]}\n\
              {APIGroups:[\"\"], Resources:[\"secrets\"], Verbs:[\"get\" \"delete\"]}\n\
              {NonResourceURLs:[\"/metrics\"], Verbs:[\"get\"]}"
         );

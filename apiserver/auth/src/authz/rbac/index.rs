@@ -220,6 +220,16 @@ impl Index {
         role.map(|rules| &**rules).ok_or_else(|| RoleMissing { kind, name: name.to_owned() })
     }
 
+    /// Returns the binding's first subject that is one of the user's groups, if that comes before `subject`.
+    pub fn earlier_group(&self, binding: &Binding, user: &User, subject: usize) -> Option<usize> {
+        if subject == 0 {
+            return None;
+        }
+        let groups = &self.scopes.get(&binding.namespace)?.groups;
+        let matching = user.groups.iter().filter_map(|group| groups.get(&**group)?.get(&binding.name));
+        matching.map(|(_, index)| *index).min().filter(|index| *index < subject)
+    }
+
     /// Visits the bindings that apply to a user: those of the cluster, then those of the namespace.
     pub fn visit(&self, user: &User, namespace: &str, visitor: &mut Visitor<'_>) {
         let scopes = ["", namespace];

@@ -55,7 +55,12 @@ fn subjects_of_every_kind_are_found() {
     for (name, groups, expected) in [
         ("alice", &[][..], "RBAC: allowed by RoleBinding \"rb/a\" of Role \"r\" to User \"alice\""),
         ("bob", &["x", "team"], "RBAC: allowed by RoleBinding \"rb/a\" of Role \"r\" to Group \"team\""),
-        // The user name is looked up first, and the reason names the first matching subject.
+        // The reason names the first matching subject.
+        (
+            "system:serviceaccount:b:sa",
+            &["team"],
+            "RBAC: allowed by RoleBinding \"rb/a\" of Role \"r\" to Group \"team\"",
+        ),
         ("alice", &["team"], "RBAC: allowed by RoleBinding \"rb/a\" of Role \"r\" to User \"alice\""),
         (
             "system:serviceaccount:b:sa",
