@@ -1,5 +1,6 @@
 //! Maintains `metadata.managedFields`: connects the verb handlers to `kuorum_schema::fields`.
 
+mod atomic;
 mod reset;
 
 use std::borrow::Cow;
@@ -134,6 +135,7 @@ impl<'a> FieldManager<'a> {
     /// Records `manager` as the owner of the fields in which `object` differs from `live` (`None` for a create).
     pub fn update(&self, live: Option<&Value>, object: &mut Value, manager: &str) {
         self.with_tracker(|tracker| tracker.update(live, object, manager));
+        self.collapse_owners(object);
     }
 
     /// Merges an applied configuration into `live`.
@@ -142,7 +144,15 @@ impl<'a> FieldManager<'a> {
             tracker.check_release(live, config, self.served.registry.features().release())?;
             tracker.apply(live, config, manager, force)
         });
-        applied.map_err(apply_error)
+        let mut object = applied.map_err(apply_error)?;
+        self.collapse_owners(&mut object);
+        Ok(object)
+    }
+
+    fn collapse_owners(&self, object: &mut Value) {
+        if self.subresource == "status" {
+            atomic::collapse_owners(object, &self.request.kind.schema, self.served.registry.features().release());
+        }
     }
 }
 
